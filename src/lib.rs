@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`cli`], [`commands`] | The command line and its subcommands |
 //! | [`ui`] | Views, popups, key bindings and the terminal |
+//! | [`watcher`] | The store, problems and connection status of one cluster, without a UI |
 //! | [`session`] | One actor per cluster: failover, watching, logs, node access and writes |
 //! | [`action`] | Planning, applying and following changes |
 //! | [`recorder`] | Capturing the requests that `docker stack deploy` would send |
@@ -37,3 +38,4 @@ pub mod state;
 pub mod text;
 pub mod triage;
 pub mod ui;
+pub mod watcher;

@@ -16,7 +16,7 @@ pub mod widget;
 
 pub use app::{
     App, Appearance, AvailableCluster, Effect, Msg, OpenCluster, StartupOptions, cluster::Cluster,
-    connection::ConnectionState, draw::draw, message::ShellExit, model::Model,
+    draw::draw, message::ShellExit, model::Model,
 };
 pub use input::{
     actions,

@@ -47,3 +47,4 @@ mod store;
 mod triage;
 mod unreadable_services;
 mod updates;
+mod watcher;

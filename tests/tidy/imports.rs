@@ -34,6 +34,7 @@ const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
             "recorder", "text",
         ],
     ),
+    ("watcher", &["cluster", "triage", "session", "text"]),
     (
         "ui",
         &[
@@ -45,12 +46,13 @@ const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
             "config",
             "grant",
             "session",
+            "watcher",
             "text",
         ],
     ),
 ];
 
-/// The only session types that the UI may import: those in the protocol between the two.
+/// The only session types that the UI and the watcher may import: those of the protocol.
 const SESSION_PROTOCOL_TYPES: &[&str] = &[
     "Command",
     "Event",
@@ -246,7 +248,7 @@ fn layers_import_only_allowed_modules() {
             if !allowed {
                 violations.push(format!("{name} imports {}", path.join("::")));
             }
-            if *layer == "ui"
+            if matches!(*layer, "ui" | "watcher")
                 && head == "session"
                 && !SESSION_PROTOCOL_TYPES.contains(&path[1].as_str())
             {

@@ -1,65 +1,33 @@
-//! The state of one open cluster: its model, problems, connection, actions in progress, and
-//! pending requests to the session and the app.
+//! The UI state of one open cluster. It connects the model, the operations, the toasts and the
+//! subscriptions, and queues their requests to the session and the app.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::sync::Arc;
 
+use crossterm::event::KeyEvent;
 use ratatui::style::Style;
 
 use crate::{
     action::{follow::ActionTracker, plan::Target},
-    cluster::{NodeId, ServiceId, Subject, Task, TaskId, Timestamp},
+    cluster::{EntryLevel, NodeId, ServiceId, Timestamp},
     config::Slot,
     grant::ClusterNo,
-    session::{Command, DeployedFiles, Generation, ManagerStatus, Token, Usage},
-    triage::{Problem, Severity, Triage},
+    session::{Command, DeployedFiles, Token},
+    triage::Problem,
     ui::{
         app::{
             AvailableCluster, Effect,
-            connection::{ConnectionHistory, ConnectionState},
-            containers::ExitRequests,
             model::Model,
             settings::{OtherClusterAlert, Request, Settings},
-            toast::Toast,
+            subscriptions::Subscriptions,
+            toast::{Toast, Toasts},
             trend::Trend,
         },
         input::actions::{ActionKind, KeyContext},
         operate::operations::Operations,
         terminal::performance::Performance,
     },
+    watcher::{Connection, Watcher},
 };
-
-/// Minimum interval between user activity notifications to the session.
-const ACTIVITY_INTERVAL: Duration = Duration::from_secs(5);
-
-/// A cluster's connection state and its current subscriptions with the session.
-pub struct Connection {
-    pub state: ConnectionState,
-    /// The configured managers.
-    pub managers: Vec<ManagerStatus>,
-    /// Disconnects and reconnects to record in the journal.
-    pub(in crate::ui) history: ConnectionHistory,
-    /// The most recently connected endpoint.
-    pub(in crate::ui) last_endpoint: Option<String>,
-    pub(in crate::ui) generation: Generation,
-    /// The manager's clock minus the local clock, in nanoseconds.
-    pub skew: i64,
-    /// The local time of the last update from the cluster.
-    pub last_update: Option<Timestamp>,
-    /// The services that the session was last asked to poll more often.
-    pub(in crate::ui) watched_services: Vec<ServiceId>,
-    /// The nodes that the session was last asked to stay connected to.
-    visible_nodes: Vec<NodeId>,
-    /// The node whose containers the session was last asked to list.
-    container_node: Option<NodeId>,
-    /// The failed tasks whose container exit details have been requested.
-    exit_requests: ExitRequests,
-    /// True if problems or nodes have changed since exit details were last requested.
-    pub needs_exit_details: bool,
-    /// When the session was last notified of user activity.
-    last_activity: Option<Timestamp>,
-    /// The session's most recent report of its API and network usage.
-    pub(in crate::ui) usage: Option<Box<Usage>>,
-}
 
 /// Popup state that is retained after the popup closes.
 #[derive(Default)]
@@ -96,24 +64,21 @@ pub struct Cluster {
     pub(in crate::ui) settings: Settings,
     /// False if the cluster has not been opened yet or was merged into another one.
     pub(in crate::ui) is_open: bool,
-    /// The current local time.
-    pub(super) now: Timestamp,
     /// The displayed cluster data.
     pub model: Model,
-    pub(in crate::ui) triage: Triage,
     /// Running task counts over the last hour.
     pub(in crate::ui) trend: Trend,
     /// True if derived state needs to be recomputed.
     pub(in crate::ui) needs_refresh: bool,
     /// The store revision and the value of `is_live` when state was last derived.
-    pub(in crate::ui) last_derived: (u64, bool),
-    pub(super) connection: Connection,
+    last_derived: (u64, bool),
+    subscriptions: Subscriptions,
     pub(in crate::ui) operations: Operations,
     pub(in crate::ui) popup_memory: PopupMemory,
     pub(in crate::ui) others: OtherClusters,
     /// skep's own performance metrics.
     pub(in crate::ui) performance: Option<Performance>,
-    pub(in crate::ui) toasts: Vec<Toast>,
+    pub(in crate::ui) toasts: Toasts,
     pub(in crate::ui) requests: Vec<Request>,
     pub(in crate::ui) effects: Vec<Effect>,
     next_token: u64,
@@ -126,41 +91,25 @@ impl Cluster {
     pub(in crate::ui) fn new(
         no: ClusterNo,
         settings: Settings,
-        (endpoint, is_open): (String, bool),
+        endpoint: String,
+        is_open: bool,
         now: Timestamp,
     ) -> Self {
-        let triage = Triage::new(settings.thresholds.clone());
+        let watcher = Watcher::new(endpoint, settings.thresholds.clone(), now);
         Self {
             no,
             settings,
             is_open,
-            now,
-            model: Model::at(now),
-            triage,
+            model: Model::new(watcher),
             trend: Trend::default(),
             needs_refresh: false,
             last_derived: (0, false),
-            connection: Connection {
-                state: ConnectionState::Connecting { endpoint },
-                managers: Vec::new(),
-                history: ConnectionHistory::default(),
-                last_endpoint: None,
-                generation: Generation::default(),
-                skew: 0,
-                last_update: None,
-                watched_services: Vec::new(),
-                visible_nodes: Vec::new(),
-                container_node: None,
-                exit_requests: ExitRequests::default(),
-                needs_exit_details: false,
-                last_activity: None,
-                usage: None,
-            },
+            subscriptions: Subscriptions::default(),
             operations: Operations::default(),
             popup_memory: PopupMemory::default(),
             others: OtherClusters::default(),
             performance: None,
-            toasts: Vec::new(),
+            toasts: Toasts::default(),
             requests: Vec::new(),
             effects: Vec::new(),
             next_token: 1,
@@ -168,30 +117,75 @@ impl Cluster {
         }
     }
 
+    /// Returns the watcher, which has the latest state even while the display is paused.
+    pub(in crate::ui) fn watcher(&self) -> &Watcher {
+        &self.model.watcher
+    }
+
     /// Returns the current local time.
     pub(in crate::ui) fn now(&self) -> Timestamp {
-        self.now
+        self.watcher().now()
     }
 
     /// Returns the current time on the manager's clock.
     pub(in crate::ui) fn manager_now(&self) -> Timestamp {
-        self.now.add_nanos(self.connection.skew)
+        self.watcher().manager_now()
     }
 
     pub(in crate::ui) fn set_now(&mut self, now: Timestamp) {
-        self.now = now;
+        self.model.watcher.set_now(now);
     }
 
     pub(in crate::ui) fn connection(&self) -> &Connection {
-        &self.connection
+        self.watcher().connection()
     }
 
-    /// Notifies the session of user activity. Throttled, because keys can arrive in quick bursts.
-    pub(in crate::ui) fn notify_activity(&mut self, now: Timestamp) {
-        if self.connection.last_activity.is_none_or(|at| at.age(now) >= ACTIVITY_INTERVAL) {
-            self.connection.last_activity = Some(now);
-            self.send_command(Command::UserActive);
+    /// Returns true if the cluster is connected and has sent an update recently.
+    pub fn is_live(&self) -> bool {
+        self.watcher().is_live()
+    }
+
+    pub fn is_read_only(&self) -> bool {
+        self.settings.grant.is_none()
+    }
+
+    /// Returns the visible toast.
+    pub(in crate::ui) fn toast(&self) -> Option<&Toast> {
+        self.toasts.visible()
+    }
+
+    /// Shows a message in the footer for a few seconds.
+    pub(in crate::ui) fn show_toast(&mut self, text: impl Into<String>) {
+        self.toasts.show(text.into(), self.now());
+    }
+
+    /// Shows a message in the footer until a key is pressed. Use this for errors and instructions.
+    pub(in crate::ui) fn show_sticky_toast(&mut self, text: impl Into<String>) {
+        self.toasts.show_sticky(text.into(), self.now());
+    }
+
+    /// Explains why a key that works in another view has no effect in this one.
+    pub(in crate::ui) fn show_unbound_key_hint(&mut self, key: &KeyEvent, context: KeyContext) {
+        if let Some(action) = self.settings.keymap.lookup_in_any_view(key) {
+            let location = context.location_phrase();
+            self.show_toast(format!("{} is not bound to a key {location}", action.id));
         }
+    }
+
+    /// Records a warning in the journal and shows it until a key is pressed.
+    pub(in crate::ui) fn show_warning(&mut self, text: String) {
+        self.model.watcher.record_note(self.now(), text.clone(), EntryLevel::Bad);
+        self.show_sticky_toast(text);
+    }
+
+    /// Notifies the session of user activity, which makes it poll more often.
+    pub(in crate::ui) fn notify_activity(&mut self, now: Timestamp) {
+        let command = self.subscriptions.record_activity(now);
+        self.send_commands(command);
+    }
+
+    fn send_commands(&mut self, commands: impl IntoIterator<Item = Command>) {
+        commands.into_iter().for_each(|command| self.send_command(command));
     }
 
     /// Queues a command for the session.
@@ -224,12 +218,12 @@ impl Cluster {
 
     /// Returns all problems, most severe first.
     pub fn problems(&self) -> &[Arc<Problem>] {
-        self.triage.problems()
+        self.watcher().problems()
     }
 
     /// Returns the problems that need attention, most severe first.
     pub(in crate::ui) fn active_problems(&self) -> impl Iterator<Item = &Problem> {
-        self.problems().iter().map(|p| &**p).filter(|p| p.needs_attention())
+        self.watcher().active_problems()
     }
 
     /// Returns true if there are finished actions to dismiss.
@@ -255,11 +249,21 @@ impl Cluster {
     /// Recomputes action progress, problems and other state derived from the latest data.
     pub(in crate::ui) fn derive(&mut self, now: Timestamp) {
         self.needs_refresh = false;
-        let manager_now = now.add_nanos(self.connection.skew);
-        self.model.set_now(manager_now);
-        self.expire_toasts();
-        self.log_stable_reconnect();
-        let is_connected = matches!(self.connection.state, ConnectionState::Live { .. });
+        self.set_now(now);
+        self.toasts.expire(now);
+        self.dirty |= self.model.update();
+        self.update_operations();
+        self.write_report();
+        let commands = self.model.watcher.take_commands();
+        self.send_commands(commands);
+        let current = (self.model.live().revision(), self.is_live());
+        self.dirty |= std::mem::replace(&mut self.last_derived, current) != current;
+    }
+
+    /// Updates the progress of operations, and resolves writes whose outcome was unknown.
+    fn update_operations(&mut self) {
+        let (now, manager_now) = (self.now(), self.manager_now());
+        let is_connected = self.connection().is_connected();
         if is_connected {
             self.discover_canary_rollouts();
         }
@@ -306,124 +310,24 @@ impl Cluster {
         if self.is_live() {
             self.read_back();
         }
-        self.connection.needs_exit_details |= self.run_triage();
-        self.request_exit_details();
-        self.persist_state();
-        self.write_report();
-        let current = (self.model.live().revision(), self.is_live());
-        self.dirty |= std::mem::replace(&mut self.last_derived, current) != current;
     }
 
-    /// Asks the session to poll `ids` more often, along with the services of running actions.
-    pub(in crate::ui) fn watch(&mut self, mut ids: Vec<ServiceId>) {
+    /// Tells the session what is on screen. The services of running operations are watched too.
+    pub(super) fn subscribe(
+        &mut self,
+        mut services: Vec<ServiceId>,
+        nodes: Vec<NodeId>,
+        container_node: Option<NodeId>,
+    ) {
         let in_progress = self.operations.all().filter(|f| !f.is_finished());
-        ids.extend(in_progress.flat_map(|follow| follow.services().cloned()));
-        ids.sort();
-        ids.dedup();
-        if ids != self.connection.watched_services {
-            self.connection.watched_services.clone_from(&ids);
-            self.send_command(Command::Watch(ids));
-        }
-    }
-
-    /// Tells the session which nodes are on screen.
-    pub(in crate::ui) fn set_visible_nodes(&mut self, mut ids: Vec<NodeId>) {
-        ids.retain(|node| !node.as_str().is_empty());
-        ids.sort();
-        ids.dedup();
-        if ids != self.connection.visible_nodes {
-            self.connection.visible_nodes.clone_from(&ids);
-            self.send_command(Command::WatchNodes(ids));
-        }
-    }
-
-    /// Tells the session which node's containers to list.
-    pub(in crate::ui) fn list_containers_of(&mut self, node: Option<NodeId>) {
-        self.model.list_containers_of(node.as_ref());
-        if node != self.connection.container_node {
-            self.connection.container_node.clone_from(&node);
-            self.send_command(Command::Containers(node));
-        }
-    }
-
-    /// Requests container exit details for failed tasks on nodes that are already reachable.
-    fn request_exit_details(&mut self) {
-        if !self.is_live() || !std::mem::take(&mut self.connection.needs_exit_details) {
-            return;
-        }
-        let (store, connection) = (self.model.live(), &mut self.connection);
-        let manager = NodeId::from(&*store.info().manager_id);
-        let reachable = self.model.reachable_nodes().filter(|node| **node != manager);
-        let tasks =
-            std::iter::once(&manager).chain(reachable).flat_map(|node| store.tasks_on(node));
-        let failed =
-            tasks.filter(|t| t.state.is_failure() && !connection.exit_requests.contains(t));
-        // Index the failed tasks, because there are far fewer of them than evidence entries.
-        let failed: HashMap<&TaskId, &Task> = failed.map(|task| (&task.id, task)).collect();
-        if failed.is_empty() {
-            return;
-        }
-        let problems = self.triage.problems().iter().filter(|p| p.resolved_at.is_none());
-        let all_problems = problems.flat_map(|p| std::iter::once(p).chain(&p.related));
-        let evidence_tasks =
-            all_problems.flat_map(|p| &p.evidence).filter_map(|e| failed.get(e.task.as_ref()?));
-        let mut requests = Vec::new();
-        for task in evidence_tasks {
-            let (Some(node), Some(container)) = (&task.node, &task.container) else { continue };
-            if connection.exit_requests.try_request(task, self.model.now) {
-                requests.push((task.id.clone(), node.clone(), Arc::clone(container)));
-            }
-        }
-        connection.exit_requests.prune(store);
-        if !requests.is_empty() {
-            self.send_command(Command::ContainerExits(requests));
-        }
-    }
-
-    /// Runs one time slice of problem detection. Returns true if the problems changed.
-    pub(in crate::ui) fn run_triage(&mut self) -> bool {
-        // Skip the rules while data is stale, or its growing age would produce false findings.
-        let is_unpaused = !self.model.is_paused();
-        let changed = if is_unpaused && self.is_live() {
-            self.triage.update(&mut self.model.store, self.model.now)
-        } else {
-            // Two things can still be diagnosed without updates: a missing leader, which the
-            // manager reports, and lost quorum, if the last node list had too few managers.
-            is_unpaused
-                && (self.leaderless().is_some() || self.is_connected_without_quorum())
-                && self.triage.evaluate_swarm(self.model.store(), self.model.now)
-        };
-        if changed {
-            self.dirty = true;
-            self.model.set_service_severities(service_severities(self.triage.problems()));
-        }
-        changed
-    }
-
-    fn is_connected_without_quorum(&self) -> bool {
-        let store = self.model.live();
-        matches!(self.connection.state, ConnectionState::Live { .. })
-            && store.is_loaded()
-            && store.quorum().total() > 0
-            && store.quorum().fault_tolerance().is_none()
-    }
-
-    /// Sends new journal entries and problem start times to the session to be persisted.
-    pub(in crate::ui) fn persist_state(&mut self) {
-        let store = self.model.live_mut();
-        if store.info().id.is_empty() {
-            return;
-        }
-        let new_entries = store.take_unpersisted();
-        if !new_entries.is_empty() {
-            self.send_command(Command::StoreTimeline(new_entries));
-        }
-        if self.is_live()
-            && !self.model.is_paused()
-            && let Some(onsets) = self.triage.take_onsets(self.model.store(), self.model.now)
-        {
-            self.send_command(Command::StoreOnsets(onsets));
-        }
+        services.extend(in_progress.flat_map(|follow| follow.services().cloned()));
+        self.model.list_containers_of(container_node.as_ref());
+        let commands = [
+            self.subscriptions.set_services(services),
+            self.subscriptions.set_nodes(nodes),
+            self.subscriptions.set_container_node(container_node),
+        ];
+        self.send_commands(commands.into_iter().flatten());
     }
 
     pub(in crate::ui) fn service_name(&self, id: &ServiceId) -> String {
@@ -464,26 +368,4 @@ impl Cluster {
     pub(in crate::ui) fn style(&self, slot: Slot) -> Style {
         self.settings.appearance.theme.style(slot)
     }
-
-    /// Returns true if the displayed data is out of date and should be marked as such.
-    pub(in crate::ui) fn is_stale(&self) -> bool {
-        !self.is_live() && self.connection.last_update.is_some()
-    }
-}
-
-/// Returns the highest severity of each service with an unresolved problem, including problems
-/// that are folded into others.
-fn service_severities(problems: &[Arc<Problem>]) -> HashMap<ServiceId, Severity> {
-    let mut troubled = HashMap::new();
-    for problem in problems.iter().filter(|p| p.resolved_at.is_none()) {
-        for related in std::iter::once(problem).chain(&problem.related) {
-            if let Subject::Service(id) = &related.subject
-                && related.severity > Severity::Advice
-            {
-                let worst = troubled.entry(id.clone()).or_insert(related.severity);
-                *worst = related.severity.max(*worst);
-            }
-        }
-    }
-    troubled
 }

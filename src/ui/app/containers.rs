@@ -1,16 +1,9 @@
-//! The container list of the selected node, and exit detail requests for failed tasks.
+//! The container list of the selected node, and the display names of containers.
 
-use std::{
-    borrow::Cow,
-    collections::{HashMap, HashSet},
-    time::Duration,
-};
+use std::borrow::Cow;
 
 use crate::{
-    cluster::{
-        Container, ContainerId, Membership, NodeId, ServiceId, Store, Subject, Task, TaskId,
-        Timestamp,
-    },
+    cluster::{Container, ContainerId, Membership, NodeId, Subject, TaskId},
     session::NodeAccessError,
     ui::app::model::Model,
 };
@@ -52,8 +45,8 @@ impl Model {
         membership: &Membership,
     ) -> Cow<'c, str> {
         match membership {
-            Membership::Task(id) => match self.store.task(id) {
-                Some(task) => self.store.task_name(task).into(),
+            Membership::Task(id) => match self.store().task(id) {
+                Some(task) => self.store().task_name(task).into(),
                 None => (&*container.name).into(),
             },
             Membership::Unlisted if !container.task_name.is_empty() => {
@@ -67,7 +60,7 @@ impl Model {
     pub(in crate::ui) fn container_name(&self, node: &NodeId, id: &ContainerId) -> String {
         match self.container(node, id) {
             Some(container) => {
-                let membership = self.store.membership(container, node);
+                let membership = self.store().membership(container, node);
                 self.container_label(container, &membership).into_owned()
             }
             None => id.short().to_owned(),
@@ -86,7 +79,7 @@ impl Model {
                 running.next().is_none().then(|| first.id.clone())
             }
             Subject::Container(node, id) => {
-                match self.store.membership(self.container(node, id)?, node) {
+                match self.store().membership(self.container(node, id)?, node) {
                     Membership::Task(id) => Some(id),
                     _ => None,
                 }
@@ -99,7 +92,7 @@ impl Model {
     pub(in crate::ui) fn name_of(&self, subject: &Subject) -> String {
         match subject {
             Subject::Container(node, id) => self.container_name(node, id),
-            other => self.store.name_of(other),
+            other => self.store().name_of(other),
         }
     }
 
@@ -131,72 +124,5 @@ impl Model {
             Err(error) => current.error = Some(error),
         }
         self.revision += 1;
-    }
-}
-
-/// The number of tracked tasks above which deleted tasks are pruned.
-const PRUNE_THRESHOLD: usize = 1_000;
-/// Maximum requests per service in [`RATE_LIMIT_WINDOW`]. Tasks in a crash loop tend to exit the same way.
-const MAX_REQUESTS_PER_WINDOW: usize = 3;
-const RATE_LIMIT_WINDOW: Duration = Duration::from_secs(120);
-
-/// Deduplicates and rate-limits requests for the exit details of failed tasks.
-#[derive(Debug, Default)]
-pub(in crate::ui) struct ExitRequests {
-    tasks: HashSet<TaskId>,
-    /// For each service, the start of the current window and the number of requests in it.
-    counts: HashMap<ServiceId, (Timestamp, usize)>,
-}
-
-impl ExitRequests {
-    /// Returns true if exit details were already requested for `task`.
-    pub fn contains(&self, task: &Task) -> bool {
-        self.tasks.contains(&task.id)
-    }
-
-    /// Returns true and records the request if `task` is new and its service is within the limit.
-    pub fn try_request(&mut self, task: &Task, now: Timestamp) -> bool {
-        let (since, count) = self.counts.entry(task.service.clone()).or_insert((now, 0));
-        if since.age(now) >= RATE_LIMIT_WINDOW {
-            (*since, *count) = (now, 0);
-        }
-        let allowed = *count < MAX_REQUESTS_PER_WINDOW && self.tasks.insert(task.id.clone());
-        *count += usize::from(allowed);
-        allowed
-    }
-
-    /// Drops deleted tasks and services once too many tasks are tracked.
-    pub fn prune(&mut self, store: &Store) {
-        if self.tasks.len() > PRUNE_THRESHOLD {
-            self.tasks.retain(|task| store.task(task).is_some());
-            self.counts.retain(|service, _| store.service(service).is_some());
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::engine::TaskReader;
-
-    #[test]
-    fn exit_requests_are_rate_limited_per_service() {
-        let mut requests = ExitRequests::default();
-        let task = |n: u32| {
-            let json =
-                format!(r#"[{{"ID":"t{n}","ServiceID":"web","Status":{{"State":"failed"}}}}]"#);
-            TaskReader::default().feed(json.as_bytes()).unwrap().remove(0)
-        };
-        let at = |seconds: i64| Timestamp::from_nanos((seconds + 1) * 1_000_000_000);
-        let count = |requests: &mut ExitRequests, from, now| {
-            (from..from + 9).filter(|n| requests.try_request(&task(*n), at(now))).count()
-        };
-        assert_eq!(count(&mut requests, 0, 0), MAX_REQUESTS_PER_WINDOW);
-        assert_eq!(count(&mut requests, 9, 100), 0);
-        assert_eq!(
-            count(&mut requests, 0, 120),
-            MAX_REQUESTS_PER_WINDOW,
-            "a new window should allow more requests"
-        );
     }
 }

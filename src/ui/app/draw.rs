@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use ratatui::{Frame, buffer::Buffer, layout::Rect};
 
 use crate::ui::{
-    app::{App, cluster::Cluster, connection::ConnectionState, workspace::Layers},
+    app::{App, cluster::Cluster, workspace::Layers},
     chrome::{clear, draw_tiny, footer, header},
     operate::progress,
     popup::Popup,
@@ -52,7 +52,7 @@ pub(in crate::ui) fn body_area(cluster: &Cluster, area: Rect) -> Rect {
 /// Returns the height of the problem strip, or 0 if there is nothing to report.
 fn strip_height(cluster: &Cluster, area: Rect) -> u16 {
     let has_strip = cluster.active_problems().next().is_some()
-        || !matches!(cluster.connection().state, ConnectionState::Live { .. })
+        || !cluster.connection().is_connected()
         || cluster.model.store().unavailable().has_read_errors();
     if has_strip { header::strip_rows(cluster, area) } else { 0 }
 }

@@ -11,6 +11,7 @@ pub(in crate::ui) mod popups;
 pub(in crate::ui) mod session_events;
 pub(in crate::ui) mod settings;
 pub(in crate::ui) mod startup_options;
+mod subscriptions;
 pub(in crate::ui) mod switch;
 pub(in crate::ui) mod toast;
 pub(in crate::ui) mod trend;
@@ -93,7 +94,7 @@ impl App {
                     working_dir: options.working_dir.clone(),
                     home: options.home.clone(),
                 };
-                Cluster::new(ClusterNo(index), settings, (config.endpoint, !config.reserved), now)
+                Cluster::new(ClusterNo(index), settings, config.endpoint, !config.reserved, now)
             })
             .collect();
         let overlay = match (options.wall.open_at_startup, options.start_in_clusters_view) {
@@ -168,13 +169,13 @@ impl App {
                 if !is_tiny(screen) {
                     let body = body_area(self.cluster(), screen);
                     let mut mouse = std::mem::take(&mut self.mouse);
-                    self.clusters[self.current].now = now;
+                    self.clusters[self.current].set_now(now);
                     mouse.handle_event(event, body, &mut self.workspace(self.current));
                     self.mouse = mouse;
                 }
                 self.handle_input(Input::Mouse, now);
             }
-            Msg::Session(exit) => self.handle_session_event(exit, now),
+            Msg::Session(event) => self.handle_session_event(event, now),
             Msg::ShellExit(index, exit) => {
                 if let Some(cluster) = self.clusters.get_mut(index.0) {
                     cluster.handle_shell_exit(exit);
@@ -221,8 +222,8 @@ impl App {
     /// Advances the clock of every cluster and runs periodic updates.
     fn tick(&mut self, now: Timestamp) -> Vec<Effect> {
         for (cluster, layers) in self.clusters.iter_mut().zip(&self.layers) {
-            cluster.now = now;
-            cluster.trend.record(cluster.model.live(), now.add_nanos(cluster.connection.skew));
+            cluster.set_now(now);
+            cluster.trend.record(cluster.model.live(), cluster.manager_now());
             if layers.shows_usage() {
                 cluster.send_command(Command::Usage);
             }
@@ -255,16 +256,14 @@ impl App {
                     self.dirty = true;
                 }
             }
-            SessionEvent::Probed { cluster_no: index, result: answer } => {
+            SessionEvent::Probed { cluster_no: index, result } => {
                 self.update_available_clusters(|candidate| {
                     if candidate.cluster_no == Some(index) {
-                        candidate.probe_result = Some(answer.clone());
+                        candidate.probe_result = Some(result.clone());
                     }
                 });
             }
-            SessionEvent::Merged { from: gone, into, read_only } => {
-                self.merge(gone, into, read_only)
-            }
+            SessionEvent::Merged { from, into, read_only } => self.merge(from, into, read_only),
         }
     }
 
@@ -274,7 +273,7 @@ impl App {
         for (index, (cluster, layers)) in self.clusters.iter_mut().zip(&self.layers).enumerate() {
             let is_behind = is_shown == Some(index) && layers.has_pending_rows();
             if has_work(cluster, layers) || is_behind {
-                cluster.now = now;
+                cluster.set_now(now);
                 cluster.needs_refresh = true;
                 // The filter's progress is displayed, so each step needs a redraw.
                 cluster.dirty |= layers.is_filtering() || is_behind;
@@ -339,9 +338,7 @@ impl App {
         };
         let container_node =
             is_shown.then(|| self.layers[index].container_node(&self.clusters[index])).flatten();
-        self.clusters[index].watch(watched_services);
-        self.clusters[index].set_visible_nodes(visible_nodes);
-        self.clusters[index].list_containers_of(container_node);
+        self.clusters[index].subscribe(watched_services, visible_nodes, container_node);
     }
 
     /// Returns true if any deferred work remains. Pending table rows count only once the previous
@@ -417,8 +414,7 @@ impl App {
 
 /// Returns true if the cluster has work that was deferred to keep the UI responsive.
 fn has_work(cluster: &Cluster, layers: &Layers) -> bool {
-    let can_run_triage = !cluster.model.is_paused() && cluster.is_live();
-    layers.is_filtering() || (can_run_triage && cluster.triage.has_work())
+    layers.is_filtering() || cluster.model.has_work()
 }
 
 /// Shortens an endpoint to its host or socket path, such as `10.0.0.1`, for use as a name.

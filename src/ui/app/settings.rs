@@ -51,6 +51,23 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Merges the settings of another configured cluster that turned out to be the same Swarm. The
+    /// stricter permissions win.
+    pub(super) fn merge(&mut self, other: Self) {
+        if !self.has_custom_name && other.has_custom_name {
+            self.name = other.name;
+            self.has_custom_name = true;
+            self.color = other.color;
+        }
+        self.production |= other.production;
+        self.grant = self.grant.take().zip(other.grant).map(|(ours, theirs)| {
+            if theirs.requires_typed_confirmation() { ours.typed_confirmation() } else { ours }
+        });
+        self.shell = self.shell.take().zip(other.shell).map(|(ours, theirs)| {
+            if theirs.requires_typed_confirmation() { ours.typed_confirmation() } else { ours }
+        });
+    }
+
     /// Returns the base directories for resolving paths that the user types.
     pub(in crate::ui) fn base_dirs(&self) -> BaseDirs<'_> {
         BaseDirs { working_dir: &self.working_dir, home: self.home.as_deref() }

@@ -1,14 +1,15 @@
 //! Handles app-level requests, such as opening, switching and merging clusters.
 
 use crate::{
+    cluster::EntryLevel,
     grant::ClusterNo,
     triage::Severity,
     ui::app::{
         App, AvailableCluster, Effect,
         cluster::Cluster,
-        connection::ClusterHealth,
         settings::{OtherClusterAlert, Request},
     },
+    watcher::ClusterHealth,
 };
 
 impl App {
@@ -96,7 +97,7 @@ impl App {
     /// Selects and displays the cluster at index `to`.
     fn switch(&mut self, to: usize) {
         for no in [self.current, to] {
-            self.clusters[no].now = self.now;
+            self.clusters[no].set_now(self.now);
             self.clusters[no].needs_refresh = true;
         }
         self.current = to;
@@ -119,7 +120,10 @@ impl App {
         // Manually opening a second endpoint of an open cluster must not rename it.
         let available = &self.clusters[target.0].others.available_clusters;
         other.has_custom_name &= available.iter().all(|entry| entry.cluster_no != Some(source));
-        self.clusters[target.0].merge_settings(other);
+        let cluster = &mut self.clusters[target.0];
+        let message = format!("merged with '{}', which is the same Swarm", other.name);
+        cluster.model.watcher.record_note(cluster.now(), message, EntryLevel::Note);
+        cluster.settings.merge(other);
         self.update_available_clusters(|entry| {
             if entry.cluster_no == Some(source) {
                 entry.cluster_no = Some(target);
@@ -148,7 +152,7 @@ impl App {
     /// Updates the header's summary of problems in other clusters.
     pub(in crate::ui) fn update_other_cluster_alert(&mut self) {
         let has_problems = |cluster: &&Cluster| {
-            cluster.health() == ClusterHealth::Lost
+            cluster.watcher().health() == ClusterHealth::Lost
                 || cluster.active_problems().next().is_some()
                 || cluster.model.live().unavailable().has_read_errors()
         };
@@ -159,12 +163,12 @@ impl App {
             .collect();
         let rank = |cluster: &Cluster| {
             let urgency = cluster.active_problems().map(|p| p.urgency().0).min();
-            (cluster.health() != ClusterHealth::Lost, urgency.is_none(), urgency)
+            (cluster.watcher().health() != ClusterHealth::Lost, urgency.is_none(), urgency)
         };
         let others =
             others.iter().min_by_key(|cluster| rank(cluster)).map(|cluster| OtherClusterAlert {
                 name: cluster.settings.name.clone(),
-                critical: cluster.health() == ClusterHealth::Lost
+                critical: cluster.watcher().health() == ClusterHealth::Lost
                     || cluster.active_problems().any(|p| p.severity == Severity::Critical),
                 more: others.len() - 1,
             });

@@ -1,11 +1,6 @@
 //! Footer messages, shown for a few seconds or until the next keypress.
 
-use crossterm::event::KeyEvent;
-
-use crate::{
-    cluster::Timestamp,
-    ui::{app::cluster::Cluster, input::actions::KeyContext},
-};
+use crate::cluster::Timestamp;
 
 /// How long a transient toast is shown, in nanoseconds.
 const TOAST_DURATION_NANOS: i64 = 6_000_000_000;
@@ -24,63 +19,52 @@ pub(in crate::ui) struct Toast {
     sticky: bool,
 }
 
-impl Cluster {
-    /// Shows a message in the footer for a few seconds.
-    pub(in crate::ui) fn show_toast(&mut self, text: impl Into<String>) {
-        self.toasts.retain(|toast| toast.sticky);
-        self.toasts.push(Toast { text: text.into(), shown_at: self.now, sticky: false });
+/// The queued toasts. Only the most recent one is visible.
+#[derive(Debug, Default)]
+pub(in crate::ui) struct Toasts {
+    queue: Vec<Toast>,
+}
+
+impl Toasts {
+    /// Shows a message for a few seconds.
+    pub fn show(&mut self, text: String, now: Timestamp) {
+        self.queue.retain(|toast| toast.sticky);
+        self.queue.push(Toast { text, shown_at: now, sticky: false });
     }
 
-    /// Shows a message in the footer until a key is pressed. Use this for errors and instructions.
-    pub(in crate::ui) fn show_sticky_toast(&mut self, text: impl Into<String>) {
-        let text = text.into();
-        self.toasts.retain(|toast| toast.sticky && toast.text != text);
-        self.toasts.drain(..self.toasts.len().saturating_sub(MAX_STICKY_TOASTS - 1));
-        self.toasts.push(Toast { text, shown_at: self.now, sticky: true });
+    /// Shows a message until a key is pressed.
+    pub fn show_sticky(&mut self, text: String, now: Timestamp) {
+        self.queue.retain(|toast| toast.sticky && toast.text != text);
+        self.queue.drain(..self.queue.len().saturating_sub(MAX_STICKY_TOASTS - 1));
+        self.queue.push(Toast { text, shown_at: now, sticky: true });
     }
 
-    /// Appends to the current toast instead of replacing it, since it may not have been read yet.
-    pub(in crate::ui) fn append_toast(&mut self, text: String) {
-        match self.toasts.last_mut() {
+    /// Appends to the visible toast instead of replacing it, since it may not have been read yet.
+    pub fn append(&mut self, text: String, now: Timestamp) {
+        match self.queue.last_mut() {
             Some(toast) if !toast.text.contains(&text) => toast.text += &format!("; {text}"),
             Some(_) => {}
-            None => self.show_sticky_toast(text),
+            None => self.show_sticky(text, now),
         }
     }
 
-    /// Returns the visible toast, which is the most recent one.
-    pub(in crate::ui) fn toast(&self) -> Option<&Toast> {
-        self.toasts.last()
-    }
-
-    /// Explains why a key that works in another view has no effect in this one.
-    pub(in crate::ui) fn show_unbound_key_hint(&mut self, key: &KeyEvent, context: KeyContext) {
-        if let Some(action) = self.settings.keymap.lookup_in_any_view(key) {
-            self.show_toast(format!(
-                "{} is not bound to a key {}",
-                action.id,
-                context.location_phrase()
-            ));
-        }
+    pub fn visible(&self) -> Option<&Toast> {
+        self.queue.last()
     }
 
     /// Dismisses the visible toast in response to a keypress. Returns true if one was dismissed.
-    pub(in crate::ui) fn dismiss_toast(&mut self) -> bool {
-        let now = self.now;
-        let dismissed = self
-            .toasts
-            .pop_if(|toast| toast.shown_at.nanos_until(now) >= MIN_DISPLAY_NANOS)
-            .is_some();
-        if let Some(next) = self.toasts.last_mut().filter(|_| dismissed) {
+    pub fn dismiss(&mut self, now: Timestamp) -> bool {
+        let can_dismiss = |toast: &mut Toast| toast.shown_at.nanos_until(now) >= MIN_DISPLAY_NANOS;
+        let dismissed = self.queue.pop_if(can_dismiss).is_some();
+        if let Some(next) = self.queue.last_mut().filter(|_| dismissed) {
             next.shown_at = now;
         }
         dismissed
     }
 
     /// Removes transient toasts that have expired.
-    pub(in crate::ui) fn expire_toasts(&mut self) {
-        let now = self.now;
-        self.toasts.retain(|toast| {
+    pub fn expire(&mut self, now: Timestamp) {
+        self.queue.retain(|toast| {
             toast.sticky || toast.shown_at.nanos_until(now) <= TOAST_DURATION_NANOS
         });
     }

@@ -1,8 +1,8 @@
 //! Mutable access to one cluster and its screens and popups, borrowed from the app.
 
 use crate::{
-    cluster::{Node, NodeId, Timestamp},
-    session::{Command, Event},
+    cluster::{Node, NodeId},
+    session::Command,
     ui::{
         app::{cluster::Cluster, settings::Request},
         input::actions::KeyContext,
@@ -114,15 +114,6 @@ impl Workspace<'_> {
             Some(overlay) => overlay,
             None => self.screens.focused_mut(),
         }
-    }
-
-    /// Applies a session event. Several events may be applied before state is derived.
-    pub(in crate::ui) fn handle_session_event(&mut self, event: Event, now: Timestamp) {
-        self.cluster.set_now(now);
-        self.cluster.needs_refresh = true;
-        // Most polls report no changes, so they do not trigger a redraw by themselves.
-        self.cluster.dirty |= !matches!(event, Event::Update(..));
-        self.apply_session_event(event);
     }
 
     /// Opens the key help for `context`.

@@ -12,11 +12,8 @@ use crate::{
     cluster::{StatePart, describe_clock_skew},
     config::Slot,
     session::{Reachability, Transport},
-    ui::{
-        app::{cluster::Cluster, connection::ConnectionState},
-        screen::problems::format,
-        widget::text,
-    },
+    ui::{app::cluster::Cluster, screen::problems::format, widget::text},
+    watcher::ConnectionState,
 };
 
 /// Draws the fallback view for a terminal that is too small for panes: a summary, as many problems
@@ -102,7 +99,7 @@ fn metric_groups(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
         vec![Span::styled(label, dim), Span::styled(value, cluster.style(slot))]
     };
     // Without a leader, only the number of responding managers is current. The rest is stale.
-    let leaderless = cluster.leaderless();
+    let leaderless = cluster.watcher().leaderless();
     if let Some(managers) = leaderless.filter(|managers| managers.total() > 0) {
         let value = format!("{}/{}", managers.responding.len(), managers.total());
         groups.push(pair("  managers ", value, Slot::Critical));
@@ -217,27 +214,29 @@ fn connection_status(cluster: &Cluster) -> Span<'static> {
         ConnectionState::Connecting { .. } => {
             Span::styled("◌ connecting", cluster.style(Slot::Busy))
         }
-        ConnectionState::Live { .. } if cluster.is_live() => match cluster.unresponsive_list() {
-            Some((list, age)) => {
-                let label = format!("◍ {list} silent {}", text::format_age(age));
-                Span::styled(label, cluster.style(Slot::Warn))
+        ConnectionState::Live { .. } if cluster.is_live() => {
+            match cluster.watcher().unresponsive_list() {
+                Some((list, age)) => {
+                    let label = format!("◍ {list} silent {}", text::format_age(age));
+                    Span::styled(label, cluster.style(Slot::Warn))
+                }
+                None if cluster.model.live().unavailable().has_read_errors() => {
+                    Span::styled("◍ partial data", cluster.style(Slot::Warn))
+                }
+                None => Span::styled("● live", cluster.style(Slot::Ok)),
             }
-            None if cluster.model.live().unavailable().has_read_errors() => {
-                Span::styled("◍ partial data", cluster.style(Slot::Warn))
-            }
-            None => Span::styled("● live", cluster.style(Slot::Ok)),
-        },
+        }
         ConnectionState::Live { .. } => {
-            let age = text::format_age(cluster.data_age());
+            let age = text::format_age(cluster.watcher().data_age());
             Span::styled(format!("◍ silent {age}"), cluster.style(Slot::Warn))
         }
         ConnectionState::Lost { .. } => {
-            let (lost_label, never_connected_label) = match cluster.leaderless() {
+            let (lost_label, never_connected_label) = match cluster.watcher().leaderless() {
                 Some(_) => ("✗ no leader", "✗ no leader"),
                 None => ("✗ lost", "✗ offline"),
             };
             let age = if cluster.connection().last_update.is_some() {
-                format!("{lost_label}, data {} old", text::format_age(cluster.data_age()))
+                format!("{lost_label}, data {} old", text::format_age(cluster.watcher().data_age()))
             } else {
                 never_connected_label.into()
             };
@@ -285,7 +284,7 @@ const MAX_ERROR_ROWS: usize = 3;
 /// Returns the connection error to display and the width available for it on a single line.
 fn connection_error(cluster: &Cluster, retry_label: &str, width: u16) -> Option<(String, usize)> {
     let ConnectionState::Lost { endpoint, .. } = &cluster.connection().state else { return None };
-    let error = cluster.disconnect_reason()?;
+    let error = cluster.watcher().disconnect_reason()?;
     let available = (width as usize).saturating_sub(text::width(retry_label) + 7);
     let error = text::clean(&error);
     // If space is short, drop the endpoint and keep the reason.

@@ -11,7 +11,7 @@ use crate::{
     cluster::{StatePart, Store},
     config::{self, Slot},
     ui::{
-        app::{cluster::Cluster, connection::ConnectionState},
+        app::cluster::Cluster,
         table::{
             Row, Table,
             columns::{Column, TableView},
@@ -20,6 +20,7 @@ use crate::{
         },
         widget::text,
     },
+    watcher::ConnectionState,
 };
 
 /// Draws a pane's border and returns the inner area.
@@ -85,7 +86,7 @@ pub(in crate::ui) fn draw_rows<'a, T: Row, R: 'a>(
     pane: (&'a Table<T>, &[Column<R>], bool),
     object: impl Fn(&'a T) -> Option<&'a R>,
 ) {
-    draw_rows_with_staleness(cluster, frame, inner, pane, cluster.is_stale(), object);
+    draw_rows_with_staleness(cluster, frame, inner, pane, cluster.watcher().is_stale(), object);
 }
 
 /// Like [`draw_rows`], but the caller decides whether the rows are dimmed as stale.

@@ -33,7 +33,7 @@ impl Workspace<'_> {
         match input {
             Input::Key(key) => {
                 self.cluster.notify_activity(now);
-                let dismissed = self.cluster.dismiss_toast();
+                let dismissed = self.cluster.toasts.dismiss(self.cluster.now());
                 if self.popups.is_empty() {
                     self.handle_screen_key(&key, dismissed);
                 } else {

@@ -4,7 +4,8 @@ use crate::{
     action::plan::{Plan, Risk},
     cluster::NodeId,
     session::{ManagerStatus, Reachability},
-    ui::app::{cluster::Cluster, connection::ConnectionState},
+    ui::app::cluster::Cluster,
+    watcher::ConnectionState,
 };
 
 /// Returns true if skep can fail over to `manager`.

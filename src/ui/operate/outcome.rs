@@ -9,9 +9,10 @@ use crate::{
     session::{Command, Outcome, Token},
     text::truncate_message,
     ui::{
-        app::{cluster::Cluster, connection::ConnectionState, workspace::Workspace},
+        app::{cluster::Cluster, workspace::Workspace},
         popup::{Editor, Operate, Popup},
     },
+    watcher::ConnectionState,
 };
 
 /// The minimum interval between attempts to read back an object.

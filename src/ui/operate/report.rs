@@ -11,7 +11,8 @@ use crate::{
         incident::{Incident, LogTails, evidence_tasks, logs_unavailable_reason},
         rank,
     },
-    ui::app::{Effect, cluster::Cluster, connection::ConnectionState},
+    ui::app::{Effect, cluster::Cluster},
+    watcher::ConnectionState,
 };
 
 const SECOND: i64 = 1_000_000_000;
@@ -99,7 +100,7 @@ impl Cluster {
         let connection_status = match &self.connection().state {
             ConnectionState::Live { .. } if self.is_live() => None,
             ConnectionState::Lost { .. } => {
-                self.disconnect_reason().map(|reason| format!("lost: {reason}"))
+                self.watcher().disconnect_reason().map(|reason| format!("lost: {reason}"))
             }
             _ => Some("not responding: this report may be out of date".into()),
         };

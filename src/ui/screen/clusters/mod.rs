@@ -15,11 +15,12 @@ use crate::{
     grant::ClusterNo,
     triage::Severity,
     ui::{
-        app::{Effect, cluster::Cluster, connection::ClusterHealth},
+        app::{Effect, cluster::Cluster},
         input::actions::{ActionKind, KeyContext},
         screen::{Cx, FollowUp, Handled, Screen},
         table::{Row, Table, rows::Rows},
     },
+    watcher::ClusterHealth,
 };
 
 /// The refresh interval when there is no user input. With fifty clusters, updates never stop.

@@ -7,15 +7,8 @@ use crate::{
     session::{Reachability, Transport},
     text::format_elapsed,
     triage::{Severity, Urgency},
-    ui::{
-        app::{
-            cluster::Cluster,
-            connection::{ClusterHealth, ConnectionState},
-        },
-        screen::problems::format,
-        table::Row,
-        widget::text,
-    },
+    ui::{app::cluster::Cluster, screen::problems::format, table::Row, widget::text},
+    watcher::{ClusterHealth, ConnectionState},
 };
 
 /// Maximum number of events shown across all clusters.
@@ -122,7 +115,7 @@ pub(super) fn cluster_row(cluster: &Cluster, current: bool) -> ClusterRow {
     let store = cluster.model.store();
     let count = |severity| cluster.active_problems().filter(|p| p.severity == severity).count();
     let (critical, warnings) = (count(Severity::Critical), count(Severity::Warning));
-    let health = cluster.health();
+    let health = cluster.watcher().health();
     let connection_status = match (&cluster.connection().state, health) {
         (ConnectionState::Connecting { endpoint }, _) => {
             Some(format!("connecting to {endpoint} …"))
@@ -131,9 +124,11 @@ pub(super) fn cluster_row(cluster: &Cluster, current: bool) -> ClusterRow {
             cluster.model.live().unavailable().summary()
         }
         // Strip the endpoint. The column is narrow, and the Managers pane already shows it.
-        (ConnectionState::Lost { endpoint, .. }, _) => cluster.disconnect_reason().map(|reason| {
-            reason.strip_prefix(&format!("{endpoint}: ")).unwrap_or(&reason).to_owned()
-        }),
+        (ConnectionState::Lost { endpoint, .. }, _) => {
+            cluster.watcher().disconnect_reason().map(|reason| {
+                reason.strip_prefix(&format!("{endpoint}: ")).unwrap_or(&reason).to_owned()
+            })
+        }
         _ => None,
     };
     let summary = store.health();
@@ -147,7 +142,7 @@ pub(super) fn cluster_row(cluster: &Cluster, current: bool) -> ClusterRow {
         running: store.running(),
         critical,
         warnings,
-        age: cluster.connection().last_update.map(|_| cluster.data_age()),
+        age: cluster.connection().last_update.map(|_| cluster.watcher().data_age()),
         manager: store.info().manager.to_string(),
         read_only: cluster.is_read_only(),
         production: cluster.settings.production,
@@ -237,7 +232,7 @@ pub(super) fn problem_rows(cluster: &Cluster) -> Vec<ClusterProblem> {
         subject: p.subject.clone(),
     };
     // Quorum loss is already listed as a problem, so don't add a row for the lost connection.
-    let has_quorum_problem = cluster.leaderless().is_some()
+    let has_quorum_problem = cluster.watcher().leaderless().is_some()
         && cluster.active_problems().any(|p| p.rule == "quorum-lost");
     let connection_row = match &cluster.connection().state {
         ConnectionState::Lost { reason, .. } if !has_quorum_problem => Some(ClusterProblem {
@@ -253,7 +248,7 @@ pub(super) fn problem_rows(cluster: &Cluster) -> Vec<ClusterProblem> {
             since: cluster
                 .connection()
                 .last_update
-                .map_or(String::new(), |_| text::format_age(cluster.data_age())),
+                .map_or(String::new(), |_| text::format_age(cluster.watcher().data_age())),
             subject: Subject::Other,
         }),
         _ => None,

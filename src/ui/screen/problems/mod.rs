@@ -12,7 +12,6 @@ use ratatui::{
 use crate::{
     cluster::{Subject, TaskId, Timestamp},
     config::Slot,
-    session::Command,
     triage::{Onset, Problem, Quiet, Severity, incident::evidence_task},
     ui::{
         app::cluster::Cluster,
@@ -210,8 +209,7 @@ impl Problems {
         }
         let now = cluster.model.now;
         let (suppression, message) = next_state(&problem, now);
-        cluster.triage.suppress(&problem, suppression, now);
-        cluster.send_command(Command::StoreMuted(cluster.triage.suppressed()));
+        cluster.model.watcher.suppress(&problem, suppression);
         cluster.show_toast(format!("{}: {message}", problem.object));
     }
 }

@@ -11,10 +11,11 @@ use crate::{
     grant::ClusterNo,
     triage::{Problem, Severity},
     ui::{
-        app::{Effect, cluster::Cluster, connection::ConnectionState},
+        app::{Effect, cluster::Cluster},
         screen::wall::{WallPage, WallSettings},
         widget::text,
     },
+    watcher::ConnectionState,
 };
 
 /// Minimum interval between alerts, unless the new finding is worse than the previous one.
@@ -176,12 +177,12 @@ fn finding(cluster: &Cluster, problem: &Problem, now: Timestamp) -> Finding {
 fn disconnect_finding(cluster: &Cluster, now: Timestamp) -> Option<Finding> {
     let is_lost = matches!(cluster.connection().state, ConnectionState::Lost { .. });
     let is_explained = || {
-        cluster.leaderless().is_some()
+        cluster.watcher().leaderless().is_some()
             || cluster.active_problems().any(|problem| problem.rule == "quorum-lost")
     };
     is_lost.then(|| Finding {
         cluster: cluster.settings.name.clone(),
-        message: format!("lost: {}", cluster.disconnect_reason().unwrap_or_default()),
+        message: format!("lost: {}", cluster.watcher().disconnect_reason().unwrap_or_default()),
         // Rank just below quorum loss.
         impact: 99,
         is_current: !is_explained(),

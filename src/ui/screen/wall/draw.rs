@@ -14,7 +14,7 @@ use crate::{
     config::Slot,
     triage::Severity,
     ui::{
-        app::{cluster::Cluster, connection::ConnectionState},
+        app::cluster::Cluster,
         chrome::{draw_tiny, nodes_ready, services_converged, tasks_running},
         screen::{
             Cx,
@@ -23,6 +23,7 @@ use crate::{
         },
         widget::{big_text, text},
     },
+    watcher::ConnectionState,
 };
 
 /// Maximum number of pages shown as dots. Beyond this, the footer shows a page number instead.
@@ -94,7 +95,7 @@ fn draw_header(wall: &Wall, cx: Cx<'_>, cluster: &Cluster, frame: &mut Frame<'_>
         WallPage::Nodes(_) => "Nodes: tasks running",
         WallPage::Failures(_) => "Failures, last hour",
     };
-    let silent = cluster.unresponsive_list();
+    let silent = cluster.watcher().unresponsive_list();
     let has_gaps = cluster.model.live().unavailable().has_read_errors();
     let (heartbeat, slot) = match (cluster.is_live() && !has_gaps, wall.heartbeat) {
         (true, true) => ("●", Slot::Ok),
@@ -105,7 +106,7 @@ fn draw_header(wall: &Wall, cx: Cx<'_>, cluster: &Cluster, frame: &mut Frame<'_>
         (true, None) if has_gaps => " partial data".to_owned(),
         (true, None) => " live".to_owned(),
         (true, Some((list, age))) => format!(" {list} silent for {}", text::format_age(age)),
-        (false, _) => format!(" silent for {}", text::format_age(cluster.data_age())),
+        (false, _) => format!(" silent for {}", text::format_age(cluster.watcher().data_age())),
     };
     let mut spans = vec![
         Span::styled(heartbeat, cluster.style(slot)),
@@ -162,7 +163,9 @@ fn other_disconnects(wall: &Wall, cx: Cx<'_>) -> Option<(Severity, String)> {
     let others =
         cx.open_clusters().filter(|cluster| wall.page != WallPage::Disconnected(cluster.no));
     let disconnected: Vec<_> = others
-        .filter_map(|cluster| Some((&*cluster.settings.name, cluster.disconnect_reason()?)))
+        .filter_map(|cluster| {
+            Some((&*cluster.settings.name, cluster.watcher().disconnect_reason()?))
+        })
         .collect();
     let message = match disconnected.as_slice() {
         [] => return None,
@@ -201,7 +204,7 @@ fn draw_disconnected(
 ) {
     let (style, reason, retry_label) = match &cluster.connection().state {
         ConnectionState::Lost { reason, retry_at: next, .. } => {
-            let reason = cluster.disconnect_reason().unwrap_or(reason.into());
+            let reason = cluster.watcher().disconnect_reason().unwrap_or(reason.into());
             let wait = cluster.now().nanos_until(*next).max(0) as u64 / 1_000_000_000;
             let retry_label =
                 if wait == 0 { "retrying".into() } else { format!("retry in {wait}s") };
@@ -233,7 +236,7 @@ fn draw_disconnected(
         (cluster.connection().last_update, &cluster.connection().state)
     {
         let store = cluster.model.store();
-        let age = text::format_age(cluster.data_age());
+        let age = text::format_age(cluster.watcher().data_age());
         lines.push(String::new());
         lines.push(format!(
             "{age} ago: nodes {}, services {}, tasks {}",

@@ -14,7 +14,7 @@ use crate::{
     cluster::{Node, Service, ServiceId, StatePart},
     config::Slot,
     ui::{
-        app::{cluster::Cluster, connection::ConnectionState},
+        app::cluster::Cluster,
         chrome::{nodes_ready, services_converged, tasks_running, unavailable_message},
         screen::{
             nodes,
@@ -27,6 +27,7 @@ use crate::{
         },
         widget::{bar::bar, big_text, text},
     },
+    watcher::ConnectionState,
 };
 
 /// Maximum number of large tiles on a page.
@@ -255,7 +256,7 @@ pub(in crate::ui) fn draw_nodes(cluster: &Cluster, frame: &mut Frame<'_>, area: 
 
 /// Draws one block per cluster, worst first.
 pub(in crate::ui) fn draw_clusters(mut open: Vec<&Cluster>, frame: &mut Frame<'_>, area: Rect) {
-    open.sort_by_cached_key(|cluster| cluster.health());
+    open.sort_by_cached_key(|cluster| cluster.watcher().health());
     let height = (area.height / open.len().max(1) as u16).clamp(1, 9);
     for (index, cluster) in open.iter().enumerate() {
         let y = area.y + index as u16 * height;
@@ -275,12 +276,14 @@ fn draw_cluster(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         (ConnectionState::Lost { .. }, _) => (
             "✗",
             Slot::Banner,
-            format!("lost: {}", cluster.disconnect_reason().unwrap_or_default()),
+            format!("lost: {}", cluster.watcher().disconnect_reason().unwrap_or_default()),
         ),
         (ConnectionState::Connecting { .. }, _) => ("◌", Slot::Busy, "connecting".to_owned()),
-        _ if !cluster.is_live() => {
-            ("◍", Slot::Warn, format!("silent for {}", text::format_age(cluster.data_age())))
-        }
+        _ if !cluster.is_live() => (
+            "◍",
+            Slot::Warn,
+            format!("silent for {}", text::format_age(cluster.watcher().data_age())),
+        ),
         (_, Some(p)) => (format::glyph(p.severity), format::slot(p.severity), p.message.clone()),
         _ => match store.unavailable().essential_summary() {
             Some(unknown) => ("?", Slot::Warn, unknown),

@@ -16,11 +16,12 @@ use crate::{
     cluster::{Subject, Timestamp},
     grant::ClusterNo,
     ui::{
-        app::{Effect, cluster::Cluster, connection::ConnectionState},
+        app::{Effect, cluster::Cluster},
         input::actions::{ActionKind, KeyContext},
         screen::{Cx, Handled, Screen, wall::alarm::Alarms},
         table::rows::Rows,
     },
+    watcher::ConnectionState,
 };
 
 /// The number of page intervals for which a new critical finding stays on screen.

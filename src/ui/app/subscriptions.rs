@@ -1,0 +1,60 @@
+//! Tells a session what is on screen, and avoids repeating what the session already knows.
+
+use std::time::Duration;
+
+use crate::{
+    cluster::{NodeId, ServiceId, Timestamp},
+    session::Command,
+};
+
+/// Minimum interval between user activity notifications to the session.
+const ACTIVITY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// What the session was last asked to watch. Each method returns a command only if one is needed.
+#[derive(Default)]
+pub(super) struct Subscriptions {
+    services: Vec<ServiceId>,
+    nodes: Vec<NodeId>,
+    container_node: Option<NodeId>,
+    /// When the session was last notified of user activity.
+    last_activity: Option<Timestamp>,
+}
+
+impl Subscriptions {
+    /// Sets the services to poll more often.
+    pub fn set_services(&mut self, mut ids: Vec<ServiceId>) -> Option<Command> {
+        ids.sort();
+        ids.dedup();
+        update(&mut self.services, ids).map(Command::Watch)
+    }
+
+    /// Sets the nodes to stay connected to.
+    pub fn set_nodes(&mut self, mut ids: Vec<NodeId>) -> Option<Command> {
+        ids.retain(|node| !node.as_str().is_empty());
+        ids.sort();
+        ids.dedup();
+        update(&mut self.nodes, ids).map(Command::WatchNodes)
+    }
+
+    /// Sets the node whose containers are listed.
+    pub fn set_container_node(&mut self, node: Option<NodeId>) -> Option<Command> {
+        update(&mut self.container_node, node).map(Command::Containers)
+    }
+
+    /// Records user activity. Notifications are throttled, because keys can arrive in bursts.
+    pub fn record_activity(&mut self, now: Timestamp) -> Option<Command> {
+        let is_due = self.last_activity.is_none_or(|at| at.age(now) >= ACTIVITY_INTERVAL);
+        is_due.then(|| {
+            self.last_activity = Some(now);
+            Command::UserActive
+        })
+    }
+}
+
+/// Stores `new` in `current`, and returns it if the two differed.
+fn update<T: Clone + PartialEq>(current: &mut T, new: T) -> Option<T> {
+    (*current != new).then(|| {
+        current.clone_from(&new);
+        new
+    })
+}

@@ -1,0 +1,120 @@
+//! Tests the watcher without a UI: session events and clock ticks in, problems and commands out.
+
+use std::time::Duration;
+
+use skep::{
+    cluster::{ClusterInfo, Delta},
+    session::{Command, ConnectionStatus, Event, Generation},
+    triage::{Quiet, Thresholds},
+    watcher::{ClusterHealth, Notification, Watcher},
+};
+
+use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
+
+fn healthy_cluster() -> Cluster {
+    cluster().manager("m1").manager("m2").manager("m3").node("w1").node("w2")
+}
+
+fn cluster_with_a_down_node() -> Cluster {
+    healthy_cluster().down("w1", "heartbeat failure")
+}
+
+fn connect(watcher: &mut Watcher, generation: u64, endpoint: &str) -> Option<Notification> {
+    let status =
+        ConnectionStatus::Live { endpoint: endpoint.into(), skew: 0, round_trip: Duration::ZERO };
+    watcher.handle_event(Event::Connection(Generation(generation), status))
+}
+
+fn send_state(watcher: &mut Watcher, generation: u64, cluster: &Cluster) {
+    let mut deltas = vec![Delta::Cluster(cluster.info())];
+    deltas.extend(cluster.deltas(generation));
+    watcher.handle_event(Event::Update(Generation(generation), deltas, watcher.manager_now()));
+    watcher.update_problems();
+}
+
+fn watcher_of(cluster: &Cluster) -> Watcher {
+    let mut watcher = Watcher::new("m1".into(), Thresholds::default(), NOW);
+    assert_eq!(watcher.health(), ClusterHealth::Connecting);
+    connect(&mut watcher, 1, "m1");
+    send_state(&mut watcher, 1, cluster);
+    watcher
+}
+
+fn active_rules(watcher: &Watcher) -> Vec<&'static str> {
+    watcher.active_problems().map(|problem| problem.rule).collect()
+}
+
+#[test]
+fn problem_opens_and_resolves_as_updates_arrive() {
+    let mut watcher = watcher_of(&cluster_with_a_down_node());
+    assert_eq!(active_rules(&watcher), ["node-down"]);
+    watcher.set_now(ago(-2));
+    send_state(&mut watcher, 2, &healthy_cluster());
+    let node_down = watcher.problems().iter().find(|problem| problem.rule == "node-down");
+    assert_eq!(node_down.and_then(|problem| problem.resolved_at), Some(ago(-2)));
+}
+
+#[test]
+fn data_is_stale_until_the_next_update() {
+    let mut watcher = watcher_of(&healthy_cluster());
+    assert!(watcher.is_live());
+    watcher.set_now(ago(-10));
+    assert_eq!(watcher.data_age(), Duration::from_secs(10));
+    assert_eq!(watcher.health(), ClusterHealth::Stale);
+    watcher.handle_event(Event::Update(Generation(1), Vec::new(), ago(-10)));
+    assert!(watcher.is_live());
+}
+
+#[test]
+fn connection_stays_lost_while_reconnecting() {
+    let mut watcher = watcher_of(&healthy_cluster());
+    let (endpoint, reason, retry_in) = ("m1".to_owned(), "gone".to_owned(), Duration::ZERO);
+    let lost = ConnectionStatus::Lost { endpoint, reason, retry_in, leaderless: None };
+    watcher.handle_event(Event::Connection(Generation(1), lost));
+    let connecting = ConnectionStatus::Connecting { endpoint: "m1".into() };
+    watcher.handle_event(Event::Connection(Generation(2), connecting));
+    assert_eq!(watcher.health(), ClusterHealth::Lost);
+    assert_eq!(watcher.disconnect_reason().as_deref(), Some("gone"));
+}
+
+#[test]
+fn updates_from_before_a_failover_are_ignored() {
+    let mut watcher = watcher_of(&healthy_cluster());
+    let notification = connect(&mut watcher, 2, "m2");
+    assert!(matches!(notification, Some(Notification::Connected { is_failover: true, .. })));
+    send_state(&mut watcher, 1, &healthy_cluster().node("w3"));
+    assert_eq!(watcher.store().nodes().len(), 5);
+}
+
+#[test]
+fn different_swarm_id_is_reported() {
+    let mut watcher = watcher_of(&healthy_cluster());
+    let info = ClusterInfo { id: "another".into(), ..healthy_cluster().info() };
+    let update = Event::Update(Generation(1), vec![Delta::Cluster(info)], NOW);
+    assert!(matches!(watcher.handle_event(update), Some(Notification::SwarmChanged)));
+}
+
+#[test]
+fn acknowledgment_survives_a_restart() {
+    let mut watcher = watcher_of(&cluster_with_a_down_node());
+    let problem = watcher.active_problems().next().unwrap().clone();
+    watcher.suppress(&problem, Some(Quiet::Acknowledged));
+    let stored = watcher.take_commands().into_iter().find_map(|command| match command {
+        Command::StoreMuted(suppressed) => Some(suppressed),
+        _ => None,
+    });
+    let mut restarted = watcher_of(&cluster_with_a_down_node());
+    restarted.handle_event(Event::History(Vec::new(), stored.unwrap()));
+    restarted.update_problems();
+    assert!(active_rules(&restarted).is_empty());
+}
+
+#[test]
+fn loaded_store_has_the_same_problems_as_a_session() {
+    let cluster = cluster_with_a_down_node();
+    let mut watcher =
+        Watcher::with_store(cluster.store(), "m1".into(), Thresholds::default(), NOW, 5_000);
+    watcher.evaluate_all();
+    assert_eq!(watcher.manager_now(), NOW);
+    assert_eq!(active_rules(&watcher), active_rules(&watcher_of(&cluster)));
+}
