@@ -1,10 +1,11 @@
 //! `skep check`: a one-shot health check that follows the monitoring plugin conventions.
 
+use anyhow::{Context, Result};
 use serde_json::json;
 
 use super::{
     ClusterSnapshot,
-    error::{CommandError, UNKNOWN, USAGE, error_with_code},
+    error::{UNKNOWN, USAGE, WithExitCode},
     output::{print, print_notices},
     read_swarms::read_swarms,
 };
@@ -22,9 +23,9 @@ pub(super) async fn run(
     json: bool,
     only: &[String],
     ignore: &[String],
-) -> Result<u8, CommandError> {
+) -> Result<u8> {
     for id in only.iter().chain(ignore) {
-        rule(id).ok_or_else(|| error_with_code(USAGE)(format!("unknown rule '{id}'")))?;
+        rule(id).with_context(|| format!("unknown rule '{id}'")).exit_code(USAGE)?;
     }
     thresholds.ignore.extend(ignore.iter().cloned());
     let result = read_swarms(choice.clusters, &thresholds, None).await;
@@ -36,7 +37,7 @@ pub(super) async fn run(
     snapshots.extend(choice.notices.into_iter().map(Err));
     let (verdict, text) = check(&snapshots, json);
     // If the verdict can't be printed, the status is UNKNOWN.
-    print(&text).map_err(|error| CommandError { code: UNKNOWN, ..error })?;
+    print(&text).exit_code(UNKNOWN)?;
     Ok(verdict.code())
 }
 

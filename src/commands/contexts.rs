@@ -1,6 +1,8 @@
 //! `skep contexts`: lists the available contexts and clusters, and whether each one responds.
 
-use super::{error::CommandError, output::print, table::format_columns};
+use anyhow::Result;
+
+use super::{output::print, table::format_columns};
 use crate::{
     config::ConfigFile,
     connect::{Connector, DockerDir, Endpoint, choose},
@@ -12,7 +14,7 @@ pub(super) async fn run(
     file: &ConfigFile,
     docker: &DockerDir,
     env: impl Fn(&str) -> Option<String>,
-) -> Result<u8, CommandError> {
+) -> Result<u8> {
     print(&contexts_text(&probe_contexts(file, docker, env).await)).map(|()| 0)
 }
 

@@ -1,10 +1,12 @@
 //! `skep demo-serve`: serves the simulated Swarm on a socket, for docker and other clients.
 
-use super::error::{CommandError, FAILED, USAGE, error_with_code};
+use anyhow::{Error, Result};
+
+use super::error::{USAGE, WithExitCode};
 use crate::{cli::CliCommand, demo};
 
 /// Runs the server until the process is stopped.
-pub(super) async fn run(command: &CliCommand) -> Result<u8, CommandError> {
+pub(super) async fn run(command: &CliCommand) -> Result<u8> {
     let CliCommand::DemoServe {
         socket,
         scenario,
@@ -33,7 +35,7 @@ pub(super) async fn run(command: &CliCommand) -> Result<u8, CommandError> {
             churn: churn.unwrap_or(0.0),
         }
     });
-    let faults = demo::Faults::parse(faults).map_err(error_with_code(USAGE))?;
+    let faults = demo::Faults::parse(faults).map_err(Error::msg).exit_code(USAGE)?;
     let options = demo::Options { scenario: scenario.clone(), size, seed: *seed, faults };
-    demo::serve(socket, options).await.map(|()| 0).map_err(error_with_code(FAILED))
+    demo::serve(socket, options).await.map(|()| 0).map_err(Error::msg)
 }

@@ -6,11 +6,12 @@ use std::{
     time::Duration,
 };
 
+use anyhow::{Result, anyhow};
 use regex::{Regex, RegexBuilder};
 use serde_json::json;
 
 use super::{
-    error::{CommandError, FAILED, error_with_code},
+    error::FAILED,
     output::{check_write, flush_stdout, print_notices},
     read_swarms::check_all_ready,
 };
@@ -27,7 +28,7 @@ pub(super) async fn run(
     choice: ClusterSelection,
     query: LogQuery,
     mut printer: LogPrinter,
-) -> Result<u8, CommandError> {
+) -> Result<u8> {
     let endpoints: Vec<Endpoint> = choice.clusters.into_iter().flat_map(|c| c.endpoints).collect();
     let mut reason = choice.notices.join("; ");
     let follow = query.follow;
@@ -90,7 +91,7 @@ pub(super) async fn run(
             Err(error) => reason = error.to_string(),
         }
     }
-    Err(error_with_code(FAILED)(reason))
+    Err(anyhow!(reason))
 }
 
 /// Prints log lines from several tasks in timestamp order.
@@ -113,17 +114,12 @@ impl LogPrinter {
     ///
     /// # Errors
     /// Fails if `grep` is not a valid regular expression.
-    pub fn new(
-        grep: Option<&str>,
-        json: bool,
-        timestamps: bool,
-        terminal: bool,
-    ) -> Result<Self, String> {
+    pub fn new(grep: Option<&str>, json: bool, timestamps: bool, terminal: bool) -> Result<Self> {
         let build = |pattern: &str| {
             let ignore_case = !pattern.chars().any(char::is_uppercase);
             RegexBuilder::new(pattern).case_insensitive(ignore_case).build().map_err(|e| {
                 let reason = e.to_string();
-                format!("--grep: {}", reason.lines().last().unwrap_or_default().trim())
+                anyhow!("--grep: {}", reason.lines().last().unwrap_or_default().trim())
             })
         };
         let grep = grep.map(build).transpose()?;

@@ -24,10 +24,11 @@ mod tui;
 
 use std::{io::IsTerminal, path::Path, time::Duration};
 
+use anyhow::{Context, Error, Result, anyhow};
 use clap::CommandFactory;
 
-use self::error::{CommandError, FAILED, USAGE, error_with_code};
-use self::output::{install_panic_hook, log_to_file, print, print_notices};
+use self::error::{USAGE, WithExitCode};
+use self::output::{install_panic_hook, log_to_file, print, print_error, print_notices};
 pub use self::{
     check::{Verdict, check},
     cluster_snapshot::ClusterSnapshot,
@@ -56,19 +57,13 @@ use crate::{
 pub fn run(cli: Cli) -> u8 {
     install_panic_hook();
     state::prepare_file_access();
-    match run_offline_command(&cli)
+    run_offline_command(&cli)
         .and_then(|code| code.map_or_else(|| run_cluster_command(cli), Ok))
-    {
-        Ok(code) => code,
-        Err(CommandError { lines, code }) => {
-            print_notices(&lines);
-            code
-        }
-    }
+        .unwrap_or_else(|error| print_error(&error))
 }
 
 /// Runs the command if it needs neither the config file nor an engine. Returns `None` otherwise.
-fn run_offline_command(cli: &Cli) -> Result<Option<u8>, CommandError> {
+fn run_offline_command(cli: &Cli) -> Result<Option<u8>> {
     let text = match &cli.command {
         Some(CliCommand::Completions { shell }) => {
             // Generate into a buffer, because `clap_complete` panics on write errors.
@@ -79,12 +74,11 @@ fn run_offline_command(cli: &Cli) -> Result<Option<u8>, CommandError> {
         Some(CliCommand::Man) => {
             let mut page = Vec::new();
             let man = clap_mangen::Man::new(Cli::command());
-            man.render(&mut page).map_err(|e| error_with_code(FAILED)(e.to_string()))?;
+            man.render(&mut page).context("can't render the man page")?;
             String::from_utf8_lossy(&page).into_owned()
         }
         Some(CliCommand::Config { path: true, .. }) => {
-            let path = default_path()
-                .ok_or_else(|| error_with_code(FAILED)("no home directory".into()))?;
+            let path = default_path().context("no home directory")?;
             format!("{}\n", path.display())
         }
         Some(CliCommand::Config { .. }) => EXAMPLE_CONFIG.to_owned(),
@@ -94,16 +88,15 @@ fn run_offline_command(cli: &Cli) -> Result<Option<u8>, CommandError> {
     print(&text).map(|()| Some(0))
 }
 
-fn run_cluster_command(cli: Cli) -> Result<u8, CommandError> {
-    let file = ConfigFile::load(cli.config.as_deref())
-        .map_err(|e| error_with_code(USAGE)(e.to_string()))?;
+fn run_cluster_command(cli: Cli) -> Result<u8> {
+    let file = ConfigFile::load(cli.config.as_deref()).exit_code(USAGE)?;
     let _log = log_to_file(&cli.log_level);
     crate::recorder::clean_up_stale_recordings();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build()
-        .map_err(|e| error_with_code(FAILED)(e.to_string()))?;
+        .context("can't start the async runtime")?;
     let code = runtime.block_on(dispatch(cli, file));
     // Don't wait for streams that are blocked on an unresponsive engine.
     runtime.shutdown_timeout(Duration::from_millis(200));
@@ -113,7 +106,7 @@ fn run_cluster_command(cli: Cli) -> Result<u8, CommandError> {
     code
 }
 
-async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8, CommandError> {
+async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
     let env = |name: &str| std::env::var(name).ok();
     let docker = DockerDir::find(env);
     if let Some(serve @ CliCommand::DemoServe { .. }) = &cli.command {
@@ -134,17 +127,17 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8, CommandError> {
     let (mut choice, demo) = match &cli.demo {
         None => {
             let choice = choose(&cli.hosts, &cli.contexts, &file, &docker, env);
-            (choice.map_err(|e| error_with_code(USAGE)(e.to_string()))?, None)
+            (choice.exit_code(USAGE)?, None)
         }
         Some(scenario) => {
-            let demo = demo::start(scenario).await.map_err(error_with_code(USAGE))?;
+            let demo = demo::start(scenario).await.map_err(Error::msg).exit_code(USAGE)?;
             let endpoints = vec![Endpoint::Unix(demo.socket().to_owned())];
             let clusters = vec![ClusterTarget { endpoints, ..ClusterTarget::default() }];
             (ClusterSelection { clusters, ..ClusterSelection::default() }, Some(demo))
         }
     };
     if choice.clusters.is_empty() {
-        return Err(error_with_code(USAGE)(choice.notices.join("; ")));
+        return Err(anyhow!(choice.notices.join("; "))).exit_code(USAGE);
     }
     // In demo mode, don't offer the real clusters that are configured on this machine.
     let mut unopened =
@@ -161,27 +154,16 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8, CommandError> {
         Some(CliCommand::Logs { services, since, tail, grep, follow, json, timestamps }) => {
             let query = LogQuery {
                 services: services.clone(),
-                since: since
-                    .as_deref()
-                    .map(parse_since)
-                    .transpose()
-                    .map_err(error_with_code(USAGE))?,
-                tail: match tail.as_str() {
-                    "all" => None,
-                    n => Some(n.parse().map_err(|_| {
-                        error_with_code(USAGE)(format!(
-                            "invalid --tail value '{n}'. Use a number or 'all'."
-                        ))
-                    })?),
-                },
+                since: since.as_deref().map(parse_since).transpose()?,
+                tail: parse_tail(tail)?,
                 follow: *follow,
             };
             let on_terminal = std::io::stdout().is_terminal();
             let printer = LogPrinter::new(grep.as_deref(), *json, *timestamps, on_terminal);
-            logs::run(choice, query, printer.map_err(error_with_code(USAGE))?).await
+            logs::run(choice, query, printer.exit_code(USAGE)?).await
         }
         Some(CliCommand::Report { since, out }) => {
-            let since = parse_since(since).map_err(error_with_code(USAGE))?;
+            let since = parse_since(since)?;
             report::run(choice, &thresholds, history(&file, demo.as_ref()), since, out.as_deref())
                 .await
         }
@@ -200,11 +182,22 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8, CommandError> {
 }
 
 /// Parses a `--since` value, which is either a timestamp or a duration before now.
-fn parse_since(text: &str) -> Result<Since, String> {
-    let at = Timestamp::parse(text).map(Since::At);
-    at.or_else(|| parse_ago(text).map(Since::Ago)).ok_or_else(|| {
-        format!("invalid --since value '{text}'. Examples: 90s, 15m, 2h, 2026-11-21T14:03:12Z")
-    })
+fn parse_since(text: &str) -> Result<Since> {
+    let since = Timestamp::parse(text).map(Since::At).or_else(|| parse_ago(text).map(Since::Ago));
+    since
+        .with_context(|| {
+            format!("invalid --since value '{text}'. Examples: 90s, 15m, 2h, 2026-11-21T14:03:12Z")
+        })
+        .exit_code(USAGE)
+}
+
+/// Parses a `--tail` value. Returns `None` for `all`.
+fn parse_tail<T: std::str::FromStr>(text: &str) -> Result<Option<T>> {
+    if text == "all" {
+        return Ok(None);
+    }
+    let invalid = |_| anyhow!("invalid --tail value '{text}'. Use a number or 'all'.");
+    text.parse().map(Some).map_err(invalid).exit_code(USAGE)
 }
 
 /// Returns the locations of the persistent history. A demo's history is temporary, because its

@@ -7,6 +7,7 @@ use std::{
     path::Path,
 };
 
+use anyhow::{Context, Result};
 use clap::{Parser, error::ErrorKind};
 use rustix::fs::{OFlags, fcntl_getfl};
 use tracing_appender::non_blocking::{NonBlocking, WorkerGuard};
@@ -17,7 +18,7 @@ use tracing_subscriber::{
 use unicode_width::UnicodeWidthStr;
 
 use super::{
-    error::{CommandError, FAILED, USAGE, error_with_code},
+    error::{USAGE, exit_code_of},
     read_swarms::now,
 };
 use crate::{
@@ -28,7 +29,7 @@ use crate::{
 };
 
 /// Prints a command's output to stdout. Fails if the output can't be written.
-pub(super) fn print(text: &str) -> Result<(), CommandError> {
+pub(super) fn print(text: &str) -> Result<()> {
     let mut out = io::stdout();
     // Sanitize again as a last line of defense, although callers have already done so. Piped output
     // is left unchanged, so that paths stay exact.
@@ -41,7 +42,7 @@ pub(super) fn print(text: &str) -> Result<(), CommandError> {
 }
 
 /// Prints prose. On a terminal, long lines are word-wrapped with a hanging indent.
-pub(super) fn print_wrapped(text: &str) -> Result<(), CommandError> {
+pub(super) fn print_wrapped(text: &str) -> Result<()> {
     let width = if io::stdout().is_terminal() { crossterm::terminal::size().ok() } else { None };
     // A terminal with an unknown size reports 0 columns.
     let width = width.filter(|(columns, _)| *columns > 0);
@@ -70,10 +71,10 @@ fn wrap(text: &str, columns: usize) -> String {
 
 /// Checks the result of writing to stdout. A broken pipe is not an error, because `head` and
 /// `grep -q` close the pipe on purpose.
-pub(super) fn check_write(result: io::Result<()>) -> Result<(), CommandError> {
+pub(super) fn check_write(result: io::Result<()>) -> Result<()> {
     match result {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(error_with_code(FAILED)(format!("can't write to stdout: {error}")))
+            Err(error).context("can't write to stdout")
         }
         _ => Ok(()),
     }
@@ -93,6 +94,12 @@ pub(super) fn print_notices(notices: &[String]) {
     }
 }
 
+/// Prints an error and its causes to stderr on one line, and returns the error's exit code.
+pub(super) fn print_error(error: &anyhow::Error) -> u8 {
+    print_notices(&[format!("{error:#}")]);
+    exit_code_of(error)
+}
+
 /// Prints a usage error, or the requested help or version, and returns the exit code.
 pub fn print_usage(error: &clap::Error) -> u8 {
     let printed = print_sanitized(error);
@@ -101,10 +108,7 @@ pub fn print_usage(error: &clap::Error) -> u8 {
     }
     match check_write(printed.and_then(|()| flush_stdout())) {
         Ok(()) => 0,
-        Err(CommandError { lines, code }) => {
-            print_notices(&lines);
-            code
-        }
+        Err(error) => print_error(&error),
     }
 }
 

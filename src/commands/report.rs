@@ -2,8 +2,10 @@
 
 use std::path::Path;
 
+use anyhow::{Context, Result};
+
 use super::{
-    error::{CommandError, FAILED, UNKNOWN, error_with_code},
+    error::UNKNOWN,
     output::{print, print_notices, write_new_file},
     read_swarms::read_swarms,
 };
@@ -25,7 +27,7 @@ pub(super) async fn run(
     history: History,
     since: Since,
     out: Option<&Path>,
-) -> Result<u8, CommandError> {
+) -> Result<u8> {
     let mut text = String::new();
     let mut missing = choice.notices;
     let result = read_swarms(choice.clusters, thresholds, Some(history)).await;
@@ -55,8 +57,7 @@ pub(super) async fn run(
         _ if text.is_empty() => {}
         None => print(&text)?,
         Some(path) => {
-            write_new_file(path, &text)
-                .map_err(|e| error_with_code(FAILED)(format!("{}: {e}", path.display())))?;
+            write_new_file(path, &text).with_context(|| path.display().to_string())?;
         }
     }
     Ok(if missing.is_empty() { 0 } else { UNKNOWN })

@@ -2,8 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
+use anyhow::{Context, Error, Result, anyhow, bail};
+
 use super::{
-    error::{CommandError, FAILED, USAGE, error_with_code},
+    error::{FAILED, USAGE, WithExitCode},
     exec::terminate_shells,
     history,
     log_in::log_in,
@@ -71,35 +73,33 @@ pub(super) struct UiSettings<'w> {
 ///
 /// # Errors
 /// Fails if a setting is invalid.
-pub(super) fn ui_settings<'w>(
-    cli: &'w Cli,
-    file: &'w ConfigFile,
-) -> Result<UiSettings<'w>, CommandError> {
-    let keymap = keymap(&file.keys).map_err(|(message, reason)| {
-        error_with_code(USAGE)(format!(
-            "config {}, line {message}: keys: {reason}",
-            config_name(cli)
-        ))
-    })?;
+pub(super) fn ui_settings<'w>(cli: &'w Cli, file: &'w ConfigFile) -> Result<UiSettings<'w>> {
+    let keymap = keymap(&file.keys)
+        .map_err(|(line, reason)| {
+            anyhow!("config {}, line {line}: keys: {reason}", config_name(cli))
+        })
+        .exit_code(USAGE)?;
     let view_name = cli.view.as_deref().or(file.view.as_deref()).unwrap_or("overview");
     let show_clusters = view_name.eq_ignore_ascii_case("clusters");
-    let view = View::from_name(view_name).or(show_clusters.then_some(View::Overview)).ok_or_else(
-        || {
+    let view = View::from_name(view_name)
+        .or(show_clusters.then_some(View::Overview))
+        .with_context(|| {
             let names = View::ALL.iter().map(|v| v.kind().id).collect::<Vec<_>>().join(", ");
-            error_with_code(USAGE)(format!(
-                "unknown view '{view_name}'. Available views: {names}, clusters"
-            ))
-        },
-    )?;
+            format!("unknown view '{view_name}'. Available views: {names}, clusters")
+        })
+        .exit_code(USAGE)?;
     let theme = cli.theme.as_deref().or(file.theme.as_deref());
     let depth = ColorDepth::detect();
     let colors = TerminalColors { depth, dark: None };
-    Themes::load(themes_dir().as_deref(), colors).get(theme).map_err(error_with_code(USAGE))?;
+    Themes::load(themes_dir().as_deref(), colors)
+        .get(theme)
+        .map_err(Error::msg)
+        .exit_code(USAGE)?;
     let low_bandwidth = cli.low_bandwidth || file.low_bandwidth;
     let percent = cli.budget.or(file.budget).unwrap_or(Budget::DEFAULT_SHARE * 100.0);
     if !(0.1..=50.0).contains(&percent) {
-        let message = format!("invalid budget {percent}. Use a percentage from 0.1 to 50.");
-        return Err(error_with_code(USAGE)(message));
+        let error = anyhow!("invalid budget {percent}. Use a percentage from 0.1 to 50.");
+        return Err(error).exit_code(USAGE);
     }
     let budget = Budget::new(percent / 100.0, low_bandwidth);
     Ok(UiSettings { keymap, view, show_clusters, theme, depth, low_bandwidth, budget })
@@ -112,16 +112,16 @@ pub(super) async fn run(
     (choice, unopened): (ClusterSelection, Vec<UnopenedCluster>),
     demo: Option<&demo::Demo>,
     settings: UiSettings<'_>,
-) -> Result<u8, CommandError> {
+) -> Result<u8> {
     let UiSettings { keymap, view, show_clusters, theme: wanted, depth, low_bandwidth, budget } =
         settings;
     let load_themes = |dark| Themes::load(themes_dir().as_deref(), TerminalColors { depth, dark });
     let on_terminal = ui::is_terminal();
     // Invalid settings have been reported by now, since they can be fixed without a terminal.
     if !on_terminal {
-        let entry =
-            "stdout is not a terminal. In scripts, use 'skep snapshot [--json]' or 'skep check'.";
-        return Err(error_with_code(FAILED)(entry.into()));
+        bail!(
+            "stdout is not a terminal. In scripts, use 'skep snapshot [--json]' or 'skep check'."
+        );
     }
     let ascii = cli.ascii || file.ascii || !ui::is_utf8(|name| std::env::var(name).ok());
     let mut notices = choice.notices;
@@ -206,11 +206,10 @@ pub(super) async fn run(
     let mut sessions = Sessions::start(sessions, deferred);
     // Query the terminal's background color while waiting for the engines. The terminal is in raw
     // mode during the query, so a signal must not exit skep until it completes or times out.
-    let mut signals =
-        ui::ExitSignals::new().map_err(|error| error_with_code(FAILED)(error.to_string()))?;
+    let mut signals = ui::ExitSignals::new()?;
     tokio::select! {
         code = signals.next() => return Ok(code),
-        waited = ui::foreground() => waited.map_err(|error| error_with_code(FAILED)(error.to_string()))?,
+        waited = ui::foreground() => waited?,
     }
     let mut dark =
         tokio::task::spawn_blocking(move || (depth > ColorDepth::Mono).then(ui::is_dark).flatten());
@@ -228,8 +227,12 @@ pub(super) async fn run(
         }
     };
     let themes = load_themes(dark.ok().flatten());
-    first.map_err(unreachable_error)?;
-    let theme = themes.get(wanted).map_err(error_with_code(USAGE))?;
+    if let Err(errors) = first {
+        print_notices(&errors);
+        print_notices(&["to try skep without a Swarm, run 'skep --demo'".into()]);
+        return Ok(FAILED);
+    }
+    let theme = themes.get(wanted).map_err(Error::msg).exit_code(USAGE)?;
     let log_keys = file.log_keys.clone();
     let thresholds = file.triage.thresholds();
     let opening = StartupOptions {
@@ -261,17 +264,11 @@ pub(super) async fn run(
     let (shells, shell_events) = sessions.shutdown();
     terminate_shells(shells, shell_events, TERMINATE_TIMEOUT).await;
     match outcome {
-        Ok(ExitReason::WriteFailed(reason)) => Err(error_with_code(FAILED)(reason)),
+        Ok(ExitReason::WriteFailed(reason)) => Err(anyhow!(reason)),
         Ok(ExitReason::Quit) => Ok(0),
         Ok(ExitReason::Signal) => Ok(signals.failure_exit_code().unwrap_or(0)),
-        Err(error) => Err(error_with_code(FAILED)(format!("terminal error: {error}"))),
+        Err(error) => Err(error).context("terminal error"),
     }
-}
-
-/// Returns the error for when no engine is usable, with a hint about demo mode.
-fn unreachable_error(mut lines: Vec<String>) -> CommandError {
-    lines.push("to try skep without a Swarm, run 'skep --demo'".into());
-    CommandError { lines, code: FAILED }
 }
 
 /// Returns the config file's path for use in error messages.

@@ -32,7 +32,9 @@ fn plan(grant: &ShellGrant) -> ShellPlan {
 #[test]
 fn task_is_found_by_any_name_that_docker_prints() {
     let store = store();
-    let resolve = |name: &str| find_task(&store, name).map(|task| store.task_name(task));
+    let resolve = |name: &str| {
+        find_task(&store, name).map(|task| store.task_name(task)).map_err(|e| e.to_string())
+    };
     assert_eq!(resolve("web.2"), Ok("web.2".into()));
     let id = find_task(&store, "web.2").unwrap().id.clone();
     for name in [format!("web.2.{id}"), id.to_string()] {

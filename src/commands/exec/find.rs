@@ -5,12 +5,28 @@ use crate::cluster::{Store, Task, TaskState};
 /// The maximum number of candidates listed when a name is ambiguous.
 const MAX_CANDIDATES: usize = 8;
 
+/// A query that does not identify one task.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FindTaskError {
+    #[error("no such task: {0}")]
+    NotFound(String),
+    #[error("'{query}' is ambiguous. Specify one of: {}", list_candidates(.candidates))]
+    Ambiguous { query: String, candidates: Vec<String> },
+}
+
+fn list_candidates(candidates: &[String]) -> String {
+    match candidates.split_at(candidates.len().min(MAX_CANDIDATES)) {
+        (listed, []) => listed.join(", "),
+        (listed, rest) => format!("{} and {} more", listed.join(", "), rest.len()),
+    }
+}
+
 /// Finds the task that `query` refers to. Tries the task name as Docker prints it, then the
 /// service name, then a prefix of the task or container ID. Running tasks take precedence.
 ///
 /// # Errors
 /// Fails if no task matches, or if several running tasks do.
-pub fn find_task<'s>(store: &'s Store, query: &str) -> Result<&'s Task, String> {
+pub fn find_task<'s>(store: &'s Store, query: &str) -> Result<&'s Task, FindTaskError> {
     let by_name: Vec<&Task> =
         store.tasks().filter(|task| matches_name(store, task, query)).collect();
     let by_service = || -> Vec<&Task> {
@@ -41,15 +57,12 @@ pub fn find_task<'s>(store: &'s Store, query: &str) -> Result<&'s Task, String> 
         found.truncate(1);
     }
     match found.as_slice() {
-        [] => Err(format!("no such task: {query}")),
+        [] => Err(FindTaskError::NotFound(query.to_owned())),
         [task] => Ok(task),
         candidates => {
             let mut names: Vec<String> = candidates.iter().map(|task| label(store, task)).collect();
             names.sort();
-            let more = names.len().saturating_sub(MAX_CANDIDATES);
-            names.truncate(MAX_CANDIDATES);
-            let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-            Err(format!("'{query}' is ambiguous. Specify one of: {}{more}", names.join(", ")))
+            Err(FindTaskError::Ambiguous { query: query.to_owned(), candidates: names })
         }
     }
 }

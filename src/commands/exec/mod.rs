@@ -8,13 +8,14 @@ use std::{
     time::Duration,
 };
 
+use anyhow::{Context, Error, Result, anyhow, bail};
 use tokio::sync::mpsc;
 
 pub use self::find::find_task;
 use self::shell_cleanup::print_shell_events;
 pub(super) use self::shell_cleanup::terminate_shells;
 use super::{
-    error::{CommandError, FAILED, NOT_STARTED, READ_ONLY, UNREACHABLE, error_with_code},
+    error::{NOT_STARTED, READ_ONLY, UNREACHABLE, WithExitCode},
     output::print_notices,
     read_swarms::{LoadedCluster, load_cluster, single_cluster},
     shell_grant,
@@ -60,16 +61,15 @@ pub(super) async fn run(
     choice: ClusterSelection,
     history: &History,
     options: &ExecOptions<'_>,
-) -> Result<u8, CommandError> {
+) -> Result<u8> {
     print_notices(&choice.notices);
     let cluster = single_cluster(choice.clusters, "exec")?;
     let grant = shell_grant(ClusterNo(0), cluster.read_only, cluster.production);
-    let grant = grant.ok_or_else(|| {
-        error_with_code(READ_ONLY)("can't run commands in containers in read-only mode".into())
-    })?;
+    let grant =
+        grant.context("can't run commands in containers in read-only mode").exit_code(READ_ONLY)?;
     // The target is not announced, because stderr belongs to the command.
     warn_about_ignored_variables(&cluster);
-    let mut signals = ExitSignals::new().map_err(io_error)?;
+    let mut signals = ExitSignals::new()?;
     let (open_shells, mut events) = OpenShells::new();
     let code = tokio::select! {
         biased;
@@ -86,9 +86,9 @@ async fn exec_in_cluster(
     history: &History,
     options: &ExecOptions<'_>,
     (open_shells, events): (OpenShells, &mut mpsc::UnboundedReceiver<ShellWarning>),
-) -> Result<u8, CommandError> {
+) -> Result<u8> {
     let (LoadedCluster { engine, probe, store, .. }, ()) =
-        load_cluster(&cluster, async |_| ()).await.map_err(error_with_code(UNREACHABLE))?;
+        load_cluster(&cluster, async |_| ()).await.map_err(Error::msg).exit_code(UNREACHABLE)?;
     let id = &probe.info.id;
     let swarm = if id.is_empty() { engine.endpoint().to_string() } else { id.to_string() };
     let (nodes, _) = NodeEngines::start(cluster.nodes.clone());
@@ -107,17 +107,18 @@ async fn exec_in_cluster(
     // In the background, terminate any commands that an earlier run left behind.
     let cleaner = starter.clone();
     let cleanup = tokio::spawn(async move { cleaner.clean_up().await });
-    let planned = find_task(&store, options.task)
-        .and_then(|task| ShellPlan::new(&starter.grant, task, options.command.to_vec(), &store));
+    let planned = find_task(&store, options.task).map_err(Error::new).and_then(|task| {
+        ShellPlan::new(&starter.grant, task, options.command.to_vec(), &store).map_err(Error::msg)
+    });
     let code = match planned {
         Ok(plan) => exec_in_container(&starter, plan, options, events).await,
         // The task may exist in a list that couldn't be read.
-        Err(reason) => Err(match store.unavailable().essential_summary() {
+        Err(error) => match store.unavailable().essential_summary() {
             Some(missing) => {
-                error_with_code(UNREACHABLE)(format!("can't look up {}: {missing}", options.task))
+                Err(anyhow!("can't look up {}: {missing}", options.task)).exit_code(UNREACHABLE)
             }
-            None => error_with_code(NOT_STARTED)(reason),
-        }),
+            None => Err(error).exit_code(NOT_STARTED),
+        },
     };
     if let Ok(Ok(warnings)) = tokio::time::timeout(CLEANUP_TIMEOUT, cleanup).await {
         print_notices(&warnings);
@@ -130,10 +131,10 @@ async fn exec_in_container(
     mut plan: ShellPlan,
     options: &ExecOptions<'_>,
     events: &mut mpsc::UnboundedReceiver<ShellWarning>,
-) -> Result<u8, CommandError> {
+) -> Result<u8> {
     let terminal = shell_io_options();
     if options.debug {
-        let images = starter.debug_image_candidates(&plan).await.map_err(start_error)?;
+        let images = starter.debug_image_candidates(&plan).await.or_else(start_error)?;
         plan = plan.debug_image(&images);
     }
     let original_plan = plan.clone();
@@ -151,7 +152,7 @@ async fn exec_in_container(
         }
         started => started,
     };
-    let connection = started.map_err(start_error)?;
+    let connection = started.or_else(start_error)?;
     print_shell_events(events);
     attach(connection, terminal).await
 }
@@ -167,7 +168,7 @@ async fn confirm_and_start(
     plan: ShellPlan,
     terminal: ShellIo,
     skip_prompt: bool,
-) -> Result<Result<ShellHandle, ShellError>, CommandError> {
+) -> Result<Result<ShellHandle, ShellError>> {
     let confirmation = match &plan.confirm {
         ConfirmMode::Yes if skip_prompt => Confirmation::Yes,
         ConfirmMode::Type(word) if skip_prompt => Confirmation::Typed(word.clone()),
@@ -176,22 +177,22 @@ async fn confirm_and_start(
             // The blocking read can't be canceled. On a signal, skep exits without waiting for it.
             let confirmation =
                 tokio::task::spawn_blocking(move || prompt_for_confirmation(&prompt_plan)).await;
-            confirmation
-                .unwrap_or_else(|e| Err(e.to_string()))
-                .map_err(error_with_code(NOT_STARTED))?
+            confirmation.unwrap_or_else(|error| Err(error.into())).exit_code(NOT_STARTED)?
         }
     };
-    let approved = plan.approve(&starter.grant, &confirmation).map_err(|_| {
-        error_with_code(NOT_STARTED)("not confirmed, so the command was not started".into())
-    })?;
+    let approved = plan
+        .approve(&starter.grant, &confirmation)
+        .ok()
+        .context("not confirmed, so the command was not started")
+        .exit_code(NOT_STARTED)?;
     Ok(starter.start(&approved, terminal).await)
 }
 
 /// Shows the plan and prompts for confirmation on the terminal.
-fn prompt_for_confirmation(plan: &ShellPlan) -> Result<Confirmation, String> {
+fn prompt_for_confirmation(plan: &ShellPlan) -> Result<Confirmation> {
     let mut out = std::io::stderr();
     if !(std::io::stdin().is_terminal() && out.is_terminal()) {
-        return Err("not started: confirmation requires a terminal. Pass --yes to skip it.".into());
+        bail!("not started: confirmation requires a terminal. Pass --yes to skip it.");
     }
     let mut lines = vec![format!(
         "{} in {}, container {} on {}",
@@ -211,14 +212,14 @@ fn prompt_for_confirmation(plan: &ShellPlan) -> Result<Confirmation, String> {
     };
     let _ = write!(out, "{prompt}").and_then(|()| out.flush());
     let mut line = String::new();
-    std::io::stdin().lock().read_line(&mut line).map_err(|error| error.to_string())?;
+    std::io::stdin().lock().read_line(&mut line).context("can't read the confirmation")?;
     Ok(plan.confirm.parse_answer(&line))
 }
 
 /// Attaches stdin and stdout to the command until it finishes, and returns the exit code.
-async fn attach(mut connection: ShellHandle, terminal: ShellIo) -> Result<u8, CommandError> {
-    let mut raw = terminal.size.map(|_| RawModeGuard::enable()).transpose().map_err(io_error)?;
-    let (outcome, write_error) = relay_io(&mut connection, raw.as_mut()).await.map_err(io_error)?;
+async fn attach(mut connection: ShellHandle, terminal: ShellIo) -> Result<u8> {
+    let mut raw = terminal.size.map(|_| RawModeGuard::enable()).transpose()?;
+    let (outcome, write_error) = relay_io(&mut connection, raw.as_mut()).await?;
     let name = connection.name.clone();
     // Dropping the connection terminates anything that is still running.
     drop(connection);
@@ -228,14 +229,15 @@ async fn attach(mut connection: ShellHandle, terminal: ShellIo) -> Result<u8, Co
         raw.keep_modes();
     }
     if let Some(error) = write_error {
-        return Err(error_with_code(FAILED)(format!("can't write the output of {name}: {error}")));
+        bail!("can't write the output of {name}: {error}");
     }
     match outcome {
         ShellOutcome::Exited(Some(code)) => Ok(u8::try_from(code).unwrap_or(u8::MAX)),
-        ShellOutcome::Exited(None) => Err(error_with_code(UNREACHABLE)(format!(
-            "{name}: the container no longer exists, so the exit code is unknown"
-        ))),
-        ShellOutcome::NotStarted(reason) => Err(error_with_code(NOT_STARTED)(reason)),
+        ShellOutcome::Exited(None) => {
+            Err(anyhow!("{name}: the container no longer exists, so the exit code is unknown"))
+                .exit_code(UNREACHABLE)
+        }
+        ShellOutcome::NotStarted(reason) => Err(anyhow!(reason)).exit_code(NOT_STARTED),
         ShellOutcome::Lost(reason) => {
             // Report this now, because the cleanup that follows can be slow.
             print_notices(&[format!("{name}: connection lost: {reason}")]);
@@ -247,17 +249,14 @@ async fn attach(mut connection: ShellHandle, terminal: ShellIo) -> Result<u8, Co
     }
 }
 
-fn io_error(error: std::io::Error) -> CommandError {
-    error_with_code(FAILED)(error.to_string())
-}
-
-/// Converts a failure to start a shell into a command error.
-fn start_error(error: ShellError) -> CommandError {
+/// Fails with the message and exit code for a command that could not be started.
+fn start_error<T>(error: ShellError) -> Result<T> {
     match error {
-        ShellError::Unreachable(reason) => super::error::error_with_code(UNREACHABLE)(reason),
-        ShellError::NotStarted(reason) => super::error::error_with_code(NOT_STARTED)(reason),
-        ShellError::NoShell(_) => super::error::error_with_code(NOT_STARTED)(
-            "the container has no shell. Run 'skep exec --debug' in a terminal to start a debug container.".into(),
-        ),
+        ShellError::Unreachable(reason) => Err(anyhow!(reason)).exit_code(UNREACHABLE),
+        ShellError::NotStarted(reason) => Err(anyhow!(reason)).exit_code(NOT_STARTED),
+        ShellError::NoShell(_) => {
+            let hint = "Run 'skep exec --debug' in a terminal to start a debug container.";
+            Err(anyhow!("the container has no shell. {hint}")).exit_code(NOT_STARTED)
+        }
     }
 }

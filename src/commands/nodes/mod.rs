@@ -4,12 +4,13 @@ mod text;
 
 use std::{collections::HashSet, io::IsTerminal, time::Duration};
 
+use anyhow::{Result, anyhow, bail};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 pub use self::text::nodes_text;
 use super::{
-    error::{CommandError, FAILED, UNKNOWN, error_with_code},
+    error::{UNKNOWN, WithExitCode},
     log_in::log_in,
     output::{print, print_notices},
     table::json_text,
@@ -33,13 +34,9 @@ pub struct NodeRow {
 }
 
 /// Prints the nodes of every Swarm. Exits with [`UNKNOWN`] if a Swarm can't be read.
-pub(super) async fn run(
-    choice: ClusterSelection,
-    login: bool,
-    json: bool,
-) -> Result<u8, CommandError> {
+pub(super) async fn run(choice: ClusterSelection, login: bool, json: bool) -> Result<u8> {
     if login && !std::io::stdin().is_terminal() {
-        return Err(error_with_code(FAILED)("--login requires stdin to be a terminal".into()));
+        bail!("--login requires stdin to be a terminal");
     }
     print_notices(&choice.notices);
     let (mut swarms, mut errors) = (Vec::new(), Vec::new());
@@ -54,7 +51,7 @@ pub(super) async fn run(
         }
     }
     if swarms.is_empty() {
-        return Err(error_with_code(UNKNOWN)(errors.join("; ")));
+        return Err(anyhow!(errors.join("; "))).exit_code(UNKNOWN);
     }
     print_notices(&errors);
     let text = if json {

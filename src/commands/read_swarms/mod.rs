@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use anyhow::{Result, anyhow};
 use tokio::task::JoinSet;
 
 use self::first_manager::FALLBACK_TIMEOUT;
@@ -17,7 +18,7 @@ use crate::{
     commands::{
         ClusterSnapshot,
         container_exits::add_container_exits,
-        error::{CommandError, USAGE, error_with_code},
+        error::{USAGE, WithExitCode},
     },
     connect::{ClusterTarget, Connector, Endpoint},
     engine::{Engine, EngineError, Probe},
@@ -60,16 +61,13 @@ pub(super) fn probe_all(endpoints: Vec<Endpoint>) -> JoinSet<(Endpoint, ProbeRes
 }
 
 /// Returns the only cluster, or a usage error if `command` was given several.
-pub(super) fn single_cluster(
-    clusters: Vec<ClusterTarget>,
-    command: &str,
-) -> Result<ClusterTarget, CommandError> {
-    let [cluster] = <[ClusterTarget; 1]>::try_from(clusters).map_err(|clusters| {
-        let names: Vec<_> = clusters.into_iter().filter_map(|cluster| cluster.name).collect();
-        let message =
-            format!("{command} needs a single cluster. Select one with -c ({})", names.join(", "));
-        error_with_code(USAGE)(message)
-    })?;
+pub(super) fn single_cluster(clusters: Vec<ClusterTarget>, command: &str) -> Result<ClusterTarget> {
+    let [cluster] = <[ClusterTarget; 1]>::try_from(clusters)
+        .map_err(|clusters| {
+            let names: Vec<_> = clusters.into_iter().filter_map(|cluster| cluster.name).collect();
+            anyhow!("{command} needs a single cluster. Select one with -c ({})", names.join(", "))
+        })
+        .exit_code(USAGE)?;
     Ok(cluster)
 }
 

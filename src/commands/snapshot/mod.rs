@@ -5,11 +5,12 @@ mod objects;
 
 use std::sync::Arc;
 
+use anyhow::{Result, anyhow};
 use serde_json::{Value, json};
 
 use crate::commands::{
     ClusterSnapshot,
-    error::{CommandError, UNKNOWN, error_with_code},
+    error::{UNKNOWN, WithExitCode},
     output::{print, print_notices},
     read_swarms::read_swarms,
     table::{format_columns, json_text},
@@ -26,7 +27,7 @@ pub(in crate::commands) async fn run(
     choice: ClusterSelection,
     thresholds: &Thresholds,
     json: bool,
-) -> Result<u8, CommandError> {
+) -> Result<u8> {
     let mut snapshots = Vec::new();
     let mut missing = choice.notices;
     let result = read_swarms(choice.clusters, thresholds, None).await;
@@ -41,7 +42,7 @@ pub(in crate::commands) async fn run(
         }
     }
     if snapshots.is_empty() {
-        return Err(error_with_code(UNKNOWN)(missing.join("; ")));
+        return Err(anyhow!(missing.join("; "))).exit_code(UNKNOWN);
     }
     print_notices(&missing);
     print(&if json { snapshot_json(&snapshots) } else { snapshot_text(&snapshots) })?;

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use anyhow::{Context, Result, anyhow, bail};
 use rustix::termios::{QueueSelector, tcflush};
 use tokio::sync::mpsc;
 
@@ -19,8 +20,8 @@ use crate::{
     cli::{DeployArgs, StackFiles},
     cluster::{StackDeploy, Timestamp},
     commands::{
-        error::{CommandError, FAILED, READ_ONLY, USAGE, error_with_code},
-        output::{print_notices, print_wrapped},
+        error::{READ_ONLY, USAGE, WithExitCode},
+        output::{print_error, print_notices, print_wrapped},
         target,
         tui::whoami,
         write_grant,
@@ -57,8 +58,8 @@ pub(super) async fn run(
     options: &DeployArgs,
     canary_watch: Option<Duration>,
     history: History,
-) -> Result<u8, CommandError> {
-    let waiting = wait_options(options, canary_watch).map_err(error_with_code(USAGE))?;
+) -> Result<u8> {
+    let waiting = wait_options(options, canary_watch).exit_code(USAGE)?;
     let flags = DeployFlags {
         yes: options.yes,
         rollback_on_failure: options.rollback_on_failure,
@@ -77,28 +78,24 @@ pub(super) async fn run(
     if !has_failed || deployer.progress.written_objects().is_empty() {
         return result.map(DeployOutcome::code);
     }
-    if let Err(fault) = result {
-        print_notices(&fault.lines);
+    if let Err(error) = result {
+        print_error(&error);
     }
     rollback::offer_rollback(deployer, &files.name).await
 }
 
-fn wait_options(
-    options: &DeployArgs,
-    canary_watch: Option<Duration>,
-) -> Result<WaitOptions, String> {
+fn wait_options(options: &DeployArgs, canary_watch: Option<Duration>) -> Result<WaitOptions> {
     // clap's own conflicts would also reject `--detach=false`.
     let needs_waiting = [
         ("--rollback-on-failure", options.rollback_on_failure),
         ("--canary", canary_watch.is_some()),
     ];
     if let Some((flag, _)) = needs_waiting.iter().find(|(_, is_set)| *is_set && options.detach) {
-        return Err(format!(
-            "--detach can't be used with {flag}, which has to wait for the result"
-        ));
+        bail!("--detach can't be used with {flag}, which has to wait for the result");
     }
-    let timeout = parse_ago(&options.timeout)
-        .ok_or_else(|| format!("Invalid --timeout {}. Examples: 90s, 15m, 2h", options.timeout))?;
+    let timeout = parse_ago(&options.timeout).with_context(|| {
+        format!("Invalid --timeout {}. Examples: 90s, 15m, 2h", options.timeout)
+    })?;
     Ok(WaitOptions {
         timeout,
         per_task: canary_watch.unwrap_or_default(),
@@ -115,7 +112,7 @@ pub(super) async fn remove(
     flags: DeployFlags,
     detach: bool,
     history: History,
-) -> Result<u8, CommandError> {
+) -> Result<u8> {
     let waiting = WaitOptions { timeout: Duration::MAX, detach, ..WaitOptions::default() };
     let mut deployer = Deployer::new(&cluster, DeployKind::Removal, flags, (waiting, history))?;
     let mut exit_code = 0;
@@ -124,10 +121,7 @@ pub(super) async fn remove(
         match deployer.remove_stack(name).await {
             Ok(DeployOutcome::Interrupted(code)) => return Ok(code),
             Ok(outcome) => exit_code = exit_code.max(outcome.code()),
-            Err(fault) => {
-                print_notices(&fault.lines);
-                exit_code = exit_code.max(fault.code);
-            }
+            Err(error) => exit_code = exit_code.max(print_error(&error)),
         }
     }
     Ok(exit_code)
@@ -175,15 +169,12 @@ impl<'c> Deployer<'c> {
         purpose: DeployKind,
         flags: DeployFlags,
         (waiting, history): (WaitOptions, History),
-    ) -> Result<Self, CommandError> {
+    ) -> Result<Self> {
         let grant = write_grant(ClusterNo(0), cluster.read_only, cluster.production);
-        let grant = grant.ok_or_else(|| {
-            let message =
-                "read-only: changes are disabled. Use skep stack plan to preview a deploy.";
-            error_with_code(READ_ONLY)(message.into())
-        })?;
-        let signals =
-            ExitSignals::new().map_err(|error| error_with_code(FAILED)(error.to_string()))?;
+        let grant = grant
+            .context("read-only: changes are disabled. Use skep stack plan to preview a deploy.")
+            .exit_code(READ_ONLY)?;
+        let signals = ExitSignals::new()?;
         target::announce(cluster);
         let (progress, original_policies) = (Progress::new(waiting), Vec::new());
         Ok(Self {
@@ -208,7 +199,7 @@ impl<'c> Deployer<'c> {
     }
 
     /// Restores the update policies of the Compose files after a successful canary rollout.
-    async fn restore_policies(mut self, stack: &str) -> Result<u8, CommandError> {
+    async fn restore_policies(mut self, stack: &str) -> Result<u8> {
         let policies = std::mem::take(&mut self.original_policies);
         let request =
             StackRequest::RestorePolicies { stack: stack.into(), policies, is_promotion: false };
@@ -220,7 +211,7 @@ impl<'c> Deployer<'c> {
             .map(DeployOutcome::code)
     }
 
-    async fn remove_stack(&mut self, name: &str) -> Result<DeployOutcome, CommandError> {
+    async fn remove_stack(&mut self, name: &str) -> Result<DeployOutcome> {
         let (cluster, request) = (self.cluster, StackRequest::Removal(name.into()));
         let outcome = self.apply(async || plan_without_files(cluster, &request).await).await?;
         if outcome != DeployOutcome::Converged {
@@ -240,8 +231,8 @@ impl<'c> Deployer<'c> {
     /// the plan, starts over with a new one, up to `MAX_PLANS` plans in total.
     pub async fn apply(
         &mut self,
-        make_plan: impl AsyncFn() -> Result<StackPlan, CommandError>,
-    ) -> Result<DeployOutcome, CommandError> {
+        make_plan: impl AsyncFn() -> Result<StackPlan>,
+    ) -> Result<DeployOutcome> {
         for _ in 1..MAX_PLANS {
             let outcome = self.try_plan(make_plan()).await?;
             if outcome != DeployOutcome::Outdated {
@@ -262,8 +253,8 @@ impl<'c> Deployer<'c> {
 
     async fn try_plan(
         &mut self,
-        make_plan: impl Future<Output = Result<StackPlan, CommandError>>,
-    ) -> Result<DeployOutcome, CommandError> {
+        make_plan: impl Future<Output = Result<StackPlan>>,
+    ) -> Result<DeployOutcome> {
         let is_first = self.progress.written_objects().is_empty();
         let nothing = self.purpose.not_applied_message(is_first);
         let decision = tokio::select! {
@@ -284,9 +275,9 @@ impl<'c> Deployer<'c> {
                 self.progress.start_plan(Vec::new(), unconverged);
                 return self.drive(None).await;
             }
-            Ok(Err(fault)) => {
+            Ok(Err(error)) => {
                 self.progress.report_steps();
-                return Err(fault);
+                return Err(error);
             }
             Err(code) => {
                 self.progress.report_steps();
@@ -316,10 +307,7 @@ impl<'c> Deployer<'c> {
         }
     }
 
-    async fn drive(
-        &mut self,
-        approved: Option<ApprovedStack>,
-    ) -> Result<DeployOutcome, CommandError> {
+    async fn drive(&mut self, approved: Option<ApprovedStack>) -> Result<DeployOutcome> {
         let mut sessions = Sessions::start(vec![self.session()], Vec::new());
         let mut approved = approved.map(Box::new);
         let progress = &mut self.progress;
@@ -338,7 +326,7 @@ impl<'c> Deployer<'c> {
                 }
                 events = sessions.events.recv() => match events {
                     Some(events) => progress.handle_event(events)?,
-                    None => return Err(error_with_code(FAILED)("the session ended unexpectedly".into())),
+                    None => bail!("the session ended unexpectedly"),
                 },
                 () = tokio::time::sleep(progress.poll_interval()) => {
                     progress.poll();
@@ -396,7 +384,7 @@ async fn finish(mut sessions: Sessions) {
 async fn drain_outcomes(
     mut events: mpsc::Receiver<SessionEvent>,
     progress: &mut Progress,
-) -> Result<(), CommandError> {
+) -> Result<()> {
     let deadline = tokio::time::Instant::now() + SHUTDOWN_TIMEOUT;
     while !progress.all_steps_finished()
         && let Ok(Some(event)) = tokio::time::timeout_at(deadline, events.recv()).await
@@ -415,11 +403,11 @@ enum PlanDecision {
 
 /// Waits for the plan, prints it, and asks for confirmation if it has any steps.
 async fn confirm_plan(
-    make_plan: impl Future<Output = Result<StackPlan, CommandError>>,
+    make_plan: impl Future<Output = Result<StackPlan>>,
     flags: DeployFlags,
     nothing: &str,
     grant: &WriteGrant,
-) -> Result<PlanDecision, CommandError> {
+) -> Result<PlanDecision> {
     let mut plan = make_plan.await?;
     if flags.check_secrets {
         plan.check_secrets();
@@ -428,14 +416,10 @@ async fn confirm_plan(
         plan.require_typed_confirmation();
     }
     // Don't apply a plan that could not be printed, because the user has not seen it.
-    let with_context = |fault: CommandError| CommandError {
-        lines: vec![format!("{nothing}: {}", fault.lines.join("; "))],
-        ..fault
-    };
-    print_wrapped(&stack_plan_text(&plan)).map_err(with_context)?;
+    print_wrapped(&stack_plan_text(&plan)).with_context(|| nothing.to_owned())?;
     if !plan.blockers.is_empty() {
         let blockers: Vec<String> = plan.blockers.iter().map(ToString::to_string).collect();
-        return Err(error_with_code(FAILED)(format!("{nothing}: {}", blockers.join("; "))));
+        bail!("{nothing}: {}", blockers.join("; "));
     }
     if plan.steps().is_empty() {
         return Ok(PlanDecision::NoChanges(Box::new(plan)));
@@ -444,22 +428,18 @@ async fn confirm_plan(
         (ConfirmMode::Yes, true) => Confirmation::Yes,
         (ConfirmMode::Type(expected), true) => Confirmation::Typed(expected.clone()),
         (_, false) if !std::io::stdin().is_terminal() => {
-            let message = "stdin is not a terminal. Use --yes to skip the confirmation.";
-            return Err(error_with_code(FAILED)(format!("{nothing}: {message}")));
+            bail!("{nothing}: stdin is not a terminal. Use --yes to skip the confirmation.");
         }
-        (confirm, false) => {
-            prompt_for_confirmation(confirm.clone()).await.map_err(error_with_code(FAILED))?
-        }
+        (confirm, false) => prompt_for_confirmation(confirm.clone()).await?,
     };
-    let approved = plan.approve(grant, &answer);
-    let message = || format!("{nothing}: the plan was not confirmed");
-    approved
-        .map(|approved| PlanDecision::Approved(Box::new(approved)))
-        .map_err(|_| error_with_code(FAILED)(message()))
+    let approved = plan
+        .approve(grant, &answer)
+        .map_err(|_| anyhow!("{nothing}: the plan was not confirmed"))?;
+    Ok(PlanDecision::Approved(Box::new(approved)))
 }
 
 /// Prompts for confirmation on the terminal.
-async fn prompt_for_confirmation(confirm: ConfirmMode) -> Result<Confirmation, String> {
+async fn prompt_for_confirmation(confirm: ConfirmMode) -> Result<Confirmation> {
     let prompt = match &confirm {
         ConfirmMode::Yes => "Apply this plan? [y/N] ".to_owned(),
         ConfirmMode::Type(expected) => format!("type \"{}\" to confirm: ", clean(expected)),
@@ -472,6 +452,6 @@ async fn prompt_for_confirmation(confirm: ConfirmMode) -> Result<Confirmation, S
         let mut line = String::new();
         std::io::stdin().lock().read_line(&mut line).map(|_| line)
     });
-    let line = reader.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
+    let line = reader.await?.context("can't read the confirmation")?;
     Ok(confirm.parse_answer(&line))
 }

@@ -1,5 +1,6 @@
 //! `skep stack drift`: shows changes since the last deploy that skep applied or observed.
 
+use anyhow::Result;
 use serde_json::{Value, json};
 
 use super::{
@@ -13,7 +14,7 @@ use crate::{
         UnfinishedDeploy,
     },
     commands::{
-        error::{CommandError, FAILED},
+        error::FAILED,
         output::{print, print_notices},
         snapshot::time_json,
         table::json_text,
@@ -29,7 +30,7 @@ pub(super) async fn run(
     name: Option<&str>,
     json: bool,
     history: &SpecHistory,
-) -> Result<u8, CommandError> {
+) -> Result<u8> {
     let (store, now) = super::list::load_store(cluster).await?;
     let stacks = store.relations().stacks().iter().filter(|stack| !stack.name.is_empty());
     let stacks: Vec<_> =

@@ -2,12 +2,13 @@
 
 use std::cmp::Reverse;
 
+use anyhow::{Error, Result};
 use serde_json::{Value, json};
 
 use crate::{
     cluster::{Store, Timestamp},
     commands::{
-        error::{CommandError, FAILED, error_with_code},
+        error::FAILED,
         output::{print, print_notices},
         read_swarms::load_cluster,
         snapshot::{ports, service_json, task_json, time_json},
@@ -20,16 +21,13 @@ use crate::{
 const SHORT_ID_LEN: usize = 12;
 
 /// Loads the Swarm's state and returns it with the manager's current time.
-pub(super) async fn load_store(
-    cluster: &ClusterTarget,
-) -> Result<(Store, Timestamp), CommandError> {
-    let (loaded, ()) =
-        load_cluster(cluster, async |_| ()).await.map_err(error_with_code(FAILED))?;
+pub(super) async fn load_store(cluster: &ClusterTarget) -> Result<(Store, Timestamp)> {
+    let (loaded, ()) = load_cluster(cluster, async |_| ()).await.map_err(Error::msg)?;
     Ok((loaded.store, loaded.at))
 }
 
 /// Prints all stacks.
-pub(super) async fn stacks(cluster: &ClusterTarget, json: bool) -> Result<u8, CommandError> {
+pub(super) async fn stacks(cluster: &ClusterTarget, json: bool) -> Result<u8> {
     let (store, _) = load_store(cluster).await?;
     let stacks = store.relations().stacks().iter().filter(|stack| !stack.name.is_empty());
     let stacks: Vec<_> =
@@ -74,19 +72,15 @@ pub(super) fn report_unreadable(store: &Store) -> u8 {
 }
 
 /// Returns the error for a stack that was not found.
-pub(super) fn stack_not_found(name: &str, store: &Store) -> CommandError {
-    error_with_code(FAILED)(match store.unavailable().essential_summary() {
+pub(super) fn stack_not_found(name: &str, store: &Store) -> Error {
+    Error::msg(match store.unavailable().essential_summary() {
         Some(reason) => format!("no readable services found in stack {name}: {reason}"),
         None => format!("no such stack: {name}"),
     })
 }
 
 /// Prints the services of a stack.
-pub(super) async fn services(
-    cluster: &ClusterTarget,
-    name: &str,
-    json: bool,
-) -> Result<u8, CommandError> {
+pub(super) async fn services(cluster: &ClusterTarget, name: &str, json: bool) -> Result<u8> {
     let (store, now) = load_store(cluster).await?;
     let relations = store.relations();
     let stack = relations.stack(name).filter(|_| !name.is_empty());
@@ -122,11 +116,7 @@ pub(super) async fn services(
 }
 
 /// Prints the tasks of a stack.
-pub(super) async fn tasks(
-    cluster: &ClusterTarget,
-    name: &str,
-    json: bool,
-) -> Result<u8, CommandError> {
+pub(super) async fn tasks(cluster: &ClusterTarget, name: &str, json: bool) -> Result<u8> {
     let (store, now) = load_store(cluster).await?;
     let relations = store.relations();
     let stack = relations.stack(name).filter(|_| !name.is_empty());

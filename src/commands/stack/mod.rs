@@ -19,8 +19,10 @@ pub use self::{
     json::stack_plan_json,
     text::stack_plan_text,
 };
+use anyhow::{Error, Result};
+
 use super::{
-    error::{CommandError, FAILED, error_with_code},
+    error::FAILED,
     output::{print, print_notices, print_wrapped},
     read_swarms::{LoadedCluster, load_cluster, single_cluster},
     table::json_text,
@@ -48,13 +50,12 @@ pub(super) async fn run(
     command: &StackCommand,
     history: History,
     canary_watch: Duration,
-) -> Result<u8, CommandError> {
+) -> Result<u8> {
     print_notices(&choice.notices);
     let cluster = single_cluster(choice.clusters, "stack")?;
     match command {
         StackCommand::Plan { files, json } => {
-            let mut signals =
-                ExitSignals::new().map_err(|error| error_with_code(FAILED)(error.to_string()))?;
+            let mut signals = ExitSignals::new()?;
             let plan_future = async {
                 let request = request(files).await?;
                 plan(&cluster, &request, files.canary.then_some(canary_watch), &history.versions)
@@ -116,16 +117,14 @@ async fn plan(
     request: &StackRequest,
     canary_watch: Option<Duration>,
     versions: &SpecHistory,
-) -> Result<StackPlan, CommandError> {
+) -> Result<StackPlan> {
     let record_and_list_images =
         async |engine: &Engine| tokio::join!(request.record(engine), engine.images());
     let (LoadedCluster { probe, mut store, at: now, .. }, (recording, images)) =
-        load_cluster(cluster, record_and_list_images).await.map_err(error_with_code(FAILED))?;
-    let (recording, swarm) =
-        (recording.map_err(error_with_code(FAILED))?, store.info().id.to_string());
-    let mut recording = with_sent_credentials(recording, versions.clone(), swarm)
-        .await
-        .map_err(error_with_code(FAILED))?;
+        load_cluster(cluster, record_and_list_images).await.map_err(Error::msg)?;
+    let (recording, swarm) = (recording.map_err(Error::msg)?, store.info().id.to_string());
+    let mut recording =
+        with_sent_credentials(recording, versions.clone(), swarm).await.map_err(Error::msg)?;
     if versions.is_enabled() {
         let (drifts, read_errors) = {
             let stack = store.relations().stack(request.stack());
@@ -143,18 +142,14 @@ async fn plan(
 }
 
 /// Plans a request that involves no Compose files, such as a removal.
-async fn plan_without_files(
-    cluster: &ClusterTarget,
-    request: &StackRequest,
-) -> Result<StackPlan, CommandError> {
+async fn plan_without_files(cluster: &ClusterTarget, request: &StackRequest) -> Result<StackPlan> {
     let record = async |engine: &Engine| request.record(engine).await;
-    let (loaded, recording) =
-        load_cluster(cluster, record).await.map_err(error_with_code(FAILED))?;
-    Ok(StackPlan::new(ClusterNo(0), &recording.map_err(error_with_code(FAILED))?, &loaded.store))
+    let (loaded, recording) = load_cluster(cluster, record).await.map_err(Error::msg)?;
+    Ok(StackPlan::new(ClusterNo(0), &recording.map_err(Error::msg)?, &loaded.store))
 }
 
 /// Converts the command line into a request, reading any pipes that it names.
-async fn request(files: &StackFiles) -> Result<StackRequest, CommandError> {
+async fn request(files: &StackFiles) -> Result<StackRequest> {
     let mut deploy = DeployOptions {
         stack: files.name.clone(),
         files: files.files.clone(),
@@ -164,7 +159,7 @@ async fn request(files: &StackFiles) -> Result<StackRequest, CommandError> {
         resolve_image: files.resolve_image.clone(),
         ..DeployOptions::default()
     };
-    deploy.buffer_pipes().await.map_err(|error| error_with_code(FAILED)(error.to_string()))?;
+    deploy.buffer_pipes().await?;
     let rotation = Rotation { configs: files.rotate, secrets: files.rotate_secret.clone() };
     Ok(StackRequest::Deploy(Box::new(deploy), rotation))
 }

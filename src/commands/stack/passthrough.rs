@@ -2,10 +2,11 @@
 
 use std::ffi::OsString;
 
+use anyhow::{Error, Result};
+
 use crate::{
     cli::DockerListArgs,
     commands::{
-        error::{CommandError, FAILED, error_with_code},
         output::{print, print_notices},
         read_swarms::first_manager,
     },
@@ -31,11 +32,11 @@ pub(super) async fn list(
     subcommand: &str,
     options: &[String],
     stack: Option<&str>,
-) -> Result<u8, CommandError> {
+) -> Result<u8> {
     let options = options.iter().map(String::as_str);
     let args = [subcommand].into_iter().chain(options).chain(["--"]).chain(stack);
     let args: Vec<OsString> = args.map(Into::into).collect();
-    let (engine, _) = first_manager(cluster).await.map_err(error_with_code(FAILED))?;
+    let (engine, _) = first_manager(cluster).await.map_err(Error::msg)?;
     run(Some(&engine), &args).await
 }
 
@@ -43,19 +44,18 @@ pub(super) async fn list(
 pub(in crate::commands) async fn config(
     files: &[std::path::PathBuf],
     skip_interpolation: bool,
-) -> Result<u8, CommandError> {
+) -> Result<u8> {
     let mut args: Vec<OsString> = vec!["config".into()];
     args.extend(files.iter().flat_map(|file| ["--compose-file".into(), file.into()]));
     args.extend(skip_interpolation.then(|| "--skip-interpolation".into()));
     run(None, &args).await
 }
 
-async fn run(engine: Option<&Engine>, args: &[OsString]) -> Result<u8, CommandError> {
-    let mut signals =
-        ExitSignals::new().map_err(|error| error_with_code(FAILED)(error.to_string()))?;
+async fn run(engine: Option<&Engine>, args: &[OsString]) -> Result<u8> {
+    let mut signals = ExitSignals::new()?;
     let output = tokio::select! {
         code = signals.next() => return Ok(code),
-        output = query(engine, args) => output.map_err(|error| error_with_code(FAILED)(error.to_string()))?,
+        output = query(engine, args) => output?,
     };
     print(&sanitize(&output.stdout))?;
     print_notices(&output.stderr.lines().map(str::to_owned).collect::<Vec<_>>());

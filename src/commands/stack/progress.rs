@@ -5,6 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use anyhow::{Result, bail};
+
 use super::tracked_service::{Stall, TrackedService, describe_unconverged, retry_message};
 use crate::{
     action::{
@@ -13,8 +15,8 @@ use crate::{
     },
     cluster::{ServiceId, Store, Timestamp},
     commands::{
-        error::{CommandError, FAILED, error_with_code},
-        output::{print, print_notices},
+        error::FAILED,
+        output::{print, print_error, print_notices},
         read_swarms::now,
     },
     session::{ConnectionStatus, Event, Outcome, SessionEvent},
@@ -170,10 +172,10 @@ impl Progress {
 
     /// Prints a line. The deploy continues if printing fails, for example on a full disk.
     fn print_line(&mut self, line: &str) {
-        if let Err(fault) = print(&format!("{}\n", clean(line)))
+        if let Err(error) = print(&format!("{}\n", clean(line)))
             && !std::mem::replace(&mut self.has_print_failed, true)
         {
-            print_notices(&fault.lines);
+            print_error(&error);
         }
     }
 
@@ -213,7 +215,7 @@ impl Progress {
     }
 
     /// Handles a session event.
-    pub fn handle_event(&mut self, session_event: SessionEvent) -> Result<(), CommandError> {
+    pub fn handle_event(&mut self, session_event: SessionEvent) -> Result<()> {
         let SessionEvent::Cluster(_, event) = session_event else { return Ok(()) };
         match event {
             Event::Connection(_, ConnectionStatus::Live { skew, .. }) => {
@@ -233,9 +235,7 @@ impl Progress {
             Event::Connection(_, ConnectionStatus::Lost { reason, .. })
                 if self.started_at.elapsed() >= CONNECT_TIMEOUT =>
             {
-                return Err(error_with_code(FAILED)(format!(
-                    "no manager is reachable, so nothing was sent: {reason}"
-                )));
+                bail!("no manager is reachable, so nothing was sent: {reason}");
             }
             Event::Update(_, deltas, at) => {
                 for delta in deltas {

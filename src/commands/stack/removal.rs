@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use anyhow::{Error, Result};
+
 use crate::{
     commands::{
-        error::{CommandError, FAILED, error_with_code},
         output::{print, print_notices},
         read_swarms::first_manager,
     },
@@ -16,17 +17,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Waits until all tasks of `stack` have stopped. Tasks on nodes that are down are reported
 /// instead, because their state is unknown.
-pub(super) async fn wait_for_tasks(
-    cluster: &ClusterTarget,
-    stack: &str,
-) -> Result<(), CommandError> {
+pub(super) async fn wait_for_tasks(cluster: &ClusterTarget, stack: &str) -> Result<()> {
     let mut last_printed = 0;
     loop {
-        let (engine, _) = first_manager(cluster).await.map_err(error_with_code(FAILED))?;
-        let (stopping, unreachable) = engine
-            .count_remaining_tasks(stack)
-            .await
-            .map_err(|e| error_with_code(FAILED)(e.to_string()))?;
+        let (engine, _) = first_manager(cluster).await.map_err(Error::msg)?;
+        let (stopping, unreachable) = engine.count_remaining_tasks(stack).await?;
         if stopping == 0 {
             if unreachable > 0 {
                 let tasks = pluralize(unreachable, "task is", "tasks are");

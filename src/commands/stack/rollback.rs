@@ -5,6 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use anyhow::{Error, Result, bail};
+
 use super::{deploy::Deployer, progress::DeployOutcome};
 use crate::{
     action::{
@@ -12,8 +14,8 @@ use crate::{
         plan::{ReadBack, Recording, StackPlan, WrittenObjects},
     },
     commands::{
-        error::{CommandError, FAILED, error_with_code},
-        output::print_notices,
+        error::FAILED,
+        output::{print_error, print_notices},
         read_swarms::{first_manager, load_cluster},
     },
     connect::ClusterTarget,
@@ -32,10 +34,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Rolls back a failed deploy if `--rollback-on-failure` is set, or offers to if the session is
 /// interactive. Returns the exit code, which reports a failure even if the rollback succeeds.
-pub(super) async fn offer_rollback(
-    deployer: Deployer<'_>,
-    stack: &str,
-) -> Result<u8, CommandError> {
+pub(super) async fn offer_rollback(deployer: Deployer<'_>, stack: &str) -> Result<u8> {
     let flags = deployer.flags;
     if !flags.rollback_on_failure && (flags.yes || !std::io::stdin().is_terminal()) {
         return Ok(FAILED);
@@ -57,7 +56,7 @@ pub(super) async fn offer_rollback(
         // The rollback was declined or is impossible, so the result printed earlier still holds.
         Err(error) if rolled_back.is_empty() => return Err(error),
         Err(error) => {
-            print_notices(&error.lines);
+            print_error(&error);
             false
         }
         Ok(outcome) => matches!(outcome, DeployOutcome::Converged | DeployOutcome::NoChanges),
@@ -96,19 +95,15 @@ fn rollback_heading(is_all_new: bool, healthy: &[&str], stack: &str) -> Result<S
     }
 }
 
-/// Plans the rollback of the objects in `written`, retrying on errors for up to `PATIENCE`.
-async fn plan(
-    cluster: &ClusterTarget,
-    stack: &str,
-    written: &WrittenObjects,
-) -> Result<StackPlan, CommandError> {
+/// Plans the rollback of the objects in `written`, retrying on errors for up to [`PLAN_TIMEOUT`].
+async fn plan(cluster: &ClusterTarget, stack: &str, written: &WrittenObjects) -> Result<StackPlan> {
     let started_at = Instant::now();
     loop {
         match try_plan(cluster, stack, written).await {
             Err(_) if started_at.elapsed() < PLAN_TIMEOUT => {
                 tokio::time::sleep(RETRY_INTERVAL).await
             }
-            result => return result.map_err(error_with_code(FAILED)),
+            result => return result,
         }
     }
 }
@@ -117,13 +112,15 @@ async fn try_plan(
     cluster: &ClusterTarget,
     stack: &str,
     written: &WrittenObjects,
-) -> Result<StackPlan, String> {
+) -> Result<StackPlan> {
     let (loaded, objects) =
-        load_cluster(cluster, async |engine| read_objects(engine, written).await).await?;
+        load_cluster(cluster, async |engine| read_objects(engine, written).await)
+            .await
+            .map_err(Error::msg)?;
     if let Some(ReadBack::Unreadable(reason)) =
         objects.iter().find(|object| matches!(object, ReadBack::Unreadable(_)))
     {
-        return Err(reason.clone());
+        bail!("{reason}");
     }
     let recording = Recording::rollback(stack, written, &objects);
     Ok(StackPlan::new(ClusterNo(0), &recording, &loaded.store))
