@@ -111,7 +111,7 @@ pub(super) async fn run(
     }
 }
 
-/// Records and plans a deploy. The Swarm's state is loaded while the recording runs.
+/// Records and plans a deploy.
 async fn plan(
     cluster: &ClusterTarget,
     request: &StackRequest,

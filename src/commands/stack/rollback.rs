@@ -131,9 +131,9 @@ async fn unrestored(
     cluster: &ClusterTarget,
     mut written: WrittenObjects,
     rolled_back: &WrittenObjects,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>> {
     written.clear_unknown_outcomes(rolled_back);
-    let (engine, _) = first_manager(cluster).await?;
+    let (engine, _) = first_manager(cluster).await.map_err(Error::msg)?;
     let started_at = Instant::now();
     loop {
         let left = written.unrestored(&read_objects(&engine, &written).await);
