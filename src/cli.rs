@@ -78,7 +78,7 @@ pub enum CliCommand {
         #[arg(long, value_name = "RULE")]
         ignore: Vec<String>,
     },
-    /// Generate a Markdown incident report with findings, evidence, changes and a timeline
+    /// Generate a Markdown incident report with problems, evidence, changes and a timeline
     Report {
         /// Start of the reported period, as an RFC 3339 timestamp or a duration (90s, 15m, 2h)
         #[arg(long, value_name = "TIME", default_value = "1h", allow_hyphen_values = true)]
@@ -202,7 +202,7 @@ pub enum CliCommand {
         #[arg(long, group = "what")]
         example: bool,
     },
-    /// Show help on keys, rules, costs, security and other topics
+    /// Read the manual
     Help {
         /// Topic to show (omit to list all topics)
         #[arg(value_parser = topics())]
@@ -329,7 +329,7 @@ pub struct StackFiles {
     #[arg(short = 'c', long = "compose-file", value_name = "FILE", required = true)]
     #[arg(value_delimiter = ',')]
     pub files: Vec<PathBuf>,
-    /// Docker context or configured cluster to connect to (-c before the subcommand)
+    /// Docker context or configured cluster to connect to (-c here means --compose-file)
     // Replaces the global option, so that `-c` can name a Compose file as it does in Docker.
     #[arg(long = "context", value_name = "NAME")]
     pub contexts: Vec<String>,

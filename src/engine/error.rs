@@ -62,7 +62,7 @@ pub enum EngineError {
     )]
     TwoSwarms { endpoint: String, first: String, second: String },
     /// The node is a worker.
-    #[error("{endpoint}: this node is a worker and can't see the Swarm. Point skep at a manager: {}", managers_line(.managers, .suggested_endpoints))]
+    #[error("{endpoint}: this node is a worker and can't see the Swarm. Connect to a manager: {}", managers_line(.managers, .suggested_endpoints))]
     Worker { endpoint: String, managers: Vec<String>, suggested_endpoints: Vec<String> },
     /// The Swarm is autolocked.
     #[error("{endpoint}: the Swarm is locked. Run 'docker swarm unlock' on that node ({message})")]
@@ -146,7 +146,7 @@ fn managers_line(managers: &[String], suggested_endpoints: &[String]) -> String 
     if flags.is_empty() {
         return managers.join(", ");
     }
-    format!("{}; try: skep{flags}", managers.join(", "))
+    format!("{}. For example, run: skep{flags}", managers.join(", "))
 }
 
 /// Returns a hint for an endpoint that denies every request.
@@ -421,10 +421,10 @@ mod tests {
     fn timeout_is_shown_in_whole_seconds() {
         let timeout = EngineError::Timeout {
             endpoint: "unix:///x".into(),
-            request: "GET /nodes (the rest of it)".into(),
+            request: "GET /nodes (response body)".into(),
             after: Duration::from_nanos(14_113_872_919),
         };
-        let message = "unix:///x: no response to GET /nodes (the rest of it) within 14s";
+        let message = "unix:///x: no response to GET /nodes (response body) within 14s";
         assert_eq!(timeout.brief(), message);
         assert!(timeout.to_string().starts_with(&format!("{message}.")), "{timeout}");
     }

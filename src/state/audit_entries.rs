@@ -92,13 +92,20 @@ fn action(line: &Value) -> Option<Entry> {
         Some(AuditResult::Sent) => " (sent, result unknown)".into(),
         _ => result_suffix(line),
     };
+    // Every write of a deploy has the same command, so name its effect on the object instead.
+    let is_applied_deploy = action_name == "deploy" && outcome.is_empty();
+    let detail = match &line[format!("{kind}_id")] {
+        _ if !is_applied_deploy => text("command").to_owned(),
+        Value::Null => format!("{kind} created"),
+        _ => format!("{kind} written"),
+    };
     Some(Entry {
         seq: 0,
         kept: true,
         at,
         kind: "action".into(),
         name: text(kind).into(),
-        text: format!("{action_name}{outcome}: {}", text("command")).into(),
+        text: format!("{action_name}{outcome}: {detail}").into(),
         subject,
         gravity: EntryLevel::Note,
         meaning: EntryCategory::Action,

@@ -113,6 +113,11 @@ pub fn blast_radius(store: &Store, node: &Node) -> BlastRadius {
 }
 
 impl BlastRadius {
+    /// Returns true if too few managers would remain to reschedule any task.
+    pub fn loses_quorum(&self) -> bool {
+        self.managers.is_some_and(|(left, _, needed)| left < needed)
+    }
+
     /// Describes all effects, most serious first.
     pub fn describe(&self) -> Vec<String> {
         let mut lines = self.warnings();
@@ -122,6 +127,7 @@ impl BlastRadius {
         } else if self.services.is_empty() {
             lines.push("no tasks are running on this node".into());
         } else if self.unschedulable_tasks == 0
+            && !self.loses_quorum()
             && self.services.iter().any(|impact| !impact.global)
             && !self.services.iter().any(|impact| impact.is_unschedulable)
         {
@@ -143,6 +149,9 @@ impl BlastRadius {
             } else {
                 format!("quorum holds: {left} of {total} managers left, {needed} needed")
             });
+        }
+        if self.loses_quorum() {
+            lines.push("no tasks are rescheduled until a manager returns".into());
         }
         let names_where = |predicate: fn(&ServiceImpact) -> bool| -> Vec<&str> {
             self.services.iter().filter(|h| predicate(h)).map(|h| &*h.name).collect()
@@ -183,8 +192,9 @@ impl BlastRadius {
         let interrupted =
             names_where(|h| h.goes_down() && !h.is_unschedulable && !h.replacements_fail());
         if !interrupted.is_empty() {
+            let recovery = if self.loses_quorum() { "quorum is restored" } else { "rescheduled" };
             lines.push(format!(
-                "{} until rescheduled: {}",
+                "{} until {recovery}: {}",
                 pluralize(interrupted.len(), "service is down", "services are down"),
                 format_names(interrupted)
             ));

@@ -495,7 +495,7 @@ fn merge_advice(rule_index: usize, mut problems: Vec<Arc<Problem>>) -> Arc<Probl
     merged.subject = Subject::Other;
     merged.object = format!("{} objects", problems.len());
     let all = format_names(problems.iter().map(|p| &*p.object));
-    merged.message = format!("{}: {} ({all})", RULES[rule_index].description, problems.len());
+    merged.message = format!("{} {}: {all}", problems.len(), RULES[rule_index].description);
     merged.brief.clear();
     merged.evidence.clear();
     merged.related = problems;

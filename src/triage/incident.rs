@@ -211,11 +211,11 @@ impl Incident<'_> {
         // List requests fail without a leader, so the data is either stale or missing.
         let leaderless = store.leaderless().is_some();
         let has_no_data = leaderless && store.nodes().len() == 0;
-        let no_leader_text = || "unknown: the swarm has no leader".to_owned();
+        let no_leader_text = || "unknown: the Swarm has no leader".to_owned();
         let unknown =
             |part| store.unavailable().reason(part).map(|reason| format!("unknown: {reason}"));
         let stale_note =
-            if leaderless { " when last seen (the swarm has no leader now)" } else { "" };
+            if leaderless { " when last seen (the Swarm has no leader now)" } else { "" };
         let nodes = || format!("{ready} of {} ready{stale_note}", store.nodes().len());
         let nodes = || if has_no_data { no_leader_text() } else { nodes() };
         row("nodes", unknown(StatePart::Nodes).unwrap_or_else(nodes));
@@ -271,7 +271,7 @@ impl Incident<'_> {
 
     fn findings(&self, out: &mut String) {
         let resolved = self.problems.iter().map(|p| &**p).filter(|p| p.resolved_at.is_some());
-        let _ = writeln!(out, "\n## Findings");
+        let _ = writeln!(out, "\n## Problems");
         let mut any = false;
         for problem in self.open().chain(resolved) {
             any = true;

@@ -114,7 +114,7 @@ pub struct Problem {
     pub object: String,
     /// A one-line summary that includes the relevant numbers.
     pub message: String,
-    /// A short summary to append to the object's name, such as ` keeps failing: exit 3, 8×`.
+    /// A short summary to append to the object's name, such as ` is crash-looping: exit 3`.
     /// Empty if the message does not start with that name.
     pub brief: String,
     /// When the problem started.

@@ -264,7 +264,7 @@ fn offer_rollback(store: &Store, problem: &mut Problem, since: Onset) {
         && !last_change_kept_tasks(service)
         && problem.remedies.iter().all(|(remedy, _)| *remedy != Remedy::Rollback)
     {
-        problem.remedies.push((Remedy::Rollback, "or restore the previous spec".into()));
+        problem.remedies.push((Remedy::Rollback, "restore the previous spec".into()));
     }
 }
 

@@ -98,7 +98,7 @@ pub struct Finding {
     /// is appended to the symptom's message.
     pub message: String,
     /// A shorter form of `message`. For a symptom, this is the text after the object's name. For a
-    /// cause, it is a clause such as `exit 3, 8×`.
+    /// cause, it is a clause such as `exit 3, 8 failures`.
     pub brief: Option<String>,
     /// The byte offset in `message` where consequences are inserted, ahead of any details.
     pub consequences_offset: usize,
@@ -220,7 +220,11 @@ impl Evidence {
             t.node.as_ref().map_or(String::new(), |n| format!(" on {}", cx.store.hostname(n)));
         let exit = t.exit_code.map_or(String::new(), |c| format!(", exit {c}"));
         let err = if t.err.is_empty() { t.message.as_ref() } else { t.err.as_ref() };
-        let mut text = format!("{} {}{node}{exit}: {err}", cx.store.task_name(t), t.state);
+        // These two messages only repeat the exit code and the state.
+        let is_redundant = err == "started"
+            || t.exit_code.is_some_and(|code| err == format!("task: non-zero exit ({code})"));
+        let err = if is_redundant { String::new() } else { format!(": {err}") };
+        let mut text = format!("{} {}{node}{exit}{err}", cx.store.task_name(t), t.state);
         // The task's node may have details that the managers don't.
         if let Some(container_exit) = cx.store.container_exit(&t.id) {
             if container_exit.out_of_memory {

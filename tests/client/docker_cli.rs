@@ -189,7 +189,12 @@ async fn missing_image_pauses_the_update() {
     let ps = docker(&host, &["service", "ps", "shop_web", "--no-trunc"]).await;
     assert!(ps.contains("No such image: shop/web:missing"), "{ps}");
     let (code, out, _) = skep(&["-H", &host, "check"]).await;
-    assert!(code == 2 && out.contains("update paused: image shop/web:missing not found"), "{out}");
+    assert!(
+        code == 2
+            && out.contains("running): image shop/web:missing not found")
+            && out.contains("update is paused"),
+        "{out}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

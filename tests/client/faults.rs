@@ -105,7 +105,7 @@ async fn unanswered_request_is_named_and_leaves_only_its_part_unknown() {
         assert_check_unknown(&["silent=tasks"], "no response to GET /tasks within 14s", limit),
         assert_check_unknown(
             &["trickle"],
-            "no response to GET /tasks (the rest of it) within 14s",
+            "no response to GET /tasks (response body) within 14s",
             limit
         ),
     );

@@ -62,12 +62,12 @@ async fn stack_can_be_planned_deployed_updated_and_removed() {
     };
     let (code, out, err) = run_stack("plan", &first, &[]).await;
     assert_eq!(code, 2, "{out}{err}");
-    assert!(out.starts_with("Stack new: 6 to create; no running task restarts\n"), "{out}");
+    assert!(out.starts_with("Stack new: 6 to create\n"), "{out}");
     assert!(demo.requests().iter().all(|r| r.starts_with("GET")), "planning should only read");
 
     let (code, out, err) = run_stack("deploy", &first, &["--yes"]).await;
     assert_eq!(code, 0, "{out}{err}");
-    assert!(out.contains("✓ new_web: converged, 2 of 2 tasks"), "{out}");
+    assert!(out.contains("✓ new_web: converged, 2/2 tasks"), "{out}");
     let (code, output, err) = run("docker", &["-H", &host, "stack", "services", "new"]).await;
     assert!(code == 0 && output.contains("2/2") && output.contains("global"), "{output}{err}");
     let (_, output, _) =

@@ -109,7 +109,7 @@ fn change_made_after_a_problem_started_is_not_blamed() {
 
 /// The manager retains only the last few tasks of a slot, so older failures may be missing.
 #[test]
-fn list_of_failing_nodes_says_at_least_when_task_history_is_full() {
+fn list_of_failing_nodes_is_marked_incomplete_when_task_history_is_full() {
     let message_for = |failures: i64| {
         let mut c = cluster().manager("m1").node("n2").node("n3").service("web", 1);
         c.tasks.clear();
@@ -118,8 +118,9 @@ fn list_of_failing_nodes_says_at_least_when_task_history_is_full() {
         }
         most_urgent_problem(&c).message.clone()
     };
-    assert!(message_for(2).contains("not found (on n"), "{}", message_for(2));
-    assert!(message_for(4).contains("not found (on at least n"), "{}", message_for(4));
+    assert!(message_for(2).contains("not found on n"), "{}", message_for(2));
+    assert!(!message_for(2).contains("possibly others"), "{}", message_for(2));
+    assert!(message_for(4).contains("and possibly others"), "{}", message_for(4));
 }
 
 #[test]

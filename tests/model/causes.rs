@@ -441,7 +441,7 @@ fn container_exit_details_are_added_to_the_finding() {
     let oom = ContainerExit { out_of_memory: true, ..ContainerExit::default() };
     let reported = problem_with_exit_details(killed, 8 << 20, &oom);
     assert!(
-        reported.message.contains("out of memory at its limit of 8 MiB, 2 times"),
+        reported.message.contains("out of memory at its limit of 8 MiB, 2 failures"),
         "{reported:?}"
     );
     assert!(reported.evidence.iter().any(|e| e.text.contains("OOM-killed")), "{reported:?}");
@@ -456,7 +456,7 @@ fn container_exit_details_are_added_to_the_finding() {
     let check =
         ContainerExit { health_output: "db unreachable".into(), ..ContainerExit::default() };
     let reported = problem_with_exit_details(unhealthy, 0, &check);
-    assert!(reported.message.contains("2 times; check output: db unreachable"), "{reported:?}");
+    assert!(reported.message.contains("2 failures; check output: db unreachable"), "{reported:?}");
     let error = ContainerExit { error: "no device".into(), ..ContainerExit::default() };
     let reported = problem_with_exit_details("task: non-zero exit (3)", 0, &error);
     assert!(

@@ -531,7 +531,7 @@ fn global_task_stopped_by_an_engine_restart_gets_a_grace_period() {
     };
     assert_eq!(alerts_for(2), []);
     assert_eq!(alerts_for(20)[0].2, "agent is missing on n2", "the grace period has expired");
-    assert!(alerts_for(86_400)[0].2.ends_with("non-zero exit (255)"), "the node did not restart");
+    assert!(alerts_for(86_400)[0].2.ends_with("exit 255"), "the node did not restart");
 }
 
 #[test]
@@ -642,7 +642,7 @@ fn service_that_failed_initially_recovers_once_its_tasks_stay_up() {
         }
         c.task(1, TaskState::Running, "", age).task(2, TaskState::Running, "", age)
     };
-    assert!(alerts(&after(1))[0].2.starts_with("web keeps failing (2/2 now)"));
+    assert!(alerts(&after(1))[0].2.starts_with("web is crash-looping (2/2 running)"));
     assert_eq!(alerts(&after(10))[0].0, "crash-loop");
     assert_eq!(alerts(&after(20)), []);
 }

@@ -81,7 +81,7 @@ fn replicas_that_each_fail_once_are_not_a_crash_loop() {
         (reported.len(), reported[0].0, reported[0].1),
         (1, "service-down", Severity::Warning)
     );
-    assert!(reported[0].2.starts_with("api 0/3: task: non-zero exit (1)"), "{reported:?}");
+    assert!(reported[0].2.starts_with("api 0/3: exit 1"), "{reported:?}");
     for (age, failures) in [(16, 2), (25, 3), (55, 4)] {
         assert_eq!(
             alerts(&starting_service(age, failures))[0].1,
@@ -131,7 +131,7 @@ fn task_that_outlives_the_failed_tasks_counts_as_stable() {
             alerts(&c)
         };
         let down = &alerts_for(2, 3_600)[0];
-        assert!(down.1 == Severity::Critical && down.2.contains("keeps failing"), "{down:?}");
+        assert!(down.1 == Severity::Critical && down.2.contains("is crash-looping"), "{down:?}");
         for uptime in 6..20 {
             let after = alerts_for(uptime, 3_600);
             let is_down = after.iter().any(|(rule, ..)| *rule == "service-down");
@@ -349,12 +349,12 @@ fn failure_long_after_an_outage_starts_a_new_count() {
         c = retry(c, slot, 4);
     }
     let [(_, _, reported)] = &*alerts(&c) else { panic!("{:?}", alerts(&c)) };
-    assert_eq!(reported, "api 0/2: task: non-zero exit (1), 2 times");
+    assert_eq!(reported, "api 0/2: task: non-zero exit (1), 2 failures");
     // The same holds if the tasks ran almost as long before the outage as after it.
     for task in c.tasks.iter_mut().filter(|t| t.created == Some(ago(900 + 190))) {
         task.created = Some(ago(60 + 190 + 150));
     }
-    assert_eq!(alerts(&c)[0].2, "api 0/2: task: non-zero exit (1), 2 times");
+    assert_eq!(alerts(&c)[0].2, "api 0/2: task: non-zero exit (1), 2 failures");
 }
 
 /// Scaling to zero removes the tasks that were running, but earlier failed tasks remain.

@@ -183,7 +183,7 @@ fn only_alert(c: &Cluster) -> (&'static str, String) {
     (reported[0].rule, reported[0].message.clone())
 }
 
-const ROLLBACK_SUMMARY: &str = "update rolled back: task: non-zero exit (3)";
+const ROLLBACK_SUMMARY: &str = "update rolled back: exit 3";
 
 #[test]
 fn failure_after_a_rollback_is_not_reported_as_its_cause() {

@@ -38,7 +38,7 @@ fn lost_node_groups_the_services_it_affected() {
     assert_eq!(reported.iter().map(|p| p.rule).collect::<Vec<_>>(), ["node-down"]);
     assert_eq!(
         reported[0].message,
-        "node n4 is down; db is down; 1 service is missing replicas (heartbeat failure), 2 tasks were on it"
+        "node n4 is down (heartbeat failure); db is down; 1 service is missing replicas; 2 tasks affected"
     );
     assert_eq!(reported[0].brief, " is down; db is down; 1 service is missing replicas");
     let folded: Vec<_> = reported[0].related.iter().map(|p| (p.rule, &*p.object)).collect();
@@ -77,7 +77,10 @@ fn lost_manager_and_quorum_risk_are_one_problem() {
     assert_eq!(reported.len(), 1);
     let expected = " is down; quorum at risk: can't lose another manager";
     assert!(
-        reported[0].message.starts_with(&format!("manager m3{expected}")),
+        reported[0]
+            .message
+            .replace(" (heartbeat failure)", "")
+            .starts_with(&format!("manager m3{expected}")),
         "{}",
         reported[0].message
     );
@@ -101,7 +104,7 @@ fn start_time_is_approximate_when_task_history_is_full() {
     }
     let first = &all_problems(&c)[0];
     assert_eq!(first.since, Onset::By(ago(8)), "earlier failures may have been pruned");
-    assert!(first.message.ends_with("at least 4 times"), "{}", first.message);
+    assert!(first.message.ends_with("4+ failures"), "{}", first.message);
 }
 
 #[test]
@@ -119,15 +122,15 @@ fn failure_count_does_not_decrease_during_a_crash_loop() {
     };
     // The manager briefly retains one extra task per slot.
     let (message, brief) = messages_for([4, 4]);
-    assert!(message.ends_with("at least 8 times"), "{message}");
+    assert!(message.ends_with("8+ failures"), "{message}");
     assert!(
-        brief.ends_with("exit 3, 8+×"),
+        brief.ends_with("exit 3, 8+ failures"),
         "the short form should also show a lower bound: {brief}"
     );
     for retained in [[5, 4], [5, 5], [4, 5]] {
         assert_eq!(messages_for(retained), (message.clone(), brief.clone()), "{retained:?}");
     }
-    assert!(messages_for([3, 3]).1.ends_with("exit 3, 6×"));
+    assert!(messages_for([3, 3]).1.ends_with("exit 3, 6 failures"));
 }
 
 #[test]
@@ -243,7 +246,7 @@ fn advice_from_one_rule_is_grouped_and_listed_last() {
     let reported = all_problems(&c);
     let last = reported.last().unwrap();
     assert_eq!((last.rule, last.severity, last.related.len()), ("no-limits", Severity::Advice, 3));
-    assert_eq!(last.message, "services without a memory limit: 3 (a, b, c)");
+    assert_eq!(last.message, "3 services without a memory limit: a, b, c");
     assert_eq!(last.brief, "", "the group has no single subject");
     assert_eq!(reported[0].rule, "node-down");
 }
@@ -355,14 +358,14 @@ fn flapping_service_is_one_problem_until_it_stays_up() {
     let mut w = Simulation::new(looping(0));
     let first = w.advance(1)[0].clone();
     assert_eq!((first.rule, first.severity), ("service-down", Severity::Critical));
-    assert_eq!(first.message, "web keeps failing (0/1 now): task: non-zero exit (3), 3 times");
+    assert_eq!(first.message, "web is crash-looping (0/1 running): exit 3, 3 failures");
     // A new task runs briefly.
     w.cluster = looping(0).task(1, TaskState::Running, "", 0);
     let up = w.advance(1);
     let alerts: Vec<_> = up.iter().filter(|p| p.severity > Severity::Advice).collect();
     assert_eq!(alerts.len(), 1, "{alerts:?}");
     assert!(alerts[0].key() == first.key() && alerts[0].resolved_at.is_none());
-    assert!(alerts[0].message.starts_with("web keeps failing (1/1 now)"), "{alerts:?}");
+    assert!(alerts[0].message.starts_with("web is crash-looping (1/1 running)"), "{alerts:?}");
     assert_eq!(alerts[0].since, first.since, "the start time should not change");
     // The task has outlived the failed ones, so the service is up but not yet proven stable.
     let recovering = w.advance(3);
@@ -436,16 +439,13 @@ fn resolved_problem_keeps_its_cause() {
     for age in [30, 20, 10] {
         w.cluster = w.cluster.task(1, TaskState::Failed, "task: non-zero exit (3)", age);
     }
-    assert!(w.advance(1)[0].message.contains("non-zero exit (3)"));
+    assert!(w.advance(1)[0].message.contains("exit 3"));
     w.cluster.tasks.clear();
     w.advance(1);
     assert_eq!(w.advance(20)[0].message, "web 0/1: tasks are not starting");
     w.cluster = up();
     let resolved = w.advance(20)[0].clone();
-    assert!(
-        resolved.resolved_at.is_some() && resolved.message.contains("non-zero exit (3)"),
-        "{resolved:?}"
-    );
+    assert!(resolved.resolved_at.is_some() && resolved.message.contains("exit 3"), "{resolved:?}");
 }
 
 #[test]
@@ -746,4 +746,18 @@ fn crash_loop_is_not_resolved_by_elapsed_time_without_new_data() {
     }
     w.advance(1);
     assert!(w.advance(12)[0].resolved_at.is_some());
+}
+
+#[test]
+fn blast_radius_promises_no_rescheduling_without_quorum() {
+    let promises_rescheduling = |c: Cluster| {
+        let blast = blast_radius(&c.store(), &c.nodes[0]);
+        assert!(!blast.services.is_empty());
+        let is_promised = blast.describe().iter().any(|line| line.contains("can be rescheduled"));
+        assert_ne!(is_promised, blast.loses_quorum());
+        is_promised
+    };
+    assert!(!promises_rescheduling(cluster().manager("m1").node("n2").service("web", 2)));
+    let three_managers = cluster().manager("m1").manager("m2").manager("m3");
+    assert!(promises_rescheduling(three_managers.service("web", 3)));
 }

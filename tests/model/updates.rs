@@ -197,7 +197,7 @@ fn failed_update_is_reported_while_it_is_being_rolled_back() {
         alerts(&c)
     };
     let failed = rolling_back("update rolled back due to failure or early termination of task x");
-    let expected = "web 4/4: update failed, rolling back: task: non-zero exit (1)";
+    let expected = "web 4/4: update failed, rolling back: exit 1";
     assert_eq!(failed, [("update-rolled-back", Severity::Warning, expected.to_owned())]);
     assert_eq!(rolling_back("rollback in progress"), [], "a manual rollback is not a problem");
 }
@@ -222,7 +222,10 @@ fn slow_crash_loop_keeps_its_severity_between_failures() {
             ("service-down", Severity::Critical),
             "{phase} {reported:?}"
         );
-        assert!(reported[0].2.starts_with("web keeps failing (2/2 now)"), "{phase} {reported:?}");
+        assert!(
+            reported[0].2.starts_with("web is crash-looping (2/2 running)"),
+            "{phase} {reported:?}"
+        );
     }
 }
 
@@ -289,7 +292,7 @@ fn crash_loop_with_tasks_that_run_for_minutes_keeps_its_severity() {
                 first, expected,
                 "{replicas} replicas running for {run_secs} s, at {phase}: {reported:?}"
             );
-            assert!(reported[0].2.starts_with("web keeps failing"), "{reported:?}");
+            assert!(reported[0].2.starts_with("web is crash-looping"), "{reported:?}");
             let interval_text = match run_secs + 5 {
                 secs @ 0..180 => format!("times, every ~{secs}s"),
                 secs => format!("times, every ~{}m", (secs + 30) / 60),

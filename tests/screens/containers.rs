@@ -419,7 +419,7 @@ fn container_log_is_read_from_its_own_node() {
     };
     driver.send(Event::Lines(token, writer("d2d2"), vec![frame(9, "one"), frame(8, "two")]));
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("Logs of exporter container on n2"), "{screen}");
+    assert!(screen.contains("Logs of exporter (container on n2)"), "{screen}");
     assert!(screen.contains("one") && screen.contains("two"), "{screen}");
     driver.keys("gk");
     let older = |effect: &Effect| match effect {
@@ -479,7 +479,7 @@ fn container_page_opens_logs_and_help_and_explains_unavailable_keys() {
     assert!(driver.screen(100, 40).contains("Help"), "{}", driver.screen(100, 40));
     driver.keys("<esc>l");
     let screen = driver.screen(100, 30);
-    assert!(screen.contains("Logs of exporter container on n2"), "{screen}");
+    assert!(screen.contains("Logs of exporter (container on n2)"), "{screen}");
     let writer = LogSourceId::Container(c.nodes[1].id.clone(), ContainerId::from("d2d2"));
     assert_eq!(
         logs_request(&driver).expect("the log should be requested").1,

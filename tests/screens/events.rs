@@ -1,7 +1,8 @@
 //! The Events view: the time range that the list and chart share, and follow mode.
 
 use skep::{
-    cluster::TaskState,
+    cluster::{Entry, EntryCategory, EntryLevel, Subject, TaskState},
+    session::Event,
     ui::{OpenCluster, StartupOptions},
 };
 
@@ -25,11 +26,11 @@ fn list_and_chart_use_the_time_range_in_the_title() {
     let mut driver = Driver::new(&with_failures(&[7_200, 300]), true);
     driver.keys("5");
     for (key, title, chart) in [
-        ("", "Events 2 any time", "2 failures in the last 2h"),
-        (">", "Events 2/2 last 24h", "2 failures in the last 24h"),
-        (">", "Events 2/2 last 6h", "2 failures in the last 6h"),
-        (">", "Events 1/2 last 1h", "1 failure in the last 1h"),
-        (">", "Events 1/2 last 10m", "1 failure in the last 10m"),
+        ("", "Events 2 · all time", "2 failures in the last 2h"),
+        (">", "Events 2/2 · last 24h", "2 failures in the last 24h"),
+        (">", "Events 2/2 · last 6h", "2 failures in the last 6h"),
+        (">", "Events 1/2 · last 1h", "1 failure in the last 1h"),
+        (">", "Events 1/2 · last 10m", "1 failure in the last 10m"),
     ] {
         driver.keys(key);
         let screen = driver.screen(120, 40);
@@ -41,10 +42,10 @@ fn list_and_chart_use_the_time_range_in_the_title() {
 fn events_age_out_of_the_time_range() {
     let mut driver = Driver::new(&with_failures(&[590, 300]), true);
     driver.keys("5>>>>");
-    assert!(driver.screen(120, 40).contains("Events 2/2 last 10m"));
+    assert!(driver.screen(120, 40).contains("Events 2/2 · last 10m"));
     driver.advance_secs(11);
     let screen = driver.screen(120, 40);
-    assert!(screen.contains("Events 1/2 last 10m"), "{screen}");
+    assert!(screen.contains("Events 1/2 · last 10m"), "{screen}");
     assert!(
         !screen.contains(&ago(590).format_time()) && screen.contains(&ago(300).format_time()),
         "{screen}"
@@ -97,4 +98,50 @@ fn scrolling_up_pauses_events_in_the_clusters_view() {
     let screen = driver.screen(120, 40);
     assert!(line_containing(&screen, "All events").contains("PAUSED +0"));
     assert!(screen.lines().nth(39).unwrap().starts_with(" G follow"), "{screen}");
+}
+
+/// Opens Events on the audit entry of a write that created `name`. Such an entry has no object ID.
+fn on_creation_of(name: &str, subject: Subject) -> Driver {
+    let mut driver = Driver::new(&cluster().manager("m1").service("web", 2), true);
+    let entry = Entry {
+        seq: 0,
+        kept: true,
+        at: NOW,
+        kind: "action".into(),
+        name: name.into(),
+        text: "deploy".into(),
+        subject,
+        gravity: EntryLevel::Note,
+        meaning: EntryCategory::Action,
+        who: None,
+    };
+    driver.send(Event::History(vec![entry], Vec::new()));
+    driver.keys("5");
+    driver
+}
+
+#[test]
+fn logs_of_a_deploy_event_are_those_of_the_service_it_created() {
+    for key in ["l", "6"] {
+        let mut driver = on_creation_of("web", Subject::Service("".into()));
+        driver.keys(key);
+        let screen = driver.screen(80, 24);
+        assert!(screen.contains("Logs of web"), "{screen}");
+    }
+}
+
+#[test]
+fn event_without_logs_leaves_no_log_open() {
+    for subject in [
+        Subject::Service("".into()),
+        Subject::Service("removed".into()),
+        Subject::Network("".into()),
+    ] {
+        let mut driver = on_creation_of("gone", subject);
+        driver.keys("l");
+        assert!(!driver.screen(80, 24).contains("Logs of"));
+        driver.keys("26");
+        let screen = driver.screen(80, 24);
+        assert!(screen.contains("Logs of web"), "{screen}");
+    }
 }

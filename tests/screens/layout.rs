@@ -75,7 +75,7 @@ fn repeated_evidence_is_collapsed_into_one_line() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("7z");
     let screen = driver.screen(120, 60);
-    assert!(screen.contains("4×, 1m ago to 12s ago  shop_api.1 failed"), "{screen}");
+    assert!(screen.contains("4 times, 1m ago to 12s ago  shop_api.1 failed"), "{screen}");
     assert_eq!(screen.matches("shop_api.1 failed on mgr-1").count(), 1, "{screen}");
 }
 

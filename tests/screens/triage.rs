@@ -155,7 +155,7 @@ fn read_only_mode_hides_remedies_that_write() {
         driver.keys("7");
         driver.screen(120, 40)
     };
-    assert!(offers(false).contains("rollback: or restore"));
+    assert!(offers(false).contains("rollback: restore"));
     let screen = offers(true);
     assert!(!screen.contains("rollback") && line(&screen, " actions ").contains("logs:"));
 }
@@ -248,7 +248,7 @@ fn timeline_includes_stored_history_and_can_be_filtered() {
     driver.keys("<<<");
     driver.keys("VV");
     let screen = driver.screen(120, 40);
-    assert!(screen.contains("only failures") && !screen.contains("down → ready"));
+    assert!(screen.contains("failures only") && !screen.contains("down → ready"));
     driver.keys("<esc>gT");
     let screen = driver.screen(120, 40);
     assert!(screen.contains("only mgr-2") && !screen.contains("shop_api.1"));
@@ -348,7 +348,7 @@ fn incident_report_is_written_to_a_new_file() {
     assert!(!driver.screen(80, 24).contains("the last hour"), "{}", driver.screen(80, 24));
     for expected_text in [
         "# Incident report",
-        "### critical: shop\\_api 2/3: update paused",
+        "### critical: shop\\_api's update is paused (2/3 running)",
         "- next step (",
         "- last log lines of shop\\_api.1:\n  - 14:03:00 `out of memory`",
         "## Timeline",
@@ -477,7 +477,7 @@ fn tab_scrolls_the_detail_of_a_problem_and_z_enlarges_it() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("7");
     let screen = driver.screen(80, 24);
-    assert!(line(&screen, "more lines").contains("Tab to scroll here, z to enlarge"), "{screen}");
+    assert!(line(&screen, "more lines").contains("Tab to focus, z to zoom"), "{screen}");
     let last = |screen: &str| screen.lines().rev().nth(2).unwrap().to_owned();
     driver.keys("<tab>");
     let above = driver.screen(80, 24);
@@ -555,13 +555,10 @@ fn narrow_problem_row_shows_the_short_form_of_the_cause() {
     driver.keys("7");
     let screen = driver.screen(80, 24);
     let row = line(&screen, "✗ critical");
-    assert!(row.contains("checkout-worker-eu keeps failing: exit 3, 8+×"), "{screen}");
+    assert!(row.contains("checkout-worker-eu is crash-looping: exit 3, 8+ failures"), "{screen}");
     let wide = driver.screen(200, 60);
     let row = line(&wide, "✗ critical");
-    assert!(
-        row.contains("keeps failing (0/2 now): task: non-zero exit (3), at least 8 times"),
-        "{wide}"
-    );
+    assert!(row.contains("is crash-looping (0/2 running): exit 3, 8+ failures"), "{wide}");
 }
 
 #[test]

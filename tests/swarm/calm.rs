@@ -59,13 +59,7 @@ pub fn completed_services_are_not_reported(lab: &Lab) {
         1,
         &["service", "update", "-d", "--no-resolve-image", "--args", "sh -c 'exit 4'", "backup"],
     );
-    wait_for_top_problem(
-        lab,
-        "backup",
-        &["service-down", "update-paused"],
-        "",
-        "non-zero exit (4)",
-    );
+    wait_for_top_problem(lab, "backup", &["service-down", "update-paused"], "", "exit 4");
     for service in ["backup", "migrate", "everywhere", "cron"] {
         remove(lab, service);
     }

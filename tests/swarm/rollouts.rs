@@ -32,7 +32,7 @@ fn start_canary(tui: &mut Tui) {
     tui.keys("u");
     tui.wait_for_text(SHORT_TIMEOUT, "image:");
     tui.keys("\x15lab/app:1.1\r");
-    tui.wait_for_text(SHORT_TIMEOUT, "Tab canary (1 task, 30s)");
+    tui.wait_for_text(SHORT_TIMEOUT, "Tab canary (30s per task)");
     tui.keys("\t");
     tui.wait_for_text(SHORT_TIMEOUT, "Plan: update image of slow (canary)");
     tui.wait_for_line(SHORT_TIMEOUT, &["+", "FailureAction: rollback"]);
@@ -57,7 +57,7 @@ pub fn service_canary(lab: &Lab) {
     tui.wait_for_text(LONG_TIMEOUT, "2/4 new");
 
     tui.keys("\x07");
-    tui.wait_for_text(SHORT_TIMEOUT, "Plan: promote canary: slow");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: promote the canary of slow");
     tui.wait_for_text(SHORT_TIMEOUT, "2 at a time");
     tui.keys("y");
     tui.wait_for_line(LONG_TIMEOUT, &["✓", "promote canary: update image of slow", "converged"]);
@@ -132,7 +132,7 @@ pub fn stack_canary(lab: &Lab) {
     let version = lab.inspect("first_db", "{{.Version.Index}}");
 
     tui.keys(&format!(":stack deploy '{second}' first\r"));
-    tui.wait_for_text(LONG_TIMEOUT, "Tab canary (1 task, 30s)");
+    tui.wait_for_text(LONG_TIMEOUT, "Tab canary (30s per task)");
     tui.keys("\t");
     tui.wait_for_text(SHORT_TIMEOUT, "Plan: deploy first (canary)");
     tui.keys("y");

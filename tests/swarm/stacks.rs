@@ -213,10 +213,7 @@ pub fn deploy_applies_only_changes(lab: &Lab) {
     let image = || lab.inspect("twice_web", "{{.Spec.TaskTemplate.ContainerSpec.Image}}");
     let version = |name: &str| lab.inspect(name, "{{.Version.Index}}");
     let (code, output) = skep_stack(lab, "deploy", "twice", &first, &["--yes"]);
-    assert!(
-        code == 0 && output.contains("✓ twice_web: converged, 2 of 2 tasks"),
-        "{code} {output}"
-    );
+    assert!(code == 0 && output.contains("✓ twice_web: converged, 2/2 tasks"), "{code} {output}");
     let api = version("twice_api");
     let (code, output) = skep_stack(lab, "deploy", "twice", &second, &["--yes"]);
     assert!(code == 0 && output.contains("2 running tasks restart"), "{code} {output}");

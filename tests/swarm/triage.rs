@@ -142,10 +142,7 @@ const MEMORY_HOG: &str = "a=$(yes | head -c 200000000); sleep 100";
 
 const BROKEN_SERVICES: &[(&str, BrokenService)] = &[
     ("bad-image", broken(&["no/such:1"], DOWN, "image-missing", "image no/such:1 not found")),
-    (
-        "exit",
-        broken(&["lab/app:1.0", "sh", "-c", "exit 3"], DOWN, "exit-code", "non-zero exit (3)"),
-    ),
+    ("exit", broken(&["lab/app:1.0", "sh", "-c", "exit 3"], DOWN, "exit-code", "exit 3")),
     (
         "to-background",
         broken(
@@ -295,7 +292,7 @@ const BROKEN_SERVICES: &[(&str, BrokenService)] = &[
             &["--mode", "replicated-job", "--replicas", "2", "lab/app:1.0", "sh", "-c", "exit 5"],
             &["job-failed"],
             "exit-code",
-            "non-zero exit (5)",
+            "exit 5",
         ),
     ),
     (
@@ -343,7 +340,7 @@ const BROKEN_SERVICES: &[(&str, BrokenService)] = &[
             &["lab/app:1.0", "sh", "-c", "sleep 4; exit 9"],
             DOWN,
             "exit-code",
-            "keeps failing (1/1 now): task: non-zero exit (9)",
+            "is crash-looping (1/1 running): exit 9",
         ),
     ),
     (
@@ -418,13 +415,7 @@ pub fn diagnoses_failed_updates(lab: &Lab) {
     let service = |name: &str, extra_args: &[&str]| lab.service(name, 2, extra_args);
     service("pausing", &[]);
     update("pausing", &["--args", "sh -c 'exit 3'"]);
-    wait_for_top_problem(
-        lab,
-        "pausing",
-        &["update-paused"],
-        "exit-code",
-        "update paused: task: non-zero exit (3)",
-    );
+    wait_for_top_problem(lab, "pausing", &["update-paused"], "exit-code", "running): exit 3");
     let current = problems(lab, 1);
     assert_eq!(current[0]["before"]["change"], "command changed", "{:#}", current[0]);
     remove(lab, "pausing");
@@ -460,7 +451,7 @@ pub fn diagnoses_failed_updates(lab: &Lab) {
                 "doomed",
                 &["rollback-paused"],
                 "exit-code",
-                "rollback paused",
+                "rollback is paused",
             );
             remove(lab, "doomed");
             wait_until_healthy(lab);
@@ -793,16 +784,16 @@ pub fn records_timeline(lab: &Lab) {
     tui.wait_for_text(SHORT_TIMEOUT, "failures in the last ");
     tui.keys("\x1b");
     tui.keys("V");
-    tui.wait_for_text(SHORT_TIMEOUT, "only changes");
+    tui.wait_for_text(SHORT_TIMEOUT, "changes only");
     tui.keys("V");
     tui.wait_for_text(SHORT_TIMEOUT, "only failures");
-    tui.wait_until(SHORT_TIMEOUT, "successful tasks are hidden", |s| !s.contains("→ running"));
+    tui.wait_until(SHORT_TIMEOUT, "successful tasks are hidden", |s| !s.contains("running on"));
     tui.keys("\x1b");
     tui.keys(">>>>");
     tui.wait_for_text(SHORT_TIMEOUT, "last 10m");
     tui.keys("\x1b");
     tui.keys("7");
-    tui.wait_for_line(LONG_TIMEOUT, &["story", "update paused", "exit (3)"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["story", "update is paused", "exit 3"]);
     tui.wait_for_line(SHORT_TIMEOUT, &["changed", "image lab/app:1.0 → lab/app:1.1"]);
     tui.wait_for_line(LONG_TIMEOUT, &["cannot reach db"]);
     // `l` opens the end of the failed task's log.
@@ -830,9 +821,9 @@ pub fn records_timeline(lab: &Lab) {
     let title = format!("# Incident report: {}", lab.endpoint(1));
     for expected_message in [
         &*title,
-        "### critical: story ",
+        "### critical: story",
         "rule `update-paused`, cause `exit-code`",
-        "task: non-zero exit (3)",
+        "exit 3",
         "image lab/app:1.0 → lab/app:1.1",
         "availability active → pause",
         &engine,

@@ -131,7 +131,7 @@ pub fn forces_update(lab: &Lab) {
     tui.wait_for_text(SHORT_TIMEOUT, "docker service update --force web");
     tui.wait_for_text(SHORT_TIMEOUT, "running tasks are replaced");
     tui.keys("y");
-    tui.wait_for_line(LONG_TIMEOUT, &["✓", "redeploy web", "converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "force update web", "converged"]);
     let after: u32 = lab
         .inspect("web", "{{.Spec.TaskTemplate.ForceUpdate}}")
         .parse()
@@ -331,9 +331,9 @@ pub fn handles_global_services_and_jobs(lab: &Lab) {
     tui.keys("s");
     tui.wait_for_text(SHORT_TIMEOUT, "scale can only be used with replicated");
     tui.keys("f");
-    tui.wait_for_text(SHORT_TIMEOUT, "Plan: redeploy everywhere");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: force update everywhere");
     tui.keys("y");
-    tui.wait_for_line(LONG_TIMEOUT, &["✓", "redeploy everywhere", "converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "force update everywhere", "converged"]);
     tui.quit();
     lab.docker(1, &["service", "rm", "everywhere", "once"]);
 }

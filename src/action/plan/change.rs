@@ -371,8 +371,9 @@ impl Change {
     pub fn verb(&self) -> &'static str {
         match self {
             Self::Image(_) => "update image of",
+            Self::Force => "force update",
             Self::Policy(_) => "restore the update policy of",
-            Self::PromoteCanary(_) => "promote canary of",
+            Self::PromoteCanary(_) => "promote the canary of",
             Self::Canary(change, _) => change.verb(),
             _ => self.history_name(),
         }

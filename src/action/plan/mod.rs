@@ -125,7 +125,7 @@ impl Step {
             (Change::Scale(_), Some(from), Some(to)) => {
                 format!("scale {} {from} → {to}", self.name)
             }
-            (Change::PromoteCanary(_), ..) => format!("promote canary: {}", self.name),
+
             (change, _, _) => match &self.target {
                 Target::New(kind, name) => format!("create {} {name}", kind.as_str()),
                 Target::Object(kind, _) => {

@@ -245,7 +245,7 @@ impl Store {
                 );
             }
             if let Some(completed) = update.completed {
-                let text = format!("update {}", update.state);
+                let text = update_text(update.state.as_str());
                 entry(completed, "service", &service.name, text, subject, EntryCategory::Update);
             }
         }
@@ -381,10 +381,16 @@ fn event_text(event: &EngineEvent) -> String {
         ("update", "") => "updated".into(),
         ("create", _) => CREATED.into(),
         ("remove", _) => REMOVED.into(),
-        ("update", state) => match event.attribute("updatestate.old") {
-            "" => format!("update {state}"),
-            old => format!("update {old} → {state}"),
-        },
+        ("update", state) => update_text(state),
         (action, _) => action.into(),
+    }
+}
+
+/// Describes the state that an update has entered, such as `update started` or `rollback paused`.
+fn update_text(state: &str) -> String {
+    match state.strip_prefix("rollback_") {
+        Some(state) => format!("rollback {state}"),
+        None if state == "updating" => "update started".into(),
+        None => format!("update {state}"),
     }
 }

@@ -169,9 +169,11 @@ pub struct Entry {
 impl Entry {
     /// Returns the description, followed by the user if one is known.
     pub fn description(&self) -> Cow<'_, str> {
+        // A task's first state has no transition to show.
+        let text = self.text.strip_prefix("→ ").unwrap_or(&self.text);
         match &self.who {
-            Some(user) => format!("{} by {user}", self.text).into(),
-            None => (&*self.text).into(),
+            Some(user) => format!("{text} by {user}").into(),
+            None => text.into(),
         }
     }
 

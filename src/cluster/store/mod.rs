@@ -433,6 +433,17 @@ impl Store {
         message.split(' ').map(replace_id).collect::<Vec<_>>().join(" ")
     }
 
+    /// Returns a hint such as ` Did you mean shop_web.1?` if `name` is a service or task name without
+    /// its stack prefix. Returns an empty string otherwise.
+    pub fn full_name_hint(&self, name: &str) -> String {
+        let short_name = name.split('.').next().unwrap_or(name);
+        let stacks = self.services().filter_map(|service| {
+            let stack = service.stack.as_deref()?;
+            (service.name.strip_prefix(stack)?.strip_prefix('_')? == short_name).then_some(stack)
+        });
+        stacks.min().map_or_else(String::new, |stack| format!(" Did you mean {stack}_{name}?"))
+    }
+
     /// Returns a task's name in the style of the Docker CLI, such as `web.2`.
     ///
     /// A global task is named after its node's hostname, as in `agent.node3`, and the first task of

@@ -17,8 +17,7 @@ pub fn stack_plan_text(plan: &StackPlan) -> String {
         out += &format!("✗ Deploy blocked: {}\n", clean(&blocker.to_string()));
     }
     if plan.changes_config_content() {
-        out +=
-            "  Use --rotate to create a new version named NAME-HASH, or rename it in the file.\n";
+        out += "  Configs are immutable. Use --rotate to create a new version, or rename it.\n";
     }
     let (notes, warnings): (Vec<_>, Vec<_>) =
         plan.notices().into_iter().partition(|(severity, _)| *severity == Severity::Note);
@@ -43,8 +42,10 @@ pub fn stack_plan_text(plan: &StackPlan) -> String {
             out += &format!("    > {}\n", clean(&change.task_summary));
         }
         if !change.restart_reasons.is_empty() && change.restart_reasons != change.descriptions {
-            out +=
-                &format!("    > because of: {}\n", clean(&join_reasons(&change.restart_reasons)));
+            out += &format!(
+                "    > restart caused by: {}\n",
+                clean(&join_reasons(&change.restart_reasons))
+            );
         }
     }
     let unchanged: Vec<&StackChange> =

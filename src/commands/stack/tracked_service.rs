@@ -117,7 +117,7 @@ pub(super) fn describe_unconverged(follow: &ActionTracker) -> String {
 /// Formats the progress line of a service.
 fn progress_line(follow: &ActionTracker) -> String {
     let name = &follow.name;
-    let tasks = format!("{} of {} tasks", follow.done, follow.total);
+    let tasks = format!("{}/{} tasks", follow.done, follow.total);
     let mut text = match &follow.phase {
         Phase::Sending | Phase::Unknown { .. } => return format!("  {name}: waiting"),
         Phase::Converging if follow.rolling_back => {

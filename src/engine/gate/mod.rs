@@ -497,7 +497,7 @@ impl EngineResponse {
     }
 
     fn body_timeout_error(&self, after: Duration) -> EngineError {
-        let request_label = format!("{} (the rest of it)", self.request_label);
+        let request_label = format!("{} (response body)", self.request_label);
         EngineError::Timeout { endpoint: self.endpoint.clone(), request: request_label, after }
     }
 

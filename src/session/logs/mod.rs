@@ -260,7 +260,8 @@ impl LogContext {
             }
             if found.is_empty() {
                 return Err(format!(
-                    "no such service or stack: {name}. Run 'skep snapshot' to list them."
+                    "no such service or stack: {name}.{} Run 'skep snapshot' to list them.",
+                    self.store.full_name_hint(name)
                 ));
             }
             self.ids.append(&mut found);

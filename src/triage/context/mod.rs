@@ -322,7 +322,7 @@ impl<'a> ServiceContext<'a> {
         self.placement_diagnosis.get_or_init(|| PlacementDiagnosis::analyze(self)).as_ref()
     }
 
-    /// Formats the hostnames of the nodes that `tasks` are assigned to. Adds the prefix `at least`
+    /// Formats the hostnames of the nodes that `tasks` are assigned to. Adds `and possibly others`
     /// if the manager may have pruned failures on other nodes.
     pub fn hosts(&self, tasks: &[&Task]) -> String {
         let store = self.cx.store;
@@ -333,7 +333,7 @@ impl<'a> ServiceContext<'a> {
         let failed = tasks.iter().any(|t| t.state.is_failure()) && self.history_is_full();
         let is_lower_bound =
             !hostnames.is_empty() && failed && hostnames.len() < store.nodes().len();
-        format!("{}{}", if is_lower_bound { "at least " } else { "" }, format_names(hostnames))
+        format_names(hostnames) + if is_lower_bound { " and possibly others" } else { "" }
     }
 
     /// Returns the number of stable tasks, or the engine's running count if tasks are unavailable.
@@ -357,13 +357,22 @@ impl<'a> ServiceContext<'a> {
 
     /// Formats the task counts as `2/3`, or as `1 of 3 done` for a job.
     pub fn format_counts(&self) -> String {
+        self.format_counts_with("")
+    }
+
+    /// Like [`Self::format_counts`], but labels the ratio, as in `1/3 running`.
+    pub fn format_running(&self) -> String {
+        self.format_counts_with(" running")
+    }
+
+    fn format_counts_with(&self, label: &str) -> String {
         match self.missing.job {
             Some((done, total)) => format!("{done} of {total} done"),
             None => {
                 let m = &self.missing;
                 let done =
                     if m.idle.done > 0 { format!(", {} done", m.idle.done) } else { String::new() };
-                format!("{}/{}{done}", m.running, m.desired)
+                format!("{}/{}{label}{done}", m.running, m.desired)
             }
         }
     }

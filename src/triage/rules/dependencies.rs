@@ -23,7 +23,7 @@ pub fn bind_missing(s: &ServiceContext<'_>) -> Option<Finding> {
         Finding::cause(format!("bind mount source {path} does not exist on {}", s.hosts(&tasks)))
             .explanation("The source path must exist on every node that can run the task. The engine does not create it.")
             .remedy(Remedy::Update, "use a volume, or constrain the service to nodes that have the path (Ctrl-e)")
-            .remedy(Remedy::Describe, "or create the path on those nodes")
+            .remedy(Remedy::Describe, "create the path on those nodes")
             .tasks(s.cx, tasks),
     )
 }
@@ -83,7 +83,7 @@ pub fn address_conflict(s: &ServiceContext<'_>) -> Option<Finding> {
         Finding::cause(format!("network setup failed on {}: {detail}", s.hosts(&tasks)))
         .explanation("The engine has already assigned this address or subnet. Either two networks overlap, or the node still holds a removed network.")
         .remedy(Remedy::Describe, "check the networks, then run docker network ls on that node or restart its engine")
-        .remedy(Remedy::Update, "or use another network (Ctrl-e: Networks)")
+        .remedy(Remedy::Update, "use another network (Ctrl-e: Networks)")
             .tasks(s.cx, tasks),
     )
 }
@@ -135,7 +135,7 @@ pub fn address_exhaustion(s: &ServiceContext<'_>) -> Option<Finding> {
     let mut finding = Finding::cause(format!("{detail}{waiting_suffix}"))
         .explanation("Every task, service VIP and node on the network uses one address. A subnet can't be resized.")
         .remedy(Remedy::Scale, "run fewer tasks on this network")
-        .remedy(Remedy::Update, "or use a network with a larger subnet (Ctrl-e: Networks)")
+        .remedy(Remedy::Update, "use a network with a larger subnet (Ctrl-e: Networks)")
         .tasks(s.cx, reported.into_iter().chain(stuck));
     finding.caused_by = caused_by;
     Some(finding)
@@ -163,7 +163,7 @@ pub fn port_taken(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::PortInUse);
     (!tasks.is_empty()).then(|| {
         Finding::cause(format!("port already in use on {}", s.hosts(&tasks)))
-            .explanation("A process or container outside the swarm is using the port on that node.")
+            .explanation("A process or container outside the Swarm is using the port on that node.")
             .remedy(Remedy::Describe, "check the published ports, then run ss -ltnp on the node")
             .tasks(s.cx, tasks)
     })

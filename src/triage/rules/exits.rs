@@ -12,16 +12,9 @@ use crate::{
 /// The maximum number of characters of an engine error in a message. The evidence has the rest.
 const MAX_ERROR_CHARS: usize = 300;
 
-/// Formats the failure count as a suffix such as `, 4 times`. Adds `at least` if the manager may
-/// have pruned earlier failures.
+/// Formats the failure count as a suffix such as `, 4 failures, every ~4m`.
 fn times(s: &ServiceContext<'_>, tasks: &[&Task]) -> String {
-    let failed = tasks.iter().filter(|t| t.state.is_failure()).count();
-    let every = interval_suffix(s);
-    match failed {
-        ..=1 => every,
-        n if s.history_is_full() => format!(", at least {n} times{every}"),
-        n => format!(", {n} times{every}"),
-    }
+    short_count_suffix(s, tasks) + &interval_suffix(s)
 }
 
 /// Formats the interval of regular failures as a suffix such as `, every ~105s` or `, every ~4m`.
@@ -33,17 +26,17 @@ fn interval_suffix(s: &ServiceContext<'_>) -> String {
     }
 }
 
-/// A compact form of [`times`], such as `, 4×` or `, 4+×`.
+/// Formats the failure count as a suffix such as `, 4 failures`. A single failure is omitted.
 fn short_count_suffix(s: &ServiceContext<'_>, tasks: &[&Task]) -> String {
     match tasks.iter().filter(|t| t.state.is_failure()).count() {
         ..=1 => String::new(),
-        n => format!(", {}", short_count(s, n)),
+        n => format!(", {} failures", short_count(s, n)),
     }
 }
 
-/// Formats `n` as `4×`, or as `4+×` if the manager may have pruned earlier failures.
+/// Formats `n` as `4`, or as `4+` if the manager may have pruned earlier failures.
 fn short_count(s: &ServiceContext<'_>, n: usize) -> String {
-    format!("{n}{}×", if s.history_is_full() { "+" } else { "" })
+    format!("{n}{}", if s.history_is_full() { "+" } else { "" })
 }
 
 /// Reports a service whose running tasks have not yet outlived the ones that failed before them.
@@ -109,9 +102,9 @@ pub fn crash_loop(s: &ServiceContext<'_>) -> Option<Finding> {
         Finding::new(
             severity,
             format!(
-                "{} {} now, but {qualifier}{} in {}{exits}{same}",
+                "{} ({}) had {qualifier}{} in {}{exits}{same}",
                 s.service.name,
-                s.format_counts(),
+                s.format_running(),
                 if recent.iter().any(|t| t.state.is_failure()) {
                     pluralize(recent.len(), "failure", "failures")
                 } else {
@@ -164,7 +157,7 @@ pub fn oom_killed(s: &ServiceContext<'_>) -> Option<Finding> {
                 .brief(format!("out of memory, limit {}{}", format_bytes(limit), short_count_suffix(s, &tasks)))
                 .explanation("The kernel killed the container for exceeding its memory limit. The node's engine confirms this.")
                 .remedy(Remedy::Update, raise_limit_hint(limit, ""))
-                .remedy(Remedy::Rollback, "or restore the previous spec")
+                .remedy(Remedy::Rollback, "restore the previous spec")
                 .tasks(s.cx, tasks),
         );
     }
@@ -173,7 +166,7 @@ pub fn oom_killed(s: &ServiceContext<'_>) -> Option<Finding> {
             .brief(format!("exit 137, limit {}{}", format_bytes(limit), short_count_suffix(s, &tasks)))
             .explanation("The kernel kills a container that exceeds its memory limit, but any other SIGKILL looks the same.")
             .remedy(Remedy::Update, raise_limit_hint(limit, " if usage reaches it"))
-            .remedy(Remedy::Rollback, "or restore the previous spec")
+            .remedy(Remedy::Rollback, "restore the previous spec")
             .tasks(s.cx, tasks),
     )
 }
@@ -244,7 +237,7 @@ pub fn command_failed(s: &ServiceContext<'_>) -> Option<Finding> {
         Finding::cause(format!("{command} {failure}{code}{}", times(s, &tasks)))
             .explanation("The command is missing from the image, is not executable, or was built for another platform.")
             .remedy(Remedy::Update, "fix the command or the image (Ctrl-e: Command, Args)")
-            .remedy(Remedy::Rollback, "or restore the previous spec")
+            .remedy(Remedy::Rollback, "restore the previous spec")
             .tasks(s.cx, tasks),
     )
 }
@@ -259,7 +252,7 @@ pub fn start_failed(s: &ServiceContext<'_>) -> Option<Finding> {
         Finding::cause(format!("failed to start: {detail}{}", times(s, &tasks)))
         .explanation("The engine could not create or start the container. Its options are incompatible with the image or the node.")
         .remedy(Remedy::Update, "fix the spec (Ctrl-e)")
-        .remedy(Remedy::Rollback, "or restore the previous spec")
+        .remedy(Remedy::Rollback, "restore the previous spec")
             .tasks(s.cx, tasks),
     )
 }
@@ -273,7 +266,7 @@ pub fn exit_zero(s: &ServiceContext<'_>) -> Option<Finding> {
     if tasks.iter().any(|task| matches!(task.spec.health, TaskHealthCheck::Defined(_))) {
         return Some(
             Finding::cause("exits with code 0 and restarts, possibly because its health check fails")
-                .brief(format!("exit 0, {}", short_count(s, tasks.len())))
+                .brief(format!("exit 0, {} restarts", short_count(s, tasks.len())))
                 .explanation("The engine stops an unhealthy container. If the process shuts down cleanly, this looks like a normal exit.")
                 .remedy(Remedy::Logs, "read the task's last output")
                 .remedy(Remedy::Update, "fix the health check or give it more time (Ctrl-e: Healthcheck)")
@@ -282,7 +275,7 @@ pub fn exit_zero(s: &ServiceContext<'_>) -> Option<Finding> {
     }
     (!tasks.is_empty()).then(|| {
         Finding::cause("exits with code 0 and restarts")
-            .brief(format!("exit 0, {}", short_count(s, tasks.len())))
+            .brief(format!("exit 0, {} restarts", short_count(s, tasks.len())))
             .explanation("The process either daemonizes, which stops the container, or is a one-shot command. Run one-shots as jobs, or with restart condition none or on-failure.")
             .remedy(Remedy::Logs, "read the task's last output")
             .remedy(Remedy::Update, "run it in the foreground, or change the restart condition (Ctrl-e: RestartPolicy)")
@@ -300,18 +293,17 @@ pub fn exit_code(s: &ServiceContext<'_>) -> Option<Finding> {
     codes.sort_unstable();
     codes.dedup();
     let all: Vec<String> = codes.iter().map(ToString::to_string).collect();
-    let all = all.join(", ");
-    let (detail, brief) = match codes.len() {
-        0 => (newest.err.to_string(), newest.err.to_string()),
-        1 => (newest.err.to_string(), format!("exit {all}")),
-        _ => (format!("task: non-zero exit ({all})"), format!("exits {all}")),
+    let all = all.join(" or ");
+    let detail = match codes.len() {
+        0 => newest.err.to_string(),
+        _ => format!("exit {all}"),
     };
     Some(
         Finding::cause(format!("{detail}{}", times(s, &tasks)))
-            .brief(format!("{brief}{}", short_count_suffix(s, &tasks)))
+            .brief(format!("{detail}{}", short_count_suffix(s, &tasks)))
             .explanation("The process exited with an error. See the logs.")
             .remedy(Remedy::Logs, "read the task's last output")
-            .remedy(Remedy::Rollback, "or restore the previous spec")
+            .remedy(Remedy::Rollback, "restore the previous spec")
             .tasks(s.cx, tasks),
     )
 }
@@ -334,7 +326,7 @@ pub fn unrecognized_error(s: &ServiceContext<'_>) -> Option<Finding> {
             .explanation("This error comes directly from the engine. skep has no rule for it.")
             .remedy(Remedy::Tasks, "see the full error in the task list")
             .remedy(Remedy::Update, "fix the spec (Ctrl-e)")
-            .remedy(Remedy::Rollback, "or restore the previous spec")
+            .remedy(Remedy::Rollback, "restore the previous spec")
             .tasks(s.cx, tasks),
     )
 }

@@ -42,19 +42,19 @@ pub fn missing(s: &ServiceContext<'_>) -> Option<Finding> {
         .explanation("These nodes can't pull the image. They lack credentials (update with --with-registry-auth), they can't reach the registry, or the image was never pushed.")
         .remedy(Remedy::Describe, "try docker pull on that node")
     } else {
-        let finding = Finding::cause(format!("image {image} not found (on {})", hosts));
+        let finding = Finding::cause(format!("image {image} not found on {hosts}"));
         let finding = if is_not_in_registry {
             finding.explanation(
                 "The registry has no such name or tag. Check for a typo, or push the image.",
             )
         } else {
             finding
-                .explanation("The engine gives no reason. The name or tag may be wrong, the image may not be pushed, or the registry may be unreachable or need credentials (--with-registry-auth).")
+                .explanation("Docker doesn't report why the pull failed. The name or tag may be wrong, the image may not be pushed, or the registry may be unreachable or need credentials (--with-registry-auth).")
                 .remedy(Remedy::Describe, "run docker pull on that node to see the reason")
         };
         finding
             .remedy(Remedy::Update, "use another image")
-            .remedy(Remedy::Rollback, "or restore the previous image")
+            .remedy(Remedy::Rollback, "restore the previous image")
     };
     Some(finding.tasks(s.cx, tasks))
 }

@@ -68,7 +68,7 @@ pub fn attempts_used_up(s: &ServiceContext<'_>) -> Option<Finding> {
                 "The restart policy prevents a replacement. Only an update starts a new task.",
             )
             .remedy(Remedy::Force, "start new tasks")
-            .remedy(Remedy::Update, "or change the restart policy (Ctrl-e: RestartPolicy)")
+            .remedy(Remedy::Update, "change the restart policy (Ctrl-e: RestartPolicy)")
             .tasks(s.cx, [*newest]),
     )
 }

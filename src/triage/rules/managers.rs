@@ -144,9 +144,9 @@ pub fn single_manager(cx: &Context<'_>) -> Option<Finding> {
     let nodes = cx.store.nodes().len();
     (managers == 1 && nodes > 1).then(|| {
         Finding::advice(format!(
-            "only one manager for {nodes} nodes: if it fails, the swarm can't be managed"
+            "only one manager for {nodes} nodes: if it fails, the Swarm can't be managed"
         ))
-        .remedy(Remedy::Node, "promote two more nodes")
+        .remedy(Remedy::Node, "add managers until there are three")
     })
 }
 
@@ -236,7 +236,7 @@ pub fn ca_rotation(cx: &Context<'_>) -> Option<Finding> {
         .explanation("A rotation waits for every node, so a node that is down blocks it.")
         .remedy(
             Remedy::Node,
-            format!("bring {} back, or remove it from the swarm", hostnames(&behind)),
+            format!("bring {} back, or remove it from the Swarm", hostnames(&behind)),
         )
     })
 }

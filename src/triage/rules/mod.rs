@@ -113,8 +113,8 @@ rules! {
 
     "managers-even", Manager, Advice, Advice, 20, Swarm(managers::even_count), "an even number of managers, which adds no fault tolerance";
     "node-never-joined", Node, Advice, Advice, 20, Node(nodes::never_joined), "node entries left by an interrupted join";
-    "manager-single", Manager, Advice, Advice, 19, Swarm(managers::single_manager), "a multi-node swarm with only one manager";
-    "node-left-behind", Node, Advice, Advice, 19, Node(quorum::stale_entry), "stale entries of hosts that rejoined the swarm";
+    "manager-single", Manager, Advice, Advice, 19, Swarm(managers::single_manager), "a multi-node Swarm with only one manager";
+    "node-left-behind", Node, Advice, Advice, 19, Node(quorum::stale_entry), "stale entries of hosts that rejoined the Swarm";
     "capacity-spare", Capacity, Advice, Advice, 18, Swarm(capacity::no_spare_capacity), "not enough spare capacity to lose the node with the most reservations";
     "manager-load", Manager, Advice, Advice, 17, Node(managers::load), "managers that also run heavy workloads";
     "engine-skew", Manager, Advice, Advice, 16, Swarm(managers::engine_skew), "nodes run different engine versions";

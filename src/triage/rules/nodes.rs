@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-fn what(node: &Node) -> &'static str {
+fn role_label(node: &Node) -> &'static str {
     if node.manager.is_some() { "manager" } else { "node" }
 }
 
@@ -50,13 +50,13 @@ pub fn down(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let drained = node.availability == Availability::Drain;
     let tasks_suffix = match tasks.len() {
         0 => String::new(),
-        1 => ", 1 task was on it".to_owned(),
-        n => format!(", {n} tasks were on it"),
+        1 => "; 1 task affected".to_owned(),
+        n => format!("; {n} tasks affected"),
     };
-    let message = format!("{} {} is down", what(node), node.hostname);
+    let message = format!("{} {} is down{}", role_label(node), node.hostname, status_suffix(node));
     let finding =
         if drained { Finding::warning(message, since) } else { Finding::critical(message, since) };
-    let finding = finding.details(&format!("{}{tasks_suffix}", status_suffix(node)));
+    let finding = finding.details(&tasks_suffix);
     // A former manager does not need to be demoted after `--force-new-cluster`.
     let was_manager = node.role == Role::Manager && node.manager.is_none();
     let finding = if was_manager {
@@ -104,12 +104,15 @@ pub fn disconnected(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let since = cx.state_since(node);
     if node.state == NodeState::Unknown && !node.never_joined() && !is_stale_entry(cx, node) {
         return cx.has_elapsed(since, REPORT_TIMEOUT).then(|| {
-            Finding::warning(format!("{} {} is not reporting", what(node), node.hostname), since)
-                .explanation(
-                    "Nodes normally report to a new leader within seconds, but this one has not.",
-                )
-                .tasks(cx, stranded_tasks(cx, node))
-                .remedy(Remedy::Describe, "see what is running there")
+            Finding::warning(
+                format!("{} {} is not reporting", role_label(node), node.hostname),
+                since,
+            )
+            .explanation(
+                "Nodes normally report to a new leader within seconds, but this one has not.",
+            )
+            .tasks(cx, stranded_tasks(cx, node))
+            .remedy(Remedy::Describe, "see what is running there")
         });
     }
     if let NodeState::Other(state) = &node.state
@@ -120,7 +123,7 @@ pub fn disconnected(cx: &Context<'_>, node: &Node) -> Option<Finding> {
             state => format!("is in an unrecognized state: {state}"),
         };
         return cx.has_elapsed(since, REPORT_TIMEOUT).then(|| {
-            Finding::warning(format!("{} {} {description}", what(node), node.hostname), since)
+            Finding::warning(format!("{} {} {description}", role_label(node), node.hostname), since)
                 .explanation(
                     "The manager does not report the node as ready, so its tasks may not be running.",
                 )
@@ -130,8 +133,8 @@ pub fn disconnected(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     }
     let is_lost = node.state == NodeState::Disconnected && !is_stale_entry(cx, node);
     (is_lost && cx.has_elapsed(since, cx.thresholds.grace)).then(|| {
-        Finding::critical(format!("{} {} is disconnected", what(node), node.hostname), since)
-            .details(&status_suffix(node))
+        let (role, status) = (role_label(node), status_suffix(node));
+        Finding::critical(format!("{role} {} is disconnected{status}", node.hostname), since)
             .explanation("The node lost its connection to the manager. Its tasks may still be running but can't be changed.")
             .tasks(cx, stranded_tasks(cx, node))
             .remedy(Remedy::Describe, "see what is running there")
@@ -150,11 +153,11 @@ pub fn disk_full(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         return None;
     }
     Some(
-        Finding::warning(format!("{} {} has no disk space left", what(node), node.hostname), since)
+        Finding::warning(format!("{} {} has no disk space left", role_label(node), node.hostname), since)
             .explanation("The node is out of disk space or inodes. New tasks can't start, and running tasks can't write to disk.")
             .tasks(cx, failed)
             .remedy(Remedy::Node, "free up space on the node (docker system df, docker system prune)")
-            .remedy(Remedy::Drain, "or drain it until space is available"),
+            .remedy(Remedy::Drain, "drain it until space is available"),
     )
 }
 
@@ -169,7 +172,7 @@ pub fn flapping(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         let mut finding = Finding::warning(
             format!(
                 "{} {} went down {} in {}",
-                what(node),
+                role_label(node),
                 node.hostname,
                 pluralize(lost.len(), "time", "times"),
                 format_duration(within)

@@ -100,7 +100,7 @@ pub fn network_full(cx: &Context<'_>) -> Vec<Finding> {
         .about(Subject::Network(network.id.clone()))
         .explanation("Every task, service VIP and node with a task uses one address. So do standalone containers, which managers don't report. A subnet can't be resized.")
         .remedy(Remedy::Scale, "run fewer tasks on this network")
-        .remedy(Remedy::Update, "or move services to a network with a larger subnet (Ctrl-e: Networks)")
+        .remedy(Remedy::Update, "move services to a network with a larger subnet (Ctrl-e: Networks)")
     };
     let mut full: Vec<(&Network, AddressUsage)> =
         store.networks().filter_map(|n| Some((n, is_full(n)?))).collect();
@@ -216,7 +216,7 @@ pub fn stack_drift(cx: &Context<'_>) -> Vec<Finding> {
         if let Some(author) = newest.causes.last() {
             text += &format!(" ({author})");
         }
-        let text = format!("{} differs from its last deploy: {text}", stack.name);
+        let text = format!("{} has drifted: {text}", stack.name);
         let finding = Finding::new(Severity::Advice, text, newest.since)
             .about(Subject::Stack(stack.name.clone()))
             .explanation("The next deploy reverts this unless you update the Compose file.")
@@ -303,7 +303,7 @@ pub fn config_unused(cx: &Context<'_>) -> Option<Finding> {
     let relations = cx.store.relations();
     let used = |id| !relations.with_config(id).is_empty();
     let all = cx.store.configs().map(|c| (c.id.as_str(), &*c.name, c.created, used(&c.id)));
-    let explanation = "Every manager stores unused configs and includes them in each snapshot of the swarm state.";
+    let explanation = "Every manager stores unused configs and includes them in each snapshot of the Swarm state.";
     let names = unused(cx, StatePart::Configs, all);
     unused_finding(names, "config", "configs", explanation, "docker config rm")
 }

@@ -137,7 +137,7 @@ pub fn constraint(s: &ServiceContext<'_>) -> Option<Finding> {
         .explanation("The scheduler only places tasks on nodes that meet every constraint.")
         .remedy(Remedy::Update, "change the constraint (Ctrl-e: Placement.Constraints)");
     if uses_node_label(&failing) {
-        found = found.remedy(Remedy::Node, "or add the label to a node (labels)");
+        found = found.remedy(Remedy::Node, "add the label to a node (labels)");
     }
     for node in nodes.iter().take(5) {
         for constraint in &failing {
@@ -185,7 +185,7 @@ pub fn resources(s: &ServiceContext<'_>) -> Option<Finding> {
     let (remedy, description) = if nodes.iter().any(|node| node.capacity().get(&kind) >= n) {
         (Remedy::Scale, "run fewer replicas, or add nodes")
     } else {
-        (Remedy::Node, "or add a node with enough capacity")
+        (Remedy::Node, "add a node with enough capacity")
     };
     let mut found = if nodes.iter().any(|node| has_any(node)) {
         found
@@ -196,7 +196,7 @@ pub fn resources(s: &ServiceContext<'_>) -> Option<Finding> {
         found
             .explanation("A node only offers the generic resources listed in its engine config (node-generic-resources).")
             .remedy(Remedy::Update, "remove the reservation (Ctrl-e: Resources.Reservations)")
-            .remedy(Remedy::Node, "or add a node that has it")
+            .remedy(Remedy::Node, "add a node that has it")
     };
     for node in nodes.iter().take(5) {
         let free = store.free_on(node);
@@ -322,7 +322,7 @@ pub fn max_per_node(s: &ServiceContext<'_>) -> Option<Finding> {
         finding(s, diagnosis, text)
             .explanation("--replicas-max-per-node is a hard limit.")
             .remedy(Remedy::Scale, "reduce the replicas to the number that fits")
-            .remedy(Remedy::Update, "or raise the limit (Ctrl-e: Placement.MaxReplicas)"),
+            .remedy(Remedy::Update, "raise the limit (Ctrl-e: Placement.MaxReplicas)"),
     )
 }
 
@@ -425,8 +425,8 @@ pub fn unavailable(s: &ServiceContext<'_>) -> Option<Finding> {
         .explanation("A node only accepts new tasks when it is ready and active.")
         .remedy(Remedy::Node, options.join(", or "));
     if !failing.is_empty() {
-        found = found
-            .remedy(Remedy::Update, "or change the constraint (Ctrl-e: Placement.Constraints)");
+        found =
+            found.remedy(Remedy::Update, "change the constraint (Ctrl-e: Placement.Constraints)");
     }
     if let [only] = candidates.as_slice()
         && !only.is_up()

@@ -115,7 +115,7 @@ fn leader_lost(cx: &Context<'_>, leaderless: &Leaderless) -> Option<Finding> {
     // A manager waits up to 30 seconds for the old leader before it reports that there is none.
     let since = Onset::By(leaderless.since);
     if total == 0 {
-        let message = "quorum lost: the swarm has no leader, and manager details are unavailable";
+        let message = "quorum lost: the Swarm has no leader, and manager details are unavailable";
         return Some(quorum_lost_finding(message.into(), since, "the other managers"));
     }
     let verb = if response_count == 1 { "responds" } else { "respond" };
@@ -244,7 +244,7 @@ pub fn stale_entry(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     Some(
         Finding::advice(message)
             .explanation(format!(
-                "The host rejoined the swarm {ago} ago. Its stale entry stays until you remove it."
+                "The host rejoined the Swarm {ago} ago. Its stale entry stays until you remove it."
             ))
             .remedy(Remedy::Delete, "remove the stale entry"),
     )

@@ -90,11 +90,11 @@ fn waits_for_unscheduled_task(s: &ServiceContext<'_>) -> bool {
     s.waiting.iter().any(|t| t.is_in_restart_delay() && slots.contains(&t.slot_key()))
 }
 
-/// Formats a summary such as `web 1/3`, or `web keeps failing (1/3 now)` if `status` is set.
+/// Formats a summary such as `web 1/3`, or `web is crash-looping (1/3 running)` if `status` is set.
 fn summary(s: &ServiceContext<'_>, status: Option<String>) -> String {
     match status {
         None => format!("{} {}", s.service.name, s.format_counts()),
-        Some(status) => format!("{} {status} ({} now)", s.service.name, s.format_counts()),
+        Some(status) => format!("{} {status} ({})", s.service.name, s.format_running()),
     }
 }
 
@@ -122,7 +122,7 @@ pub fn down(s: &ServiceContext<'_>) -> Option<Finding> {
         return None;
     }
     let stopping = (!s.running.is_empty()).then_some("is stopping its last tasks");
-    let status = s.is_unstable().then_some("keeps failing").or(stopping).map(str::to_owned);
+    let status = s.is_unstable().then_some("is crash-looping").or(stopping).map(str::to_owned);
     let mut finding = Finding::critical(summary(s, status.clone()), s.degraded_since());
     if is_failing_at_startup(s) || is_still_pulling(s) {
         finding.severity = Severity::Warning;

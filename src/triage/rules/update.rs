@@ -149,7 +149,7 @@ pub fn paused(s: &ServiceContext<'_>) -> Option<Finding> {
         Some(remaining) => return Some(paused_by_completed_task(s, update, remaining)),
         None => {}
     }
-    let message = format!("{} {}: update paused", s.service.name, s.format_counts());
+    let message = format!("{}'s update is paused ({})", s.service.name, s.format_running());
     if let Some(task) = stopped_task(s, update) {
         return Some(paused_by_stopped_task(s, update, (message, task), "resume the update"));
     }
@@ -165,12 +165,13 @@ pub fn paused(s: &ServiceContext<'_>) -> Option<Finding> {
     let severity = if is_worse { Severity::Critical } else { Severity::Warning };
     Some(
         Finding::new(severity, message, stopped_at(s, update))
+            .brief("'s update is paused")
             .explanation("Tasks with the new spec failed, and the failure action is pause.")
             .fact(stopped_at(s, update), &*update.message)
             .tasks(s.cx, failed_tasks(s, update))
             .remedy(Remedy::Rollback, "undo the update")
             .remedy(Remedy::Logs, "read the failed task's output")
-            .remedy(Remedy::Update, "or fix the image or spec"),
+            .remedy(Remedy::Update, "fix the image or spec"),
     )
 }
 
@@ -222,18 +223,19 @@ pub fn rollback_paused(s: &ServiceContext<'_>) -> Option<Finding> {
         !is_task_state_pending(s, update) && slots_not_updated(s, update) != Some(0)
     };
     let update = status(s, &UpdateState::RollbackPaused).filter(should_report)?;
-    let message = format!("{} {}: rollback paused", s.service.name, s.format_counts());
+    let message = format!("{}'s rollback is paused ({})", s.service.name, s.format_running());
     if let Some(task) = stopped_task(s, update) {
         return Some(paused_by_stopped_task(s, update, (message, task), "resume the rollback"));
     }
     Some(
         Finding::critical(message, stopped_at(s, update))
+            .brief("'s rollback is paused")
             .explanation("The previous spec is failing too. If it used to work, one of its dependencies may have changed.")
             .fact(stopped_at(s, update), &*update.message)
             .tasks(s.cx, failed_tasks(s, update))
             .remedy(Remedy::Logs, "read the failed task's output")
             .remedy(Remedy::Force, "retry once the cause is fixed")
-            .remedy(Remedy::Update, "or fix the image or spec"),
+            .remedy(Remedy::Update, "fix the image or spec"),
     )
 }
 

@@ -83,7 +83,10 @@ fn screen(app: &App, frame: &mut Frame<'_>, area: Rect) {
                 progress::draw(view_state, frame, body);
             }
         }
-        footer::draw(view_state, frame, Rect { y: area.bottom() - 1, height: 1, ..area });
+        // The keys of the view don't work while a popup is open.
+        if popups.is_empty() || cluster.toast().is_some() {
+            footer::draw(view_state, frame, Rect { y: area.bottom() - 1, height: 1, ..area });
+        }
     }
     let mut view_state = view_state;
     for popup in popups {

@@ -58,8 +58,8 @@ fn drop_until_fit(hints: &mut Vec<KeyHint>, width: usize) {
     }
 }
 
-pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
-    let (cluster, screen) = (below.cluster, below.screen());
+pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
+    let (cluster, screen) = (state.cluster, state.screen());
     if let Some(toast) = cluster.toast() {
         return draw_toast(cluster, &text::clean(&toast.text), frame, area);
     }
@@ -69,13 +69,13 @@ pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, area: R
         spans.push(Span::styled(label, cluster.style(Slot::Marked)));
     }
     let used: usize = spans.iter().map(Span::width).sum();
-    let on_stack = matches!(below.subject(), Some(Subject::Stack(name)) if !name.is_empty());
+    let on_stack = matches!(state.subject(), Some(Subject::Stack(name)) if !name.is_empty());
     let mut offered: Vec<(ActionKind, &str)> = match screen.footer() {
         Some(custom) => custom.to_vec(),
         None => ACTIONS
             .iter()
             .filter(|a| {
-                (a.footer || on_stack && a.kind == ActionKind::Remove) && below.is_available(a)
+                (a.footer || on_stack && a.kind == ActionKind::Remove) && state.is_available(a)
             })
             .map(|a| {
                 (a.kind, if on_stack && a.kind == ActionKind::Update { "deploy" } else { a.label })
@@ -87,7 +87,7 @@ pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, area: R
     }
     let hint = if cluster.settings.show_help_hint { " all keys: " } else { " help " };
     let keymap = &cluster.settings.keymap;
-    let context = below.context();
+    let context = state.context();
     let help = keymap.first_key(ActionKind::Help, context).unwrap_or_default();
     let hint_width = if help.is_empty() { 0 } else { hint.len() + text::width(&help) + 1 };
     // Skip the help key if it already has its own hint on the right.

@@ -197,7 +197,7 @@ fn badge(cluster: &Cluster, available: usize) -> Span<'static> {
     let name = text::clean(&cluster.settings.name).into_owned();
     let name = text::name(&name, available);
     let style = match (cluster.settings.color, cluster.settings.production) {
-        (Some(colour), _) => colour,
+        (Some(color), _) => color,
         (None, true) => cluster.style(Slot::Banner),
         (None, false) => cluster.style(Slot::Info),
     };
@@ -354,9 +354,9 @@ pub(in crate::ui) fn draw_strip(cluster: &Cluster, frame: &mut Frame<'_>, area: 
 
 fn problem_line(cluster: &Cluster, available: usize) -> Line<'static> {
     let Some(worst) = cluster.active_problems().next() else {
-        let unread = cluster.model.store().unavailable();
-        let message = text::clean(&unread.summary().unwrap_or_default()).into_owned();
-        let slot = if unread.has_read_errors() { Slot::Warn } else { Slot::Dim };
+        let unavailable = cluster.model.store().unavailable();
+        let message = text::clean(&unavailable.summary().unwrap_or_default()).into_owned();
+        let slot = if unavailable.has_read_errors() { Slot::Warn } else { Slot::Dim };
         return Line::styled(
             format!(" {}", text::truncate(&message, available)),
             cluster.style(slot),
@@ -378,7 +378,7 @@ fn problem_line(cluster: &Cluster, available: usize) -> Line<'static> {
     };
     let since = match worst.since.format_age(now) {
         since if since.is_empty() => since,
-        since => format!(", since {since}"),
+        since => format!(", for {since}"),
     };
     let glyph = format::glyph(worst.severity);
     let prefix = format::new_prefix(worst, now);
@@ -392,11 +392,10 @@ fn problem_line(cluster: &Cluster, available: usize) -> Line<'static> {
     let message_width = text::width(&text::clean(&worst.message)).min(short_width);
     let tails = [
         (&*since, &*more, "  press 7 "),
-        (&*since, &*more, "  7 "),
-        (&*since, &*others, "  7 "),
-        ("", &*others, "  7 "),
+        (&*since, &*others, "  press 7 "),
+        ("", &*others, "  press 7 "),
     ];
-    let tail = tails.iter().find(|tail| message_width <= available(tail)).unwrap_or(&tails[3]);
+    let tail = tails.iter().find(|tail| message_width <= available(tail)).unwrap_or(&tails[2]);
     let (available, (since, more, key)) = (available(tail), *tail);
     let message = format::fit_message(worst, available);
     let style = cluster.style(format::slot(worst.severity));

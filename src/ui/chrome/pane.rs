@@ -52,7 +52,9 @@ pub(in crate::ui) fn title<'a>(
     total: usize,
     filter: &Filter,
 ) -> Line<'a> {
-    let count = if filter.is_empty() { format!(" {total} ") } else { format!(" {shown}/{total} ") };
+    let count = if filter.is_empty() { total.to_string() } else { format!("{shown}/{total}") };
+    // In a title such as `Tasks on node1`, a bare count would read as part of the object's name.
+    let count = if name.contains(' ') { format!(" ({count}) ") } else { format!(" {count} ") };
     let mut spans = vec![
         Span::styled(format!(" {name}"), cluster.style(Slot::Title)),
         Span::styled(count, cluster.style(Slot::Dim)),

@@ -82,9 +82,9 @@ impl Cluster {
             .rposition(|f| f.target == *target && f.phase == Phase::Sending)
     }
 
-    /// Reports that a write is missing from the audit file, both as a toast and next to the action.
+    /// Reports that a write is missing from the audit log, both as a toast and next to the action.
     pub(in crate::ui) fn report_audit_failure(&mut self, target: &Target, reason: &str) {
-        let message = format!("not recorded in the audit file: {reason}");
+        let message = format!("not recorded in the audit log: {reason}");
         let operations = &mut self.operations;
         if let Some(operation) =
             operations.stacks.iter_mut().find(|operation| operation.follow.expects(target))

@@ -200,7 +200,7 @@ impl PopupBehavior for Editor {
                 Span::styled("undo  ", cluster.style(Slot::Dim)),
                 Span::styled("Esc ", cluster.style(Slot::Key)),
                 Span::styled("close  ", cluster.style(Slot::Dim)),
-                Span::styled("<hidden N> keeps its value", cluster.style(Slot::Dim)),
+                Span::styled("masked values stay unchanged", cluster.style(Slot::Dim)),
             ]);
             let page = [("  PgUp PgDn ", Slot::Key), ("page", Slot::Dim)];
             let page = page.map(|(message, slot)| Span::styled(message, cluster.style(slot)));

@@ -96,7 +96,9 @@ fn lines(view_state: ScreenState<'_>, context: KeyContext, width: usize) -> Vec<
             let keys =
                 format!("{:>14}  ", cluster.settings.keymap.keys_or_command(action, context));
             let max_width = width.saturating_sub(text::width(&keys) + 3);
-            for (row, description) in wrap(action.description, max_width).into_iter().enumerate() {
+            for (row, description) in
+                wrap(action.description_in(context), max_width).into_iter().enumerate()
+            {
                 let keys = if row == 0 { keys.clone() } else { " ".repeat(text::width(&keys)) };
                 lines.push(Line::from(vec![
                     Span::styled(keys, cluster.style(Slot::Key)),

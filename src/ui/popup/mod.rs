@@ -84,7 +84,7 @@ impl Popup {
     pub(in crate::ui) fn back_label(&self) -> Option<&'static str> {
         match self {
             Self::ValuePrompt(_) => Some("the prompt"),
-            Self::StackFiles(_) => Some("the files"),
+            Self::StackFiles(_) => Some("the prompt"),
             Self::Editor(_) => Some("the editor"),
             Self::Versions(_) => Some("the list"),
             _ => None,

@@ -167,7 +167,7 @@ impl PopupBehavior for Page {
             vec![(Some(scroll_keys(cluster, KeyContext::Page)), "scroll"), (back, "back")];
         let reveal = (
             cluster.key_for(ActionKind::Reveal, KeyContext::Page),
-            if self.reveal { "hide secrets" } else { "show secrets" },
+            if self.reveal { "hide" } else { "reveal" },
         );
         let lines = match &self.kind {
             PageKind::Describe { subject, document, .. } => {

@@ -255,7 +255,8 @@ impl Palette {
             .chain(&NODE_COMMANDS)
             .filter(|(v, _)| !verb.is_empty() && v.starts_with(verb))
         {
-            results.push(suggestion(format!("{name} "), &format!("{description} (by name)"), ""));
+            let description = format!("{name} NAME: {description}");
+            results.push(suggestion(format!("{name} "), &description, ""));
         }
         if !verb.is_empty() && "stack".starts_with(verb) {
             results.extend(

@@ -64,7 +64,7 @@ impl ShellPopup {
             }
         }
         let disconnect_hint = "To disconnect, press Enter and type ~. (tilde, period). Anything still running is then stopped. \
-             The session is recorded in the audit file.";
+             The session is recorded in the audit log.";
         for line in wrap(disconnect_hint, width) {
             lines.push(Line::styled(line, cluster.style(Slot::Dim)));
         }

@@ -7,6 +7,7 @@ use ratatui::text::{Line, Span};
 use crate::{
     config::Slot,
     session::Usage,
+    text::pluralize,
     text::{format_duration, format_elapsed},
     ui::{
         app::cluster::Cluster, screen::screen_state::ScreenState,
@@ -54,13 +55,13 @@ fn push_usage(cluster: &Cluster, usage: &Usage, lines: &mut Vec<Line<'static>>) 
     lines.push(Line::styled(format!(" {}", budget_summary(usage)), cluster.style(slot)));
     lines.push(Line::styled(
         format!(
-            " {} · in {}: {} requests, {}, {} events, {} failures",
+            " {} · last {}: {}, {}, {}, {}",
             if usage.is_idle { "idle" } else { "busy" },
             text::format_age(usage.elapsed),
-            usage.requests,
+            pluralize(usage.requests, "request", "requests"),
             text::format_bytes(usage.bytes),
-            usage.events,
-            usage.failures,
+            pluralize(usage.events, "event", "events"),
+            pluralize(usage.failures, "failure", "failures"),
         ),
         dim,
     ));
@@ -112,7 +113,9 @@ fn push_model_stats(cluster: &Cluster, dropped: u64, lines: &mut Vec<Line<'stati
         );
     }
     let (events, problems) = (store.journal().iter().len(), cluster.problems().len());
-    push_field(cluster, lines, "", format!("{events} events, {problems} problems"));
+    let events = pluralize(events, "event", "events");
+    let problems = pluralize(problems, "problem", "problems");
+    push_field(cluster, lines, "", format!("{events}, {problems}"));
     let queued = cluster.connection().usage.as_ref().map_or(0, |u| u.queued);
     push_field(
         cluster,

@@ -56,9 +56,9 @@ impl Screens {
     }
 
     /// Derives the context for `view` from the shared context `cx`.
-    pub fn cx<'a>(&self, view: View, cx: Cx<'a>, leader: Option<&'a Subject>) -> Cx<'a> {
+    pub fn cx<'a>(&self, view: View, cx: Cx<'a>, task_parent: Option<&'a Subject>) -> Cx<'a> {
         let is_full_size = self.view != View::Overview || self.overview.zoomed;
-        Cx { focused: self.focus() == view, is_full_size, task_parent: leader, ..cx }
+        Cx { focused: self.focus() == view, is_full_size, task_parent, ..cx }
     }
 
     /// Refreshes the rows of the visible screens.
@@ -67,8 +67,8 @@ impl Screens {
             self.all.counts = self.counts(cx.cluster);
         }
         for view in self.visible() {
-            let leader = self.task_parent(cx.cluster);
-            let cx = self.cx(*view, cx, leader.as_ref());
+            let task_parent = self.task_parent(cx.cluster);
+            let cx = self.cx(*view, cx, task_parent.as_ref());
             self.get_mut(*view).refresh(cx);
         }
     }
@@ -81,9 +81,10 @@ impl Screens {
 
     /// Appends the services that the session should keep up to date for the visible screens.
     pub fn collect_watched_services(&self, cx: Cx<'_>, services: &mut Vec<ServiceId>) {
-        let leader = self.task_parent(cx.cluster);
+        let task_parent = self.task_parent(cx.cluster);
         for view in self.visible() {
-            self.get(*view).collect_watched_services(self.cx(*view, cx, leader.as_ref()), services);
+            self.get(*view)
+                .collect_watched_services(self.cx(*view, cx, task_parent.as_ref()), services);
         }
     }
 

@@ -246,14 +246,10 @@ pub const COLUMNS: &[Column<Node>] = &[
         max: 7,
         drop_priority: 10,
         align_right: true,
-        cell: |n, c| {
-            machine(n, c, |m| {
-                m.load.map(|usage_color| Cell::text(format!("{:.2}", usage_color[0])))
-            })
-        },
+        cell: |n, c| machine(n, c, |m| m.load.map(|load| Cell::text(format!("{:.2}", load[0])))),
         key: |n, c| {
-            let usage_color = c.node_status(&n.id).and_then(|seen| seen.machine.as_ref()?.load);
-            Key::Number(usage_color.map_or(1, |usage_color| (usage_color[0] * -100.0) as i64))
+            let load = c.node_status(&n.id).and_then(|status| status.machine.as_ref()?.load);
+            Key::Number(load.map_or(1, |load| (load[0] * -100.0) as i64))
         },
     },
     Column {
@@ -265,7 +261,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         cell: |n, c| machine(n, c, |m| Some(free_bytes_cell(m.available_memory?, m.memory?))),
         key: |n, c| {
             let free =
-                c.node_status(&n.id).and_then(|seen| seen.machine.as_ref()?.available_memory);
+                c.node_status(&n.id).and_then(|status| status.machine.as_ref()?.available_memory);
             Key::Number(free.map_or(i64::MAX, |free| free as i64))
         },
     },
@@ -277,7 +273,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         align_right: true,
         cell: |n, c| machine(n, c, |m| m.disk.map(|disk| free_bytes_cell(disk.free, disk.total))),
         key: |n, c| {
-            let disk = c.node_status(&n.id).and_then(|seen| seen.machine.as_ref()?.disk);
+            let disk = c.node_status(&n.id).and_then(|status| status.machine.as_ref()?.disk);
             Key::Number(disk.map_or(i64::MAX, |disk| disk.free as i64))
         },
     },
@@ -323,7 +319,7 @@ fn task_stat_cell<'a>(c: &Model, cell: impl FnOnce() -> Cell<'a>) -> Cell<'a> {
 
 /// Returns a cell for one of the node's host metrics, or `?` if the metric is unavailable.
 fn machine<'a>(n: &Node, c: &'a Model, read: impl Fn(&'a Machine) -> Option<Cell<'a>>) -> Cell<'a> {
-    let machine = c.node_status(&n.id).and_then(|seen| seen.machine.as_deref());
+    let machine = c.node_status(&n.id).and_then(|status| status.machine.as_deref());
     machine.and_then(read).unwrap_or_else(|| Cell::dim("?"))
 }
 

@@ -89,6 +89,7 @@ impl Workspace<'_> {
                 return self.show_if_error(result);
             }
             Ok(subject) => self.log_source_for(subject),
+            Err(_) if self.screens.focus() == View::Events => Err("no logs for this event".into()),
             Err(reason) => Err(reason),
         };
         let (source, title) = match found {
@@ -143,6 +144,12 @@ impl Workspace<'_> {
     fn log_source_for(&self, subject: Subject) -> Result<(LogSource, String), String> {
         let store = self.cluster.model.store();
         Ok(match subject {
+            Subject::Service(id) if store.service(&id).is_none() => {
+                return Err("no logs: this service no longer exists".into());
+            }
+            Subject::Task(id, _) if store.task(&id).is_none() => {
+                return Err("no logs: this task no longer exists".into());
+            }
             Subject::Service(id) => {
                 let name = self.cluster.service_name(&id);
                 (LogSource::Services(vec![id]), name)

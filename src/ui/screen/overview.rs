@@ -44,7 +44,7 @@ fn other_screen_hints(cluster: &Cluster) -> Line<'static> {
     for view in [View::Stacks, View::All] {
         if let Some(key) = cluster.key_for(ActionKind::GoTo(view), KeyContext::Table) {
             spans.push(Span::styled(key, cluster.style(Slot::Key)));
-            spans.push(Span::styled(format!(" {}  ", view.name()), cluster.style(Slot::Dim)));
+            spans.push(Span::styled(format!(": {}  ", view.name()), cluster.style(Slot::Dim)));
         }
     }
     Line::from(spans)
@@ -290,7 +290,7 @@ impl Screens {
                 spans.push(Span::styled(format!("  {name} "), cluster.style(Slot::Dim)));
             }
         }
-        spans.push(Span::styled("  Tab", cluster.style(Slot::Dim)));
+        spans.push(Span::styled(" (Tab)", cluster.style(Slot::Dim)));
         let (tabs, others) = (Line::from(spans), other_screen_hints(cluster));
         let row = Rect { height: 1, ..area };
         if tabs.width() + others.width() < row.width.into() {

@@ -158,8 +158,8 @@ pub(in crate::ui) fn update(service: &Service) -> Cell<'static> {
 fn spare_cell(service: &Service, model: &Model) -> Cell<'static> {
     match worst_node_loss(model.store(), service) {
         // A single replica is intentional, so it doesn't get a warning color.
-        Some(loss) if loss.desired == 1 => Cell::dim("none"),
-        Some(loss) if loss.is_total() => Cell::new("none", Slot::Warn),
+        Some(loss) if loss.desired == 1 => Cell::dim("0/1"),
+
         Some(loss) => Cell::new(format!("{}/{}", loss.remaining, loss.desired), Slot::Warn),
         None => Cell::dim(""),
     }
@@ -270,13 +270,14 @@ pub const COLUMNS: &[Column<Service>] = &[
     },
     Column {
         title: "MODE",
-        min: 4,
-        max: 14,
+        min: 8,
+        max: 10,
         drop_priority: 7,
         align_right: false,
         cell: |s, _| {
             Cell::dim(match s.mode {
                 Mode::Replicated(_) => "repl",
+                Mode::ReplicatedJob { .. } => "repl job",
                 ref other => other.as_str(),
             })
         },
@@ -306,7 +307,7 @@ pub const COLUMNS: &[Column<Service>] = &[
     },
     Column {
         title: "IMAGE",
-        min: 10,
+        min: 20,
         max: 44,
         drop_priority: 3,
         align_right: false,
@@ -331,7 +332,7 @@ pub const COLUMNS: &[Column<Service>] = &[
     },
     Column {
         title: "PORTS",
-        min: 7,
+        min: 9,
         max: 30,
         drop_priority: 4,
         align_right: false,
@@ -355,7 +356,7 @@ pub const COLUMNS: &[Column<Service>] = &[
         title: "CHANGED",
         min: 4,
         max: 7,
-        drop_priority: 1,
+        drop_priority: 5,
         align_right: true,
         cell: |s, c| Cell::dim(c.age(c.store().spec_changed_at(s))),
         key: |s, c| Key::newest_first(c.store().spec_changed_at(s)),
@@ -488,9 +489,9 @@ impl Screen for Services {
         self.table.action_targets().into_iter().map(Subject::Service).collect()
     }
 
-    fn collect_watched_services(&self, cx: Cx<'_>, wanted: &mut Vec<ServiceId>) {
+    fn collect_watched_services(&self, cx: Cx<'_>, services: &mut Vec<ServiceId>) {
         if cx.task_parent.is_none() {
-            wanted.extend(self.table.current().cloned());
+            services.extend(self.table.current().cloned());
         }
     }
 }

@@ -170,8 +170,8 @@ impl ListKind for StackKind {
             |r, m| match &r.drift {
                 None if !r.name.is_empty() && !m.store().is_drift_loaded() => Cell::dim("…"),
                 Some((drifted, total, summary)) => {
-                    let ratio = format!("{drifted}/{total}");
-                    let full_label = format!("{ratio} {summary}");
+                    let ratio = format!("{drifted} of {total}");
+                    let full_label = format!("{ratio}: {summary}");
                     // A truncated summary is more useful than no summary.
                     Cell::dim(full_label.clone()).with_short_form(move |width| {
                         if width < 12 { &ratio } else { &full_label }.clone()
@@ -182,7 +182,7 @@ impl ListKind for StackKind {
             |r, _| Key::Number(-(r.drift.as_ref().map_or(0, |(drifted, ..)| *drifted) as i64)),
         ),
         column(
-            "WORST",
+            "TOP PROBLEM",
             (28, 80),
             0,
             false,

@@ -255,8 +255,8 @@ fn count_live_tasks(node: &Node, store: &Store) -> usize {
 /// Describes how many more managers can fail without losing quorum.
 fn describe_fault_tolerance(spare: Option<usize>) -> String {
     match spare {
-        None | Some(0) => "the Swarm will tolerate no failures".into(),
-        Some(1) => "the Swarm will tolerate one failure".into(),
-        Some(n) => format!("the Swarm will tolerate {n} failures"),
+        None | Some(0) => "losing any manager then loses quorum".into(),
+        Some(1) => "the Swarm will tolerate one manager failure".into(),
+        Some(n) => format!("the Swarm will tolerate {n} manager failures"),
     }
 }

@@ -18,7 +18,7 @@ pub(super) fn describe(spec: &Value) -> Vec<String> {
     lines.extend(names("config", &container["Configs"], "ConfigName"));
     let constraints = items(&template["Placement"]["Constraints"]).filter_map(Value::as_str);
     lines.extend(constraints.map(|constraint| format!("constraint {constraint}")));
-    for (part, label) in [("Reservations", "reserves"), ("Limits", "is limited to")] {
+    for (part, label) in [("Reservations", "reserves"), ("Limits", "limit")] {
         let resources = &template["Resources"][part];
         let amount = |field: &str| resources[field].as_u64().filter(|amount| *amount > 0);
         let cpus = amount("NanoCPUs").map(|nano| format!("{} CPU", nano as f64 / 1e9));

@@ -23,7 +23,8 @@ impl StackPlan {
 fn group_warnings(changes: &[&StackChange]) -> Vec<(Severity, String)> {
     let mut groups: Vec<(&StackWarning, Vec<&str>)> = Vec::new();
     for change in changes {
-        for warning in &change.warnings {
+        // A changed config is already reported as a blocker.
+        for warning in change.warnings.iter().filter(|w| **w != StackWarning::ConfigChanged) {
             match groups.iter_mut().find(|(other, _)| *other == warning) {
                 Some((_, names)) => names.push(&change.name),
                 None => groups.push((warning, vec![&change.name])),

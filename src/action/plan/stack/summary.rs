@@ -38,6 +38,9 @@ impl StackPlan {
         let restarts: u64 = self.changes.iter().filter_map(|change| change.restarts).sum();
         let only_removes = self.count(StackAction::Update) + self.count(StackAction::Replace) == 0;
         let tasks = match restarts {
+            0 if self.changes.iter().all(|change| change.action == StackAction::Create) => {
+                return counts.join(", ");
+            }
             0 => "no running task restarts".to_owned(),
             n if only_removes => pluralize(n, "running task stops", "running tasks stop"),
             1 => "1 running task restarts or stops".into(),

@@ -246,7 +246,7 @@ impl fmt::Display for StackWarning {
                  ({from} → {to})."
             ),
             Self::RevertsDrift { changes, by } => {
-                write!(f, "Reverts changes made since the last deploy: {}", list(changes))?;
+                write!(f, "Reverts changes since the last deploy: {}", list(changes))?;
                 if by.is_empty() { Ok(()) } else { write!(f, " ({})", list(by)) }
             }
             Self::NotInFiles { service } => {
@@ -295,8 +295,8 @@ impl fmt::Display for StackWarning {
             Self::NoCanary => f.write_str("No service in this deploy can have a canary."),
             Self::CanaryContinues { watch, total } => write!(
                 f,
-                "The rollout continues {} after each task ({} in total), or sooner after a leader \
-                 change or another write to the service.",
+                "Swarm updates one task every {0}, and watches the last for an extra {0} ({1} in \
+                 total). A leader change or another update skips the wait.",
                 format_duration_exact(*watch),
                 format_duration_exact(*total)
             ),

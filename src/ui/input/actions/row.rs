@@ -39,6 +39,32 @@ impl Action {
         overrides.unwrap_or(self.keys)
     }
 
+    /// Returns the description for the help of `context`, which leaves out what other views do.
+    pub fn description_in(&self, context: KeyContext) -> &'static str {
+        use KeyContext::{Events, Log, Problems};
+        match (self.kind, context) {
+            (ActionKind::Remove, _) => "remove the selected object",
+            (ActionKind::OpenMoreLogs, Problems) => "view logs of all affected services",
+            (ActionKind::OpenMoreLogs, _) => "view logs of the whole stack",
+            (ActionKind::Mark, Log) => "select a range of lines",
+            (ActionKind::Mark, _) => "mark for bulk actions",
+            (ActionKind::Enter, Log) => "expand the line",
+            (ActionKind::Enter, _) => "drill down",
+            (ActionKind::OnlyTask, Events) => "toggle filter by this object",
+            (ActionKind::OnlyTask, _) => "toggle filter by this task",
+            (ActionKind::OnlyStream, Events) => "toggle filter by this kind",
+            (ActionKind::OnlyStream, _) => "cycle stdout, stderr, both",
+            (ActionKind::OnlySeverity, Events) => "cycle changes, failures, all",
+            (ActionKind::OnlySeverity, _) => "cycle warnings and errors, errors, all",
+            _ => self.description,
+        }
+    }
+
+    /// Returns the name that the manual shows, which is the action's alias or else its ID.
+    pub fn name(&self) -> &'static str {
+        ALIASES.iter().find(|(_, id)| *id == self.id).map_or(self.id, |(alias, _)| alias)
+    }
+
     /// Returns true if the action can be run by name from the palette.
     pub fn is_in_palette(&self) -> bool {
         self.contexts.iter().any(|c| VIEWS.contains(c))
@@ -110,7 +136,12 @@ pub(in crate::ui) fn open_view(view: View) -> Action {
     }
 }
 
-/// Maps an action ID from an earlier version to the current ID.
-pub fn canonical_id(id: &str) -> &str {
+/// The conventional names that the manual shows for some actions, each with the action's ID.
+const ALIASES: [(&str, &str); 3] =
+    [("apply", "carry-out"), ("canary", "careful"), ("full-diff", "unfold")];
+
+/// Maps an alias, or an action ID from an earlier version, to the current ID.
+pub fn canonical_id(name: &str) -> &str {
+    let id = ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, id)| id);
     if id == "remove-node" { "remove" } else { id }
 }

@@ -121,6 +121,8 @@ pub(in crate::ui) fn blast_radius_lines(
             (Slot::Critical, "goes down because no other node is eligible")
         } else if impact.is_unschedulable {
             (Slot::Critical, "no other node is eligible for these tasks")
+        } else if blast.loses_quorum() && !impact.global {
+            (Slot::Critical, "not rescheduled until quorum is restored")
         } else if impact.replacements_fail() {
             (Slot::Critical, "replacements would fail like its latest task")
         } else if impact.global {
@@ -206,12 +208,19 @@ impl PageBuilder<'_> {
 
     /// Adds the unresolved problems of `subject`, worded as in the Problems view.
     fn problems(&mut self, subject: &Subject) {
-        for problem in self.cluster.problems().to_vec() {
-            if problem.subject == *subject && problem.resolved_at.is_none() {
-                let slot = crate::ui::screen::problems::format::slot(problem.severity);
-                self.styled_field("problem", &problem.message, slot);
-                self.styled_field("", &problem.explanation, Slot::Dim);
-            }
+        self.problems_of(std::slice::from_ref(subject));
+    }
+
+    /// Adds the unresolved problems of all `subjects`, worst first.
+    fn problems_of(&mut self, subjects: &[Subject]) {
+        let mut problems = self.cluster.problems().to_vec();
+        problems.retain(|p| subjects.contains(&p.subject) && p.resolved_at.is_none());
+        problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
+        for problem in problems {
+            let slot = crate::ui::screen::problems::format::slot(problem.severity);
+            let is_advice = problem.severity == crate::triage::Severity::Advice;
+            self.styled_field(if is_advice { "advice" } else { "problem" }, &problem.message, slot);
+            self.styled_field("", &problem.explanation, Slot::Dim);
         }
     }
 

@@ -175,7 +175,7 @@ impl PageBuilder<'_> {
         }
         self.heading("Content");
         if !self.reveal {
-            return self.note("Hidden because it may contain passwords.");
+            return self.note("Hidden because it may contain passwords. Press x to show it.");
         }
         let data = json_str(&self.document["Spec"]["Data"]);
         let Ok(data) = base64::engine::general_purpose::STANDARD.decode(data) else {
@@ -258,9 +258,8 @@ impl PageBuilder<'_> {
             if progress.done > 0 { format!(", {} done", progress.done) } else { String::new() };
         let tasks = format!("{} of {} running{done}", progress.running, progress.desired);
         self.field("tasks", tasks);
-        for id in &stack.services {
-            self.problems(&Subject::Service(id.clone()));
-        }
+        let services: Vec<Subject> = stack.services.iter().cloned().map(Subject::Service).collect();
+        self.problems_of(&services);
         match self.last_change(stack) {
             Some((at, message)) => {
                 self.field("last change", format!("{}: {message}", self.format_time(at)))

@@ -149,12 +149,12 @@ impl PageBuilder<'_> {
                 Some(_) => json_duration(&policy["Delay"]),
             };
             sentence += &match json_str(&policy["Condition"]) {
-                "none" => "; never restarted".to_owned(),
+                "none" => "; tasks never restart".to_owned(),
                 // Swarm never restarts a job task that completed successfully.
                 condition if condition == "on-failure" || s.mode.is_job() => {
-                    format!("; restarted after {delay} when it fails{attempts}")
+                    format!("; tasks restart {delay} after failing{attempts}")
                 }
-                _ => format!("; restarted after {delay} when it exits{attempts}"),
+                _ => format!("; tasks restart {delay} after exiting{attempts}"),
             };
         }
         sentence

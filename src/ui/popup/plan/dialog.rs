@@ -42,7 +42,14 @@ impl ConfirmDialog<'_> {
     /// `Plan: scale web 3 → 5 on prod`.
     pub fn draw(self, below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = below.cluster;
-        let Self { title: name, width, lines, scroll, prompt, keys: extra_keys } = self;
+        let Self { title: name, width, lines, scroll, prompt, keys: mut extra_keys } = self;
+        if let Some(prompt) = prompt.filter(|prompt| prompt.requires_typing()) {
+            let keys = [
+                ("Enter", prompt.verb),
+                ("Esc", if below.parent_popup.is_some() { "back" } else { "cancel" }),
+            ];
+            extra_keys.splice(0..0, keys.map(|(key, label)| (key.to_owned(), label.to_owned())));
+        }
         let name = match cluster.settings.has_custom_name || cluster.others.names.len() > 1 {
             true => format!("{name} on {}", cluster.settings.name),
             false => name,

@@ -170,7 +170,7 @@ pub(in crate::ui) fn canary_key(cluster: &Cluster, is_canary: bool) -> Option<(S
     let label = match is_canary {
         true => "normal rollout".to_owned(),
         false => {
-            format!("canary (1 task, {})", format_duration_exact(cluster.settings.canary_duration))
+            format!("canary ({} per task)", format_duration_exact(cluster.settings.canary_duration))
         }
     };
     Some((cluster.key_for(ActionKind::ToggleCanary, KeyContext::Plan)?, label))
@@ -194,8 +194,9 @@ fn lines(cluster: &Cluster, popup: &PlanPopup, width: usize) -> Vec<Line<'static
         warnings: plan
             .warnings
             .iter()
-            .map(|word_width| (word_width.severity(), word_width.to_string()))
+            .map(|warning| (warning.severity(), warning.to_string()))
             .collect(),
+        is_blocked: false,
         commands: plan.steps.iter().map(|step| &*step.command).collect(),
     };
     PlanSheet::layout(cluster, width, &content, |sheet| {

@@ -7,8 +7,13 @@ use super::wrap;
 use crate::{
     action::plan::Severity,
     config::Slot,
+    text::pluralize,
     ui::{app::cluster::Cluster, widget::text},
 };
+
+/// The number of warnings above the changes, so that both fit on a small screen. Dangers are always
+/// above the changes.
+const MAX_LEADING_WARNINGS: usize = 3;
 
 /// Builds the scrolling part of a plan.
 pub(in crate::ui) struct PlanSheet<'c> {
@@ -25,6 +30,8 @@ pub(in crate::ui) struct PlanText<'a> {
     pub summary: String,
     /// Reasons why all or part of the plan can't be applied.
     pub blockers: Vec<String>,
+    /// Whether the blockers prevent the whole plan, which makes its warnings secondary.
+    pub is_blocked: bool,
     /// Warnings and notes, most severe first.
     pub warnings: Vec<(Severity, String)>,
     pub commands: Vec<&'a str>,
@@ -46,23 +53,37 @@ impl<'c> PlanSheet<'c> {
         for blocker in &plan.blockers {
             sheet.item(("✗", Slot::Critical), blocker, Slot::Critical);
         }
-        for (severity, warning) in &plan.warnings {
-            match severity {
-                Severity::Danger => sheet.item(("!", Slot::Critical), warning, Slot::Critical),
-                Severity::Caution => sheet.item(("!", Slot::Warn), warning, Slot::Text),
-                Severity::Note => {}
-            }
+        let count = |severity| plan.warnings.iter().filter(|(level, _)| *level == severity).count();
+        let (dangers, total) =
+            (count(Severity::Danger), plan.warnings.len() - count(Severity::Note));
+        let leading = match plan.is_blocked {
+            true => 0,
+            // Folding a single warning would save no space.
+            false if total <= MAX_LEADING_WARNINGS + 1 => total,
+            false => MAX_LEADING_WARNINGS.max(dangers),
+        };
+        let (above, below) = plan.warnings.split_at(leading);
+        above.iter().for_each(|(severity, text)| sheet.warning(*severity, text));
+        if leading < total {
+            let warnings = pluralize(total - leading, "warning follows", "warnings follow");
+            sheet.item(("!", Slot::Warn), &format!("{warnings} the changes"), Slot::Warn);
         }
         sheet.section(add_changes);
         sheet.section(|sheet| {
-            for (_, note) in plan.warnings.iter().filter(|(level, _)| *level == Severity::Note) {
-                sheet.item(("·", Slot::Dim), note, Slot::Dim);
-            }
+            below.iter().for_each(|(severity, text)| sheet.warning(*severity, text));
             for command in &plan.commands {
                 sheet.paragraph(0, &format!("$ {command}"), Slot::Dim);
             }
         });
         sheet.lines
+    }
+
+    fn warning(&mut self, severity: Severity, text: &str) {
+        match severity {
+            Severity::Danger => self.item(("!", Slot::Critical), text, Slot::Critical),
+            Severity::Caution => self.item(("!", Slot::Warn), text, Slot::Text),
+            Severity::Note => self.item(("·", Slot::Dim), text, Slot::Dim),
+        }
     }
 
     /// Adds wrapped text, which may come from the cluster.

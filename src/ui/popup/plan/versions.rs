@@ -175,7 +175,11 @@ impl VersionRow {
         Self {
             active_since: Some((past.deploy.at, true)),
             author: who.unwrap_or("?").into(),
-            subject: format!("{}/{}", past.changes.len(), past.services.len() + past.skipped.len()),
+            subject: format!(
+                "{} of {}",
+                past.changes.len(),
+                past.services.len() + past.skipped.len()
+            ),
             summary: reverted.into_iter().chain(past.changes.iter().cloned()).collect(),
             changes: past.changes.clone(),
             details: format!(
@@ -279,8 +283,8 @@ impl PopupBehavior for VersionsPopup {
 /// Describes a version: how it would be restored, when it was current and who applied it.
 fn describe_version(entry: &RollbackTarget) -> String {
     let method = match entry.change {
-        Change::Rollback => "previous spec, restored by Docker's rollback",
-        _ => "restored by a service update",
+        Change::Rollback => "Docker's rollback target",
+        _ => "can be restored with a service update",
     };
     let Some(version) = &entry.version else { return method.into() };
     let since = if version.exactly { "active from" } else { "active before" };
@@ -309,7 +313,7 @@ fn author(version: &SpecVersion) -> Option<String> {
     let who = version.who.as_ref()?;
     // Actions in the audit file end in "of" because an object name follows them there.
     let action = version.action.as_ref().map(|action| action.trim_end_matches(" of"));
-    Some(action.map_or(who.to_string(), |action| format!("{who}: {action}")))
+    Some(action.map_or(who.to_string(), |action| format!("{who} ({action})")))
 }
 
 /// The widths of the columns.
@@ -340,7 +344,7 @@ impl Columns {
         let (by, subject) = (self.author, self.subject);
         format!(
             "  {:<AGE_WIDTH$}  {:<by$}  {:<subject$}  {}",
-            "SINCE", "BY", subject_heading, "ROLLBACK CHANGES"
+            "AGE", "BY", subject_heading, "WOULD CHANGE"
         )
     }
 

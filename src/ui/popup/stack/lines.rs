@@ -4,12 +4,13 @@ use ratatui::text::{Line, Span};
 
 use super::plan::StackPlanPopup;
 use crate::{
-    action::plan::{Rotation, StackAction, StackChange, StackObject, StackPlan},
+    action::plan::{Blocker, Rotation, StackAction, StackChange, StackObject, StackPlan},
     config::Slot,
     session::StackRequest,
     text::pluralize,
     ui::{
         app::cluster::Cluster,
+        input::actions::{ActionKind, KeyContext},
         popup::plan::{PlanSheet, PlanText, wrap},
         widget::{diff, text},
     },
@@ -37,13 +38,24 @@ pub(super) fn lines(cluster: &Cluster, popup: &StackPlanPopup, width: usize) -> 
             StackRequest::Deploy(_, rotation) => *rotation == Rotation::default(),
             request => matches!(request, StackRequest::Removal(_)),
         };
+    let rotate_key =
+        cluster.key_for(ActionKind::RotateConfigs, KeyContext::Plan).filter(|_| popup.can_rotate());
     let content = PlanText {
         notice: popup.notice.as_deref(),
-        summary: format!("→ {}", plan.summary()),
+        summary: match plan.blockers.is_empty() {
+            true => format!("→ {}", plan.summary()),
+            false => "Nothing will be applied.".into(),
+        },
+        is_blocked: !plan.blockers.is_empty(),
         blockers: plan
             .blockers
             .iter()
-            .map(|blocker| format!("Deploy blocked: {blocker}"))
+            .map(|blocker| match (blocker, &rotate_key) {
+                (Blocker::ConfigChanged { .. }, Some(key)) => format!(
+                    "Deploy blocked: {blocker}. Configs are immutable. Press {key} to create a new version."
+                ),
+                _ => format!("Deploy blocked: {blocker}"),
+            })
             .collect(),
         warnings: plan.notices(),
         commands: has_command.then(|| plan.command()).into_iter().collect(),
@@ -145,8 +157,7 @@ impl ChangeList<'_, '_> {
             // The full list of changes is shown above, so name only the fields that cause a
             // restart.
             if !change.restart_reasons.is_empty() && change.restart_reasons != change.descriptions {
-                let content =
-                    format!("→ tasks are replaced because of {}", restart_reasons(change));
+                let content = format!("→ restart caused by: {}", restart_reasons(change));
                 self.push_line(INDENT, &content, Slot::Text);
             }
             self.push_lines(2, INDENT, &format!("→ {}", change.task_summary), Slot::Text);

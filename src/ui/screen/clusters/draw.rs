@@ -95,11 +95,11 @@ const CLUSTERS: &[Column<ClusterRow>] = &[
         (false, false) => Cell::dim("RW"),
     }),
     column("MANAGER", (6, 16), 4, false, |r, _| Cell::text(&*r.manager)),
-    column("WORST", (16, 200), 1, false, |r, _| Cell::new(&*r.worst, health(r.health).2)),
+    column("TOP PROBLEM", (16, 200), 1, false, |r, _| Cell::new(&*r.worst, health(r.health).2)),
 ];
 
 const MANAGERS: &[Column<ManagerRow>] = &[
-    column("ENDPOINT", (12, 46), 0, false, |r, _| Cell::text(&*r.endpoint)),
+    column("ENDPOINT", (24, 46), 0, false, |r, _| Cell::text(&*r.endpoint)),
     column("NODE", (5, 16), 1, false, |r, _| Cell::text(&*r.node)),
     column("STATE", (6, 14), 0, false, |r, _| Cell::new(r.state, r.slot)),
     column("RTT", (3, 8), 2, true, |r, _| Cell::dim(&*r.round_trip)),
@@ -108,7 +108,7 @@ const MANAGERS: &[Column<ManagerRow>] = &[
         let label = r.transport.map_or(String::new(), |transport| transport.to_string());
         Cell::new(label, if is_safe { Slot::Dim } else { Slot::Warn })
     }),
-    column("REASON", (30, 300), 0, false, |r, _| Cell::new(&*r.note, r.slot)),
+    column("REASON", (24, 300), 0, false, |r, _| Cell::new(&*r.note, r.slot)),
 ];
 
 const PROBLEMS: &[Column<ClusterProblem>] = &[

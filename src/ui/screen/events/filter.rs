@@ -51,7 +51,7 @@ impl EventFilter {
 
     /// Formats the period for the pane title.
     pub fn period_label(&self) -> String {
-        self.period().map_or("any time".to_owned(), |period| format!("last {}", format_age(period)))
+        self.period().map_or("all time".to_owned(), |period| format!("last {}", format_age(period)))
     }
 
     /// Returns true if the entry passes the filter.
@@ -116,12 +116,12 @@ impl EventFilter {
         labels.extend(self.kind.as_ref().map(|kind| format!("only kind {kind}")));
         match self.min_severity {
             MinSeverity::All => {}
-            MinSeverity::Changes => labels.push("only changes".into()),
-            MinSeverity::Failures => labels.push("only failures".into()),
+            MinSeverity::Changes => labels.push("changes only".into()),
+            MinSeverity::Failures => labels.push("failures only".into()),
         }
         if self.period().is_some() {
             labels.push(self.period_label());
         }
-        labels.join(", ")
+        labels.join(" · ")
     }
 }

@@ -80,7 +80,7 @@ const COLUMNS: &[Column<Entry>] = &[
         align_right: false,
         cell: |e, c| match c.consequences.get(&e.seq) {
             Some(effect) => Cell::new(
-                format!("⇒ {} · {}", describe_consequence(e, effect), e.description()),
+                format!("{} ⇒ {}", e.description(), describe_consequence(e, effect)),
                 Slot::Warn,
             ),
             None => Cell::new(e.description(), slot(e))
@@ -101,13 +101,29 @@ fn exit_code_first(text: &str) -> String {
     reordered.unwrap_or_else(|| text.to_owned())
 }
 
-/// Summarizes the failures that followed an event, such as `12 failures 8s later`. The summary is
-/// shown before the event text, which may be truncated.
+/// Summarizes the failures that followed an event, such as `12 failures 8s later`.
 fn describe_consequence(entry: &Entry, effect: &Consequence) -> String {
     let after = text::format_age(entry.at.age(effect.first));
     match effect.failures {
         1 => format!("1 failure {after} later"),
         n => format!("{n} failures {after} later"),
+    }
+}
+
+/// Returns the object that an entry is about.
+///
+/// The audit record of a write that creates an object has no ID, so a service is found by its name.
+fn subject_of(entry: &Entry, cluster: &Cluster) -> Subject {
+    match &entry.subject {
+        Subject::Service(id) if id.as_str().is_empty() => {
+            let service =
+                cluster.model.store().services().find(|service| service.name == entry.name);
+            service.map_or(Subject::Other, |service| Subject::Service(service.id.clone()))
+        }
+        Subject::Network(id) if id.as_str().is_empty() => Subject::Other,
+        Subject::Secret(id) if id.as_str().is_empty() => Subject::Other,
+        Subject::Config(id) if id.as_str().is_empty() => Subject::Other,
+        subject => subject.clone(),
     }
 }
 
@@ -179,12 +195,15 @@ impl Screen for Events {
         heading.extend(paused_badge(cluster, table.rows_since_pause()));
         let filter_label = self.filter.describe();
         if !filter_label.is_empty() {
-            let label = format!("{} · Esc clear ", text::clean(&filter_label));
+            let label = format!("· {} ", text::clean(&filter_label));
             heading.push_span(Span::styled(label, cluster.style(Slot::Info)));
         }
         if cx.is_full_size && self.filter.period().is_none() {
-            let label = format!("{} ", self.filter.period_label());
+            let label = format!("· {} ", self.filter.period_label());
             heading.push_span(Span::styled(label, cluster.style(Slot::Dim)));
+        }
+        if !filter_label.is_empty() {
+            heading.push_span(Span::styled("· Esc clear ", cluster.style(Slot::Info)));
         }
         if !cx.is_full_size {
             if let Some(hidden_tab) = cx.hidden_tab {
@@ -225,7 +244,7 @@ impl Screen for Events {
     }
 
     fn subject(&self, cluster: &Cluster) -> Option<Subject> {
-        self.entry(cluster).map(|entry| entry.subject.clone())
+        self.entry(cluster).map(|entry| subject_of(entry, cluster))
     }
 
     fn handle_action(&mut self, act: ActionKind, cluster: &mut Cluster) -> Handled {
@@ -365,7 +384,7 @@ impl Events {
         let slot = if total == 0 { Slot::Dim } else { Slot::Warn };
         let line = Line::from(vec![
             Span::styled(label, cluster.style(slot)),
-            Span::styled("   < longer  > shorter", cluster.style(Slot::Dim)),
+            Span::styled("   < > time range", cluster.style(Slot::Dim)),
         ]);
         frame.render_widget(line, Rect { height: 1, ..area });
         let bars = counts.iter().map(|n| match n {

@@ -118,7 +118,7 @@ pub(in crate::ui) const AGE: Column<SecretOrConfig> = column(
 );
 
 pub(in crate::ui) const FAMILY: Column<SecretOrConfig> = column(
-    "FAMILY",
+    "VERSIONS",
     (6, 24),
     3,
     false,

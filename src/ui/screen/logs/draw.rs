@@ -158,11 +158,11 @@ fn draw_message(cluster: &Cluster, frame: &mut Frame<'_>, inner: Rect, message: 
     }
 }
 
-/// Builds the pane title, such as ` Logs of shop_api 3 tasks  PAUSED +12  /error 17 `.
+/// Builds the pane title, such as ` Logs of shop_api (3 tasks)  PAUSED +12  /error 17 `.
 fn title_line<'a>(cluster: &Cluster, log: &LogPane) -> Row<'a> {
     let mut spans = vec![
         Span::styled(format!(" Logs of {}", text::clean(&log.title)), cluster.style(Slot::Title)),
-        Span::styled(format!(" {} ", source_summary(cluster, log)), cluster.style(Slot::Dim)),
+        Span::styled(format!(" ({}) ", source_summary(cluster, log)), cluster.style(Slot::Dim)),
     ];
     spans.extend(paused_badge(cluster, log.lines_since_pause()));
     let mut push = |message: String, slot| spans.push(Span::styled(message, cluster.style(slot)));

@@ -77,15 +77,14 @@ impl Detail {
 
 /// Returns a hint with the number of hidden lines and the keys that reveal them.
 pub(in crate::ui) fn overflow_hint(cluster: &Cluster, hidden: usize) -> String {
-    let key =
-        |wanted_action| cluster.settings.keymap.first_key(wanted_action, KeyContext::Problems);
+    let key = |action| cluster.settings.keymap.first_key(action, KeyContext::Problems);
     let lines = if hidden == 1 { "line" } else { "lines" };
     match (key(ActionKind::NextPane), key(ActionKind::Zoom)) {
         (Some(focus_key), Some(zoom_key)) => {
-            format!(" … {hidden} more {lines}: {focus_key} to scroll here, {zoom_key} to enlarge")
+            format!(" … {hidden} more {lines}: {focus_key} to focus, {zoom_key} to zoom")
         }
-        (Some(key), None) => format!(" … {hidden} more {lines}: {key} to scroll here"),
-        (None, Some(key)) => format!(" … {hidden} more {lines}: {key} to enlarge"),
+        (Some(key), None) => format!(" … {hidden} more {lines}: {key} to focus"),
+        (None, Some(key)) => format!(" … {hidden} more {lines}: {key} to zoom"),
         (None, None) => format!(" … {hidden} more {lines}"),
     }
 }
@@ -153,7 +152,7 @@ pub(in crate::ui) fn detail_lines(
         builder.push_field("muted", &format!("until {}", until.format_time()), Slot::Text);
     }
     if !problem.explanation.is_empty() {
-        let cause = problem.cause.map_or(String::new(), |c| format!(" ({c})"));
+        let cause = problem.cause.map_or(String::new(), |c| format!(" (rule {c})"));
         builder.push_field("cause", &format!("{}{cause}", problem.explanation), Slot::Text);
     }
     if let Some(change) = &problem.preceding_change {
@@ -175,7 +174,7 @@ pub(in crate::ui) fn detail_lines(
             ([item], Some(at), _) => format!("{}  {}", builder.ago(at), item.text),
             ([item, ..], Some(first), Some(last)) => {
                 format!(
-                    "{}×, {} to {}  {}",
+                    "{} times, {} to {}  {}",
                     group.len(),
                     builder.ago(first),
                     builder.ago(last),
@@ -185,23 +184,23 @@ pub(in crate::ui) fn detail_lines(
             ([item, ..], ..) => item.text.clone(),
             ([], ..) => String::new(),
         };
-        builder.push_field(if i == 0 { "seen" } else { "" }, &content, Slot::Text);
+        builder.push_field(if i == 0 { "details" } else { "" }, &content, Slot::Text);
     }
     // Skip the subject's own replica shortage, because the message already includes the counts.
     let is_own_shortage =
         |f: &&Problem| f.subject == problem.subject && f.family() == Some(Family::Shortage);
-    let folded: Vec<&Problem> =
+    let related: Vec<&Problem> =
         problem.related.iter().map(|f| &**f).filter(|f| !is_own_shortage(f)).collect();
-    for (i, folded) in folded.iter().enumerate().take(30) {
-        let content = format!("{} {}", format::glyph(folded.severity), folded.message);
+    for (i, related) in related.iter().enumerate().take(30) {
+        let content = format!("{} {}", format::glyph(related.severity), related.message);
         builder.push_field(
             if i == 0 { "related" } else { "" },
             &content,
-            format::slot(folded.severity),
+            format::slot(related.severity),
         );
     }
-    if folded.len() > 30 {
-        builder.push_field("", &format!("and {} more", folded.len() - 30), Slot::Dim);
+    if related.len() > 30 {
+        builder.push_field("", &format!("and {} more", related.len() - 30), Slot::Dim);
     }
     builder.lines
 }
@@ -221,8 +220,11 @@ fn push_remedies(builder: &mut DetailBuilder<'_>, problem: &Problem) {
         }
         let label = if first { "actions" } else { "" };
         // The text may contain node names, which are untrusted.
-        let content =
-            text::clean(&format!("{}: {description}", action(remedy_action).label)).into_owned();
+        let name = match remedy_action {
+            ActionKind::GoTo(view) => format!("{} view", view.name()),
+            _ => action(remedy_action).label.to_owned(),
+        };
+        let content = text::clean(&format!("{name}: {description}")).into_owned();
         let Some(key) =
             builder.cluster.settings.keymap.first_key(remedy_action, KeyContext::Problems)
         else {

@@ -34,7 +34,7 @@ pub(in crate::ui) fn shortfall_color(
 ) -> Slot {
     let relevant = cluster.active_problems().filter(|problem| {
         is_counted(&problem.subject)
-            || problem.related.iter().any(|folded| is_counted(&folded.subject))
+            || problem.related.iter().any(|related| is_counted(&related.subject))
     });
     relevant.map(|problem| problem.severity).max().map_or(fallback, slot)
 }
@@ -113,11 +113,11 @@ pub(in crate::ui) fn join_name_and_summary(
         return message.to_owned();
     }
     let remaining = width.saturating_sub(text::width(brief));
-    format!("{}{brief}", text::name(object, remaining.max(NAME)))
+    format!("{}{brief}", text::name(object, remaining.max(MIN_NAME_WIDTH)))
 }
 
 /// The width below which an object name is not truncated to make room for the summary.
-const NAME: usize = 20;
+const MIN_NAME_WIDTH: usize = 20;
 
 /// Returns a problem's full message if it fits in `width` columns, and its short form otherwise.
 pub(in crate::ui) fn fit_message(problem: &Problem, width: usize) -> String {

@@ -91,7 +91,7 @@ fn draw_header(wall: &Wall, cx: Cx<'_>, cluster: &Cluster, frame: &mut Frame<'_>
         WallPage::Disconnected(_) => "Lost",
         WallPage::Metrics(_) => "Swarm",
         WallPage::Problems(_) => "Problems",
-        WallPage::Services(_) => "Services: tasks running or done",
+        WallPage::Services(_) => "Services",
         WallPage::Nodes(_) => "Nodes: tasks running",
         WallPage::Failures(_) => "Failures, last hour",
     };

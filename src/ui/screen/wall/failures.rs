@@ -35,9 +35,10 @@ pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) 
         [Slot::Warn, Slot::Border].map(|slot| cluster.style(slot)),
     );
     let bar_width = (area.width / counts.len() as u16).max(1) as usize;
-    let axis_label = format!("1h ago · {sum} failed");
-    let padding = (bar_width * counts.len()).saturating_sub(text::width(&axis_label) + 3);
-    let axis_label = format!("{axis_label}{}now", " ".repeat(padding));
+    let axis_label = "1h ago";
+    let padding = (bar_width * counts.len()).saturating_sub(text::width(axis_label) + 3);
+    let total = format!("{sum} failed in total");
+    let axis_label = format!("{axis_label}{total:^padding$}now");
     frame.render_widget(
         Line::styled(
             text::truncate(&axis_label, area.width as usize).into_owned(),
