@@ -53,10 +53,11 @@ pub use scheduling::{
     CapacityLimit, Constraint, EARLY_EXIT_THRESHOLD, EvictionImpact, IdleSlots, IdleState,
     NoRestart, NodeLossImpact, OldTasks, PlacementCapacity, Stall, StartFirstConflict,
     blocked_replacement, classify_idle_slots, constraint_key_and_value, current_spec_exit,
-    current_spec_failure, exited_prematurely, is_eligible, may_run, placement_capacity,
-    running_elsewhere, services_at_risk, services_at_risk_on, simulate_eviction, stalled_update,
-    start_first_conflict, stopped_by_scaling, supports_platform, task_predating_previous_spec,
-    unmet_constraint, unschedulable_task, violates_constraints, worst_node_loss,
+    current_spec_failure, earlier_volume_users, exited_prematurely, is_eligible, may_run,
+    placement_capacity, running_elsewhere, services_at_risk, services_at_risk_on,
+    simulate_eviction, stalled_update, start_first_conflict, stopped_by_scaling, supports_platform,
+    task_predating_previous_spec, unmet_constraint, unschedulable_task, violates_constraints,
+    worst_node_loss,
 };
 pub use secret_detection::{SECRET_PLACEHOLDER, looks_secret};
 pub use spec::{

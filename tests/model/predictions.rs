@@ -10,11 +10,12 @@ use skep::{
     },
     cluster::{
         Availability, Constraint, Mode, NoRestart, RestartCondition, RestartPolicy, TaskState,
+        template_fingerprint,
     },
     grant::ClusterNo,
 };
 
-use crate::cluster_fixture::{Cluster, cluster};
+use crate::cluster_fixture::{Cluster, ago, cluster};
 
 /// Returns a cluster whose one-replica service `db` runs on `w1` and has the volume `data`.
 fn database(volume_driver: &str) -> Cluster {
@@ -122,6 +123,58 @@ fn pinning_keeps_the_change_and_removes_the_volume_warning() {
         json!(["node.platform.os==linux", "node.hostname==w1"])
     );
     assert!(!warns_about_volume(&pinned) && pinned.pinned_change().is_none());
+}
+
+/// Adds an earlier task of `db` on `m1` that ended in `state` after `lifetime` seconds.
+fn with_earlier_task_on_m1(mut c: Cluster, state: TaskState, lifetime: i64) -> Cluster {
+    let mut task = c.tasks[0].clone();
+    let end = 600 + c.tasks.len() as i64 * 60;
+    task.id = format!("earlier-{}", c.tasks.len()).as_str().into();
+    task.node = Some(c.nodes[0].id.clone());
+    (task.state, task.desired) = (state, TaskState::Shutdown);
+    (task.created, task.since) = (Some(ago(end + lifetime)), Some(ago(end)));
+    c.tasks[0].created = Some(ago(600));
+    c.tasks.push(task);
+    c
+}
+
+#[test]
+fn pin_is_not_offered_when_the_data_may_be_on_another_node() {
+    let c = with_earlier_task_on_m1(database("local"), TaskState::Shutdown, 86_400);
+    let plan = plan_service(&c, &spec(&[]), &Change::Force);
+    assert_eq!(plan.pin_constraint(), None);
+    assert!(has(
+        &plan,
+        |risk| matches!(risk, Risk::VolumeMayMove { other_copies, .. } if *other_copies == ["m1"])
+    ));
+}
+
+#[test]
+fn tasks_that_never_started_leave_no_copy_of_the_volume() {
+    let mut c = database("local");
+    Arc::make_mut(&mut c.tasks[0].spec).restart.delay = Duration::from_secs(5);
+    let c = with_earlier_task_on_m1(c, TaskState::Failed, 1);
+    let c = with_earlier_task_on_m1(c, TaskState::Shutdown, 1);
+    let plan = plan_service(&c, &spec(&[]), &Change::Force);
+    assert_eq!(plan.pin_constraint(), Some("node.hostname==w1"));
+}
+
+#[test]
+fn port_change_does_not_reach_a_task_that_outlived_a_placement_change() {
+    let before = spec(&["node.hostname==w1"]);
+    let mut after = before.clone();
+    after["EndpointSpec"] = json!({ "Ports": [{ "TargetPort": 80, "PublishedPort": 8089 }] });
+    for (task_constraints, keeps_ports) in
+        [(vec![], true), (vec!["node.hostname==w1".into()], false)]
+    {
+        let mut c = database("nfs");
+        let template = template_fingerprint(&before).unwrap();
+        c.last().template = template;
+        let task_spec = Arc::make_mut(&mut c.tasks[0].spec);
+        (task_spec.template, task_spec.constraints) = (template, task_constraints);
+        let plan = plan_service(&c, &before, &Change::Spec(Box::new(after.clone())));
+        assert_eq!(has(&plan, |risk| *risk == Risk::PortsNotApplied { tasks: 1 }), keeps_ports);
+    }
 }
 
 #[test]

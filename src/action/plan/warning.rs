@@ -93,6 +93,13 @@ pub enum Risk {
         volume: String,
         /// The constraint that would keep the service with its data, if there is one.
         pin: Option<String>,
+        /// The other nodes on which earlier tasks used the volume.
+        other_copies: Vec<String>,
+    },
+    /// Running tasks keep their old ports. The orchestrator does not replace a task that differs
+    /// from the spec only in its placement, even if the ports changed too.
+    PortsNotApplied {
+        tasks: u64,
     },
     /// Some tasks will find no node.
     Unschedulable(Shortage),
@@ -299,6 +306,7 @@ impl Risk {
 
             Self::IncompleteData { .. }
             | Self::VolumeOptionsIgnored(_)
+            | Self::PortsNotApplied { .. }
             | Self::NextRunCanceled
             | Self::JobScaledToZero
             | Self::Unschedulable(_)
@@ -375,13 +383,22 @@ impl Risk {
             Self::AllReplicasStop => "The service goes down because all replicas stop.".into(),
             Self::NextRunCanceled => "The next scheduled run will not start.".into(),
             Self::JobScaledToZero => "The job will not run any tasks.".into(),
-            Self::VolumeMayMove { service, volume, pin } => {
-                let hint = pin.as_ref().map(|pin| format!(" Pin it with {pin}."));
+            Self::VolumeMayMove { service, volume, pin, other_copies } => {
+                let hint = match pin {
+                    Some(pin) => format!(" Pin it with {pin}."),
+                    None if other_copies.is_empty() => String::new(),
+                    None => {
+                        format!(" Its data may be on {}, where it ran before.", list(other_copies))
+                    }
+                };
                 format!(
-                    "{service} uses the local volume {volume} and starts empty if it moves.{}",
-                    hint.unwrap_or_default()
+                    "{service} uses the local volume {volume} and starts empty if it moves.{hint}"
                 )
             }
+            Self::PortsNotApplied { tasks } => format!(
+                "{} the old ports. Docker skips port changes after a placement change. Force an update to apply them.",
+                pluralize(*tasks, "running task keeps", "running tasks keep"),
+            ),
             Self::Unschedulable(shortage) => format!("{}: {shortage}.", shortage.consequence()),
             Self::UpdateCausesOutage => {
                 "The service goes down because its tasks stop and no replacement can start.".into()

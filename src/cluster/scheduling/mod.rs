@@ -5,6 +5,7 @@ mod capacity;
 mod constraint;
 mod drain;
 mod idle_slots;
+mod local_data;
 mod placement;
 mod redundancy;
 mod replacement;
@@ -17,6 +18,7 @@ pub use capacity::{CapacityLimit, OldTasks, PlacementCapacity, placement_capacit
 pub use constraint::Constraint;
 pub use drain::{EvictionImpact, running_elsewhere, simulate_eviction, violates_constraints};
 pub use idle_slots::{IdleSlots, IdleState, classify_idle_slots};
+pub use local_data::earlier_volume_users;
 pub use placement::{
     constraint_key_and_value, is_eligible, may_run, supports_platform, unmet_constraint,
 };

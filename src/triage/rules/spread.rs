@@ -6,7 +6,7 @@ use super::placement::unmet_constraints;
 use crate::{
     cluster::{
         Availability, Mode, Node, NodeId, NodeState, RestartCondition, Task, TaskState,
-        is_eligible, may_run, unmet_constraint, worst_node_loss,
+        earlier_volume_users, is_eligible, may_run, unmet_constraint, worst_node_loss,
     },
     text::{format_duration, pluralize},
     triage::{
@@ -20,8 +20,6 @@ use crate::{
 const MOVE_WARNING_PERIOD: Duration = Duration::from_secs(3_600);
 /// A stay on a node that is shorter than this counts as temporary.
 const MAX_TEMPORARY_STAY: Duration = Duration::from_secs(3_600);
-/// A task that ran longer than this is assumed to have written data.
-const MIN_TIME_TO_WRITE: Duration = Duration::from_secs(10);
 
 /// Reports a service that has all replicas on one node although other nodes are eligible.
 pub fn all_on_one(s: &ServiceContext<'_>) -> Option<Finding> {
@@ -123,27 +121,7 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
     // Use the creation time, because the status timestamp is reset by a leader change.
     let current_node =
         current.node.as_ref().filter(|_| s.cx.is_recent(current.created, MOVE_WARNING_PERIOD))?;
-    let source_json = format!("\"Source\":\"{}\"", volume.source);
-    let previous_has_volume =
-        s.service.previous.as_ref().is_some_and(|spec| spec.contains(&source_json));
-    // A task that failed at startup wrote nothing, unlike one that failed with its node.
-    let ran_long_enough = |t: &Task| {
-        t.created
-            .zip(t.since)
-            .is_some_and(|(created_at, end)| created_at.age(end) > MIN_TIME_TO_WRITE)
-    };
-    // A task with a different spec may not have had this volume.
-    let ran = |t: &&Task| {
-        let has_volume = previous_has_volume || t.spec.template == current.spec.template;
-        t.id != current.id
-            && has_volume
-            && t.node.is_some()
-            && (!t.state.is_failure() || ran_long_enough(t))
-    };
-    let removed = s.cx.store.observations().removed_tasks(&s.service.id);
-    let mut earlier_tasks: Vec<&Task> =
-        s.tasks.iter().copied().chain(removed).filter(ran).collect();
-    earlier_tasks.sort_by_key(|t| t.created);
+    let earlier_tasks = earlier_volume_users(s.service, volume, current, s.cx.store);
     let last = earlier_tasks.last()?;
     // A completed task is restarted on any free node, which does not count as a move.
     if last.state == TaskState::Complete || last.node.as_ref() == Some(current_node) {

@@ -34,6 +34,15 @@ pub(in crate::action::plan) struct SpecUpdate<'a> {
     pub change: &'a Change,
 }
 
+/// How the orchestrator sees a running task in relation to a new spec.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TaskMatch {
+    Current,
+    /// The task counts as current, although it does not have the new ports.
+    KeepsOldPorts,
+    Differs,
+}
+
 impl<'a> SpecUpdate<'a> {
     pub(super) fn replaces_tasks(self) -> bool {
         replaces_tasks(self.document, self.after)
@@ -83,6 +92,11 @@ impl<'a> SpecUpdate<'a> {
     /// Counts the running tasks that differ from the new spec. After a paused update, some tasks
     /// may already match it.
     fn differing_tasks(self, service: &Service, store: &Store) -> u64 {
+        self.count_tasks(TaskMatch::Differs, service, store)
+    }
+
+    /// Counts the running tasks that compare to the new spec as `expected`.
+    fn count_tasks(self, expected: TaskMatch, service: &Service, store: &Store) -> u64 {
         let template = template_fingerprint(self.after);
         let updated = with_placement_of(service, self.after);
         let constraints = &updated.constraints;
@@ -95,19 +109,31 @@ impl<'a> SpecUpdate<'a> {
         // A task keeps the ports that it was created with.
         let endpoint = endpoint_fingerprint(&self.after.to_string());
         let same_endpoint = self.document.spec["EndpointSpec"] == self.after["EndpointSpec"];
-        let only_placement = self.changes_only_placement();
         let has_new_ports = |task: &Task| {
-            only_placement
-                || store
-                    .observations()
-                    .endpoint_of(task)
-                    .map_or(same_endpoint, |own| own == endpoint)
+            store.observations().endpoint_of(task).map_or(same_endpoint, |own| own == endpoint)
         };
-        let is_current = |task: &Task| {
-            Some(task.spec.template) == template && is_well_placed(task) && has_new_ports(task)
+        // The placement may also have changed in an earlier update that kept the task.
+        let only_placement = self.changes_only_placement();
+        let has_other_placement = |task: &Task| {
+            only_placement
+                || task.spec.constraints != *constraints
+                || task.spec.max_per_node != updated.max_per_node
+        };
+        let compare = |task: &Task| {
+            if Some(task.spec.template) != template || !is_well_placed(task) {
+                TaskMatch::Differs
+            } else if has_new_ports(task) {
+                TaskMatch::Current
+            } else if has_other_placement(task) {
+                TaskMatch::KeepsOldPorts
+            } else {
+                TaskMatch::Differs
+            }
         };
         let tasks = store.tasks_of(&service.id).filter(|t| store.is_running(t) && t.is_wanted());
-        tasks.filter(|task| !is_current(task) && !is_excluded(task, &updated, store)).count() as u64
+        tasks
+            .filter(|task| compare(task) == expected && !is_excluded(task, &updated, store))
+            .count() as u64
     }
 
     /// Returns true if placement is the only part of the task template that changes. The
@@ -140,6 +166,10 @@ impl<'a> SpecUpdate<'a> {
             count_outdated_in_paused_update(service, store).filter(|_| !self.replaces_tasks())
         {
             risks.push(Risk::ResumesPausedUpdate { tasks });
+        }
+        match self.count_tasks(TaskMatch::KeepsOldPorts, service, store) {
+            0 => {}
+            tasks => risks.push(Risk::PortsNotApplied { tasks }),
         }
         risks.extend(self.rerun_risks(service, store));
         risks.extend(placement.risks);

@@ -10,7 +10,10 @@ use super::{
 };
 use crate::{
     action::plan::Risk,
-    cluster::{Constraint, Mount, Node, NodeId, Service, Store, Task, may_run, supports_platform},
+    cluster::{
+        Constraint, Mount, Node, NodeId, Service, Store, Task, earlier_volume_users, may_run,
+        supports_platform,
+    },
 };
 
 /// Returns a warning if a new task of `service` may find an empty volume where its data used to be.
@@ -19,6 +22,7 @@ pub(super) fn volume_move_risk(service: &Service, cause: Cause<'_>, store: &Stor
         return None;
     }
     let mut volumes = service.mounts.iter().filter(|m| m.is_local_volume() && !m.read_only);
+    let mut other_copies = Vec::new();
     let (volume, pin) = match cause {
         Cause::Eviction(leaving) => (volumes.next().filter(|_| leaving.rescheduled() > 0)?, None),
         Cause::Update(update) => {
@@ -40,12 +44,15 @@ pub(super) fn volume_move_risk(service: &Service, cause: Cause<'_>, store: &Stor
             {
                 return None;
             }
-            let home = candidates.iter().find(|node| homes.len() == 1 && homes.contains(&node.id));
+            other_copies = nodes_with_other_copies(service, volume, &homes, store);
+            // If the task has moved before, its current node may have only an empty copy.
+            let is_unambiguous = homes.len() == 1 && other_copies.is_empty();
+            let home = candidates.iter().find(|node| is_unambiguous && homes.contains(&node.id));
             (volume, home.map(|node| pin_constraint(node, store)))
         }
     };
     let (service, volume) = (service.name.to_string(), volume.source.to_string());
-    Some(Risk::VolumeMayMove { service, volume, pin })
+    Some(Risk::VolumeMayMove { service, volume, pin, other_copies })
 }
 
 fn stays_mounted(volume: &Mount, update: SpecUpdate<'_>) -> bool {
@@ -74,6 +81,22 @@ fn nodes_with_data<'s>(service: &Service, store: &'s Store) -> BTreeSet<&'s Node
     let all = store.tasks_of(&service.id).chain(store.observations().removed_tasks(&service.id));
     let ran = all.filter(|task| task.container.is_some() && task.state.is_terminal());
     ran.max_by_key(|task| task.created).and_then(node_of).into_iter().collect()
+}
+
+/// Returns the hostnames of the nodes outside `homes` on which earlier tasks used `volume`.
+fn nodes_with_other_copies(
+    service: &Service,
+    volume: &Mount,
+    homes: &BTreeSet<&NodeId>,
+    store: &Store,
+) -> Vec<String> {
+    let tasks = store.tasks_of(&service.id).chain(store.observations().removed_tasks(&service.id));
+    let Some(newest) = tasks.max_by_key(|task| task.created) else { return Vec::new() };
+    let earlier = earlier_volume_users(service, volume, newest, store);
+    let nodes = earlier.iter().filter_map(|task| task.node.as_ref());
+    let hostnames: BTreeSet<&str> =
+        nodes.filter(|node| !homes.contains(node)).map(|node| store.hostname(node)).collect();
+    hostnames.into_iter().map(str::to_owned).collect()
 }
 
 /// Returns a constraint that only `node` satisfies, by hostname if possible.
