@@ -240,7 +240,7 @@ async fn there_is_no_drift_right_after_a_deploy() {
         assert_eq!(actual_code, Some(code), "{output}");
         let (actual_code, output) = skep(&["drift", "new"]).await;
         assert!(
-            actual_code == Some(0) && output.contains(": no changes since then"),
+            actual_code == Some(0) && output.contains(": no drift"),
             "{image}: {output}"
         );
     }
@@ -337,7 +337,7 @@ async fn interrupted_deploy_is_reported_until_it_is_repeated() {
     let drift = assert_exit(&["drift", "new"], 2).await;
     let interrupted = "stopped after 2 of 3 changes; possibly not applied: deploy new_";
     assert!(
-        drift.contains(interrupted) && drift.contains("1 service changed since then"),
+        drift.contains(interrupted) && drift.contains("1 service changed (deployed"),
         "{drift}"
     );
     let plan = assert_exit(&["plan", "new", "-c", &second_file], 2).await;

@@ -114,8 +114,8 @@ fn stack_drift_appears_in_the_row_and_on_the_page() {
         let screen = driver.screen(width, height);
         screen.lines().find(|line| line.contains('›')).unwrap_or_default().to_owned()
     };
-    assert_eq!(row(80, 24).matches(" 1/3 ").count(), 2, "{}", row(80, 24));
-    assert!(row(160, 40).contains("1/3 web: image web:1 → web:2"), "{}", row(160, 40));
+    assert!(row(80, 24).contains(" 1 of 3 "), "{}", row(80, 24));
+    assert!(row(160, 40).contains("1 of 3: web: image web:1 → web:2"), "{}", row(160, 40));
     driver.keys("d");
     insta::assert_snapshot!("stack_page_drift", driver.screen(100, 40));
 }

@@ -87,7 +87,7 @@ fn rolling_out() -> Driver {
 fn tab_toggles_canary_rollout_in_a_plan() {
     let mut driver = planned();
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("Tab canary (1 task, 5m)"), "{screen}");
+    assert!(screen.contains("Tab canary (5m per task)"), "{screen}");
     driver.keys("<tab>");
     insta::assert_snapshot!("careful_plan_80", driver.screen(80, 24));
     insta::assert_snapshot!("careful_plan_140", driver.screen(140, 50));
@@ -125,7 +125,7 @@ fn canary_card_counts_down_and_offers_next_steps() {
     driver.keys("<c-g>");
     driver.respond_with_documents(vec![document(&spec("shop/api:1.9", true), 100)]);
     let screen = driver.screen(140, 50);
-    assert!(screen.contains("Plan: promote canary: shop_api"), "{screen}");
+    assert!(screen.contains("Plan: promote the canary of shop_api"), "{screen}");
     assert!(screen.contains("3 running tasks are replaced, 2 at a time"), "{screen}");
     driver.keys("<esc><c-r>");
     driver.respond_with_documents(vec![document(&spec("shop/api:1.9", true), 100)]);

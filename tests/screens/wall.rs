@@ -77,7 +77,7 @@ fn huge_service_name_does_not_hide_other_problems() {
     driver.keys("j");
     let screen = driver.screen(80, 24);
     assert!(screen.contains("Problems") && screen.contains("shop_api"), "{screen}");
-    assert_eq!(screen.matches("exit (3)").count(), 2, "{screen}");
+    assert_eq!(screen.matches("exit 3").count(), 2, "{screen}");
 }
 
 #[test]

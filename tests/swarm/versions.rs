@@ -72,7 +72,7 @@ pub fn detects_drift(lab: &Lab) {
     let (code, output) = deploy(&write_compose_file(lab, "1.0"));
     assert_eq!(code, 0, "{output}");
     let (code, output) = drift(&[]);
-    assert!(code == 0 && output.contains("no changes since then"), "{code} {output}");
+    assert!(code == 0 && output.contains("no drift"), "{code} {output}");
     lab.docker(1, &["service", "scale", "-d", "later_web=4"]);
     lab.docker(1, &["service", "update", "-d", "--env-add", "DB_PASSWORD=s3cret", "later_api"]);
     let (code, output) = drift(&[]);

@@ -162,16 +162,16 @@ pub fn drift_text(drifts: &[Drift], now: Timestamp) -> String {
     for drift in drifts {
         let deployed = drift.deploy.as_ref().map(|deploy| {
             let author = deploy.who.as_deref().unwrap_or("an unknown user");
-            format!("deployed {} ago by {author}: ", format_age(deploy.at.age(now)))
+            format!(" (deployed {} ago by {author})", format_age(deploy.at.age(now)))
         });
         let summary = match drift.services.len() {
             0 if drift.deploy.is_none() => "no known changes".into(),
-            0 => "no changes since then".into(),
+            0 => "no drift".into(),
             n => {
-                format!("{} since then", pluralize(n as u64, "service changed", "services changed"))
+                pluralize(n as u64, "service changed", "services changed")
             }
         };
-        lines.push(format!("{}: {}{summary}", drift.stack, deployed.unwrap_or_default()));
+        lines.push(format!("{}: {summary}{}", drift.stack, deployed.unwrap_or_default()));
         lines.extend(
             drift
                 .unfinished
