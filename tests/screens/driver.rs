@@ -18,6 +18,11 @@ use skep::{
 
 use crate::cluster_fixture::{Cluster, NOW};
 
+/// Returns true if `effect` applies a plan.
+pub fn is_write(effect: &Effect) -> bool {
+    matches!(effect, Effect::Session(_, Command::Apply { .. }))
+}
+
 pub struct Driver {
     pub app: App,
     pub now: Timestamp,

@@ -157,8 +157,11 @@ fn assert_help_matches_keys(read_only: bool) {
         driver.keys("?");
         let help = driver.screen(160, 100);
         for action in ACTIONS.iter() {
-            let line =
-                format!("{:>14}  {}", keymap.keys_or_command(action, context), action.description_in(context));
+            let line = format!(
+                "{:>14}  {}",
+                keymap.keys_or_command(action, context),
+                action.description_in(context)
+            );
             let listed = help.contains(&line);
             assert!(
                 !(read_only && action.writes && listed),
@@ -253,7 +256,7 @@ fn help_in_the_clusters_view_lists_the_keys_of_that_view() {
             "{:>14}  {}",
             keymap.keys_or_command(action, KeyContext::Clusters),
             action.description_in(KeyContext::Clusters)
-);
+        );
         // These keys need a second cluster or an action to dismiss, and there is neither.
         let is_unavailable = ["next-cluster", "previous-cluster", "dismiss"].contains(&action.id);
         let works = action.contexts.contains(&KeyContext::Clusters) && !is_unavailable;

@@ -9,7 +9,7 @@ use skep::{
 
 use crate::{
     cluster_fixture::{cluster, shop},
-    driver::Driver,
+    driver::{Driver, is_write},
     views::document,
 };
 
@@ -93,7 +93,7 @@ fn no_key_in_the_log_view_starts_a_write() {
         driver.keys("y");
         let writes = |e: &Effect| {
             let requests_documents = matches!(e, Effect::Session(_, Command::Documents(..)));
-            requests_documents || format!("{e:?}").contains("CarryOut")
+            requests_documents || is_write(e)
         };
         assert!(!driver.effects.iter().any(writes), "{code:?} {modifiers:?}");
         let screen = driver.screen(120, 40);

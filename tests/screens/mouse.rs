@@ -4,7 +4,10 @@ use crossterm::event::{KeyModifiers, MouseButton, MouseEvent, MouseEventKind};
 use ratatui::layout::Rect;
 use skep::ui::Msg;
 
-use crate::{cluster_fixture::shop, driver::Driver};
+use crate::{
+    cluster_fixture::shop,
+    driver::{Driver, is_write},
+};
 
 impl Driver {
     fn mouse(&mut self, kind: MouseEventKind, (column, row): (u16, u16), size: (u16, u16)) {
@@ -132,6 +135,6 @@ fn random_mouse_input_never_panics_or_writes() {
             driver.keys(rng.choice(["1", "2", "3", "4", "5", "7", "8", "<tab>", "<esc>"]).unwrap());
         }
     }
-    let wrote = driver.effects.iter().any(|e| format!("{e:?}").contains("CarryOut"));
+    let wrote = driver.effects.iter().any(is_write);
     assert!(!wrote);
 }

@@ -47,8 +47,10 @@ fn remedies_are_not_truncated() {
         .lines()
         .position(|line| line.contains(" actions  "))
         .expect("a remedy should be shown");
-    let to =
-        screen.lines().position(|line| line.contains(" details  ")).expect("evidence should be shown");
+    let to = screen
+        .lines()
+        .position(|line| line.contains(" details  "))
+        .expect("evidence should be shown");
     let remedies: Vec<&str> = screen.lines().skip(from).take(to - from).collect();
     assert!(remedies.iter().all(|line| !line.contains('…')), "{screen}");
 }
@@ -466,7 +468,10 @@ fn problem_strip_and_its_key_work_on_a_details_page() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2d");
     let screen = driver.screen(80, 24);
-    assert!(screen.lines().next().unwrap().contains("✗ new: shop_api's update is paused"), "{screen}");
+    assert!(
+        screen.lines().next().unwrap().contains("✗ new: shop_api's update is paused"),
+        "{screen}"
+    );
     assert!(screen.contains("╭ service "), "{screen}");
     driver.keys("7");
     assert!(driver.screen(80, 24).contains("╭ Problems "));

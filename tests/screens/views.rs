@@ -11,7 +11,7 @@ use skep::{
 
 use crate::{
     cluster_fixture::{Cluster, NOW, ago, cluster, shop},
-    driver::Driver,
+    driver::{Driver, is_write},
 };
 
 const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (200, 60)];
@@ -146,7 +146,7 @@ fn scaling_to_zero_requires_typing_the_name() {
     driver.respond_with_documents(vec![document("shop_api", 3)]);
     driver.keys("y<enter>");
     assert_snapshots("plan_zero", &driver);
-    let sent = |d: &Driver| format!("{:?}", d.effects).contains("CarryOut");
+    let sent = |d: &Driver| d.effects.iter().any(is_write);
     assert!(!sent(&driver));
     driver.keys("<esc>");
     assert!(driver.screen(120, 40).contains("replicas:"), "Esc should return to the prompt");
@@ -231,8 +231,7 @@ fn unknown_outcome_is_resolved_after_reconnecting() {
         driver.advance_secs(61);
         let late = driver.screen(120, 40);
         assert_eq!(late.contains("not applied (conn"), replicas == 3, "{late}");
-        let writes =
-            driver.effects.iter().filter(|e| format!("{e:?}").contains("CarryOut")).count();
+        let writes = driver.effects.iter().filter(|e| is_write(e)).count();
         assert_eq!(writes, 1, "the write should not be retried");
     }
 }
@@ -549,7 +548,7 @@ fn production_requires_typing_the_name_for_every_plan() {
     driver.keys("2/shop_api<enter>s5<enter>");
     driver.respond_with_documents(vec![document("shop_api", 3)]);
     driver.keys("y<enter>");
-    let sent = |d: &Driver| d.effects.iter().any(|e| format!("{e:?}").contains("CarryOut"));
+    let sent = |d: &Driver| d.effects.iter().any(is_write);
     assert!(!sent(&driver), "y alone should not confirm");
     driver.keys("<c-u>shop_api<enter>");
     assert!(sent(&driver), "{}", driver.screen(120, 40));
