@@ -239,10 +239,7 @@ async fn there_is_no_drift_right_after_a_deploy() {
             skep(&["deploy", "new", "-c", &file, "--yes", "--go-back"]).await;
         assert_eq!(actual_code, Some(code), "{output}");
         let (actual_code, output) = skep(&["drift", "new"]).await;
-        assert!(
-            actual_code == Some(0) && output.contains(": no drift"),
-            "{image}: {output}"
-        );
+        assert!(actual_code == Some(0) && output.contains(": no drift"), "{image}: {output}");
     }
 
     // After a rollback, a manual change still counts as drift from the restored deploy.

@@ -103,8 +103,8 @@ fn unknown_enum_values_do_not_fail_a_list() {
             .replace("\"worker\"", "\"bee\"");
         let nodes = decode_nodes(json.as_bytes()).unwrap();
         assert_eq!(nodes.len(), 5);
-        assert_eq!(nodes[0].state, NodeState::Other("hibernating".into()));
-        assert_eq!(nodes[0].availability, Availability::Other("on-leave".into()));
+        assert_eq!(nodes[0].state, NodeState::Other("hibernating".to_owned().into()));
+        assert_eq!(nodes[0].availability, Availability::Other("on-leave".to_owned().into()));
         let json = fixture(engine, "tasks").replace("\"running\"", "\"levitating\"");
         assert!(tasks(&json).iter().any(|t| t.state.as_str() == "levitating"));
         let json = fixture(engine, "services")

@@ -10,8 +10,9 @@ macro_rules! open_enum {
         #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         pub enum $name {
             $($(#[$vdoc])* $variant,)+
-            /// A value that this version of skep does not recognize.
-            Other(std::sync::Arc<str>),
+            /// A value that this version of skep does not recognize. A thin pointer keeps the enum
+            /// small, which matters because every task has two states.
+            Other(std::sync::Arc<String>),
         }
 
         impl $name {
@@ -19,7 +20,7 @@ macro_rules! open_enum {
             pub fn from_api(value: &str) -> Self {
                 match value {
                     $($value => Self::$variant,)+
-                    other => Self::Other(other.into()),
+                    other => Self::Other(other.to_owned().into()),
                 }
             }
 

@@ -167,9 +167,7 @@ pub fn drift_text(drifts: &[Drift], now: Timestamp) -> String {
         let summary = match drift.services.len() {
             0 if drift.deploy.is_none() => "no known changes".into(),
             0 => "no drift".into(),
-            n => {
-                pluralize(n as u64, "service changed", "services changed")
-            }
+            n => pluralize(n as u64, "service changed", "services changed"),
         };
         lines.push(format!("{}: {summary}{}", drift.stack, deployed.unwrap_or_default()));
         lines.extend(
