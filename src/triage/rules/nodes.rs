@@ -118,7 +118,7 @@ pub fn disconnected(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     if let NodeState::Other(state) = &node.state
         && !is_stale_entry(cx, node)
     {
-        let description = match &**state {
+        let description = match state.as_str() {
             "" => "has no state".to_owned(),
             state => format!("is in an unrecognized state: {state}"),
         };
