@@ -72,6 +72,5 @@ pub use store::{
 pub use time::{Since, Timestamp, describe_clock_skew};
 pub use unavailable::{StatePart, UnavailableParts};
 pub use versions::{
-    COMPACT_VERSION_WIDTHS, VERSION_HEADINGS, VersionCell, VersionRow, majority_versions,
-    version_matrix,
+    VERSION_HEADINGS, VersionCell, VersionRow, majority_versions, version_matrix, version_widths,
 };

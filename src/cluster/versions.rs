@@ -67,10 +67,26 @@ pub fn version_matrix<'a>(
 }
 
 /// The column headings of the version table.
-pub const VERSION_HEADINGS: [&str; 6] = ["ENGINE", "KERNEL", "SYSTEM", "STORAGE", "CG", "NODES"];
+pub const VERSION_HEADINGS: [&str; 6] =
+    ["ENGINE", "KERNEL", "SYSTEM", "STORAGE", "CGROUP", "NODES"];
 
-/// The maximum cell widths at which the table fits 80 columns, even if every cell is an outlier.
-pub const COMPACT_VERSION_WIDTHS: [usize; 5] = [13, 16, 18, 8, 2];
+/// Returns the maximum width of each version at which the table fits in `available` columns. The
+/// widest versions are truncated first.
+pub fn version_widths(rows: &[VersionRow<'_>], available: usize) -> [usize; 5] {
+    // Each version has a gap and may have an outlier mark, and the node count follows them.
+    const RESERVED: usize = 5 * 3 + VERSION_HEADINGS[5].len();
+    let mut widths = [0, 1, 2, 3, 4].map(|column| {
+        let versions = rows.iter().filter_map(|row| row.cells[column].version);
+        let lengths = versions.map(|version| short_os_name(version).chars().count());
+        lengths.fold(VERSION_HEADINGS[column].len(), usize::max).min(available)
+    });
+    while widths.iter().sum::<usize>() > available.saturating_sub(RESERVED)
+        && let Some(widest) = widths.iter_mut().max()
+    {
+        *widest -= 1;
+    }
+    widths
+}
 
 impl VersionRow<'_> {
     /// Returns the text of each cell and whether it is an outlier, followed by the node count.

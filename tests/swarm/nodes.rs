@@ -76,7 +76,7 @@ pub fn actions_apply_as_planned(lab: &Lab) {
     tui.wait_for_text(LONG_TIMEOUT, "✓ label node4");
     assert_eq!(inspect_node("node4", "{{.Spec.Labels}}"), "map[]");
     tui.keys("x+");
-    tui.wait_for_text(SHORT_TIMEOUT, "4 managers tolerate no more failures than 3");
+    tui.wait_for_text(SHORT_TIMEOUT, "4 managers are no more fault tolerant than 3");
     tui.keys("y");
     tui.wait_for_text(LONG_TIMEOUT, "✓ promote node4");
     tui.wait_for_text(LONG_TIMEOUT, "managers 4/4");

@@ -314,7 +314,6 @@ impl Risk {
             | Self::StartFirstBlocked { .. }
             | Self::UpdateCannotFinish { .. }
             | Self::NewTasksFail { .. }
-            | Self::UpdatePaused { .. }
             | Self::UpdateInProgress(_)
             | Self::CanaryAdvances
             | Self::JobRerun { .. }
@@ -335,6 +334,7 @@ impl Risk {
             Self::CanarySchedule { .. }
             | Self::CanaryHasOneTask { .. }
             | Self::CanaryPolicyStays
+            | Self::UpdatePaused { .. }
             | Self::FieldAdjusted(_)
             | Self::RollbackTargetReplaced
             | Self::OldDigestDropped { .. }
@@ -423,13 +423,16 @@ impl Risk {
                 format!("New tasks of {service} will fail like the last one did: {error}")
             }
             Self::NewTasksFail { service, error, is_certain: false } => {
-                format!("New tasks of {service} may fail. It was failing until just now: {error}")
+                format!("New tasks of {service} will probably fail like a recent one: {error}")
             }
             Self::UpdatePaused { state, message } => {
                 let action = if *state == UpdateState::Paused { "update" } else { "rollback" };
-                // Docker's message usually starts with "update paused" or "rollback paused".
-                match message.strip_prefix(&format!("{action} paused")) {
-                    Some(cause) => format!("The last {action} is paused{cause}."),
+                match message.split_once("due to failure or early termination of task ") {
+                    Some((_, task)) => {
+                        // A task that the manager has pruned has only an ID, which has no slot.
+                        let task = if task.contains('.') { task } else { "a task" };
+                        format!("The last {action} paused because {task} failed or stopped early.")
+                    }
                     None => format!("The last {action} is paused: {message}"),
                 }
             }
@@ -446,8 +449,8 @@ impl Risk {
                     .into()
             }
             Self::CanarySchedule { tasks, monitor, total } => format!(
-                "Swarm updates {tasks} tasks, one every {} ({} in total). A leader change or another \
-                 update skips the wait.",
+                "Swarm updates {tasks} tasks, one every {0}, and watches the last for an extra {0} \
+                 ({1} in total). A leader change or another update skips the wait.",
                 format_duration_exact(*monitor),
                 format_duration_exact(*total)
             ),
@@ -456,7 +459,7 @@ impl Risk {
                 format_duration_exact(*monitor)
             ),
             Self::CanaryPolicyStays => {
-                "The canary update policy stays in place afterwards. skep offers to restore the \
+                "The canary update policy stays in place afterward. skep offers to restore the \
                  original."
                     .into()
             }
@@ -512,7 +515,7 @@ impl Risk {
                 format!("The previous spec was failing when it was replaced: {error}")
             }
             Self::RollbackChangesScale { from, to } => {
-                format!("The rollback also changes the replica count from {from} to {to}.")
+                format!("The rollback changes the replica count from {from} to {to}.")
             }
             Self::ServiceRemoved => "The service goes down.".into(),
             Self::DeployRecreatesService { stack } => {
@@ -560,7 +563,7 @@ impl Risk {
                 format!("The node is {state}. An unreachable manager weakens the quorum.")
             }
             Self::EvenManagerCount(total) => format!(
-                "{total} managers tolerate no more failures than {}. Prefer an odd number.",
+                "{total} managers are no more fault tolerant than {}. Use an odd number.",
                 total - 1
             ),
             Self::NoFaultTolerance { remaining, total } => format!(

@@ -8,8 +8,8 @@ const MAX_CANDIDATES: usize = 8;
 /// A query that does not identify one task.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FindTaskError {
-    #[error("no such task: {0}")]
-    NotFound(String),
+    #[error("no such task: {query}.{hint}")]
+    NotFound { query: String, hint: String },
     #[error("'{query}' is ambiguous. Specify one of: {}", list_candidates(.candidates))]
     Ambiguous { query: String, candidates: Vec<String> },
 }
@@ -57,7 +57,10 @@ pub fn find_task<'s>(store: &'s Store, query: &str) -> Result<&'s Task, FindTask
         found.truncate(1);
     }
     match found.as_slice() {
-        [] => Err(FindTaskError::NotFound(query.to_owned())),
+        [] => Err(FindTaskError::NotFound {
+            query: query.to_owned(),
+            hint: store.full_name_hint(query),
+        }),
         [task] => Ok(task),
         candidates => {
             let mut names: Vec<String> = candidates.iter().map(|task| label(store, task)).collect();

@@ -2,7 +2,7 @@
 
 use super::NodeRow;
 use crate::{
-    cluster::{COMPACT_VERSION_WIDTHS, VERSION_HEADINGS, version_matrix},
+    cluster::{VERSION_HEADINGS, version_matrix, version_widths},
     commands::table::format_columns,
     session::NodeAccess,
     text::{clean, format_age, format_bytes, format_bytes_ratio, truncate_end},
@@ -61,22 +61,21 @@ fn row(line: &NodeRow) -> Vec<String> {
 fn version_table(lines: &[NodeRow]) -> String {
     let versions = |line| node_versions(line);
     let rows = version_matrix(lines.iter().map(|l| (&*l.node.hostname, versions(l))));
+    let widths = version_widths(&rows, 80);
     let mut table = vec![VERSION_HEADINGS.map(str::to_owned).to_vec()];
-    let mut has_outliers = false;
-    let mut names = String::new();
-    for row in &rows {
-        let cells = row.format_cells(COMPACT_VERSION_WIDTHS);
-        let label = cells[..3].iter().map(|(text, _)| text.as_str()).collect::<Vec<_>>().join(" ");
-        has_outliers |= cells.iter().any(|(_, is_outlier)| *is_outlier);
-        table.push(cells.map(|(text, _)| text).to_vec());
-        if rows.len() > 1 {
-            let nodes: Vec<_> = row.nodes.iter().map(|name| clean(name)).collect();
-            names += &format!("  {label}: {}\n", nodes.join(" "));
+    table.extend(rows.iter().map(|row| row.format_cells(widths).map(|(text, _)| text).to_vec()));
+    let mut out = String::from("\n");
+    let rows_below_header = [None].into_iter().chain(rows.iter().map(Some));
+    for (line, row) in format_columns(table).lines().zip(rows_below_header) {
+        out += &format!("{line}\n");
+        if let Some(row) = row.filter(|_| rows.len() > 1) {
+            out += &format!("  {}\n", clean(&row.nodes.join(" ")));
         }
     }
-    let legend = if has_outliers { "  ! differs from most nodes\n" } else { "" };
-    let names = if names.is_empty() { names } else { format!("\n{names}") };
-    format!("\n{}{legend}{names}", format_columns(table))
+    if rows.iter().flat_map(|row| &row.cells).any(|cell| cell.is_outlier) {
+        out += "\n! differs from most nodes\n";
+    }
+    out
 }
 
 /// Returns a node's versions. If the node didn't report its engine version, uses the one that the

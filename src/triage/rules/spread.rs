@@ -245,7 +245,7 @@ pub fn half_on_one(s: &ServiceContext<'_>) -> Option<Finding> {
         ))
         .explanation("Fewer than half of the replicas would carry the full load until the rest are rescheduled.")
         .remedy(Remedy::Force, "rebalance the tasks")
-        .remedy(Remedy::Scale, "or add replicas if other nodes can run them"),
+        .remedy(Remedy::Scale, "add replicas if other nodes can run them"),
     )
 }
 
@@ -296,6 +296,6 @@ pub fn global_nowhere(s: &ServiceContext<'_>) -> Option<Finding> {
         Finding::advice(format!("{} is not running on any node: {reason}", s.service.name))
         .explanation("A global service only gets tasks on nodes that meet its constraints, so no task shows as pending.")
         .remedy(Remedy::Node, "add the required label to a node (labels)")
-        .remedy(Remedy::Update, "or change the constraint (Ctrl-e: Placement.Constraints)"),
+        .remedy(Remedy::Update, "change the constraint (Ctrl-e: Placement.Constraints)"),
     )
 }

@@ -264,7 +264,9 @@ impl<'a> SpecUpdate<'a> {
         if parts.is_empty() {
             return "no tasks are affected".into();
         }
-        parts.extend(current_nodes(service, store).map(|nodes| format!("currently on {nodes}")));
+        parts.extend(
+            current_nodes(service, store).map(|nodes| format!("existing tasks run on {nodes}")),
+        );
         parts.join("; ")
     }
 }

@@ -4,7 +4,7 @@ use ratatui::text::{Line, Span};
 use serde_json::Value;
 
 use crate::{
-    cluster::{COMPACT_VERSION_WIDTHS, StatePart, VERSION_HEADINGS, version_matrix},
+    cluster::{StatePart, VERSION_HEADINGS, version_matrix, version_widths},
     config::Slot,
     text::pluralize,
     ui::{
@@ -13,8 +13,6 @@ use crate::{
     },
 };
 
-/// The page width from which versions are shown in full.
-const FULL_VERSION_WIDTH: usize = 120;
 /// Indentation of the node names under each row.
 const INDENT: usize = 3;
 
@@ -36,8 +34,7 @@ impl PageBuilder<'_> {
         let mut nodes: Vec<_> = model.store().nodes().collect();
         nodes.sort_by(|a, b| natural_cmp(&a.hostname, &b.hostname).then_with(|| a.id.cmp(&b.id)));
         let rows = version_matrix(nodes.iter().map(|n| (&*n.hostname, model.versions(n))));
-        let max_lengths =
-            if self.width < FULL_VERSION_WIDTH { COMPACT_VERSION_WIDTHS } else { [usize::MAX; 5] };
+        let max_lengths = version_widths(&rows, self.width.saturating_sub(1));
         let table: Vec<_> = rows.iter().map(|row| row.format_cells(max_lengths)).collect();
         let column_width = |column: usize| {
             let cells = table.iter().map(|cells| text::width(&cells[column].0));

@@ -1,7 +1,6 @@
 //! The Logs screen, which merges the lines of several tasks by time and has pager-style keys.
 
 pub(in crate::ui) mod commands;
-pub(in crate::ui) mod cursor;
 pub(in crate::ui) mod draw;
 pub(in crate::ui) mod pane;
 
@@ -21,7 +20,7 @@ use crate::{
 };
 
 pub(in crate::ui) use pane::{
-    LogFilter, LogPane, LogSlot, LogSource, LoggedContainer, Seek, TimestampFormat,
+    LogFilter, LogPane, LogSlot, LogSource, LoggedContainer, TimestampFormat,
 };
 
 /// The state of the Logs screen.
