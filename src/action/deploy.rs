@@ -11,6 +11,15 @@ use crate::{
     state::{DeployProgressFile, Record},
 };
 
+/// The reason why the ID of a newly created object is unknown.
+#[derive(Debug, thiserror::Error)]
+enum MissingObject {
+    #[error("{kind} {1} was removed after it was created", kind = .0.as_str())]
+    Removed(StackObject, String),
+    #[error("{kind} {1}: {2}", kind = .0.as_str())]
+    Unreadable(StackObject, String, String),
+}
+
 impl Executor {
     /// Applies a stack plan and passes the outcome of every step to `on_event`.
     ///
@@ -61,8 +70,8 @@ impl Executor {
                     }
                 }
             }
-            if let Err(reason) = self.record_created_id(&step, approved, &mut created_ids).await {
-                stop_reason = Some(reason);
+            if let Err(error) = self.record_created_id(&step, approved, &mut created_ids).await {
+                stop_reason = Some(error.to_string());
             }
         }
         if !fingerprints.is_empty() {
@@ -82,7 +91,7 @@ impl Executor {
         step: &Step,
         approved: &ApprovedStack,
         created_ids: &mut CreatedIds,
-    ) -> Result<(), String> {
+    ) -> Result<(), MissingObject> {
         let Target::New(kind, name) = &step.target else { return Ok(()) };
         if !step.change.is_deploy() || *kind == StackObject::Service {
             return Ok(());
@@ -99,10 +108,10 @@ impl Executor {
                 }
                 Ok(())
             }
-            ReadBack::NotFound => {
-                Err(format!("{} {name} was removed after it was created", kind.as_str()))
+            ReadBack::NotFound => Err(MissingObject::Removed(*kind, name.clone())),
+            ReadBack::Unreadable(reason) => {
+                Err(MissingObject::Unreadable(*kind, name.clone(), reason))
             }
-            ReadBack::Unreadable(reason) => Err(format!("{} {name}: {reason}", kind.as_str())),
         }
     }
 }

@@ -15,7 +15,7 @@ use rustix::{
 use crate::connect::private_dirs;
 
 /// File name of the recording socket.
-pub(super) const NAME: &str = "docker.sock";
+pub(super) const SOCKET_NAME: &str = "docker.sock";
 /// Name of the PID file, which is in the same directory as the socket.
 const PID_FILE_NAME: &str = "docker.pid";
 /// Age at which a directory with an empty PID file counts as stale. Until then, the CLI may still
@@ -23,9 +23,9 @@ const PID_FILE_NAME: &str = "docker.pid";
 const STARTUP_GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 /// A file that holds the Docker CLI's process group ID. It stays locked while skep is recording.
-pub(super) struct Note(File);
+pub(super) struct PidFile(File);
 
-impl Note {
+impl PidFile {
     /// Creates and locks the PID file in `dir`.
     pub fn create(dir: &Path) -> io::Result<Self> {
         let file = File::create_new(dir.join(PID_FILE_NAME))?;
@@ -75,6 +75,6 @@ pub fn clean_up_stale_recordings() {
 /// Returns true if `process` was started with the socket in `dir`. This guards against PID reuse.
 fn uses_socket_in(process: Pid, dir: &Path) -> bool {
     let environment = fs::read(format!("/proc/{}/environ", process.as_raw_nonzero()));
-    let host = format!("DOCKER_HOST=unix://{}", dir.join(NAME).display());
+    let host = format!("DOCKER_HOST=unix://{}", dir.join(SOCKET_NAME).display());
     environment.is_ok_and(|bytes| bytes.split(|b| *b == 0).any(|entry| entry == host.as_bytes()))
 }

@@ -228,21 +228,21 @@ pub(super) async fn check_version() -> Result<(), CliError> {
         Ok(Ok(output)) => output,
         Ok(Err(error)) => return Err(CliError::Missing(error.to_string())),
         Err(_) => {
-            let said =
+            let reason =
                 format!("no version reported within {}", format_duration_exact(VERSION_TIMEOUT));
-            return Err(CliError::Missing(said));
+            return Err(CliError::Missing(reason));
         }
     };
-    let said = String::from_utf8_lossy(&output.stdout);
+    let version = String::from_utf8_lossy(&output.stdout);
     // Example output: `Docker version 28.2.2, build e6534b4`
-    let major = said.split_whitespace().find_map(|word| {
+    let major = version.split_whitespace().find_map(|word| {
         let number = word.split('.').next()?;
         number.parse::<u64>().ok().filter(|_| word.contains('.'))
     });
-    let said = clean(truncate_message(said.trim()).as_ref()).into_owned();
+    let version = clean(truncate_message(version.trim()).as_ref()).into_owned();
     match major {
-        None => Err(CliError::Missing(format!("unrecognized version ({said})"))),
-        Some(major) if major < MIN_MAJOR_VERSION => Err(CliError::TooOld(said)),
+        None => Err(CliError::Missing(format!("unrecognized version ({version})"))),
+        Some(major) if major < MIN_MAJOR_VERSION => Err(CliError::TooOld(version)),
         Some(_) => Ok(()),
     }
 }

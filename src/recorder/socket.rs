@@ -21,13 +21,13 @@ use tokio::net::{UnixListener, UnixStream, unix::SocketAddr};
 
 use super::{
     CliError,
-    cleanup::{NAME, Note},
+    cleanup::{PidFile, SOCKET_NAME},
     request_log::RequestLog,
 };
 use crate::{
     action::plan::{Credentials, Recording, StackObject},
     connect::create_private_dir,
-    engine::{Engine, RelayedResponse},
+    engine::{Engine, EngineError, RelayedResponse},
     text::{clean, truncate_message},
 };
 
@@ -36,12 +36,21 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Maximum size of a request body. A config is at most 1 MB.
 const MAX_BODY_SIZE: usize = 8 << 20;
 
+/// The reason why a read could not be forwarded to the engine.
+#[derive(Debug, thiserror::Error)]
+enum RelayError {
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error("GET {0}: the response is not a list")]
+    NotAList(String),
+}
+
 /// A socket in a private directory. Both are removed on drop.
 pub(super) struct RecordingSocket {
     engine: Engine,
     listener: UnixListener,
     dir: PathBuf,
-    pid_file: Note,
+    pid_file: PidFile,
     state: Mutex<State>,
 }
 
@@ -71,15 +80,15 @@ impl RecordingSocket {
     /// Creates the socket in a new private directory and starts listening.
     pub fn bind(engine: Engine) -> io::Result<Self> {
         let dir = create_private_dir()?;
-        let bound = Note::create(&dir)
-            .and_then(|pid_file| Ok((pid_file, UnixListener::bind(dir.join(NAME))?)));
+        let bound = PidFile::create(&dir)
+            .and_then(|pid_file| Ok((pid_file, UnixListener::bind(dir.join(SOCKET_NAME))?)));
         let (pid_file, listener) = bound.inspect_err(|_| drop(std::fs::remove_dir_all(&dir)))?;
         Ok(Self { engine, listener, dir, pid_file, state: Mutex::default() })
     }
 
     /// Returns the path of the socket.
     pub fn path(&self) -> PathBuf {
-        self.dir.join(NAME)
+        self.dir.join(SOCKET_NAME)
     }
 
     /// Restricts connections to processes in `group`.
@@ -181,7 +190,8 @@ impl RecordingSocket {
                 Err(error) => Ok(error_response(StatusCode::PAYLOAD_TOO_LARGE, &error.to_string())),
             },
         };
-        result.unwrap_or_else(|reason| {
+        result.unwrap_or_else(|error| {
+            let reason = error.to_string();
             let response = error_response(StatusCode::BAD_GATEWAY, &reason);
             self.state().failure.get_or_insert(reason);
             response
@@ -193,7 +203,7 @@ impl RecordingSocket {
         &self,
         target: &str,
         credentials: Option<String>,
-    ) -> Result<Response<Full<Bytes>>, String> {
+    ) -> Result<Response<Full<Bytes>>, RelayError> {
         let path = path_segments(target);
         let kind = path.first().and_then(|part| StackObject::from_path(part));
         if let (Some(kind), [_, id_or_name]) = (kind, path.as_slice())
@@ -209,14 +219,13 @@ impl RecordingSocket {
                 self.state().log.unresolved(name.join("/"), error.brief());
                 return Ok(error_response(StatusCode::GATEWAY_TIMEOUT, &error.to_string()));
             }
-            (Err(error), _) => return Err(error.to_string()),
+            (Err(error), _) => return Err(error.into()),
         };
         let is_found = relayed.status == 200;
         match (kind, path.as_slice()) {
             (Some(kind), [_]) if is_found => {
                 let listed = self.state().log.list(kind, &relayed.body);
-                relayed.body =
-                    listed.ok_or_else(|| format!("GET {target}: the response is not a list"))?;
+                relayed.body = listed.ok_or_else(|| RelayError::NotAList(target.to_owned()))?;
             }
             (Some(kind), [_, _]) if is_found => self.state().log.object(kind, &relayed.body),
             (None, ["distribution", name @ .., "json"]) if !is_found => {

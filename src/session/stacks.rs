@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 
 use crate::{
     action::{
@@ -14,7 +14,7 @@ use crate::{
     },
     cluster::STACK_LABEL,
     engine::{Engine, EngineError},
-    recorder::{DeployOptions, record},
+    recorder::{CliError, DeployOptions, record},
     session::{
         jobs::catch_panic,
         nodes::NodeEngines,
@@ -24,6 +24,21 @@ use crate::{
     state::{DeployedFiles, SpecHistory},
     text::shell_quote,
 };
+
+/// The reason why a stack operation could not be recorded.
+#[derive(Debug, thiserror::Error)]
+pub enum RecordError {
+    #[error(transparent)]
+    Cli(#[from] CliError),
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error("no such stack: {0}")]
+    NoSuchStack(String),
+    #[error("{} can't be read: {reason}", .target.id())]
+    Unreadable { target: Target, reason: String },
+    #[error(transparent)]
+    Panicked(#[from] JoinError),
+}
 
 /// A stack operation to plan.
 #[derive(Clone, Debug)]
@@ -105,11 +120,10 @@ impl StackRequest {
     ///
     /// # Errors
     /// Fails if the Docker CLI rejects the files or an object can't be read.
-    pub async fn record(&self, engine: &Engine) -> Result<Recording, String> {
+    pub async fn record(&self, engine: &Engine) -> Result<Recording, RecordError> {
         match self {
             Self::Deploy(deploy, rotation) => {
-                let recorded = record(engine, deploy).await;
-                let mut recording = recorded.map_err(|error| error.to_string())?;
+                let mut recording = record(engine, deploy).await?;
                 recording.apply_rotation(rotation);
                 Ok(recording)
             }
@@ -145,26 +159,25 @@ impl StackRequest {
     }
 }
 
-async fn record_removal(engine: &Engine, stack: &str) -> Result<Recording, String> {
+async fn record_removal(engine: &Engine, stack: &str) -> Result<Recording, RecordError> {
     let label = format!("{STACK_LABEL}={stack}");
-    let mut read = KnownObjects::default();
+    let mut objects = KnownObjects::default();
     for kind in StackObject::CREATE_ORDER {
-        let labeled: Result<_, EngineError> = engine.list_by_label(kind.path(), &label).await;
-        for object in labeled.map_err(|error| error.to_string())? {
-            read.insert(kind, object);
+        for object in engine.list_by_label(kind.path(), &label).await? {
+            objects.insert(kind, object);
         }
     }
-    if StackObject::CREATE_ORDER.iter().all(|kind| read.of_kind(*kind).next().is_none()) {
-        return Err(format!("no such stack: {stack}"));
+    if StackObject::CREATE_ORDER.iter().all(|kind| objects.of_kind(*kind).next().is_none()) {
+        return Err(RecordError::NoSuchStack(stack.to_owned()));
     }
     let mut in_use = Vec::new();
     for network in
-        read.of_kind(StackObject::Network).filter(|network| network["Attachable"] == true)
+        objects.of_kind(StackObject::Network).filter(|network| network["Attachable"] == true)
     {
         // If this lookup fails, the engine still rejects the removal.
         in_use.extend(engine.network_in_use(id_of(network)).await.ok().flatten());
     }
-    let mut recording = Recording::removal(stack, read);
+    let mut recording = Recording::removal(stack, objects);
     recording.warnings.extend(in_use.into_iter().map(StackWarning::NetworkInUse));
     Ok(recording)
 }
@@ -177,7 +190,7 @@ pub async fn with_sent_credentials(
     mut recording: Recording,
     versions: SpecHistory,
     swarm: String,
-) -> Result<Recording, String> {
+) -> Result<Recording, RecordError> {
     if recording.writes.iter().all(|write| write.credentials.is_none()) {
         return Ok(recording);
     }
@@ -185,17 +198,16 @@ pub async fn with_sent_credentials(
         recording.mark_current_credentials(&swarm, &versions.credential_fingerprints(&swarm));
         recording
     };
-    tokio::task::spawn_blocking(compare).await.map_err(|error| error.to_string())
+    Ok(tokio::task::spawn_blocking(compare).await?)
 }
 
-async fn read_all(engine: &Engine, targets: Vec<Target>) -> Result<Vec<ReadBack>, String> {
+async fn read_all(engine: &Engine, targets: Vec<Target>) -> Result<Vec<ReadBack>, RecordError> {
     let mut found = Vec::new();
     for target in targets {
-        let current = find(engine, &target).await;
-        if let ReadBack::Unreadable(reason) = &current {
-            return Err(format!("{} can't be read: {reason}", target.id()));
+        match find(engine, &target).await {
+            ReadBack::Unreadable(reason) => return Err(RecordError::Unreadable { target, reason }),
+            current => found.push(current),
         }
-        found.push(current);
     }
     Ok(found)
 }
@@ -204,18 +216,14 @@ async fn record_policy_restore(
     engine: &Engine,
     stack: &str,
     policies: &[OriginalPolicy],
-) -> Result<Recording, String> {
-    let mut found = Vec::new();
-    for OriginalPolicy { service, policy } in policies {
-        match find(engine, &Target::Service(service.clone())).await {
-            ReadBack::Found(current) => found.push((*current, policy.clone())),
-            ReadBack::NotFound => {}
-            ReadBack::Unreadable(reason) => {
-                return Err(format!("{service} can't be read: {reason}"));
-            }
-        }
-    }
-    Ok(Recording::restore_policies(stack, found))
+) -> Result<Recording, RecordError> {
+    let targets = policies.iter().map(|original| Target::Service(original.service.clone()));
+    let services = read_all(engine, targets.collect()).await?.into_iter().zip(policies);
+    let existing = services.filter_map(|(service, original)| match service {
+        ReadBack::Found(current) => Some((*current, original.policy.clone())),
+        _ => None,
+    });
+    Ok(Recording::restore_policies(stack, existing.collect()))
 }
 
 /// How long planning waits for the nodes' image lists.
@@ -227,8 +235,8 @@ async fn image_lists(nodes: &NodeEngines) -> JoinSet<Option<NodeImages>> {
     for (engine, node) in nodes.connected_engines().await {
         lists.spawn(async move {
             let images = engine.images().await.ok()?;
-            let marks = images.into_iter().flat_map(|image| image.references).collect();
-            Some(NodeImages { node, references: marks })
+            let references = images.into_iter().flat_map(|image| image.references).collect();
+            Some(NodeImages { node, references })
         });
     }
     lists
@@ -276,15 +284,12 @@ impl StackRecorder {
         self.0.spawn(async move {
             let endpoint = engine.endpoint().to_string();
             let mut lists = image_lists(&nodes).await;
-            let recorded = catch_panic(&endpoint, request.record(&engine)).await;
-            let recorded =
-                recorded.map_err(|error| error.to_string()).and_then(|recorded| recorded);
-            let mut recorded = match recorded {
-                Ok(recording) => {
-                    with_sent_credentials(recording, versions, swarm).await.map(Box::new)
-                }
-                Err(error) => Err(error),
+            let record = async {
+                with_sent_credentials(request.record(&engine).await?, versions, swarm).await
             };
+            let recorded =
+                catch_panic(&endpoint, record).await.unwrap_or_else(|panic| Err(panic.into()));
+            let mut recorded = recorded.map(Box::new).map_err(|error| error.to_string());
             if let Ok(recording) = &mut recorded {
                 let collect_images = async {
                     while let Some(images) = lists.join_next().await {

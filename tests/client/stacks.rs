@@ -90,7 +90,7 @@ async fn stack_can_be_planned_deployed_updated_and_removed() {
         "{out}{err}"
     );
     let (code, out, _) = run_stack("deploy", &first, &["--yes", "--check-secrets"]).await;
-    assert!(code == 0 && out.contains("✓ secret new_pw matches its file"), "{out}");
+    assert!(code == 0 && out.contains("✓ check secret new_pw"), "{out}");
     let sent: Vec<String> =
         demo.requests()[before..].iter().filter(|r| !r.starts_with("GET")).cloned().collect();
     assert!(sent.len() == 1 && sent[0].contains("/secrets/"), "{sent:?}");
@@ -142,9 +142,9 @@ async fn stack_can_be_planned_deployed_updated_and_removed() {
     std::fs::write(dir.path().join("pw.txt"), "other").unwrap();
     let before = demo.requests().len();
     let (code, out, err) = run_stack("deploy", &second, &["--yes"]).await;
-    assert!(code == 1 && out.contains("✗ secret new_pw: the file has changed"), "{out}{err}");
+    assert!(code == 1 && out.contains("✗ check secret new_pw: the file has changed"), "{out}{err}");
     assert!(
-        err.contains("failed: secret new_pw") && err.contains("not applied: deploy new_web"),
+        err.contains("failed: check secret new_pw") && err.contains("not applied: deploy new_web"),
         "{err}"
     );
     let posts = demo.requests()[before..].iter().filter(|r| r.starts_with("POST")).count();

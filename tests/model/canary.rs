@@ -199,11 +199,11 @@ fn track_canary(c: &Cluster) -> ActionTracker {
 #[test]
 fn canary_counts_down_to_the_next_task() {
     let tracker = track_canary(&canary_in_progress(60));
-    let canary = tracker.canary.clone().unwrap();
+    let canary = tracker.rollout().unwrap().canary.clone().unwrap();
     assert_eq!(canary.next, NextStep::At(ago(60).saturating_add(WATCH)));
     assert_eq!((canary.old, canary.failed), (3, (0, 0)));
     assert_eq!(tracker.task_for_logs(), canary.newest.as_ref());
-    assert_eq!((tracker.phase, tracker.done), (Phase::Converging, 1));
+    assert_eq!((tracker.phase.clone(), tracker.done()), (Phase::Converging, 1));
     // The countdown does not start until the new task is running.
     let mut c = canary_in_progress(60);
     c.tasks.last_mut().unwrap().state = TaskState::Starting;
@@ -228,7 +228,7 @@ fn leader_change_cuts_the_canary_delay_short() {
     store.apply(skep::cluster::Delta::Nodes(c.nodes.clone()), ago(10));
     let mut tracker = track_canary(&canary_in_progress(60));
     tracker.update(&store, NOW);
-    assert_eq!(tracker.canary.unwrap().next, NextStep::Soon);
+    assert_eq!(tracker.rollout().unwrap().canary.as_ref().unwrap().next, NextStep::Soon);
 }
 
 /// After a canary is promoted, the engine's previous spec is the one with the canary policy. skep
@@ -241,7 +241,7 @@ fn canary_can_be_promoted_or_rolled_back_and_promotion_keeps_the_rollback_target
         document(&spec("api:2", canary_policy()), Some(&spec("api:1", own_policy())));
     let promotion =
         plan(&tracker.restore_policy_change(&c.store()).unwrap(), canary_document.clone(), &c);
-    assert_eq!(promotion.title, "promote canary: web");
+    assert_eq!(promotion.title, "promote the canary of web");
     assert_eq!(promotion.steps[0].after, spec("api:2", own_policy()));
     assert!(
         promotion.steps[0].task_summary.contains("3 running tasks are replaced, 2 at a time"),
@@ -300,7 +300,7 @@ fn canary_started_by_someone_else_is_recognized_by_its_policy() {
     let mut tracker = ActionTracker::adopt_canary(&c.services[0]).unwrap();
     tracker.update(&c.store_at(NOW), NOW);
     assert_eq!(tracker.title, "update web (canary)");
-    assert!(matches!(tracker.canary.as_ref().unwrap().next, NextStep::At(_)));
+    assert!(matches!(tracker.rollout().unwrap().canary.as_ref().unwrap().next, NextStep::At(_)));
     let policy = tracker.restore_policy_change(&c.store()).unwrap();
     assert_eq!(policy, Change::PromoteCanary(own_policy().into()));
     let (written, before) = (spec("api:2", canary_policy()), spec("api:1", own_policy()));

@@ -207,13 +207,17 @@ fn completed_one_shot_is_not_a_failed_update() {
             &paused(updated(completed_service(1, condition, 5), &[1], &TaskState::Complete, "")),
         );
         assert_eq!(
-            (tracker.phase, tracker.ran_to_completion, tracker.failing),
+            (
+                tracker.phase.clone(),
+                tracker.rollout().unwrap().tasks.ran_to_completion,
+                tracker.failing()
+            ),
             (Phase::Done, true, None)
         );
     }
     let tracker = track_redeploy(1, &updated(one_shot(1), &[1], &TaskState::Complete, ""));
     assert_eq!(
-        (tracker.phase, tracker.ran_to_completion),
+        (tracker.phase.clone(), tracker.rollout().unwrap().tasks.ran_to_completion),
         (Phase::Done, true),
         "with failure action continue"
     );
@@ -224,11 +228,11 @@ fn completed_one_shot_is_not_a_failed_update() {
         "{:?}",
         tracker.phase
     );
-    assert_eq!(tracker.failing, None);
+    assert_eq!(tracker.failing(), None);
     let failed = updated(one_shot(1), &[1], &TaskState::Failed, "task: non-zero exit (3)");
     let tracker = track_redeploy(1, &paused(failed));
     assert!(matches!(&tracker.phase, Phase::Failed(reason) if reason.starts_with("update paused")));
-    assert!(tracker.failing.is_some());
+    assert!(tracker.failing().is_some());
     // A server that exits has failed, even with exit code 0.
     let server = completed_service(1, RestartCondition::Any, 5);
     let tracker = track_redeploy(1, &paused(updated(server, &[1], &TaskState::Complete, "")));
@@ -244,7 +248,7 @@ fn failed_task_that_is_never_restarted_fails_at_once() {
         let tracker =
             track_redeploy(1, &updated(c, &[1], &TaskState::Failed, "task: non-zero exit (3)"));
         assert!(
-            matches!(tracker.phase, Phase::Failed(_)) && tracker.failing.is_some(),
+            matches!(tracker.phase, Phase::Failed(_)) && tracker.failing().is_some(),
             "{:?}",
             tracker.phase
         );
@@ -287,7 +291,7 @@ fn scaled_job_is_done_when_its_new_run_completes() {
     tracker.mark_applied(100);
     tracker.update(&c.store_at(later(1)), later(1));
     assert_eq!(
-        (tracker.phase.clone(), tracker.done, tracker.total),
+        (tracker.phase.clone(), tracker.done(), tracker.total()),
         (Phase::Converging, 0, 2),
         "the previous run should not count"
     );
@@ -297,7 +301,7 @@ fn scaled_job_is_done_when_its_new_run_completes() {
     }
     tracker.update(&c.store_at(later(3)), later(3));
     assert_eq!(
-        (tracker.phase.clone(), tracker.done, tracker.ran_to_completion),
+        (tracker.phase.clone(), tracker.done(), tracker.rollout().unwrap().tasks.ran_to_completion),
         (Phase::Done, 2, true)
     );
 }
@@ -308,7 +312,10 @@ fn old_tasks_count_as_running_during_an_update() {
     c.last().version = 100;
     c.last().template = 2;
     let tracker = track_redeploy(3, &c);
-    assert_eq!((tracker.done, tracker.total, tracker.running), (0, 3, 3));
+    assert_eq!(
+        (tracker.done(), tracker.total(), tracker.rollout().unwrap().tasks.running),
+        (0, 3, 3)
+    );
 }
 
 /// Only a task that ran the new spec after the write shows that the work was done.
@@ -347,5 +354,5 @@ fn completed_job_task_counts_even_if_its_node_is_down() {
     tracker.mark_applied(100);
     c.nodes[1].state = NodeState::Down;
     tracker.update(&c.store_at(later(1)), later(1));
-    assert_eq!((tracker.phase, tracker.done, tracker.total), (Phase::Done, 2, 2));
+    assert_eq!((tracker.phase.clone(), tracker.done(), tracker.total()), (Phase::Done, 2, 2));
 }

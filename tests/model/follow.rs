@@ -57,14 +57,14 @@ fn pending_reason_is_reported_regardless_of_task_age() {
     let mut f = follow();
     f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
-    let message = f.failing.as_ref().map(|(_, message)| message.as_str());
+    let message = f.failing().map(|(_, message)| message.as_str());
     assert_eq!(message, Some(format!("web.3 pending: {reason}").as_str()));
     // A task that failed before the write is ignored.
     c.tasks.last_mut().unwrap().state = TaskState::Failed;
     let mut f = follow();
     f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
-    assert_eq!(f.failing, None);
+    assert_eq!(f.failing(), None);
 }
 
 /// Time between task lists does not count as monitoring, and each new task restarts the period.
@@ -128,18 +128,18 @@ fn service_write_fails_when_a_later_write_overrides_it() {
     for second in [3, 60] {
         f.update(&c.store_at(later(second)), later(second));
         assert!(
-            matches!(&f.phase, Phase::Failed(reason)
+            matches!(&f.phase, Phase::Superseded(reason)
                 if reason.contains("a later write") && reason.contains("replicas 3 → 2")),
             "{:?}",
             f.phase
         );
-        assert_eq!(f.total, 0, "tasks are no longer counted");
+        assert_eq!(f.total(), 0, "tasks are no longer counted");
     }
     // The result is the same if the store sees both writes at once, or if only a read-back does.
     let mut f = follow();
     f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
-    assert!(matches!(&f.phase, Phase::Failed(_)), "{:?}", f.phase);
+    assert!(matches!(&f.phase, Phase::Superseded(_)), "{:?}", f.phase);
     let mut f = follow();
     f.phase = Phase::unknown("the answer was lost");
     let raw = serde_json::json!({ "ID": "id-of-web", "Version": { "Index": 9 },
@@ -183,7 +183,7 @@ fn node_write_fails_when_a_later_write_overrides_it() {
     c.nodes[1].version = 50;
     f.update(&c.store_at(later(2)), later(2));
     assert!(
-        matches!(&f.phase, Phase::Failed(reason) if reason.contains("availability drain → active")),
+        matches!(&f.phase, Phase::Superseded(reason) if reason.contains("availability drain → active")),
         "{:?}",
         f.phase
     );
@@ -258,8 +258,8 @@ fn task_failure_restarts_the_monitor_period() {
     c.tasks[0].err = "task: non-zero exit (3)".into();
     c.tasks[0].since = Some(later(2));
     f.update(&c.store_at(later(3)), later(3));
-    assert_eq!((f.phase.clone(), f.done), (Phase::Converging, 2));
-    assert!(f.failing.as_ref().unwrap().1.contains("non-zero exit (3)"));
+    assert_eq!((f.phase.clone(), f.done()), (Phase::Converging, 2));
+    assert!(f.failing().unwrap().1.contains("non-zero exit (3)"));
 }
 
 #[test]
@@ -270,11 +270,11 @@ fn tasks_of_the_old_template_and_on_lost_nodes_do_not_count() {
     let mut f = follow();
     f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
-    assert_eq!((f.done, f.total), (0, 3));
+    assert_eq!((f.done(), f.total()), (0, 3));
     c.tasks.iter_mut().for_each(|t| Arc::make_mut(&mut t.spec).template = 2);
     c.nodes[1].state = NodeState::Down;
     f.update(&c.store_at(later(1)), later(1));
-    assert!(f.done < 3);
+    assert!(f.done() < 3);
 }
 
 /// A port change replaces tasks without changing their template. Here, one of three tasks is new.
@@ -314,7 +314,7 @@ fn port_update_counts_only_tasks_created_after_it() {
     c.deltas(2).into_iter().for_each(|delta| observing_store.apply(delta, later(1)));
     for store in [&observing_store, &c.store_at(later(1))] {
         follow.update(store, later(1));
-        assert_eq!((follow.done, follow.total), (1, 3));
+        assert_eq!((follow.done(), follow.total()), (1, 3));
         assert_eq!(follow.phase, Phase::Converging);
         // A rollback replaces only the new task.
         let rollback = Change::Spec(Box::new(spec(8080)));
@@ -362,9 +362,9 @@ fn paused_update_fails_with_engine_message_and_task_error() {
     c.last().version = 100;
     f.update(&c.store_at(later(3)), later(3));
     assert!(
-        f.failing.as_ref().is_some_and(|(_, reason)| reason.contains("No such image")),
+        f.failing().is_some_and(|(_, reason)| reason.contains("No such image")),
         "{:?}",
-        f.failing
+        f.failing()
     );
 }
 
@@ -391,8 +391,8 @@ fn tracking_resumes_when_tasks_fail_after_convergence() {
     (task.since, task.err) = (Some(later(20)), "task: non-zero exit (3)".into());
     let mut much_later = f.clone();
     f.update(&failed.store_at(later(21)), later(21));
-    assert_eq!((f.phase.clone(), f.done), (Phase::Converging, 2));
-    assert!(f.failing.as_ref().unwrap().1.contains("non-zero exit (3)"));
+    assert_eq!((f.phase.clone(), f.done()), (Phase::Converging, 2));
+    assert!(f.failing().unwrap().1.contains("non-zero exit (3)"));
     assert!(f.is_stalled());
     // The replacement task is monitored again, and a waiting deploy does not give up on it.
     c.tasks[0].created = Some(later(22));
@@ -443,7 +443,7 @@ fn finished_action_stays_finished_when_a_node_is_drained() {
     c.tasks.last_mut().unwrap().node = None;
     for second in [23, 40, 200] {
         f.update(&c.store_at(later(second)), later(second));
-        assert_eq!((&f.phase, &f.failing), (&Phase::Done, &None), "after {second} s");
+        assert_eq!((&f.phase, f.failing()), (&Phase::Done, None), "after {second} s");
     }
 }
 
@@ -462,7 +462,7 @@ fn unrelated_later_change_only_adds_a_note() {
     }
     assert_eq!(f.phase, Phase::Done);
     let note = "changed again by a later write: label race=3 added";
-    assert_eq!(f.note.as_deref(), Some(note));
+    assert_eq!(f.note(), Some(note));
 }
 
 #[test]
@@ -480,10 +480,14 @@ fn failed_update_keeps_counting_tasks_and_reports_its_rollback() {
     let mut f = follow();
     f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
-    assert_eq!((f.done, f.running), (0, 3));
+    assert_eq!((f.done(), f.rollout().unwrap().tasks.running), (0, 3));
     c.tasks[..2].iter_mut().for_each(|t| Arc::make_mut(&mut t.spec).template = 2);
     f.update(&c.store_at(later(2)), later(2));
-    assert_eq!((f.done, f.running), (2, 3), "the counts match the task table");
+    assert_eq!(
+        (f.done(), f.rollout().unwrap().tasks.running),
+        (2, 3),
+        "the counts match the task table"
+    );
     let mut c = cluster_with_update(
         UpdateState::RollbackPaused,
         "rollback paused due to failure or early termination of task y",
@@ -516,7 +520,7 @@ fn failed_update_offers_no_rollback_after_a_later_fix() {
         "{:?}",
         f.phase
     );
-    assert_eq!((f.total, f.failing), (0, None), "counts for another spec are not shown");
+    assert_eq!((f.total(), f.failing()), (0, None), "counts for another spec are not shown");
 }
 
 /// The engine's rollback must not be attributed to whoever added the label.
@@ -551,8 +555,8 @@ fn label_added_after_a_rollback_preserves_the_failure_cause() {
         f.update(&c.store_at(later(60)), later(60));
         let message = format!("{expected_prefix}; changed again by a later write: label z=1 added");
         assert_eq!(f.phase, Phase::Failed(message));
-        assert!(f.failing.as_ref().is_some_and(|(_, reason)| reason.contains("exit (1)")));
-        assert!(f.task_for_logs().is_some() && f.total == 0);
+        assert!(f.failing().is_some_and(|(_, reason)| reason.contains("exit (1)")));
+        assert!(f.task_for_logs().is_some() && f.total() == 0);
     }
 }
 
@@ -563,10 +567,10 @@ fn failed_update_counts_no_tasks_after_the_service_is_removed() {
     let mut f = follow();
     f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
-    assert_eq!(f.total, 3);
+    assert_eq!(f.total(), 3);
     c.services.clear();
     f.update(&c.store_at(later(2)), later(2));
-    assert!(f.total == 0 && matches!(f.phase, Phase::Failed(_)), "{:?}", f.phase);
+    assert!(f.total() == 0 && matches!(f.phase, Phase::Failed(_)), "{:?}", f.phase);
 }
 
 #[test]
@@ -580,8 +584,8 @@ fn global_service_without_eligible_nodes_finishes_with_a_note() {
     for second in [1, 9] {
         f.update(&c.store_at(later(second)), later(second));
     }
-    assert_eq!((f.phase, f.total), (Phase::Done, 0));
-    assert_eq!(f.note.as_deref(), Some("no node is eligible to run the service"));
+    assert_eq!((f.phase.clone(), f.total()), (Phase::Done, 0));
+    assert_eq!(f.note(), Some("no node is eligible to run the service"));
 }
 
 /// All nodes are unknown for a few seconds after a leader change. During that time, neither their
@@ -602,18 +606,18 @@ fn global_service_waits_for_nodes_in_unknown_state() {
     for (c, done) in [(&preparing, 0), (&unknown, 3)] {
         for second in [1, 9, 20] {
             f.update(&c.store_at(later(second)), later(second));
-            assert_eq!((&f.phase, f.done, f.total), (&Phase::Converging, done, 3));
-            assert_eq!((f.bars.len(), &f.note), (3, &None));
+            assert_eq!((&f.phase, f.done(), f.total()), (&Phase::Converging, done, 3));
+            assert_eq!((f.rollout().unwrap().tasks.bars.len(), f.note()), (3, None));
         }
     }
     // The nodes report back one by one. The node that never does is marked down.
     unknown.nodes[0].state = NodeState::Ready;
     f.update(&unknown.store_at(later(21)), later(21));
-    assert_eq!((&f.phase, f.done, f.total), (&Phase::Converging, 3, 3));
+    assert_eq!((&f.phase, f.done(), f.total()), (&Phase::Converging, 3, 3));
     c.nodes[1].state = NodeState::Down;
     for second in [22, 27] {
         f.update(&c.store_at(later(second)), later(second));
-        assert_eq!((f.done, f.total, f.bars.len()), (2, 2, 2));
+        assert_eq!((f.done(), f.total(), f.rollout().unwrap().tasks.bars.len()), (2, 2, 2));
     }
     assert_eq!(f.phase, Phase::Done);
 }
@@ -654,7 +658,7 @@ fn paused_node_counts_only_if_its_task_is_up_to_date() {
         let mut f = follow();
         f.mark_applied(100);
         f.update(&c.store_at(later(1)), later(1));
-        assert_eq!((f.done, f.total), counts);
+        assert_eq!((f.done(), f.total()), counts);
     }
 }
 
@@ -699,7 +703,7 @@ fn completed_update_fails_when_its_tasks_crash_loop() {
         "{:?}",
         f.phase
     );
-    assert!(f.failing.is_some() && f.can_be_undone());
+    assert!(f.failing().is_some() && f.can_be_undone());
     // Tracking resumes once the tasks are running.
     let mut recovered = crashes.clone();
     for task in recovered.tasks.iter_mut().filter(|t| t.state == TaskState::Starting) {
@@ -744,9 +748,9 @@ fn service_whose_tasks_quickly_exit_zero_does_not_converge() {
     observe(&mut f, &exiting(1, 9), 21);
     assert_eq!(f.phase, Phase::Converging);
     assert!(
-        f.failing.as_ref().is_some_and(|(_, reason)| reason.contains("with code 0")),
+        f.failing().is_some_and(|(_, reason)| reason.contains("with code 0")),
         "{:?}",
-        f.failing
+        f.failing()
     );
     observe(&mut f, &exiting(3, 9), 51);
     assert!(
@@ -784,7 +788,7 @@ fn large_service_has_no_per_slot_bars() {
     let mut f = follow();
     f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
-    assert_eq!((f.bars.len(), f.total), (0, 21));
+    assert_eq!((f.rollout().unwrap().tasks.bars.len(), f.total()), (0, 21));
 }
 
 /// The engine leaves gaps. After scaling from 5 to 4, the slots may be 1, 2, 3 and 5.
@@ -798,9 +802,11 @@ fn bars_are_labeled_with_existing_slots() {
     let mut f = follow();
     f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
-    let labels = |f: &ActionTracker| f.bars.iter().map(|b| b.label.clone()).collect::<Vec<_>>();
+    let labels = |f: &ActionTracker| {
+        f.rollout().unwrap().tasks.bars.iter().map(|b| b.label.clone()).collect::<Vec<_>>()
+    };
     assert_eq!(labels(&f), ["slot 1", "slot 2", "slot 3", "slot 5"]);
-    assert!(f.bars.iter().all(|b| b.state == TaskState::Running));
+    assert!(f.rollout().unwrap().tasks.bars.iter().all(|b| b.state == TaskState::Running));
     c.last().mode = skep::cluster::Mode::Replicated(6);
     c.last().version = 101;
     let mut f = follow();
@@ -830,14 +836,10 @@ fn start_first_update_with_a_host_port_conflict_is_stuck() {
     let mut f = follow();
     f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
-    assert_eq!(f.stuck, None, "a brief wait is not reported");
+    assert_eq!(f.stuck(), None, "a brief wait is not reported");
     f.update(&c.store_at(later(5)), later(5));
     assert_eq!(f.phase, Phase::Converging);
-    assert!(
-        f.stuck.as_ref().is_some_and(|reason| reason.contains("host port 8080")),
-        "{:?}",
-        f.stuck
-    );
+    assert!(f.stuck().is_some_and(|reason| reason.contains("host port 8080")), "{:?}", f.stuck());
 }
 
 /// A task that was already pending took the capacity that was freed for the new task.
@@ -859,7 +861,7 @@ fn update_is_stuck_when_replicas_exceed_capacity() {
         f.mark_applied(100);
         f.update(&c.store_at(later(at)), later(at));
         assert_eq!(f.phase, Phase::Converging);
-        f.stuck
+        f.stuck()
     };
     assert_eq!(stuck(&c, 1), None, "a brief wait is not reported");
     let reason = "scheduling is blocked: the limit is 1 per node, with 2 eligible nodes; \
@@ -892,7 +894,7 @@ fn scale_is_stuck_when_replicas_exceed_capacity() {
         f.mark_applied(100);
         f.update(&c.store_at(later(at)), later(at));
         assert_eq!(f.phase, Phase::Converging);
-        f.stuck
+        f.stuck()
     };
     let mut limited = c.clone();
     limited.last().max_per_node = 1;
@@ -928,7 +930,7 @@ fn write_with_unknown_outcome_is_watched_for_a_minute() {
     for second in [2, 30, 60] {
         f.update(&swarm().store(), later(second));
         assert!(
-            matches!(f.phase, Phase::Unknown { unchanged_since: Some(_), .. }),
+            matches!(f.phase, Phase::Unknown { readings, .. } if readings.unchanged_since.is_some()),
             "{:?}",
             f.phase
         );
@@ -947,7 +949,7 @@ fn failures_from_earlier_tasks_or_other_specs_are_ignored() {
         let mut c = c.clone().task(1, TaskState::Failed, "task: non-zero exit (3)", age);
         Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).template = template;
         f.update(&c.store_at(later(1)), later(1));
-        assert_eq!(f.failing.is_some(), is_reported, "{age} {template}: {:?}", f.failing);
+        assert_eq!(f.failing().is_some(), is_reported, "{age} {template}: {:?}", f.failing());
     }
 }
 
@@ -962,10 +964,10 @@ fn pending_error_is_cleared_once_the_task_runs() {
     c.tasks[0].err = "no suitable node (3 nodes not available for new tasks)".into();
     c.tasks[0].since = Some(later(1));
     f.update(&c.store_at(later(2)), later(2));
-    assert!(f.failing.as_ref().is_some_and(|(_, reason)| reason.contains("no suitable node")));
+    assert!(f.failing().is_some_and(|(_, reason)| reason.contains("no suitable node")));
     (c.tasks[0].state, c.tasks[0].err) = (TaskState::Running, "".into());
     f.update(&c.store_at(later(3)), later(3));
-    assert_eq!(f.failing, None);
+    assert_eq!(f.failing(), None);
 }
 
 /// The engine's monitoring of an earlier update says nothing about this write.
@@ -1044,7 +1046,7 @@ fn update_is_not_done_until_the_engine_completes_it() {
     f.mark_applied(100);
     for second in [1, 60] {
         f.update(&c.store_at(later(second)), later(second));
-        assert_eq!((f.done, &f.phase), (3, &Phase::Converging));
+        assert_eq!((f.done(), &f.phase), (3, &Phase::Converging));
     }
 }
 
@@ -1054,9 +1056,13 @@ fn rollback_is_reported_in_progress_and_succeeds_if_requested() {
     c.last().version = 100;
     let mut f = follow();
     f.mark_applied(100);
-    assert!(!f.rolling_back);
+    assert!(!f.rollout().unwrap().is_rolling_back());
     f.update(&c.store_at(later(1)), later(1));
-    assert!(f.rolling_back && f.phase == Phase::Converging, "{:?}", f.phase);
+    assert!(
+        f.rollout().unwrap().is_rolling_back() && f.phase == Phase::Converging,
+        "{:?}",
+        f.phase
+    );
 
     let raw = serde_json::json!({ "ID": "id-of-web", "Version": { "Index": 1 },
         "Spec": { "Name": "web", "TaskTemplate": {}, "Mode": { "Replicated": { "Replicas": 3 } } },
@@ -1071,7 +1077,7 @@ fn rollback_is_reported_in_progress_and_succeeds_if_requested() {
     let mut f = ActionTracker::new(&plan.steps[0], NOW);
     f.mark_applied(100);
     f.update(&c.store_at(later(2)), later(2));
-    assert_eq!((f.rolling_back, f.phase), (true, Phase::Done));
+    assert_eq!((f.rollout().unwrap().is_rolling_back(), f.phase), (true, Phase::Done));
 }
 
 /// A replacement hides the failed task in its slot. A task on a down node does not count as
@@ -1083,20 +1089,31 @@ fn slot_shows_the_state_of_its_desired_task() {
     let mut f = follow();
     f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
-    assert_eq!(f.done, 3);
-    assert!(f.bars.iter().all(|bar| bar.state == TaskState::Running), "{:?}", f.bars);
+    assert_eq!(f.done(), 3);
+    assert!(
+        f.rollout().unwrap().tasks.bars.iter().all(|bar| bar.state == TaskState::Running),
+        "{:?}",
+        f.rollout().unwrap().tasks.bars
+    );
 
     let lost = c.nodes[1].id.clone();
     c.nodes[1].state = NodeState::Down;
     let lost_tasks =
         c.tasks.iter().filter(|t| t.node.as_ref() == Some(&lost) && t.is_wanted()).count();
     f.update(&c.store_at(later(2)), later(2));
-    let running = f.bars.iter().filter(|bar| bar.state == TaskState::Running).count();
+    let running = f
+        .rollout()
+        .unwrap()
+        .tasks
+        .bars
+        .iter()
+        .filter(|bar| bar.state == TaskState::Running)
+        .count();
     assert_eq!(
-        (lost_tasks > 0, running, f.done),
+        (lost_tasks > 0, running, f.done()),
         (true, 3 - lost_tasks, 3 - lost_tasks as u64),
         "{:?}",
-        f.bars
+        f.rollout().unwrap().tasks.bars
     );
 }
 
@@ -1108,9 +1125,8 @@ fn pending_task_error_is_reported() {
     let mut f = follow();
     f.mark_applied(100);
     f.update(&c.store_at(later(2)), later(2));
-    let is_reported =
-        f.failing.as_ref().is_some_and(|(_, reason)| reason.contains("insufficient memory"));
-    assert!(is_reported, "{:?}", f.failing);
+    let is_reported = f.failing().is_some_and(|(_, reason)| reason.contains("insufficient memory"));
+    assert!(is_reported, "{:?}", f.failing());
 }
 
 /// A change by someone else must not be reported as reverting a write that never arrived.

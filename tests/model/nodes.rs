@@ -376,7 +376,7 @@ fn completed_role_or_label_change_reports_stranded_tasks() {
         }
         tracker.update(&c.store_at(NOW), NOW);
         assert_eq!(tracker.phase, Phase::Done);
-        let note = tracker.note.unwrap_or_default();
+        let note = tracker.note().unwrap_or_default();
         assert!(note.starts_with("only 0/2: no suitable node"), "{constraint}: {note}");
     }
 }
@@ -419,7 +419,7 @@ fn drain_counts_only_tasks_that_can_move() {
     tracker.mark_applied(c.nodes[3].version);
     c.nodes[3].availability = Availability::Drain;
     tracker.update(&c.store_at(NOW), NOW);
-    assert_eq!((&tracker.phase, tracker.done, tracker.total), (&Phase::Converging, 0, 3));
+    assert_eq!((&tracker.phase, tracker.done(), tracker.total()), (&Phase::Converging, 0, 3));
     let w1 = c.nodes[3].id.clone();
     // The agent's next task was canceled before it was scheduled, so it stays pending.
     let canceled = c.tasks.iter_mut().find(|t| t.service.as_str() == "id-of-agent").unwrap();
@@ -442,7 +442,7 @@ fn drain_counts_only_tasks_that_can_move() {
     c.tasks.push(db);
     tracker.update(&c.store_at(NOW), NOW);
     assert_eq!(tracker.phase, Phase::Done);
-    let note = tracker.note.unwrap();
+    let note = tracker.note().unwrap();
     assert!(note.starts_with("db 0/1: no suitable node"), "{note}");
 }
 
@@ -491,10 +491,10 @@ fn drain_is_tracked_until_no_task_runs_on_the_node() {
     c.nodes[3].version += 1;
     c.nodes[3].availability = Availability::Drain;
     tracker.update(&c.store_at(NOW), NOW);
-    assert_eq!((&tracker.phase, tracker.done, tracker.total), (&Phase::Converging, 0, 4));
+    assert_eq!((&tracker.phase, tracker.done(), tracker.total()), (&Phase::Converging, 0, 4));
     c.tasks[0].node = Some(c.nodes[4].id.clone());
     tracker.update(&c.store_at(NOW), NOW);
-    assert_eq!((tracker.done, tracker.total), (1, 4));
+    assert_eq!((tracker.done(), tracker.total()), (1, 4));
     for task in &mut c.tasks {
         task.node = Some(c.nodes[4].id.clone());
     }
@@ -516,7 +516,7 @@ fn drain_does_not_wait_for_a_task_in_its_restart_delay() {
     tracker.mark_applied(c.nodes[1].version);
     c.nodes[1].availability = Availability::Drain;
     tracker.update(&c.store_at(NOW), NOW);
-    assert_eq!((&tracker.phase, tracker.done, tracker.total), (&Phase::Done, 0, 0));
+    assert_eq!((&tracker.phase, tracker.done(), tracker.total()), (&Phase::Done, 0, 0));
     // No other node can run the task. The blast radius shows this, but the drain does not stop it.
     c.nodes[1].availability = Availability::Active;
     c.services[0].constraints = vec!["node.hostname==w1".into()];
@@ -627,7 +627,7 @@ fn drain_reports_a_replacement_task_that_fails_to_start() {
     let next = c.tasks.last_mut().unwrap();
     (next.node, next.created) = (Some(nodes[2].clone()), Some(NOW));
     tracker.update(&c.store_at(NOW), NOW);
-    assert_eq!((&tracker.phase, tracker.done, tracker.total), (&Phase::Converging, 0, 1));
+    assert_eq!((&tracker.phase, tracker.done(), tracker.total()), (&Phase::Converging, 0, 1));
     let mut rejected = c.clone();
     let next = rejected.tasks.last_mut().unwrap();
     (next.state, next.desired) = (TaskState::Rejected, TaskState::Shutdown);
@@ -774,7 +774,7 @@ fn removal_succeeds_when_the_node_is_gone_and_relabeling_fails_if_a_label_is_mis
         c.nodes[3].labels = vec![("zone".into(), "b".into())]
     });
     assert!(
-        matches!(&tracker.phase, Phase::Failed(message) if message.contains("labels differ")),
+        matches!(&tracker.phase, Phase::Superseded(message) if message.contains("labels differ")),
         "{:?}",
         tracker.phase
     );
@@ -795,12 +795,12 @@ fn drain_finishes_when_replacements_run_and_old_tasks_have_stopped() {
             (task.state, task.desired) = (TaskState::Shutdown, TaskState::Shutdown);
         }
     });
-    assert_eq!((&tracker.phase, tracker.done, tracker.total), (&Phase::Converging, 0, 2));
+    assert_eq!((&tracker.phase, tracker.done(), tracker.total()), (&Phase::Converging, 0, 2));
     // A task that was assigned to the node just as it was drained fails there and is ignored.
     let mut late = c.clone().task(1, TaskState::Rejected, "No such image: web:2", -1);
     (late.tasks[4].node, late.tasks[4].created) = (Some(w1.clone()), Some(NOW));
     tracker.update(&late.store_at(NOW), NOW);
-    assert_eq!((&tracker.phase, tracker.done, tracker.total), (&Phase::Converging, 0, 2));
+    assert_eq!((&tracker.phase, tracker.done(), tracker.total()), (&Phase::Converging, 0, 2));
     for slot in [1, 2] {
         c = c.task(slot, TaskState::Running, "", -1);
         c.tasks.last_mut().unwrap().node = Some(w2.clone());
@@ -808,7 +808,7 @@ fn drain_finishes_when_replacements_run_and_old_tasks_have_stopped() {
     c.tasks[0].state = TaskState::Running;
     tracker.update(&c.store_at(NOW), NOW);
     assert_eq!(
-        (&tracker.phase, tracker.done, tracker.total),
+        (&tracker.phase, tracker.done(), tracker.total()),
         (&Phase::Converging, 2, 2),
         "a task is still stopping"
     );

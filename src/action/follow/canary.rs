@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::ActionTracker;
 use crate::{
-    action::plan::{Change, Step, has_canary_policy, is_canary, overrides_original, update_policy},
+    action::plan::{Change, Step, has_canary_policy, is_canary, update_policy},
     cluster::{Service, Store, Task, TaskId, Timestamp, UpdateState},
 };
 
@@ -47,7 +46,7 @@ pub(super) struct CanaryUndo {
     /// The spec before the rollout.
     before: Value,
     /// The service's original update policy, or null if it had none.
-    policy: Value,
+    pub policy: Value,
 }
 
 impl CanaryUndo {
@@ -63,6 +62,32 @@ impl CanaryUndo {
         };
         let (written, before) = (step.after.clone(), step.before.clone());
         Some(Self { written, before, policy: update_policy(policy_source).clone() })
+    }
+
+    /// Returns the undo data that still applies after a later `step` on the same service.
+    pub fn after(&self, step: &Step) -> Option<Self> {
+        match &step.change {
+            // A restored spec brings its own update policy.
+            Change::Restore(_) | Change::Undo(..) | Change::Rollback => None,
+            Change::Canary(change, _)
+                if matches!(**change, Change::Restore(_) | Change::Undo(..)) =>
+            {
+                None
+            }
+            Change::Canary(..) | Change::Image(_) | Change::Force | Change::Spec(_) => {
+                has_canary_policy(&step.before).then(|| Self {
+                    written: step.after.clone(),
+                    before: step.before.clone(),
+                    policy: self.policy.clone(),
+                })
+            }
+            _ => Some(self.clone()),
+        }
+    }
+
+    /// Returns the change that undoes the rollout while preserving unrelated later changes.
+    pub fn change(&self) -> Change {
+        Change::Undo(Box::new(self.written.clone()), Box::new(self.before.clone()))
     }
 }
 
@@ -119,94 +144,36 @@ impl CanaryStatus {
     }
 }
 
-impl ActionTracker {
-    /// Starts tracking a canary rollout that this process did not start. Such a rollout is
-    /// recognized by its update policy and the previous spec.
-    pub fn adopt_canary(service: &Service) -> Option<Self> {
-        let update = service.update.as_ref()?;
-        if update.state != UpdateState::Updating || !is_canary(&service.update_config) {
-            return None;
-        }
-        let parse = |spec: &str| serde_json::from_str::<Value>(spec).ok();
-        let (before, after) = (parse(service.previous.as_ref()?)?, parse(&service.spec)?);
-        // If the previous spec had the same kind of policy, this is a normal update for the service.
-        if has_canary_policy(&before) {
-            return None;
-        }
-        let mut target_spec = after.clone();
-        target_spec.as_object_mut()?.insert("UpdateConfig".into(), update_policy(&before).clone());
-        let name = service.name.to_string();
-        let step = Step {
-            target: service.id.clone().into(),
-            confirm_name: name.clone(),
-            name,
-            version: service.version,
-            change: Change::Canary(
-                Box::new(Change::Spec(target_spec.into())),
-                service.update_config.delay,
-            ),
-            before,
-            after,
-            diff: Vec::new(),
-            task_summary: String::new(),
-            command: String::new(),
-            evictions: Vec::new(),
-        };
-        let mut tracker = Self::new(&step, update.started?);
-        tracker.is_adopted = true;
-        tracker.mark_applied(service.version);
-        Some(tracker)
+/// Reconstructs the step that started the service's canary rollout, if one is in progress. Such a
+/// rollout is recognized by its update policy and the previous spec.
+pub(super) fn step_of_running_canary(service: &Service) -> Option<Step> {
+    let update = service.update.as_ref()?;
+    if update.state != UpdateState::Updating || !is_canary(&service.update_config) {
+        return None;
     }
-
-    /// Returns true if this tracks a rollout started elsewhere, whose spec has since been replaced.
-    pub fn is_obsolete(&self) -> bool {
-        self.is_adopted && self.is_outdated
+    let parse = |spec: &str| serde_json::from_str::<Value>(spec).ok();
+    let (before, after) = (parse(service.previous.as_ref()?)?, parse(&service.spec)?);
+    // If the previous spec had the same kind of policy, this is a normal update for the service.
+    if has_canary_policy(&before) {
+        return None;
     }
-
-    /// Inherits the canary undo data of an earlier action on the same object.
-    pub fn continue_from(&mut self, earlier: &Self) {
-        if let (Change::PromoteCanary(_), Change::Canary(rollout, _)) =
-            (&self.change, &earlier.change)
-        {
-            self.title = format!("promote canary: {} {}", rollout.verb(), self.name);
-        }
-        let Some(undo) = &earlier.canary_undo else { return };
-        match &self.change {
-            Change::Restore(_) | Change::Undo(..) | Change::Rollback => {}
-            // A restored spec brings its own update policy.
-            Change::Canary(change, _)
-                if matches!(**change, Change::Restore(_) | Change::Undo(..)) => {}
-            Change::Canary(..) | Change::Image(_) | Change::Force | Change::Spec(_) => {
-                if !has_canary_policy(&self.step.before) {
-                    return;
-                }
-                let (written, before) = (self.step.after.clone(), self.step.before.clone());
-                self.canary_undo =
-                    Some(CanaryUndo { written, before, policy: undo.policy.clone() });
-            }
-            _ => self.canary_undo = Some(undo.clone()),
-        }
-    }
-
-    /// Returns the change that undoes a canary rollout while preserving unrelated later changes.
-    pub fn undo_change(&self) -> Option<Change> {
-        let CanaryUndo { written, before, .. } = self.canary_undo.as_ref()?;
-        Some(Change::Undo(Box::new(written.clone()), Box::new(before.clone())))
-    }
-
-    /// Returns the change that restores the service's original update policy, if the canary policy
-    /// is still set. The rest of the rollout then uses the original policy.
-    pub fn restore_policy_change(&self, store: &Store) -> Option<Change> {
-        let original = &self.canary_undo.as_ref()?.policy;
-        let service = store.service(self.target.service()?)?;
-        let change = if self.is_finished() { Change::Policy } else { Change::PromoteCanary };
-        overrides_original(&service.update_config, original)
-            .then(|| change(Box::new(original.clone())))
-    }
-
-    /// Returns the task with the most relevant logs: a failed task, or else the newest canary task.
-    pub fn task_for_logs(&self) -> Option<&TaskId> {
-        let newest = self.canary.as_ref().and_then(|canary| canary.newest.as_ref());
-        self.failing.as_ref().map(|(task, _)| task).or(newest)
-    }
+    let mut target_spec = after.clone();
+    target_spec.as_object_mut()?.insert("UpdateConfig".into(), update_policy(&before).clone());
+    let name = service.name.to_string();
+    Some(Step {
+        target: service.id.clone().into(),
+        confirm_name: name.clone(),
+        name,
+        version: service.version,
+        change: Change::Canary(
+            Box::new(Change::Spec(target_spec.into())),
+            service.update_config.delay,
+        ),
+        before,
+        after,
+        diff: Vec::new(),
+        task_summary: String::new(),
+        command: String::new(),
+        evictions: Vec::new(),
+    })
 }

@@ -1,49 +1,60 @@
 //! Tracks a node change until the node reaches the requested state.
 
-use super::{ActionTracker, Phase, later_write_message};
+use super::{Phase, phase::later_write_message};
 use crate::{
     action::plan::NodeChange,
     cluster::{
         Availability, EvictionImpact, Node, NodeId, Role, ServiceId, Store, Task, TaskState,
-        running_elsewhere, violates_constraints,
+        Timestamp, running_elsewhere, violates_constraints,
     },
 };
 
-impl ActionTracker {
-    /// Updates the progress of a node change from the store.
-    pub(super) fn update_node(&mut self, id: &NodeId, change: &NodeChange, store: &Store) {
-        let Some(node) = store.node(id) else {
-            self.total = 0;
-            self.phase = match change {
-                NodeChange::Remove => Phase::Done,
-                _ => Phase::Failed("the node was removed".into()),
-            };
-            return;
-        };
-        if self.version.is_none_or(|version| node.version < version) {
-            return;
+/// The progress of a change to a node's availability, role or labels.
+#[derive(Clone, Debug)]
+pub(super) struct NodeProgress {
+    /// Number of tasks that have moved to other nodes.
+    pub moved: u64,
+    /// Number of tasks that are expected to move.
+    pub to_move: u64,
+    /// Lists the services that are left with too few tasks.
+    pub note: Option<String>,
+    change: NodeChange,
+    /// The tasks that are expected to leave the node, by service.
+    leaving: Vec<EvictionImpact>,
+    started_at: Timestamp,
+}
+
+impl NodeProgress {
+    pub fn new(change: &NodeChange, leaving: &[EvictionImpact], started_at: Timestamp) -> Self {
+        let (change, leaving) = (change.clone(), leaving.to_vec());
+        Self { moved: 0, to_move: 0, note: None, change, leaving, started_at }
+    }
+
+    /// Updates the progress and returns the new phase. `node` is `None` if it has been removed.
+    pub fn update(&mut self, node: Option<&Node>, store: &Store) -> Phase {
+        self.to_move = 0;
+        let Some(node) = node else { return Phase::Failed("the node was removed".into()) };
+        if let Some(difference) = overwritten_setting(node, &self.change) {
+            return Phase::Superseded(later_write_message(&difference));
         }
-        if let Some(other) = overwritten_setting(node, change) {
-            self.is_overwritten = true;
-            (self.phase, self.total) = (Phase::Failed(later_write_message(&other)), 0);
-            return;
-        }
-        let is_drain = *change == NodeChange::Availability(Availability::Drain);
-        let is_evacuated = self.update_evacuation(node, is_drain, store);
-        let is_in_effect = match change {
-            NodeChange::Availability(_) | NodeChange::Labels(_) => true,
+        let is_in_effect = match self.change {
             // A promotion is complete once the other managers can reach the node. A demotion is
             // complete once the node has no manager status.
-            NodeChange::Role(Role::Manager) => store.quorum().has_active_vote(id),
+            NodeChange::Role(Role::Manager) => store.quorum().has_active_vote(&node.id),
             NodeChange::Role(_) => node.manager.is_none(),
-            NodeChange::Remove => false,
+            _ => true,
         };
-        self.phase = if is_in_effect && is_evacuated { Phase::Done } else { Phase::Converging };
+        if self.update_evacuation(node, store) && is_in_effect {
+            Phase::Done
+        } else {
+            Phase::Converging
+        }
     }
 
     /// Updates the task counts. Returns true if all tasks that must leave the node have stopped and
     /// their replacements are running elsewhere.
-    fn update_evacuation(&mut self, node: &Node, is_drain: bool, store: &Store) -> bool {
+    fn update_evacuation(&mut self, node: &Node, store: &Store) -> bool {
+        let is_drain = self.change == NodeChange::Availability(Availability::Drain);
         let is_affected =
             |t: &Task| self.leaving.iter().any(|leaving| leaving.service == t.service);
         let must_leave =
@@ -56,19 +67,19 @@ impl ActionTracker {
                 done += leaving.successful_moves();
                 continue;
             };
-            let missing = store.service_progress(service);
+            let progress = store.service_progress(service);
             let running_now = running_elsewhere(store, &leaving.service, &node.id);
             let moved = running_now
                 .saturating_sub(leaving.running_elsewhere)
                 .min(leaving.successful_moves());
             let blocked = self.blocked_replacement(&leaving.service, &node.id, store);
-            let is_short = !leaving.global && !missing.is_satisfied();
+            let is_short = !leaving.global && !progress.is_satisfied();
             // Don't wait for replacements that can't be scheduled or that fail. While the old tasks
             // are still stopping, the service doesn't appear to be missing any.
             let is_settled = remaining == 0 && (!is_short || blocked.is_some());
             done += if is_settled { leaving.successful_moves() } else { moved };
             if let Some(reason) = leaving.no_restart.filter(|_| is_short) {
-                let (running, desired) = (missing.running, missing.desired);
+                let (running, desired) = (progress.running, progress.desired);
                 warnings.push(format!("{} {running}/{desired}: {reason}", service.name));
             } else if is_short
                 && (leaving.unschedulable > 0 || leaving.spec_error.is_some() || blocked.is_some())
@@ -76,14 +87,14 @@ impl ActionTracker {
                 let predicted =
                     leaving.spec_error.as_deref().unwrap_or("no other node can run its task");
                 let cause = blocked.map_or(predicted, |t| &*t.err);
-                let (running, desired) = (missing.running, missing.desired);
+                let (running, desired) = (progress.running, progress.desired);
                 warnings.push(format!("{} {running}/{desired}: {cause}", service.name));
             }
         }
-        self.total = self.leaving.iter().map(EvictionImpact::successful_moves).sum();
-        self.done = done;
+        self.to_move = self.leaving.iter().map(EvictionImpact::successful_moves).sum();
+        self.moved = done;
         self.note = (!warnings.is_empty()).then(|| warnings.join("; "));
-        remaining == 0 && self.done >= self.total
+        remaining == 0 && self.moved >= self.to_move
     }
 
     /// Returns the task that explains why no replacement is running: one that can't be scheduled,

@@ -1,14 +1,74 @@
-//! Groups a tracked service's tasks by slot and picks the task that represents each slot.
+//! Counts a tracked service's tasks by slot.
 
 use std::collections::BTreeMap;
 
-use super::Bar;
 use crate::cluster::{
-    IdleState, Mode, NodeState, Service, SlotKey, Store, Task, TaskState, may_run,
+    IdleState, Mode, NodeState, Service, SlotKey, Store, Task, TaskState, Timestamp, may_run,
 };
 
+/// Maximum number of slots for which per-slot progress bars are shown.
+pub const MAX_BARS: u64 = 20;
+
+/// The progress bar of one slot, or of one node for a global service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Bar {
+    /// `slot 3` or a hostname. Empty if the slot has no task yet.
+    pub label: String,
+    /// The state of the slot's newest task.
+    pub state: TaskState,
+}
+
+/// How many of a service's tasks are up to date.
+#[derive(Clone, Debug, Default)]
+pub struct TaskCounts {
+    /// Number of slots whose task is up to date and running.
+    pub done: u64,
+    /// Desired number of slots.
+    pub total: u64,
+    /// Number of running tasks, updated or not.
+    pub running: u64,
+    /// True if all tasks counted in `done` ran to completion as intended.
+    pub ran_to_completion: bool,
+    /// One bar per slot. Empty if there are more than [`MAX_BARS`] slots.
+    pub bars: Vec<Bar>,
+    /// Creation time of the newest task counted in `done`.
+    pub(super) newest_task_at: Option<Timestamp>,
+    /// True if some tasks are on nodes that have not reported since a leader election.
+    pub(super) awaits_node_reports: bool,
+}
+
+impl TaskCounts {
+    pub(super) fn new(service: &Service, store: &Store) -> Self {
+        let slots = slots(service, store);
+        let done_slots = || slots.values().filter(|slot| slot.is_done(service));
+        let total = desired_slots(service, store, &slots);
+        let progress = store.service_progress(service);
+        // A job's completed tasks no longer occupy slots.
+        let completions = progress.job.map_or(0, |(completed, _)| completed.min(total));
+        let done = completions.max(done_slots().count() as u64);
+        let has_completed =
+            |slot: &SlotTask<'_>| slot.is_idle || slot.task.state == TaskState::Complete;
+        let awaits_node_list = total == 0 && service.mode.is_global() && store.nodes().len() == 0;
+        Self {
+            done,
+            total,
+            running: progress.running,
+            ran_to_completion: done > 0 && done_slots().all(has_completed),
+            bars: if total <= MAX_BARS { bars(service, store, &slots, total) } else { Vec::new() },
+            newest_task_at: done_slots().filter_map(|slot| slot.task.created).max(),
+            awaits_node_reports: awaits_node_list
+                || done_slots().any(|slot| slot.awaits_node_report(store)),
+        }
+    }
+
+    /// Returns the bar of the first slot whose task is not running yet.
+    pub fn first_unstarted(&self) -> Option<&Bar> {
+        self.bars.iter().find(|bar| bar.state.ordinal() < TaskState::Running.ordinal())
+    }
+}
+
 /// Returns the desired number of slots.
-pub(super) fn desired_slots(service: &Service, store: &Store, slots: &Slots<'_>) -> u64 {
+fn desired_slots(service: &Service, store: &Store, slots: &Slots<'_>) -> u64 {
     match &service.mode {
         Mode::Replicated(n) => *n,
         Mode::ReplicatedJob { total, .. } => *total,
@@ -31,18 +91,18 @@ fn is_eligible_slot((_, node): &SlotKey<'_>, service: &Service, store: &Store) -
 }
 
 /// The representative task of each slot.
-pub(super) type Slots<'s> = BTreeMap<SlotKey<'s>, SlotTask<'s>>;
+type Slots<'s> = BTreeMap<SlotKey<'s>, SlotTask<'s>>;
 
 /// The task that represents a slot.
-pub(super) struct SlotTask<'s> {
-    pub task: &'s Task,
+struct SlotTask<'s> {
+    task: &'s Task,
     /// True if the task has finished its work, for good or until its next run.
-    pub is_idle: bool,
+    is_idle: bool,
 }
 
 impl SlotTask<'_> {
     /// Returns true if the task uses the current spec and has reached its desired state.
-    pub fn is_done(&self, service: &Service) -> bool {
+    fn is_done(&self, service: &Service) -> bool {
         let is_current = self.task.spec.template == service.template;
         if service.mode.is_job() {
             is_current && self.task.state == TaskState::Complete
@@ -54,7 +114,7 @@ impl SlotTask<'_> {
 
     /// Returns true if the task's running state may be stale, because its node has not reported
     /// since the last leader election.
-    pub fn awaits_node_report(&self, store: &Store) -> bool {
+    fn awaits_node_report(&self, store: &Store) -> bool {
         let node = self.task.node.as_ref().and_then(|id| store.node(id));
         self.task.state == TaskState::Running && node.is_some_and(|n| n.state == NodeState::Unknown)
     }
@@ -62,7 +122,7 @@ impl SlotTask<'_> {
 
 /// Picks a task for each slot, considering only tasks of the current spec. Like the Docker CLI's
 /// `tasksBySlot`, this prefers the lowest desired state and then the lowest actual state.
-pub(super) fn slots<'s>(service: &Service, store: &'s Store) -> Slots<'s> {
+fn slots<'s>(service: &Service, store: &'s Store) -> Slots<'s> {
     let mut slots = Slots::new();
     // A job keeps its template when only its number of completions changes.
     let is_current = |t: &&Task| store.is_up_to_date(t, service) && service.is_current_iteration(t);
@@ -88,7 +148,7 @@ pub(super) fn slots<'s>(service: &Service, store: &'s Store) -> Slots<'s> {
 }
 
 /// Returns a progress bar for each slot.
-pub(super) fn bars(service: &Service, store: &Store, slots: &Slots<'_>, total: u64) -> Vec<Bar> {
+fn bars(service: &Service, store: &Store, slots: &Slots<'_>, total: u64) -> Vec<Bar> {
     let label = |(number, node): &SlotKey<'_>| match node {
         Some(id) => store.hostname(id).to_owned(),
         None => format!("slot {number}"),

@@ -1,5 +1,6 @@
 //! `skep stack`: lists, plans, deploys and removes stacks.
 
+mod confirm;
 mod deploy;
 mod drift;
 mod json;
@@ -8,8 +9,8 @@ mod passthrough;
 mod progress;
 mod removal;
 mod rollback;
+mod runner;
 mod text;
-mod tracked_service;
 
 use std::time::Duration;
 
@@ -102,7 +103,7 @@ pub(super) async fn run(
             options => passthrough::list(&cluster, "services", options, Some(name)).await,
         },
         StackCommand::Rm { names, yes, detach } => {
-            let flags = deploy::DeployFlags { yes: *yes, ..deploy::DeployFlags::default() };
+            let flags = confirm::DeployFlags { yes: *yes, ..confirm::DeployFlags::default() };
             deploy::remove(cluster, names, flags, *detach, history).await
         }
         StackCommand::Config { files, skip_interpolation, .. } => {
@@ -122,9 +123,8 @@ async fn plan(
         async |engine: &Engine| tokio::join!(request.record(engine), engine.images());
     let (LoadedCluster { probe, mut store, at: now, .. }, (recording, images)) =
         load_cluster(cluster, record_and_list_images).await.map_err(Error::msg)?;
-    let (recording, swarm) = (recording.map_err(Error::msg)?, store.info().id.to_string());
-    let mut recording =
-        with_sent_credentials(recording, versions.clone(), swarm).await.map_err(Error::msg)?;
+    let (recording, swarm) = (recording?, store.info().id.to_string());
+    let mut recording = with_sent_credentials(recording, versions.clone(), swarm).await?;
     if versions.is_enabled() {
         let (drifts, read_errors) = {
             let stack = store.relations().stack(request.stack());
@@ -145,7 +145,7 @@ async fn plan(
 async fn plan_without_files(cluster: &ClusterTarget, request: &StackRequest) -> Result<StackPlan> {
     let record = async |engine: &Engine| request.record(engine).await;
     let (loaded, recording) = load_cluster(cluster, record).await.map_err(Error::msg)?;
-    Ok(StackPlan::new(ClusterNo(0), &recording.map_err(Error::msg)?, &loaded.store))
+    Ok(StackPlan::new(ClusterNo(0), &recording?, &loaded.store))
 }
 
 /// Converts the command line into a request, reading any pipes that it names.

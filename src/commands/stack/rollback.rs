@@ -7,10 +7,11 @@ use std::{
 
 use anyhow::{Error, Result, bail};
 
-use super::{deploy::Deployer, progress::DeployOutcome};
+use super::{deploy::Deployer, runner::DeployOutcome};
 use crate::{
     action::{
         execute::find,
+        follow::{Phase, PlanTracker},
         plan::{ReadBack, Recording, StackPlan, WrittenObjects},
     },
     commands::{
@@ -39,18 +40,13 @@ pub(super) async fn offer_rollback(deployer: Deployer<'_>, stack: &str) -> Resul
     if !flags.rollback_on_failure && (flags.yes || !std::io::stdin().is_terminal()) {
         return Ok(FAILED);
     }
-    let (cluster, written) = (deployer.cluster, deployer.progress.written_objects().clone());
-    let healthy = deployer.progress.healthy_new_services();
-    match rollback_heading(written.is_all_new() && !flags.rollback_on_failure, &healthy, stack) {
-        Ok(message) => print_notices(&[message]),
-        Err(skip_message) => {
-            print_notices(&[skip_message]);
-            return Ok(FAILED);
-        }
-    }
+    let (cluster, written) = (deployer.cluster, deployer.runner.tracker.written_objects().clone());
+    let healthy = healthy_new_services(&deployer.runner.tracker);
+    let is_all_new = written.is_all_new() && !flags.rollback_on_failure;
+    print_notices(&[rollback_heading(is_all_new, &healthy, stack)?]);
     let mut rollback = deployer.into_rollback(CONVERGE_TIMEOUT);
     let outcome = rollback.apply(async || plan(cluster, stack, &written).await).await;
-    let rolled_back = rollback.progress.written_objects();
+    let rolled_back = rollback.runner.tracker.written_objects();
     let has_converged = match outcome {
         Ok(DeployOutcome::Interrupted(code)) => return Ok(code),
         // The rollback was declined or is impossible, so the result printed earlier still holds.
@@ -62,7 +58,7 @@ pub(super) async fn offer_rollback(deployer: Deployer<'_>, stack: &str) -> Resul
         Ok(outcome) => matches!(outcome, DeployOutcome::Converged | DeployOutcome::NoChanges),
     };
     print_notices(&[match unrestored(cluster, written.clone(), rolled_back).await {
-        Err(reason) => format!("cannot verify the rollback: {reason}"),
+        Err(error) => format!("cannot verify the rollback: {error:#}"),
         Ok(left) if !left.is_empty() => {
             format!("the rollback is incomplete: {}", left.join("; "))
         }
@@ -75,21 +71,31 @@ pub(super) async fn offer_rollback(deployer: Deployer<'_>, stack: &str) -> Resul
     Ok(FAILED)
 }
 
+/// Returns the healthy services that the deploy created. A rollback would remove them.
+fn healthy_new_services(deploy: &PlanTracker) -> Vec<&str> {
+    let services = deploy.services.iter();
+    services
+        .filter(|service| matches!(service.phase, Phase::Done | Phase::Verifying(_)))
+        .map(|service| service.name.as_str())
+        .filter(|name| deploy.written_objects().created_service(name))
+        .collect()
+}
+
 /// Returns the heading of the rollback plan, which names any healthy services that it removes.
 ///
 /// # Errors
-/// Returns a message to print instead of rolling back if the deploy only created objects and some
-/// of its services are healthy. One failing service is no reason to remove the others.
-fn rollback_heading(is_all_new: bool, healthy: &[&str], stack: &str) -> Result<String, String> {
+/// Fails if the deploy only created objects and some of its services are healthy. One failing
+/// service is no reason to remove the others.
+fn rollback_heading(is_all_new: bool, healthy: &[&str], stack: &str) -> Result<String> {
     let names = clean(&healthy.join(", ")).into_owned();
     if healthy.is_empty() {
         Ok("rollback plan:".into())
     } else if is_all_new {
-        Err(format!(
+        bail!(
             "not rolling back, because that would remove healthy services ({names}). To remove the \
              whole stack, run: skep stack rm {}",
             shell_quote(stack)
-        ))
+        )
     } else {
         Ok(format!("rollback plan (removes healthy new services: {names}):"))
     }
@@ -160,7 +166,7 @@ mod tests {
     #[test]
     fn rollback_of_new_stack_is_skipped_if_it_would_remove_healthy_services() {
         let healthy = ["shop_api", "shop_web"];
-        let message = rollback_heading(true, &healthy, "shop").unwrap_err();
+        let message = rollback_heading(true, &healthy, "shop").unwrap_err().to_string();
         assert!(
             message.contains("(shop_api, shop_web)") && message.ends_with("skep stack rm shop"),
             "{message}"

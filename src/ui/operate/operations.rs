@@ -2,7 +2,7 @@
 
 use crate::{
     action::{
-        follow::{ActionTracker, StackTracker},
+        follow::{ActionTracker, PlanTracker},
         plan::{OriginalPolicy, ShellPlan, overrides_original},
     },
     cluster::{Store, Timestamp},
@@ -15,7 +15,7 @@ use crate::{
 
 /// A deploy, removal or rollback of a stack, with the request that it was planned from.
 pub(in crate::ui) struct StackOperation {
-    pub follow: StackTracker,
+    pub follow: PlanTracker,
     /// Used to plan again after a conflict.
     pub request: StackRequest,
     /// The original update policies of the services in a canary rollout.
@@ -95,7 +95,7 @@ impl Operations {
         let failed = self
             .stack_to_roll_back()
             .filter(|operation| operation.follow.has_failures_or_failing_tasks())?;
-        Some(&failed.follow.stack)
+        Some(failed.request.stack())
     }
 
     /// Returns the most recent deploy whose services still have the canary policy, with their

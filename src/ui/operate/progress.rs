@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::{
     action::{
-        follow::{ActionTracker, CanaryStatus, NextStep, Phase, StackTracker},
+        follow::{ActionTracker, CanaryStatus, NextStep, Phase, PlanTracker, Rollout},
         plan::{Change, NodeChange},
     },
     cluster::{
@@ -63,8 +63,8 @@ fn lines(cluster: &Cluster, body: Rect) -> Vec<Line<'static>> {
 
 /// Returns the panel's content without truncation, for the Actions page.
 fn full_lines(cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
-    let whole = |stack: &_| stack_card::lines_with_limit(cluster, stack, width, usize::MAX);
-    cards(cluster, width, usize::MAX, whole)
+    let untruncated = |stack: &_| stack_card::lines_with_limit(cluster, stack, width, usize::MAX);
+    cards(cluster, width, usize::MAX, untruncated)
 }
 
 /// Returns the lines of all actions, with each detail message limited to `max_lines` lines. Unfinished
@@ -73,7 +73,7 @@ fn cards(
     cluster: &Cluster,
     width: usize,
     max_lines: usize,
-    stack_lines: impl Fn(&StackTracker) -> Vec<Line<'static>>,
+    stack_lines: impl Fn(&PlanTracker) -> Vec<Line<'static>>,
 ) -> Vec<Line<'static>> {
     let operations = &cluster.operations;
     let stacks = operations.stacks.iter().rev().map(|stack| {
@@ -82,14 +82,10 @@ fn cards(
     });
     let others = operations.follows.iter().rev();
     let others = others.map(|follow| {
-        (
-            follow.is_finished(),
-            follow.started_at,
-            self::operation(cluster, follow, width, max_lines),
-        )
+        (follow.is_finished(), follow.started_at, action_card(cluster, follow, width, max_lines))
     });
     let mut cards: Vec<_> = stacks.chain(others).collect();
-    cards.sort_by_key(|(is_over, started_at, _)| (*is_over, Reverse(*started_at)));
+    cards.sort_by_key(|(is_finished, started_at, _)| (*is_finished, Reverse(*started_at)));
     cards.into_iter().flat_map(|(.., lines)| lines).collect()
 }
 
@@ -100,9 +96,9 @@ pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, body: R
         return;
     }
     let has_finished = cluster.has_finished_actions();
-    let stack = cluster.operations.stack_to_roll_back().map(|one| &*one.follow.stack);
+    let stack = cluster.operations.stack_to_roll_back().map(|operation| operation.request.stack());
     let canary = cluster.operations.canary_stack(cluster.model.live());
-    let canary = canary.as_ref().map(|(one, _)| &*one.follow.stack);
+    let canary = canary.as_ref().map(|(operation, _)| operation.request.stack());
     // With several stacks, each key hint names the stack that it applies to.
     let with_stack_name = |label: &str, stack: Option<&str>| match stack {
         Some(stack) if cluster.operations.stacks.len() > 1 => {
@@ -135,8 +131,8 @@ pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, body: R
         ),
         (
             ActionKind::FailedRollback,
-            removed.map_or(String::new(), |one| {
-                format!("recreate {}", text::name(&text::clean(&one.name), 20))
+            removed.map_or(String::new(), |removal| {
+                format!("recreate {}", text::name(&text::clean(&removal.name), 20))
             }),
             may_write
                 && stack.is_none()
@@ -176,7 +172,8 @@ pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, body: R
     }
 }
 
-fn operation(
+/// Returns the lines of an action on one object.
+fn action_card(
     cluster: &Cluster,
     follow: &ActionTracker,
     width: usize,
@@ -184,8 +181,10 @@ fn operation(
 ) -> Vec<Line<'static>> {
     let (glyph, slot, status) = match &follow.phase {
         Phase::Sending => ("◌", Slot::Busy, "sending".to_owned()),
-        Phase::Converging if follow.stuck.is_some() => ("!", Slot::Critical, "stuck".into()),
-        Phase::Converging if follow.rolling_back => ("◐", Slot::Warn, "rolling back".into()),
+        Phase::Converging if follow.stuck().is_some() => ("!", Slot::Critical, "stuck".into()),
+        Phase::Converging if follow.rollout().is_some_and(Rollout::is_rolling_back) => {
+            ("◐", Slot::Warn, "rolling back".into())
+        }
         Phase::Converging => ("◐", Slot::Busy, "converging".into()),
         Phase::Verifying(remaining) => (
             "◑",
@@ -193,14 +192,15 @@ fn operation(
             format!("verifying, {} left", format_duration(*remaining + Duration::from_secs(1))),
         ),
         Phase::Done => ("✓", Slot::Ok, done_label(follow).into()),
-        Phase::Failed(_) if follow.is_overwritten => ("!", Slot::Warn, "superseded".into()),
+        Phase::Superseded(_) => ("!", Slot::Warn, "superseded".into()),
         Phase::Failed(_) => ("✗", Slot::Critical, "failed".into()),
         Phase::Unknown { .. } => ("?", Slot::Critical, "outcome unknown".into()),
     };
     let age = text::format_age(follow.started_at.age(cluster.manager_now()));
-    let next = follow.canary.as_ref().filter(|_| follow.phase == Phase::Converging);
+    let canary = follow.rollout().and_then(|rollout| rollout.canary.as_ref());
+    let canary = canary.filter(|_| follow.phase == Phase::Converging);
     let status_text = match follow.phase {
-        _ if next.is_some() => next.map_or(status, |canary| next_step(cluster, canary.next)),
+        _ if canary.is_some() => canary.map_or(status, |canary| next_step(cluster, canary.next)),
         // The status already has a countdown, so omit the elapsed time.
         Phase::Verifying(_) => status,
         _ if follow.is_finished() => status,
@@ -216,7 +216,7 @@ fn operation(
         Span::raw(" ".repeat(pad)),
         Span::styled(status_text, cluster.style(slot)),
     ])];
-    if !matches!(follow.phase, Phase::Done | Phase::Sending) && follow.total > 0 {
+    if !matches!(follow.phase, Phase::Done | Phase::Sending) && follow.total() > 0 {
         lines.push(progress_line(cluster, follow, width));
     }
     let mut push_detail = |reason: &str, slot| {
@@ -228,16 +228,16 @@ fn operation(
         }
     };
     match &follow.phase {
-        Phase::Failed(reason) if follow.is_overwritten => push_detail(reason, Slot::Warn),
-        Phase::Failed(reason) | Phase::Unknown { reason, unchanged_since: None } => {
-            push_detail(reason, Slot::Critical);
-        }
-        Phase::Unknown { reason, unchanged_since: Some(_) } => {
+        Phase::Superseded(reason) => push_detail(reason, Slot::Warn),
+        Phase::Unknown { reason, readings } if readings.unchanged_since.is_some() => {
             push_detail(&format!("not applied yet ({reason})"), Slot::Critical);
+        }
+        Phase::Failed(reason) | Phase::Unknown { reason, .. } => {
+            push_detail(reason, Slot::Critical)
         }
         _ => {}
     }
-    if let Some(canary) = next {
+    if let Some(canary) = canary {
         push_detail(&canary_comparison(cluster, canary), Slot::Text);
         if let Some(problem) =
             cluster.active_problems().find(|p| Some(&p.subject) == Some(&follow.target.subject()))
@@ -245,17 +245,17 @@ fn operation(
             push_detail(&problem.message, Slot::Warn);
         }
     }
-    if let Some(note) = follow.note.as_ref().filter(|_| follow.phase == Phase::Done) {
+    if let Some(note) = follow.note().filter(|_| follow.phase == Phase::Done) {
         push_detail(note, Slot::Warn);
     }
     let demoted = cluster.lost_to_demotion().filter(|_| follow.phase == Phase::Done);
     if demoted.is_some_and(|node| follow.target.node() == Some(&node)) {
         push_detail(DEMOTED_WARNING, Slot::Warn);
     }
-    if let Some(reason) = follow.stuck.as_ref().filter(|_| follow.phase == Phase::Converging) {
+    if let Some(reason) = follow.stuck().filter(|_| follow.phase == Phase::Converging) {
         push_detail(reason, Slot::Critical);
     }
-    if let Some((_, reason)) = follow.failing.as_ref().filter(|_| follow.phase != Phase::Done) {
+    if let Some((_, reason)) = follow.failing().filter(|_| follow.phase != Phase::Done) {
         push_detail(reason, Slot::Warn);
     }
     if let Some(reason) = &follow.audit_error {
@@ -314,34 +314,34 @@ pub(super) fn canary_comparison(cluster: &Cluster, canary: &CanaryStatus) -> Str
 /// Returns the status of a finished action. A node counts as drained regardless of what happened to
 /// the services that had tasks on it.
 fn done_label(follow: &ActionTracker) -> &'static str {
-    match &follow.change {
+    match &follow.step().change {
         Change::Node(NodeChange::Availability(Availability::Drain)) => "drained",
         Change::Node(NodeChange::Role(Role::Worker)) => "demoted",
         Change::Remove | Change::Node(NodeChange::Remove) => "removed",
-        _ if follow.ran_to_completion => "completed",
+        _ if follow.rollout().is_some_and(|rollout| rollout.tasks.ran_to_completion) => "completed",
         _ => "converged",
     }
 }
 
 /// Returns the progress line: one cell per slot, or a single bar if there are many slots.
 fn progress_line(cluster: &Cluster, follow: &ActionTracker, width: usize) -> Line<'static> {
+    let (done, total) = (follow.done(), follow.total());
+    let rollout = follow.rollout();
     // Old tasks keep running while an update replaces them.
-    let counts = if follow.is_undone() {
-        format!("  {}/{} on the old spec ", follow.done, follow.total)
-    } else if follow.running > follow.done && !follow.ran_to_completion {
-        format!("  {}/{} new, {} running ", follow.done, follow.total, follow.running)
-    } else {
-        format!("  {}/{} ", follow.done, follow.total)
+    let with_old_tasks = rollout.map(|rollout| &rollout.tasks).filter(|tasks| tasks.running > done);
+    let counts = match with_old_tasks {
+        _ if follow.is_undone() => format!("  {done}/{total} on the old spec "),
+        Some(tasks) if !tasks.ran_to_completion => {
+            format!("  {done}/{total} new, {} running ", tasks.running)
+        }
+        _ => format!("  {done}/{total} "),
     };
     let mut spans = vec![Span::styled(counts, cluster.style(Slot::Dim))];
-    if follow.bars.is_empty() {
-        spans.push(Span::styled(
-            bar(follow.done, follow.total, width.min(24)),
-            cluster.style(Slot::Busy),
-        ));
+    let Some(rollout) = rollout.filter(|rollout| !rollout.tasks.bars.is_empty()) else {
+        spans.push(Span::styled(bar(done, total, width.min(24)), cluster.style(Slot::Busy)));
         return Line::from(spans);
-    }
-    for slot_bar in &follow.bars {
+    };
+    for slot_bar in &rollout.tasks.bars {
         let (glyph, slot) = match &slot_bar.state {
             TaskState::Running | TaskState::Complete => ("▰", Slot::Ok),
             s if s.is_failure() => ("✗", Slot::Critical),
@@ -350,12 +350,10 @@ fn progress_line(cluster: &Cluster, follow: &ActionTracker, width: usize) -> Lin
         };
         spans.push(Span::styled(format!("{glyph} "), cluster.style(slot)));
     }
-    if let Some(slowest) =
-        follow.bars.iter().find(|b| b.state.ordinal() < TaskState::Running.ordinal())
-    {
+    if let Some(slowest) = rollout.tasks.first_unstarted() {
         let status = match slowest.label.as_str() {
             // The slot still has an old task, which runs until it is replaced.
-            "" if follow.canary.is_some() || follow.running > follow.done => String::new(),
+            "" if rollout.canary.is_some() || with_old_tasks.is_some() => String::new(),
             "" => "a slot has no task yet".to_owned(),
             label => text::clean(&format!("{label}: {}", slowest.state)).into_owned(),
         };
@@ -390,7 +388,7 @@ impl Cluster {
     pub(in crate::ui) fn rollback_change(&self) -> Option<(ServiceId, Change)> {
         self.operations.follows.iter().rev().filter(|f| f.can_be_undone()).find_map(|f| {
             let service = self.model.live().service(f.target.service()?)?;
-            let failed = f.failing.is_some().then(|| revert_change(f, service));
+            let failed = f.failing().is_some().then(|| revert_change(f, service));
             let change = f.undo_change().or(failed).filter(|_| !service.was_auto_rolled_back())?;
             Some((service.id.clone(), change))
         })
@@ -403,15 +401,13 @@ impl Cluster {
             Some((f.target.service()?.clone(), policy))
         })
     }
-}
 
-impl Cluster {
     /// Returns the label for the key that restores update policies, if a canary rollout replaced
     /// any.
     pub(in crate::ui) fn restore_policy_label(&self) -> Option<&'static str> {
-        if let Some((one, _)) = self.operations.canary_stack(self.model.live()) {
-            let is_over = one.follow.is_finished();
-            return Some(if is_over { "restore policies" } else { "promote canary" });
+        if let Some((operation, _)) = self.operations.canary_stack(self.model.live()) {
+            let is_finished = operation.follow.is_finished();
+            return Some(if is_finished { "restore policies" } else { "promote canary" });
         }
         self.policy_to_restore().map(|(_, change)| match change {
             Change::PromoteCanary(_) => "promote canary",
@@ -451,8 +447,8 @@ impl Workspace<'_> {
         match self.cluster.rollback_change() {
             Some((service, change)) => self.plan_change(vec![service], change),
             None => match self.cluster.operations.last_removed_service(self.cluster.model.live()) {
-                Some(one) => {
-                    let request = StackRequest::RecreateService(Box::new(one.step().clone()));
+                Some(removal) => {
+                    let request = StackRequest::RecreateService(Box::new(removal.step().clone()));
                     self.plan_stack(StackPlanOptions::new(request));
                 }
                 None => self.cluster.show_toast("no action has failed"),
@@ -463,8 +459,9 @@ impl Workspace<'_> {
     /// Plans to restore the update policy from before a canary rollout.
     pub(in crate::ui) fn restore_policy(&mut self) {
         let store = self.cluster.model.live();
-        if let Some((one, policies)) = self.cluster.operations.canary_stack(store) {
-            let (stack, is_promotion) = (one.follow.stack.clone(), !one.follow.is_finished());
+        if let Some((operation, policies)) = self.cluster.operations.canary_stack(store) {
+            let (stack, is_promotion) =
+                (operation.request.stack().to_owned(), !operation.follow.is_finished());
             let request = StackRequest::RestorePolicies { stack, policies, is_promotion };
             return self.plan_stack(StackPlanOptions::new(request));
         }
@@ -482,7 +479,7 @@ impl Workspace<'_> {
             self.cluster.show_sticky_toast(message);
         }
         self.cluster.operations.follows.retain(|f| !f.is_finished());
-        self.cluster.operations.stacks.retain(|one| !one.follow.is_finished());
+        self.cluster.operations.stacks.retain(|operation| !operation.follow.is_finished());
     }
 
     pub(in crate::ui) fn quit(&mut self) {
@@ -492,8 +489,13 @@ impl Workspace<'_> {
             .follows
             .iter()
             .any(|f| !f.is_adopted && matches!(f.phase, Phase::Sending | Phase::Converging));
-        let busy =
-            busy || self.cluster.operations.stacks.iter().any(|one| !one.follow.is_finished());
+        let busy = busy
+            || self
+                .cluster
+                .operations
+                .stacks
+                .iter()
+                .any(|operation| !operation.follow.is_finished());
         let busy = busy || self.cluster.others.busy;
         let failed = self.cluster.operations.failed_stack().map(str::to_owned);
         let failed = failed.or_else(|| self.cluster.others.failed_stack.clone());

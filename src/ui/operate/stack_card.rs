@@ -4,8 +4,7 @@
 use ratatui::text::{Line, Span};
 
 use crate::{
-    action::follow::{ActionTracker, Phase, StackTracker},
-    cluster::TaskState,
+    action::follow::{ActionTracker, Phase, PlanStatus, PlanTracker, Rollout, StopCause},
     config::Slot,
     text::pluralize,
     ui::{
@@ -23,10 +22,10 @@ const MAX_DETAIL_LINES: usize = 3;
 /// `rows`.
 pub(in crate::ui) fn lines(
     cluster: &Cluster,
-    follow: &StackTracker,
+    plan: &PlanTracker,
     (width, rows): (usize, usize),
 ) -> Vec<Line<'static>> {
-    let render = |max_lines| lines_with_limit(cluster, follow, width, max_lines);
+    let render = |max_lines| lines_with_limit(cluster, plan, width, max_lines);
     let fitting = (2..=MAX_DETAIL_LINES).rev().map(render).find(|lines| lines.len() <= rows);
     fitting.unwrap_or_else(|| render(1))
 }
@@ -34,33 +33,31 @@ pub(in crate::ui) fn lines(
 /// Returns the lines of a deploy, with each detail message limited to `max_lines` lines.
 pub(super) fn lines_with_limit(
     cluster: &Cluster,
-    follow: &StackTracker,
+    plan: &PlanTracker,
     width: usize,
     max_lines: usize,
 ) -> Vec<Line<'static>> {
-    let ((written, total), (converged, services)) = (follow.write_progress(), follow.converged());
+    let ((written, total), (converged, services)) = (plan.write_progress(), plan.converged());
     let progress =
         format!("{converged} of {} converged", pluralize(services, "service", "services"));
-    let (glyph, slot, message) = match () {
-        () if follow.stopped.is_some() => {
+    let (glyph, slot, message) = match plan.status() {
+        PlanStatus::Stopped(_) => {
             ("✗", Slot::Critical, format!("stopped, {written} of {total} applied"))
         }
-        () if !follow.all_steps_finished() => {
-            ("◌", Slot::Busy, format!("{written} of {total} applied"))
-        }
-        () if follow.has_failed() => ("✗", Slot::Critical, progress),
-        () if follow.is_finished() && services == 0 => ("✓", Slot::Ok, "done".into()),
-        () if follow.is_finished() => ("✓", Slot::Ok, progress),
-        () => ("◐", Slot::Busy, progress),
+        PlanStatus::Writing => ("◌", Slot::Busy, format!("{written} of {total} applied")),
+        PlanStatus::Converging if !plan.has_failed() => ("◐", Slot::Busy, progress),
+        PlanStatus::Converging | PlanStatus::Failed => ("✗", Slot::Critical, progress),
+        PlanStatus::Converged if services == 0 => ("✓", Slot::Ok, "done".into()),
+        PlanStatus::Converged => ("✓", Slot::Ok, progress),
     };
-    let status = match follow.is_finished() || follow.stopped.is_some() {
-        true => message,
-        false => {
-            let age = follow.started_at.age(cluster.manager_now());
+    let status = match plan.status() {
+        PlanStatus::Stopped(_) | PlanStatus::Converged | PlanStatus::Failed => message,
+        PlanStatus::Writing | PlanStatus::Converging => {
+            let age = plan.started_at.age(cluster.manager_now());
             format!("{message} {}", text::format_age(age))
         }
     };
-    let title = text::clean(&follow.title).into_owned();
+    let title = text::clean(&plan.title).into_owned();
     let title = text::truncate(&title, width.saturating_sub(text::width(&status) + 3)).into_owned();
     let pad = width.saturating_sub(text::width(&title) + text::width(&status) + 2);
     let mut lines = vec![Line::from(vec![
@@ -82,11 +79,11 @@ pub(super) fn lines_with_limit(
             lines.push(Line::styled(format!("  {line}"), cluster.style(slot)));
         }
     };
-    if let Some(stop) = &follow.stopped {
-        let result = match stop.is_written {
-            None => "result unknown: ",
-            Some(true) => "applied, but the response was lost: ",
-            Some(false) => "",
+    if let PlanStatus::Stopped(stop) = plan.status() {
+        let result = match stop.cause {
+            StopCause::Unknown { .. } => "result unknown: ",
+            StopCause::ResponseLost => "applied, but the response was lost: ",
+            StopCause::Rejected | StopCause::Outdated | StopCause::ChangedSecret(_) => "",
         };
         push_detail(
             &format!("{}: {result}{}", stop.title, stop.reason),
@@ -94,60 +91,52 @@ pub(super) fn lines_with_limit(
             max_lines.max(2),
         );
         for (label, titles) in
-            [("applied", follow.applied_titles()), ("not applied", follow.skipped_titles())]
+            [("applied", plan.applied_titles()), ("not applied", plan.remaining_titles())]
         {
             if !titles.is_empty() {
                 push_detail(&format!("{label}: {}", titles.join(", ")), Slot::Text, max_lines);
             }
         }
     }
-    let mut unconverged: Vec<&ActionTracker> =
-        follow.services.iter().filter(|tracked| tracked.phase != Phase::Done).collect();
-    unconverged.sort_by_key(|tracked| {
-        (!matches!(tracked.phase, Phase::Failed(_)), tracked.failing.is_none())
-    });
+    let mut unconverged: Vec<&ActionTracker> = plan.unconverged().collect();
+    unconverged
+        .sort_by_key(|service| (service.phase.failure().is_none(), service.failing().is_none()));
     for tracked in unconverged {
         let (message, slot) = service_line(cluster, tracked);
         push_detail(&message, slot, max_lines);
     }
-    if let Some(reason) = &follow.audit_error {
+    if let Some(reason) = &plan.audit_error {
         push_detail(reason, Slot::Warn, max_lines);
     }
     lines
 }
 
 /// Returns the text and color for a service that has not converged.
-fn service_line(cluster: &Cluster, follow: &ActionTracker) -> (String, Slot) {
-    let (name, done, total) = (&follow.name, follow.done, follow.total);
-    let reason = follow.failing.as_ref().map(|(_, reason)| reason.as_str());
-    match (&follow.phase, reason) {
-        (Phase::Failed(failed), reason) => {
-            // The task's error comes first because it is more useful than "update paused".
-            let reason = reason
-                .filter(|reason| !failed.contains(reason))
-                .map(|reason| format!("{reason}; "));
-            (format!("✗ {name}: {}{failed}", reason.unwrap_or_default()), Slot::Critical)
-        }
-        _ if follow.stuck.is_some() => {
-            let stuck = follow.stuck.as_deref().unwrap_or_default();
-            (format!("! {name} {done}/{total}: {stuck}"), Slot::Critical)
-        }
-        (_, Some(reason)) => (format!("! {name} {done}/{total}: {reason}"), Slot::Warn),
-        _ if follow.canary.is_some() && !follow.rolling_back => {
-            let careful = follow.canary.as_ref();
-            let next = careful.map(|canary| next_step(cluster, canary.next)).unwrap_or_default();
-            let comparison =
-                careful.map(|canary| canary_comparison(cluster, canary)).unwrap_or_default();
-            (format!("◐ {name} {done}/{total} new, {next}; {comparison}"), Slot::Busy)
-        }
-        _ if follow.rolling_back => (format!("◐ {name} {done}/{total}, rolling back"), Slot::Warn),
-        (Phase::Verifying(_), _) => (format!("◑ {name} {done}/{total}, verifying"), Slot::Dim),
-        _ => {
-            let slowest =
-                follow.bars.iter().find(|bar| bar.state.ordinal() < TaskState::Running.ordinal());
-            let slowest =
-                slowest.map(|bar| format!(", {}", bar.state.as_str())).unwrap_or_default();
-            (format!("◐ {name} {done}/{total}{slowest}"), Slot::Busy)
-        }
+fn service_line(cluster: &Cluster, service: &ActionTracker) -> (String, Slot) {
+    let name = &service.name;
+    let progress = format!("{name} {}/{}", service.done(), service.total());
+    let task_error = service.failing().map(|(_, error)| error.as_str());
+    let rollout = service.rollout();
+    if let Some(failure) = service.phase.failure() {
+        // The task's error comes first because it is more useful than "update paused".
+        let cause = task_error.filter(|error| !failure.contains(error));
+        let cause = cause.map(|error| format!("{error}; ")).unwrap_or_default();
+        (format!("✗ {name}: {cause}{failure}"), Slot::Critical)
+    } else if let Some(reason) = service.stuck() {
+        (format!("! {progress}: {reason}"), Slot::Critical)
+    } else if let Some(error) = task_error {
+        (format!("! {progress}: {error}"), Slot::Warn)
+    } else if rollout.is_some_and(Rollout::is_rolling_back) {
+        (format!("◐ {progress}, rolling back"), Slot::Warn)
+    } else if let Some(canary) = rollout.and_then(|rollout| rollout.canary.as_ref()) {
+        let (next, comparison) =
+            (next_step(cluster, canary.next), canary_comparison(cluster, canary));
+        (format!("◐ {progress} new, {next}; {comparison}"), Slot::Busy)
+    } else if matches!(service.phase, Phase::Verifying(_)) {
+        (format!("◑ {progress}, verifying"), Slot::Dim)
+    } else {
+        let unstarted = rollout.and_then(|rollout| rollout.tasks.first_unstarted());
+        let state = unstarted.map(|bar| format!(", {}", bar.state.as_str())).unwrap_or_default();
+        (format!("◐ {progress}{state}"), Slot::Busy)
     }
 }

@@ -3,8 +3,8 @@
 
 use crate::{
     action::{
-        follow::{Phase, StackTracker, is_changed_secret},
-        plan::{ApprovedStack, Change, NodeChange, Recording, StackPlan, Step, Target},
+        follow::{Phase, PlanEvent, PlanTracker, Stop, StopCause},
+        plan::{ApprovedStack, Change, NodeChange, Recording, StackPlan, Target},
     },
     cluster::{StackDeploy, Subject},
     session::{Command, DeployedFiles, Outcome, StackRequest, Token},
@@ -68,7 +68,10 @@ impl Workspace<'_> {
     pub(in crate::ui) fn roll_back_deploy(&mut self) {
         let failed = self.cluster.operations.stack_to_roll_back();
         let Some((stack, written)) = failed.and_then(|operation| {
-            Some((operation.follow.stack.clone(), operation.follow.undoable_objects()?.clone()))
+            Some((
+                operation.request.stack().to_owned(),
+                operation.follow.undoable_objects()?.clone(),
+            ))
         }) else {
             return;
         };
@@ -168,76 +171,29 @@ impl Workspace<'_> {
 
     /// Handles the outcome of one step of a stack plan.
     pub(in crate::ui) fn stack_outcome(&mut self, target: &Target, outcome: Outcome) {
-        let stacks = &self.cluster.operations.stacks;
-        let Some(index) = stacks.iter().position(|operation| operation.follow.expects(target))
-        else {
+        let mut stacks = self.cluster.operations.stacks.iter_mut();
+        let Some(operation) = stacks.find(|operation| operation.follow.expects(target)) else {
             return;
         };
         let (started_at, step) =
-            (stacks[index].follow.started_at, stacks[index].follow.next_step().cloned());
+            (operation.follow.started_at, operation.follow.next_step().cloned());
+        let event = operation.follow.record_outcome(target, outcome.clone());
+        let new_plan = match &event {
+            Some(PlanEvent::Stopped(stop)) => operation.replan_after(stop),
+            _ => None,
+        };
         if let Some(step) = &step {
             self.cluster.record_outcome(started_at, step, &outcome);
         }
-        let operation = &mut self.cluster.operations.stacks[index];
-        match outcome {
-            Outcome::Applied { version, warnings } => {
-                operation.follow.mark_applied(version);
-                if !warnings.is_empty() {
-                    self.cluster.show_sticky_toast(warnings.join("; "));
-                }
-            }
-            Outcome::Rejected(reason) => {
-                let is_first = operation.follow.stopped.is_none();
-                match step.filter(|step| is_first && is_changed_secret(step, &reason)) {
-                    Some(step) => self.rotate_secret(index, &step),
-                    None => operation.follow.mark_failed(reason),
-                }
-            }
-            Outcome::Unknown(reason) => operation.follow.mark_unknown(reason),
-            Outcome::Conflict(document) => {
-                operation.follow.mark_failed("the object has changed since it was read".into());
-                self.replan_stack(
-                    target,
-                    &format!("{} has changed since it was read", document.name),
-                );
-            }
-            Outcome::Outdated(reason) => {
-                operation.follow.mark_failed(reason.clone());
-                self.replan_stack(target, &reason);
-            }
+        if let Some(PlanEvent::Applied { warnings, .. }) = event
+            && !warnings.is_empty()
+        {
+            self.cluster.show_sticky_toast(warnings.join("; "));
         }
-    }
-
-    /// Stops the deploy at a secret whose file has changed, and plans a deploy that rotates the
-    /// secret.
-    fn rotate_secret(&mut self, index: usize, step: &Step) {
-        let (name, operation) = (&step.name, &mut self.cluster.operations.stacks[index]);
-        operation.follow.mark_failed(format!(
-            "secrets are immutable. Deploy with --rotate-secret {name} to create a new version."
-        ));
-        if let StackRequest::Deploy(_, rotation) = &mut operation.request {
-            rotation.secrets.push(name.clone());
-            let message =
-                format!("The file for secret {name} has changed, so a new version is needed");
-            self.replan_stack(&step.target, &message);
-        }
-    }
-
-    /// Plans a stack operation again after it stopped at `target`.
-    fn replan_stack(&mut self, target: &Target, reason: &str) {
-        let operations = &self.cluster.operations;
         // Don't replace a plan that the user is waiting for.
-        if operations.stack_plan.is_some() {
-            return;
+        if let Some(options) = new_plan.filter(|_| self.cluster.operations.stack_plan.is_none()) {
+            self.plan_stack(options);
         }
-        let stopped = |operation: &&StackOperation| operation.follow.stopped_at(target);
-        let Some(operation) = operations.stacks.iter().find(stopped) else { return };
-        let (written, total) = operation.follow.write_progress();
-        let notice = format!("{reason}. Applied {written} of {total} steps. New plan:");
-        let is_deploy = matches!(operation.request, StackRequest::Deploy(..));
-        let is_canary = is_deploy && operation.follow.is_canary();
-        let options = StackPlanOptions::new(operation.request.clone());
-        self.plan_stack(StackPlanOptions { notice: Some(notice), is_canary, ..options });
     }
 
     /// Returns an error message if a write to one of `targets` is already in flight.
@@ -245,6 +201,25 @@ impl Workspace<'_> {
         let sending = self.cluster.operations.follows.iter().filter(|f| f.phase == Phase::Sending);
         let busy = sending.into_iter().find(|follow| targets.contains(&follow.target));
         busy.map(|follow| format!("nothing was sent: {} is already being updated", follow.name))
+    }
+}
+
+impl StackOperation {
+    /// Returns the plan to offer next, if a new plan can get past `stop`.
+    fn replan_after(&self, stop: &Stop) -> Option<StackPlanOptions> {
+        let mut request = self.request.clone();
+        let reason = match (&stop.cause, &mut request) {
+            (StopCause::Outdated, _) => stop.reason.clone(),
+            (StopCause::ChangedSecret(name), StackRequest::Deploy(_, rotation)) => {
+                rotation.secrets.push(name.clone());
+                format!("The file for secret {name} has changed, so a new version is needed")
+            }
+            _ => return None,
+        };
+        let (applied, total) = self.follow.write_progress();
+        let notice = Some(format!("{reason}. Applied {applied} of {total} steps. New plan:"));
+        let is_canary = matches!(request, StackRequest::Deploy(..)) && self.follow.is_canary();
+        Some(StackPlanOptions { notice, is_canary, ..StackPlanOptions::new(request) })
     }
 }
 
@@ -291,10 +266,11 @@ impl Workspace<'_> {
             Some(Popup::StackFiles(prompt)) if prompt.waiting.is_none() => Some(prompt),
             _ => None,
         };
-        let is_unedited = |one: &&mut StackPrompt, cluster: &Cluster| {
-            one.input.text() == cluster.last_files(one.stack.as_deref())
+        let is_unedited = |prompt: &&mut StackPrompt, cluster: &Cluster| {
+            prompt.input.text() == cluster.last_files(prompt.stack.as_deref())
         };
-        let prompt = prompt.filter(|one| one.stack.is_some() && is_unedited(one, self.cluster));
+        let prompt =
+            prompt.filter(|prompt| prompt.stack.is_some() && is_unedited(prompt, self.cluster));
         self.cluster.popup_memory.files = files;
         if let Some(prompt) = prompt {
             prompt.input = LineEditor::with_text(&self.cluster.last_files(prompt.stack.as_deref()));
@@ -329,7 +305,7 @@ impl Workspace<'_> {
         let targets: Vec<Target> = steps.iter().map(|step| step.target.clone()).collect();
         let stacks = &self.cluster.operations.stacks;
         let is_sending = |operation: &&StackOperation| {
-            operation.follow.stack == stack && !operation.follow.all_steps_finished()
+            operation.request.stack() == stack && !operation.follow.all_steps_finished()
         };
         let busy = self.busy_message(&targets).or_else(|| {
             let operation = stacks.iter().find(is_sending)?;
@@ -340,28 +316,25 @@ impl Workspace<'_> {
         }
         if let Some(deployed) = request.deployed_files(approved.plan().monitor().is_some()) {
             let last_deploys = &mut self.cluster.popup_memory.files;
-            last_deploys.retain(|operation| operation.stack != stack);
+            last_deploys.retain(|files| files.stack != stack);
             last_deploys.insert(0, deployed.clone());
             self.cluster.send_command(Command::StoreFiles(deployed));
         }
-        let mut follow = StackTracker::new(
-            &stack,
-            request.title(approved.plan().monitor().is_some()),
-            steps,
-            started_at,
-        );
+        let title = request.title(approved.plan().monitor().is_some());
+        let mut follow =
+            PlanTracker::new(title, steps, started_at).waiting_for(approved.plan().unconverged());
         let mut policies = approved.plan().original_policies();
         let operations = &mut self.cluster.operations;
         if matches!(request, StackRequest::RestorePolicies { .. })
             && let Some(earlier) =
-                operations.stacks.iter().find(|operation| operation.follow.stack == stack)
+                operations.stacks.iter().find(|operation| operation.request.stack() == stack)
         {
             follow.continue_from(&earlier.follow);
             policies.clone_from(&earlier.policies);
         }
         // Track only the most recent action on each object.
         operations.follows.retain(|follow| !targets.contains(&follow.target));
-        operations.stacks.retain(|operation| operation.follow.stack != stack);
+        operations.stacks.retain(|operation| operation.request.stack() != stack);
         operations.stacks.push(StackOperation { follow, request, policies });
         self.popups.clear();
         self.screens.clear_marks();

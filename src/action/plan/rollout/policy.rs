@@ -50,13 +50,13 @@ pub fn set_policy(spec: &mut Value, policy: &Value) {
 }
 
 /// Builds the canary policy, keeping the update order of the original policy.
-pub fn canary_policy(original: &Value, watch: Duration) -> Value {
+pub fn canary_policy(original: &Value, monitor: Duration) -> Value {
     let mut policy = original.as_object().cloned().unwrap_or_default();
-    let watch = u64::try_from(watch.as_nanos()).unwrap_or(u64::MAX);
+    let monitor = u64::try_from(monitor.as_nanos()).unwrap_or(u64::MAX);
     for (field, value) in [
         ("Parallelism", json!(1)),
-        ("Delay", watch.into()),
-        ("Monitor", watch.into()),
+        ("Delay", monitor.into()),
+        ("Monitor", monitor.into()),
         ("FailureAction", "rollback".into()),
         // A nonzero ratio would make the engine tolerate the first failures.
         ("MaxFailureRatio", json!(0)),
@@ -68,18 +68,16 @@ pub fn canary_policy(original: &Value, watch: Duration) -> Value {
 
 /// Returns the duration of a canary rollout. The engine monitors the last task for one extra period
 /// (measured).
-pub fn canary_duration(tasks: u64, watch: Duration) -> Duration {
-    watch.saturating_mul(u32::try_from(tasks.saturating_add(1)).unwrap_or(u32::MAX))
+pub fn canary_duration(tasks: u64, monitor: Duration) -> Duration {
+    monitor.saturating_mul(u32::try_from(tasks.saturating_add(1)).unwrap_or(u32::MAX))
 }
 
 /// Returns the notes on a canary rollout of `tasks` tasks.
-pub fn canary_risks(tasks: u64, watch: Duration) -> Vec<Risk> {
+pub fn canary_risks(tasks: u64, monitor: Duration) -> Vec<Risk> {
     let schedule = match tasks {
         0 => return Vec::new(),
-        1 => Risk::CanaryHasOneTask { monitor: watch },
-        tasks => {
-            Risk::CanarySchedule { tasks, monitor: watch, total: canary_duration(tasks, watch) }
-        }
+        1 => Risk::CanaryHasOneTask { monitor },
+        tasks => Risk::CanarySchedule { tasks, monitor, total: canary_duration(tasks, monitor) },
     };
     vec![schedule, Risk::CanaryPolicyStays]
 }

@@ -8,7 +8,6 @@ mod ignored_keys;
 mod images;
 mod network;
 mod new_service;
-mod notices;
 mod object;
 mod plan_risks;
 mod ports;

@@ -121,7 +121,7 @@ impl StackPlan {
         let new = Target::New(change.kind, change.name.clone());
         let deploy = Change::Deploy(change.write.credentials.clone());
         let deploy = match self.monitor.filter(|_| change.original_policy.is_some()) {
-            Some(watch) => Change::Canary(Box::new(deploy), watch),
+            Some(monitor) => Change::Canary(Box::new(deploy), monitor),
             None => deploy,
         };
         let (before, after) = (change.before.clone(), change.after.clone());

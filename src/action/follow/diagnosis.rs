@@ -1,0 +1,192 @@
+//! Explains why a service is not converging.
+
+use std::{collections::HashMap, time::Duration};
+
+use super::{Phase, TaskCounts};
+use crate::{
+    action::plan::explain_shortage,
+    cluster::{
+        IdleState, RestartCondition, Service, SlotKey, Store, Task, TaskId, TaskState, Timestamp,
+        current_spec_exit, exited_prematurely, may_run, stalled_update, unschedulable_task,
+    },
+};
+
+/// A task that stays unscheduled for this long is unlikely to find a node soon.
+const STUCK_AFTER: Duration = Duration::from_secs(5);
+
+/// Returns the reason why a service can't converge, whether or not it is being updated.
+pub(super) fn stuck_reason(service: &Service, store: &Store, now: Timestamp) -> Option<String> {
+    let is_overdue =
+        |task: &Task| task.created.is_none_or(|created_at| created_at.age(now) >= STUCK_AFTER);
+    let start_first_stall = stalled_update(service, store).filter(|stall| is_overdue(stall.task));
+    let start_first = |reason: String| format!("start-first update is blocked: {reason}");
+    if let Some(reason) = start_first_stall.and_then(|stall| stall.conflict) {
+        return Some(start_first(reason.explain()));
+    }
+    let waiting = unschedulable_task(service, store).filter(|task| is_overdue(task));
+    let capacity_reason = waiting.and_then(|_| explain_shortage(service, store));
+    let capacity_reason = capacity_reason.map(|reason| format!("scheduling is blocked: {reason}"));
+    capacity_reason.or_else(|| start_first_stall.map(|stall| start_first(stall.explain())))
+}
+
+/// Returns the task of `template` that failed most recently since `started_at`, or that is waiting
+/// with an error.
+pub(super) fn latest_failure<'s>(
+    service: &Service,
+    store: &'s Store,
+    template: Option<u64>,
+    started_at: Timestamp,
+) -> Option<&'s Task> {
+    let has_error = |task: &Task| !task.err.is_empty() && task.is_wanted();
+    // A task's error is set when it starts waiting, which may predate the action.
+    let is_waiting =
+        |task: &Task| has_error(task) && task.state.ordinal() < TaskState::Running.ordinal();
+    store
+        .tasks_of(&service.id)
+        .filter(|task| Some(task.spec.template) == template)
+        .filter(|t| t.state.is_failure() || has_error(t) || exited_prematurely(t, service))
+        .filter(|task| task.since >= Some(started_at) || is_waiting(task))
+        .max_by_key(|task| task.since)
+}
+
+/// Returns the ID of a failed task, with a message such as `web.1 failed on n2: non-zero exit (1)`.
+pub(super) fn describe_failure(task: &Task, service: &Service, store: &Store) -> (TaskId, String) {
+    let reason = if exited_prematurely(task, service) { "exited with code 0" } else { &*task.err };
+    let location = task.node.as_ref().map(|node| format!(" on {}", store.hostname(node)));
+    let (name, location) = (store.task_name(task), location.unwrap_or_default());
+    (task.id.clone(), format!("{name} {}{location}: {reason}", task.state))
+}
+
+/// Returns the task that the engine's update message names as the cause of a failure.
+pub(super) fn blamed_task<'s>(service: &Service, store: &'s Store) -> Option<&'s Task> {
+    let id = service.update.as_ref()?.message.split("of task ").nth(1)?;
+    store.task(&TaskId::from(id.trim()))
+}
+
+/// Returns a task of the current spec that has stopped and that the restart policy will not replace.
+pub(super) fn abandoned_task<'s>(service: &Service, store: &'s Store) -> Option<&'s Task> {
+    // During an update, the engine applies the failure action first. Jobs ignore restart limits.
+    if service.is_updating() || service.mode.is_job() {
+        return None;
+    }
+    let tasks = || store.tasks_of(&service.id);
+    let slots =
+        service.idle_slots(tasks()).into_iter().filter(|(_, idle)| *idle == IdleState::GivenUp);
+    // A global service needs no task on a node that is no longer eligible.
+    let needed = slots.map(|(slot, _)| slot).filter(|(_, node)| {
+        node.is_none_or(|id| store.node(id).is_some_and(|node| may_run(service, node)))
+    });
+    let last_tasks = needed
+        .filter_map(|slot| tasks().filter(|t| t.slot_key() == slot).max_by_key(|t| t.created));
+    // The engine is about to replace a task of an older spec, whatever the restart policy says.
+    last_tasks
+        .filter(|task| task.spec.template == service.template)
+        .min_by_key(|task| task.slot_key())
+}
+
+/// Explains why an abandoned task will not be restarted.
+pub(super) fn abandoned_message(task: &Task, store: &Store) -> String {
+    let policy = &task.spec.restart;
+    let cause = match policy.condition {
+        RestartCondition::None => "restart condition is none".to_owned(),
+        RestartCondition::OnFailure if task.state == TaskState::Complete => {
+            "it exited with code 0 and the restart condition is on-failure".to_owned()
+        }
+        _ => format!("max_attempts of {} reached", policy.max_attempts),
+    };
+    format!("{} will not be restarted ({cause})", store.task_name(task))
+}
+
+/// Returns a failure message if the update has finished and the new tasks have been crash-looping
+/// since `since`. The engine keeps restarting such tasks and still reports the update as completed.
+///
+/// Newly created services are exempt, because they may be waiting for other new services.
+pub(super) fn crash_loop(service: &Service, store: &Store, since: Timestamp) -> Option<String> {
+    let is_new_service = service.update.is_none() && service.previous.is_none();
+    if is_new_service || service.is_updating() || service.mode.is_job() {
+        return None;
+    }
+    let symptom = match current_spec_exit(service, store)?.state {
+        TaskState::Complete => "keep exiting with code 0",
+        _ => "keep failing",
+    };
+    let prefix = if service.update.is_some() { "the update finished, but " } else { "" };
+    is_crash_looping(service, store, since).then(|| format!("{prefix}its tasks {symptom}"))
+}
+
+/// Number of failures in one slot that indicates a crash loop rather than a slow start. A lower
+/// threshold applies if the manager's task history is too short to show this many.
+const CRASH_LOOP_THRESHOLD: u64 = 3;
+
+/// Returns true if the current spec's tasks have failed repeatedly in one slot since `since`.
+pub(super) fn is_crash_looping(service: &Service, store: &Store, since: Timestamp) -> bool {
+    let mut failures_by_slot: HashMap<SlotKey<'_>, u64> = HashMap::new();
+    let has_exited = |task: &&Task| task.failed() || exited_prematurely(task, service);
+    let is_recent = |t: &&Task| t.spec.template == service.template && t.since > Some(since);
+    for task in store.tasks_of(&service.id).filter(is_recent).filter(has_exited) {
+        *failures_by_slot.entry(task.slot_key()).or_default() += 1;
+    }
+    let retained = store.info().history_limit.saturating_sub(1);
+    failures_by_slot.into_values().any(|n| n >= retained.clamp(2, CRASH_LOOP_THRESHOLD))
+}
+
+/// Returns the phase of an update that the engine paused with `message`.
+///
+/// The engine treats any exit during the monitor period as an update failure, even with exit code 0
+/// (measured on 20.10 to 28.5). The update therefore counts as done if all tasks completed and are
+/// not meant to keep running.
+pub(super) fn paused_phase(
+    service: &Service,
+    store: &Store,
+    tasks: &TaskCounts,
+    message: String,
+) -> Phase {
+    let blamed = blamed_task(service, store);
+    let succeeded = blamed.is_none_or(completed_normally) && tasks.ran_to_completion;
+    if succeeded && tasks.done >= tasks.total {
+        Phase::Done
+    } else if succeeded && blamed.is_some() {
+        let rest = if tasks.total - tasks.done == 1 { "the other is" } else { "the others are" };
+        Phase::Failed(format!(
+            "{} of {} exited with code 0; {rest} not updated. The engine paused the update because \
+             it treats any exit within {:?} as a failure",
+            tasks.done, tasks.total, service.update_config.monitor
+        ))
+    } else {
+        Phase::Failed(message)
+    }
+}
+
+/// Explains why the update that began at `started_at` was rolled back. `message` is the engine's.
+pub(super) fn rollback_reason(
+    service: &Service,
+    store: &Store,
+    started_at: Timestamp,
+    message: &str,
+) -> String {
+    let is_stopped_new_task = |task: &&Task| {
+        task.spec.template != service.template
+            && task.created >= Some(started_at)
+            && task.state.is_terminal()
+    };
+    let mut tasks = store.tasks_of(&service.id).filter(is_stopped_new_task).peekable();
+    if tasks.peek().is_some() && tasks.all(completed_normally) {
+        return format!(
+            "exited with code 0, but the engine treats any exit within {:?} as a failure. It rolled \
+             back and ran the previous spec again",
+            service.update_config.monitor
+        );
+    }
+    match message {
+        "" | "rollback completed" if service.previous.is_some() => {
+            "rolled back by another update".into()
+        }
+        "" | "rollback completed" => "rolled back by the engine".into(),
+        _ => format!("rolled back: {message}"),
+    }
+}
+
+/// Returns true if the task completed its work, as opposed to being a server that exited.
+fn completed_normally(task: &Task) -> bool {
+    task.state == TaskState::Complete && !task.completed_unexpectedly()
+}

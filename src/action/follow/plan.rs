@@ -1,0 +1,479 @@
+//! The state machine for a plan with several steps, such as a stack deploy.
+//!
+//! The steps are written in order, and the first failure stops the plan. The written services are
+//! followed until they all converge or fail. The TUI and `skep stack deploy` both feed this machine
+//! with outcomes and store updates, and differ only in how they show its events and its state.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::{
+    ActionTracker, Phase, ResolvedOutcome, diagnosis, is_intact,
+    unknown_outcome::{LATE_WRITE_WINDOW, NOT_APPLIED_DETAIL},
+};
+use crate::{
+    action::{
+        execute::Outcome,
+        plan::{Change, Document, StackObject, Step, Target, WrittenObjects},
+    },
+    cluster::{AuditResult, Service, Store, TaskState, Timestamp},
+};
+
+/// How long to wait for a written service to appear in the store. It normally appears much sooner.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a task may stay pending, with nothing else in progress, before the plan fails.
+const PENDING_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a service may crash-loop, with nothing else in progress, before the plan fails.
+const CRASH_LOOP_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Part of the engine's error message for an attempt to change the data of a secret or config.
+const IMMUTABLE_DATA_ERROR: &str = "only updates to Labels are allowed";
+
+/// The overall state of a plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PlanStatus<'t> {
+    /// Some steps have no outcome yet, and none has failed.
+    Writing,
+    /// A step failed, so the later steps are not sent.
+    Stopped(&'t Stop),
+    /// All steps were applied, and some services may still converge.
+    Converging,
+    /// All steps were applied and all services converged.
+    Converged,
+    /// All steps were applied, but some services did not converge and waiting will not help.
+    Failed,
+}
+
+/// The effect of a step's outcome on the plan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PlanEvent {
+    /// The step with this title was applied.
+    Applied { title: String, warnings: Vec<String> },
+    /// The step failed and stopped the plan.
+    Stopped(Stop),
+    /// The step was not sent, because the plan had already stopped.
+    Skipped,
+}
+
+/// The step at which a plan stopped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stop {
+    /// The step's title, such as `create service shop_web`.
+    pub title: String,
+    /// The error message.
+    pub reason: String,
+    pub cause: StopCause,
+    index: usize,
+}
+
+/// The kind of failure that stopped a plan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StopCause {
+    /// The write was not applied.
+    Rejected,
+    /// A concurrent change invalidated the plan. A new plan may succeed.
+    Outdated,
+    /// The named secret differs from its file. Secrets can't be read, so no plan can predict this.
+    ChangedSecret(String),
+    /// The write may or may not have been applied.
+    Unknown {
+        /// When the service was first seen to be unchanged by the write.
+        unchanged_since: Option<Timestamp>,
+    },
+    /// The write was applied, but its response was lost.
+    ResponseLost,
+}
+
+/// A period during which every unfinished service has a failing task.
+#[derive(Clone, Copy, Debug)]
+struct Stall {
+    services: usize,
+    since: Timestamp,
+    /// True if the period has lasted so long that none of the services is expected to converge.
+    is_hopeless: bool,
+}
+
+/// Tracks the steps of a plan and the services that they write.
+#[derive(Clone, Debug)]
+pub struct PlanTracker {
+    /// A summary of the plan, such as `deploy shop`.
+    pub title: String,
+    /// When the first step was sent, by the manager's clock.
+    pub started_at: Timestamp,
+    /// The error that prevented recording the writes in the audit log.
+    pub audit_error: Option<String>,
+    /// A tracker for each written service whose new version has reached the store.
+    pub services: Vec<ActionTracker>,
+    steps: Vec<Step>,
+    /// Number of steps that have an outcome.
+    finished_steps: usize,
+    stop: Option<Stop>,
+    written: WrittenObjects,
+    /// Written services whose new version has not reached the store yet.
+    awaited: Vec<Step>,
+    /// When the wait for the next service in `awaited` started.
+    awaited_since: Option<Timestamp>,
+    stall: Option<Stall>,
+    /// True if this is or was a canary rollout, which can be undone even if nothing failed.
+    is_canary: bool,
+}
+
+impl PlanTracker {
+    /// Starts tracking `steps`, which are about to be sent.
+    pub fn new(title: String, steps: Vec<Step>, now: Timestamp) -> Self {
+        Self {
+            title,
+            started_at: now,
+            audit_error: None,
+            services: Vec::new(),
+            is_canary: steps.iter().any(|step| step.change.is_canary()),
+            steps,
+            finished_steps: 0,
+            stop: None,
+            written: WrittenObjects::default(),
+            awaited: Vec::new(),
+            awaited_since: None,
+            stall: None,
+        }
+    }
+
+    /// Also waits for the services of `steps`, which already have their spec and are not written.
+    #[must_use]
+    pub fn waiting_for(mut self, steps: Vec<Step>) -> Self {
+        self.awaited.extend(steps);
+        self
+    }
+
+    /// Continues from an earlier plan of the same operation. Its services stay tracked, and an undo
+    /// also reverts its writes.
+    pub fn continue_from(&mut self, earlier: &Self) {
+        let is_rewritten =
+            |name: &str| self.steps.iter().any(|step| is_service(step) && step.name == name);
+        let (mut services, mut awaited) = (earlier.services.clone(), earlier.awaited.clone());
+        services.retain(|service| !is_rewritten(&service.name));
+        awaited.retain(|step| !is_rewritten(&step.name));
+        self.awaited.retain(|step| {
+            services.iter().all(|service| service.name != step.name)
+                && awaited.iter().all(|other| other.name != step.name)
+        });
+        self.awaited.extend(awaited);
+        self.services = services;
+        self.written = earlier.written.clone();
+        self.is_canary |= earlier.is_canary;
+    }
+
+    /// Records the outcome of the next step. Returns `None` if that step does not write to `target`,
+    /// in which case the outcome belongs to another plan.
+    pub fn record_outcome(&mut self, target: &Target, outcome: Outcome) -> Option<PlanEvent> {
+        let step = self.next_step().filter(|step| step.target == *target)?.clone();
+        let index = self.finished_steps;
+        self.finished_steps += 1;
+        let (cause, reason) = match outcome {
+            Outcome::Applied { version, warnings } => {
+                self.written.record(&step, true);
+                self.await_service(&step, version);
+                return Some(PlanEvent::Applied { title: step_title(&step), warnings });
+            }
+            _ if self.stop.is_some() => return Some(PlanEvent::Skipped),
+            Outcome::Rejected(error)
+                if is_secret_check(&step) && error.contains(IMMUTABLE_DATA_ERROR) =>
+            {
+                let reason = format!(
+                    "the file has changed, but secrets are immutable. Deploy with --rotate-secret \
+                     {} to create a new version.",
+                    step.name
+                );
+                (StopCause::ChangedSecret(step.name.clone()), reason)
+            }
+            Outcome::Rejected(reason) => (StopCause::Rejected, reason),
+            Outcome::Outdated(reason) => (StopCause::Outdated, reason),
+            Outcome::Conflict(_) => {
+                (StopCause::Outdated, format!("{} has changed since it was read", step.name))
+            }
+            Outcome::Unknown(reason) => {
+                self.written.record(&step, false);
+                (StopCause::Unknown { unchanged_since: None }, reason)
+            }
+        };
+        let stop = self.stop.insert(Stop { title: step_title(&step), reason, cause, index });
+        Some(PlanEvent::Stopped(stop.clone()))
+    }
+
+    fn await_service(&mut self, step: &Step, version: u64) {
+        if is_service(step) && step.change != Change::Remove {
+            self.awaited.push(Step { version, ..step.clone() });
+        }
+    }
+
+    /// Uses the store to resolve a service write whose response was lost. If the write was applied,
+    /// starts tracking the service.
+    pub fn resolve_unknown_outcome(
+        &mut self,
+        store: &Store,
+        now: Timestamp,
+    ) -> Option<ResolvedOutcome> {
+        let stop = self.stop.as_mut()?;
+        let StopCause::Unknown { unchanged_since } = &mut stop.cause else { return None };
+        let step = self.steps.get(stop.index).filter(|step| is_service(step))?;
+        if !store.services_known() {
+            return None;
+        }
+        let service = find_service(step, store);
+        let version = service.map_or(0, |service| service.version);
+        let spec: Option<Value> =
+            service.and_then(|service| serde_json::from_str(&service.spec).ok());
+        let is_applied = match step.after.is_null() {
+            true => service.is_none(),
+            false => version > step.version && spec.as_ref().is_some_and(|s| is_intact(step, s)),
+        };
+        if is_applied {
+            stop.cause = StopCause::ResponseLost;
+            let step = step.clone();
+            self.await_service(&step, version);
+            let written = service.zip(spec).map(|(service, spec)| {
+                let (target, name) = (Target::Service(service.id.clone()), step.name.clone());
+                Document { target, name, version, spec, previous: None }
+            });
+            let detail = "read back: the service matches the plan".into();
+            Some(ResolvedOutcome { step, result: AuditResult::Applied, detail, written })
+        } else if version == step.version
+            && unchanged_since.get_or_insert(now).age(now) >= LATE_WRITE_WINDOW
+        {
+            stop.cause = StopCause::Rejected;
+            let (step, detail) = (step.clone(), NOT_APPLIED_DETAIL.into());
+            Some(ResolvedOutcome { step, result: AuditResult::NotApplied, detail, written: None })
+        } else {
+            None
+        }
+    }
+
+    /// Updates the services from the store. Call this only while connected.
+    pub fn update(&mut self, store: &Store, now: Timestamp) {
+        self.track_listed_services(store, now);
+        // While other services are still starting, a task may fail only because a dependency isn't
+        // ready.
+        let is_progressing = !self.all_steps_finished()
+            || !self.awaited.is_empty()
+            || self.unfinished().any(|service| service.failing().is_none());
+        let any_unfinished = self.unfinished().next().is_some();
+        for service in &mut self.services {
+            if is_progressing {
+                service.ignore_failures_so_far(now);
+            }
+            if any_unfinished {
+                service.reopen(store);
+            }
+            service.update(store, now);
+        }
+        self.stall = if is_progressing { None } else { Some(self.extend_stall(store, now)) };
+    }
+
+    /// Starts a tracker for each awaited service that the store lists in its written version.
+    fn track_listed_services(&mut self, store: &Store, now: Timestamp) {
+        let is_overdue = self.awaited_since.is_some_and(|since| since.age(now) >= LISTING_TIMEOUT);
+        let tracked = self.services.len();
+        for step in std::mem::take(&mut self.awaited) {
+            match find_service(&step, store).filter(|service| service.version >= step.version) {
+                Some(service) => self.services.push(track(step, service, self.started_at)),
+                None if is_overdue => {
+                    let reason = "the service was removed after it was deployed";
+                    let mut tracker = ActionTracker::new(&step, self.started_at);
+                    tracker.phase = Phase::Failed(reason.into());
+                    self.services.push(tracker);
+                }
+                None => self.awaited.push(step),
+            }
+        }
+        let is_waiting = !self.awaited.is_empty() && self.services.len() == tracked;
+        self.awaited_since = is_waiting.then(|| self.awaited_since.unwrap_or(now));
+    }
+
+    /// Returns the current stall. It restarts whenever a service finishes, because the failing
+    /// services may depend on that one.
+    fn extend_stall(&self, store: &Store, now: Timestamp) -> Stall {
+        let services = self.unfinished().count();
+        let previous = self.stall.filter(|stall| stall.services == services);
+        let since = previous.map_or(now, |stall| stall.since);
+        let is_hopeless = self.unfinished().all(|tracker| {
+            let task = tracker.failing().and_then(|(task, _)| store.task(task));
+            let is_pending = task.is_some_and(|task| task.state == TaskState::Pending);
+            let is_crash_looping = || {
+                let service = find_service(tracker.step(), store);
+                service.is_some_and(|service| diagnosis::is_crash_looping(service, store, since))
+            };
+            since.age(now) >= PENDING_TIMEOUT && is_pending
+                || since.age(now) >= CRASH_LOOP_TIMEOUT && is_crash_looping()
+        });
+        Stall { services, since, is_hopeless }
+    }
+
+    /// Resets all timers, because the cluster can't be observed while disconnected.
+    pub fn on_disconnect(&mut self) {
+        if let Some(Stop { cause: StopCause::Unknown { unchanged_since }, .. }) = &mut self.stop {
+            *unchanged_since = None;
+        }
+        (self.awaited_since, self.stall) = (None, None);
+        self.services.iter_mut().for_each(ActionTracker::on_disconnect);
+    }
+
+    pub fn status(&self) -> PlanStatus<'_> {
+        match &self.stop {
+            Some(stop) => PlanStatus::Stopped(stop),
+            None if !self.all_steps_finished() => PlanStatus::Writing,
+            None if !self.is_finished() => PlanStatus::Converging,
+            None if self.unconverged().next().is_none() => PlanStatus::Converged,
+            None => PlanStatus::Failed,
+        }
+    }
+
+    /// Returns true if every step has an outcome and no service is worth waiting for.
+    pub fn is_finished(&self) -> bool {
+        // Once a service has failed, don't wait for others whose tasks keep failing.
+        let gives_up = self.has_failed_service() || self.stall.is_some_and(|s| s.is_hopeless);
+        self.all_steps_finished()
+            && self.awaited.is_empty()
+            && self.unfinished().all(|service| gives_up && service.is_stalled())
+    }
+
+    /// Returns true if a write or a service failed.
+    pub fn has_failed(&self) -> bool {
+        self.has_failed_service()
+            || matches!(self.status(), PlanStatus::Stopped(_) | PlanStatus::Failed)
+    }
+
+    /// Returns true if a write or a service failed, or if an unconverged service has a failing task.
+    pub fn has_failures_or_failing_tasks(&self) -> bool {
+        self.has_failed() || self.unconverged().any(|service| service.failing().is_some())
+    }
+
+    fn has_failed_service(&self) -> bool {
+        self.services.iter().any(|service| service.phase.failure().is_some())
+    }
+
+    fn unfinished(&self) -> impl Iterator<Item = &ActionTracker> {
+        self.services.iter().filter(|service| !service.is_finished())
+    }
+
+    /// Returns the tracked services that have failed or are still converging.
+    pub fn unconverged(&self) -> impl Iterator<Item = &ActionTracker> {
+        self.services.iter().filter(|service| service.phase != Phase::Done)
+    }
+
+    /// Returns the names of the written services that the store does not list yet.
+    pub fn awaited_names(&self) -> impl Iterator<Item = &str> {
+        self.awaited.iter().map(|step| step.name.as_str())
+    }
+
+    /// Returns the number of converged services and the number of written services.
+    pub fn converged(&self) -> (usize, usize) {
+        let tracked = self.services.len();
+        (tracked - self.unconverged().count(), tracked + self.awaited.len())
+    }
+
+    /// Returns the next step to finish. Steps finish in order.
+    pub fn next_step(&self) -> Option<&Step> {
+        self.steps.get(self.finished_steps)
+    }
+
+    /// Returns true if the next step to finish writes to `target`.
+    pub fn expects(&self, target: &Target) -> bool {
+        self.next_step().is_some_and(|step| step.target == *target)
+    }
+
+    /// Returns true if any step, finished or not, writes to `target`.
+    pub fn writes_to(&self, target: &Target) -> bool {
+        self.steps.iter().any(|step| step.target == *target)
+    }
+
+    /// Returns true if a write to `target` is in flight or pending.
+    pub fn will_write(&self, target: &Target) -> bool {
+        self.steps[self.finished_steps..].iter().any(|step| step.target == *target)
+    }
+
+    /// Returns true if no write is in flight or pending.
+    pub fn all_steps_finished(&self) -> bool {
+        self.next_step().is_none()
+    }
+
+    /// Returns the number of applied writes and the total number of writes.
+    pub fn write_progress(&self) -> (usize, usize) {
+        let applied = self.stop.as_ref().map_or(self.finished_steps, |stop| {
+            stop.index + usize::from(stop.cause == StopCause::ResponseLost)
+        });
+        (applied, self.steps.len())
+    }
+
+    /// Returns the titles of the steps that were applied.
+    pub fn applied_titles(&self) -> Vec<String> {
+        self.steps[..self.write_progress().0].iter().map(step_title).collect()
+    }
+
+    /// Returns the titles of the steps after the one that stopped the plan. If the plan has not
+    /// stopped, returns the titles of the steps that have no outcome yet.
+    pub fn remaining_titles(&self) -> Vec<String> {
+        let first = self.stop.as_ref().map_or(self.finished_steps, |stop| stop.index + 1);
+        self.steps[first..].iter().map(step_title).collect()
+    }
+
+    /// Returns the objects that were written, or may have been.
+    pub fn written_objects(&self) -> &WrittenObjects {
+        &self.written
+    }
+
+    /// Returns the objects to revert if undo is available. It is available for failing plans and
+    /// canary rollouts, once no more writes are pending.
+    pub fn undoable_objects(&self) -> Option<&WrittenObjects> {
+        let is_undoable =
+            self.all_steps_finished() && (self.is_canary || self.has_failures_or_failing_tasks());
+        (is_undoable && !self.written.is_empty()).then_some(&self.written)
+    }
+
+    /// Returns true if this is or was a canary rollout.
+    pub fn is_canary(&self) -> bool {
+        self.is_canary
+    }
+}
+
+/// Returns a tracker for `service`, which `step` wrote. It tracks from `started_at`, because tasks
+/// may fail before the service is listed.
+fn track(step: Step, service: &Service, started_at: Timestamp) -> ActionTracker {
+    let spec: Value = serde_json::from_str(&service.spec).unwrap_or_default();
+    // A new service is found by name, so it may be someone else's. In the version just written, any
+    // difference from the plan was made by the engine.
+    let is_replaced = matches!(step.target, Target::New(..))
+        && service.version > step.version
+        && !is_intact(&step, &spec);
+    // Use the engine's spec, because the plan lacks the IDs of newly created objects.
+    let target = Target::Service(service.id.clone());
+    let step = Step { target, before: Value::Null, after: spec, ..step };
+    let mut tracker = ActionTracker::new(&step, started_at);
+    if is_replaced {
+        let reason = "the service was changed or replaced by another update";
+        tracker.phase = Phase::Superseded(reason.into());
+    } else {
+        tracker.mark_applied(step.version);
+    }
+    tracker
+}
+
+/// Returns the service that `step` writes to. A new service is looked up by name.
+fn find_service<'s>(step: &Step, store: &'s Store) -> Option<&'s Service> {
+    match &step.target {
+        Target::Service(id) => store.service(id),
+        _ => store.service_by_name(&step.name),
+    }
+}
+
+fn is_service(step: &Step) -> bool {
+    step.target.kind() == StackObject::Service.as_str()
+}
+
+/// Returns true if `step` only compares an existing secret with its file.
+fn is_secret_check(step: &Step) -> bool {
+    matches!(&step.target, Target::Object(StackObject::Secret, _)) && !step.after["Data"].is_null()
+}
+
+fn step_title(step: &Step) -> String {
+    if is_secret_check(step) { format!("check secret {}", step.name) } else { step.title() }
+}
