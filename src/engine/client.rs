@@ -1,8 +1,4 @@
 //! The client for one Docker Engine. Every request goes through the [`Gate`].
-//!
-//! bollard is not used here because it never sends the API version, fails a whole list on one
-//! unknown enum value, loses fields on a round trip, and lets a silent stream hang forever (all
-//! observed with 0.21.1).
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! A client for the Docker Engine API.
 //!
 //! [`Engine`] is a thin HTTP client for lists, events, logs and service writes. Infrequent typed
-//! calls, such as [`Engine::unlisted_network`], use bollard through the same gate. See `client.rs`
+//! calls, such as [`Engine::unlisted_network`], use bollard through the same gate. See `typed.rs`
 //! for why there are two clients.
 //!
 //! Retries, scheduling and state are deliberately left to the session.
@@ -11,10 +11,11 @@ mod client;
 mod error;
 mod events;
 mod gate;
+mod images;
 mod json_array;
 mod lists;
 mod logs;
-mod lookups;
+mod networks;
 mod node;
 mod parallel_task_reader;
 mod probe;
@@ -22,6 +23,7 @@ mod relay;
 mod shell;
 mod stacks;
 mod transport_error;
+mod typed;
 mod wire;
 mod writes;
 
@@ -29,6 +31,7 @@ pub use client::{Engine, ResponseCost};
 pub use error::{EngineError, Result};
 pub use events::{EventReader, EventStream};
 pub use gate::{ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_WRITES, Traffic};
+pub use images::Image;
 pub use json_array::DecodeErrors;
 pub use lists::{FILTERED_TASKS_TIMEOUT, TaskList};
 pub use logs::{LogDecodeError, LogFrame, LogReader, LogRequest, LogStream, Output};
@@ -36,8 +39,8 @@ pub use node::NodeInfo;
 pub use probe::Probe;
 pub use relay::RelayedResponse;
 pub use shell::{
-    DebugContainer, Exec, ExecSpec, ExecState, Image, Process, ShellReader, ShellStream,
-    ShellWriter, TerminalSize, process_tree,
+    DebugContainer, Exec, ExecSpec, ExecState, Process, ShellReader, ShellStream, ShellWriter,
+    TerminalSize, process_tree,
 };
 pub use stacks::NamedNetwork;
 pub use wire::{

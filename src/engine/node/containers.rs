@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use bollard::{Docker, models::ContainerInspectResponse};
 use bytes::Bytes;
-use serde::Deserialize;
 
 use crate::{
     cluster::{Container, ContainerExit, ContainerId},
@@ -24,45 +24,16 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of bytes stored from a container's error or health check output.
 const MAX_MESSAGE_BYTES: usize = 200;
 
-/// The fields of `GET /containers/{id}/json` that explain why a container exited.
-#[derive(Deserialize, Default)]
-#[serde(rename_all = "PascalCase", default)]
-struct WireExitedContainer {
-    state: Option<WireExitState>,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(rename_all = "PascalCase", default)]
-struct WireExitState {
-    #[serde(rename = "OOMKilled")]
-    oom_killed: bool,
-    error: String,
-    health: Option<WireHealth>,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(rename_all = "PascalCase", default)]
-struct WireHealth {
-    log: Option<Vec<WireHealthCheck>>,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(rename_all = "PascalCase", default)]
-struct WireHealthCheck {
-    exit_code: i64,
-    output: String,
-}
-
-impl WireExitedContainer {
-    fn into_exit_details(self) -> ContainerExit {
-        let state = self.state.unwrap_or_default();
-        let checks = state.health.and_then(|health| health.log).unwrap_or_default();
-        let failed = checks.into_iter().rev().find(|check| check.exit_code != 0);
-        ContainerExit {
-            out_of_memory: state.oom_killed,
-            error: single_line(&state.error).into(),
-            health_output: single_line(&failed.unwrap_or_default().output).into(),
-        }
+/// Extracts the details that explain why a container exited.
+fn exit_details(container: ContainerInspectResponse) -> ContainerExit {
+    let state = container.state.unwrap_or_default();
+    let checks = state.health.and_then(|health| health.log).unwrap_or_default();
+    let failed = checks.into_iter().rev().find(|check| check.exit_code.unwrap_or(0) != 0);
+    ContainerExit {
+        out_of_memory: state.oom_killed.unwrap_or_default(),
+        error: single_line(&state.error.unwrap_or_default()).into(),
+        health_output: single_line(&failed.and_then(|check| check.output).unwrap_or_default())
+            .into(),
     }
 }
 
@@ -81,12 +52,18 @@ impl Engine {
     /// # Errors
     /// Fails if the request fails or the response is invalid.
     pub async fn container_exit_details(&self, container: &str) -> Result<ContainerExit> {
-        let path = format!("/containers/{}/json", percent_encode(container));
-        let body = self.get(&path, PROBE_TIMEOUT, Limits::OPTIONAL).await?.read_body().await?;
-        let decoded = serde_json::from_slice::<WireExitedContainer>(&body);
-        decoded
-            .map(WireExitedContainer::into_exit_details)
-            .map_err(|e| self.invalid_response("/containers/{id}/json", &e.to_string()))
+        self.container_details(container, PROBE_TIMEOUT).await.map(exit_details)
+    }
+
+    /// Inspects a container on this node.
+    pub(in crate::engine) async fn container_details(
+        &self,
+        container: &str,
+        timeout: Duration,
+    ) -> Result<ContainerInspectResponse> {
+        let id = percent_encode(container);
+        let inspect = |docker: Docker| async move { docker.inspect_container(&id, None).await };
+        self.call(timeout, Limits::OPTIONAL, inspect).await
     }
 
     /// Lists all containers on this node and returns the cost of the request.
@@ -121,21 +98,21 @@ impl Engine {
 mod tests {
     use super::*;
 
-    fn end(json: &str) -> ContainerExit {
-        serde_json::from_str::<WireExitedContainer>(json).unwrap().into_exit_details()
+    fn parse(json: &str) -> ContainerExit {
+        exit_details(serde_json::from_str(json).unwrap())
     }
 
     #[test]
     fn last_failed_health_check_is_reported_on_one_line() {
-        assert_eq!(end("{}"), ContainerExit::default());
+        assert_eq!(parse("{}"), ContainerExit::default());
         let long = "x".repeat(9_000);
         let json = format!(
             r#"{{"State":{{"OOMKilled":true,"Error":"{long}","Health":{{"Log":[
             {{"ExitCode":1,"Output":"old"}},{{"ExitCode":1,"Output":"db\n  unreachable\n"}},
             {{"ExitCode":0,"Output":"ok"}}]}}}}}}"#
         );
-        let end = end(&json);
-        assert!(end.out_of_memory && end.error.len() < 300, "{}", end.error);
-        assert_eq!(&*end.health_output, "db unreachable");
+        let exit = parse(&json);
+        assert!(exit.out_of_memory && exit.error.len() < 300, "{}", exit.error);
+        assert_eq!(&*exit.health_output, "db unreachable");
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bollard::Docker;
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::json;
@@ -46,16 +47,21 @@ pub struct Exec {
 }
 
 /// The state of an exec instance or debug container.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExecState {
-    #[serde(default)]
     pub running: bool,
     /// The exit code, once the command has exited.
     pub exit_code: Option<i64>,
     /// The PID on the node, or 0 if the engine doesn't report it.
-    #[serde(default)]
     pub pid: u64,
+}
+
+impl ExecState {
+    /// Builds the state from the fields that the engine reports, any of which may be missing.
+    pub(super) fn new(running: Option<bool>, exit_code: Option<i64>, pid: Option<i64>) -> Self {
+        let pid = pid.and_then(|pid| pid.try_into().ok()).unwrap_or(0);
+        Self { running: running.unwrap_or_default(), exit_code, pid }
+    }
 }
 
 impl Exec {
@@ -130,9 +136,10 @@ impl Engine {
     /// Fails if the request fails. The engine forgets an exec instance when its container is
     /// removed.
     pub async fn exec_state(&self, exec: &str) -> Result<ExecState> {
-        let path = format!("/exec/{}/json", percent_encode(exec));
-        let body = self.get(&path, REQUEST_TIMEOUT, Limits::OPTIONAL).await?.read_body().await?;
-        serde_json::from_slice(&body).map_err(|e| self.invalid_response(&path, &e.to_string()))
+        let id = percent_encode(exec);
+        let inspect = |docker: Docker| async move { docker.inspect_exec(&id).await };
+        let exec = self.call(REQUEST_TIMEOUT, Limits::OPTIONAL, inspect).await?;
+        Ok(ExecState::new(exec.running, exec.exit_code, exec.pid))
     }
 
     /// Returns true if the engine accepts `ConsoleSize` when starting an exec (API 1.42 and later).

@@ -6,7 +6,7 @@ mod exec;
 mod processes;
 mod stream;
 
-pub use debug_container::{DebugContainer, Image};
+pub use debug_container::DebugContainer;
 pub use exec::{Exec, ExecSpec, ExecState, TerminalSize};
 pub use processes::{Process, process_tree};
 pub use stream::{ShellReader, ShellStream, ShellWriter};

@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, time::Duration};
 
-use serde::Deserialize;
+use bollard::{Docker, query_parameters::TopOptions};
 
 use crate::engine::{client::Engine, error::Result, gate::Limits, lists::percent_encode};
 
@@ -28,16 +28,11 @@ impl Engine {
     /// Fails if the container doesn't exist (404) or isn't running (409), or if `ps` on the node
     /// doesn't support the columns.
     pub async fn processes(&self, container: &str) -> Result<Vec<Process>> {
-        #[derive(Deserialize)]
-        #[serde(rename_all = "PascalCase")]
-        struct Wire {
-            processes: Option<Vec<Vec<String>>>,
-        }
-        let columns = percent_encode(&format!("-eo {}", PS_COLUMNS.join(",")));
-        let path = format!("/containers/{}/top?ps_args={columns}", percent_encode(container));
-        let body = self.get(&path, REQUEST_TIMEOUT, Limits::OPTIONAL).await?.read_body().await?;
-        let list: Wire = serde_json::from_slice(&body)
-            .map_err(|e| self.invalid_response(&path, &e.to_string()))?;
+        let id = percent_encode(container);
+        let path = format!("/containers/{id}/top");
+        let options = TopOptions { ps_args: format!("-eo {}", PS_COLUMNS.join(",")) };
+        let top = |docker: Docker| async move { docker.top_processes(&id, Some(options)).await };
+        let list = self.call(REQUEST_TIMEOUT, Limits::OPTIONAL, top).await?;
         let rows = list.processes.unwrap_or_default();
         let processes: Option<Vec<Option<Process>>> =
             rows.iter().map(|row| parse_process(row)).collect();

@@ -1,0 +1,82 @@
+//! The images that are stored on a node.
+
+use std::time::Duration;
+
+use bollard::{Docker, models::ImageSummary, query_parameters::ListImagesOptions};
+
+use super::{client::Engine, error::Result, gate::Limits};
+use crate::text::truncate_message;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// An image stored on a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Image {
+    pub id: String,
+    /// The image's names, without digests. May be empty.
+    names: Vec<String>,
+    /// The image's tags and the digests that it was pulled by, such as `api:2` and `sha256:...`.
+    pub references: Vec<String>,
+    /// The build time in seconds since the Unix epoch.
+    created: i64,
+}
+
+impl Image {
+    /// Returns the image's first name, or its short ID if it has no name.
+    pub fn label(&self) -> String {
+        let id = self.id.strip_prefix("sha256:").unwrap_or(&self.id);
+        self.names.first().cloned().unwrap_or_else(|| id.chars().take(12).collect())
+    }
+
+    /// Returns true if `name` is the image's ID or one of its names. The `:latest` tag may be
+    /// omitted.
+    pub fn has_name(&self, name: &str) -> bool {
+        let latest = format!("{name}:latest");
+        self.label() == name
+            || self.id == name
+            || self.names.iter().any(|n| *n == name || *n == latest)
+    }
+}
+
+impl From<ImageSummary> for Image {
+    fn from(image: ImageSummary) -> Self {
+        let (tags, digests) = (image.repo_tags, image.repo_digests);
+        let digest_of = |name: &String| name.split_once('@').map(|(_, digest)| digest.into());
+        let references = tags.iter().cloned().chain(digests.iter().filter_map(digest_of)).collect();
+        // Swarm pulls images by digest, so they may have no tag.
+        let names = tags.iter().chain(&digests).filter(|name| !name.contains("<none>"));
+        let names = names.map(|name| strip_digest(&truncate_message(name))).collect();
+        Self { id: image.id, names, references, created: image.created }
+    }
+}
+
+impl Engine {
+    /// Lists the images on the node, newest first.
+    ///
+    /// # Errors
+    /// Fails if the request fails or the response is invalid.
+    pub async fn images(&self) -> Result<Vec<Image>> {
+        let list =
+            |docker: Docker| async move { docker.list_images(None::<ListImagesOptions>).await };
+        let summaries = self.call(REQUEST_TIMEOUT, Limits::BUFFERED, list).await?;
+        let mut images: Vec<Image> = summaries.into_iter().map(Image::from).collect();
+        images.sort_by_key(|image| std::cmp::Reverse(image.created));
+        Ok(images)
+    }
+
+    /// Lists the images on the node, newest first, excluding the image that `container` runs.
+    ///
+    /// # Errors
+    /// Fails if a request fails or a response is invalid.
+    pub async fn images_except_used_by(&self, container: &str) -> Result<Vec<Image>> {
+        let used = self.container_details(container, REQUEST_TIMEOUT).await?.image;
+        let mut images = self.images().await?;
+        images.retain(|image| Some(&image.id) != used.as_ref());
+        Ok(images)
+    }
+}
+
+/// Strips the digest from an image reference such as `nginx@sha256:...`.
+fn strip_digest(name: &str) -> String {
+    name.split_once('@').map_or(name, |(name, _)| name).to_owned()
+}
