@@ -1,6 +1,6 @@
 //! `skep demo-serve`: serves the simulated Swarm on a socket, for docker and other clients.
 
-use anyhow::{Error, Result};
+use anyhow::Result;
 
 use super::error::{USAGE, WithExitCode};
 use crate::{cli::CliCommand, demo};
@@ -35,7 +35,8 @@ pub(super) async fn run(command: &CliCommand) -> Result<u8> {
             churn: churn.unwrap_or(0.0),
         }
     });
-    let faults = demo::Faults::parse(faults).map_err(Error::msg).exit_code(USAGE)?;
+    let faults = demo::Faults::parse(faults).exit_code(USAGE)?;
     let options = demo::Options { scenario: scenario.clone(), size, seed: *seed, faults };
-    demo::serve(socket, options).await.map(|()| 0).map_err(Error::msg)
+    demo::serve(socket, options).await?;
+    Ok(0)
 }

@@ -49,21 +49,19 @@ pub(super) fn print_wrapped(text: &str) -> Result<()> {
     print(&width.map_or_else(|| text.to_owned(), |(columns, _)| wrap(text, columns.into())))
 }
 
+/// Returns options that wrap only at spaces, so that names, flags and URLs can be copied whole.
+pub(super) fn wrap_options<'a>(columns: usize) -> textwrap::Options<'a> {
+    textwrap::Options::new(columns)
+        .break_words(false)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation)
+}
+
 fn wrap(text: &str, columns: usize) -> String {
     let mut out = String::with_capacity(text.len());
     for line in text.lines() {
         let indent = line.find(char::is_alphanumeric).map_or(0, |index| line[..index].width());
-        let mut used = 0;
-        for word in line.split_inclusive(' ') {
-            let width = word.trim_end().width();
-            if used > indent && used + width > columns {
-                out.truncate(out.trim_end_matches(' ').len());
-                out += &format!("\n{}", " ".repeat(indent));
-                used = indent;
-            }
-            out += word;
-            used += word.width();
-        }
+        let indent = " ".repeat(indent);
+        out += &textwrap::fill(line, wrap_options(columns).subsequent_indent(&indent));
         out.push('\n');
     }
     out

@@ -47,15 +47,26 @@ impl TerminalColors {
     }
 }
 
+/// An invalid color setting.
+#[derive(Debug, thiserror::Error)]
+pub enum ColorError {
+    #[error("invalid color '{0}'. Use #rrggbb")]
+    InvalidHex(String),
+    #[error("'{0}' is not one of the 16 ANSI color names")]
+    UnknownName(String),
+    #[error("invalid value colors = {0}. Use 0, 16 or 256, or omit it")]
+    InvalidCount(u16),
+}
+
 /// An RGB color, written as `#rrggbb`.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(try_from = "String")]
 pub(super) struct HexColor(pub u8, pub u8, pub u8);
 
 impl TryFrom<String> for HexColor {
-    type Error = String;
-    fn try_from(text: String) -> Result<Self, String> {
-        let invalid = || format!("invalid color '{text}'. Use #rrggbb");
+    type Error = ColorError;
+    fn try_from(text: String) -> Result<Self, ColorError> {
+        let invalid = || ColorError::InvalidHex(text.clone());
         let hex =
             text.strip_prefix('#').filter(|h| h.len() == 6 && h.is_ascii()).ok_or_else(invalid)?;
         let part = |i: usize| u8::from_str_radix(&hex[i..i + 2], 16).map_err(|_| invalid());
@@ -69,8 +80,8 @@ impl TryFrom<String> for HexColor {
 pub(super) struct AnsiColor(pub Color);
 
 impl TryFrom<String> for AnsiColor {
-    type Error = String;
-    fn try_from(text: String) -> Result<Self, String> {
+    type Error = ColorError;
+    fn try_from(text: String) -> Result<Self, ColorError> {
         let color = match text.as_str() {
             "default" => Color::Reset,
             "black" => Color::Black,
@@ -89,7 +100,7 @@ impl TryFrom<String> for AnsiColor {
             "bright-magenta" => Color::LightMagenta,
             "bright-cyan" => Color::LightCyan,
             "bright-white" => Color::White,
-            other => return Err(format!("'{other}' is not one of the 16 ANSI color names")),
+            other => return Err(ColorError::UnknownName(other.to_owned())),
         };
         Ok(Self(color))
     }
@@ -122,7 +133,7 @@ impl HexColor {
 ///
 /// # Errors
 /// Fails if `color` is neither an ANSI color name nor `#rrggbb`.
-pub fn badge_style(color: &str, depth: ColorDepth) -> Result<Style, String> {
+pub fn badge_style(color: &str, depth: ColorDepth) -> Result<Style, ColorError> {
     let mut style = Style::new().add_modifier(Modifier::BOLD);
     if color.starts_with('#') {
         let hex = HexColor::try_from(color.to_owned())?;

@@ -7,7 +7,7 @@ mod nodes;
 mod theme;
 mod triage;
 
-pub use colors::{ColorDepth, TerminalColors, badge_style, nearest_ansi256};
+pub use colors::{ColorDepth, ColorError, TerminalColors, badge_style, nearest_ansi256};
 pub use file::{
     Borders, ClusterConfig, ConfigError, ConfigFile, EXAMPLE_CONFIG, RolloutConfig, default_path,
     state_dir, themes_dir,

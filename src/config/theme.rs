@@ -7,7 +7,7 @@ use ratatui::style::{Color, Modifier, Style};
 use serde::Deserialize;
 
 use super::{
-    colors::{AnsiColor, ColorDepth, HexColor, TerminalColors},
+    colors::{AnsiColor, ColorDepth, ColorError, HexColor, TerminalColors},
     file::error_line_and_message,
 };
 
@@ -97,13 +97,13 @@ struct ThemeFile {
 struct MaxColorDepth(ColorDepth);
 
 impl TryFrom<u16> for MaxColorDepth {
-    type Error = String;
-    fn try_from(count: u16) -> Result<Self, String> {
+    type Error = ColorError;
+    fn try_from(count: u16) -> Result<Self, ColorError> {
         match count {
             0 => Ok(Self(ColorDepth::Mono)),
             16 => Ok(Self(ColorDepth::Ansi16)),
             256 => Ok(Self(ColorDepth::Ansi256)),
-            other => Err(format!("invalid value colors = {other}. Use 0, 16 or 256, or omit it")),
+            other => Err(ColorError::InvalidCount(other)),
         }
     }
 }

@@ -25,7 +25,7 @@ use tokio_rustls::TlsConnector;
 use super::{
     Endpoint, Transport,
     ssh::{Channel, NodeLogin, ProcessChannel, Ssh, SshError, SshPrompts},
-    tls::{ErrorRecordingStream, LastTlsError},
+    tls::{ErrorRecordingStream, LastTlsError, TlsError},
 };
 
 /// Timeout for connecting to an endpoint.
@@ -41,15 +41,10 @@ pub struct Connector(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     endpoint: Endpoint,
-    tls: OnceLock<Result<Arc<rustls::ClientConfig>, String>>,
+    tls: OnceLock<Result<Arc<rustls::ClientConfig>, TlsError>>,
     last_tls_error: LastTlsError,
     ssh: Option<Ssh>,
 }
-
-/// A TLS configuration error. It has its own type so that it isn't mistaken for a network error.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct TlsError(pub String);
 
 impl Connector {
     /// Creates a connector for `endpoint` without connecting.
@@ -163,9 +158,9 @@ impl Connector {
             Endpoint::Tcp { host, port } => connect_tcp(host, *port).await.map(Stream::Tcp),
             Endpoint::Tls { host, port, files } => {
                 let config = self.0.tls.get_or_init(|| files.load()).clone();
-                let config = config.map_err(|reason| io::Error::other(TlsError(reason)))?;
+                let config = config.map_err(io::Error::other)?;
                 let name = ServerName::try_from(host.clone())
-                    .map_err(|e| io::Error::other(TlsError(format!("'{host}': {e}"))))?;
+                    .map_err(|_| io::Error::other(TlsError::InvalidHost(host.clone())))?;
                 self.0.last_tls_error.take();
                 let stream = connect_tcp(host, *port).await?;
                 let stream = TlsConnector::from(config).connect(name, stream).await?;

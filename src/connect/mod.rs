@@ -16,13 +16,13 @@ mod ssh_holder;
 mod tls;
 mod transport;
 
-pub use connector::{Connector, Stream, TlsError};
+pub use connector::{Connector, Stream};
 pub use context::{DockerContext, DockerDir};
 pub use endpoint::{Endpoint, EndpointError, SshTarget};
-pub use node_endpoint::{NodeAddress, NodeRoute, NodeSettings, node_route};
+pub use node_endpoint::{NodeAddress, NodeRoute, NodeSettings, RouteError, node_route};
 pub use selection::{ClusterSelection, ClusterTarget, UnopenedCluster, choose, unopened_clusters};
 pub use socket_dir::{create_private_dir, private_dirs};
 pub use ssh::{SshError, SshPrompts};
 pub use ssh_holder::run_ssh_holder;
-pub use tls::{TlsFiles, describe_error as tls_trouble};
+pub use tls::{TlsError, TlsFiles, describe_error as tls_trouble};
 pub use transport::Transport;

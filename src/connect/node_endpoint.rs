@@ -1,6 +1,6 @@
 //! Derives the endpoint of a node's engine from the config file or from the manager's endpoint.
 
-use super::{Endpoint, SshTarget, tls::TlsFiles};
+use super::{Endpoint, EndpointError, SshTarget, tls::TlsFiles};
 use crate::{
     config::{NODE_PLACEHOLDERS, NodesConfig},
     text::is_valid_host,
@@ -44,6 +44,17 @@ pub struct NodeRoute {
     pub jump: bool,
 }
 
+/// An error from deriving a node's endpoint.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RouteError {
+    #[error("cannot build an ssh address: the node's {0} is unknown")]
+    UnknownField(&'static str),
+    #[error("cannot build an ssh address: the node's {0} is not a valid host")]
+    InvalidField(&'static str),
+    #[error(transparent)]
+    Endpoint(#[from] EndpointError),
+}
+
 /// Returns the route to a node's engine, given the endpoint of the current manager.
 ///
 /// # Errors
@@ -52,10 +63,10 @@ pub fn node_route(
     settings: &NodeSettings,
     node: &NodeAddress,
     manager: &Endpoint,
-) -> Result<NodeRoute, String> {
+) -> Result<NodeRoute, RouteError> {
     let config = settings.config.for_node(&node.hostname, &node.id);
     if let Some(text) = &config.endpoint {
-        let endpoint = Endpoint::parse(text, settings.tls.as_ref()).map_err(|e| e.to_string())?;
+        let endpoint = Endpoint::parse(text, settings.tls.as_ref())?;
         let jump = config.jump.unwrap_or(false) && is_ssh(&endpoint) && is_ssh(manager);
         return Ok(NodeRoute { endpoint, jump });
     }
@@ -68,7 +79,7 @@ pub fn node_route(
     if let Some(socket) = config.socket.as_deref().filter(|_| !text.contains('/')) {
         text += &expand_template(socket, node)?;
     }
-    let endpoint = format!("ssh://{text}").parse::<Endpoint>().map_err(|e| e.to_string())?;
+    let endpoint = format!("ssh://{text}").parse::<Endpoint>()?;
     let jump = config.jump.unwrap_or(jump_by_default) && is_ssh(manager);
     Ok(NodeRoute { endpoint, jump })
 }
@@ -90,7 +101,7 @@ fn address_placeholder(node: &NodeAddress) -> &'static str {
 
 /// Fills in the placeholders of `template`. The node supplies the values, so each must be a valid
 /// hostname or IP address.
-fn expand_template(template: &str, node: &NodeAddress) -> Result<String, String> {
+fn expand_template(template: &str, node: &NodeAddress) -> Result<String, RouteError> {
     let mut text = template.to_owned();
     let field_names = ["hostname", "address", "ID"];
     for ((field, value), name) in
@@ -100,8 +111,11 @@ fn expand_template(template: &str, node: &NodeAddress) -> Result<String, String>
             continue;
         }
         if !is_valid_host(value) {
-            let problem = if value.is_empty() { "is unknown" } else { "is not a valid host" };
-            return Err(format!("cannot build an ssh address: the node's {name} {problem}"));
+            return Err(if value.is_empty() {
+                RouteError::UnknownField(name)
+            } else {
+                RouteError::InvalidField(name)
+            });
         }
         let bare = text.replace(&format!("[{field}]"), field);
         let value = if value.contains(':') { format!("[{value}]") } else { value.clone() };
@@ -118,7 +132,7 @@ mod tests {
         NodeAddress::new("abc1", "node3", Some("10.0.0.3:2377"), "192.168.0.3")
     }
 
-    fn route(config: &str, manager: &str) -> Result<(String, bool), String> {
+    fn route(config: &str, manager: &str) -> Result<(String, bool), RouteError> {
         let tls = Some(TlsFiles::system());
         let settings = NodeSettings { config: toml::from_str(config).unwrap(), tls };
         let route = node_route(&settings, &node(), &manager.parse().unwrap())?;

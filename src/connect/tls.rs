@@ -21,6 +21,31 @@ use tokio::{
 };
 use tokio_rustls::client::TlsStream;
 
+/// A TLS configuration error. It has its own type so that it isn't mistaken for a network error.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum TlsError {
+    #[error("cannot read ca.pem: directory {0} does not exist")]
+    MissingDirectory(PathBuf),
+    #[error("{0} is missing")]
+    MissingFile(PathBuf),
+    #[error("{0} is missing and the system has no CA certificates")]
+    NoCaCertificates(PathBuf),
+    #[error("{path}: {reason}")]
+    InvalidFile { path: PathBuf, reason: String },
+    #[error("cannot use cert.pem and key.pem: {0}")]
+    InvalidClientIdentity(rustls::Error),
+    #[error("'{0}': invalid dns name")]
+    InvalidHost(String),
+    #[error("{0}")]
+    Provider(rustls::Error),
+}
+
+impl TlsError {
+    fn invalid_file(path: &Path, reason: impl ToString) -> Self {
+        Self::InvalidFile { path: path.to_owned(), reason: reason.to_string() }
+    }
+}
+
 /// The TLS settings of an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TlsFiles {
@@ -44,12 +69,12 @@ impl TlsFiles {
     /// Builds a client configuration from the certificate files.
     ///
     /// # Errors
-    /// Returns a message that names the missing or invalid file.
-    pub(super) fn load(&self) -> Result<Arc<ClientConfig>, String> {
+    /// Fails if a file is missing or invalid.
+    pub(super) fn load(&self) -> Result<Arc<ClientConfig>, TlsError> {
         let provider = Arc::new(ring::default_provider());
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
-            .map_err(|e| e.to_string())?;
+            .map_err(TlsError::Provider)?;
         let builder = if self.verify {
             builder.with_root_certificates(self.root_certificates()?)
         } else {
@@ -59,7 +84,7 @@ impl TlsFiles {
             None => builder.with_no_client_auth(),
             Some((chain, key)) => builder
                 .with_client_auth_cert(chain, key)
-                .map_err(|e| format!("cannot use cert.pem and key.pem: {e}"))?,
+                .map_err(TlsError::InvalidClientIdentity)?,
         };
         Ok(Arc::new(config))
     }
@@ -68,52 +93,46 @@ impl TlsFiles {
         self.dir.as_ref().map(|d| d.join(name)).filter(|p| p.exists())
     }
 
-    fn root_certificates(&self) -> Result<RootCertStore, String> {
+    fn root_certificates(&self) -> Result<RootCertStore, TlsError> {
         let mut roots = RootCertStore::empty();
         let Some(path) = self.file("ca.pem") else {
             if let Some(dir) = self.dir.as_deref().filter(|dir| !dir.is_dir()) {
-                return Err(format!(
-                    "cannot read ca.pem: directory {} does not exist",
-                    dir.display()
-                ));
+                return Err(TlsError::MissingDirectory(dir.to_owned()));
             }
             let system = rustls_native_certs::load_native_certs();
             roots.add_parsable_certificates(system.certs);
             if roots.is_empty() {
                 let dir = self.dir.as_deref().unwrap_or(Path::new("."));
-                return Err(format!(
-                    "{} is missing and the system has no CA certificates",
-                    dir.join("ca.pem").display()
-                ));
+                return Err(TlsError::NoCaCertificates(dir.join("ca.pem")));
             }
             return Ok(roots);
         };
         for cert in read_certificates(&path)? {
-            roots.add(cert).map_err(|e| format!("{}: {e}", path.display()))?;
+            roots.add(cert).map_err(|e| TlsError::invalid_file(&path, e))?;
         }
         Ok(roots)
     }
 
     fn client_identity(
         &self,
-    ) -> Result<Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>, String> {
+    ) -> Result<Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>, TlsError> {
         let Some(dir) = &self.dir else { return Ok(None) };
         match (self.file("cert.pem"), self.file("key.pem")) {
             (None, None) => Ok(None),
-            (Some(_), None) => Err(format!("{} is missing", dir.join("key.pem").display())),
-            (None, Some(_)) => Err(format!("{} is missing", dir.join("cert.pem").display())),
+            (Some(_), None) => Err(TlsError::MissingFile(dir.join("key.pem"))),
+            (None, Some(_)) => Err(TlsError::MissingFile(dir.join("cert.pem"))),
             (Some(cert), Some(key)) => {
                 let chain = read_certificates(&cert)?;
                 let key = PrivateKeyDer::from_pem_file(&key)
-                    .map_err(|e| format!("{}: {e}", key.display()))?;
+                    .map_err(|e| TlsError::invalid_file(&key, e))?;
                 Ok(Some((chain, key)))
             }
         }
     }
 }
 
-fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let file_error = |e: &dyn std::fmt::Display| format!("{}: {e}", path.display());
+fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let file_error = |e: &dyn std::fmt::Display| TlsError::invalid_file(path, e);
     let certs: Result<Vec<_>, _> =
         CertificateDer::pem_file_iter(path).map_err(|e| file_error(&e))?.collect();
     let certs = certs.map_err(|e| file_error(&e))?;

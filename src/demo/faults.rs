@@ -64,12 +64,21 @@ pub struct Faults {
     pub cut_events: Option<Duration>,
 }
 
+/// An invalid `--fault` value.
+#[derive(Debug, thiserror::Error)]
+pub enum FaultError {
+    #[error("unknown fault '{0}'")]
+    Unknown(String),
+    #[error("fault {fault}={value}: expected a number of milliseconds")]
+    InvalidTime { fault: String, value: String },
+}
+
 impl Faults {
     /// Parses a list of faults, each written as `NAME` or `NAME=VALUE`.
     ///
     /// # Errors
     /// Fails if a fault is unknown or its value is invalid.
-    pub fn parse(list: &[String]) -> Result<Self, String> {
+    pub fn parse(list: &[String]) -> Result<Self, FaultError> {
         let mut faults = Self { started: Some(Instant::now()), ..Self::default() };
         for text in list {
             match text.split_once('=').map_or((text.as_str(), None), |(n, v)| (n, Some(v))) {
@@ -102,7 +111,7 @@ impl Faults {
                 ("endless-logs", None) => faults.endless_logs = true,
                 ("endless", None) => faults.endless = true,
                 ("hostile", None) => faults.hostile = true,
-                _ => return Err(format!("unknown fault '{text}'")),
+                _ => return Err(FaultError::Unknown(text.clone())),
             }
         }
         Ok(faults)
@@ -125,7 +134,7 @@ impl Faults {
 }
 
 /// Parses `PART`, `PART@FROM` or `PART@FROM-UNTIL`, with times in milliseconds since startup.
-fn parse_timed_fault(fault: &str, text: &str) -> Result<(String, Range<Duration>), String> {
+fn parse_timed_fault(fault: &str, text: &str) -> Result<(String, Range<Duration>), FaultError> {
     let (segment, when) = text.split_once('@').unwrap_or((text, "0"));
     let (from, until) = match when.split_once('-') {
         Some((from, until)) => (from, parse_millis(fault, until)?),
@@ -134,8 +143,9 @@ fn parse_timed_fault(fault: &str, text: &str) -> Result<(String, Range<Duration>
     Ok((segment.to_lowercase(), parse_millis(fault, from)?..until))
 }
 
-fn parse_millis(fault: &str, ms: &str) -> Result<Duration, String> {
-    let ms =
-        ms.parse().map_err(|_| format!("fault {fault}={ms}: expected a number of milliseconds"))?;
+fn parse_millis(fault: &str, ms: &str) -> Result<Duration, FaultError> {
+    let ms = ms
+        .parse()
+        .map_err(|_| FaultError::InvalidTime { fault: fault.into(), value: ms.into() })?;
     Ok(Duration::from_millis(ms))
 }

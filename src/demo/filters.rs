@@ -5,20 +5,27 @@ use std::collections::HashMap;
 
 use serde_json::Value;
 
+/// An invalid `filters` parameter. The message starts as a real engine's does.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FilterError {
+    #[error("invalid filter: {0}")]
+    Json(serde_json::Error),
+    #[error("invalid filter: not a map")]
+    NotAMap,
+    #[error("invalid filter: {name}")]
+    InvalidValues { name: String },
+}
+
 /// The filters of a request. An object must match every filter, and any one value of each.
 #[derive(Debug, Default)]
 pub(super) struct Filters(HashMap<String, Vec<String>>);
 
 impl Filters {
     /// Parses the query parameter.
-    ///
-    /// # Errors
-    /// Returns the same message as a real engine if the filters are invalid.
-    pub fn parse(text: Option<&str>) -> Result<Self, String> {
+    pub fn parse(text: Option<&str>) -> Result<Self, FilterError> {
         let Some(text) = text.filter(|t| !t.is_empty()) else { return Ok(Self::default()) };
-        let value: Value =
-            serde_json::from_str(text).map_err(|e| format!("invalid filter: {e}"))?;
-        let map = value.as_object().ok_or("invalid filter: not a map")?;
+        let value: Value = serde_json::from_str(text).map_err(FilterError::Json)?;
+        let map = value.as_object().ok_or(FilterError::NotAMap)?;
         let mut filters = HashMap::new();
         for (name, values) in map {
             let list = match values {
@@ -26,7 +33,7 @@ impl Filters {
                     items.iter().filter_map(Value::as_str).map(str::to_owned).collect()
                 }
                 Value::Object(items) => items.keys().cloned().collect(),
-                _ => return Err(format!("invalid filter: {name}")),
+                _ => return Err(FilterError::InvalidValues { name: name.clone() }),
             };
             filters.insert(name.clone(), list);
         }

@@ -29,7 +29,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-pub use faults::Faults;
+pub use faults::{FaultError, Faults};
 use sim::Sim;
 
 /// Interval between simulation steps.
@@ -103,12 +103,27 @@ pub struct Demo {
     tasks: Vec<tokio::task::JoinHandle<()>>,
 }
 
+/// An error from starting the simulated Swarm.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error("unknown scenario '{0}'. Available scenarios: story, calm")]
+    UnknownScenario(String),
+    #[error("{0}: file exists and is not a socket")]
+    NotASocket(PathBuf),
+    #[error("{0}: socket is already in use")]
+    SocketInUse(PathBuf),
+    #[error("{path}: {error}")]
+    File { path: PathBuf, error: std::io::Error },
+    #[error("can't install a signal handler: {0}")]
+    Signal(std::io::Error),
+}
+
 impl Demo {
     /// Starts serving on `socket`.
     ///
     /// # Errors
     /// Fails if the scenario is unknown or the socket can't be bound.
-    pub fn start(socket: &Path, options: Options) -> Result<Self, String> {
+    pub fn start(socket: &Path, options: Options) -> Result<Self, StartError> {
         let mut sim = story::build(&options)?;
         // Building a large Swarm takes seconds, so reset the clock afterward.
         sim.now = i64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(sim.now);
@@ -173,24 +188,25 @@ async fn run_clock(shared: Shared) {
 }
 
 /// Binds `socket`, replacing a stale socket file. Fails if another process is listening on it.
-fn bind(socket: &Path) -> Result<tokio::net::UnixListener, String> {
+fn bind(socket: &Path) -> Result<tokio::net::UnixListener, StartError> {
+    let file_error = |error| StartError::File { path: socket.into(), error };
     if let Ok(metadata) = socket.symlink_metadata() {
         if !metadata.file_type().is_socket() {
-            return Err(format!("{}: file exists and is not a socket", socket.display()));
+            return Err(StartError::NotASocket(socket.into()));
         }
         if std::os::unix::net::UnixStream::connect(socket).is_ok() {
-            return Err(format!("{}: socket is already in use", socket.display()));
+            return Err(StartError::SocketInUse(socket.into()));
         }
-        std::fs::remove_file(socket).map_err(|e| format!("{}: {e}", socket.display()))?;
+        std::fs::remove_file(socket).map_err(file_error)?;
     }
-    tokio::net::UnixListener::bind(socket).map_err(|e| format!("{}: {e}", socket.display()))
+    tokio::net::UnixListener::bind(socket).map_err(file_error)
 }
 
 /// Serves a scenario on a private socket, for `--demo`.
 ///
 /// # Errors
 /// Fails if the scenario is unknown or the socket can't be created.
-pub async fn start(scenario: &str) -> Result<Demo, String> {
+pub async fn start(scenario: &str) -> Result<Demo, StartError> {
     let dir = create_temp_dir()?;
     let options =
         Options { scenario: scenario.to_owned(), size: None, seed: 1, faults: Faults::default() };
@@ -200,7 +216,7 @@ pub async fn start(scenario: &str) -> Result<Demo, String> {
 }
 
 /// Creates a temporary directory that only the current user can access.
-fn create_temp_dir() -> Result<PathBuf, String> {
+fn create_temp_dir() -> Result<PathBuf, StartError> {
     let mut builder = std::fs::DirBuilder::new();
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
     // Unix socket paths are limited to about 100 bytes.
@@ -214,7 +230,7 @@ fn create_temp_dir() -> Result<PathBuf, String> {
         match builder.create(&dir) {
             Ok(()) => return Ok(dir),
             Err(error) if error.kind() == ErrorKind::AlreadyExists && attempt < 99 => attempt += 1,
-            Err(error) => return Err(format!("{}: {error}", dir.display())),
+            Err(error) => return Err(StartError::File { path: dir, error }),
         }
     }
 }
@@ -224,13 +240,13 @@ fn create_temp_dir() -> Result<PathBuf, String> {
 ///
 /// # Errors
 /// Fails if the Swarm can't be started or the signal handlers can't be installed.
-pub async fn serve(socket: &Path, options: Options) -> Result<(), String> {
+pub async fn serve(socket: &Path, options: Options) -> Result<(), StartError> {
     use tokio::signal::unix::{SignalKind, signal};
     let demo = Demo::start(socket, options)?;
-    let mut term = signal(SignalKind::terminate()).map_err(|e| e.to_string())?;
-    let mut int = signal(SignalKind::interrupt()).map_err(|e| e.to_string())?;
-    let mut hup = signal(SignalKind::hangup()).map_err(|e| e.to_string())?;
-    let mut usr1 = signal(SignalKind::user_defined1()).map_err(|e| e.to_string())?;
+    let mut term = signal(SignalKind::terminate()).map_err(StartError::Signal)?;
+    let mut int = signal(SignalKind::interrupt()).map_err(StartError::Signal)?;
+    let mut hup = signal(SignalKind::hangup()).map_err(StartError::Signal)?;
+    let mut usr1 = signal(SignalKind::user_defined1()).map_err(StartError::Signal)?;
     loop {
         tokio::select! {
             _ = term.recv() => return Ok(()),
@@ -250,7 +266,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("precious");
         std::fs::write(&file, "kept").unwrap();
-        assert!(bind(&file).unwrap_err().contains("is not a socket"));
+        assert!(matches!(bind(&file), Err(StartError::NotASocket(_))));
         assert_eq!(std::fs::read_to_string(&file).unwrap(), "kept");
         // A stale socket is replaced.
         let socket = dir.path().join("e.sock");

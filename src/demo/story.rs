@@ -5,7 +5,7 @@ use base64::Engine as _;
 use serde_json::{Value, json};
 
 use super::{
-    Options,
+    Options, StartError,
     generated::generate_swarm,
     objects::ObjectKind,
     sim::{ImageBehavior, Nanos, SECOND, Sim, SimNode, SimState},
@@ -17,7 +17,7 @@ pub(super) const DAY: Nanos = 86_400 * SECOND;
 ///
 /// # Errors
 /// Fails if the scenario is unknown.
-pub(super) fn build(options: &Options) -> Result<Sim, String> {
+pub(super) fn build(options: &Options) -> Result<Sim, StartError> {
     let now = i64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(0);
     let mut sim = Sim::new(now, options.seed);
     match (options.size, options.scenario.as_str()) {
@@ -28,7 +28,7 @@ pub(super) fn build(options: &Options) -> Result<Sim, String> {
         }
         (None, "calm") => build_shop(&mut sim),
         (None, other) => {
-            return Err(format!("unknown scenario '{other}'. Available scenarios: story, calm"));
+            return Err(StartError::UnknownScenario(other.to_owned()));
         }
     }
     Ok(sim)

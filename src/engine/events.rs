@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::{
     client::Engine,
+    decode_error::DecodeError,
     error::Result,
     gate::{EngineResponse, Limits},
     lists::encode_json,
@@ -50,7 +51,7 @@ impl EventStream {
         self.reader
             .feed(&bytes)
             .map(Some)
-            .map_err(|reason| self.response.invalid_response_error(reason))
+            .map_err(|reason| self.response.invalid_response_error(reason.to_string()))
     }
 }
 
@@ -58,8 +59,8 @@ impl EventReader {
     /// Consumes `bytes` and returns the events that they complete.
     ///
     /// # Errors
-    /// Fails if an event exceeds `LINE_LIMIT`.
-    pub fn feed(&mut self, bytes: &[u8]) -> std::result::Result<Vec<EngineEvent>, String> {
+    /// Fails if an event exceeds `MAX_EVENT_BYTES`.
+    pub fn feed(&mut self, bytes: &[u8]) -> std::result::Result<Vec<EngineEvent>, DecodeError> {
         let Self(buffer) = self;
         let mut scanned = buffer.len();
         buffer.extend_from_slice(bytes);
@@ -74,10 +75,10 @@ impl EventReader {
             }
             match decode_event(line) {
                 Ok(event) => events.push(event),
-                Err(error) => tracing::warn!(error, "failed to decode an event"),
+                Err(error) => tracing::warn!(%error, "failed to decode an event"),
             }
         }
         buffer.drain(..consumed);
-        if buffer.len() > MAX_EVENT_BYTES { Err("event is too large".into()) } else { Ok(events) }
+        if buffer.len() > MAX_EVENT_BYTES { Err(DecodeError::EventTooLarge) } else { Ok(events) }
     }
 }

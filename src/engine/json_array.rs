@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::decode_error::DecodeError;
 use crate::text::truncate_message;
 
 /// Parses a JSON array of objects while buffering at most one incomplete element. A 250 MB task
@@ -76,7 +77,7 @@ impl ArrayParser {
         &mut self,
         bytes: &[u8],
         mut read: impl FnMut(&str) -> Result<usize, serde_json::Error>,
-    ) -> Result<(), String> {
+    ) -> Result<(), DecodeError> {
         let rest = self.complete_partial(bytes, &mut read)?;
         self.parse_chunk(rest, &mut read)
     }
@@ -87,7 +88,7 @@ impl ArrayParser {
         &mut self,
         bytes: &'b [u8],
         read: &mut impl ReadElement,
-    ) -> Result<&'b [u8], String> {
+    ) -> Result<&'b [u8], DecodeError> {
         if self.partial.is_empty() {
             return Ok(bytes);
         }
@@ -95,7 +96,7 @@ impl ArrayParser {
         let (head, rest) = bytes.split_at(end.unwrap_or(bytes.len()));
         self.partial.extend_from_slice(head);
         if self.partial.len() > MAX_ELEMENT_BYTES {
-            return Err("list element is too large".into());
+            return Err(DecodeError::ElementTooLarge);
         }
         if end.is_some() {
             if let Err(error) = read_object(&String::from_utf8_lossy(&self.partial), read) {
@@ -108,7 +109,11 @@ impl ArrayParser {
     }
 
     /// Parses all complete elements in `bytes` and buffers a trailing incomplete one.
-    fn parse_chunk(&mut self, bytes: &[u8], read: &mut impl ReadElement) -> Result<(), String> {
+    fn parse_chunk(
+        &mut self,
+        bytes: &[u8],
+        read: &mut impl ReadElement,
+    ) -> Result<(), DecodeError> {
         // Validate UTF-8 once for the whole chunk instead of once per string.
         let text = valid_utf8_prefix(bytes);
         let mut offset = 0;
@@ -132,10 +137,10 @@ impl ArrayParser {
                 (ParserState::Inside, b']') => self.state = ParserState::End,
                 (ParserState::Inside, b',') => {}
                 (ParserState::Start, other) => {
-                    return Err(format!("expected a JSON array, found {:?}", *other as char));
+                    return Err(DecodeError::NotAnArray(char::from(*other)));
                 }
                 (_, other) => {
-                    return Err(format!("unexpected {:?} in JSON array", *other as char));
+                    return Err(DecodeError::UnexpectedCharacter(char::from(*other)));
                 }
             }
             offset += 1;
@@ -150,7 +155,7 @@ impl ArrayParser {
         bytes: &[u8],
         text: &str,
         read: &mut impl ReadElement,
-    ) -> Result<Option<usize>, String> {
+    ) -> Result<Option<usize>, DecodeError> {
         let mut error = match read_object(text, read) {
             Ok(length) => return Ok(Some(length.max(1))),
             Err(error) => error,
@@ -158,7 +163,7 @@ impl ArrayParser {
         let mut end_finder = EndFinder::new(bytes);
         let Some(length) = end_finder.end(bytes) else {
             if bytes.len() > MAX_ELEMENT_BYTES {
-                return Err("list element is too large".into());
+                return Err(DecodeError::ElementTooLarge);
             }
             self.partial.extend_from_slice(bytes);
             self.end_finder = end_finder;
@@ -181,10 +186,10 @@ impl ArrayParser {
 
     /// Adopts the state of `other`, which parsed the input that follows, and merges its errors.
     pub fn continue_from(&mut self, other: Self) {
-        let mut gaps = std::mem::take(&mut self.decode_errors);
+        let mut errors = std::mem::take(&mut self.decode_errors);
         *self = other;
-        gaps.append(std::mem::take(&mut self.decode_errors));
-        self.decode_errors = gaps;
+        errors.append(std::mem::take(&mut self.decode_errors));
+        self.decode_errors = errors;
     }
 
     /// Creates a parser that starts between two elements of an array.
@@ -202,8 +207,8 @@ impl ArrayParser {
     ///
     /// # Errors
     /// Fails if the closing bracket has not been seen.
-    pub fn finish(&self) -> Result<(), String> {
-        if self.state == ParserState::End { Ok(()) } else { Err("the list is truncated".into()) }
+    pub fn finish(&self) -> Result<(), DecodeError> {
+        if self.state == ParserState::End { Ok(()) } else { Err(DecodeError::Truncated) }
     }
 }
 
@@ -308,7 +313,7 @@ mod tests {
         Ok(read.byte_offset())
     }
 
-    fn split(json: &str, chunk: usize) -> Result<Vec<String>, String> {
+    fn split(json: &str, chunk: usize) -> Result<Vec<String>, DecodeError> {
         let mut parser = ArrayParser::default();
         let mut out = Vec::new();
         for bytes in json.as_bytes().chunks(chunk) {
@@ -398,7 +403,10 @@ mod tests {
         );
     }
 
-    fn split_with_errors(json: &str, chunk: usize) -> Result<(Vec<String>, DecodeErrors), String> {
+    fn split_with_errors(
+        json: &str,
+        chunk: usize,
+    ) -> Result<(Vec<String>, DecodeErrors), DecodeError> {
         let mut parser = ArrayParser::default();
         let mut out = Vec::new();
         for bytes in json.as_bytes().chunks(chunk) {

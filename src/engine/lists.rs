@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::{
     client::{Engine, ResponseCost},
+    decode_error::DecodeError,
     error::{EngineError, Result},
     gate::{EngineResponse, Limits, bare_path},
     json_array::DecodeErrors,
@@ -106,7 +107,7 @@ impl Engine {
     async fn read_services(
         &self,
         path: &str,
-        decode: impl FnOnce(&[u8]) -> std::result::Result<DecodedList<Arc<Service>>, String>,
+        decode: impl FnOnce(&[u8]) -> std::result::Result<DecodedList<Arc<Service>>, DecodeError>,
     ) -> Result<(DecodedList<Arc<Service>>, ResponseCost)> {
         let started_at = Instant::now();
         let response = self.list(path, LIST_TIMEOUT, Limits::BUFFERED).await?;
@@ -141,7 +142,7 @@ impl Engine {
         &self,
         path: &str,
         query: &str,
-        decode: fn(&[u8]) -> std::result::Result<DecodedList<T>, String>,
+        decode: fn(&[u8]) -> std::result::Result<DecodedList<T>, DecodeError>,
     ) -> Result<(DecodedList<T>, ResponseCost)> {
         let started_at = Instant::now();
         let response =
@@ -258,8 +259,12 @@ impl Engine {
     }
 
     /// Builds the error for a response to `GET path` that is not valid engine output.
-    pub(super) fn invalid_response(&self, path: &str, reason: &str) -> EngineError {
-        let reason = format!("GET {path}: {}", truncate_message(reason));
+    pub(super) fn invalid_response(
+        &self,
+        path: &str,
+        reason: &(impl ToString + ?Sized),
+    ) -> EngineError {
+        let reason = format!("GET {path}: {}", truncate_message(&reason.to_string()));
         EngineError::NotDocker { endpoint: self.endpoint().to_string(), reason }
     }
 }
@@ -291,7 +296,7 @@ impl TaskList {
         if pieces.is_empty() {
             return match self.readers.finish() {
                 Ok(()) => Ok(None),
-                Err(reason) => Err(self.response.invalid_response_error(reason)),
+                Err(reason) => Err(self.response.invalid_response_error(reason.to_string())),
             };
         }
         let bytes: usize = pieces.iter().map(Bytes::len).sum();
@@ -300,7 +305,7 @@ impl TaskList {
             .readers
             .feed(pieces)
             .await
-            .map_err(|reason| self.response.invalid_response_error(reason))?;
+            .map_err(|reason| self.response.invalid_response_error(reason.to_string()))?;
         self.cost.decoding = self.readers.decode_time;
         self.cost.bytes += bytes as u64;
         self.task_count += tasks.len() as u64;

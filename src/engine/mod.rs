@@ -8,6 +8,7 @@
 
 mod attachments;
 mod client;
+mod decode_error;
 mod error;
 mod events;
 mod gate;
@@ -28,6 +29,7 @@ mod wire;
 mod writes;
 
 pub use client::{Engine, ResponseCost};
+pub use decode_error::DecodeError;
 pub use error::{EngineError, Result};
 pub use events::{EventReader, EventStream};
 pub use gate::{ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_WRITES, Traffic};

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::{json_array::DecodeErrors, wire::TaskReader};
+use super::{decode_error::DecodeError, json_array::DecodeErrors, wire::TaskReader};
 use crate::cluster::Task;
 
 /// Batches smaller than this are decoded on a single thread.
@@ -27,7 +27,7 @@ pub(super) struct ParallelTaskReader {
 
 impl ParallelTaskReader {
     /// Consumes a batch of chunks and returns the tasks that they complete, in order.
-    pub async fn feed(&mut self, mut chunks: Vec<Bytes>) -> Result<Vec<Task>, String> {
+    pub async fn feed(&mut self, mut chunks: Vec<Bytes>) -> Result<Vec<Task>, DecodeError> {
         let Some((chunk_index, offset)) = find_split_point(&chunks) else {
             return self.read(&chunks);
         };
@@ -45,7 +45,7 @@ impl ParallelTaskReader {
         chunks.push(head);
         let first_half = self.read(&chunks);
         let (second, second_half, rest, decode_time) =
-            worker.await.map_err(|error| error.to_string())?;
+            worker.await.map_err(|error| DecodeError::WorkerFailed(error.to_string()))?;
         self.second = second;
         self.decode_time += decode_time;
         let mut tasks = first_half?;
@@ -59,7 +59,7 @@ impl ParallelTaskReader {
         Ok(tasks)
     }
 
-    fn read(&mut self, chunks: &[Bytes]) -> Result<Vec<Task>, String> {
+    fn read(&mut self, chunks: &[Bytes]) -> Result<Vec<Task>, DecodeError> {
         let started_at = Instant::now();
         let tasks = read(&mut self.first, chunks);
         self.decode_time += started_at.elapsed();
@@ -77,12 +77,12 @@ impl ParallelTaskReader {
     }
 
     /// Returns an error if the list is incomplete.
-    pub fn finish(&self) -> Result<(), String> {
+    pub fn finish(&self) -> Result<(), DecodeError> {
         self.first.finish()
     }
 }
 
-fn read(reader: &mut TaskReader, chunks: &[Bytes]) -> Result<Vec<Task>, String> {
+fn read(reader: &mut TaskReader, chunks: &[Bytes]) -> Result<Vec<Task>, DecodeError> {
     let mut tasks = Vec::new();
     for chunk in chunks {
         tasks.append(&mut reader.feed(chunk)?);
@@ -130,7 +130,7 @@ mod tests {
         json: &str,
         sizes: &[usize],
         batch_size: usize,
-    ) -> Result<Vec<Task>, String> {
+    ) -> Result<Vec<Task>, DecodeError> {
         let mut reader = ParallelTaskReader::default();
         let (mut rest, mut tasks, mut chunks) = (json.as_bytes(), Vec::new(), Vec::new());
         for size in sizes.iter().cycle() {

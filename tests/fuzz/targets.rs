@@ -320,7 +320,9 @@ fn chunks(input: &[u8]) -> Vec<&[u8]> {
 }
 
 /// Decodes a task list. Returns the tasks and the number of unreadable elements.
-fn tasks<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> Result<(Vec<Task>, u64), String> {
+fn tasks<'a>(
+    pieces: impl Iterator<Item = &'a [u8]>,
+) -> Result<(Vec<Task>, u64), skep::engine::DecodeError> {
     let mut reader = TaskReader::default();
     let mut out = Vec::new();
     for chunk in pieces {

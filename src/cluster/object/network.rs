@@ -1,6 +1,8 @@
 //! Swarm networks and their subnets.
 
-use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc};
+
+use ipnet::Ipv4Net;
 
 use super::stack_of;
 use crate::cluster::{NetworkId, Timestamp};
@@ -67,11 +69,8 @@ impl Subnet {
 
 /// Returns the first and last address of an IPv4 CIDR range, or `None` for any other text.
 fn bounds(range: &str) -> Option<(u64, u64)> {
-    let (address, bits) = range.rsplit_once('/')?;
-    let size = 1_u64 << 32_u32.checked_sub(bits.parse().ok()?)?;
-    let address = u64::from(u32::from(address.parse::<Ipv4Addr>().ok()?));
-    let first = address / size * size;
-    Some((first, first + size - 1))
+    let range: Ipv4Net = range.parse().ok()?;
+    Some((range.network().to_bits().into(), range.broadcast().to_bits().into()))
 }
 
 impl Network {

@@ -2,6 +2,8 @@
 
 use unicode_width::UnicodeWidthStr;
 
+use crate::commands::output::wrap_options;
+
 const WIDTH: usize = 80;
 const INDENT: usize = 2;
 const CODE_INDENT: usize = 4;
@@ -129,17 +131,8 @@ fn column_widths(rows: &[Vec<String>]) -> Vec<usize> {
 
 /// Breaks `text` at spaces into lines of at most `width` columns.
 fn wrap(text: &str, width: usize) -> Vec<String> {
-    let mut lines: Vec<String> = Vec::new();
-    for word in text.split(' ').filter(|word| !word.is_empty()) {
-        match lines.last_mut() {
-            Some(line) if line.width() + 1 + word.width() <= width => {
-                line.push(' ');
-                line.push_str(word);
-            }
-            _ => lines.push(word.to_owned()),
-        }
-    }
-    lines
+    let lines = textwrap::wrap(text.trim(), wrap_options(width));
+    lines.into_iter().filter(|line| !line.is_empty()).map(Into::into).collect()
 }
 
 #[cfg(test)]

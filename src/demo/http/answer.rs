@@ -64,24 +64,12 @@ impl Query {
 
     /// Parses the `filters` parameter.
     pub fn filters(&self) -> Result<Filters, ApiError> {
-        Filters::parse(self.get("filters")).map_err(|e| api_error(400, e))
+        Filters::parse(self.get("filters")).map_err(|e| api_error(400, e.to_string()))
     }
 }
 
 fn percent_decode(text: &str) -> String {
-    let mut out = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(b) = bytes.next() {
-        match b {
-            b'+' => out.push(b' '),
-            b'%' => {
-                let hex: String = bytes.by_ref().take(2).map(char::from).collect();
-                out.push(u8::from_str_radix(&hex, 16).unwrap_or(b'?'));
-            }
-            b => out.push(b),
-        }
-    }
-    String::from_utf8_lossy(&out).into_owned()
+    percent_encoding::percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned()
 }
 
 pub(in crate::demo) fn build_response(status: StatusCode, body: impl Into<Body>) -> Response {

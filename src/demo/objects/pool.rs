@@ -2,6 +2,8 @@
 
 use std::{net::Ipv4Addr, sync::Arc};
 
+use ipnet::Ipv4Net;
+
 /// The allocatable addresses of a network.
 pub(in crate::demo) struct Pool {
     /// The network's JSON as it appears in task attachments.
@@ -11,7 +13,7 @@ pub(in crate::demo) struct Pool {
     /// Number of addresses that have been allocated at least once.
     used: u32,
     pub free: Vec<u32>,
-    prefix_len: u32,
+    prefix_len: u8,
 }
 
 /// An address allocated to a task.
@@ -30,13 +32,13 @@ impl Pool {
     /// Creates a pool for a subnet such as `10.0.1.0/24`, reserving the first address for the
     /// gateway.
     pub fn new(subnet: &str, network: Arc<str>) -> Option<Self> {
-        let (base, prefix_len) = subnet.split_once('/')?;
-        let (base, prefix_len) = (base.parse::<Ipv4Addr>().ok()?, prefix_len.parse::<u32>().ok()?);
-        let size =
-            (1_u32 << 32_u32.checked_sub(prefix_len).filter(|free| *free < 32)?).checked_sub(3)?;
+        let subnet: Ipv4Net = subnet.parse().ok()?;
+        let prefix_len = subnet.prefix_len();
+        // The network, gateway and broadcast addresses can't be allocated.
+        let size = subnet.hostmask().to_bits().checked_sub(2)?;
         Some(Self {
             network,
-            first: u32::from(base).checked_add(2)?,
+            first: subnet.addr().to_bits().checked_add(2)?,
             size,
             used: 0,
             free: Vec::new(),

@@ -25,9 +25,9 @@ pub(super) fn command(root: &str) -> String {
     command
 }
 
-/// Collects the local host's metrics in the format that [`command`] prints. Fails if the engine
-/// behind `socket` runs on another host.
-pub(super) async fn collect_local(socket: &Path, info: &NodeInfo) -> Result<String, String> {
+/// Collects the local host's metrics in the format that [`command`] prints. Returns `None` if the
+/// engine behind `socket` runs on another host.
+pub(super) async fn collect_local(socket: &Path, info: &NodeInfo) -> Option<String> {
     let read_kernel_value =
         |name: &str| std::fs::read_to_string(format!("/proc/sys/kernel/{name}"));
     let is_same = |name: &str, expected: &str| {
@@ -37,7 +37,7 @@ pub(super) async fn collect_local(socket: &Path, info: &NodeInfo) -> Result<Stri
     let is_local = is_same("osrelease", kernel)
         && (is_same("hostname", &info.hostname) || is_engine(socket).await);
     if !is_local {
-        return Err("the engine behind this socket runs on another host".into());
+        return None;
     }
     let mut output = String::new();
     for file in PROC_FILES {
@@ -50,7 +50,7 @@ pub(super) async fn collect_local(socket: &Path, info: &NodeInfo) -> Result<Stri
         let (total, free) = (blocks(stats.f_blocks), blocks(stats.f_bavail));
         let _ = writeln!(output, "@df\n- {total} - {free} 0% /");
     }
-    Ok(output)
+    Some(output)
 }
 
 /// Returns true if the process listening on `socket` is dockerd, or systemd for socket activation.

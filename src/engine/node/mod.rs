@@ -110,7 +110,9 @@ impl Engine {
             return machine;
         }
         let result = match self.endpoint() {
-            Endpoint::Unix(path) => host_metrics::collect_local(path, info).await,
+            Endpoint::Unix(path) => host_metrics::collect_local(path, info)
+                .await
+                .ok_or_else(|| "the engine behind this socket runs on another host".into()),
             _ => match self.connector().run(&host_metrics::command(&info.root)).await {
                 Some(result) => result.map_err(|e| e.to_string()),
                 None => Err("host metrics are not available over TCP".into()),

@@ -13,6 +13,7 @@ use crate::{
         Container, ContainerHealth, ContainerId, ContainerPort, ContainerState, NodeId, TaskId,
         Timestamp,
     },
+    engine::DecodeError,
     text::truncate_middle,
 };
 
@@ -130,7 +131,7 @@ fn health(status: &str) -> ContainerHealth {
 ///
 /// # Errors
 /// Fails if the response is not a JSON array.
-pub fn decode_containers(json: &[u8]) -> Result<DecodedList<Container>, String> {
+pub fn decode_containers(json: &[u8]) -> Result<DecodedList<Container>, DecodeError> {
     let read = |text: &str| {
         let (container, length) = parse_leading_value::<WireContainerSummary<'_>>(text)?;
         check_id(&container.id)?;

@@ -141,8 +141,8 @@ struct WireActor<'a> {
 }
 
 /// Decodes one event from the event stream.
-pub(in crate::engine) fn decode_event(json: &[u8]) -> Result<EngineEvent, String> {
-    let wire: WireEvent<'_> = serde_json::from_slice(json).map_err(|e| e.to_string())?;
+pub(in crate::engine) fn decode_event(json: &[u8]) -> serde_json::Result<EngineEvent> {
+    let wire: WireEvent<'_> = serde_json::from_slice(json)?;
     let at = match wire.time_nano {
         0 => Timestamp::from_secs(wire.time),
         nanos => Timestamp::from_nanos(nanos),

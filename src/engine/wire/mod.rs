@@ -28,6 +28,7 @@ pub use task::TaskReader;
 
 use self::template::WireTemplate;
 use super::{
+    decode_error::DecodeError,
     gate::too_many_values,
     json_array::{ArrayParser, DecodeErrors},
 };
@@ -296,7 +297,7 @@ fn list<T>(
     json: &[u8],
     mut decode: impl FnMut(&str) -> Result<(T, usize), serde_json::Error>,
     mut extract_name: impl FnMut(&str) -> Option<Arc<str>>,
-) -> Result<DecodedList<T>, String> {
+) -> Result<DecodedList<T>, DecodeError> {
     let mut parser = ArrayParser::default();
     let (mut items, mut names) = (Vec::new(), Vec::new());
     let mut is_too_long = false;
@@ -311,7 +312,7 @@ fn list<T>(
     })?;
     parser.finish()?;
     if is_too_long {
-        return Err(format!("a list has more than {MAX_LIST_LEN} elements"));
+        return Err(DecodeError::TooManyElements { max: MAX_LIST_LEN });
     }
     names.truncate(MAX_REPORTED_NAMES);
     Ok(DecodedList { items, gaps: DecodeErrors { names, ..parser.decode_errors().clone() } })

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     cluster::{Availability, Manager, Node, NodeId, NodeState, Reachability, Role},
+    engine::DecodeError,
     text::truncate_message,
 };
 
@@ -151,7 +152,7 @@ fn fingerprint(pem: &str) -> u64 {
 }
 
 /// Decodes a list of nodes.
-pub fn decode_nodes(json: &[u8]) -> Result<DecodedList<Node>, String> {
+pub fn decode_nodes(json: &[u8]) -> Result<DecodedList<Node>, DecodeError> {
     let read = |text: &str| {
         let (node, length) = parse_leading_value::<WireNode<'_>>(text)?;
         check_id(&node.id)?;

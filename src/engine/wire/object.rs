@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     cluster::{Config, ConfigId, Network, NetworkId, Secret, SecretId, Subnet},
+    engine::DecodeError,
     text::truncate_message,
 };
 
@@ -151,7 +152,7 @@ fn check_id_and_name(id: &str, name: &str) -> Result<(), serde_json::Error> {
 ///
 /// # Errors
 /// Fails if the response is not a JSON array.
-pub fn decode_networks(json: &[u8]) -> Result<DecodedList<Network>, String> {
+pub fn decode_networks(json: &[u8]) -> Result<DecodedList<Network>, DecodeError> {
     let read = |text: &str| {
         let (network, length) = parse_leading_value::<WireNetwork<'_>>(text)?;
         check_id_and_name(&network.id, &network.name)?;
@@ -167,7 +168,7 @@ pub fn decode_networks(json: &[u8]) -> Result<DecodedList<Network>, String> {
 ///
 /// # Errors
 /// Fails if the response is not a JSON array.
-pub fn decode_secrets(json: &[u8]) -> Result<DecodedList<Secret>, String> {
+pub fn decode_secrets(json: &[u8]) -> Result<DecodedList<Secret>, DecodeError> {
     let read = |text: &str| {
         let (wire, length) = parse_leading_value::<WireObject<'_>>(text)?;
         check_id_and_name(&wire.id, &wire.spec.name)?;
@@ -189,7 +190,7 @@ pub fn decode_secrets(json: &[u8]) -> Result<DecodedList<Secret>, String> {
 ///
 /// # Errors
 /// Fails if the response is not a JSON array.
-pub fn decode_configs(json: &[u8]) -> Result<DecodedList<Config>, String> {
+pub fn decode_configs(json: &[u8]) -> Result<DecodedList<Config>, DecodeError> {
     let read = |text: &str| {
         let (wire, length) = parse_leading_value::<WireObject<'_>>(text)?;
         check_id_and_name(&wire.id, &wire.spec.name)?;

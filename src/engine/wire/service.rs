@@ -20,6 +20,7 @@ use crate::{
         EndpointMode, EngineTaskCounts, FailureAction, Mode, NetworkId, Port, PublishMode,
         STACK_LABEL, Service, ServiceId, UpdateConfig, UpdateState, UpdateStatus,
     },
+    engine::DecodeError,
     text::truncate_message,
 };
 
@@ -320,14 +321,14 @@ impl ServiceReader {
     ///
     /// # Errors
     /// Fails if the response is not a JSON array.
-    pub fn read(&mut self, json: &[u8]) -> Result<DecodedList<Arc<Service>>, String> {
+    pub fn read(&mut self, json: &[u8]) -> Result<DecodedList<Arc<Service>>, DecodeError> {
         let services = self.decode(json)?;
         // Cache unreadable services too, to preserve their counts. They are always decoded again.
         self.cached = services.iter().map(|s| (s.id.clone(), Arc::clone(s))).collect();
         Ok(services)
     }
 
-    fn decode(&self, json: &[u8]) -> Result<DecodedList<Arc<Service>>, String> {
+    fn decode(&self, json: &[u8]) -> Result<DecodedList<Arc<Service>>, DecodeError> {
         let mut unreadable = Vec::new();
         let read = |text: &str| {
             let (head, length) = parse_leading_value::<WireServiceHeader<'_>>(text)?;
@@ -378,7 +379,7 @@ impl ServiceReader {
     ///
     /// # Errors
     /// See [`ServiceReader::read`].
-    pub fn read_partial(&mut self, json: &[u8]) -> Result<DecodedList<Arc<Service>>, String> {
+    pub fn read_partial(&mut self, json: &[u8]) -> Result<DecodedList<Arc<Service>>, DecodeError> {
         let changed = self.decode(json)?;
         self.cached.extend(changed.iter().map(|s| (s.id.clone(), Arc::clone(s))));
         Ok(DecodedList { items: self.all(), ..changed })
@@ -408,8 +409,6 @@ struct WireServiceHeader<'a> {
 }
 
 /// Decodes a single service.
-pub fn decode_service(json: &[u8]) -> Result<Service, String> {
-    serde_json::from_slice::<WireService<'_>>(json)
-        .and_then(Service::try_from)
-        .map_err(|e| e.to_string())
+pub fn decode_service(json: &[u8]) -> serde_json::Result<Service> {
+    serde_json::from_slice::<WireService<'_>>(json).and_then(Service::try_from)
 }

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     cluster::{Attachment, NodeId, ServiceId, Task, TaskId, TaskSpec, TaskState},
+    engine::DecodeError,
     engine::json_array::{ArrayParser, DecodeErrors},
     text::truncate_message,
 };
@@ -175,7 +176,7 @@ impl TaskReader {
     ///
     /// # Errors
     /// Fails if the response is not a JSON array.
-    pub fn feed(&mut self, bytes: &[u8]) -> Result<Vec<Task>, String> {
+    pub fn feed(&mut self, bytes: &[u8]) -> Result<Vec<Task>, DecodeError> {
         let mut tasks = Vec::new();
         let Self { parser, interner } = self;
         let mut attached = Vec::new();
@@ -223,7 +224,7 @@ impl TaskReader {
     ///
     /// # Errors
     /// Fails if the list is incomplete.
-    pub fn finish(&self) -> Result<(), String> {
+    pub fn finish(&self) -> Result<(), DecodeError> {
         self.parser.finish()
     }
 }

@@ -58,7 +58,7 @@ pub(super) async fn log_in(
     let raft_addr = details.manager.as_ref().map(|m| &*m.addr);
     let address = NodeAddress::new(node.as_str(), &details.hostname, raft_addr, &details.addr);
     let route = node_route(&settings, &address, manager.endpoint());
-    let route = route.map_err(|reason| NodeAccessError::new(reason, hint(&settings)))?;
+    let route = route.map_err(|error| NodeAccessError::new(error.to_string(), hint(&settings)))?;
     let _turn = LOGIN_PERMITS.acquire().await;
     let connector = connect(&route, manager.connector(), prompts).await;
     let connector = connector.map_err(|error| login_error(&settings, &route, &details, &error))?;
