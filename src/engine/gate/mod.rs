@@ -2,7 +2,7 @@
 //! version, and limits the size and duration of each response.
 //!
 //! The HTTP client is private to this module, so nothing can bypass the gate. bollard's requests go
-//! through it too (see `lookups.rs`).
+//! through it too (see `typed.rs`).
 
 mod allow_list;
 mod values;
@@ -159,7 +159,7 @@ pub(super) struct Gate {
     connector: Connector,
     access: Access,
     api: Arc<str>,
-    /// The overall deadline for requests, set by commands that must finish in bounded time.
+    /// The overall deadline for reads, set by commands that must finish in bounded time.
     deadline_at: Option<Instant>,
     counters: Arc<Counters>,
 }
@@ -206,7 +206,10 @@ impl Gate {
         &self.api
     }
 
-    /// Sets an overall deadline for subsequent requests, `timeout` from now.
+    /// Sets an overall deadline for subsequent reads, `timeout` from now.
+    ///
+    /// Writes, shell requests and relayed requests always get their caller's full timeout. They may
+    /// follow a prompt or wait for a registry, and cutting a write short leaves its outcome unknown.
     pub fn set_overall_timeout(&mut self, timeout: Duration) {
         self.deadline_at = Instant::now().checked_add(timeout);
     }
@@ -322,6 +325,18 @@ impl Gate {
         })
     }
 
+    /// Shortens the timeouts of a read-only gate to fit its overall deadline.
+    fn apply_deadline(&self, header_timeout: Duration, limits: Limits) -> (Duration, Limits) {
+        let Some(deadline_at) = self.deadline_at.filter(|_| self.access == Access::ReadOnly) else {
+            return (header_timeout, limits);
+        };
+        clamp_to_remaining(
+            deadline_at.saturating_duration_since(Instant::now()),
+            header_timeout,
+            limits,
+        )
+    }
+
     async fn send_checked(
         &self,
         method: Method,
@@ -330,14 +345,7 @@ impl Gate {
         header_timeout: Duration,
         limits: Limits,
     ) -> Result<EngineResponse> {
-        let (header_timeout, limits) = match self.deadline_at {
-            Some(deadline_at) => clamp_to_remaining(
-                deadline_at.saturating_duration_since(Instant::now()),
-                header_timeout,
-                limits,
-            ),
-            None => (header_timeout, limits),
-        };
+        let (header_timeout, limits) = self.apply_deadline(header_timeout, limits);
         let (response, request_label) =
             self.send_unchecked(method, path, body, header_timeout, IsUpgrade::No, None).await?;
         self.wrap_response(response, request_label, limits).error_for_status().await
@@ -543,5 +551,23 @@ impl EngineResponse {
             request: self.request_label.clone(),
             excess,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn expired_deadline_shortens_reads_but_not_writes_or_shell_requests() {
+        let connector = Connector::new(Endpoint::Unix("/nonexistent/docker.sock".into()));
+        let mut gate = Gate::new(connector, "1.41");
+        gate.set_overall_timeout(Duration::ZERO);
+        let timeout_secs = |access| {
+            let gate = Gate { access, ..gate.clone() };
+            gate.apply_deadline(Duration::from_secs(30), Limits::BUFFERED).0.as_secs()
+        };
+        let accesses = [Access::ReadOnly, Access::ReadWrite, Access::Shell];
+        assert_eq!(accesses.map(timeout_secs), [1, 30, 30]);
     }
 }
