@@ -24,5 +24,5 @@ pub use selection::{ClusterSelection, ClusterTarget, UnopenedCluster, choose, un
 pub use socket_dir::{create_private_dir, private_dirs};
 pub use ssh::{SshError, SshPrompts};
 pub use ssh_holder::run_ssh_holder;
-pub use tls::{TlsError, TlsFiles, describe_error as tls_trouble};
+pub use tls::{TlsError, TlsFiles, describe_error as describe_tls_error};
 pub use transport::Transport;

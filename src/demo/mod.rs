@@ -18,7 +18,6 @@ mod sim;
 mod story;
 mod streams;
 mod system_info;
-mod update;
 mod updater;
 
 use std::{

@@ -12,7 +12,7 @@ use tokio::sync::broadcast;
 
 use super::{
     objects::pool::{Address, Pool},
-    update::Update,
+    updater::Update,
 };
 
 /// Nanoseconds since the Unix epoch.

@@ -14,7 +14,10 @@ use super::{
     Shared,
     containers::logs,
     hostile,
-    http::answer::{ApiResult, Query, build_response},
+    http::{
+        query::Query,
+        response::{ApiResult, build_response},
+    },
     sim::Nanos,
 };
 

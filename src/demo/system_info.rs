@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{
     Faults, Shared,
-    http::answer::{API_VERSION, NO_LEADER},
+    http::response::{API_VERSION, NO_LEADER},
     render,
     sim::Sim,
 };

@@ -1,7 +1,7 @@
 //! Converts the failure of a request that got no response into an [`EngineError`].
 
 use super::error::EngineError;
-use crate::connect::{Connector, SshError, TlsError, tls_trouble};
+use crate::connect::{Connector, SshError, TlsError, describe_tls_error};
 
 /// Describes why a connection was lost.
 pub(super) fn describe_disconnect(error: &std::io::Error) -> String {
@@ -26,7 +26,7 @@ pub(super) fn transport_error(
     while let Some(e) = source {
         if let Some(found) = e.downcast_ref::<std::io::Error>() {
             io = Some(found);
-            tls = tls_trouble(found).or(tls);
+            tls = describe_tls_error(found).or(tls);
             let inner = found.get_ref();
             if let Some(inner) = inner.and_then(|e| e.downcast_ref::<TlsError>()) {
                 tls = Some(inner.to_string());

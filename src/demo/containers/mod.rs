@@ -5,7 +5,7 @@ pub(super) mod logs;
 use serde_json::{Value, json};
 
 use super::{
-    http::answer::{ApiResult, api_error, ok},
+    http::response::{ApiResult, api_error, ok},
     render,
     sim::{Nanos, SECOND, Sim, SimTask},
     story::DAY,

@@ -1,6 +1,7 @@
 //! Serves the Docker Engine HTTP API from the simulation.
 
-pub(super) mod answer;
+pub(super) mod query;
+pub(super) mod response;
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use axum::{
 };
 use serde_json::{Value, json};
 
-use answer::{ApiError, ApiResult, NO_LEADER, Query, api_error, build_response, ok};
+use query::Query;
+use response::{ApiError, ApiResult, NO_LEADER, api_error, build_response, ok};
 
 use super::{
     Shared, containers,

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{ObjectKind, id_of, is_predefined, labels_of, name_of, text};
 use crate::demo::{
     filters::Filters,
-    http::answer::{ApiError, ApiResult, api_error, build_response, ok},
+    http::response::{ApiError, ApiResult, api_error, build_response, ok},
     render,
     sim::Sim,
 };

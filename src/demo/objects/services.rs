@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::ObjectKind;
 use crate::demo::{
-    http::answer::{ApiError, ApiResult, api_error, build_response},
+    http::response::{ApiError, ApiResult, api_error, build_response},
     orchestrator::template_text,
     sim::{Nanos, Sim, SimService},
 };

@@ -430,18 +430,18 @@ mod tests {
         for version in 3..200 {
             fixture.add(seen(version, &text("web:2", version), None));
         }
-        let told = fixture.summaries();
+        let summaries = fixture.summaries();
         assert_eq!(
-            (told.len(), &told[..2]),
+            (summaries.len(), &summaries[..2]),
             (MAX_VERSIONS, &["web:1 1".into(), "web:2 2 ann".into()][..])
         );
-        assert_eq!(told[MAX_VERSIONS - 1], "web:2 199");
+        assert_eq!(summaries[MAX_VERSIONS - 1], "web:2 199");
         for version in 200..300 {
             fixture.add(seen(version, &text(&format!("web:{version}"), 2), None));
         }
-        let told = fixture.summaries();
+        let summaries = fixture.summaries();
         assert_eq!(
-            (told.len(), &*told[0]),
+            (summaries.len(), &*summaries[0]),
             (MAX_VERSIONS, "web:2 2 ann"),
             "the last deploy is retained"
         );
