@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, Result};
 use clap::{Parser, error::ErrorKind};
 use rustix::fs::{OFlags, fcntl_getfl};
-use tracing_appender::non_blocking::{NonBlocking, WorkerGuard};
+use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{
     filter::{LevelFilter, Targets},
     prelude::*,
@@ -160,7 +160,9 @@ fn panic_line(info: &str, log: Option<&Path>) -> String {
 pub(super) fn log_to_file(level: &str) -> Option<WorkerGuard> {
     let dir = state_dir();
     DISK.run(|| ensure_private_dir(&state_dir()), drop).ok()?;
-    let (writer, guard) = tracing_appender::non_blocking(LogFile::new(dir, now));
+    let (writer, guard) = NonBlockingBuilder::default()
+        .buffered_lines_limit(MAX_QUEUED_EVENTS)
+        .finish(LogFile::new(dir, now));
     tracing_subscriber::registry()
         .with(Targets::new().with_target("skep", level.parse::<LevelFilter>().ok()?))
         .with(
@@ -170,6 +172,10 @@ pub(super) fn log_to_file(level: &str) -> Option<WorkerGuard> {
         .ok()?;
     Some(guard)
 }
+
+/// The maximum number of log events that wait to be written. The queue is allocated up front, and
+/// its default size takes 4 MiB.
+const MAX_QUEUED_EVENTS: usize = 4096;
 
 /// The maximum size of a log event in bytes. Events may quote untrusted engine responses.
 const MAX_EVENT_BYTES: usize = 4 << 10;

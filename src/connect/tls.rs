@@ -71,6 +71,7 @@ impl TlsFiles {
     /// # Errors
     /// Fails if a file is missing or invalid.
     pub(super) fn load(&self) -> Result<Arc<ClientConfig>, TlsError> {
+        #[allow(deprecated, reason = "aws-lc needs a C toolchain and complicates static builds")]
         let provider = Arc::new(ring::default_provider());
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
