@@ -23,7 +23,7 @@ fn tasks(json: &str) -> Vec<skep::cluster::Task> {
     out
 }
 
-fn decode_services(json: &[u8]) -> Result<Vec<Arc<Service>>, String> {
+fn decode_services(json: &[u8]) -> Result<Vec<Arc<Service>>, skep::engine::DecodeError> {
     ServiceReader::default().read(json).map(|services| services.items)
 }
 
