@@ -38,10 +38,10 @@ pub(super) async fn run(
     cluster: ClusterTarget,
     files: &StackFiles,
     options: &DeployArgs,
-    canary_watch: Option<Duration>,
+    canary_duration: Option<Duration>,
     history: History,
 ) -> Result<u8> {
-    let wait = wait_options(options, canary_watch).exit_code(USAGE)?;
+    let wait = wait_options(options, canary_duration).exit_code(USAGE)?;
     let flags = DeployFlags {
         yes: options.yes,
         rollback_on_failure: options.rollback_on_failure,
@@ -51,7 +51,7 @@ pub(super) async fn run(
     let versions = history.versions.clone();
     let mut deployer = Deployer::new(&cluster, DeployKind::Deploy, flags, (wait, history))?;
     deployer.files = request.deployed_files(files.canary);
-    let make_plan = async || plan(&cluster, &request, canary_watch, &versions).await;
+    let make_plan = async || plan(&cluster, &request, canary_duration, &versions).await;
     let result = deployer.apply(make_plan).await;
     let has_failed = matches!(result, Ok(DeployOutcome::Failed) | Err(_));
     if matches!(result, Ok(DeployOutcome::Converged)) && !deployer.original_policies.is_empty() {
@@ -66,11 +66,11 @@ pub(super) async fn run(
     rollback::offer_rollback(deployer, &files.name).await
 }
 
-fn wait_options(options: &DeployArgs, canary_watch: Option<Duration>) -> Result<WaitOptions> {
+fn wait_options(options: &DeployArgs, canary_duration: Option<Duration>) -> Result<WaitOptions> {
     // clap's own conflicts would also reject `--detach=false`.
     let needs_waiting = [
         ("--rollback-on-failure", options.rollback_on_failure),
-        ("--canary", canary_watch.is_some()),
+        ("--canary", canary_duration.is_some()),
     ];
     if let Some((flag, _)) = needs_waiting.iter().find(|(_, is_set)| *is_set && options.detach) {
         bail!("--detach can't be used with {flag}, which has to wait for the result");
@@ -80,7 +80,7 @@ fn wait_options(options: &DeployArgs, canary_watch: Option<Duration>) -> Result<
     })?;
     Ok(WaitOptions {
         timeout,
-        per_task: canary_watch.unwrap_or_default(),
+        per_task: canary_duration.unwrap_or_default(),
         detach: options.detach,
         quiet: options.quiet,
     })

@@ -45,12 +45,12 @@ use crate::{
 pub(super) const EXIT_CHANGES: u8 = 2;
 
 /// Runs a subcommand and returns its exit code. With `--canary`, each new task is monitored for
-/// `canary_watch`.
+/// `canary_duration`.
 pub(super) async fn run(
     choice: ClusterSelection,
     command: &StackCommand,
     history: History,
-    canary_watch: Duration,
+    canary_duration: Duration,
 ) -> Result<u8> {
     print_notices(&choice.notices);
     let cluster = single_cluster(choice.clusters, "stack")?;
@@ -59,7 +59,7 @@ pub(super) async fn run(
             let mut signals = ExitSignals::new()?;
             let plan_future = async {
                 let request = request(files).await?;
-                plan(&cluster, &request, files.canary.then_some(canary_watch), &history.versions)
+                plan(&cluster, &request, files.canary.then_some(canary_duration), &history.versions)
                     .await
             };
             let plan = tokio::select! {
@@ -79,7 +79,7 @@ pub(super) async fn run(
             })
         }
         StackCommand::Deploy { files, options } => {
-            deploy::run(cluster, files, options, files.canary.then_some(canary_watch), history)
+            deploy::run(cluster, files, options, files.canary.then_some(canary_duration), history)
                 .await
         }
         StackCommand::Drift { name, json } => {
@@ -116,7 +116,7 @@ pub(super) async fn run(
 async fn plan(
     cluster: &ClusterTarget,
     request: &StackRequest,
-    canary_watch: Option<Duration>,
+    canary_duration: Option<Duration>,
     versions: &SpecHistory,
 ) -> Result<StackPlan> {
     let record_and_list_images =
@@ -137,7 +137,7 @@ async fn plan(
         node: (&*probe.info.manager_id).into(),
         references: images.into_iter().flat_map(|image| image.references).collect(),
     }));
-    recording.watch = canary_watch;
+    recording.watch = canary_duration;
     Ok(StackPlan::new(ClusterNo(0), &recording, &store))
 }
 

@@ -7,21 +7,21 @@ use std::{
 
 use anyhow::{Error, Result, bail};
 
-use super::{deploy::Deployer, runner::DeployOutcome};
+use super::{deploy::Deployer, plan_without_files, runner::DeployOutcome};
 use crate::{
     action::{
         execute::find,
         follow::{Phase, PlanTracker},
-        plan::{ReadBack, Recording, StackPlan, WrittenObjects},
+        plan::{ReadBack, StackPlan, WrittenObjects},
     },
     commands::{
         error::FAILED,
         output::{print_error, print_notices},
-        read_swarms::{first_manager, load_cluster},
+        read_swarms::first_manager,
     },
     connect::ClusterTarget,
     engine::Engine,
-    grant::ClusterNo,
+    session::StackRequest,
     text::{clean, shell_quote},
 };
 
@@ -103,33 +103,16 @@ fn rollback_heading(is_all_new: bool, healthy: &[&str], stack: &str) -> Result<S
 
 /// Plans the rollback of the objects in `written`, retrying on errors for up to [`PLAN_TIMEOUT`].
 async fn plan(cluster: &ClusterTarget, stack: &str, written: &WrittenObjects) -> Result<StackPlan> {
+    let request = StackRequest::Undo(stack.into(), written.clone());
     let started_at = Instant::now();
     loop {
-        match try_plan(cluster, stack, written).await {
+        match plan_without_files(cluster, &request).await {
             Err(_) if started_at.elapsed() < PLAN_TIMEOUT => {
                 tokio::time::sleep(RETRY_INTERVAL).await
             }
             result => return result,
         }
     }
-}
-
-async fn try_plan(
-    cluster: &ClusterTarget,
-    stack: &str,
-    written: &WrittenObjects,
-) -> Result<StackPlan> {
-    let (loaded, objects) =
-        load_cluster(cluster, async |engine| read_objects(engine, written).await)
-            .await
-            .map_err(Error::msg)?;
-    if let Some(ReadBack::Unreadable(reason)) =
-        objects.iter().find(|object| matches!(object, ReadBack::Unreadable(_)))
-    {
-        bail!("{reason}");
-    }
-    let recording = Recording::rollback(stack, written, &objects);
-    Ok(StackPlan::new(ClusterNo(0), &recording, &loaded.store))
 }
 
 /// Returns a description of each object that the rollback did not restore.
