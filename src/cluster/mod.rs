@@ -17,7 +17,7 @@ mod quorum;
 mod relations;
 mod scheduling;
 mod secret_detection;
-mod spec;
+pub mod spec;
 mod store;
 mod time;
 mod unavailable;
@@ -64,7 +64,7 @@ pub use spec::{
     AUTO_ROLLBACK_ACTION, CurrentSpec, FieldDiff, ROLLBACK_ACTION, SpecStart, SpecVersion,
     TemplateParts, align_notation, changes, detect_identical_deploy, differences,
     endpoint_fingerprint, field_label, normalize_spec, same_field, same_spec, template_fingerprint,
-    with_unit, without_scale,
+    without_scale,
 };
 pub use store::{
     DataKind, DirtySet, ServiceProgress, StackProgress, Store, SwarmHealth, Tally, TaskRef,

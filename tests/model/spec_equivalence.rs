@@ -1,7 +1,7 @@
 //! Tests spec equivalence by comparing fields as they were sent with how engines stored them.
 
 use serde_json::{Map, Value, json};
-use skep::cluster::{align_notation, changes, same_spec};
+use skep::cluster::{align_notation, changes, normalize_spec, same_spec};
 
 /// Default values, which engines store when they are sent and assume when they are omitted.
 const DEFAULTS: [(&str, &str); 14] = [
@@ -130,4 +130,30 @@ fn specs_differ_exactly_when_the_engine_would_store_them_differently() {
         }
     }
     assert!(mismatches.is_empty(), "{} mismatches\n{}", mismatches.len(), mismatches.join("\n"));
+}
+
+/// The spec history stores hashes of normalized specs, so the order of each list must not change.
+#[test]
+fn normalized_lists_keep_their_released_order() {
+    let config = |file: Value| json!({ "ConfigName": "c", "File": file });
+    let port = |target: u64, protocol: &str| json!({ "TargetPort": target, "Protocol": protocol });
+    let spec = json!({
+        "TaskTemplate": { "ContainerSpec": {
+            "Env": ["A1=x", "A=2", "A=1"],
+            "Mounts": [{ "Target": "/a" }, { "Target": "/a-b" }],
+            "Configs": [config(json!({ "Name": "/c" })), config(Value::Null)],
+            "Ulimits": [{ "Name": "b" }, { "Name": "a" }],
+        } },
+        "EndpointSpec": { "Ports": [port(9, "udp"), port(9, ""), port(80, "tcp")] },
+    });
+    let expected = json!({
+        "TaskTemplate": { "ContainerSpec": {
+            "Env": ["A=2", "A=1", "A1=x"],
+            "Mounts": [{ "Target": "/a-b" }, { "Target": "/a" }],
+            "Configs": [{ "ConfigName": "c" }, config(json!({ "Name": "/c" }))],
+            "Ulimits": [{ "Name": "b" }, { "Name": "a" }],
+        } },
+        "EndpointSpec": { "Ports": [{ "TargetPort": 80 }, { "TargetPort": 9 }, port(9, "udp")] },
+    });
+    assert_eq!(normalize_spec(&spec), expected);
 }

@@ -1,6 +1,7 @@
 //! Tests for stack plans: blockers, the order of port handovers, and descriptions of new services.
 
 use serde_json::{Value, json};
+use skep::cluster::spec::{Quantity, Unit};
 use skep::{
     action::plan::{
         Blocker, ForeignNetwork, Recording, Rejection, StackAction, StackObject, StackPlan,
@@ -41,7 +42,8 @@ fn specs_the_engine_would_reject_block_the_deploy() {
         (StackObject::Service, StackObject::Secret, StackObject::Config);
     let name = |punctuation| Rejection::InvalidName { punctuation };
     let too_long = || Rejection::NameTooLong { length: 64, max: 63 };
-    let minimum = |field, requirement| Rejection::OutOfRange { field, requirement };
+    let minimum =
+        |field, amount, unit| Rejection::OutOfRange { field, min: Quantity { amount, unit } };
     let cases = [
         (service_, service(&|body| body["Name"] = "s9;x".into()), name("-_")),
         (service_, service(&|body| body["Name"] = "shop_a.b".into()), name("-_")),
@@ -58,12 +60,12 @@ fn specs_the_engine_would_reject_block_the_deploy() {
         (
             service_,
             template("Resources", json!({ "Limits": { "MemoryBytes": 1024 } })),
-            minimum("a memory limit or reservation", "at least 4 MiB"),
+            minimum("memory limit", 4 << 20, Unit::Bytes),
         ),
         (
             service_,
             template("Resources", json!({ "Reservations": { "NanoCPUs": 9 } })),
-            minimum("a CPU limit or reservation", "at least 0.001"),
+            minimum("CPU reservation", 1_000_000, Unit::NanoCpus),
         ),
         (
             service_,
@@ -254,7 +256,7 @@ fn new_service_description_lists_everything_it_uses() {
             "secret pw",
             "config cfg",
             "constraint node.role==worker",
-            "is limited to 0.5 CPU and 64 MiB per task",
+            "limit 0.5 CPU and 64 MiB per task",
             "env A, DB_PASSWORD",
         ]
     );

@@ -14,6 +14,10 @@ fn diff(before: &Value, after: &Value) -> Vec<String> {
     lines.iter().map(|line| format!("{}{}", sign(line.mark), line.text)).collect()
 }
 
+fn container(fields: Value) -> Value {
+    json!({ "TaskTemplate": { "ContainerSpec": fields } })
+}
+
 #[test]
 fn env_change_is_headed_by_env_and_has_no_other_lines() {
     let spec = |level: &str| {
@@ -28,17 +32,18 @@ fn env_change_is_headed_by_env_and_has_no_other_lines() {
 
 #[test]
 fn durations_sizes_and_cpus_have_units() {
-    let before = json!({ "Limits": { "MemoryBytes": 268_435_456 }, "UpdateConfig": {} });
-    let after = json!({
-        "Limits": { "MemoryBytes": 134_217_728, "NanoCPUs": 500_000_000 },
-        "UpdateConfig": { "Delay": 300_000_000_000_u64, "Parallelism": 2 },
-        "SwapBytes": -1,
-    });
+    let spec = |resources: Value, update: Value| json!({ "TaskTemplate": { "Resources": resources }, "UpdateConfig": update });
+    let before = spec(json!({ "Limits": { "MemoryBytes": 268_435_456 } }), json!({}));
+    let after = spec(
+        json!({ "Limits": { "MemoryBytes": 134_217_728, "NanoCPUs": 500_000_000 }, "SwapBytes": -1 }),
+        json!({ "Delay": 300_000_000_000_u64, "Parallelism": 2 }),
+    );
     assert_eq!(
         diff(&before, &after),
         [
+            "@TaskTemplate.Resources",
             "+SwapBytes: -1",
-            "@Limits",
+            "@TaskTemplate.Resources.Limits",
             "-MemoryBytes: 256 MiB",
             "+MemoryBytes: 128 MiB",
             "+NanoCPUs: 0.5 CPU",
@@ -51,8 +56,11 @@ fn durations_sizes_and_cpus_have_units() {
 
 #[test]
 fn units_do_not_hide_a_small_change() {
-    let spec = |bytes: u64| json!({ "MemoryBytes": bytes });
-    assert_eq!(diff(&spec(1 << 30), &spec((1 << 30) + 1)).len(), 2);
+    let spec = |bytes: u64| json!({ "TaskTemplate": { "Resources": { "SwapBytes": bytes } } });
+    assert_eq!(
+        diff(&spec(1 << 30), &spec((1 << 30) + 1))[1..],
+        ["-SwapBytes: 1 GiB", "+SwapBytes: 1073741825 B"]
+    );
 }
 
 #[test]
@@ -69,8 +77,11 @@ fn changed_mount_is_shown_whole_without_its_neighbors() {
 
 #[test]
 fn changed_argument_is_shown_with_its_flag() {
-    let spec = |mode: &str| json!({ "Args": ["serve", "--mode", mode, "--verbose"] });
-    assert_eq!(diff(&spec("fast"), &spec("safe")), ["@Args", " --mode", "-fast", "+safe"]);
+    let spec = |mode: &str| container(json!({ "Args": ["serve", "--mode", mode, "--verbose"] }));
+    assert_eq!(
+        diff(&spec("fast"), &spec("safe")),
+        ["@TaskTemplate.ContainerSpec.Args", " --mode", "-fast", "+safe"]
+    );
 }
 
 #[test]

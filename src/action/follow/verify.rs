@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use crate::{
     action::plan::{StackObject, Step, Target, written_spec},
-    cluster::{changes, same_field, same_spec},
+    cluster::{changes, same_field, same_spec, spec::Field},
 };
 
 /// Maximum number of differences to list.
@@ -17,10 +17,10 @@ const MAX_LISTED_DIFFERENCES: usize = 20;
 pub fn contains_change(before: &Value, after: &Value, current: &Value) -> bool {
     match (before, after, current) {
         (Value::Object(before), Value::Object(after), Value::Object(current)) => {
-            object_contains_change("", before, after, current)
+            object_contains_change(Field::root(), before, after, current)
         }
         (Value::Null, Value::Object(after), Value::Object(current)) => {
-            object_contains_change("", &Map::new(), after, current)
+            object_contains_change(Field::root(), &Map::new(), after, current)
         }
         _ => current == after || before == after,
     }
@@ -47,42 +47,39 @@ pub fn is_only_write(step: &Step, previous: Option<&Value>) -> bool {
 }
 
 fn object_contains_change(
-    parent: &str,
+    section: &Field,
     before: &Map<String, Value>,
     after: &Map<String, Value>,
     current: &Map<String, Value>,
 ) -> bool {
     let mut names = before.keys().chain(after.keys().filter(|name| !before.contains_key(*name)));
     names.all(|name| {
-        let field = |fields: &'_ Map<String, Value>| fields.get(name).cloned().unwrap_or_default();
-        match (field(before), field(after), field(current)) {
+        let field = section.child(name);
+        let value = |fields: &'_ Map<String, Value>| fields.get(name).cloned().unwrap_or_default();
+        match (value(before), value(after), value(current)) {
             (before, after, current) if current == after || before == after => true,
             (Value::Object(b), Value::Object(a), Value::Object(n)) => {
-                object_contains_change(name, &b, &a, &n)
+                object_contains_change(field, &b, &a, &n)
             }
             (Value::Null, Value::Object(a), Value::Object(n)) => {
-                object_contains_change(name, &Map::new(), &a, &n)
+                object_contains_change(field, &Map::new(), &a, &n)
             }
             (_, after, current) if name == "Networks" => same_networks(after, &current),
             (before, after, current) => {
-                same_field(parent, name, &after, &current)
-                    || SET_FIELDS.contains(&name.as_str())
-                        && set_contains_change(name, &before, &after, &current)
+                same_field(field, &after, &current)
+                    || field.is_unordered() && set_contains_change(field, &before, &after, &current)
             }
         }
     })
 }
 
-/// List fields whose elements are independent of each other, and so are compared as sets.
-const SET_FIELDS: [&str; 6] = ["Env", "Mounts", "Secrets", "Configs", "Ports", "Constraints"];
-
 /// Returns true if `current` has every element that the plan added and none that it removed.
-fn set_contains_change(name: &str, before: &Value, after: &Value, current: &Value) -> bool {
+fn set_contains_change(field: &Field, before: &Value, after: &Value, current: &Value) -> bool {
     let items = |list: &Value| list.as_array().cloned().unwrap_or_default();
     let (before, after, current) = (items(before), items(after), items(current));
     let contains = |list: &[Value], item: &Value| {
         let item = Value::from(vec![item.clone()]);
-        list.iter().any(|other| same_field("", name, &item, &vec![other.clone()].into()))
+        list.iter().any(|other| same_field(field, &item, &vec![other.clone()].into()))
     };
     after.iter().all(|item| contains(&current, item) || contains(&before, item))
         && before.iter().all(|item| contains(&after, item) || !contains(&current, item))
@@ -111,7 +108,7 @@ fn same_networks(mut planned: Value, current: &Value) -> bool {
             *name = current["Target"].clone();
         }
     }
-    same_field("TaskTemplate", "Networks", &planned, current)
+    same_field(Field::at("TaskTemplate.Networks"), &planned, current)
 }
 
 #[cfg(test)]
@@ -133,8 +130,8 @@ mod tests {
             (json!({}), json!({ "Labels": {}, "Env": [] }), json!({})),
             (
                 json!({}),
-                json!({ "Ports": [{ "TargetPort": 80 }] }),
-                json!({ "Ports": [{ "TargetPort": 80, "Protocol": "tcp", "PublishMode": "ingress" }] }),
+                json!({ "EndpointSpec": { "Ports": [{ "TargetPort": 80 }] } }),
+                json!({ "EndpointSpec": { "Ports": [{ "TargetPort": 80, "Protocol": "tcp", "PublishMode": "ingress" }] } }),
             ),
             // A network given by name, a 32-bit float, and a field that the plan doesn't touch.
             (
@@ -192,8 +189,8 @@ mod tests {
             ),
             (
                 json!({}),
-                json!({ "Ports": [{ "TargetPort": 80 }] }),
-                json!({ "Ports": [{ "TargetPort": 80, "PublishedPort": 8080 }] }),
+                json!({ "EndpointSpec": { "Ports": [{ "TargetPort": 80 }] } }),
+                json!({ "EndpointSpec": { "Ports": [{ "TargetPort": 80, "PublishedPort": 8080 }] } }),
             ),
         ];
         for (before, after, current) in cases {

@@ -14,7 +14,7 @@ fn fixed_placeholder(_: &str) -> String {
 
 /// Masks the value in `KEY=value` if it looks like a secret.
 pub fn mask_env(line: &str) -> String {
-    env(line, &mut fixed_placeholder)
+    mask_env_with(line, &mut fixed_placeholder)
 }
 
 /// Masks everything that looks like a secret, anywhere in a JSON document.
@@ -91,16 +91,24 @@ pub(super) fn mask_known_in_document(value: &mut Value, secrets: &[String]) {
 /// The prefix of every placeholder.
 const PLACEHOLDER_PREFIX: &str = "<hidden";
 
+/// A placeholder in an edited document that does not stand for any secret.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("unknown placeholder {0}: enter the actual value")]
+pub(super) struct UnknownPlaceholder(pub String);
+
 /// Replaces the placeholders in an edited document with the secrets from `original`.
 ///
 /// # Errors
 /// Returns the first placeholder that does not match a secret.
-pub(super) fn unmask_edited(edited: &mut Value, original: &Value) -> Result<(), String> {
+pub(super) fn unmask_edited(
+    edited: &mut Value,
+    original: &Value,
+) -> Result<(), UnknownPlaceholder> {
     let secrets = mask_numbered(&mut original.clone());
     unmask(edited, &secrets)
 }
 
-fn unmask(value: &mut Value, secrets: &[String]) -> Result<(), String> {
+fn unmask(value: &mut Value, secrets: &[String]) -> Result<(), UnknownPlaceholder> {
     match value {
         Value::Object(map) => map.values_mut().try_for_each(|inner| unmask(inner, secrets)),
         Value::Array(items) => items.iter_mut().try_for_each(|item| unmask(item, secrets)),
@@ -108,15 +116,14 @@ fn unmask(value: &mut Value, secrets: &[String]) -> Result<(), String> {
             let mut parts = text.split(PLACEHOLDER_PREFIX);
             let mut restored = parts.next().unwrap_or_default().to_owned();
             for part in parts {
+                let unknown =
+                    |text: &str| UnknownPlaceholder(format!("{PLACEHOLDER_PREFIX}{text}"));
                 let Some((number, rest)) = part.split_once('>') else {
-                    return Err(format!(
-                        "{PLACEHOLDER_PREFIX}{}",
-                        part.chars().take(4).collect::<String>()
-                    ));
+                    return Err(unknown(&part.chars().take(4).collect::<String>()));
                 };
                 let index = number.trim().parse::<usize>().ok().and_then(|n| n.checked_sub(1));
                 let secret = index.and_then(|index| secrets.get(index));
-                restored += secret.ok_or_else(|| format!("{PLACEHOLDER_PREFIX}{number}"))?;
+                restored += secret.ok_or_else(|| unknown(number))?;
                 restored += rest;
             }
             *text = restored;
@@ -126,7 +133,7 @@ fn unmask(value: &mut Value, secrets: &[String]) -> Result<(), String> {
     }
 }
 
-fn env(line: &str, mask: MaskFn<'_>) -> String {
+fn mask_env_with(line: &str, mask: MaskFn<'_>) -> String {
     match line.split_once('=') {
         Some((key, value)) if is_secret(key, value) => format!("{key}={}", mask(value)),
         _ => line.to_owned(),
@@ -139,8 +146,8 @@ fn is_secret(name: &str, value: &str) -> bool {
     value.contains(PLACEHOLDER_PREFIX) || looks_secret(name, value)
 }
 
-/// Masks a document recursively. Handles both services and containers, which use different names
-/// for some fields.
+/// Masks a document recursively. Fields are matched by name rather than through the field table,
+/// because this must also cover containers, tasks and sections that skep does not know.
 fn mask_document_with(value: &mut Value, mask: MaskFn<'_>) {
     match value {
         Value::Object(map) => {
@@ -149,7 +156,7 @@ fn mask_document_with(value: &mut Value, mask: MaskFn<'_>) {
                     ("Env", Value::Array(lines)) => {
                         for line in lines {
                             if let Some(text) = line.as_str() {
-                                *line = env(text, mask).into();
+                                *line = mask_env_with(text, mask).into();
                             }
                         }
                     }

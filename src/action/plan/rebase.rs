@@ -2,8 +2,14 @@
 
 use serde_json::Value;
 
+use crate::cluster::spec::{Element, Field, Kind};
+
 /// Applies the differences between `before` and `edited` to `current`. On a conflict, the edit wins.
 pub(super) fn rebase(before: &Value, edited: &Value, current: &Value) -> Value {
+    rebase_field(Field::root(), before, edited, current)
+}
+
+fn rebase_field(field: &Field, before: &Value, edited: &Value, current: &Value) -> Value {
     match (before, edited, current) {
         _ if before == edited || edited == current => current.clone(),
         _ if before == current => edited.clone(),
@@ -13,7 +19,10 @@ pub(super) fn rebase(before: &Value, edited: &Value, current: &Value) -> Value {
                 let old = before.get(key).unwrap_or(&Value::Null);
                 let current_value = current.get(key).unwrap_or(&Value::Null);
                 if old != value {
-                    merged.insert(key.clone(), rebase(old, value, current_value));
+                    merged.insert(
+                        key.clone(),
+                        rebase_field(field.child(key), old, value, current_value),
+                    );
                 }
             }
             for key in before.keys().filter(|key| !edited.contains_key(*key)) {
@@ -21,9 +30,13 @@ pub(super) fn rebase(before: &Value, edited: &Value, current: &Value) -> Value {
             }
             merged.into()
         }
-        (Value::Array(before), Value::Array(edited), Value::Array(current))
-            if !is_command_line(edited) =>
-        {
+        (Value::Array(before), Value::Array(edited), Value::Array(current)) => {
+            let element = match field.kind {
+                Kind::List(element) if element != Element::Plain => element,
+                // A command line or a list of DNS servers can't be merged element by element.
+                _ => return edited.clone().into(),
+            };
+            let key = |item: &Value| element.identity(item);
             let contains_key =
                 |items: &[Value], item: &Value| items.iter().any(|other| key(other) == key(item));
             let is_new = |item: &&Value| !before.contains(item);
@@ -43,53 +56,49 @@ pub(super) fn rebase(before: &Value, edited: &Value, current: &Value) -> Value {
     }
 }
 
-/// Returns the key that identifies a list element, such as a variable's name, a mount's target or
-/// a port's target port.
-fn key(item: &Value) -> String {
-    if let Some(text) = item.as_str() {
-        return text.split('=').next().unwrap_or_default().to_owned();
-    }
-    let fields = ["Target", "TargetPort", "Protocol", "PublishMode", "Name"];
-    let values = fields.iter().filter_map(|field| item.get(*field)).chain(item["File"].get("Name"));
-    let key = values.map(ToString::to_string).collect::<Vec<_>>().join(" ");
-    if key.is_empty() { item.to_string() } else { key }
-}
-
-/// Returns true if the list looks like a command line, which can't be merged element by element.
-/// In a list of variables, by contrast, every element has the form `NAME=value`.
-fn is_command_line(items: &[Value]) -> bool {
-    items
-        .iter()
-        .any(|word| word.as_str().is_some_and(|word| !word.contains('=') || word.starts_with('-')))
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
 
+    fn spec(container: Value, ports: &[u64], replicas: u64) -> Value {
+        let ports: Vec<Value> = ports.iter().map(|port| json!({ "TargetPort": port })).collect();
+        json!({ "TaskTemplate": { "ContainerSpec": container }, "EndpointSpec": { "Ports": ports },
+            "Mode": { "Replicated": { "Replicas": replicas } } })
+    }
+
     #[test]
     fn rebase_preserves_concurrent_changes() {
-        let before = json!({ "Labels": { "a": "1" }, "T": { "Image": "x:1", "Env": ["A=1", "K=v"], "Args": ["run"] },
-            "Ports": [{ "TargetPort": 1 }, { "TargetPort": 2 }], "Replicas": 1 });
-        let mut edited = before.clone();
-        edited["Labels"]["team"] = "hive".into();
-        edited["T"]["Env"] = json!(["A=2", "K=v"]);
-        edited["T"]["Args"] = json!(["run", "-x"]);
-        let mut current = before.clone();
-        current["T"]["Image"] = "x:2".into();
-        current["T"]["Env"] = json!(["A=1", "N=5"]);
-        current["Ports"] = json!([{ "TargetPort": 2 }]);
-        current["Replicas"] = 3.into();
-        assert_eq!(
-            rebase(&before, &edited, &current),
-            json!({ "Labels": { "a": "1", "team": "hive" },
-                "T": { "Image": "x:2", "Env": ["N=5", "A=2"], "Args": ["run", "-x"] },
-                "Ports": [{ "TargetPort": 2 }], "Replicas": 3 })
-        );
+        let container = |image: &str, env: [&str; 2], args: &[&str], labels: &Value| json!({ "Image": image, "Env": env, "Args": args, "Labels": labels });
+        let (one, two) = (json!({ "a": "1" }), json!({ "a": "1", "team": "hive" }));
+        let before = spec(container("x:1", ["A=1", "K=v"], &["run"], &one), &[1, 2], 1);
+        let edited = spec(container("x:1", ["A=2", "K=v"], &["run", "-x"], &two), &[1, 2], 1);
+        let current = |env| spec(container("x:2", env, &["run"], &one), &[2], 3);
+        let merged = |env| spec(container("x:2", env, &["run", "-x"], &two), &[2], 3);
+        assert_eq!(rebase(&before, &edited, &current(["A=1", "N=5"])), merged(["N=5", "A=2"]));
         // When both sides change the same variable, only the edited value remains.
-        current["T"]["Env"] = json!(["A=7", "K=v"]);
-        assert_eq!(rebase(&before, &edited, &current)["T"]["Env"], json!(["K=v", "A=2"]));
+        assert_eq!(rebase(&before, &edited, &current(["A=7", "K=v"])), merged(["K=v", "A=2"]));
+    }
+
+    #[test]
+    fn field_type_decides_whether_a_list_is_merged() {
+        let merged = |name: &str| {
+            let with = |items: &[&str]| spec(json!({ name: items }), &[], 1);
+            let merged = rebase(&with(&["a=1"]), &with(&["a=2", "d"]), &with(&["a=1", "b=1"]));
+            merged["TaskTemplate"]["ContainerSpec"][name].clone()
+        };
+        assert_eq!(merged("Env"), json!(["b=1", "a=2", "d"]));
+        assert_eq!(merged("Args"), json!(["a=2", "d"]));
+    }
+
+    #[test]
+    fn added_constraint_keeps_other_constraints_on_the_same_key() {
+        let excluding = |hosts: &[&str]| {
+            let constraints: Vec<_> = hosts.iter().map(|h| format!("node.hostname!={h}")).collect();
+            json!({ "TaskTemplate": { "Placement": { "Constraints": constraints } } })
+        };
+        let merged = rebase(&excluding(&["a"]), &excluding(&["a", "b"]), &excluding(&["a", "c"]));
+        assert_eq!(merged, excluding(&["a", "c", "b"]));
     }
 }

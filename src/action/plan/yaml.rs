@@ -3,7 +3,10 @@
 use serde_json::{Map, Number, Value};
 use serde_norway::Value as Yaml;
 
-use super::{mask, schema};
+use super::{
+    mask,
+    schema::{self, PathSegment},
+};
 
 /// An error in an edited spec.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -12,6 +15,17 @@ pub struct EditError {
     /// The 1-based line number.
     pub line: usize,
     pub message: String,
+}
+
+/// YAML that has no JSON equivalent.
+#[derive(Debug, thiserror::Error)]
+enum NotJson {
+    #[error("a number must be finite")]
+    InfiniteNumber,
+    #[error("a key must be a string, not {0:?}")]
+    Key(Yaml),
+    #[error("YAML tags are not supported: {0}")]
+    Tag(serde_norway::value::Tag),
 }
 
 /// Formats a document as YAML, preserving the engine's key order.
@@ -30,15 +44,16 @@ pub fn from_yaml(text: &str, original: &Value) -> Result<Value, EditError> {
         line: e.location().map_or(1, |location| line_at(text, location.index())),
         message: strip_position(&e.to_string()),
     })?;
-    let mut spec = json(parsed).map_err(|message| EditError { line: 1, message })?;
+    let mut spec =
+        yaml_to_json(parsed).map_err(|e| EditError { line: 1, message: e.to_string() })?;
     if !spec.is_object() {
         return Err(EditError { line: 1, message: "the spec must be a map of fields".into() });
     }
     schema::check(&spec, original)
-        .map_err(|(path, message)| EditError { line: schema::find_line(text, &path), message })?;
-    mask::unmask_edited(&mut spec, original).map_err(|placeholder| EditError {
-        line: text.lines().position(|l| l.contains(&placeholder)).map_or(1, |i| i + 1),
-        message: format!("unknown placeholder {placeholder}: enter the actual value"),
+        .map_err(|(path, e)| EditError { line: find_line(text, &path), message: e.to_string() })?;
+    mask::unmask_edited(&mut spec, original).map_err(|error| EditError {
+        line: text.lines().position(|l| l.contains(&error.0)).map_or(1, |i| i + 1),
+        message: error.to_string(),
     })?;
     restore_number_formatting(&mut spec, original);
     Ok(spec)
@@ -48,6 +63,67 @@ pub fn from_yaml(text: &str, original: &Value) -> Result<Value, EditError> {
 /// can differ because YAML recognizes line breaks other than `\n`.
 fn line_at(text: &str, byte: usize) -> usize {
     text.bytes().take(byte).filter(|b| *b == b'\n').count() + 1
+}
+
+/// Returns the 1-based line number of `path` in block-style YAML. Falls back to the nearest parent
+/// if the field is written in another style.
+fn find_line(text: &str, path: &[PathSegment]) -> usize {
+    let lines: Vec<&str> = text.lines().collect();
+    let indent = |l: &str| l.len() - l.trim_start().len();
+    let (mut from, mut found) = (0, 1);
+    let mut parent_indent: isize = -1;
+    for segment in path {
+        let mut level = None;
+        let mut count = 0;
+        let mut hit = None;
+        for (i, line) in lines.iter().enumerate().skip(from) {
+            let trimmed = line.trim_start();
+            if trimmed.is_empty() || trimmed.starts_with('#') {
+                continue;
+            }
+            let is_item = trimmed.starts_with("- ") || trimmed == "-";
+            let column = indent(line) as isize;
+            match segment {
+                PathSegment::Key(key) => {
+                    // The keys of a map inside a list are indented past the dash.
+                    let (column, body) = if is_item {
+                        (column + 2, trimmed[1..].trim_start())
+                    } else {
+                        (column, trimmed)
+                    };
+                    if column <= parent_indent {
+                        break;
+                    }
+                    if column != *level.get_or_insert(column) {
+                        continue;
+                    }
+                    let name = body.split(':').next().unwrap_or(body).trim_matches(['"', '\'']);
+                    if name == key {
+                        hit = Some((i, column));
+                        break;
+                    }
+                }
+                PathSegment::Index(index) => {
+                    if column < parent_indent {
+                        break;
+                    }
+                    if is_item && column == *level.get_or_insert(column) {
+                        if count == *index {
+                            hit = Some((i, column));
+                            break;
+                        }
+                        count += 1;
+                    }
+                }
+            }
+        }
+        let Some((line, column)) = hit else { return found };
+        found = line + 1;
+        parent_indent = column;
+        // The first key of a list element is on the same line as its dash.
+        from = if matches!(segment, PathSegment::Index(_)) { line } else { line + 1 };
+    }
+    found
 }
 
 /// Strips the position from a serde error message, because the line is reported separately.
@@ -78,7 +154,7 @@ fn json_to_yaml(value: &Value) -> Yaml {
     }
 }
 
-fn json(value: Yaml) -> Result<Value, String> {
+fn yaml_to_json(value: Yaml) -> Result<Value, NotJson> {
     Ok(match value {
         Yaml::Null => Value::Null,
         Yaml::Bool(b) => Value::Bool(b),
@@ -89,22 +165,22 @@ fn json(value: Yaml) -> Result<Value, String> {
                 Value::Number(n.into())
             } else {
                 let float = n.as_f64().and_then(Number::from_f64);
-                Value::Number(float.ok_or("a number must be finite")?)
+                Value::Number(float.ok_or(NotJson::InfiniteNumber)?)
             }
         }
         Yaml::String(s) => Value::String(s),
-        Yaml::Sequence(items) => items.into_iter().map(json).collect::<Result<_, _>>()?,
+        Yaml::Sequence(items) => items.into_iter().map(yaml_to_json).collect::<Result<_, _>>()?,
         Yaml::Mapping(map) => {
             let mut out = Map::new();
             for (key, value) in map {
                 let Yaml::String(key) = key else {
-                    return Err(format!("a key must be a string, not {key:?}"));
+                    return Err(NotJson::Key(key));
                 };
-                out.insert(key, json(value)?);
+                out.insert(key, yaml_to_json(value)?);
             }
             Value::Object(out)
         }
-        Yaml::Tagged(tagged) => return Err(format!("YAML tags are not supported: {}", tagged.tag)),
+        Yaml::Tagged(tagged) => return Err(NotJson::Tag(tagged.tag)),
     })
 }
 
@@ -135,4 +211,45 @@ fn restore_number_formatting(edited: &mut Value, original: &Value) {
 fn same_number(after: &Number, before: &Number) -> bool {
     let is_integer = before.as_u64().is_some() || before.as_i64().is_some();
     after.as_f64() == before.as_f64() && (!is_integer || after.as_u64() == before.as_u64())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::{from_yaml, to_yaml};
+
+    fn spec() -> serde_json::Value {
+        json!({
+            "Name": "web", "Labels": {"a": "b"},
+            "TaskTemplate": {"ContainerSpec": {"Image": "api:1", "Env": ["A=1", "DB_PASSWORD=x"]}, "ForceUpdate": 0, "FutureField": {"x": 1}},
+            "Mode": {"Replicated": {"Replicas": 3}},
+            "EndpointSpec": {"Ports": [{"Protocol": "tcp", "TargetPort": 80}, {"Protocol": "tcp", "TargetPort": 81}]},
+        })
+    }
+
+    #[test]
+    fn invalid_edit_is_reported_at_its_line() {
+        let text = to_yaml(&spec());
+        let check = |from: &str, to: &str, expected_line: &str, expected_message: &str| {
+            let edited = text.replacen(from, to, 1);
+            assert_ne!(edited, text, "{from}");
+            let error = from_yaml(&edited, &spec()).expect_err(to);
+            let line = edited.lines().nth(error.line - 1).unwrap_or("");
+            assert!(line.contains(expected_line), "{error} points at {line:?}");
+            assert!(error.message.contains(expected_message), "{error}");
+        };
+        check("Replicas: 3", "Replicas: three", "three", "whole number");
+        check("Replicas: 3", "Replicas: -3", "-3", "below zero");
+        check("Image: api:1", "Imagee: api:1", "Imagee", "unknown field");
+        check("TargetPort: 81", "TargetPort: 99999", "99999", "65535");
+        check("- A=1", "- A: 1", "A: 1", "a string");
+        check("Name: web", "Name: shop", "Name", "renamed");
+        check("Mode:", "Mode: [", "", "");
+    }
+
+    #[test]
+    fn unedited_spec_round_trips() {
+        assert_eq!(from_yaml(&to_yaml(&spec()), &spec()), Ok(spec()));
+    }
 }

@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::{
-    normalize::{default_value, has_user_keys, same_field, with_implied_fields},
-    units::with_unit,
-    words::field_label,
+    element::Element,
+    field::{Fallback, Field, Kind, Topic, field_label},
+    normalize::{same_field, with_implied_fields},
+    path::{child_path, field_names, items, plain_text},
 };
 use crate::cluster::{IMAGE_LABEL, SECRET_PLACEHOLDER, looks_secret};
 
@@ -31,19 +32,40 @@ pub fn changes(before: &str, after: &str) -> Vec<String> {
 
 /// Like [`changes`], but for specs that are already parsed.
 pub fn differences(before: &Value, after: &Value) -> Vec<String> {
-    let mut descriptions = Vec::new();
-    if let (Value::Object(before), Value::Object(after)) = (before, after) {
-        diff_section("", "", before, after, &mut descriptions);
+    describe_differences(before, after).into_iter().map(|difference| difference.text).collect()
+}
+
+/// One change between two specs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Difference {
+    pub topic: Topic,
+    /// The description, with secrets masked.
+    pub text: String,
+}
+
+/// Like [`differences`], but also returns the topic of each change.
+pub fn describe_differences(before: &Value, after: &Value) -> Vec<Difference> {
+    let mut found = Vec::new();
+    if !before.is_object() || !after.is_object() {
+        return found;
     }
-    if label_repeats_image(after) && descriptions.iter().any(|text| text.starts_with("image ")) {
-        let label_prefix = format!("label {IMAGE_LABEL} ");
-        descriptions.retain(|text| !text.starts_with(&label_prefix));
+    diff_section("", Field::root(), before, after, &mut found);
+    let has_new_image = found.iter().any(|d| matches!(d.topic, Topic::Image | Topic::ImageDigest));
+    if has_new_image && label_repeats_image(after) {
+        found.clear();
+        let (before, after) = (without_image_label(before), without_image_label(after));
+        diff_section("", Field::root(), &before, &after, &mut found);
     }
-    descriptions.sort_by_key(|text: &String| {
-        let priority = ["image", "replicas", "env", "command", "constraint"];
-        priority.iter().position(|noun| text.starts_with(noun)).unwrap_or(priority.len())
-    });
-    descriptions
+    found.sort_by_key(|difference| difference.topic);
+    found
+}
+
+fn without_image_label(spec: &Value) -> Value {
+    let mut spec = spec.clone();
+    if let Some(Value::Object(labels)) = spec.get_mut("Labels") {
+        labels.shift_remove(IMAGE_LABEL);
+    }
+    spec
 }
 
 /// Returns true if the image label that a stack deploy sets only repeats the service's image.
@@ -67,90 +89,53 @@ pub struct FieldDiff {
     pub after: Value,
 }
 
-type Fields = Map<String, Value>;
-
 /// Recursively describes the differences in the section of a spec at `path`.
 fn diff_section(
     path: &str,
-    section: &str,
-    before: &Fields,
-    after: &Fields,
-    descriptions: &mut Vec<String>,
+    section: &Field,
+    before: &Value,
+    after: &Value,
+    found: &mut Vec<Difference>,
 ) {
-    let mut names: Vec<&String> =
-        before.keys().chain(after.keys().filter(|name| !before.contains_key(*name))).collect();
-    names.sort();
+    let mut names = field_names(before, after);
+    names.sort_unstable();
     for name in names {
-        let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
-        let (old, new) = (before.get(name), after.get(name));
-        let (old, new) = (old.unwrap_or(&Value::Null), new.unwrap_or(&Value::Null));
-        if same_field(section, name, old, new) {
+        let (field, old, new) = (section.child(name), &before[name], &after[name]);
+        if same_field(field, old, new) {
             continue;
         }
-        let previous_len = descriptions.len();
-        if !has_user_keys(section) && describe_special_field(&path, name, old, new, descriptions) {
-            if descriptions.len() == previous_len {
-                descriptions.push(format!("{} reordered", field_label(&path)));
-            }
-            continue;
-        }
-        // Describe an added or removed section field by field.
-        let fields = |value: &Value| match value {
-            Value::Object(map) => Some(with_implied_fields(name, map)),
-            Value::Null => Some(Fields::new()),
+        let path = child_path(path, name);
+        // An added or removed section is described field by field.
+        let as_section = |value: &Value| match value {
+            Value::Object(map) => Some(with_implied_fields(field, map).into()),
+            Value::Null => Some(Value::Null),
             _ => None,
         };
-        match (fields(old), fields(new)) {
-            (Some(old), Some(new)) => diff_section(&path, name, &old, &new, descriptions),
-            _ => descriptions.push(describe_field(&path, section, name, old, new)),
-        }
+        let texts = match (path.as_str(), field.element_label) {
+            _ if field.topic == Topic::Image => {
+                found.push(describe_image(old, new));
+                continue;
+            }
+            // The payload of a secret or config.
+            ("Data", _) => vec!["content changed".into()],
+            ("TaskTemplate.ForceUpdate", _) => vec!["forced (all tasks replaced)".into()],
+            ("Mode", _) if mode(old) != mode(new) => {
+                vec![format!("mode {} → {}", mode(old), mode(new))]
+            }
+            (_, Some(noun)) => match describe_elements(noun, field, old, new) {
+                texts if texts.is_empty() => vec![format!("{} reordered", field_label(&path))],
+                texts => texts,
+            },
+            _ => match as_section(old).zip(as_section(new)) {
+                Some((old, new)) => {
+                    diff_section(&path, field, &old, &new, found);
+                    continue;
+                }
+                None => vec![describe_value(&field_label(&path), name, field, old, new)],
+            },
+        };
+        found.extend(texts.into_iter().map(|text| Difference { topic: field.topic, text }));
     }
-}
-
-/// Describes a change to a field that has a custom format. Returns false for any other field.
-fn describe_special_field(
-    path: &str,
-    name: &str,
-    old: &Value,
-    new: &Value,
-    descriptions: &mut Vec<String>,
-) -> bool {
-    match name {
-        "Image" => descriptions.push(image(old, new)),
-        // The payload of a secret or config.
-        "Data" => descriptions.push("content changed".into()),
-        "ForceUpdate" => descriptions.push("forced (all tasks replaced)".into()),
-        "Env" => diff_pairs("env", &env(old), &env(new), descriptions),
-        "Labels" => {
-            let noun = if path == "Labels" { "label" } else { "container label" };
-            diff_pairs(noun, &labels(old), &labels(new), descriptions);
-        }
-        "Secrets" => diff_references("secret", "SecretName", old, new, descriptions),
-        "Configs" => diff_references("config", "ConfigName", old, new, descriptions),
-        "Networks" => diff_set("network", "Target", old, new, descriptions),
-        "Mounts" => diff_set("mount", "Target", old, new, descriptions),
-        "Ports" => ports(old, new, descriptions),
-        "Constraints" => diff_set("constraint", "", old, new, descriptions),
-        "Preferences" => {
-            diff_set("preference", "", &preferences(old), &preferences(new), descriptions)
-        }
-        "CapabilityAdd" => diff_set("cap-add", "", old, new, descriptions),
-        "CapabilityDrop" => diff_set("cap-drop", "", old, new, descriptions),
-        "Groups" => diff_set("group", "", old, new, descriptions),
-        "Hosts" => diff_set("host", "", old, new, descriptions),
-        "Nameservers" => diff_set("DNS server", "", old, new, descriptions),
-        "Search" => diff_set("DNS search domain", "", old, new, descriptions),
-        "Options" if path.ends_with("DNSConfig.Options") => {
-            diff_set("DNS option", "", old, new, descriptions)
-        }
-        "Sysctls" => diff_pairs("sysctl", &labels(old), &labels(new), descriptions),
-        "Ulimits" => diff_pairs("ulimit", &ulimits(old), &ulimits(new), descriptions),
-        "Mode" if path == name && mode(old) != mode(new) => {
-            descriptions.push(format!("mode {} → {}", mode(old), mode(new)));
-        }
-        _ => return false,
-    }
-    true
 }
 
 /// Returns the name of a service mode: `replicated`, `global`, `replicated job` or `global job`.
@@ -161,216 +146,127 @@ fn mode(value: &Value) -> &'static str {
     named.map_or("replicated", |(_, noun)| noun)
 }
 
-fn image(before: &Value, after: &Value) -> String {
-    let text = |v: &Value| v.as_str().unwrap_or("none").to_owned();
-    let (before, after) = (text(before), text(after));
-    let tag = |image: &str| image.split_once('@').map_or(image.to_owned(), |(tag, _)| tag.into());
-    if tag(&before) != tag(&after) {
-        return format!("image {} → {}", tag(&before), tag(&after));
+fn describe_image(before: &Value, after: &Value) -> Difference {
+    let [before, after] = [before, after].map(|image| image.as_str().unwrap_or("none"));
+    let [old_tag, tag] = [before, after].map(|image| image.split('@').next().unwrap_or(image));
+    if old_tag != tag {
+        return Difference { topic: Topic::Image, text: format!("image {old_tag} → {tag}") };
     }
-    let digest = |image: &str| {
-        let digest = image.split_once("sha256:").map(|(_, d)| d.chars().take(8).collect());
-        digest.unwrap_or_else(|| "no digest".to_owned())
+    let [old, new] = [before, after].map(|image| match image.split_once("sha256:") {
+        Some((_, digest)) => digest.chars().take(8).collect(),
+        None => "no digest".to_owned(),
+    });
+    Difference { topic: Topic::ImageDigest, text: format!("image {tag}: digest {old} → {new}") }
+}
+
+/// Describes the added, removed and changed elements of a list or map.
+fn describe_elements(noun: &str, field: &Field, before: &Value, after: &Value) -> Vec<String> {
+    let pairs = |value: &Value| -> BTreeMap<String, String> {
+        let Kind::List(element) = field.kind else {
+            let entries = value.as_object().into_iter().flatten();
+            return entries.map(|(key, value)| (key.clone(), plain_text(value))).collect();
+        };
+        let lines = items(value).iter().filter_map(|item| element.docker_notation(item));
+        let split = |line: String| {
+            let (key, value) = line.split_once('=').unwrap_or((&line, ""));
+            (key.to_owned(), value.to_owned())
+        };
+        lines.map(split).collect()
     };
-    format!("image {}: digest {} → {}", tag(&after), digest(&before), digest(&after))
+    match field.kind {
+        Kind::List(element) if !matches!(element, Element::Env | Element::Ulimit) => {
+            describe_set(noun, element, items(before), items(after))
+        }
+        _ => describe_pairs(noun, &pairs(before), &pairs(after)),
+    }
 }
 
-fn env(value: &Value) -> BTreeMap<String, String> {
-    let lines = value.as_array().into_iter().flatten().filter_map(Value::as_str);
-    lines
-        .map(|line| line.split_once('=').unwrap_or((line, "")))
-        .map(|(key, value)| (key.to_owned(), value.to_owned()))
-        .collect()
-}
-
-fn labels(value: &Value) -> BTreeMap<String, String> {
-    let map = value.as_object().into_iter().flatten();
-    map.map(|(k, v)| (k.clone(), v.as_str().unwrap_or_default().to_owned())).collect()
-}
-
-/// Formats each ulimit as `soft:hard`, with -1 for unlimited, as in the Docker CLI.
-fn ulimits(value: &Value) -> BTreeMap<String, String> {
-    let name = |item: &Value| item["Name"].as_str().unwrap_or_default().to_owned();
-    let list = value.as_array().into_iter().flatten();
-    list.map(|item| (name(item), format!("{}:{}", item["Soft"], item["Hard"]))).collect()
-}
-
-/// Formats placement preferences as in the Docker CLI, such as `spread=node.labels.zone`.
-fn preferences(value: &Value) -> Value {
-    let list = value.as_array().into_iter().flatten();
-    list.map(|item| match item["Spread"]["SpreadDescriptor"].as_str() {
-        Some(descriptor) => format!("spread={descriptor}").into(),
-        None => item.clone(),
-    })
-    .collect()
-}
-
-fn diff_pairs(
+/// Describes changes to `key=value` pairs, including the values that are short and not secret.
+fn describe_pairs(
     noun: &str,
     before: &BTreeMap<String, String>,
     after: &BTreeMap<String, String>,
-    descriptions: &mut Vec<String>,
-) {
+) -> Vec<String> {
+    let mut texts = Vec::new();
     for (key, old) in before {
-        match after.get(key) {
-            None => descriptions.push(format!("{noun} {key} removed")),
-            Some(new) if new == old => {}
-            Some(new) if looks_secret(key, new) || looks_secret(key, old) => {
-                descriptions.push(format!("{noun} {key} changed (masked)"));
-            }
-            Some(new) if new.len() <= MAX_VALUE_LEN && old.len() <= MAX_VALUE_LEN => {
-                descriptions.push(format!("{noun} {key} {old} → {new}"));
-            }
-            Some(_) => descriptions.push(format!("{noun} {key} changed")),
-        }
+        texts.push(match after.get(key) {
+            None => format!("{noun} {key} removed"),
+            Some(new) if new == old => continue,
+            Some(new) => describe_transition(&format!("{noun} {key}"), key, old, new),
+        });
     }
     for (key, new) in after.iter().filter(|(key, _)| !before.contains_key(*key)) {
         // Keep masking a secret value when its variable is renamed.
         let was_secret = before.iter().any(|(key, old)| old == new && looks_secret(key, old));
         let value = if was_secret || looks_secret(key, new) { SECRET_PLACEHOLDER } else { new };
         if value.is_empty() || value.len() > MAX_VALUE_LEN {
-            descriptions.push(format!("{noun} {key} added"));
+            texts.push(format!("{noun} {key} added"));
         } else {
-            descriptions.push(format!("{noun} {key}={value} added"));
+            texts.push(format!("{noun} {key}={value} added"));
         }
     }
+    texts
 }
 
-/// Describes added, removed and changed list items. Items are identified by their `key` field, or
-/// by their whole value if `key` is empty.
-fn diff_set(noun: &str, key: &str, before: &Value, after: &Value, descriptions: &mut Vec<String>) {
-    let named = |list: &Value| -> BTreeMap<String, Value> {
-        let items = list.as_array().into_iter().flatten();
-        items
-            .map(|item| {
-                let name = if key.is_empty() { item } else { &item[key] };
-                let name = name.as_str().map_or_else(|| name.to_string(), str::to_owned);
-                // Shorten network IDs to the usual 12 characters.
-                let is_id = name.len() == 25 && name.bytes().all(|b| b.is_ascii_alphanumeric());
-                let name = match noun {
-                    "network" if is_id => name.chars().take(12).collect(),
-                    _ => name,
-                };
-                (name, item.clone())
-            })
-            .collect()
+/// Describes changes to list elements by name only.
+fn describe_set(noun: &str, element: Element, before: &[Value], after: &[Value]) -> Vec<String> {
+    let named = [before, after].map(|list| {
+        list.iter().map(|item| (element.display_names(item), item)).collect::<Vec<_>>()
+    });
+    let is_ambiguous = |name: &str| {
+        named.iter().any(|list| list.iter().filter(|((other, _), _)| other == name).count() > 1)
     };
-    let (before, after) = (named(before), named(after));
-    for (name, item) in &before {
-        match after.get(name) {
-            None => descriptions.push(format!("{noun} {name} removed")),
-            Some(new) if new != item => descriptions.push(format!("{noun} {name} changed")),
-            Some(_) => {}
-        }
-    }
-    for name in after.keys().filter(|name| !before.contains_key(*name)) {
-        descriptions.push(format!("{noun} {name} added"));
-    }
-}
-
-/// Describes changes to secret or config references. A reference is shown as `pw`, or as
-/// `pw as token` if the service mounts it more than once.
-fn diff_references(
-    noun: &str,
-    key: &str,
-    before: &Value,
-    after: &Value,
-    descriptions: &mut Vec<String>,
-) {
-    let is_duplicated = |list: &Value, name: &Value| {
-        list.as_array().into_iter().flatten().filter(|item| item[key] == *name).count() > 1
-    };
-    let named = |list: &Value| -> Value {
-        let items = list.as_array().into_iter().flatten().map(|item| {
-            let mut item = item.clone();
-            if let (true, Some(name), Some(file)) = (
-                is_duplicated(before, &item[key]) || is_duplicated(after, &item[key]),
-                item[key].as_str(),
-                item["File"]["Name"].as_str(),
-            ) {
-                let display_name = format!("{name} as {file}").into();
-                if let Some(item) = item.as_object_mut() {
-                    item.insert(key.into(), display_name);
-                }
-            }
-            item
+    let [before, after] = named.each_ref().map(|list| {
+        let entries = list.iter().map(|((name, longer), item)| {
+            (longer.as_ref().filter(|_| is_ambiguous(name)).unwrap_or(name), *item)
         });
-        items.collect()
-    };
-    diff_set(noun, key, &named(before), &named(after), descriptions);
+        entries.collect::<BTreeMap<_, _>>()
+    });
+    let old = before.iter().filter_map(|(name, item)| match after.get(name) {
+        None => Some(format!("{noun} {name} removed")),
+        Some(new) => (new != item).then(|| format!("{noun} {name} changed")),
+    });
+    let added = after.keys().filter(|name| !before.contains_key(*name));
+    old.chain(added.map(|name| format!("{noun} {name} added"))).collect()
 }
 
-/// Describes changes to published ports. A port is shown as `8080`, as `53/udp` if its number is
-/// published more than once, or as `80/tcp unpublished` if the engine chooses the number.
-fn ports(before: &Value, after: &Value, descriptions: &mut Vec<String>) {
-    let number = |port: &Value| port["PublishedPort"].as_u64().filter(|n| *n > 0);
-    let is_duplicated = |list: &Value, n: u64| {
-        list.as_array().into_iter().flatten().filter(|port| number(port) == Some(n)).count() > 1
-    };
-    let named = |list: &Value| -> Value {
-        let ports = list.as_array().into_iter().flatten().map(|port| {
-            let protocol = port["Protocol"].as_str().filter(|p| !p.is_empty()).unwrap_or("tcp");
-            let name = match number(port) {
-                Some(n) if is_duplicated(before, n) || is_duplicated(after, n) => {
-                    format!("{n}/{protocol}")
-                }
-                Some(n) => n.to_string(),
-                None => format!("{}/{protocol} unpublished", port["TargetPort"]),
-            };
-            let mut port = port.clone();
-            if let Some(port) = port.as_object_mut() {
-                port.insert("Number".into(), name.into());
-            }
-            port
-        });
-        ports.collect()
-    };
-    diff_set("port", "Number", &named(before), &named(after), descriptions);
-}
-
-/// Describes a change to a field without a custom format, such as `update parallelism 1 → 2`.
-fn describe_field(path: &str, section: &str, name: &str, before: &Value, after: &Value) -> String {
-    let label = field_label(path);
-    let display = |value: &Value, other: &Value| match value {
-        Value::Null if other.is_boolean() && name != "Init" => false.to_string(),
-        Value::Null => format_value(name, &default_value(section, name)),
-        value => format_value(name, value),
-    };
-    let (old, new) = (display(before, after), display(after, before));
-    // Log and volume driver options can contain tokens.
-    if looks_secret(name, &old) || looks_secret(name, &new) {
-        return format!("{label} changed (masked)");
-    }
+/// Describes a change to a single value, such as `update parallelism 1 → 2`.
+fn describe_value(label: &str, name: &str, field: &Field, before: &Value, after: &Value) -> String {
     // Hide commands, including health checks, because their arguments can contain secrets.
-    if label == "command"
-        || name == "Test"
-        || old.len() > MAX_VALUE_LEN
-        || new.len() > MAX_VALUE_LEN
-    {
+    if field.kind == Kind::CommandLine {
         return format!("{label} changed");
     }
-    format!("{label} {old} → {new}")
+    let display = |value: &Value, other: &Value| match value {
+        Value::Null if other.is_boolean() && !field.is_zero_significant => false.to_string(),
+        Value::Null => format_value(field, &field.default_value()),
+        value => format_value(field, value),
+    };
+    describe_transition(label, name, &display(before, after), &display(after, before))
 }
 
-/// Formats a field's value for display.
-fn format_value(name: &str, value: &Value) -> String {
-    match (name, value) {
-        // An unset value falls back to the default of the image or the engine.
-        ("Interval" | "Timeout" | "Retries" | "StopGracePeriod" | "StopSignal", Value::Null) => {
-            return "default".into();
-        }
-        (_, Value::Null) => return "none".into(),
-        (_, Value::Array(items)) if items.is_empty() => return "none".into(),
-        (_, Value::String(text)) if text.is_empty() => return "empty".into(),
-        _ => {}
+/// Formats `label old → new`, but omits values that are long or look like secrets.
+fn describe_transition(label: &str, name: &str, old: &str, new: &str) -> String {
+    if looks_secret(name, old) || looks_secret(name, new) {
+        format!("{label} changed (masked)")
+    } else if old.len().max(new.len()) > MAX_VALUE_LEN {
+        format!("{label} changed")
+    } else {
+        format!("{label} {old} → {new}")
     }
-    if let Some(text) = with_unit(name, value) {
-        return text;
+}
+
+fn format_value(field: &Field, value: &Value) -> String {
+    if let Some(quantity) = field.quantity(value) {
+        return quantity.to_string();
     }
-    match value.as_f64() {
+    match value {
+        Value::Null if matches!(field.fallback, Fallback::Inherited(_)) => "default".into(),
+        Value::Null => "none".into(),
+        Value::Array(items) if items.is_empty() => "none".into(),
+        Value::String(text) if text.is_empty() => "empty".into(),
         // The engine stores ratios as 32-bit floats.
-        Some(n) if value.is_f64() => (n as f32).to_string(),
-        _ => value.as_str().map_or_else(|| value.to_string(), str::to_owned),
+        _ if value.is_f64() => (value.as_f64().unwrap_or_default() as f32).to_string(),
+        _ => plain_text(value),
     }
 }
 

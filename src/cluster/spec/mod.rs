@@ -1,20 +1,28 @@
-//! Service specs: normalization, human-readable diffs, fingerprints and history.
+//! Service specs: their fields, normalization, human-readable diffs, fingerprints and history.
+//!
+//! Specs stay raw JSON, so that fields from newer engines survive a write. Everything that skep
+//! knows about an individual field is in [`table`].
 
 mod diff;
+mod element;
+mod field;
+mod fingerprint;
 mod normalize;
-mod template;
+mod path;
+mod table;
 mod units;
 mod version;
-mod words;
 
 pub use self::{
-    diff::{FieldDiff, changes, differences},
+    diff::{Difference, FieldDiff, changes, describe_differences, differences},
+    element::Element,
+    field::{Case, Choice, Fallback, Field, Kind, Support, Topic, field_label},
+    fingerprint::{TemplateParts, endpoint_fingerprint, template_fingerprint},
     normalize::{align_notation, normalize_spec, same_field, same_spec},
-    template::{TemplateParts, endpoint_fingerprint, template_fingerprint},
-    units::with_unit,
+    path::{child_path, field_names, items, plain_text, select, select_mut},
+    units::{ParseQuantityError, Quantity, Unit},
     version::{
         AUTO_ROLLBACK_ACTION, CurrentSpec, ROLLBACK_ACTION, SpecStart, SpecVersion,
         detect_identical_deploy, without_scale,
     },
-    words::field_label,
 };

@@ -1,12 +1,7 @@
 //! Builds the `docker` command that is equivalent to a plan.
 
-mod elements;
-mod fields;
 mod quote;
 
-use std::collections::BTreeSet;
-
-use fields::{BOOLS, CPUS, DURATIONS, LISTS, MAPS, SCALARS};
 pub(super) use quote::quote_arg;
 use serde_json::Value;
 
@@ -18,7 +13,10 @@ use super::{
     mask::{collect_secrets, mask_arguments, mask_document, mask_env, mask_known, mask_text},
 };
 use crate::{
-    cluster::SECRET_PLACEHOLDER,
+    cluster::{
+        SECRET_PLACEHOLDER,
+        spec::{Element, Fallback, Field, Kind, child_path, field_names, items, plain_text},
+    },
     text::{clean, shell_quote},
 };
 
@@ -53,32 +51,37 @@ pub(super) fn equivalent_command(
         | Change::Undo(..)
         | Change::Canary(..)
         | Change::Policy(_)
-        | Change::PromoteCanary(_) => {
-            let secrets = collect_secrets(&document.spec, after);
-            let mut flags = Flags { secrets, ..Flags::default() };
-            flags.collect(&document.spec, after);
-            flags.note_masked_values();
-            let comment = match (flags.unsupported.as_slice(), &flags.note) {
-                ([], None) => String::new(),
-                ([], Some(note)) => format!("   # {note}"),
-                (comment, None) => format!("   # and, with no flag: {}", comment.join(", ")),
-                (comment, Some(note)) => {
-                    format!("   # {note}; and, with no flag: {}", comment.join(", "))
-                }
-            };
-            if flags.args.is_empty() && !flags.unsupported.is_empty() {
-                format!("# docker has no flag for: {}", flags.unsupported.join(", "))
-            } else {
-                let changed =
-                    image_of(after).filter(|image| image_of(&document.spec) != Some(*image));
-                let resolve_flag = changed.map_or("", resolve_image_flag);
-                format!(
-                    "docker service update {resolve_flag}{} {name}{comment}",
-                    flags.args.join(" ")
-                )
-            }
-        }
+        | Change::PromoteCanary(_) => update_command(&name, &document.spec, after),
     }
+}
+
+/// Returns the `docker service update` command that turns one spec into another.
+fn update_command(quoted_name: &str, before: &Value, after: &Value) -> String {
+    let mut flags = Flags { secrets: collect_secrets(before, after), ..Flags::default() };
+    flags.add_field("", Field::root(), before, after);
+    // The paths go into a shell comment, so a newline must not end the comment early.
+    let unsupported = clean(&flags.unsupported.join(", ")).into_owned();
+    if flags.args.is_empty() && !unsupported.is_empty() {
+        return format!("# docker has no flag for: {unsupported}");
+    }
+    if flags.args.is_empty() && before["TaskTemplate"] != after["TaskTemplate"] {
+        // Spelling out a default in the spec only replaces the tasks, just as `--force` does.
+        flags.args.push("--force".into());
+    }
+    let args = flags.args.join(" ");
+    let mut notes = Vec::new();
+    // Docker would use a placeholder literally.
+    if args.contains(SECRET_PLACEHOLDER) {
+        notes.push(format!("write the values in place of {SECRET_PLACEHOLDER}"));
+    }
+    if !unsupported.is_empty() {
+        notes.push(format!("and, with no flag: {unsupported}"));
+    }
+    let comment =
+        if notes.is_empty() { String::new() } else { format!("   # {}", notes.join("; ")) };
+    let new_image = image_of(after).filter(|image| image_of(before) != Some(*image));
+    let resolve_flag = new_image.map_or("", resolve_image_flag);
+    format!("docker service update {resolve_flag}{args} {quoted_name}{comment}")
 }
 
 /// Returns `--no-resolve-image` unless the image has a digest. skep writes an image as typed,
@@ -87,250 +90,156 @@ fn resolve_image_flag(image: &str) -> &'static str {
     if image.contains('@') { "" } else { "--no-resolve-image " }
 }
 
+/// The flags for the differences between two specs.
 #[derive(Default)]
 struct Flags {
     args: Vec<String>,
+    /// The paths of the changed fields that no flag can set.
     unsupported: Vec<String>,
-    /// A comment to append to the command.
-    note: Option<String>,
     /// Values to mask wherever they appear.
     secrets: Vec<String>,
 }
 
 impl Flags {
-    /// Adds a note if any value is masked, because Docker would use the placeholder literally.
-    fn note_masked_values(&mut self) {
-        if self.args.iter().any(|flag| flag.contains(SECRET_PLACEHOLDER)) {
-            self.note = Some(format!("write the values in place of {SECRET_PLACEHOLDER}"));
-        }
-    }
-
     fn add(&mut self, flag: &str, value: &str) {
         self.args.push(format!("--{flag} {}", quote_arg(&mask_known(value, &self.secrets))));
     }
 
-    fn collect(&mut self, before: &Value, after: &Value) {
-        let value_at =
-            |spec: &Value, path: &str| spec.pointer(path).cloned().unwrap_or(Value::Null);
-        let mut covered = BTreeSet::new();
-        let mut old_and_new = |path: &str| {
-            covered.insert(path.to_owned());
-            (value_at(before, path), value_at(after, path))
-        };
-        // No flag removes a value from the spec, so the engine's default is written instead.
-        let changed_value =
-            |(old, new): (Value, Value), format_value: &dyn Fn(&Value) -> String, default: &str| {
-                let or_default =
-                    |v: &Value| if v.is_null() { default.to_owned() } else { format_value(v) };
-                let (old, new) = (or_default(&old), or_default(&new));
-                (old != new).then_some(new)
-            };
-        for (path, flag, default) in SCALARS {
-            changed_value(old_and_new(path), &text, default).inspect(|value| self.add(flag, value));
-        }
-        for (path, flag) in BOOLS {
-            // Docker accepts a value for a boolean flag only after `=`.
-            let value = changed_value(old_and_new(path), &text, "false");
-            self.args.extend(value.map(|value| format!("--{flag}={value}")));
-        }
-        for (path, flag, default) in DURATIONS {
-            changed_value(old_and_new(path), &duration, default)
-                .inspect(|value| self.add(flag, value));
-        }
-        for (path, flag) in CPUS {
-            changed_value(old_and_new(path), &cpus, "0").inspect(|value| self.add(flag, value));
-        }
-        for field in LISTS {
-            let (old, new) = old_and_new(field.path);
-            self.add_list_flags(field, &list(old), &list(new));
-        }
-        for (path, flag) in MAPS {
-            let map = |v: Value| v.as_object().cloned().unwrap_or_default();
-            let (old, new) = old_and_new(path);
-            let (old, new) = (map(old), map(new));
-            for removed in old.keys().filter(|k| !new.contains_key(*k)) {
-                self.add(&format!("{flag}-rm"), removed);
-            }
-            for (key, value) in new.iter().filter(|(k, v)| old.get(*k) != Some(v)) {
-                // Compose files allow whitespace in a label key, but the CLI flag rejects it.
-                if flag.ends_with("label") && key.trim_start().contains([' ', '\t']) {
-                    let path = path.trim_start_matches('/').replace('/', ".");
-                    self.unsupported.push(clean(&format!("{path}.{key}")).into_owned());
-                    continue;
-                }
-                self.add(&format!("{flag}-add"), &mask_env(&format!("{key}={}", text(value))));
-            }
-        }
-        let (old, new) = old_and_new("/TaskTemplate/ForceUpdate");
-        if old.as_u64().unwrap_or(0) != new.as_u64().unwrap_or(0) {
-            self.args.push("--force".into());
-        }
-        for (path, flag) in [
-            ("/TaskTemplate/ContainerSpec/Args", "args"),
-            ("/TaskTemplate/ContainerSpec/Command", "entrypoint"),
-        ] {
-            let (old, new) = old_and_new(path);
-            if old != new {
-                let mut words = list(new);
-                mask_arguments(&mut words);
-                // Docker splits this value into arguments itself, using basic shell quoting.
-                let quote_word =
-                    |word: &Value| shell_quote(&mask_known(&text(word), &self.secrets));
-                let words: Vec<String> = words.iter().map(quote_word).collect();
-                self.add(flag, &words.join(" "));
-            }
-        }
-        let (old, new) = old_and_new("/TaskTemplate/ContainerSpec/Healthcheck");
-        self.add_health_check_flags(&old, &new);
-        let (old, new) = old_and_new("/TaskTemplate/LogDriver");
-        self.add_log_driver_flags(&old, new);
-        collect_unsupported_paths(before, after, String::new(), &covered, &mut self.unsupported);
-        let template_changed = before["TaskTemplate"] != after["TaskTemplate"];
-        if self.args.is_empty() && self.unsupported.is_empty() && template_changed {
-            // Spelling out a default in the spec only replaces the tasks, just as `--force` does.
-            self.args.push("--force".into());
-        }
-    }
-
-    fn add_list_flags(&mut self, field: &fields::ListField, old: &[Value], new: &[Value]) {
-        let (add, key) = (field.format_element, field.format_key);
-        let is_changed = |item: &&Value| !new.contains(item);
-        // `--X-rm` removes every element with a given key, so it can't remove just one of them.
-        let has_duplicate_key =
-            |removed: &&Value| old.iter().filter(|item| key(item) == key(removed)).count() > 1;
-        let has_flag = |item: &Value| !add(item).is_empty();
-        let is_ambiguous = old
-            .iter()
-            .filter(is_changed)
-            .any(|removed| !field.add_replaces && has_duplicate_key(&removed));
-        if is_ambiguous || old != new && !old.iter().chain(new).all(has_flag) {
-            let path = field.path.trim_start_matches('/').replace('/', ".");
-            return self.unsupported.push(path);
-        }
-        for removed in old.iter().filter(|old| !new.contains(old)) {
-            let is_replaced = new.iter().any(|new| key(new) == key(removed));
-            if !is_replaced || !field.add_replaces {
-                self.add(field.flags.1, &key(removed));
-            }
-        }
-        for added in new.iter().filter(|new| !old.contains(new)) {
-            self.add(field.flags.0, &add(added));
-        }
-    }
-
-    fn add_health_check_flags(&mut self, old: &Value, new: &Value) {
+    /// Adds the flags that change `field` from `old` to `new`.
+    fn add_field(&mut self, path: &str, field: &Field, old: &Value, new: &Value) {
         if old == new {
             return;
         }
-        let words = |v: &Value| list(v["Test"].clone()).iter().map(text).collect::<Vec<_>>();
-        let (before, test) = (words(old), words(new));
-        match test.as_slice() {
-            [none] if none == "NONE" => return self.args.push("--no-healthcheck".into()),
-            same if same == before.as_slice() => {}
-            [] => self.add("health-cmd", ""),
-            [shell, command] if shell == "CMD-SHELL" => {
-                self.add("health-cmd", &mask_text(command));
+        let Some(flag) = field.flag else { return self.add_children(path, field, old, new) };
+        match (flag, field.kind, field.remove_flag) {
+            ("no-healthcheck", ..) if items(&new["Test"]) == ["NONE"] => {
+                self.args.push(format!("--{flag}"));
             }
-            _ => self.unsupported.push("TaskTemplate.ContainerSpec.Healthcheck.Test".into()),
-        }
-        let number = |v: &Value, field: &str| v[field].as_u64().unwrap_or(0);
-        for (field, flag) in [
-            ("Interval", "health-interval"),
-            ("Timeout", "health-timeout"),
-            ("StartPeriod", "health-start-period"),
-        ] {
-            if number(old, field) != number(new, field) {
-                self.add(flag, &duration(&number(new, field).into()));
+            ("no-healthcheck", ..) => self.add_children(path, field, old, new),
+            ("health-cmd", ..) => match items(new) {
+                [] if items(old).is_empty() => {}
+                [] => self.add(flag, ""),
+                [shell, command] if shell == "CMD-SHELL" => {
+                    self.add(flag, &mask_text(&plain_text(command)));
+                }
+                _ => self.unsupported.push(path.to_owned()),
+            },
+            ("log-driver", ..) => self.add_log_driver(path, flag, new.clone()),
+            (_, Kind::CommandLine, _) => {
+                let mut words = items(new).to_vec();
+                mask_arguments(&mut words);
+                // Docker splits this value into arguments itself, using basic shell quoting.
+                let quote = |word| shell_quote(&mask_known(&plain_text(word), &self.secrets));
+                let words: Vec<String> = words.iter().map(quote).collect();
+                self.add(flag, &words.join(" "));
             }
-        }
-        if number(old, "Retries") != number(new, "Retries") {
-            self.add("health-retries", &number(new, "Retries").to_string());
-        }
-        // The CLI has a flag for this field but ignores it in an update (as of 28.5).
-        if number(old, "StartInterval") != number(new, "StartInterval") {
-            self.unsupported.push("TaskTemplate.ContainerSpec.Healthcheck.StartInterval".into());
+            (_, Kind::List(element), Some(remove)) => {
+                self.add_list(path, element, (flag, remove), items(old), items(new));
+            }
+            (_, Kind::Map, Some(remove)) => self.add_map(path, field, (flag, remove), old, new),
+            _ if flag_value(field, old) == flag_value(field, new) => {}
+            ("force", ..) => self.args.push(format!("--{flag}")),
+            // Docker accepts a value for a boolean flag only after `=`.
+            (_, Kind::Bool, _) => {
+                self.args.push(format!("--{flag}={}", quote_arg(&flag_value(field, new))));
+            }
+            _ => self.add(flag, &flag_value(field, new)),
         }
     }
 
-    fn add_log_driver_flags(&mut self, old: &Value, mut new: Value) {
-        if *old == new {
-            return;
+    /// Adds the flags for the fields of a section, in table order.
+    fn add_children(&mut self, path: &str, section: &Field, old: &Value, new: &Value) {
+        if ![old, new].iter().all(|value| value.is_object() || value.is_null()) {
+            return self.unsupported.push(path.to_owned());
         }
-        let name = text(&new["Name"]);
+        let mut names = field_names(old, new);
+        let position = |name| section.children.iter().position(|field| field.name == name);
+        names.sort_by_key(|name| (position(*name).unwrap_or(usize::MAX), *name));
+        for name in names {
+            self.add_field(&child_path(path, name), section.child(name), &old[name], &new[name]);
+        }
+    }
+
+    fn add_list(
+        &mut self,
+        path: &str,
+        element: Element,
+        (add_flag, remove_flag): (&str, &str),
+        old: &[Value],
+        new: &[Value],
+    ) {
+        let count =
+            |list: &[Value], key: &str| list.iter().filter(|item| element.key(item) == key).count();
+        let removed = old.iter().filter(|item| !new.contains(item));
+        let removed: Vec<String> = removed.map(|item| element.key(item)).collect();
+        // The remove flag removes every element with a given key, so it can't remove just one.
+        let is_ambiguous =
+            !element.is_replaced_by_add() && removed.iter().any(|key| count(old, key) > 1);
+        let has_notation = |item| element.docker_notation(item).is_some();
+        if is_ambiguous || !old.iter().chain(new).all(has_notation) {
+            return self.unsupported.push(path.to_owned());
+        }
+        for key in removed {
+            if !element.is_replaced_by_add() || count(new, &key) == 0 {
+                self.add(remove_flag, &key);
+            }
+        }
+        for mut item in new.iter().filter(|item| !old.contains(item)).cloned() {
+            match element {
+                Element::Env => item = mask_env(&plain_text(&item)).into(),
+                _ => mask_document(&mut item),
+            }
+            self.add(add_flag, &element.docker_notation(&item).unwrap_or_default());
+        }
+    }
+
+    fn add_map(
+        &mut self,
+        path: &str,
+        field: &Field,
+        (add_flag, remove_flag): (&str, &str),
+        old: &Value,
+        new: &Value,
+    ) {
+        for key in field_names(old, new).into_iter().filter(|key| new.get(key).is_none()) {
+            self.add(remove_flag, key);
+        }
+        let entries = new.as_object().into_iter().flatten();
+        for (key, value) in entries.filter(|(key, value)| old.get(key) != Some(value)) {
+            // Compose files allow whitespace in a label key, but the CLI flag rejects it.
+            if field.name == "Labels" && key.trim_start().contains([' ', '\t']) {
+                self.unsupported.push(child_path(path, key));
+            } else {
+                self.add(add_flag, &mask_env(&format!("{key}={}", plain_text(value))));
+            }
+        }
+    }
+
+    /// Adds the driver with all of its options, because the CLI replaces them together.
+    fn add_log_driver(&mut self, path: &str, flag: &str, mut driver: Value) {
+        let name = plain_text(&driver["Name"]);
         if name.is_empty() {
-            return self.unsupported.push("TaskTemplate.LogDriver".into());
+            return self.unsupported.push(path.to_owned());
         }
-        mask_document(&mut new);
-        self.add("log-driver", &name);
-        for (key, value) in new["Options"].as_object().into_iter().flatten() {
-            self.add("log-opt", &format!("{key}={}", text(value)));
+        mask_document(&mut driver);
+        self.add(flag, &name);
+        for (key, value) in driver["Options"].as_object().into_iter().flatten() {
+            self.add("log-opt", &format!("{key}={}", plain_text(value)));
         }
     }
 }
 
-fn list(v: Value) -> Vec<Value> {
-    match v {
-        Value::Array(items) => items,
-        _ => Vec::new(),
-    }
-}
-
-/// Collects the paths of changed values that no flag covers.
-fn collect_unsupported_paths(
-    before: &Value,
-    after: &Value,
-    path: String,
-    covered: &BTreeSet<String>,
-    out: &mut Vec<String>,
-) {
-    if before == after || covered.contains(&path) {
-        return;
-    }
-    let is_object_or_null = |v: &Value| v.is_object() || v.is_null();
-    if is_object_or_null(before)
-        && is_object_or_null(after)
-        && (before.is_object() || after.is_object())
-    {
-        let keys: BTreeSet<&String> = [before, after]
-            .into_iter()
-            .filter_map(Value::as_object)
-            .flat_map(|m| m.keys())
-            .collect();
-        for key in keys {
-            collect_unsupported_paths(
-                &before[key],
-                &after[key],
-                format!("{path}/{key}"),
-                covered,
-                out,
-            );
-        }
-    } else {
-        // The path goes into a shell comment, so a newline must not end the comment early.
-        out.push(clean(&path.trim_start_matches('/').replace('/', ".")).into_owned());
-    }
-}
-
-fn text(v: &Value) -> String {
-    match v {
-        Value::Null => String::new(),
-        Value::String(s) => s.clone(),
-        other => other.to_string(),
-    }
-}
-
-fn duration(v: &Value) -> String {
-    match v.as_u64().unwrap_or(0) {
-        n if n % 1_000_000_000 == 0 => format!("{}s", n / 1_000_000_000),
-        n if n % 1_000_000 == 0 => format!("{}ms", n / 1_000_000),
-        n => format!("{n}ns"),
-    }
-}
-
-fn cpus(v: &Value) -> String {
-    let n = v.as_u64().unwrap_or(0);
-    let text = format!("{}.{:09}", n / 1_000_000_000, n % 1_000_000_000);
-    text.trim_end_matches('0').trim_end_matches('.').to_owned()
+/// Formats a single value for its flag. No flag removes a value from the spec, so an omitted value
+/// is written as the engine's default.
+fn flag_value(field: &Field, value: &Value) -> String {
+    let value = match (value, field.fallback, field.kind) {
+        (Value::Null, Fallback::Inherited(text), _) => text.into(),
+        (Value::Null, Fallback::Zero, Kind::Bool) => false.into(),
+        (Value::Null, Fallback::Zero, Kind::Integer(_) | Kind::Ratio) => 0.into(),
+        (Value::Null, ..) => field.default_value(),
+        _ => value.clone(),
+    };
+    field.quantity(&value).map_or_else(|| plain_text(&value), |amount| amount.docker_notation())
 }
 
 #[cfg(test)]
@@ -358,8 +267,8 @@ mod tests {
             equivalent_command(&document, "web", &after, &Change::Spec(Box::new(after.clone())));
         assert_eq!(
             line,
-            "docker service update --update-parallelism 2 --update-delay 1500ms --env-rm B --env-add A=5 \
-             --env-add 'DB_PASSWORD=<hidden>' --label-rm a --label-add 'b=x y' web   \
+            "docker service update --env-rm B --env-add A=5 --env-add 'DB_PASSWORD=<hidden>' \
+             --update-parallelism 2 --update-delay 1500ms --label-rm a --label-add 'b=x y' web   \
              # write the values in place of <hidden>; and, with no flag: TaskTemplate.ContainerSpec.Privileges.NoNewPrivileges"
         );
         let mut mounted = document.spec.clone();

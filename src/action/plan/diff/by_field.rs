@@ -13,54 +13,58 @@ use serde_json::{Map, Value};
 use similar::{Algorithm, DiffTag, capture_diff_slices};
 
 use super::{DiffLine, Mark, all_lines};
-use crate::{action::plan::yaml::to_yaml, cluster::with_unit};
-
-/// Lists that hold a command line, where a value belongs to the flag before it.
-const COMMAND_LINES: [&str; 3] = ["Command", "Args", "Test"];
+use crate::{
+    action::plan::yaml::to_yaml,
+    cluster::spec::{Field, Kind, Unit, child_path, field_names, items},
+};
 
 /// Returns the diff of two specs whose secrets are already masked.
 pub(super) fn diff(mut before: Value, mut after: Value) -> Vec<DiffLine> {
-    add_units(&mut before);
-    add_units(&mut after);
+    add_units(Field::root(), &mut before);
+    add_units(Field::root(), &mut after);
     let mut lines = Vec::new();
-    diff_objects("", &before, &after, &mut lines);
+    diff_objects("", Field::root(), &before, &after, &mut lines);
     lines
 }
 
-fn add_units(value: &mut Value) {
+fn add_units(field: &Field, value: &mut Value) {
     match value {
-        Value::Object(fields) => {
-            for (name, value) in fields {
-                match with_unit(name, value) {
-                    Some(text) => *value = text.into(),
-                    None => add_units(value),
-                }
+        Value::Object(map) => map.iter_mut().for_each(|(name, v)| add_units(field.child(name), v)),
+        Value::Array(items) => items.iter_mut().for_each(|item| add_units(field.item(), item)),
+        _ => {
+            if let Some(quantity) = field.quantity(value).filter(|q| q.unit != Unit::Count) {
+                *value = quantity.to_string().into();
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(add_units),
-        _ => {}
     }
 }
 
 /// Appends the object's own changed values, followed by a section for each nested object or list.
-fn diff_objects(path: &str, before: &Value, after: &Value, lines: &mut Vec<DiffLine>) {
-    let added = field_names(after).filter(|name| before.get(name).is_none());
+fn diff_objects(
+    path: &str,
+    section: &Field,
+    before: &Value,
+    after: &Value,
+    lines: &mut Vec<DiffLine>,
+) {
     let (mut own, mut nested) = (Vec::new(), Vec::new());
-    for name in field_names(before).chain(added) {
+    for name in field_names(before, after) {
         let (old, new) = (&before[name], &after[name]);
         if old == new {
             continue;
         }
-        let path = if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
+        let (path, field) = (child_path(path, name), section.child(name));
         match (old, new) {
-            (Value::Object(_), Value::Object(_)) => diff_objects(&path, old, new, &mut nested),
+            (Value::Object(_), Value::Object(_)) => {
+                diff_objects(&path, field, old, new, &mut nested)
+            }
             (Value::Object(fields), Value::Null) | (Value::Null, Value::Object(fields))
                 if !fields.is_empty() =>
             {
-                diff_objects(&path, old, new, &mut nested);
+                diff_objects(&path, field, old, new, &mut nested);
             }
             (Value::Array(_) | Value::Null, Value::Array(_) | Value::Null) => {
-                push_section(&path, diff_lists(name, items(old), items(new)), &mut nested);
+                push_section(&path, diff_lists(field, items(old), items(new)), &mut nested);
             }
             _ => own.extend(changed_lines(&field_yaml(name, old), &field_yaml(name, new))),
         }
@@ -69,7 +73,7 @@ fn diff_objects(path: &str, before: &Value, after: &Value, lines: &mut Vec<DiffL
     lines.append(&mut nested);
 }
 
-fn diff_lists(name: &str, before: &[Value], after: &[Value]) -> Vec<DiffLine> {
+fn diff_lists(field: &Field, before: &[Value], after: &[Value]) -> Vec<DiffLine> {
     let yaml = |items: &[Value]| items.iter().map(item_yaml).collect::<Vec<_>>();
     let (old, new) = (yaml(before), yaml(after));
     let has_objects = before.iter().chain(after).any(Value::is_object);
@@ -78,9 +82,10 @@ fn diff_lists(name: &str, before: &[Value], after: &[Value]) -> Vec<DiffLine> {
         if op.tag() == DiffTag::Equal {
             continue;
         }
+        // In a command line, a value belongs to the flag before it.
         let previous = op.old_range().start.checked_sub(1).and_then(|at| before.get(at)?.as_str());
         if let Some(flag) = previous.filter(|word| word.starts_with('-'))
-            && COMMAND_LINES.contains(&name)
+            && field.kind == Kind::CommandLine
         {
             lines.push(DiffLine { mark: Mark::Same, text: flag.to_owned() });
         }
@@ -100,14 +105,6 @@ fn push_section(path: &str, mut section: Vec<DiffLine>, lines: &mut Vec<DiffLine
 
 fn changed_lines(old: &str, new: &str) -> Vec<DiffLine> {
     all_lines(old, new).into_iter().filter(|line| line.mark != Mark::Same).collect()
-}
-
-fn field_names(value: &Value) -> impl Iterator<Item = &str> {
-    value.as_object().into_iter().flat_map(Map::keys).map(String::as_str)
-}
-
-fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
 }
 
 fn field_yaml(name: &str, value: &Value) -> String {

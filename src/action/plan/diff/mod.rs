@@ -12,19 +12,19 @@ use super::{
     mask::{collect_secrets, mask_document, mask_known_in_document},
     yaml::to_yaml,
 };
-use crate::cluster::SECRET_PLACEHOLDER;
+use crate::cluster::{SECRET_PLACEHOLDER, spec::items};
 
-/// Lines shown around a change in a text.
-const CONTEXT: usize = 2;
+/// The number of unchanged lines shown around a change in a text.
+const CONTEXT_LINES: usize = 2;
 
-/// Kind of a line in a diff.
+/// The kind of a line in a diff.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {
-    /// Unchanged, shown for orientation.
+    /// An unchanged line, shown for context.
     Same,
-    /// Goes.
+    /// A removed line.
     Old,
-    /// Comes.
+    /// An added line.
     New,
     /// A heading that locates the lines below it: the path of a field, or a line number.
     Gap,
@@ -33,9 +33,7 @@ pub enum Mark {
 /// A line of a diff.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiffLine {
-    /// Its kind.
     pub mark: Mark,
-    /// The line.
     pub text: String,
 }
 
@@ -65,16 +63,16 @@ impl Step {
     }
 }
 
-/// Two specs with their secrets masked; a changed one says so.
+/// Masks the secrets in two specs, and marks those that changed.
 pub(super) fn masked(before: &Value, after: &Value) -> (Value, Value) {
-    let (mut hidden_before, mut hidden_after) = (before.clone(), after.clone());
+    let (mut masked_before, mut masked_after) = (before.clone(), after.clone());
     let secrets = collect_secrets(before, after);
-    for hidden in [&mut hidden_before, &mut hidden_after] {
-        mask_document(hidden);
-        mask_known_in_document(hidden, &secrets);
+    for spec in [&mut masked_before, &mut masked_after] {
+        mask_document(spec);
+        mask_known_in_document(spec, &secrets);
     }
-    mark_changed_secrets(before, after, &hidden_before, &mut hidden_after);
-    (hidden_before, hidden_after)
+    mark_changed_secrets(before, after, &masked_before, &mut masked_after);
+    (masked_before, masked_after)
 }
 
 /// Returns the changes between two texts with a few lines of context.
@@ -83,7 +81,7 @@ pub(super) fn masked(before: &Value, after: &Value) -> (Value, Value) {
 pub fn texts(old: &str, new: &str, timeout: Duration) -> Vec<DiffLine> {
     let diff = TextDiff::configure().timeout(timeout).diff_lines(old, new);
     let mut lines = Vec::new();
-    for group in diff.grouped_ops(CONTEXT) {
+    for group in diff.grouped_ops(CONTEXT_LINES) {
         let first = group.first().map_or(0, |op| op.old_range().start);
         if first > 0 {
             lines.push(DiffLine { mark: Mark::Gap, text: format!("line {}", first + 1) });
@@ -113,35 +111,35 @@ fn diff_line(change: &similar::Change<&str>) -> DiffLine {
     DiffLine { mark, text: change.value().trim_end_matches('\n').to_owned() }
 }
 
-/// Where a masked value differs from the one before, says so: else the diff would hide the change.
-fn mark_changed_secrets(old: &Value, new: &Value, old_shown: &Value, new_shown: &mut Value) {
-    match (old, new, old_shown, new_shown) {
-        (Value::Object(o), Value::Object(n), Value::Object(os), Value::Object(ns)) => {
-            for (key, shown) in ns.iter_mut() {
-                if let (Some(o), Some(n), Some(os)) = (o.get(key), n.get(key), os.get(key)) {
-                    mark_changed_secrets(o, n, os, shown);
+/// Appends `(changed)` to each masked value whose secret changed. The diff would otherwise miss it.
+fn mark_changed_secrets(old: &Value, new: &Value, old_masked: &Value, new_masked: &mut Value) {
+    match (old_masked, new_masked) {
+        (Value::Object(old_masked), Value::Object(new_masked)) => {
+            for (key, masked) in new_masked {
+                if let Some(old_masked) = old_masked.get(key) {
+                    mark_changed_secrets(&old[key], &new[key], old_masked, masked);
                 }
             }
         }
-        (Value::Array(o), Value::Array(n), Value::Array(os), Value::Array(ns)) => {
-            for (i, (n, shown)) in n.iter().zip(ns.iter_mut()).enumerate() {
-                let stayed = os.get(i).is_some_and(|old| old == shown);
-                let (Some(text), false) = (shown.as_str(), stayed) else {
-                    if let (Some(o), Some(os)) = (o.get(i), os.get(i)) {
-                        mark_changed_secrets(o, n, os, shown);
+        (Value::Array(old_masked), Value::Array(new_masked)) => {
+            for (index, masked) in new_masked.iter_mut().enumerate() {
+                let old_item = old_masked.get(index);
+                if let Some(text) = masked.as_str().filter(|_| old_item != Some(masked)) {
+                    // A secret that only moved in the list, or that is new, has not changed.
+                    let is_changed =
+                        old_masked.contains(masked) && !items(old).contains(&new[index]);
+                    if is_changed && text.contains(SECRET_PLACEHOLDER) {
+                        *masked = format!("{text} (changed)").into();
                     }
-                    continue;
-                };
-                // A secret that only moved in the list, or that is new, has not changed.
-                if text.contains(SECRET_PLACEHOLDER) && os.contains(shown) && !o.contains(n) {
-                    *shown = format!("{text} (changed)").into();
+                } else if let Some(old_item) = old_item {
+                    mark_changed_secrets(&old[index], &new[index], old_item, masked);
                 }
             }
         }
-        (Value::String(o), Value::String(n), Value::String(os), Value::String(shown))
-            if o != n && os == shown && shown.contains(SECRET_PLACEHOLDER) =>
+        (Value::String(old_masked), Value::String(masked))
+            if old != new && old_masked == masked && masked.contains(SECRET_PLACEHOLDER) =>
         {
-            *shown += " (changed)";
+            *masked += " (changed)";
         }
         _ => {}
     }
@@ -154,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_changed_secret_is_told_wherever_it_stands() {
+    fn changed_secret_is_marked_in_options_and_arguments() {
         let volume = |password: &str| json!({ "Mounts": [{ "Options": { "o": format!("username=u,password={password},rw") } }] });
         let args = |a: &str, b: &str| json!({ "Args": ["--token", a, "--secret", b] });
         for (before, after, changed) in [
@@ -163,13 +161,13 @@ mod tests {
             (args("x", "y"), args("x", "y"), 0),
         ] {
             let lines = specs(&before, &after);
-            let told = lines.iter().filter(|line| line.text.contains("(changed)")).count();
-            assert_eq!(told, changed, "{lines:?}");
+            let marked = lines.iter().filter(|line| line.text.contains("(changed)")).count();
+            assert_eq!(marked, changed, "{lines:?}");
         }
     }
 
     #[test]
-    fn a_secret_is_marked_where_it_changed_and_not_where_it_moved() {
+    fn secret_that_only_moved_is_not_marked() {
         let marked = |before: Value, after: Value| {
             let lines = specs(&json!({ "Env": before }), &json!({ "Env": after }));
             lines.iter().filter(|line| line.text.ends_with("(changed)")).count()

@@ -20,7 +20,9 @@ use super::{
 };
 use crate::cluster::{
     STACK_LABEL, ServiceId, SpecStart, SpecVersion, StackDeploy, Store, Timestamp,
-    UnfinishedDeploy, differences, without_scale,
+    UnfinishedDeploy, differences,
+    spec::{Difference, describe_differences},
+    without_scale,
 };
 
 /// A freshly read service and its spec history.
@@ -43,7 +45,7 @@ pub struct RollbackTarget {
     pub version: Option<SpecVersion>,
     pub image: String,
     /// Descriptions of the differences from the current spec, with secrets masked.
-    pub changes: Vec<String>,
+    pub changes: Vec<Difference>,
     /// The objects that the spec refers to but that no longer exist. These prevent the rollback.
     pub missing_references: Vec<String>,
     /// How long the spec was active, if it has been replaced and both times are known exactly.
@@ -140,7 +142,7 @@ impl ServiceHistory {
         let reverted = reverted_versions(self.versions.iter().rev());
         let target = |change: Change, spec: &Value, version: Option<&SpecVersion>| RollbackTarget {
             image: image_of(spec).unwrap_or_default().to_owned(),
-            changes: differences(current, spec),
+            changes: describe_differences(current, spec),
             missing_references: missing_references(spec, store),
             active_duration: version.and_then(|version| self.active_duration(version)),
             next: version.and_then(|version| Some(self.newer(version)?.start())),

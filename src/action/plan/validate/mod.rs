@@ -19,7 +19,7 @@ pub use self::{
 };
 pub(super) use self::{service::check_service, stored::adjust};
 use super::StackObject;
-use crate::cluster::{StatePart, Store};
+use crate::cluster::{StatePart, Store, spec::select};
 
 const SECRET_LIMIT: usize = 500 * 1024;
 const CONFIG_LIMIT: usize = 1000 * 1024;
@@ -125,29 +125,6 @@ fn is_cidr(text: &str) -> bool {
         (Ok(address), Ok(prefix)) => prefix <= if address.is_ipv4() { 32 } else { 128 },
         _ => false,
     }
-}
-
-/// Returns the values at a dotted path, in which `*` stands for every element of a list or map.
-fn select<'v>(root: &'v Value, path: &str) -> Vec<&'v Value> {
-    path.split('.').fold(vec![root], |values, key| {
-        let children = values.into_iter().flat_map(|value| match (key, value) {
-            ("*", Value::Array(items)) => items.iter().collect(),
-            ("*", Value::Object(map)) => map.values().collect(),
-            _ => Vec::from_iter(value.get(key)),
-        });
-        children.collect()
-    })
-}
-
-/// Like [`select`], but `*` matches only lists.
-fn select_mut<'v>(root: &'v mut Value, path: &str) -> Vec<&'v mut Value> {
-    path.split('.').fold(vec![root], |values, key| {
-        let children = values.into_iter().flat_map(|value| match (key, value) {
-            ("*", Value::Array(items)) => items.iter_mut().collect(),
-            (_, value) => Vec::from_iter(value.get_mut(key)),
-        });
-        children.collect()
-    })
 }
 
 /// Returns the non-empty strings at a path; see [`select`].

@@ -1,6 +1,7 @@
 //! The reasons for which the engine rejects a spec.
 
 use super::TemplateError;
+use crate::cluster::spec::Quantity;
 
 /// A reason for which the engine would reject a spec, or would store it unsafely.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,9 +24,11 @@ pub enum Rejection {
         "{location} is not a valid Go template ({error}). Write {{{{\"{{{{\"}}}} for a literal {{{{"
     )]
     InvalidTemplate { location: String, error: TemplateError },
-    #[error("{field} must be {requirement}")]
-    OutOfRange { field: &'static str, requirement: &'static str },
-    #[error("{field} is \"{value}\", and must be one of: {}", .allowed.join(", "))]
+    #[error("the {field} must be at least {min}")]
+    OutOfRange { field: &'static str, min: Quantity },
+    #[error("the update failure ratio must be between 0 and 1")]
+    InvalidFailureRatio,
+    #[error("the {field} is \"{value}\", and must be one of: {}", .allowed.join(", "))]
     UnknownValue { field: &'static str, value: String, allowed: &'static [&'static str] },
     #[error("port {0} is published twice")]
     DuplicatePort(u64),

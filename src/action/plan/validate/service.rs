@@ -7,48 +7,14 @@ use serde_json::Value;
 use super::{ApiVersion, Rejection, network_targets, select, strings, template};
 use crate::{
     action::plan::{document::image_of, image},
-    cluster::{Constraint, Store},
+    cluster::{
+        Constraint, Store,
+        spec::{Field, Kind, Quantity},
+    },
 };
 
 /// The size limit of a Raft proposal, which holds a service's new and previous specs.
 const PROPOSAL_LIMIT: usize = 1536 * 1024;
-
-const MILLISECOND: f64 = 1e6;
-const MIN_NANO_CPUS: f64 = 1e6;
-const MIN_MEMORY: f64 = 4.0 * 1024.0 * 1024.0;
-
-/// Numeric fields: the path, the name in messages, the smallest value other than 0, and the
-/// requirement in messages.
-#[rustfmt::skip]
-const MINIMUMS: [(&str, &str, f64, &str); 11] = [
-    ("TaskTemplate.Resources.*.NanoCPUs", "a CPU limit or reservation", MIN_NANO_CPUS, "at least 0.001"),
-    ("TaskTemplate.Resources.*.MemoryBytes", "a memory limit or reservation", MIN_MEMORY, "at least 4 MiB"),
-    ("TaskTemplate.RestartPolicy.Delay", "the restart delay", 0.0, "0 or more"),
-    ("TaskTemplate.RestartPolicy.Window", "the restart window", 0.0, "0 or more"),
-    ("UpdateConfig.Delay", "the update delay", 0.0, "0 or more"),
-    ("UpdateConfig.Monitor", "the update monitor period", 0.0, "0 or more"),
-    ("TaskTemplate.ContainerSpec.Healthcheck.Interval", "the health check interval", MILLISECOND, "at least 1ms"),
-    ("TaskTemplate.ContainerSpec.Healthcheck.Timeout", "the health check timeout", MILLISECOND, "at least 1ms"),
-    ("TaskTemplate.ContainerSpec.Healthcheck.StartPeriod", "the health check start period", MILLISECOND, "at least 1ms"),
-    ("TaskTemplate.ContainerSpec.Healthcheck.StartInterval", "the health check start interval", MILLISECOND, "at least 1ms"),
-    ("TaskTemplate.ContainerSpec.Healthcheck.Retries", "the number of health check retries", 0.0, "0 or more"),
-];
-
-const FAILURE_ACTIONS: &[&str] = &["pause", "continue", "rollback"];
-const ORDERS: &[&str] = &["stop-first", "start-first"];
-const PROPAGATIONS: &[&str] = &["rprivate", "private", "rshared", "shared", "rslave", "slave"];
-
-/// Enumerated fields: the path, the name in messages, and the values.
-#[rustfmt::skip]
-const ENUMS: [(&str, &str, &[&str]); 7] = [
-    ("TaskTemplate.RestartPolicy.Condition", "the restart condition", &["none", "on-failure", "any"]),
-    ("UpdateConfig.FailureAction", "the update failure action", FAILURE_ACTIONS),
-    ("UpdateConfig.Order", "the update order", ORDERS),
-    ("RollbackConfig.FailureAction", "the rollback failure action", FAILURE_ACTIONS),
-    ("RollbackConfig.Order", "the rollback order", ORDERS),
-    ("EndpointSpec.Mode", "the endpoint mode", &["vip", "dnsrr"]),
-    ("TaskTemplate.ContainerSpec.Mounts.*.BindOptions.Propagation", "the bind propagation", PROPAGATIONS),
-];
 
 /// Checks a spec that has been through [`super::adjust`]. `current` is null for a new service.
 pub fn check_service(spec: &Value, current: &Value, store: &Store) -> Vec<Rejection> {
@@ -79,8 +45,7 @@ fn violations(spec: &Value, store: &Store) -> Vec<Rejection> {
     found.extend(invalid.map(|constraint| Rejection::InvalidConstraint(constraint.to_owned())));
     check_templates(container, &mut found);
     check_targets(container, &mut found);
-    check_numbers(spec, &mut found);
-    check_enums(spec, ApiVersion::parse(&store.info().api), &mut found);
+    check_values(spec, ApiVersion::parse(&store.info().api), &mut found);
     check_ports(&spec["EndpointSpec"], &mut found);
     let is_job = ["ReplicatedJob", "GlobalJob"].iter().any(|job| !spec["Mode"][job].is_null());
     if is_job && !spec["UpdateConfig"].is_null() {
@@ -126,32 +91,34 @@ fn check_targets(container: &Value, found: &mut Vec<Rejection>) {
     }
 }
 
-fn check_numbers(spec: &Value, found: &mut Vec<Rejection>) {
-    for (path, field, min, requirement) in MINIMUMS {
-        let mut numbers = select(spec, path).into_iter().filter_map(Value::as_f64);
-        if numbers.any(|number| number != 0.0 && number < min) {
-            found.push(Rejection::OutOfRange { field, requirement });
+/// Checks numbers and choices against the field table.
+fn check_values(spec: &Value, api: Option<ApiVersion>, found: &mut Vec<Rejection>) {
+    for (path, field) in Field::all() {
+        let label = field.label.unwrap_or(field.name);
+        match (field.kind, field.engine_min) {
+            (Kind::Integer(unit), Some(amount)) => {
+                let mut numbers = select(spec, path).into_iter().filter_map(Value::as_f64);
+                if numbers.any(|number| number != 0.0 && number < amount as f64) {
+                    let min = Quantity { amount, unit };
+                    found.push(Rejection::OutOfRange { field: label, min });
+                }
+            }
+            (Kind::Choice(choice), _) => {
+                let is_too_new = |minor: &&u32| api.is_some_and(|api| api < ApiVersion(1, **minor));
+                let too_new = choice.added_in.iter().filter(is_too_new).count();
+                let allowed = &choice.values[..choice.values.len() - too_new];
+                for value in strings(spec, path).filter(|value| !allowed.contains(value)) {
+                    let value = value.to_owned();
+                    found.push(Rejection::UnknownValue { field: label, value, allowed });
+                }
+            }
+            _ => {}
         }
     }
     // The engine does not check the ratio of the rollback policy.
     let ratio = spec["UpdateConfig"]["MaxFailureRatio"].as_f64();
     if ratio.is_some_and(|ratio| !(0.0..=1.0).contains(&ratio)) {
-        let (field, requirement) = ("the update failure ratio", "between 0 and 1");
-        found.push(Rejection::OutOfRange { field, requirement });
-    }
-}
-
-fn check_enums(spec: &Value, api: Option<ApiVersion>, found: &mut Vec<Rejection>) {
-    let mount_types: &[&str] = match api {
-        Some(api) if api < ApiVersion(1, 42) => &["bind", "volume", "tmpfs", "npipe"],
-        Some(api) if api < ApiVersion(1, 48) => &["bind", "volume", "tmpfs", "npipe", "cluster"],
-        _ => &["bind", "volume", "tmpfs", "npipe", "cluster", "image"],
-    };
-    let mount_type = ("TaskTemplate.ContainerSpec.Mounts.*.Type", "the mount type", mount_types);
-    for (path, field, allowed) in ENUMS.into_iter().chain([mount_type]) {
-        for value in strings(spec, path).filter(|value| !allowed.contains(value)) {
-            found.push(Rejection::UnknownValue { field, value: value.to_owned(), allowed });
-        }
+        found.push(Rejection::InvalidFailureRatio);
     }
 }
 

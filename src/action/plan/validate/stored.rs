@@ -7,7 +7,8 @@ use std::fmt;
 
 use serde_json::Value;
 
-use super::{ApiVersion, Rejection, select, select_mut};
+use super::{ApiVersion, Rejection};
+use crate::cluster::spec::{Case, Field, Kind, Support, select, select_mut};
 
 /// A field that the engine accepts but does not store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,63 +21,6 @@ pub struct DroppedField {
     pub since: Option<ApiVersion>,
     /// The consequence of dropping the field, if that is unsafe.
     danger: Option<&'static str>,
-}
-
-const CONTAINER: &str = "TaskTemplate.ContainerSpec";
-const MOUNT: &str = "TaskTemplate.ContainerSpec.Mounts.*";
-const BIND: &str = "TaskTemplate.ContainerSpec.Mounts.*.BindOptions";
-const VOLUME: &str = "TaskTemplate.ContainerSpec.Mounts.*.VolumeOptions";
-const TMPFS: &str = "TaskTemplate.ContainerSpec.Mounts.*.TmpfsOptions";
-const HEALTH_CHECK: &str = "TaskTemplate.ContainerSpec.Healthcheck";
-const PRIVILEGES: &str = "TaskTemplate.ContainerSpec.Privileges";
-const RESOURCES: &str = "TaskTemplate.Resources";
-
-const DROPPED: [DroppedField; 13] = [
-    DroppedField { parent: MOUNT, name: "Consistency", since: None, danger: None },
-    DroppedField::before(42, BIND, "CreateMountpoint"),
-    DroppedField::before(44, BIND, "ReadOnlyNonRecursive"),
-    DroppedField::before(44, BIND, "ReadOnlyForceRecursive").danger("submounts are writable"),
-    DroppedField::before(44, HEALTH_CHECK, "StartInterval"),
-    DroppedField::before(44, PRIVILEGES, "NoNewPrivileges").danger("tasks can gain privileges"),
-    DroppedField::before(44, PRIVILEGES, "Seccomp").danger("the default profile applies"),
-    DroppedField::before(44, PRIVILEGES, "AppArmor"),
-    DroppedField::before(45, VOLUME, "Subpath").danger("the whole volume is mounted"),
-    DroppedField::before(46, TMPFS, "Options"),
-    DroppedField::before(46, CONTAINER, "OomScoreAdj"),
-    DroppedField::before(52, RESOURCES, "SwapBytes"),
-    DroppedField::before(52, RESOURCES, "MemorySwappiness"),
-];
-
-/// Fields that the engine matches case-insensitively, with their values. Any other value becomes
-/// the first one, without an error.
-const LENIENT: [(&str, &[&str]); 3] = [
-    ("EndpointSpec.Ports.*.Protocol", &["tcp", "udp", "sctp"]),
-    ("EndpointSpec.Ports.*.PublishMode", &["ingress", "host"]),
-    ("TaskTemplate.ContainerSpec.Isolation", &["default", "process", "hyperv"]),
-];
-
-/// Fields that the engine stores in lowercase. Unknown values are rejected.
-const LOWERCASE: [&str; 2] = [
-    "TaskTemplate.ContainerSpec.Mounts.*.Type",
-    "TaskTemplate.ContainerSpec.Mounts.*.BindOptions.Propagation",
-];
-
-impl DroppedField {
-    /// Describes a field that is dropped before API 1.`minor`.
-    const fn before(minor: u32, parent: &'static str, name: &'static str) -> Self {
-        Self { parent, name, since: Some(ApiVersion(1, minor)), danger: None }
-    }
-
-    const fn danger(self, consequence: &'static str) -> Self {
-        Self { danger: Some(consequence), ..self }
-    }
-
-    fn is_set_in(&self, spec: &Value) -> bool {
-        select(spec, self.parent)
-            .iter()
-            .map(|parent| &parent[self.name])
-            .any(|value| !(value.is_null() || *value == false || *value == "" || *value == 0))
-    }
 }
 
 /// A difference between the spec that is sent and the spec that the engine stores.
@@ -135,29 +79,32 @@ impl fmt::Display for Adjustment {
 /// A field that is set in the `current` spec is never dropped, since the engine evidently stores it.
 pub fn adjust(spec: &mut Value, current: &Value, api: Option<ApiVersion>) -> Vec<Adjustment> {
     let mut adjustments = Vec::new();
-    for field in DROPPED {
-        let is_dropped = field.since.is_none_or(|since| api.is_some_and(|api| api < since));
-        if is_dropped && field.is_set_in(spec) && !field.is_set_in(current) {
-            let parents = select_mut(spec, field.parent).into_iter();
-            for parent in parents.filter_map(Value::as_object_mut) {
+    for (path, field) in Field::all() {
+        if let Some(dropped) = dropped_field(path, field, api)
+            && is_set(spec, path)
+            && !is_set(current, path)
+        {
+            for parent in
+                select_mut(spec, dropped.parent).into_iter().filter_map(Value::as_object_mut)
+            {
                 parent.shift_remove(field.name);
             }
-            adjustments.push(Adjustment::Dropped(field));
+            adjustments.push(Adjustment::Dropped(dropped));
         }
-    }
-    for (path, allowed) in LENIENT.into_iter().chain(LOWERCASE.map(|path| (path, &[][..]))) {
+        let choice = match field.kind {
+            Kind::Choice(choice) if choice.case != Case::Exact => choice,
+            _ => continue,
+        };
         for value in select_mut(spec, path) {
             let Some(sent) = value.as_str().filter(|sent| !sent.is_empty()) else { continue };
-            let lowercase = sent.to_lowercase();
-            let stored = match allowed.first() {
-                Some(default) if !allowed.contains(&lowercase.as_str()) => (*default).to_owned(),
-                _ => lowercase,
-            };
+            let mut stored = sent.to_lowercase();
+            if choice.case == Case::Lenient && !choice.values.contains(&stored.as_str()) {
+                choice.values[0].clone_into(&mut stored);
+            }
             if stored != sent {
-                let field = path.rsplit('.').next().unwrap_or(path);
-                let replaced =
-                    Adjustment::Replaced { field, sent: sent.to_owned(), stored: stored.clone() };
-                *value = stored.into();
+                let sent = sent.to_owned();
+                *value = stored.clone().into();
+                let replaced = Adjustment::Replaced { field: field.name, sent, stored };
                 if !adjustments.contains(&replaced) {
                     adjustments.push(replaced);
                 }
@@ -165,4 +112,24 @@ pub fn adjust(spec: &mut Value, current: &Value, api: Option<ApiVersion>) -> Vec
         }
     }
     adjustments
+}
+
+/// Describes `field` if an engine with the given API version does not store it.
+fn dropped_field(
+    path: &'static str,
+    field: &Field,
+    api: Option<ApiVersion>,
+) -> Option<DroppedField> {
+    let since = match field.support {
+        Support::Since(minor) if api? < ApiVersion(1, minor) => Some(ApiVersion(1, minor)),
+        Support::Never => None,
+        _ => return None,
+    };
+    let (parent, name) = path.rsplit_once('.')?;
+    Some(DroppedField { parent, name, since, danger: field.danger })
+}
+
+fn is_set(spec: &Value, path: &str) -> bool {
+    let is_zero = |value: &Value| value.is_null() || *value == false || *value == "" || *value == 0;
+    !select(spec, path).into_iter().all(is_zero)
 }

@@ -1,10 +1,10 @@
 //! Describes the container spec fields that have no dedicated line, such as capabilities, ulimits,
-//! DNS servers and fields from newer engines. Also reports when a service was scaled to zero.
+//! DNS servers and fields from newer engines.
 
 use serde_json::{Map, Value};
 
 use crate::{
-    cluster::{Service, field_label},
+    cluster::field_label,
     ui::popup::describe::{PageBuilder, json_str},
 };
 
@@ -27,14 +27,6 @@ const SKIPPED_FIELDS: [&str; 14] = [
 ];
 
 impl PageBuilder<'_> {
-    /// Returns a suffix such as `, scaled 1 → 0 …` if the service is known to have been stopped.
-    pub(super) fn scaled_to_zero_note(&self, service: &Service) -> String {
-        let stopped = self.cluster.model.store().scaled_to_zero(service);
-        stopped.map_or(String::new(), |(at, from)| {
-            format!(", scaled {from} → 0 {}", self.format_time(at))
-        })
-    }
-
     /// Adds the container spec fields that are not shown elsewhere, skipping default values.
     pub(super) fn extra_fields(&mut self, container: &Value) {
         let Some(fields) = container.as_object() else { return };
@@ -71,7 +63,7 @@ impl PageBuilder<'_> {
             Value::Number(number) => number.to_string(),
         };
         let formatted = self.mask_command(&formatted);
-        self.field(&field_label(path), formatted);
+        self.field(&field_label(&format!("TaskTemplate.ContainerSpec.{path}")), formatted);
     }
 }
 

@@ -28,18 +28,18 @@ impl PageBuilder<'_> {
     pub(in crate::ui) fn service(&mut self, id: &ServiceId, s: &Service) {
         let subject = Subject::Service(id.clone());
         let store = self.cluster.model.store();
-        let missing = store.service_progress(s);
+        let progress = store.service_progress(s);
         self.field("name", &s.name);
         self.field("id", id.as_str());
         self.field("stack", s.stack.as_deref().unwrap_or(""));
         self.field("summary", self.summary(s));
         let slot = services::health(s, &self.cluster.model).glyph_and_color().1;
-        let slot = if missing.is_satisfied() { Slot::Ok } else { slot };
-        let mut state = match missing.job {
-            Some((done, total)) => format!("{done} of {total} done, {} running", missing.running),
-            None => format!("{} of {} running", missing.running, missing.desired),
+        let slot = if progress.is_satisfied() { Slot::Ok } else { slot };
+        let mut state = match progress.job {
+            Some((done, total)) => format!("{done} of {total} done, {} running", progress.running),
+            None => format!("{} of {} running", progress.running, progress.desired),
         };
-        let idle = &missing.idle;
+        let idle = &progress.idle;
         if idle.done > 0 {
             state += &format!(", {} done", idle.done);
         }
@@ -60,7 +60,7 @@ impl PageBuilder<'_> {
         self.field("created", self.format_time(s.created));
         let changed = store.spec_changed_at(s);
         let unknown_time = "unknown (the last update changed nothing)".to_owned();
-        self.field("changed", changed.map_or(unknown_time, |index| self.format_time(index)));
+        self.field("changed", changed.map_or(unknown_time, |at| self.format_time(at)));
         self.field("version", s.version.to_string());
         if let Some(loss) = worst_node_loss(store, s) {
             let node = store.hostname(&loss.node);
@@ -92,7 +92,7 @@ impl PageBuilder<'_> {
         if let Some(unknown) = unavailable_message(self.cluster, StatePart::Tasks) {
             self.note(&unknown);
         } else if live.is_empty() {
-            self.note(match (missing.desired, store.tasks_of(id).next()) {
+            self.note(match (progress.desired, store.tasks_of(id).next()) {
                 (0, _) => "none (no tasks desired)",
                 (_, None) => "none yet",
                 (_, Some(_)) => "none running or starting",
@@ -116,6 +116,14 @@ impl PageBuilder<'_> {
             }
         }
         self.history(&subject);
+    }
+
+    /// Returns a suffix such as `, scaled 1 → 0 …` if the service is known to have been stopped.
+    fn scaled_to_zero_note(&self, service: &Service) -> String {
+        let stopped = self.cluster.model.store().scaled_to_zero(service);
+        stopped.map_or(String::new(), |(at, from)| {
+            format!(", scaled {from} → 0 {}", self.format_time(at))
+        })
     }
 
     /// Summarizes the service's mode, image, placement and restart policy in one sentence.
@@ -244,21 +252,21 @@ impl PageBuilder<'_> {
         self.heading("Container");
         self.field("image", &s.image);
         let document = self.document;
-        let c = &document["Spec"]["TaskTemplate"]["ContainerSpec"];
-        self.field("command", self.mask_command(&join_strings(&c["Command"])));
-        self.field("arguments", self.mask_command(&join_strings(&c["Args"])));
+        let container = &document["Spec"]["TaskTemplate"]["ContainerSpec"];
+        self.field("command", self.mask_command(&join_strings(&container["Command"])));
+        self.field("arguments", self.mask_command(&join_strings(&container["Args"])));
         for (name, key) in [
             ("user", "User"),
             ("directory", "Dir"),
             ("hostname", "Hostname"),
             ("stop signal", "StopSignal"),
         ] {
-            self.field(name, json_str(&c[key]));
+            self.field(name, json_str(&container[key]));
         }
-        if c["StopGracePeriod"].is_u64() {
-            self.field("stop grace", json_duration(&c["StopGracePeriod"]));
+        if container["StopGracePeriod"].is_u64() {
+            self.field("stop grace", json_duration(&container["StopGracePeriod"]));
         }
-        let check = &c["Healthcheck"];
+        let check = &container["Healthcheck"];
         if check["Test"].as_array().is_some_and(|t| !t.is_empty()) {
             let duration_or = |key: &str, default: &str| match check[key].as_u64() {
                 None | Some(0) => default.to_owned(),
@@ -280,7 +288,7 @@ impl PageBuilder<'_> {
         }
         self.field("log driver", json_str(&document["Spec"]["TaskTemplate"]["LogDriver"]["Name"]));
         let env: Vec<&str> =
-            c["Env"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+            container["Env"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         for (index, line) in env.iter().enumerate() {
             // An entry without `=` unsets the variable that the image defines.
             let pair = match line.split_once('=') {
@@ -289,14 +297,14 @@ impl PageBuilder<'_> {
             };
             self.field(if index == 0 { "environment" } else { "" }, pair);
         }
-        self.extra_fields(c);
+        self.extra_fields(container);
     }
 
     /// Adds the mounts, secrets and configs, noting how each mount affects placement.
     fn mounts_and_files(&mut self) {
         let document = self.document;
-        let c = &document["Spec"]["TaskTemplate"]["ContainerSpec"];
-        let list = |key: &str| c[key].as_array().cloned().unwrap_or_default();
+        let container = &document["Spec"]["TaskTemplate"]["ContainerSpec"];
+        let list = |key: &str| container[key].as_array().cloned().unwrap_or_default();
         let (mounts, secrets, configs) = (list("Mounts"), list("Secrets"), list("Configs"));
         if mounts.is_empty() && secrets.is_empty() && configs.is_empty() {
             return;
@@ -343,11 +351,11 @@ impl PageBuilder<'_> {
                     "secret" => store.secret(json_str(&reference[id])).and_then(|s| s.created),
                     _ => store.config(json_str(&reference[id])).and_then(|c| c.created),
                 };
-                let age = created.map_or(String::new(), |index| {
-                    format!(", created {} ago", text::format_age(index.age(self.cluster.model.now)))
+                let age = created.map_or(String::new(), |at| {
+                    format!(", created {} ago", text::format_age(at.age(self.cluster.model.now)))
                 });
-                let rights = file_permissions(&reference["File"]);
-                self.field(kind, format!("{}{file}{rights}{age}", json_str(&reference[name])));
+                let permissions = file_permissions(&reference["File"]);
+                self.field(kind, format!("{}{file}{permissions}{age}", json_str(&reference[name])));
             }
             let part = if kind == "secret" { StatePart::Secrets } else { StatePart::Configs };
             if !references.is_empty()
@@ -399,13 +407,13 @@ impl PageBuilder<'_> {
         if s.mode.is_job() {
             return;
         }
-        let c = &s.update_config;
-        let parallelism = if c.parallelism == 0 {
+        let policy = &s.update_config;
+        let parallelism = if policy.parallelism == 0 {
             "all at once".into()
         } else {
-            format!("{} at a time", c.parallelism)
+            format!("{} at a time", policy.parallelism)
         };
-        let delay_text = match c.delay {
+        let delay_text = match policy.delay {
             delay if delay.is_zero() => String::new(),
             delay => format!(", {} apart", format_duration_exact(delay)),
         };
@@ -413,9 +421,9 @@ impl PageBuilder<'_> {
             "policy",
             format!(
                 "{parallelism}{delay_text}, {}, monitor {}, on failure {}",
-                c.order,
-                format_duration_exact(c.monitor),
-                c.on_failure
+                policy.order,
+                format_duration_exact(policy.monitor),
+                policy.on_failure
             ),
         );
     }

@@ -9,7 +9,7 @@ use ratatui::{
 
 use crate::{
     action::plan::{Change, Document, PastDeploy, RollbackTarget},
-    cluster::{SpecVersion, Store, Timestamp, failures_after},
+    cluster::{SpecVersion, Store, Timestamp, failures_after, spec::Topic},
     config::Slot,
     session::StackRequest,
     text::{format_age, pluralize},
@@ -143,9 +143,7 @@ impl VersionRow {
         let short_lived =
             entry.brief_duration().map(|duration| format!("lasted only {}", format_age(duration)));
         // The image has a column of its own.
-        let is_image =
-            |content: &str| content.starts_with("image ") && !content.contains(": digest ");
-        let changes = entry.changes.iter().filter(|content| !is_image(content)).cloned();
+        let changes = entry.changes.iter().filter(|change| change.topic != Topic::Image);
         Self {
             active_since: entry.version.as_ref().map(|version| (version.at, version.exactly)),
             author: entry.version.as_ref().and_then(author).unwrap_or_else(|| "?".into()),
@@ -154,10 +152,10 @@ impl VersionRow {
                 .into_iter()
                 .chain(previous)
                 .chain(short_lived)
-                .chain(changes)
+                .chain(changes.map(|change| change.text.clone()))
                 .collect(),
             details: describe_version(&entry),
-            changes: entry.changes,
+            changes: entry.changes.into_iter().map(|change| change.text).collect(),
             missing_objects: entry.missing_references,
             is_recommended: !entry.is_undone && !entry.is_policy_only,
             target: Selection::Spec(Box::new(document.clone()), entry.change),
