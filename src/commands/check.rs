@@ -12,6 +12,7 @@ use super::{
 use crate::{
     cluster::describe_clock_skew,
     connect::ClusterSelection,
+    session::NoUsableManager,
     text::{clean, pluralize},
     triage::{Problem, Severity, Thresholds, rule},
 };
@@ -34,12 +35,26 @@ pub(super) async fn run(
     for snapshot in snapshots.iter_mut().flatten().filter(|_| !only.is_empty()) {
         snapshot.retain_rules(only);
     }
-    snapshots.extend(choice.notices.into_iter().map(Err));
+    let snapshots = snapshots.into_iter().map(|result| result.map_err(CheckError::Unreachable));
+    let invalid = choice.notices.into_iter().map(|notice| Err(CheckError::Configuration(notice)));
+    let snapshots: Vec<_> = snapshots.chain(invalid).collect();
     let (verdict, text) = check(&snapshots, json);
     // If the verdict can't be printed, the status is UNKNOWN.
     print(&text).exit_code(UNKNOWN)?;
     Ok(verdict.code())
 }
+
+/// The reason that a cluster could not be checked.
+#[derive(Debug, thiserror::Error)]
+pub enum CheckError {
+    #[error(transparent)]
+    Unreachable(NoUsableManager),
+    /// The cluster's endpoints could not be determined, for the given reason.
+    #[error("{0}")]
+    Configuration(String),
+}
+
+type CheckInput = Result<ClusterSnapshot, CheckError>;
 
 /// The overall result of a check. The discriminant is the exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,7 +98,7 @@ impl Verdict {
 
 /// Returns the worst verdict of all clusters and the output to print. The text output is a summary
 /// line, followed by one line per problem.
-pub fn check(snapshots: &[Result<ClusterSnapshot, String>], as_json: bool) -> (Verdict, String) {
+pub fn check(snapshots: &[CheckInput], as_json: bool) -> (Verdict, String) {
     let verdict =
         snapshots.iter().map(cluster_verdict).max_by_key(|v| v.rank()).unwrap_or(Verdict::Unknown);
     if as_json {
@@ -93,8 +108,10 @@ pub fn check(snapshots: &[Result<ClusterSnapshot, String>], as_json: bool) -> (V
     let summaries: Vec<String> =
         snapshots.iter().map(|snapshot| summary(snapshot, has_multiple)).collect();
     let mut out = format!("SWARM {}: {}\n", verdict.label(), summaries.join("; "));
-    for snapshot in
-        snapshots.iter().flatten().filter(|t| has_multiple || reportable_problems(t).len() > 1)
+    for snapshot in snapshots
+        .iter()
+        .flatten()
+        .filter(|snapshot| has_multiple || reportable_problems(snapshot).len() > 1)
     {
         let name =
             if has_multiple { format!("{}: ", clean(&snapshot.name)) } else { String::new() };
@@ -110,7 +127,7 @@ fn reportable_problems(snapshot: &ClusterSnapshot) -> Vec<&Problem> {
     snapshot.problems.iter().map(|p| &**p).filter(|p| p.needs_attention()).collect()
 }
 
-fn cluster_verdict(snapshot: &Result<ClusterSnapshot, String>) -> Verdict {
+fn cluster_verdict(snapshot: &CheckInput) -> Verdict {
     let Ok(snapshot) = snapshot else { return Verdict::Unknown };
     let known = match snapshot.problems.iter().map(|p| p.severity).max() {
         None | Some(Severity::Advice) => Verdict::Ok,
@@ -122,12 +139,12 @@ fn cluster_verdict(snapshot: &Result<ClusterSnapshot, String>) -> Verdict {
     incomplete.into_iter().chain([known]).max_by_key(|v| v.rank()).unwrap_or(known)
 }
 
-fn summary(snapshot: &Result<ClusterSnapshot, String>, has_multiple: bool) -> String {
+fn summary(snapshot: &CheckInput, has_multiple: bool) -> String {
     let text = match snapshot {
-        Err(reason) => return clean(reason).into_owned(),
-        Ok(t) => match reportable_problems(t).as_slice() {
+        Err(error) => return clean(&error.to_string()).into_owned(),
+        Ok(snapshot) => match reportable_problems(snapshot).as_slice() {
             [] => {
-                let store = &t.store;
+                let store = &snapshot.store;
                 let nodes =
                     store.nodes_known().then(|| pluralize(store.nodes().len(), "node", "nodes"));
                 let services = store.services().len();
@@ -145,35 +162,35 @@ fn summary(snapshot: &Result<ClusterSnapshot, String>, has_multiple: bool) -> St
             }
         },
     };
-    let unavailable = snapshot.as_ref().ok().and_then(|t| t.store.unavailable().summary());
+    let unavailable =
+        snapshot.as_ref().ok().and_then(|snapshot| snapshot.store.unavailable().summary());
     let text = match unavailable {
         Some(unavailable) if text.is_empty() => clean(&unavailable).into_owned(),
         Some(unavailable) => format!("{text}; {}", clean(&unavailable)),
         None => text,
     };
-    let skew = snapshot.as_ref().ok().and_then(|t| describe_clock_skew(t.skew));
+    let skew = snapshot.as_ref().ok().and_then(|snapshot| describe_clock_skew(snapshot.skew));
     let text = skew.map_or(text.clone(), |skew| {
         format!("{text}; local clock is {skew} (relative to the manager)")
     });
     match snapshot {
-        Ok(t) if has_multiple => format!("{}: {text}", clean(&t.name)),
+        Ok(snapshot) if has_multiple => format!("{}: {text}", clean(&snapshot.name)),
         _ => text,
     }
 }
 
-fn check_json(
-    snapshots: &[Result<ClusterSnapshot, String>],
-    verdict: Verdict,
-) -> serde_json::Value {
+fn check_json(snapshots: &[CheckInput], verdict: Verdict) -> serde_json::Value {
     let mut problems = Vec::new();
     let mut errors = Vec::new();
     for snapshot in snapshots {
         match snapshot {
-            Err(reason) => errors.push(reason.clone()),
-            Ok(t) => problems.extend(super::snapshot::problems_json(t).into_iter().map(|mut p| {
-                p["cluster"] = t.name.as_str().into();
-                p
-            })),
+            Err(error) => errors.push(error.to_string()),
+            Ok(snapshot) => problems.extend(
+                super::snapshot::problems_json(snapshot).into_iter().map(|mut p| {
+                    p["cluster"] = snapshot.name.as_str().into();
+                    p
+                }),
+            ),
         }
     }
     let unknown: Vec<_> =

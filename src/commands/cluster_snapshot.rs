@@ -10,6 +10,7 @@ use crate::{
         incident::{Incident, LogTails},
         rank,
     },
+    watcher::Watcher,
 };
 
 /// The state of a Swarm at one point in time.
@@ -46,14 +47,33 @@ impl ClusterSnapshot {
         age: Duration,
         thresholds: &Thresholds,
     ) -> Self {
-        let problems = crate::triage::problems(&store, at, thresholds);
-        let logs = LogTails::new();
-        let title = name.clone();
-        Self { store, at, skew: 0, name, title, endpoint, age, problems, manager: None, logs }
+        let mut watcher = Watcher::with_store(store, endpoint, thresholds.clone(), at, 0);
+        watcher.evaluate_all();
+        Self::from_watcher(watcher, Some(&name), age)
     }
-}
 
-impl ClusterSnapshot {
+    /// Creates a snapshot of the watcher's current state. `name` is the cluster's configured name.
+    pub fn from_watcher(watcher: Watcher, name: Option<&str>, age: Duration) -> Self {
+        let (at, connection) = (watcher.manager_now(), watcher.connection());
+        let (skew, endpoint) =
+            (connection.skew, connection.last_endpoint.clone().unwrap_or_default());
+        let (store, problems) = watcher.into_parts();
+        let mut snapshot = Self {
+            store,
+            at,
+            skew,
+            name: name.unwrap_or("default").to_owned(),
+            title: String::new(),
+            endpoint,
+            age,
+            problems,
+            manager: None,
+            logs: LogTails::new(),
+        };
+        snapshot.set_title(name);
+        snapshot
+    }
+
     /// Sets the report title to `name`, or to the endpoint if there is no name.
     pub fn set_title(&mut self, name: Option<&str>) {
         name.unwrap_or(&self.endpoint).clone_into(&mut self.title);

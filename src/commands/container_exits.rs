@@ -4,13 +4,12 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 
-use super::ClusterSnapshot;
 use crate::{
-    cluster::{ContainerExit, Delta, NodeId, TaskId},
+    cluster::{ContainerExit, NodeId, TaskId},
     connect::{ClusterTarget, Connector, Endpoint},
     engine::Engine,
-    session::{NodeEngines, connect_and_probe},
-    triage::Thresholds,
+    session::{Event, NodeEngines, connect_and_probe},
+    watcher::Watcher,
 };
 
 /// The total time allowed for all nodes. After that, problems only show what the Swarm reports.
@@ -29,17 +28,17 @@ type TaskExit = (TaskId, ContainerExit);
 /// Every configured manager is queried, so the result doesn't depend on which one responded first.
 /// Other nodes are queried only if node access is configured.
 pub(super) async fn add_container_exits(
-    snapshot: &mut ClusterSnapshot,
+    watcher: &mut Watcher,
+    manager: &Engine,
     cluster: &ClusterTarget,
-    thresholds: &Thresholds,
 ) {
-    let manager_node = NodeId::from(&*snapshot.store.info().manager_id);
+    let manager_node = NodeId::from(&*watcher.store().info().manager_id);
     let is_manager = |id: &NodeId| {
-        snapshot.store.node(id).is_some_and(|node| node.manager.is_some() && node.is_up())
+        watcher.store().node(id).is_some_and(|node| node.manager.is_some() && node.is_up())
     };
     let may_have_endpoint =
         |id: &NodeId| *id == manager_node || cluster.endpoints.len() > 1 && is_manager(id);
-    let mut tasks_by_node = failed_tasks_by_node(snapshot);
+    let mut tasks_by_node = failed_tasks_by_node(watcher);
     tasks_by_node.retain(|node, _| may_have_endpoint(node) || cluster.nodes.config.is_set());
     let endpoint_nodes: Vec<&NodeId> =
         tasks_by_node.keys().filter(|node| may_have_endpoint(node)).collect();
@@ -47,13 +46,7 @@ pub(super) async fn add_container_exits(
     let reading = async {
         tokio::join!(
             read_from_endpoints(&cluster.endpoints, &tasks_by_node, endpoint_nodes, &mut exits),
-            read_from_other_nodes(
-                snapshot.manager.as_ref(),
-                &manager_node,
-                &tasks_by_node,
-                cluster,
-                &mut others
-            ),
+            read_from_other_nodes(manager, &manager_node, &tasks_by_node, cluster, &mut others),
         )
     };
     let _ = tokio::time::timeout(TIMEOUT, reading).await;
@@ -62,18 +55,15 @@ pub(super) async fn add_container_exits(
         return;
     }
     for (task, exit) in exits {
-        snapshot.store.apply(Delta::ContainerExited(task, exit), snapshot.at);
+        watcher.handle_event(Event::ContainerExited(task, exit));
     }
-    snapshot.problems = crate::triage::problems(&snapshot.store, snapshot.at, thresholds);
+    watcher.evaluate_all();
 }
 
 /// Returns the failed tasks that problems refer to, grouped by node.
-fn failed_tasks_by_node(snapshot: &ClusterSnapshot) -> BTreeMap<NodeId, Vec<FailedTask>> {
+fn failed_tasks_by_node(watcher: &Watcher) -> BTreeMap<NodeId, Vec<FailedTask>> {
     let mut by_node: BTreeMap<NodeId, Vec<FailedTask>> = BTreeMap::new();
-    let problems = snapshot.problems.iter().flat_map(|p| std::iter::once(p).chain(&p.related));
-    let referenced =
-        problems.flat_map(|p| &p.evidence).filter_map(|e| snapshot.store.task(e.task.as_ref()?));
-    for task in referenced.filter(|task| task.state.is_failure()) {
+    for task in watcher.failed_evidence_tasks() {
         let (Some(node), Some(container)) = (&task.node, &task.container) else { continue };
         let tasks = by_node.entry(node.clone()).or_default();
         if tasks.len() < MAX_TASKS_PER_NODE && tasks.iter().all(|(id, _)| *id != task.id) {
@@ -109,20 +99,18 @@ async fn read_from_endpoints(
 
 /// Fetches exit details from every node except `manager_node`, if node access is configured.
 async fn read_from_other_nodes(
-    manager: Option<&Endpoint>,
+    manager: &Engine,
     manager_node: &NodeId,
     tasks_by_node: &BTreeMap<NodeId, Vec<FailedTask>>,
     cluster: &ClusterTarget,
     exits: &mut Vec<TaskExit>,
 ) {
     let others: Vec<_> = tasks_by_node.iter().filter(|(node, _)| *node != manager_node).collect();
-    let Some(manager) = manager.filter(|_| !others.is_empty() && cluster.nodes.config.is_set())
-    else {
+    if others.is_empty() || !cluster.nodes.config.is_set() {
         return;
-    };
-    let Ok((engine, _)) = connect_and_probe(Connector::new(manager.clone())).await else { return };
+    }
     let (nodes, _) = NodeEngines::start(cluster.nodes.clone());
-    nodes.use_manager(engine, manager_node.clone());
+    nodes.use_manager(manager.clone(), manager_node.clone());
     let read = async |(node, tasks): (&NodeId, &Vec<FailedTask>)| match nodes.engine(node).await {
         Ok(engine) => read_exits(&engine, tasks).await,
         Err(_) => Vec::new(),

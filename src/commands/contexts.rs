@@ -66,7 +66,9 @@ async fn probe_contexts(
             let address = endpoint.as_ref().map_or(String::new(), ToString::to_string);
             let status = match endpoint {
                 Err(reason) => Err(reason),
-                Ok(endpoint) => describe_endpoint(Connector::new(endpoint)).await,
+                Ok(endpoint) => describe_endpoint(Connector::new(endpoint))
+                    .await
+                    .map_err(|error| error.to_string()),
             };
             ContextRow { name, current, source, endpoint: address, status }
         });

@@ -13,13 +13,12 @@ use serde_json::json;
 use super::{
     error::FAILED,
     output::{check_write, flush_stdout, print_notices},
-    read_swarms::check_all_ready,
 };
 use crate::{
     cluster::{TaskId, Timestamp},
     connect::{ClusterSelection, Connector, Endpoint},
     logs::ansi,
-    session::{LogEvent, LogLine, LogQuery, read_logs},
+    session::{LogEvent, LogLine, LogQuery, RespondsToLists, read_logs, select_manager},
     text::{clean, sanitize_json, sanitize_multiline},
 };
 
@@ -29,17 +28,20 @@ pub(super) async fn run(
     query: LogQuery,
     mut printer: LogPrinter,
 ) -> Result<u8> {
-    let endpoints: Vec<Endpoint> = choice.clusters.into_iter().flat_map(|c| c.endpoints).collect();
+    let mut endpoints: Vec<Endpoint> =
+        choice.clusters.into_iter().flat_map(|c| c.endpoints).collect();
     let mut reason = choice.notices.join("; ");
     let follow = query.follow;
     check_write(flush_stdout())?;
-    // Use the first manager that responds, so that a dead one causes no delay.
-    let mut ready = check_all_ready(endpoints);
-    while let Some(Ok((endpoint, result))) = ready.join_next().await {
-        if let Err(error) = result {
-            reason = error.to_string();
-            continue;
-        }
+    let mut has_failed = false;
+    // If the logs can't be read through the selected manager, select another one.
+    while !endpoints.is_empty() {
+        let endpoint = match select_manager(&endpoints, &RespondsToLists).await {
+            Ok(selected) => endpoints.remove(selected.manager.index),
+            // The error of a manager that responded is more informative.
+            Err(_) if has_failed => break,
+            Err(error) => return Err(error.into()),
+        };
         let (event, mut lines) = tokio::sync::mpsc::channel(256);
         let query = query.clone();
         let reader = tokio::spawn(read_logs(Connector::new(endpoint), query, event));
@@ -90,6 +92,7 @@ pub(super) async fn run(
             Ok(Err(error)) => reason = error,
             Err(error) => reason = error.to_string(),
         }
+        has_failed = true;
     }
     Err(anyhow!(reason))
 }

@@ -30,7 +30,7 @@ use clap::CommandFactory;
 use self::error::{USAGE, WithExitCode};
 use self::output::{install_panic_hook, log_to_file, print, print_error, print_notices};
 pub use self::{
-    check::{Verdict, check},
+    check::{CheckError, Verdict, check},
     cluster_snapshot::ClusterSnapshot,
     contexts::{ContextRow, contexts_text},
     exec::find_task,

@@ -49,7 +49,7 @@ pub(super) async fn run(
                 missing.extend(snapshot.incomplete_reason());
                 text += &snapshot.incident(since).markdown();
             }
-            Err(reason) => missing.push(reason),
+            Err(error) => missing.push(error.to_string()),
         }
     }
     print_notices(&missing);

@@ -68,11 +68,16 @@ impl Engine {
         self.probe_inner(now, true).await
     }
 
+    /// Restarts the timeout that all requests after [`Self::probe_once`] share.
+    pub fn restart_overall_timeout(&mut self) {
+        self.gate.set_overall_timeout(SNAPSHOT_TIMEOUT);
+    }
+
     async fn probe_inner(&mut self, now: impl Fn() -> Timestamp, one_shot: bool) -> Result<Probe> {
         // Log in first, because a login over a slow network can exceed the request timeout.
         self.log_in().await?;
         if one_shot {
-            self.gate.set_overall_timeout(SNAPSHOT_TIMEOUT);
+            self.restart_overall_timeout();
         }
         let header_probe = self.negotiate(&now).await?;
         let (mut started_at, mut requested_at) = (Instant::now(), now());

@@ -9,6 +9,7 @@ mod clock;
 mod connection;
 mod drift;
 mod jobs;
+mod load;
 mod logs;
 mod nodes;
 mod operations;
@@ -22,11 +23,18 @@ mod stacks;
 mod watch;
 
 pub use actor::SessionConfig;
-pub use connection::leaderless::leaderless;
+pub use connection::{
+    leaderless::leaderless,
+    one_shot::{
+        FullState, ManagerError, NoUsableManager, ProbeOnly, RespondsToLists, select_manager,
+        select_managers,
+    },
+    selector::{Loader, Manager, Rating, Selected, SwarmScope},
+};
 pub use logs::ends::read_log_tails;
 pub use logs::{LogEvent, LogLine, LogQuery, read_logs};
 pub use nodes::{NodeAccess, NodeAccessError, NodeAccessStatus, NodeEngines};
-pub use probe::describe_endpoint;
+pub use probe::{ProbeError, describe_endpoint};
 pub use protocol::{
     Command, ConnectionStatus, Event, FollowedLog, Generation, LogSourceId, ManagerStatus, RawKind,
     Reachability, SessionEvent, Token,
@@ -41,7 +49,7 @@ pub use watch::budget::Budget;
 pub use watch::usage::{RequestStats, Usage};
 
 /// One-off snapshots of a Swarm, for non-interactive commands.
-pub use watch::lists::{connect_and_probe, load, load_once};
+pub use load::{connect_and_probe, load_once};
 
 /// Types that events carry, re-exported so that the UI doesn't need to import other modules.
 pub use crate::{

@@ -2,27 +2,39 @@
 
 use std::time::Duration;
 
-use super::watch::lists::connect_and_probe;
-use crate::{connect::Connector, text::format_elapsed};
+use super::load::connect_and_probe;
+use crate::{connect::Connector, engine::EngineError, text::format_elapsed};
 
 /// Maximum time to wait for an unresponsive engine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The reason that an endpoint is unusable. The message omits the endpoint, which is displayed
+/// next to it.
+#[derive(Debug, thiserror::Error)]
+pub enum ProbeError {
+    #[error("no response")]
+    TimedOut,
+    #[error("{}", without_endpoint(.error, .endpoint))]
+    Engine { endpoint: String, error: EngineError },
+}
+
+fn without_endpoint(error: &EngineError, endpoint: &str) -> String {
+    let message = error.to_string();
+    message.strip_prefix(&format!("{endpoint}: ")).map(str::to_owned).unwrap_or(message)
+}
+
 /// Probes an endpoint without reading any lists and returns a one-line description.
 ///
 /// # Errors
-/// Returns the reason that the endpoint is unusable, without the address prefix.
-pub async fn describe_endpoint(connector: Connector) -> Result<String, String> {
-    let prefix = format!("{}: ", connector.endpoint());
-    let (_, probe) = match tokio::time::timeout(TIMEOUT, connect_and_probe(connector.clone())).await
-    {
-        Err(_) => return Err("no response".into()),
-        Ok(Err(error)) => {
-            let message = error.to_string();
-            return Err(message.strip_prefix(&prefix).map(str::to_owned).unwrap_or(message));
-        }
-        Ok(Ok(result)) => result,
-    };
+/// Returns an error if the endpoint is not a usable manager.
+pub async fn describe_endpoint(connector: Connector) -> Result<String, ProbeError> {
+    let (_, probe) = tokio::time::timeout(TIMEOUT, connect_and_probe(connector.clone()))
+        .await
+        .map_err(|_| ProbeError::TimedOut)?
+        .map_err(|error| ProbeError::Engine {
+            endpoint: connector.endpoint().to_string(),
+            error,
+        })?;
     let (round_trip, transport) = (format_elapsed(probe.round_trip), connector.transport());
     Ok(match &probe.info_error {
         Some(reason) => format!(

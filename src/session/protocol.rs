@@ -185,7 +185,7 @@ pub enum ConnectionStatus {
         /// Round-trip time of a small request.
         round_trip: Duration,
     },
-    /// The connection was lost and will be retried after `wait`.
+    /// The connection was lost and will be retried after `retry_in`.
     Lost {
         /// The endpoint that was tried last.
         endpoint: String,

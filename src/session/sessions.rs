@@ -101,7 +101,7 @@ impl Sessions {
             let mut result = Err("no endpoints configured".to_owned());
             // Stop at the first manager that responds.
             for connector in managers {
-                result = describe_endpoint(connector).await;
+                result = describe_endpoint(connector).await.map_err(|error| error.to_string());
                 if result.is_ok() {
                     break;
                 }
@@ -253,14 +253,13 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    async fn probe_tries_the_next_manager_after_a_failure() {
-        let connector = |endpoint: &str| {
+    fn config(endpoints: &[&str]) -> SessionConfig {
+        let connector = |endpoint: &&str| {
             let endpoint = crate::connect::Endpoint::parse(endpoint, None).expect("an endpoint");
             crate::connect::Connector::new(endpoint)
         };
-        let config = SessionConfig {
-            managers: vec![connector("unix:///nowhere/d.sock"), connector("tcp://127.0.0.1:1")],
+        SessionConfig {
+            managers: endpoints.iter().map(connector).collect(),
             allow_multiple_swarms: false,
             grant: None,
             shell: None,
@@ -272,7 +271,29 @@ mod tests {
             user: String::new(),
             budget: crate::session::Budget::default(),
             nodes: crate::connect::NodeSettings::default(),
-        };
+        }
+    }
+
+    #[tokio::test]
+    async fn retry_during_a_connection_attempt_starts_another_without_an_error() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let endpoint = format!("tcp://{}", silent.local_addr().expect("a bound address"));
+        let mut sessions = Sessions::start(vec![config(&[&endpoint])], Vec::new());
+        sessions.send(ClusterNo(0), Command::Retry);
+        let mut statuses = Vec::new();
+        while statuses.len() < 2
+            && let Some(event) = sessions.events.recv().await
+        {
+            if let SessionEvent::Cluster(_, Event::Connection(_, status)) = event {
+                statuses.push(status);
+            }
+        }
+        assert!(matches!(statuses[1], ConnectionStatus::Connecting { .. }), "{statuses:?}");
+    }
+
+    #[tokio::test]
+    async fn probe_tries_the_next_manager_after_a_failure() {
+        let config = config(&["unix:///nowhere/d.sock", "tcp://127.0.0.1:1"]);
         let mut sessions = Sessions::start(Vec::new(), vec![config]);
         sessions.probe(ClusterNo(0));
         let event = tokio::time::timeout(Duration::from_secs(60), sessions.events.recv()).await;

@@ -23,7 +23,7 @@ use skep::{
         Availability, CurrentSpec, EngineTaskCounts, Entry, EntryCategory, EntryLevel, Mode,
         StackDeploy, Subject, TaskState, Timestamp, UpdateState,
     },
-    commands::{ClusterSnapshot, check, keymap, snapshot_json},
+    commands::{CheckError, ClusterSnapshot, check, keymap, snapshot_json},
     config::ConfigFile,
     grant::ClusterNo,
     state::{History, SpecHistory},
@@ -151,14 +151,15 @@ fn golden_snapshot() {
 
 #[test]
 fn golden_check() {
-    let run_check = |results: &[Result<ClusterSnapshot, String>]| {
+    let failure = |message: &str| Err(CheckError::Configuration(message.into()));
+    let run_check = |results: &[Result<ClusterSnapshot, CheckError>]| {
         let (_, text) = check(results, true);
         serde_json::from_str::<Value>(&text).unwrap()
     };
     let all = [
         run_check(&[Ok(sample_snapshot())]),
-        run_check(&[Ok(sample_snapshot()), Err("tcp://10.0.0.9: connection refused".into())]),
-        run_check(&[Err("unix:///no.sock: no such socket".into())]),
+        run_check(&[Ok(sample_snapshot()), failure("tcp://10.0.0.9: connection refused")]),
+        run_check(&[failure("unix:///no.sock: no such socket")]),
     ];
     assert_matches_golden("check.json", &json!(all));
 }

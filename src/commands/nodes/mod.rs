@@ -2,28 +2,25 @@
 
 mod text;
 
-use std::{collections::HashSet, io::IsTerminal, time::Duration};
+use std::{collections::HashSet, io::IsTerminal};
 
 use anyhow::{Result, anyhow, bail};
 use serde_json::{Value, json};
-use tokio::task::JoinSet;
 
 pub use self::text::nodes_text;
 use super::{
     error::{UNKNOWN, WithExitCode},
     log_in::log_in,
     output::{print, print_notices},
+    read_swarms::swarm_scope,
     table::json_text,
 };
 use crate::{
     cluster::{Node, NodeId},
     connect::{ClusterSelection, ClusterTarget, Connector, SshPrompts},
     engine::{Engine, Probe},
-    session::{NodeAccess, NodeAccessStatus, NodeEngines, connect_and_probe},
+    session::{NodeAccess, NodeAccessStatus, NodeEngines, ProbeOnly, Selected, select_managers},
 };
-
-/// How long to wait for a manager to respond.
-const MANAGER_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The data for one row of the node table.
 pub struct NodeRow {
@@ -46,7 +43,7 @@ pub(super) async fn run(choice: ClusterSelection, login: bool, json: bool) -> Re
             match swarm {
                 Ok((id, rows)) if id.is_empty() || seen_ids.insert(id.clone()) => swarms.push(rows),
                 Ok(_) => {}
-                Err(reason) => errors.push(reason),
+                Err(error) => errors.push(error.to_string()),
             }
         }
     }
@@ -69,41 +66,18 @@ type SwarmNodes = (String, Vec<NodeRow>);
 
 /// Reads the nodes of each Swarm behind the cluster's endpoints, using the first manager of that
 /// Swarm to respond.
-async fn read_cluster_nodes(
-    cluster: ClusterTarget,
-    login: bool,
-) -> Vec<Result<SwarmNodes, String>> {
+async fn read_cluster_nodes(cluster: ClusterTarget, login: bool) -> Vec<Result<SwarmNodes>> {
     let managers: Vec<_> = cluster.endpoints.iter().cloned().map(Connector::new).collect();
     if login {
         log_in(managers.iter()).await;
     }
-    let mut probes = JoinSet::new();
-    for manager in managers {
-        probes.spawn(async move {
-            let endpoint = manager.endpoint().to_string();
-            let result = tokio::time::timeout(MANAGER_TIMEOUT, connect_and_probe(manager)).await;
-            result.map_or_else(
-                |_| Err(format!("{endpoint}: no response")),
-                |g| g.map_err(|e| e.to_string()),
-            )
-        });
-    }
-    let (mut swarms, mut errors) = (Vec::new(), Vec::new());
-    let mut seen_ids = HashSet::new();
-    while let Some(Ok(result)) = probes.join_next().await {
-        match result {
-            Ok((engine, probe)) if seen_ids.insert(probe.info.id.clone()) => {
-                swarms.push(read_swarm_nodes(&cluster, engine, probe, login).await);
-                if !cluster.may_span_clusters {
-                    break;
-                }
-            }
-            Ok(_) => {}
-            Err(reason) => errors.push(reason),
-        }
+    let (selected, errors) = select_managers(managers, &ProbeOnly, &swarm_scope(&cluster)).await;
+    let mut swarms = Vec::new();
+    for Selected { manager, .. } in selected {
+        swarms.push(read_swarm_nodes(&cluster, manager.engine, manager.probe, login).await);
     }
     if swarms.is_empty() || cluster.may_span_clusters && swarms.len() > 1 {
-        swarms.extend(errors.into_iter().map(Err));
+        swarms.extend(errors.into_iter().map(|error| Err(error.into())));
     }
     swarms
 }
@@ -113,8 +87,8 @@ async fn read_swarm_nodes(
     engine: Engine,
     probe: Probe,
     login: bool,
-) -> Result<SwarmNodes, String> {
-    let (mut listed, _) = engine.nodes().await.map_err(|e| e.to_string())?;
+) -> Result<SwarmNodes> {
+    let (mut listed, _) = engine.nodes().await?;
     listed.items.sort_by(|a, b| a.hostname.cmp(&b.hostname));
     let (engines, _) = NodeEngines::start(cluster.nodes.clone());
     engines.use_manager(engine, NodeId::from(&*probe.info.manager_id));

@@ -38,7 +38,7 @@ pub(in crate::commands) async fn run(
                 missing.extend(snapshot.incomplete_reason());
                 snapshots.push(snapshot);
             }
-            Err(reason) => missing.push(reason),
+            Err(error) => missing.push(error.to_string()),
         }
     }
     if snapshots.is_empty() {

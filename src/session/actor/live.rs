@@ -11,7 +11,8 @@ use crate::{
         clock::wall_clock,
         connection::backoff::Backoff,
         connection::failover::Failover,
-        connection::race::{RaceOutcome, Winner, race},
+        connection::race::{RaceOutcome, Winner},
+        connection::selector::{Manager, Rating},
         jobs::catch_panic,
         operations::PlanRunner,
         protocol::ConnectionStatus,
@@ -35,10 +36,10 @@ impl Actor {
     /// not.
     pub(super) async fn run_connection(
         &mut self,
-        winner: Box<Winner>,
+        winner: Winner,
         backoff: &mut Backoff,
     ) -> ConnectionEnd {
-        let Winner { index, engine, probe, mut watch } = *winner;
+        let (Manager { index, engine, probe }, mut watch) = (winner.manager, *winner.data);
         let writes = self.plan_runner(&engine, &probe);
         let is_writing = || writes.as_ref().is_some_and(PlanRunner::is_busy);
         self.nodes.use_manager(engine.clone(), (&*probe.info.manager_id).into());
@@ -145,15 +146,15 @@ impl Actor {
         index: usize,
         watch: &Watch,
         reason: &FailoverReason,
-        winner: Box<Winner>,
+        winner: Winner,
     ) -> Option<ConnectionEnd> {
-        if winner.watch.is_partitioned() {
+        if winner.rating == Rating::Partitioned {
             return None;
         }
         let is_down =
             matches!(reason, FailoverReason::Unresponsive(_) | FailoverReason::Partitioned);
-        if !is_down && winner.watch.lacks_nodes() && !watch.lacks_nodes() {
-            self.managers.avoid(winner.index);
+        if !is_down && winner.data.lacks_nodes() && !watch.lacks_nodes() {
+            self.managers.avoid(winner.manager.index);
             return None;
         }
         let message = reason.message(&self.managers.endpoint(index));
@@ -164,7 +165,7 @@ impl Actor {
                 self.managers.avoid(index);
             }
         }
-        Some(ConnectionEnd::Switched(message, winner))
+        Some(ConnectionEnd::Switched(message, Box::new(winner)))
     }
 
     /// Races the other managers to find a replacement for the current one.
@@ -177,8 +178,7 @@ impl Actor {
             FailoverReason::Slow => self.managers.faster(),
             _ => self.managers.candidates(Some(current)),
         };
-        let (swarm, budget, out) = (self.swarm.clone(), self.config.budget, self.out.clone());
-        race(others, self.managers.avoided(), swarm, Some(reason), self.generation, budget, out)
+        self.race(Some(reason)).run(others)
     }
 
     /// Handles the result of probing a manager.

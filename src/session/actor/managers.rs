@@ -2,17 +2,32 @@
 
 use super::Actor;
 use crate::session::{
-    connection::race::{RaceOutcome, Winner},
+    connection::{
+        managers::ConnectFailure,
+        race::{RaceOutcome, Winner},
+        selector::Manager,
+    },
     protocol::Command,
     registrar::Join,
 };
+
+/// The reason that a race has no winner.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RaceError {
+    #[error("the Swarm ID has changed to {}", short_id(.0))]
+    SwarmRecreated(String),
+    #[error("all managers now belong to another Swarm")]
+    OnlyForeignManagers,
+    #[error(transparent)]
+    Failed(ConnectFailure),
+}
 
 impl Actor {
     /// Records each manager's result from a race. Returns the winner, or the reason there is none.
     pub(super) async fn record_race(
         &mut self,
         mut outcome: RaceOutcome,
-    ) -> Result<Box<Winner>, String> {
+    ) -> Result<Winner, RaceError> {
         if self.swarm.is_some() {
             let failed = outcome.failed.into_iter();
             outcome.failed =
@@ -20,7 +35,7 @@ impl Actor {
         }
         // Until the Swarm ID is known, the managers that responded may belong to any Swarm.
         let mut others = Vec::new();
-        for (index, engine, probe) in outcome.responded {
+        for Manager { index, engine, probe } in outcome.responded {
             others.push((index, probe.info.id.to_string()));
             self.managers.record_probe(index, engine, &probe);
         }
@@ -28,12 +43,12 @@ impl Actor {
             self.managers.record_error(*index, error);
             self.record_split_endpoint(error);
         }
+        let winner = outcome.winners.pop();
         let our_id = self.swarm.clone();
         let our_id =
-            our_id.or_else(|| outcome.winner.as_ref().map(|w| w.probe.info.id.to_string()));
+            our_id.or_else(|| winner.as_ref().map(|w| w.manager.probe.info.id.to_string()));
         // If every manager reports a different ID, the Swarm itself was recreated.
-        let was_recreated =
-            outcome.winner.is_none() && outcome.foreign.len() == self.managers.len();
+        let was_recreated = winner.is_none() && outcome.foreign.len() == self.managers.len();
         for (index, id) in outcome.foreign.iter().chain(&others).filter(|_| !was_recreated) {
             // Trust a manager that does not report a Swarm ID.
             let is_different = |our_id: &&str| our_id != id && !our_id.is_empty() && !id.is_empty();
@@ -42,7 +57,7 @@ impl Actor {
             }
         }
         self.report_managers().await;
-        if let Some(winner) = outcome.winner {
+        if let Some(winner) = winner {
             return Ok(winner);
         }
         let mut others: Vec<_> = outcome.foreign.iter().map(|(_, id)| id).collect();
@@ -50,14 +65,13 @@ impl Actor {
         if let [new_id] = others.as_slice()
             && was_recreated
         {
-            let message = format!("the Swarm ID has changed to {}", short_id(new_id));
             self.swarm = None;
-            return Err(message);
+            return Err(RaceError::SwarmRecreated(new_id.to_string()));
         }
         if outcome.failed.is_empty() {
-            return Err("all managers now belong to another Swarm".into());
+            return Err(RaceError::OnlyForeignManagers);
         }
-        Err(self.managers.failure_summary(&outcome.failed))
+        Err(RaceError::Failed(self.managers.failure_summary(&outcome.failed)))
     }
 
     /// Handles a manager that belongs to another Swarm. If the endpoints were not explicitly

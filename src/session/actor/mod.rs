@@ -14,18 +14,18 @@ use crate::session::{
     connection::backoff::Backoff,
     connection::leaderless::leaderless,
     connection::managers::Managers,
-    connection::race::{Winner, race},
+    connection::race::{Race, Winner},
     drift::DriftWatch,
     jobs::catch_panic,
     logs::follow::Tails,
     nodes::{NodeAccessStatus, NodeEngines, containers::ContainerPoller},
     operations::PlanRunner,
-    outbox::EventSender,
+    outbox::{EventSender, UiClosed},
     protocol::{Command, ConnectionStatus, Event, FollowedLog, Generation, Token},
     registrar::{Join, Registrar},
     shell::{OpenShells, ShellStarter},
     stacks::StackRecorder,
-    watch::{Watch, budget::Budget},
+    watch::{Watch, budget::Budget, failover_reason::FailoverReason},
 };
 use crate::{
     action::{audit::Audit, execute::Executor},
@@ -131,7 +131,7 @@ impl Actor {
         registrar: Registrar,
         open_shells: OpenShells,
     ) -> Self {
-        let (joiner, joins) = mpsc::channel(8);
+        let (join_sender, joins) = mpsc::channel(8);
         let (sender, runtime) = (out.clone(), tokio::runtime::Handle::current());
         let debug_image = config.nodes.config.debug_image.clone();
         let (nodes, updates) = NodeEngines::start(std::mem::take(&mut config.nodes));
@@ -147,7 +147,7 @@ impl Actor {
             out,
             inbox,
             registrar,
-            join_sender: joiner,
+            join_sender,
             joins,
             swarm: None,
             generation: Generation(0),
@@ -181,25 +181,24 @@ impl Actor {
             self.generation.0 += 1;
             let first = self.managers.endpoint(0);
             self.report_connection_status(ConnectionStatus::Connecting { endpoint: first }).await;
-            let race = race(
-                self.managers.candidates(None),
-                self.managers.avoided(),
-                self.swarm.clone(),
-                None,
-                self.generation,
-                self.config.budget,
-                self.out.clone(),
-            );
-            let Ok(outcome) = self.wait_disconnected(race, &reason).await else { return };
+            let race = self.race(None).run(self.managers.candidates(None));
+            let outcome = match self.wait_disconnected(async { Some(race.await) }, &reason).await {
+                Ok(Some(outcome)) => outcome,
+                // The user asked to retry, which abandons the race.
+                Ok(None) => continue,
+                Err(UiClosed) => return,
+            };
             // An election takes only seconds and probes are cheap, so retry quickly.
             let electing = outcome.failed.iter().any(|(_, e)| e.is_leaderless());
             let mut leaderless_status =
                 leaderless(outcome.failed.iter().map(|(_, e)| e), wall_clock());
             let error = match self.record_race(outcome).await {
-                Err(error) => error,
+                Err(error) => error.to_string(),
                 Ok(winner) => match self.stay_connected(winner, &mut backoff).await {
                     SessionEnd::UiClosed => return,
-                    SessionEnd::Merged(into, joiner) => return self.merge(into, &joiner).await,
+                    SessionEnd::Merged(into, join_sender) => {
+                        return self.merge(into, &join_sender).await;
+                    }
                     // Fail over immediately, unless recent connections have also been unstable.
                     SessionEnd::Lost(error) if self.managers.len() > 1 && backoff.is_fresh() => {
                         backoff.next_delay();
@@ -209,17 +208,17 @@ impl Actor {
                     }
                     SessionEnd::Lost(error) => {
                         leaderless_status = leaderless([&error], wall_clock());
-                        self.managers.failure_summary(&[(0, error)])
+                        self.managers.failure_summary(&[(0, error)]).to_string()
                     }
                 },
             };
-            let is_first = backoff.is_fresh();
+            let is_first_failure = backoff.is_fresh();
             let delay = if electing {
                 backoff.next_delay().min(ELECTION_RETRY_INTERVAL)
             } else {
                 backoff.next_delay()
             };
-            if is_first || error != reason {
+            if is_first_failure || error != reason {
                 tracing::warn!(error, ?delay, "connection lost");
             }
             self.report_connection_lost(error.clone(), delay, leaderless_status).await;
@@ -230,10 +229,22 @@ impl Actor {
         }
     }
 
+    /// Prepares a race among the managers. `failover_reason` is set if one of them is in use.
+    fn race(&self, failover_reason: Option<FailoverReason>) -> Race {
+        Race {
+            swarm: self.swarm.clone(),
+            avoided: self.managers.avoided(),
+            failover_reason,
+            generation: self.generation,
+            budget: self.config.budget,
+            out: self.out.clone(),
+        }
+    }
+
     /// Hands this session's managers to the session that already owns the Swarm.
-    async fn merge(mut self, into: ClusterNo, joiner: &mpsc::Sender<Join>) {
+    async fn merge(mut self, into: ClusterNo, join_sender: &mpsc::Sender<Join>) {
         let (managers, read_only) = (self.managers.take_all(), self.config.grant.is_none());
-        let _ = joiner.send(Join { managers, read_only }).await;
+        let _ = join_sender.send(Join { managers, read_only }).await;
         self.out.report_merged(into, read_only).await;
     }
 
@@ -260,35 +271,35 @@ impl Actor {
     }
 
     async fn report_managers(&mut self) {
-        if let Some(lines) = self.managers.take_update() {
-            let _ = self.out.send(Event::Managers(lines)).await;
+        if let Some(statuses) = self.managers.take_update() {
+            let _ = self.out.send(Event::Managers(statuses)).await;
         }
     }
 
     /// Watches the cluster, switching managers as needed, until the connection is lost.
-    async fn stay_connected(
-        &mut self,
-        mut winner: Box<Winner>,
-        backoff: &mut Backoff,
-    ) -> SessionEnd {
+    async fn stay_connected(&mut self, mut winner: Winner, backoff: &mut Backoff) -> SessionEnd {
         loop {
-            if self.split_endpoint.as_deref() == Some(&*winner.engine.endpoint().to_string()) {
-                if let Err(error) = winner.engine.ensure_single_swarm().await {
-                    self.managers.mark_failed(winner.index, error.to_string());
+            if self.split_endpoint.as_deref()
+                == Some(&*winner.manager.engine.endpoint().to_string())
+            {
+                if let Err(error) = winner.manager.engine.ensure_single_swarm().await {
+                    self.managers.mark_failed(winner.manager.index, error.to_string());
                     return SessionEnd::Lost(error);
                 }
                 self.split_endpoint = None;
             }
-            let id = winner.probe.info.id.to_string();
-            let (cluster_no, joiner) = (self.out.cluster_no(), &self.join_sender);
+            let id = winner.manager.probe.info.id.to_string();
+            let (cluster_no, join_sender) = (self.out.cluster_no(), &self.join_sender);
             if !id.is_empty() {
-                if let Some((into, joiner)) = self.registrar.claim(&id, cluster_no, joiner).await {
-                    return SessionEnd::Merged(into, joiner);
+                if let Some((into, join_sender)) =
+                    self.registrar.claim(&id, cluster_no, join_sender).await
+                {
+                    return SessionEnd::Merged(into, join_sender);
                 }
                 self.swarm = Some(id);
             }
-            self.managers.set_current(Some(winner.index));
-            let endpoint = winner.engine.endpoint().to_string();
+            self.managers.set_current(Some(winner.manager.index));
+            let endpoint = winner.manager.engine.endpoint().to_string();
             let end = catch_panic(&endpoint, self.run_connection(winner, backoff)).await;
             let end = end.unwrap_or_else(ConnectionEnd::Lost);
             self.tails.pause();
@@ -301,7 +312,7 @@ impl Actor {
                 ConnectionEnd::Switched(reason, next) => {
                     self.generation.0 += 1;
                     self.report_connection_lost(reason, Duration::ZERO, None).await;
-                    winner = next;
+                    winner = *next;
                 }
             }
         }

@@ -20,6 +20,23 @@ const MIN_ROUND_TRIP_GAIN: Duration = Duration::from_millis(30);
 /// How long a manager is deprioritized after its lists could not be read.
 const AVOID_DURATION: Duration = Duration::from_secs(900);
 
+/// The reason that none of a session's managers is usable.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub(in crate::session) enum ConnectFailure {
+    #[error("there is no manager to try")]
+    NoManagers,
+    #[error(
+        "the Swarm has no leader; {responding} of {tried} configured managers {}",
+        if *.responding == 1 { "responds" } else { "respond" }
+    )]
+    Leaderless { responding: usize, tried: usize },
+    #[error(transparent)]
+    OnlyManager(EngineError),
+    /// `error` is the most informative of the errors.
+    #[error("none of {tried} managers can be used; {error}")]
+    AllManagers { tried: usize, error: EngineError },
+}
+
 /// A configured manager and its connection state.
 #[derive(Debug)]
 pub(in crate::session) struct KnownManager {
@@ -203,7 +220,7 @@ impl Managers {
 
     /// Returns the status of each manager for the UI, if any has changed since the last call.
     pub fn take_update(&mut self) -> Option<Vec<ManagerStatus>> {
-        let lines: Vec<_> = self
+        let statuses: Vec<_> = self
             .managers
             .iter()
             .filter(|m| !m.detached)
@@ -214,29 +231,26 @@ impl Managers {
                 reachability: m.status.clone(),
             })
             .collect();
-        (lines != self.last_reported).then(|| {
-            self.last_reported.clone_from(&lines);
-            lines
+        (statuses != self.last_reported).then(|| {
+            self.last_reported.clone_from(&statuses);
+            statuses
         })
     }
 
-    /// Returns a one-line explanation of why no manager is usable.
-    pub fn failure_summary(&self, errors: &[(usize, EngineError)]) -> String {
+    /// Summarizes why no manager is usable, given the error of each one.
+    pub fn failure_summary(&self, errors: &[(usize, EngineError)]) -> ConnectFailure {
+        let tried = errors.len();
         // A manager that reports a missing leader is more informative than one that is unreachable.
-        let leaderless = errors.iter().filter(|(_, e)| e.is_leaderless()).count();
-        if leaderless > 0 {
-            let verb = if leaderless == 1 { "responds" } else { "respond" };
-            return format!(
-                "the Swarm has no leader; {leaderless} of {} configured managers {verb}",
-                errors.len()
-            );
+        let responding = errors.iter().filter(|(_, e)| e.is_leaderless()).count();
+        if responding > 0 {
+            return ConnectFailure::Leaderless { responding, tried };
         }
         // Prefer the current manager's error. It failed first, so it is the most informative.
         let first = errors.iter().find(|(index, _)| Some(*index) == self.in_use).or(errors.first());
-        let Some((_, error)) = first else { return "there is no manager to try".into() };
-        match errors.len() {
-            1 => error.to_string(),
-            n => format!("none of {n} managers can be used; {error}"),
+        match first.map(|(_, error)| error.clone()) {
+            None => ConnectFailure::NoManagers,
+            Some(error) if tried == 1 => ConnectFailure::OnlyManager(error),
+            Some(error) => ConnectFailure::AllManagers { tried, error },
         }
     }
 }
@@ -269,7 +283,7 @@ mod tests {
             .take_update()
             .expect("the status changed")
             .into_iter()
-            .map(|line| line.reachability)
+            .map(|status| status.reachability)
             .collect()
     }
 
@@ -387,21 +401,19 @@ mod tests {
     #[test]
     fn failure_summary_picks_most_informative_error() {
         let mut managers = managers(2);
-        assert_eq!(managers.failure_summary(&[]), "there is no manager to try");
-        assert!(managers.failure_summary(&[timeout(1)]).starts_with("tcp://m1"));
+        assert_eq!(managers.failure_summary(&[]), ConnectFailure::NoManagers);
+        let summary = managers.failure_summary(&[timeout(1)]);
+        assert_eq!(summary, ConnectFailure::OnlyManager(timeout(1).1));
         let both = [timeout(0), timeout(1)];
-        assert!(
-            managers.failure_summary(&both).starts_with("none of 2 managers can be used; tcp://m0")
-        );
+        let blames = |index| ConnectFailure::AllManagers { tried: 2, error: timeout(index).1 };
+        assert_eq!(managers.failure_summary(&both), blames(0));
         managers.set_current(Some(1));
-        assert!(
-            managers.failure_summary(&both).starts_with("none of 2 managers can be used; tcp://m1")
-        );
+        assert_eq!(managers.failure_summary(&both), blames(1));
         let electing =
             EngineError::NoQuorum { endpoint: "x".into(), message: String::new(), managers: None };
         let summary = managers.failure_summary(&[timeout(0), (1, electing.clone())]);
-        assert_eq!(summary, "the Swarm has no leader; 1 of 2 configured managers responds");
+        assert_eq!(summary, ConnectFailure::Leaderless { responding: 1, tried: 2 });
         let summary = managers.failure_summary(&[(0, electing.clone()), (1, electing)]);
-        assert_eq!(summary, "the Swarm has no leader; 2 of 2 configured managers respond");
+        assert_eq!(summary, ConnectFailure::Leaderless { responding: 2, tried: 2 });
     }
 }

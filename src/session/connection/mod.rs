@@ -4,4 +4,6 @@ pub(in crate::session) mod backoff;
 pub(in crate::session) mod failover;
 pub(in crate::session) mod leaderless;
 pub(in crate::session) mod managers;
+pub(in crate::session) mod one_shot;
 pub(in crate::session) mod race;
+pub(in crate::session) mod selector;

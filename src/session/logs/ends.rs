@@ -8,11 +8,9 @@ use super::follow::NODE_NOT_RESPONDING;
 use crate::{
     cluster::TaskId,
     connect::Connector,
-    engine::{Engine, LogFrame, LogRequest},
+    engine::{Engine, EngineError, LogFrame, LogRequest},
     logs::ansi::plain_text,
-    session::{
-        jobs::catch_panic, outbox::EventSender, protocol::Event, watch::lists::connect_and_probe,
-    },
+    session::{jobs::catch_panic, load::connect_and_probe, outbox::EventSender, protocol::Event},
     text::format_duration_exact,
     triage::incident::LogTails,
 };
@@ -26,13 +24,22 @@ const TOTAL_TIMEOUT: Duration = Duration::from_secs(8);
 /// Number of logs read in parallel.
 const MAX_CONCURRENT_READS: usize = 10;
 
-/// Returns the last lines of a task's log, or the reason that they cannot be read.
-async fn read_last_lines(engine: &Engine, task: &TaskId) -> Result<Vec<LogFrame>, String> {
+/// The reason that the last lines of a log cannot be read.
+#[derive(Debug, thiserror::Error)]
+enum TailError {
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error("{NODE_NOT_RESPONDING}")]
+    TimedOut,
+}
+
+/// Returns the last lines of a task's log.
+async fn read_last_lines(engine: &Engine, task: &TaskId) -> Result<Vec<LogFrame>, TailError> {
     let request = LogRequest { follow: false, tail: Some(TAIL_LINES), since: None };
     let read = async {
         let mut lines = Vec::new();
-        let mut stream = engine.task_logs(task, request).await.map_err(|e| e.to_string())?;
-        while let Some(frames) = stream.next().await.map_err(|e| e.to_string())? {
+        let mut stream = engine.task_logs(task, request).await?;
+        while let Some(frames) = stream.next().await? {
             lines.extend(frames.into_iter().filter(|f| f.at.is_some()));
             // Enforce the limit even if the engine ignores it.
             lines.drain(..lines.len().saturating_sub(TAIL_LINES));
@@ -40,18 +47,16 @@ async fn read_last_lines(engine: &Engine, task: &TaskId) -> Result<Vec<LogFrame>
         Ok(lines)
     };
     let endpoint = engine.endpoint().to_string();
-    match catch_panic(&endpoint, tokio::time::timeout(PER_LOG_TIMEOUT, read)).await {
-        Ok(Ok(lines)) => lines,
-        Ok(Err(_)) => Err(NODE_NOT_RESPONDING.into()),
-        Err(error) => Err(error.to_string()),
-    }
+    catch_panic(&endpoint, tokio::time::timeout(PER_LOG_TIMEOUT, read))
+        .await?
+        .map_err(|_| TailError::TimedOut)?
 }
 
 /// Reads the last lines of a task's log in the background and sends them to the UI.
 pub(in crate::session) fn fetch_last_lines(engine: &Engine, out: &EventSender, task: TaskId) {
     let (engine, out) = (engine.clone(), out.clone());
     tokio::spawn(async move {
-        let lines = read_last_lines(&engine, &task).await;
+        let lines = read_last_lines(&engine, &task).await.map_err(|error| error.to_string());
         let _ = out.send(Event::LastLines(task, lines)).await;
     });
 }
@@ -71,7 +76,8 @@ pub async fn read_log_tails(connector: Connector, tasks: Vec<TaskId>) -> LogTail
         let reads = stream::iter(tasks).map(|task| {
             let engine = engine.clone();
             async move {
-                let lines = read_last_lines(&engine, &task).await;
+                let lines =
+                    read_last_lines(&engine, &task).await.map_err(|error| error.to_string());
                 (
                     task,
                     lines.map(|frames| {

@@ -16,6 +16,7 @@ use crate::{
     cluster::{Machine, NodeId},
     connect::SshPrompts,
     engine::Engine,
+    engine::EngineError,
     session::{connection::backoff::Backoff, jobs::catch_panic},
 };
 
@@ -75,8 +76,8 @@ pub(super) enum NodeRequest {
 
 enum JobResult {
     Login(Result<Arc<NodeConnection>, NodeAccessError>),
-    /// The result of a health check: the host metrics if they were requested, or an error message.
-    HealthCheck(Result<Option<Arc<Machine>>, String>),
+    /// The result of a health check: the host metrics if they were requested.
+    HealthCheck(Result<Option<Arc<Machine>>, EngineError>),
 }
 
 /// Manages the connections to nodes. `L` is the function that connects to one node.
@@ -290,13 +291,13 @@ where
         let (connection, generation, id) = (Arc::clone(connection), entry.generation, node.clone());
         self.jobs.spawn(async move {
             let check = async {
-                connection.engine.sign_of_life().await.map_err(|e| e.to_string())?;
+                connection.engine.sign_of_life().await?;
                 Ok(match with_metrics {
                     true => Some(Arc::new(connection.engine.machine(&connection.info).await)),
                     false => None,
                 })
             };
-            let check = catch_panic(id.short(), check).await.unwrap_or_else(|e| Err(e.to_string()));
+            let check = catch_panic(id.short(), check).await.and_then(|check| check);
             (id, generation, JobResult::HealthCheck(check))
         });
     }
@@ -329,9 +330,9 @@ where
                     return;
                 }
             }
-            JobResult::HealthCheck(Err(reason)) => {
+            JobResult::HealthCheck(Err(error)) => {
                 entry.set_state(ConnectionState::Failed(NodeAccessError::new(
-                    reason,
+                    error.to_string(),
                     "skep will retry automatically",
                 )));
                 entry.retry_at = Instant::now() + entry.backoff.next_delay();

@@ -114,7 +114,9 @@ impl ShellCleaner {
                 _ => Vec::new(),
             };
             if survivors.is_empty() {
-                kill_result.map(|()| survivors).map_err(CleanupError::Failed)
+                kill_result
+                    .map(|()| survivors)
+                    .map_err(|error| CleanupError::Failed(error.to_string()))
             } else {
                 Ok(survivors)
             }
@@ -195,7 +197,22 @@ async fn surviving_processes(engine: &Engine, container: &str, before: &[Process
     processes
 }
 
-async fn kill_marked(engine: &Engine, container: &str, marker: &str) -> Result<(), String> {
+/// The reason that the processes of a shell could not be killed.
+#[derive(Debug, thiserror::Error)]
+enum KillError {
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error("the cleanup script produced too much output")]
+    TooMuchOutput,
+    /// The container can't run the cleanup script. Contains the engine's output.
+    #[error("{}", super::start_error::describe_start_error(.0))]
+    NotStarted(String),
+    #[error("some processes could not be killed")]
+    Survivors,
+}
+
+/// Kills the processes in `container` that have `marker` in their environment.
+async fn kill_marked(engine: &Engine, container: &str, marker: &str) -> Result<(), KillError> {
     // Quote the `=` so that the script's own text does not contain the marker.
     let script = format!("mark={MARKER_ENV_VAR}'='{marker}; {CLEANUP_SCRIPT}");
     let spec = ExecSpec {
@@ -214,26 +231,26 @@ async fn kill_marked(engine: &Engine, container: &str, marker: &str) -> Result<(
         {
             return Ok(());
         }
-        Err(error) => return Err(error.to_string()),
+        Err(error) => return Err(error.into()),
     };
-    let mut stream = engine.start_exec(&exec).await.map_err(|error| error.to_string())?;
+    let mut stream = engine.start_exec(&exec).await?;
     let mut output = Vec::new();
-    while let Some(chunks) = stream.reader.next().await.map_err(|error| error.to_string())? {
+    while let Some(chunks) = stream.reader.next().await? {
         output.extend(chunks.into_iter().flat_map(|(_, bytes)| bytes));
         if output.len() > MAX_SCRIPT_OUTPUT {
-            return Err("the cleanup script produced too much output".into());
+            return Err(KillError::TooMuchOutput);
         }
     }
-    let mut state = engine.exec_state(exec.id()).await.map_err(|error| error.to_string())?;
+    let mut state = engine.exec_state(exec.id()).await?;
     while state.running {
         tokio::time::sleep(Duration::from_millis(50)).await;
-        state = engine.exec_state(exec.id()).await.map_err(|error| error.to_string())?;
+        state = engine.exec_state(exec.id()).await?;
     }
     match state.exit_code {
         Some(0) => Ok(()),
         Some(126 | 127) => {
-            Err(super::start_error::describe_start_error(&String::from_utf8_lossy(&output)))
+            Err(KillError::NotStarted(String::from_utf8_lossy(&output).into_owned()))
         }
-        _ => Err("some processes could not be killed".into()),
+        _ => Err(KillError::Survivors),
     }
 }

@@ -17,9 +17,9 @@ mod heartbeat;
 pub(super) mod hot_services;
 pub(super) mod lists;
 mod new_specs;
-mod objects;
+pub(super) mod objects;
 mod pacing;
-mod references;
+pub(super) mod references;
 pub(super) mod refusals;
 mod requests;
 mod responses;
@@ -224,9 +224,9 @@ impl Watch {
                     watch.expedite(&[RequestKind::Nodes], now);
                 }
             }
-            Err(reason) => {
+            Err(error) => {
                 watch.refusals.add(StatePart::Nodes, true, now);
-                watch.initial_deltas.push(unavailable(StatePart::Nodes, &reason));
+                watch.initial_deltas.push(unavailable(StatePart::Nodes, &error.brief()));
             }
         }
         watch.initial_deltas.extend(service_deltas(services));

@@ -88,12 +88,12 @@ impl Refusals {
     }
 }
 
-/// Awaits a request. If the list is forbidden or too large, returns the reason as the inner error.
+/// Awaits a request. If the list is forbidden or too large, that is the inner error.
 pub(in crate::session) async fn catch_rejection<T>(
     request: impl Future<Output = Result<T, EngineError>>,
-) -> Result<Result<T, String>, EngineError> {
+) -> Result<Result<T, EngineError>, EngineError> {
     match request.await {
-        Err(error) if error.affects_one_list() => Ok(Err(error.brief())),
+        Err(error) if error.affects_one_list() => Ok(Err(error)),
         request => request.map(Ok),
     }
 }

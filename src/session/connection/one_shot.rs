@@ -1,0 +1,115 @@
+//! Selects the managers that a one-shot command uses.
+
+use std::time::Duration;
+
+use super::selector::{Loader, Manager, Rating, Selected, SwarmScope, select};
+use crate::{
+    cluster::{Store, Timestamp},
+    connect::{Connector, Endpoint},
+    engine::{Engine, EngineError},
+    session::load::load,
+};
+
+/// The overall timeout, which ensures that a one-shot command finishes even if an engine hangs.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Accepts any manager that passes the probe.
+pub struct ProbeOnly;
+
+impl Loader for ProbeOnly {
+    type Data = ();
+
+    async fn load(&self, _: &Manager) -> Result<((), Rating), EngineError> {
+        Ok(((), Rating::Good))
+    }
+}
+
+/// Accepts any manager that responds to a list request. A manager without quorum can pass the probe
+/// and then hang.
+pub struct RespondsToLists;
+
+impl Loader for RespondsToLists {
+    type Data = ();
+
+    async fn load(&self, manager: &Manager) -> Result<((), Rating), EngineError> {
+        match manager.engine.nodes().await {
+            Err(error) if error.is_connection_error() => Err(error),
+            // A rejection still shows that the manager responds.
+            _ => Ok(((), Rating::Good)),
+        }
+    }
+}
+
+/// Loads the whole state of the Swarm, and prefers a manager that can list nodes, services and
+/// tasks.
+pub struct FullState;
+
+impl Loader for FullState {
+    /// The state, and the time of the load on the manager's clock.
+    type Data = (Store, Timestamp);
+
+    async fn load(&self, manager: &Manager) -> Result<(Self::Data, Rating), EngineError> {
+        let (store, at) = load(&manager.engine, &manager.probe).await?;
+        let is_complete = store.unavailable().essential_names().is_none();
+        Ok(((store, at), if is_complete { Rating::Good } else { Rating::Incomplete }))
+    }
+}
+
+/// The reason that one endpoint can't be used.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ManagerError {
+    #[error(transparent)]
+    Engine(EngineError),
+    #[error("{0}: no response")]
+    TimedOut(Endpoint),
+}
+
+/// None of a cluster's endpoints can be used.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{}", summarize(.0))]
+pub struct NoUsableManager(pub Vec<ManagerError>);
+
+fn summarize(errors: &[ManagerError]) -> String {
+    let messages: Vec<String> = errors.iter().map(ToString::to_string).collect();
+    match messages.as_slice() {
+        [] => "no managers to connect to".into(),
+        [message] => message.clone(),
+        all => format!("none of {} managers can be used; {}", all.len(), all.join("; ")),
+    }
+}
+
+/// Returns the best manager of each Swarm in `scope`, and the errors of the unusable endpoints.
+pub async fn select_managers<L: Loader>(
+    connectors: Vec<Connector>,
+    loader: &L,
+    scope: &SwarmScope,
+) -> (Vec<Selected<L::Data>>, Vec<ManagerError>) {
+    let endpoints: Vec<Endpoint> = connectors.iter().map(|c| c.endpoint().clone()).collect();
+    let candidates = connectors.into_iter().map(Engine::new).enumerate().collect();
+    let mut selection = select(candidates, loader, scope, Some(TIMEOUT)).await;
+    // The selection must not use up the time of the command's own requests.
+    for winner in &mut selection.winners {
+        winner.manager.engine.restart_overall_timeout();
+    }
+    let mut errors: Vec<_> =
+        selection.failed.into_iter().map(|(_, error)| ManagerError::Engine(error)).collect();
+    // If one Swarm was wanted and found, the unfinished endpoints were merely slower.
+    if *scope == SwarmScope::All || selection.winners.is_empty() {
+        let unfinished = selection.unfinished.into_iter().filter_map(|index| endpoints.get(index));
+        errors.extend(unfinished.cloned().map(ManagerError::TimedOut));
+    }
+    (selection.winners, errors)
+}
+
+/// Returns the best manager among `endpoints`. Its index is its position in `endpoints`.
+///
+/// # Errors
+/// Returns the error of each endpoint if none of them can be used.
+pub async fn select_manager<L: Loader>(
+    endpoints: &[Endpoint],
+    loader: &L,
+) -> Result<Selected<L::Data>, NoUsableManager> {
+    let connectors = endpoints.iter().cloned().map(Connector::new).collect();
+    let (mut winners, errors) = select_managers(connectors, loader, &SwarmScope::First).await;
+    winners.pop().ok_or(NoUsableManager(errors))
+}
