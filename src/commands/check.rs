@@ -140,43 +140,31 @@ fn cluster_verdict(snapshot: &CheckInput) -> Verdict {
 }
 
 fn summary(snapshot: &CheckInput, has_multiple: bool) -> String {
-    let text = match snapshot {
+    let snapshot = match snapshot {
+        Ok(snapshot) => snapshot,
         Err(error) => return clean(&error.to_string()).into_owned(),
-        Ok(snapshot) => match reportable_problems(snapshot).as_slice() {
-            [] => {
-                let store = &snapshot.store;
-                let nodes =
-                    store.nodes_known().then(|| pluralize(store.nodes().len(), "node", "nodes"));
-                let services = store.services().len();
-                let services =
-                    store.services_known().then(|| pluralize(services, "service", "services"));
-                let tasks = store
-                    .running()
-                    .map(|running| pluralize(running, "task running", "tasks running"));
-                let known: Vec<String> = [nodes, services, tasks].into_iter().flatten().collect();
-                known.join(", ")
-            }
-            [problem] => clean(&problem.message).into_owned(),
-            problems => {
-                format!("{} problems, worst: {}", problems.len(), clean(&problems[0].message))
-            }
-        },
     };
-    let unavailable =
-        snapshot.as_ref().ok().and_then(|snapshot| snapshot.store.unavailable().summary());
-    let text = match unavailable {
-        Some(unavailable) if text.is_empty() => clean(&unavailable).into_owned(),
-        Some(unavailable) => format!("{text}; {}", clean(&unavailable)),
-        None => text,
+    let store = &snapshot.store;
+    let status = match reportable_problems(snapshot).as_slice() {
+        [] => {
+            let nodes =
+                store.nodes_known().then(|| pluralize(store.nodes().len(), "node", "nodes"));
+            let services = store.services().len();
+            let services =
+                store.services_known().then(|| pluralize(services, "service", "services"));
+            let tasks =
+                store.running().map(|running| pluralize(running, "task running", "tasks running"));
+            [nodes, services, tasks].into_iter().flatten().collect::<Vec<_>>().join(", ")
+        }
+        [problem] => clean(&problem.message).into_owned(),
+        problems => format!("{} problems, worst: {}", problems.len(), clean(&problems[0].message)),
     };
-    let skew = snapshot.as_ref().ok().and_then(|snapshot| describe_clock_skew(snapshot.skew));
-    let text = skew.map_or(text.clone(), |skew| {
-        format!("{text}; local clock is {skew} (relative to the manager)")
-    });
-    match snapshot {
-        Ok(snapshot) if has_multiple => format!("{}: {text}", clean(&snapshot.name)),
-        _ => text,
-    }
+    let status = Some(status).filter(|status| !status.is_empty());
+    let unavailable = store.unavailable().summary().map(|summary| clean(&summary).into_owned());
+    let skew = describe_clock_skew(snapshot.skew)
+        .map(|skew| format!("local clock is {skew} (relative to the manager)"));
+    let text = [status, unavailable, skew].into_iter().flatten().collect::<Vec<_>>().join("; ");
+    if has_multiple { format!("{}: {text}", clean(&snapshot.name)) } else { text }
 }
 
 fn check_json(snapshots: &[CheckInput], verdict: Verdict) -> serde_json::Value {

@@ -89,7 +89,7 @@ pub(super) async fn run(
         match reader.await {
             // Each unreadable log has already been reported.
             Ok(Ok(unreadable_count)) => return Ok(if unreadable_count > 0 { FAILED } else { 0 }),
-            Ok(Err(error)) => reason = error,
+            Ok(Err(error)) => reason = error.to_string(),
             Err(error) => reason = error.to_string(),
         }
         has_failed = true;

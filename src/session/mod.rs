@@ -32,7 +32,7 @@ pub use connection::{
     selector::{Loader, Manager, Rating, Selected, SwarmScope},
 };
 pub use logs::ends::read_log_tails;
-pub use logs::{LogEvent, LogLine, LogQuery, read_logs};
+pub use logs::{LogEvent, LogLine, LogQuery, ReadLogsError, read_logs};
 pub use nodes::{NodeAccess, NodeAccessError, NodeAccessStatus, NodeEngines};
 pub use probe::{ProbeError, describe_endpoint};
 pub use protocol::{

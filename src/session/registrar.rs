@@ -45,30 +45,30 @@ impl Registrar {
         let mut assigned_spares: HashMap<String, JoinSender> = HashMap::new();
         while let Some(request) = requests.recv().await {
             match request {
-                Request::Claim { swarm, cluster_no, join_sender: joiner, reply: answer } => {
+                Request::Claim { swarm, cluster_no, join_sender, reply } => {
                     let other = owners.get(&swarm);
-                    let other = other.filter(|(owner_no, joiner)| {
-                        *owner_no != cluster_no && !joiner.is_closed()
+                    let other = other.filter(|(owner_no, join_sender)| {
+                        *owner_no != cluster_no && !join_sender.is_closed()
                     });
                     let other = other.cloned();
                     if other.is_none() {
                         owners.retain(|_, (owner_no, _)| *owner_no != cluster_no);
-                        owners.insert(swarm, (cluster_no, joiner));
+                        owners.insert(swarm, (cluster_no, join_sender));
                     }
-                    let _ = answer.send(other);
+                    let _ = reply.send(other);
                 }
-                Request::FindSession { swarm, cluster_no, reply: answer } => {
-                    let owner = owners
-                        .get(&swarm)
-                        .filter(|(owner_no, j)| *owner_no != cluster_no && !j.is_closed());
-                    let session = owner.map(|(_, joiner)| joiner.clone());
+                Request::FindSession { swarm, cluster_no, reply } => {
+                    let owner = owners.get(&swarm).filter(|(owner_no, sender)| {
+                        *owner_no != cluster_no && !sender.is_closed()
+                    });
+                    let session = owner.map(|(_, join_sender)| join_sender.clone());
                     let session = session.or_else(|| assigned_spares.get(&swarm).cloned());
                     let session = session.or_else(|| {
                         let spare = spares.pop()?;
                         assigned_spares.insert(swarm, spare.clone());
                         Some(spare)
                     });
-                    let _ = answer.send(session);
+                    let _ = reply.send(session);
                 }
             }
         }
@@ -77,9 +77,9 @@ impl Registrar {
     /// Returns the other session that owns `swarm`, or else assigns a spare session if there is
     /// one.
     pub async fn find_session(&self, swarm: &str, cluster_no: ClusterNo) -> Option<JoinSender> {
-        let (answer, response) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.0
-            .send(Request::FindSession { swarm: swarm.to_owned(), cluster_no, reply: answer })
+            .send(Request::FindSession { swarm: swarm.to_owned(), cluster_no, reply })
             .await
             .ok()?;
         response.await.ok().flatten()
@@ -90,14 +90,11 @@ impl Registrar {
         &self,
         swarm: &str,
         cluster_no: ClusterNo,
-        joiner: &mpsc::Sender<Join>,
+        join_sender: &mpsc::Sender<Join>,
     ) -> Option<(ClusterNo, mpsc::Sender<Join>)> {
-        let (answer, response) = oneshot::channel();
-        let (swarm, joiner) = (swarm.to_owned(), joiner.clone());
-        self.0
-            .send(Request::Claim { swarm, cluster_no, join_sender: joiner, reply: answer })
-            .await
-            .ok()?;
+        let (reply, response) = oneshot::channel();
+        let (swarm, join_sender) = (swarm.to_owned(), join_sender.clone());
+        self.0.send(Request::Claim { swarm, cluster_no, join_sender, reply }).await.ok()?;
         response.await.ok().flatten()
     }
 }
@@ -115,9 +112,9 @@ mod tests {
         let (registrar, requests) = Registrar::new();
         tokio::spawn(Registrar::serve(requests, Vec::new()));
         let ((first, first_receiver), (second, _b)) = (join_sender(), join_sender());
-        let claim = async |swarm: &str, cluster_no, joiner: &JoinSender| {
+        let claim = async |swarm: &str, cluster_no, join_sender: &JoinSender| {
             registrar
-                .claim(swarm, ClusterNo(cluster_no), joiner)
+                .claim(swarm, ClusterNo(cluster_no), join_sender)
                 .await
                 .map(|(cluster_no, _)| cluster_no.0)
         };
@@ -141,11 +138,15 @@ mod tests {
             registrar.find_session(swarm, ClusterNo(cluster_no)).await
         };
         registrar.claim("red", ClusterNo(1), &first).await;
-        assert!(session("red", 2).await.is_some_and(|joiner| joiner.same_channel(&first)));
-        assert!(session("blue", 1).await.is_some_and(|joiner| joiner.same_channel(&spare)));
+        assert!(
+            session("red", 2).await.is_some_and(|join_sender| join_sender.same_channel(&first))
+        );
+        assert!(
+            session("blue", 1).await.is_some_and(|join_sender| join_sender.same_channel(&spare))
+        );
         let again = session("blue", 2).await;
         assert!(
-            again.is_some_and(|joiner| joiner.same_channel(&spare)),
+            again.is_some_and(|join_sender| join_sender.same_channel(&spare)),
             "the same spare is reused"
         );
         assert!(session("green", 1).await.is_none(), "no spare session is left");
@@ -160,6 +161,6 @@ mod tests {
         registrar.claim("red", ClusterNo(1), &first).await;
         drop(first_receiver);
         let session = registrar.find_session("red", ClusterNo(2)).await;
-        assert!(session.is_some_and(|joiner| joiner.same_channel(&spare)));
+        assert!(session.is_some_and(|join_sender| join_sender.same_channel(&spare)));
     }
 }

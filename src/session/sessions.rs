@@ -202,13 +202,13 @@ mod tests {
         let live =
             || ConnectionStatus::Live { endpoint: "x".into(), skew: 0, round_trip: Duration::ZERO };
         let leaderless = || match lost("no leader") {
-            ConnectionStatus::Lost { endpoint, reason, retry_in: wait, .. } => {
+            ConnectionStatus::Lost { endpoint, reason, retry_in, .. } => {
                 let since = Timestamp::from_secs(1);
                 let status = Leaderless { since, responding: Vec::new(), unresponsive: 1 };
                 ConnectionStatus::Lost {
                     endpoint,
                     reason,
-                    retry_in: wait,
+                    retry_in,
                     leaderless: Some(Box::new(status)),
                 }
             }

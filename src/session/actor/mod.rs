@@ -2,42 +2,52 @@
 //! connection is lost, then fails over to another manager or retries after a backoff.
 
 mod commands;
-mod live;
-mod managers;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, task::JoinSet};
 
-use crate::session::{
-    clock::wall_clock,
-    connection::backoff::Backoff,
-    connection::leaderless::leaderless,
-    connection::managers::Managers,
-    connection::race::{Race, Winner},
-    drift::DriftWatch,
-    jobs::catch_panic,
-    logs::follow::Tails,
-    nodes::{NodeAccessStatus, NodeEngines, containers::ContainerPoller},
-    operations::PlanRunner,
-    outbox::{EventSender, UiClosed},
-    protocol::{Command, ConnectionStatus, Event, FollowedLog, Generation, Token},
-    registrar::{Join, Registrar},
-    shell::{OpenShells, ShellStarter},
-    stacks::StackRecorder,
-    watch::{Watch, budget::Budget, failover_reason::FailoverReason},
-};
 use crate::{
     action::{audit::Audit, execute::Executor},
     cluster::{Leaderless, NodeId, ServiceId},
     connect::{Connector, NodeSettings, SshPrompts},
     engine::{Engine, EngineError, Probe},
     grant::{ClusterNo, ShellGrant, WriteGrant},
+    session::{
+        clock::wall_clock,
+        connection::{
+            backoff::Backoff,
+            failover::Failover,
+            leaderless::leaderless,
+            managers::{ConnectFailure, Managers},
+            race::{Race, RaceOutcome, Winner},
+            selector::{Manager, Rating},
+        },
+        drift::DriftWatch,
+        jobs::catch_panic,
+        logs::follow::Tails,
+        nodes::{NodeAccessStatus, NodeEngines, containers::ContainerPoller},
+        operations::PlanRunner,
+        outbox::{EventSender, UiClosed},
+        protocol::{Command, ConnectionStatus, Event, FollowedLog, Generation, Token},
+        registrar::{Join, Registrar},
+        shell::{OpenShells, ShellStarter},
+        stacks::StackRecorder,
+        watch::{Watch, budget::Budget, failover_reason::FailoverReason},
+    },
     state::{History, HistoryWriter, Record, SpecHistory},
 };
 
 /// Interval between attempts while the Swarm has no leader.
 const ELECTION_RETRY_INTERVAL: Duration = Duration::from_millis(700);
+/// Time after which a connection counts as stable. This is also the minimum interval between
+/// switches away from a slow manager.
+const STABLE_AFTER: Duration = Duration::from_secs(15);
+/// Interval for probing the standby managers, which also keeps their connections warm.
+const PROBE_INTERVAL: Duration = Duration::from_secs(20);
+/// Probe interval when there is only one manager. The probe refreshes its latency and Swarm ID.
+const SINGLE_MANAGER_PROBE_INTERVAL: Duration = Duration::from_secs(90);
+const FIRST_PROBE_DELAY: Duration = Duration::from_millis(500);
 
 /// Configuration of a session.
 #[derive(Clone, Debug)]
@@ -110,6 +120,17 @@ enum SessionEnd {
     Lost(EngineError),
     /// Another session already owns this Swarm.
     Merged(ClusterNo, mpsc::Sender<Join>),
+}
+
+/// The reason that a race has no winner.
+#[derive(Debug, thiserror::Error)]
+enum RaceError {
+    #[error("the Swarm ID has changed to {}", short_id(.0))]
+    SwarmRecreated(String),
+    #[error("all managers now belong to another Swarm")]
+    OnlyForeignManagers,
+    #[error(transparent)]
+    Failed(ConnectFailure),
 }
 
 /// Forwards node access updates to the UI.
@@ -446,4 +467,280 @@ impl Actor {
             }
         });
     }
+
+    /// Watches through one manager until it fails or a better one is found.
+    ///
+    /// A stable connection resets `backoff`. A connection that fails during the initial load does
+    /// not.
+    async fn run_connection(&mut self, winner: Winner, backoff: &mut Backoff) -> ConnectionEnd {
+        let (Manager { index, engine, probe }, mut watch) = (winner.manager, *winner.data);
+        let writes = self.plan_runner(&engine, &probe);
+        let is_writing = || writes.as_ref().is_some_and(PlanRunner::is_busy);
+        self.nodes.use_manager(engine.clone(), (&*probe.info.manager_id).into());
+        let starter = self.shell_starter(&engine, &probe);
+        self.clean_up_shells(starter.as_ref());
+        self.resolve_pending_writes(writes.as_ref());
+        watch.activate(self.generation).await;
+        let (skew, round_trip) = (probe.skew, probe.round_trip);
+        self.report_connection_status(ConnectionStatus::Live {
+            endpoint: engine.endpoint().to_string(),
+            skew,
+            round_trip,
+        })
+        .await;
+        self.report_managers().await;
+        self.load_history();
+        self.persist_specs(&mut watch);
+        watch.watch(self.watched.clone());
+        self.tails.set(&self.log_reader(&engine), &self.out, self.logs.0, &self.logs.1);
+        let started_at = Instant::now();
+        // Run the first probe early, because the race ended before every manager had responded.
+        let mut probe_interval =
+            tokio::time::interval_at((started_at + FIRST_PROBE_DELAY).into(), PROBE_INTERVAL);
+        probe_interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut last_probed_at = started_at;
+        let mut probes = JoinSet::new();
+        let mut failover = Failover::default();
+        loop {
+            if !backoff.is_fresh() && started_at.elapsed() > STABLE_AFTER && watch.is_loaded() {
+                *backoff = Backoff::default();
+            }
+            self.missed_tasks &= !watch.has_received_tasks();
+            let due = failover.due(&watch).filter(|_| self.managers.len() > 1);
+            tokio::select! {
+                biased;
+                command = self.inbox.recv() => {
+                    let Some(command) = command else { return ConnectionEnd::UiClosed };
+                    self.handle_command(command, &engine, &mut watch, (writes.as_ref(), starter.as_ref()));
+                }
+                Some(join) = self.joins.recv() => self.add_managers(join).await,
+                event = watch.next() => {
+                    if let Err(error) = watch.handle_event(event).await.map_err(EngineError::for_former_manager) {
+                        return self.handle_connection_failure(index, watch, error).await;
+                    }
+                    self.persist_specs(&mut watch);
+                }
+                (reason, outcome) = failover.next() => {
+                    failover.start_cooldown(&reason, &watch);
+                    let winner = self.record_race(outcome).await.ok();
+                    // Switching would interrupt a running plan, which is not worth it just for
+                    // speed.
+                    let winner = winner.filter(|_| !(matches!(reason, FailoverReason::Slow) && is_writing()));
+                    if let Some(end) = winner.and_then(|winner| self.switch_manager(index, &watch, &reason, winner)) {
+                        return end;
+                    }
+                }
+                reason = wait_until_due(due) => failover.start(reason.clone(), self.race_others(index, reason)),
+                _ = probe_interval.tick() => {
+                    if self.managers.len() == 1 && last_probed_at.elapsed() < SINGLE_MANAGER_PROBE_INTERVAL {
+                        continue;
+                    }
+                    last_probed_at = Instant::now();
+                    for (index, mut engine) in self.managers.candidates(None) {
+                        probes.spawn(async move {
+                            let endpoint = engine.endpoint().to_string();
+                            let probe = catch_panic(&endpoint, engine.probe(wall_clock)).await;
+                            (index, engine, probe.and_then(|probe| probe))
+                        });
+                    }
+                }
+                Some(Ok((probed_index, engine, probe))) = probes.join_next() => {
+                    self.handle_probe(index, probed_index, engine, probe).await;
+                    let may_switch = failover.is_idle() && started_at.elapsed() > STABLE_AFTER && !is_writing();
+                    if may_switch && !self.managers.faster().is_empty() {
+                        failover.start(FailoverReason::Slow, self.race_others(index, FailoverReason::Slow));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Records that the connection to the current manager has failed.
+    async fn handle_connection_failure(
+        &mut self,
+        index: usize,
+        watch: Watch,
+        error: EngineError,
+    ) -> ConnectionEnd {
+        self.managers.record_error(index, &error);
+        if !watch.is_loaded() && !error.is_leaderless() {
+            // Otherwise the same manager would win the next race.
+            self.managers.avoid(index);
+            // Every reconnect refreshes the services, so stale tasks would appear equally current.
+            if std::mem::replace(&mut self.missed_tasks, true) {
+                watch.discard_tasks(&error).await;
+            }
+        }
+        ConnectionEnd::Lost(error)
+    }
+
+    /// Switches to the winner of a race, unless it is no better than the current manager.
+    fn switch_manager(
+        &mut self,
+        index: usize,
+        watch: &Watch,
+        reason: &FailoverReason,
+        winner: Winner,
+    ) -> Option<ConnectionEnd> {
+        if winner.rating == Rating::Partitioned {
+            return None;
+        }
+        let is_down =
+            matches!(reason, FailoverReason::Unresponsive(_) | FailoverReason::Partitioned);
+        if !is_down && winner.data.lacks_nodes() && !watch.lacks_nodes() {
+            self.managers.avoid(winner.manager.index);
+            return None;
+        }
+        let message = reason.message(&self.managers.endpoint(index));
+        if !matches!(reason, FailoverReason::Slow) {
+            self.managers.mark_failed(index, message.clone());
+            // The manager may still respond quickly to probes and win the next race.
+            if !watch.is_loaded() || !is_down {
+                self.managers.avoid(index);
+            }
+        }
+        Some(ConnectionEnd::Switched(message, Box::new(winner)))
+    }
+
+    /// Races the other managers to find a replacement for the current one.
+    fn race_others(
+        &self,
+        current: usize,
+        reason: FailoverReason,
+    ) -> impl Future<Output = RaceOutcome> + Send + use<> {
+        let others = match reason {
+            FailoverReason::Slow => self.managers.faster(),
+            _ => self.managers.candidates(Some(current)),
+        };
+        self.race(Some(reason)).run(others)
+    }
+
+    /// Handles the result of probing a manager.
+    async fn handle_probe(
+        &mut self,
+        in_use: usize,
+        probed_index: usize,
+        engine: Engine,
+        probe: Result<Probe, EngineError>,
+    ) {
+        match probe {
+            Ok(probe) => match self.swarm.clone() {
+                Some(our_id) if !probe.info.id.is_empty() && *our_id != *probe.info.id => {
+                    self.handle_foreign_manager(probed_index, &probe.info.id, &our_id).await;
+                }
+                // If either this manager or the current one does not report a Swarm ID, trust the
+                // user's configuration.
+                _ => self.managers.record_probe(probed_index, engine, &probe),
+            },
+            // Failures of the current manager are reported by the watch.
+            Err(_) if probed_index == in_use => {}
+            Err(error) => self.managers.record_error(probed_index, &error),
+        }
+        self.report_managers().await;
+    }
+
+    /// Records each manager's result from a race. Returns the winner, or the reason there is none.
+    async fn record_race(&mut self, mut outcome: RaceOutcome) -> Result<Winner, RaceError> {
+        if self.swarm.is_some() {
+            let failed = outcome.failed.into_iter();
+            outcome.failed =
+                failed.map(|(index, error)| (index, error.for_former_manager())).collect();
+        }
+        // Until the Swarm ID is known, the managers that responded may belong to any Swarm.
+        let mut others = Vec::new();
+        for Manager { index, engine, probe } in outcome.responded {
+            others.push((index, probe.info.id.to_string()));
+            self.managers.record_probe(index, engine, &probe);
+        }
+        for (index, error) in &outcome.failed {
+            self.managers.record_error(*index, error);
+            self.record_split_endpoint(error);
+        }
+        let winner = outcome.winners.pop();
+        let our_id = self.swarm.clone();
+        let our_id =
+            our_id.or_else(|| winner.as_ref().map(|w| w.manager.probe.info.id.to_string()));
+        // If every manager reports a different ID, the Swarm itself was recreated.
+        let was_recreated = winner.is_none() && outcome.foreign.len() == self.managers.len();
+        for (index, id) in outcome.foreign.iter().chain(&others).filter(|_| !was_recreated) {
+            // Trust a manager that does not report a Swarm ID.
+            let is_different = |our_id: &&str| our_id != id && !our_id.is_empty() && !id.is_empty();
+            if let Some(our_id) = our_id.as_deref().filter(is_different) {
+                self.handle_foreign_manager(*index, id, our_id).await;
+            }
+        }
+        self.report_managers().await;
+        if let Some(winner) = winner {
+            return Ok(winner);
+        }
+        let mut others: Vec<_> = outcome.foreign.iter().map(|(_, id)| id).collect();
+        others.dedup();
+        if let [new_id] = others.as_slice()
+            && was_recreated
+        {
+            self.swarm = None;
+            return Err(RaceError::SwarmRecreated(new_id.to_string()));
+        }
+        if outcome.failed.is_empty() {
+            return Err(RaceError::OnlyForeignManagers);
+        }
+        Err(RaceError::Failed(self.managers.failure_summary(&outcome.failed)))
+    }
+
+    /// Handles a manager that belongs to another Swarm. If the endpoints were not explicitly
+    /// configured as one cluster, the manager moves to another session. Otherwise it is marked
+    /// failed.
+    async fn handle_foreign_manager(&mut self, index: usize, id: &str, our_id: &str) {
+        if self.config.allow_multiple_swarms
+            && let Some(join_sender) = self.registrar.find_session(id, self.out.cluster_no()).await
+            && let Some(manager) = self.managers.detach(index)
+        {
+            let join = Join { managers: vec![manager], read_only: self.config.grant.is_none() };
+            let _ = join_sender.send(join).await;
+            return;
+        }
+        let reason =
+            format!("belongs to another Swarm ({}, not {})", short_id(id), short_id(our_id));
+        self.managers.mark_failed(index, reason);
+    }
+
+    /// Waits until the session has a manager. Returns false if the session is shut down first.
+    async fn wait_for_managers(&mut self) -> bool {
+        while self.managers.len() == 0 {
+            tokio::select! {
+                join = self.joins.recv() => {
+                    let Some(join) = join else { return false };
+                    self.add_managers(join).await;
+                    self.out.report_opened(self.managers.endpoint(0)).await;
+                }
+                command = self.inbox.recv() => match command {
+                    None => return false,
+                    Some(Command::Watch(services)) => self.watched = services,
+                    Some(_) => {}
+                }
+            }
+        }
+        true
+    }
+
+    async fn add_managers(&mut self, join: Join) {
+        self.managers.join(join.managers);
+        if join.read_only {
+            self.config.grant = None;
+            self.config.shell = None;
+        }
+        self.report_managers().await;
+    }
+}
+
+/// Returns the first 12 characters of an ID.
+fn short_id(id: &str) -> String {
+    id.chars().take(12).collect()
+}
+
+/// Waits until a failover is due. Never completes if `due` is `None`.
+async fn wait_until_due(due: Option<(Instant, FailoverReason)>) -> FailoverReason {
+    let Some((deadline, reason)) = due else { return std::future::pending().await };
+    tokio::time::sleep_until(deadline.into()).await;
+    reason
 }

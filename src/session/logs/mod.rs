@@ -84,18 +84,28 @@ pub enum LogEvent {
     Warning(String),
 }
 
+/// The reason that no logs can be read.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadLogsError {
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    /// `hint` suggests a similar name, or is empty.
+    #[error("no such service or stack: {name}.{hint} Run 'skep snapshot' to list them.")]
+    NoSuchService { name: String, hint: String },
+}
+
 /// Reads logs and sends them to `output` until they end or, with `follow`, until the receiver is
 /// dropped. Returns the number of tasks whose logs could not be read in full.
 ///
 /// # Errors
-/// Returns a one-line message if the engine is unusable or a service does not exist.
+/// Returns an error if the engine is unusable or a service does not exist.
 pub async fn read_logs(
     connector: Connector,
     query: LogQuery,
     output: mpsc::Sender<LogEvent>,
-) -> Result<usize, String> {
+) -> Result<usize, ReadLogsError> {
     let mut engine = Engine::new(connector);
-    let probe = engine.probe(wall_clock).await.map_err(|e| e.to_string())?;
+    let probe = engine.probe(wall_clock).await?;
     let mut context = LogContext { engine, store: Store::default(), ids: Vec::new(), list: 0 };
     context.store.apply(Delta::Cluster(probe.info), wall_clock());
     context.resolve_services(&query.services).await?;
@@ -105,7 +115,7 @@ pub async fn read_logs(
     let mut tails = Tails::starting_at(StartPosition { tail: query.tail, since });
     let access = LogAccess { manager: context.engine.clone(), nodes: None };
     let mut silence = SilenceTracker::default();
-    let mut unread: HashMap<TaskId, String> = HashMap::new();
+    let mut unreadable: HashMap<TaskId, String> = HashMap::new();
     // Enforce the limit here, because an engine may ignore it and keep sending.
     let max_lines = query.tail.filter(|_| !query.follow);
     let mut line_count: HashMap<TaskId, usize> = HashMap::new();
@@ -116,7 +126,7 @@ pub async fn read_logs(
     let mut is_first_list = true;
     // An incomplete task list counts as one missing log.
     let mut has_gaps = false;
-    let missing = |unread: &HashMap<_, _>, gaps| unread.len() + usize::from(gaps);
+    let missing = |unreadable: &HashMap<_, _>, gaps| unreadable.len() + usize::from(gaps);
     loop {
         let wait_started_at = Instant::now();
         let mut pending: Vec<LogEvent> = Vec::new();
@@ -129,7 +139,7 @@ pub async fn read_logs(
             Some(result) = lists.next() => {
                 is_listing = false;
                 match result.and_then(|result| result) {
-                    Err(error) if is_first_list => return Err(error.to_string()),
+                    Err(error) if is_first_list => return Err(error.into()),
                     // The list is requested again on the next tick.
                     Err(_) => {}
                     Ok(deltas) => {
@@ -138,7 +148,7 @@ pub async fn read_logs(
                             let Some(task) = log.source.task().filter(|id| context.discards_logs(id)) else {
                                 return true;
                             };
-                            pending.extend(context.record_unreadable(&mut unread, task.clone(), NO_LOG_DRIVER.into()));
+                            pending.extend(context.record_unreadable(&mut unreadable, task.clone(), NO_LOG_DRIVER.into()));
                             false
                         });
                         if is_first_list {
@@ -163,7 +173,7 @@ pub async fn read_logs(
             event = receiver.recv() => {
                 silence.add_wait_time(wait_started_at.elapsed().min(SILENCE_CHECK_INTERVAL));
                 let Some(SessionEvent::Cluster(_, event)) = event else {
-                    return Ok(missing(&unread, has_gaps));
+                    return Ok(missing(&unreadable, has_gaps));
                 };
                 match event {
                     Event::Lines(_, LogSourceId::Task(task), mut frames) => {
@@ -175,7 +185,7 @@ pub async fn read_logs(
                         *line_count += frames.len();
                         let reached_limit = max_lines == Some(*line_count);
                         if query.follow {
-                            unread.remove(&task);
+                            unreadable.remove(&task);
                         }
                         pending.push(LogEvent::Lines(context.lines(&task, frames)));
                         if reached_limit {
@@ -188,10 +198,10 @@ pub async fn read_logs(
                         silence.close(&task);
                         let reason = context.silence_reason(&task).unwrap_or(reason);
                         pending.push(LogEvent::Idle(task.clone()));
-                        pending.extend(context.record_unreadable(&mut unread, task, reason));
+                        pending.extend(context.record_unreadable(&mut unreadable, task, reason));
                     }
                     Event::LogError(_, LogSourceId::Task(task), None) => {
-                        unread.remove(&task);
+                        unreadable.remove(&task);
                     }
                     Event::LogGap(_, LogSourceId::Task(task), from, to) => {
                         let name = context.name(&task);
@@ -200,7 +210,7 @@ pub async fn read_logs(
                     }
                     Event::LogEnd(_, LogSourceId::Task(task)) => {
                         silence.close(&task);
-                        unread.remove(&task);
+                        unreadable.remove(&task);
                         pending.push(LogEvent::Idle(task));
                     }
                     _ => {}
@@ -216,18 +226,18 @@ pub async fn read_logs(
                         let reason = context.silence_reason(&task);
                         let reason = reason.unwrap_or_else(|| NODE_NOT_RESPONDING.to_owned());
                         pending.push(LogEvent::Idle(task.clone()));
-                        pending.extend(context.record_unreadable(&mut unread, task, reason));
+                        pending.extend(context.record_unreadable(&mut unreadable, task, reason));
                     }
                 }
             }
         }
         for pending in pending {
             if output.send(pending).await.is_err() {
-                return Ok(missing(&unread, has_gaps));
+                return Ok(missing(&unreadable, has_gaps));
             }
         }
         if !is_first_list && !query.follow && silence.is_empty() {
-            return Ok(missing(&unread, has_gaps));
+            return Ok(missing(&unreadable, has_gaps));
         }
     }
 }
@@ -240,11 +250,10 @@ struct LogContext {
 }
 
 impl LogContext {
-    async fn resolve_services(&mut self, names: &[String]) -> Result<(), String> {
-        let nodes = catch_rejection(self.engine.nodes()).await.map_err(|e| e.to_string())?;
+    async fn resolve_services(&mut self, names: &[String]) -> Result<(), ReadLogsError> {
+        let nodes = catch_rejection(self.engine.nodes()).await?;
         let mut reader = ServiceReader::default();
-        let services = self.engine.services(&mut reader, false).await;
-        let (services, _) = services.map_err(|e| e.to_string())?;
+        let (services, _) = self.engine.services(&mut reader, false).await?;
         // If nodes cannot be listed, lines show the node ID instead of the hostname.
         if let Ok((nodes, _)) = nodes {
             self.store.apply(Delta::Nodes(nodes.items), wall_clock());
@@ -259,10 +268,8 @@ impl LogContext {
                 found = stack_services.map(|s| s.id.clone()).collect();
             }
             if found.is_empty() {
-                return Err(format!(
-                    "no such service or stack: {name}.{} Run 'skep snapshot' to list them.",
-                    self.store.full_name_hint(name)
-                ));
+                let hint = self.store.full_name_hint(name);
+                return Err(ReadLogsError::NoSuchService { name: name.clone(), hint });
             }
             self.ids.append(&mut found);
         }
@@ -302,14 +309,14 @@ impl LogContext {
     /// reported.
     fn record_unreadable(
         &self,
-        unread: &mut HashMap<TaskId, String>,
+        unreadable: &mut HashMap<TaskId, String>,
         task: TaskId,
         reason: String,
     ) -> Option<LogEvent> {
         let node = self.node(&task);
         let location = if node.is_empty() { String::new() } else { format!(" on {node}") };
         let message = format!("cannot read logs of {}{location}: {reason}", self.name(&task));
-        let previous = unread.insert(task, reason.clone());
+        let previous = unreadable.insert(task, reason.clone());
         (previous != Some(reason)).then_some(LogEvent::Warning(message))
     }
 

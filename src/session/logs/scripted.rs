@@ -102,14 +102,14 @@ impl ScriptedEngine {
             }
         });
         let engine = Engine::new(Connector::new(Endpoint::Unix(socket)));
-        let (out, told) = EventSender::standalone(64);
-        Self { engine, requests, out, events: told, _dir: dir }
+        let (out, events) = EventSender::standalone(64);
+        Self { engine, requests, out, events, _dir: dir }
     }
 
     /// Waits for the next event and returns a short description of it.
     async fn events(&mut self) -> String {
-        let told = tokio::time::timeout(Duration::from_secs(60), self.events.recv()).await;
-        let Some(SessionEvent::Cluster(_, event)) = told.expect("an event should arrive") else {
+        let events = tokio::time::timeout(Duration::from_secs(60), self.events.recv()).await;
+        let Some(SessionEvent::Cluster(_, event)) = events.expect("an event should arrive") else {
             return "nothing".into();
         };
         let texts = |frames: Vec<crate::engine::LogFrame>| {
@@ -153,19 +153,19 @@ async fn log_resumes_after_its_last_line_and_reports_gaps() {
     ]);
     let mut tails = Tails::default();
     tails.set(&engine.access(), &engine.out, Token(1), &task(true));
-    let mut told = Vec::new();
+    let mut events = Vec::new();
     for _ in 0..6 {
-        told.push(engine.events().await);
+        events.push(engine.events().await);
     }
     // While the task is alive, the end of a stream is not the end of the log.
-    assert_eq!(told, ["1: a b", "1: c", "trouble true", "gap 6", "trouble false", "1: x"]);
+    assert_eq!(events, ["1: a b", "1: c", "trouble true", "gap 6", "trouble false", "1: x"]);
     tails.set(&engine.access(), &engine.out, Token(1), &task(false));
     assert_eq!(engine.events().await, "end");
     assert!(engine.requests(0).contains("tail=500") && !engine.requests(0).contains("since="));
     for (n, since) in [(1, 2), (2, 3), (3, 9)] {
-        let asked = engine.requests(n);
+        let request = engine.requests(n);
         let since = format!("&since={}.", 1_700_000_000 + since);
-        assert!(asked.contains("tail=all") && asked.contains(&since), "{asked}");
+        assert!(request.contains("tail=all") && request.contains(&since), "{request}");
     }
     // A new view starts from the beginning.
     tails.set(&engine.access(), &engine.out, Token(2), &task(false));

@@ -60,7 +60,7 @@ mod tests {
     #[test]
     fn service_is_polled_after_event_until_removed_or_idle() {
         let (mut services, start) = (ChangedServices::default(), Instant::now());
-        let mut hear = |action: &str, id: &str, now| {
+        let mut record = |action: &str, id: &str, now| {
             let (kind, attributes) = ("service".into(), Vec::new());
             let at = Timestamp::from_secs(1);
             let event = EngineEvent { at, kind, action: action.into(), id: id.into(), attributes };
@@ -69,15 +69,15 @@ mod tests {
             changing.sort();
             changing.iter().map(|id| id.as_str().to_owned()).collect::<Vec<_>>()
         };
-        assert_eq!(hear("create", "a", start), ["a"]);
-        assert_eq!(hear("update", "b", start + POLL_WINDOW / 2), ["a", "b"]);
-        assert_eq!(hear("update", "c", start + POLL_WINDOW), ["b", "c"]);
-        assert_eq!(hear("remove", "b", start + POLL_WINDOW), ["c"]);
+        assert_eq!(record("create", "a", start), ["a"]);
+        assert_eq!(record("update", "b", start + POLL_WINDOW / 2), ["a", "b"]);
+        assert_eq!(record("update", "c", start + POLL_WINDOW), ["b", "c"]);
+        assert_eq!(record("remove", "b", start + POLL_WINDOW), ["c"]);
         for index in 0..MAX_SERVICES_PER_REQUEST - 1 {
-            hear("update", &format!("{index}"), start + POLL_WINDOW);
+            record("update", &format!("{index}"), start + POLL_WINDOW);
         }
-        assert_eq!(hear("remove", "x", start + POLL_WINDOW).len(), MAX_SERVICES_PER_REQUEST);
-        assert!(hear("update", "y", start + POLL_WINDOW).is_empty(), "the full list covers them");
+        assert_eq!(record("remove", "x", start + POLL_WINDOW).len(), MAX_SERVICES_PER_REQUEST);
+        assert!(record("update", "y", start + POLL_WINDOW).is_empty(), "the full list covers them");
         assert!(
             services.removed().contains(&ServiceId::from("b")) && services.removed().len() == 2
         );

@@ -110,7 +110,7 @@ pub(in crate::session) struct Watch {
     /// Whether a task list has been read to the end on this connection.
     has_task_list: bool,
     hot_services: HotServices,
-    named_services: ChangedServices,
+    changed_services: ChangedServices,
     references: References,
     new_specs: NewSpecs,
     jobs: Jobs<Finished>,
@@ -166,7 +166,7 @@ impl Watch {
             is_partitioned: false,
             has_task_list: false,
             hot_services: HotServices::default(),
-            named_services: ChangedServices::default(),
+            changed_services: ChangedServices::default(),
             references: References::default(),
             new_specs: NewSpecs::default(),
             jobs: Jobs::new(endpoint),

@@ -218,9 +218,9 @@ mod tests {
             none.as_slice(),
             [Delta::Incomplete(StatePart::Nodes, _), Delta::Nodes(_)]
         ));
-        let unread = nodes(gaps(3));
+        let unreadable = nodes(gaps(3));
         assert!(
-            matches!(unread.as_slice(), [Delta::Incomplete(StatePart::Nodes, _)]),
+            matches!(unreadable.as_slice(), [Delta::Incomplete(StatePart::Nodes, _)]),
             "the existing nodes must stay unchanged"
         );
     }

@@ -101,7 +101,7 @@ impl Watch {
         else {
             return;
         };
-        let changed = self.named_services.recently_changed(now);
+        let changed = self.changed_services.recently_changed(now);
         // Without a full list to merge into, a partial list would be mistaken for all services.
         let has_full_list = self.reader.as_ref().is_none_or(ServiceReader::has_read);
         if kind == Changed && (changed.is_empty() || !has_full_list) {

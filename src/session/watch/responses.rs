@@ -39,7 +39,7 @@ impl Watch {
             match &*event.kind {
                 "service" => {
                     self.hot_services.mark_changed(&ServiceId::from(event.id.clone()), now);
-                    self.named_services.record_event(event, now);
+                    self.changed_services.record_event(event, now);
                     self.expedite(&[Changed, InView, Hot], now);
                 }
                 "node" => {
@@ -67,7 +67,7 @@ impl Watch {
         // instead.
         if has_removed
             && let Some(reader) = &mut self.reader
-            && let Some(remaining) = reader.remove_services(self.named_services.removed())
+            && let Some(remaining) = reader.remove_services(self.changed_services.removed())
         {
             self.update_services(&remaining, now);
             self.delta_sender.send(vec![Delta::Services(remaining)]).await;
@@ -118,7 +118,7 @@ impl Watch {
         }
         match response.result {
             Ok(Payload::Services(mut reader, mut services)) => {
-                let removed = self.named_services.removed();
+                let removed = self.changed_services.removed();
                 if services.iter().any(|service| removed.contains(&service.id))
                     && let Some(remaining) = reader.remove_services(removed)
                 {

@@ -11,7 +11,7 @@ use crate::{
     config::Slot,
     session::Transport,
     ui::{
-        app::{cluster::Cluster, connection::ClusterHealth},
+        app::cluster::Cluster,
         chrome::{draw_border, paused_badge},
         screen::{
             clusters::{
@@ -25,6 +25,7 @@ use crate::{
             columns::{Cell, Column, Key, TableView},
         },
     },
+    watcher::ClusterHealth,
 };
 
 fn health(health: ClusterHealth) -> (&'static str, &'static str, Slot) {
