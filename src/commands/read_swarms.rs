@@ -123,7 +123,7 @@ async fn load_after_election(cluster: &ClusterTarget) -> LoadedSwarms {
         let (swarms, errors) = select_managers(connectors, &FullState, &swarm_scope(cluster)).await;
         let engine_errors = errors.iter().filter_map(|error| match error {
             ManagerError::Engine(error) => Some(error),
-            ManagerError::TimedOut(_) => None,
+            ManagerError::ProbeTimedOut(_) | ManagerError::LoadTimedOut(_) => None,
         });
         let (started_at, since) = election.unwrap_or_else(|| (Instant::now(), now()));
         let leaderless = leaderless(engine_errors, since);

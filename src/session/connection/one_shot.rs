@@ -61,7 +61,9 @@ pub enum ManagerError {
     #[error(transparent)]
     Engine(EngineError),
     #[error("{0}: no response")]
-    TimedOut(Endpoint),
+    ProbeTimedOut(Endpoint),
+    #[error("{0}: incomplete response")]
+    LoadTimedOut(Endpoint),
 }
 
 /// None of a cluster's endpoints can be used.
@@ -95,8 +97,13 @@ pub async fn select_managers<L: Loader>(
         selection.failed.into_iter().map(|(_, error)| ManagerError::Engine(error)).collect();
     // If one Swarm was wanted and found, the unfinished endpoints were merely slower.
     if *scope == SwarmScope::All || selection.winners.is_empty() {
-        let unfinished = selection.unfinished.into_iter().filter_map(|index| endpoints.get(index));
-        errors.extend(unfinished.cloned().map(ManagerError::TimedOut));
+        errors.extend(selection.unfinished.into_iter().filter_map(|index| {
+            let endpoint = endpoints.get(index)?.clone();
+            Some(match selection.responded.iter().any(|manager| manager.index == index) {
+                true => ManagerError::LoadTimedOut(endpoint),
+                false => ManagerError::ProbeTimedOut(endpoint),
+            })
+        }));
     }
     (selection.winners, errors)
 }
