@@ -83,10 +83,12 @@ impl StackRequest {
             Self::Deploy(..) if is_canary => format!("deploy {stack} (canary)"),
             Self::Deploy(..) => format!("deploy {stack}"),
             Self::Removal(_) => format!("remove stack {stack}"),
-            Self::Undo(..) => format!("undo the deploy of {stack}"),
+            Self::Undo(..) => format!("undo deploy {stack}"),
             Self::PastDeploy(_) => format!("roll back stack {stack}"),
             Self::RecreateService(_) => format!("recreate {stack}"),
-            Self::RestorePolicies { is_promotion: true, .. } => format!("promote canary: {stack}"),
+            Self::RestorePolicies { is_promotion: true, .. } => {
+                format!("promote the canary of {stack}")
+            }
             Self::RestorePolicies { .. } => format!("restore the update policies of {stack}"),
         }
     }

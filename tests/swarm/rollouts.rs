@@ -149,16 +149,16 @@ pub fn stack_canary(lab: &Lab) {
     second_tui.quit();
 
     tui.keys("\x07");
-    tui.wait_for_text(LONG_TIMEOUT, "Plan: promote canary: first");
+    tui.wait_for_text(LONG_TIMEOUT, "Plan: promote the canary of first");
     tui.wait_for_text(SHORT_TIMEOUT, "2 running tasks are replaced, 2 at a time");
     tui.keys("y");
-    tui.wait_for_line(LONG_TIMEOUT, &["promote canary: first", "2 of 3 services converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["promote the canary of first", "2 of 3 services converged"]);
     assert_eq!((image("first_api").as_str(), policy()), ("lab/app:1.1", original_policy));
 
     tui.keys("\x12");
-    tui.wait_for_text(LONG_TIMEOUT, "Plan: undo the deploy of first");
+    tui.wait_for_text(LONG_TIMEOUT, "Plan: undo deploy first");
     tui.keys("first\r");
-    tui.wait_for_line(LONG_TIMEOUT, &["✓", "undo the deploy of first", "converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "undo deploy first", "converged"]);
     assert_eq!(image("first_api"), "lab/app:1.0");
     assert!(!lab.try_docker(1, &["service", "inspect", "first_mail"]).status.success());
     tui.quit();

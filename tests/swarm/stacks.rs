@@ -431,9 +431,9 @@ pub fn deploys_from_tui(lab: &Lab) {
 
     // Undo the whole deploy with a single plan.
     tui.keys("\x12");
-    tui.wait_for_text(LONG_TIMEOUT, "Plan: undo the deploy of keyed");
+    tui.wait_for_text(LONG_TIMEOUT, "Plan: undo deploy keyed");
     tui.keys("y");
-    tui.wait_for_line(LONG_TIMEOUT, &["✓", "undo the deploy of keyed", "converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "undo deploy keyed", "converged"]);
     assert!(image().ends_with("lab/app:1.0"), "{}", image());
     tui.keys("x");
 

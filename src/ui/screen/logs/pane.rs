@@ -464,19 +464,7 @@ impl LogPane {
         self.buffer.refilter();
         self.run_pending_work();
     }
-}
 
-/// Returns the timestamp of a line, or `None` if the engine didn't provide one.
-pub(super) fn time_of(line: &Line<LogSourceId>) -> Option<Timestamp> {
-    (line.at != 0).then(|| Timestamp::from_nanos(line.at))
-}
-
-fn incoming(frame: LogFrame) -> RawLine {
-    let kind = if frame.output == Output::Stderr { LineKind::Stderr } else { LineKind::Stdout };
-    RawLine { at: frame.at.map_or(0, Timestamp::nanos), kind, text: frame.text }
-}
-
-impl LogPane {
     /// Returns true if the pane is following the newest line.
     pub fn is_following(&self) -> bool {
         self.cursor.is_none()
@@ -687,6 +675,16 @@ impl LogPane {
         let other = self.anchor.and_then(|seq| self.buffer.position(seq)).unwrap_or(cursor);
         (cursor.min(other)..=cursor.max(other)).filter(|i| self.buffer.is_shown(*i)).collect()
     }
+}
+
+/// Returns the timestamp of a line, or `None` if the engine didn't provide one.
+pub(super) fn time_of(line: &Line<LogSourceId>) -> Option<Timestamp> {
+    (line.at != 0).then(|| Timestamp::from_nanos(line.at))
+}
+
+fn incoming(frame: LogFrame) -> RawLine {
+    let kind = if frame.output == Output::Stderr { LineKind::Stderr } else { LineKind::Stdout };
+    RawLine { at: frame.at.map_or(0, Timestamp::nanos), kind, text: frame.text }
 }
 
 impl Navigable for LogPane {
