@@ -90,7 +90,7 @@ fn redeploy_also_starts_missing_tasks() {
     }
     let (text, ..) = describe_plan(&c, &replicated(3), &Change::Force);
     assert!(text.starts_with("2 running tasks are replaced, 1 at a time"), "{text}");
-    assert!(text.contains("; 1 task starts; currently on "), "{text}");
+    assert!(text.contains("; 1 task starts; existing tasks run on "), "{text}");
 }
 
 #[test]

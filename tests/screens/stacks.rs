@@ -252,7 +252,7 @@ fn one_card_tracks_the_whole_deploy() {
     assert_eq!((stack.as_str(), done.targets().len()), ("shop", 1));
     record(&mut driver, Ok(Recording { is_rollback: true, ..deploy() }));
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("Plan: undo the deploy of shop"), "{screen}");
+    assert!(screen.contains("Plan: undo deploy shop"), "{screen}");
 }
 
 #[test]
