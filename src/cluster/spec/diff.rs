@@ -166,7 +166,8 @@ fn describe_elements(noun: &str, field: &Field, before: &Value, after: &Value) -
             let entries = value.as_object().into_iter().flatten();
             return entries.map(|(key, value)| (key.clone(), plain_text(value))).collect();
         };
-        let lines = items(value).iter().filter_map(|item| element.docker_notation(item));
+        let lines =
+            items(value).iter().map(|item| element.docker_notation(item).unwrap_or_default());
         let split = |line: String| {
             let (key, value) = line.split_once('=').unwrap_or((&line, ""));
             (key.to_owned(), value.to_owned())
@@ -398,6 +399,15 @@ mod tests {
                 "preference spread=node.labels.zone added",
             ]
         );
+    }
+
+    #[test]
+    fn omitted_ulimit_bound_is_shown_as_zero() {
+        let spec =
+            |limit: Value| json!({ "TaskTemplate": { "ContainerSpec": { "Ulimits": [limit] } } });
+        let before = spec(json!({ "Name": "core", "Soft": 1, "Hard": 2 }));
+        let after = spec(json!({ "Name": "core", "Hard": 2 }));
+        assert_eq!(differences(&before, &after), ["ulimit core 1:2 → 0:2"]);
     }
 
     #[test]

@@ -133,7 +133,8 @@ impl Element {
             }
             Self::Secret | Self::Config => file_reference(&self.key(item), &item["File"]),
             Self::Ulimit => {
-                format!("{}={}:{}", self.key(item), text(&item["Soft"]), text(&item["Hard"]))
+                let [soft, hard] = ["Soft", "Hard"].map(|name| item[name].as_i64().unwrap_or(0));
+                format!("{}={soft}:{hard}", self.key(item))
             }
         };
         Some(notation).filter(|notation| !notation.is_empty())
