@@ -69,11 +69,11 @@ fn version_table(lines: &[NodeRow]) -> String {
     for (line, row) in format_columns(table).lines().zip(rows_below_header) {
         out += &format!("{line}\n");
         if let Some(row) = row.filter(|_| rows.len() > 1) {
-            out += &format!("  {}\n", clean(&row.nodes.join(" ")));
+            out += &format!("    {}\n", clean(&row.nodes.join(" ")));
         }
     }
     if rows.iter().flat_map(|row| &row.cells).any(|cell| cell.is_outlier) {
-        out += "\n! differs from most nodes\n";
+        out += "\n  ! differs from most nodes\n";
     }
     out
 }
