@@ -271,7 +271,7 @@ fn containers_can_be_filtered_and_sorted() {
     ] {
         driver.keys(&format!("/{filter}<enter>"));
         let screen = driver.screen(160, 30);
-        assert!(screen.contains(&format!(" {count}/10 ")), "{filter}: {screen}");
+        assert!(screen.contains(&format!("({count}/10)")), "{filter}: {screen}");
         driver.keys("<esc>");
     }
     // Two characters would match too many IDs, so IDs are not searched.
@@ -387,7 +387,7 @@ fn view_handles_100_000_containers() {
         (0..100_000).map(|n| json!({ "Id": format!("e{n}"), "Status": "Up 1 second" })).collect();
     send_containers(&mut driver, &c.nodes[1].id, &many);
     driver.keys("G/e99999<enter>");
-    assert!(driver.screen(80, 24).contains(" 1/100000 "), "{}", driver.screen(80, 24));
+    assert!(driver.screen(80, 24).contains("(1/100000)"), "{}", driver.screen(80, 24));
 }
 
 /// Returns the most recent request to follow logs.

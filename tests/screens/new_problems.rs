@@ -49,7 +49,7 @@ fn new_node_failure_is_listed_before_older_problems() {
     for width in [80, 120, 200] {
         let strip = strip(&driver, width);
         assert!(strip.contains("new: n4 is down") || strip.contains("new: node n4 is down"));
-        assert!(strip.contains("since 12s  +2 older"), "{strip}");
+        assert!(strip.contains("for 12s  +2 older"), "{strip}");
     }
     driver.keys("7");
     for (width, height) in [(80, 24), (120, 40), (200, 60)] {

@@ -173,7 +173,7 @@ fn versions_page_compares_all_nodes() {
         assert_line(&["ENGINE", "KERNEL", "SYSTEM", "NODES"]);
         assert_line(&["28.5.2", "6.1.0", "Debian 12", "overlay2", " 2 "]);
         assert_line(&["28.5.2", "!5.15.0", "Debian 12", " 1 "]);
-        assert_line(&["!20.10.24+dfs…", " ? ", " 1 "]);
+        assert_line(&["!20.10.24+dfsg1", " ? ", " 1 "]);
         assert_line(&["differs from most nodes"]);
         assert_line(&["   m1 n2"]);
         assert_line(&["unknown for 2 nodes"]);

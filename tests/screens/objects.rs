@@ -200,7 +200,7 @@ fn stack_drills_down_to_its_services_and_plans_cover_all_of_them() {
     assert!(stack.contains("shop"), "{stack}");
     driver.keys("<enter>");
     let screen = driver.screen(120, 40);
-    assert!(screen.contains("Services of stack shop 3"), "{screen}");
+    assert!(screen.contains("Services of stack shop (3)"), "{screen}");
     assert!(!screen.contains("edge_proxy"), "{screen}");
     driver.keys("<esc>");
     assert!(driver.screen(120, 40).contains("Stacks 2"), "{}", driver.screen(120, 40));

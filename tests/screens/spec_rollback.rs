@@ -92,7 +92,7 @@ fn stored_specs_are_offered_when_the_engine_cannot_roll_back() {
     for (width, height) in [(80, 24), (140, 40)] {
         let screen = driver.screen(width, height);
         let rows: Vec<&str> =
-            screen.lines().skip_while(|line| !line.contains("ROLLBACK CHANGES")).collect();
+            screen.lines().skip_while(|line| !line.contains("WOULD CHANGE")).collect();
         let line = |image: &str| rows.iter().find(|line| line.contains(image)).map_or("", |l| *l);
         assert!(screen.contains("the previous spec is identical"), "{screen}");
         // A spec that was already rolled back is not preselected.
@@ -106,14 +106,14 @@ fn stored_specs_are_offered_when_the_engine_cannot_roll_back() {
     }
     driver.keys("ggj");
     let screen = driver.screen(140, 40);
-    assert!(screen.contains("bob: update image ") && !screen.contains("0ther"), "{screen}");
+    assert!(screen.contains("bob (update image)") && !screen.contains("0ther"), "{screen}");
     driver.keys("<enter>");
     let screen = driver.screen(140, 40);
     assert!(screen.contains("Plan: roll back shop_api"), "{screen}");
     assert!(screen.contains("docker service update") && !screen.contains("0ther"), "{screen}");
     // Back in the list, a spec that uses a deleted secret is rejected.
     driver.keys("<esc>");
-    assert!(driver.screen(140, 40).contains("ROLLBACK CHANGES"));
+    assert!(driver.screen(140, 40).contains("WOULD CHANGE"));
     driver.keys("G");
     assert!(driver.screen(80, 24).contains("secret old_password no longer exists"));
     driver.keys("<enter>");
@@ -198,7 +198,7 @@ fn failures_are_attributed_to_the_failed_spec_not_the_restored_one() {
     let restored = text_after("gg");
     assert!(restored.contains(" for 4m, by the engine "), "{restored}");
     let failed = text_after("j");
-    let expected = " for 16s, by root: update; rolled back by the engine; 1 task failed afterward";
+    let expected = " for 16s, by root (update); rolled back by the engine; 1 task failed afterward";
     assert!(failed.contains(expected), "{failed}");
     assert_eq!(
         failed.matches("1 task failed").count(),

@@ -614,7 +614,7 @@ fn deploy_card_reports_a_failed_audit_write() {
     driver.advance_secs(30);
     let screen = driver.screen(120, 40);
     let is_in_card = |line: &str| {
-        line.contains("not recorded in the audit file: disk full") && line.contains('│')
+        line.contains("not recorded in the audit log: disk full") && line.contains('│')
     };
     assert!(screen.lines().any(is_in_card), "{screen}");
 }

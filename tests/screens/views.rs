@@ -120,7 +120,7 @@ fn failed_audit_write_is_shown_until_the_action_is_dismissed() {
     let target: skep::action::plan::Target = ServiceId::from("id-of-shop_api").into();
     let reason = "No space left on device (os error 28): /state/audit.jsonl";
     driver.send(Event::AuditFailed(target.clone(), reason.into()));
-    let expected = "not recorded in the audit file: No space left on device";
+    let expected = "not recorded in the audit log: No space left on device";
     let occurrences = |driver: &Driver| driver.screen(120, 40).matches(expected).count();
     assert_eq!(
         occurrences(&driver),

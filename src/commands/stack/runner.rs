@@ -161,7 +161,7 @@ impl Runner {
             Event::AuditFailed(_, reason) => {
                 // A persistent error, such as a full disk, is reported only once.
                 if self.tracker.audit_error.replace(reason.clone()).as_ref() != Some(&reason) {
-                    print_notices(&[format!("not recorded in the audit file: {reason}")]);
+                    print_notices(&[format!("not recorded in the audit log: {reason}")]);
                 }
             }
             Event::Outcome(target, outcome) => {
