@@ -60,7 +60,7 @@ impl SubjectProblems {
             findings.iter().filter(move |(rule_index, _)| RULES[*rule_index].role == role)
         };
         let mut heads: Vec<(Problem, Option<Subject>, usize)> = Vec::new();
-        heads.extend(symptoms(store, subject, findings).map(|(p, blames)| (p, blames, 0)));
+        heads.extend(symptoms(store, subject, findings).map(|(p, caused_by)| (p, caused_by, 0)));
         for (rule_index, finding) in with_role(Role::Standalone) {
             heads.push((
                 problem(store, subject, *rule_index, finding),
@@ -73,7 +73,7 @@ impl SubjectProblems {
                 (*rule_index, Arc::new(problem(store, subject, *rule_index, finding)))
             })
             .collect();
-        let head = |(mut problem, blames, consequences_offset): (Problem, _, _)| {
+        let head = |(mut problem, caused_by, consequences_offset): (Problem, _, _)| {
             problem.related.sort_by(compare_by_impact);
             // Reuse the disruption found earlier, because the manager prunes the tasks that show
             // it.
@@ -85,7 +85,7 @@ impl SubjectProblems {
                 annotate_with_changes(store, &mut problem, (since, previous_resolved_at), last);
             UngroupedProblem {
                 problem: Arc::new(problem),
-                caused_by: blames,
+                caused_by,
                 consequences_offset,
                 disruption,
             }
@@ -139,7 +139,7 @@ fn group_dependents(
         .filter(is_stopped)
         .collect();
     let mut groups: BTreeMap<ServiceId, Vec<UngroupedProblem>> = BTreeMap::new();
-    let mut all = Vec::with_capacity(heads.len());
+    let mut all: Vec<UngroupedProblem> = Vec::with_capacity(heads.len());
     for head in heads {
         match &head.disruption {
             Some(event) if stopped_ids.contains(&event.service) => {
@@ -153,8 +153,16 @@ fn group_dependents(
             group.iter().filter_map(|head| head.disruption.clone()).max_by_key(|event| event.at);
         match last {
             Some(event) if group.len() > 1 => {
-                let folded = group.into_iter().map(|head| head.problem).collect();
-                all.push(stopped_service_problem(store, &Subject::Service(id), &event, folded));
+                let dependents = group.into_iter().map(|head| head.problem).collect();
+                let mut head =
+                    stopped_service_problem(store, &Subject::Service(id), &event, dependents);
+                // The stopped service may have a symptom of its own, such as a rolled-back update.
+                // That problem has the same key, and keys must be unique.
+                let key = head.problem.key();
+                if let Some(index) = all.iter().position(|other| other.problem.key() == key) {
+                    Arc::make_mut(&mut head.problem).related.push(all.remove(index).problem);
+                }
+                all.push(head);
             }
             _ => all.append(&mut group),
         }
@@ -167,15 +175,15 @@ fn stopped_service_problem(
     store: &Store,
     subject: &Subject,
     event: &Disruption,
-    mut folded: Vec<Arc<Problem>>,
+    mut related: Vec<Arc<Problem>>,
 ) -> UngroupedProblem {
-    folded.sort_by(compare_by_impact);
-    let summary = format!(" was {}{}", describe_disruption(event), consequences(&folded));
-    let severity = folded.iter().map(|p| p.severity).max().unwrap_or(Severity::Critical);
-    let since = folded.iter().fold(Onset::Unknown, |since, p| since.or_earlier(p.since));
+    related.sort_by(compare_by_impact);
+    let summary = format!(" was {}{}", describe_disruption(event), consequences(&related));
+    let severity = related.iter().map(|p| p.severity).max().unwrap_or(Severity::Critical);
+    let since = related.iter().fold(Onset::Unknown, |since, p| since.or_earlier(p.since));
     // The dependents may already have been failing before the service was stopped.
     let since = if since.at_latest() < Some(event.at) { event.at.into() } else { since };
-    let mut found = Finding::new(severity, format!("{}{summary}", event.name), since)
+    let mut finding = Finding::new(severity, format!("{}{summary}", event.name), since)
         .brief(summary)
         .explanation(
             "These services started failing afterward and share a stack or network with it.",
@@ -185,15 +193,15 @@ fn stopped_service_problem(
     if let DisruptionKind::Stopped(from) = event.kind
         && is_scaled_to_zero
     {
-        found = found.remedy(Remedy::Scale, format!("back to {from}"));
+        finding = finding.remedy(Remedy::Scale, format!("back to {from}"));
     }
-    found.evidence = folded.iter().filter_map(|p| p.evidence.first().cloned()).take(8).collect();
-    found.impact = folded.iter().map(|p| p.impact).max();
+    finding.evidence = related.iter().filter_map(|p| p.evidence.first().cloned()).take(8).collect();
+    finding.impact = related.iter().map(|p| p.impact).max();
     let at = RULES.iter().position(|rule| rule.id == "service-down").unwrap_or_default();
-    let mut problem = problem(store, subject, at, &found);
+    let mut problem = problem(store, subject, at, &finding);
     let text = format!("{}{}", event.text, attribution(store, subject, event.at));
     problem.preceding_change = Some(PrecedingChange { at: event.at, text });
-    problem.related = folded;
+    problem.related = related;
     UngroupedProblem {
         problem: Arc::new(problem),
         caused_by: None,
@@ -217,16 +225,16 @@ pub(super) fn group_findings<'m>(
         }
     }
     let mut all = group_by_root_cause(group_dependents(store, heads, now));
-    all.extend(advice.into_iter().map(|(at, found)| merge_advice(at, found)));
+    all.extend(advice.into_iter().map(|(at, problems)| merge_advice(at, problems)));
     all
 }
 
-fn impact(at: usize, found: &Finding) -> u8 {
-    found.impact.unwrap_or(RULES[at].impact)
+fn impact(at: usize, finding: &Finding) -> u8 {
+    finding.impact.unwrap_or(RULES[at].impact)
 }
 
-fn problem(store: &Store, subject: &Subject, at: usize, found: &Finding) -> Problem {
-    let subject = found.about.as_ref().unwrap_or(subject);
+fn problem(store: &Store, subject: &Subject, at: usize, finding: &Finding) -> Problem {
+    let subject = finding.about.as_ref().unwrap_or(subject);
     let object = match subject {
         Subject::Node(id) => store.hostname(id).to_owned(),
         Subject::Service(id) | Subject::Task(_, id) => {
@@ -236,24 +244,24 @@ fn problem(store: &Store, subject: &Subject, at: usize, found: &Finding) -> Prob
         other => store.name_of(other),
     };
     // Most messages start with the object's name, so the remainder can serve as the short form.
-    let rest = || found.message.strip_prefix(&*object).map(str::to_owned);
-    let brief = found.brief.clone().or_else(rest).unwrap_or_default();
+    let rest = || finding.message.strip_prefix(&*object).map(str::to_owned);
+    let brief = finding.brief.clone().or_else(rest).unwrap_or_default();
     Problem {
         rule: RULES[at].id,
-        severity: found.severity,
+        severity: finding.severity,
         subject: subject.clone(),
         object,
-        message: found.message.clone(),
+        message: finding.message.clone(),
         brief,
-        since: found.since,
+        since: finding.since,
         cause: None,
-        explanation: found.explanation.clone(),
-        evidence: found.evidence.clone(),
+        explanation: finding.explanation.clone(),
+        evidence: finding.evidence.clone(),
         preceding_change: None,
-        remedies: found.remedies.clone(),
+        remedies: finding.remedies.clone(),
         scale_target: None,
         related: Vec::new(),
-        impact: impact(at, found),
+        impact: impact(at, finding),
         resolved_at: None,
         occurrences: 1,
         suppression: None,
@@ -281,10 +289,10 @@ fn retain_applicable_remedies(store: &Store, problem: &mut Problem) {
 fn symptoms(
     store: &Store,
     subject: &Subject,
-    found: &RuleFindings,
+    findings: &RuleFindings,
 ) -> Option<(Problem, Option<Subject>)> {
     let mut symptoms: Vec<&(usize, Finding)> =
-        found.iter().filter(|(at, _)| RULES[*at].role == Role::Symptom).collect();
+        findings.iter().filter(|(at, _)| RULES[*at].role == Role::Symptom).collect();
     // At equal severity, prefer an update symptom, whose message also has the replica counts.
     symptoms.sort_by_key(|(at, f)| {
         let rule = &RULES[*at];
@@ -293,7 +301,8 @@ fn symptoms(
     let (at, head) = symptoms.first()?;
     // Current failures cannot have caused a symptom that is already resolved.
     let is_cause = |at: usize| RULES[at].role == Role::Cause && !head.is_resolved;
-    let mut causes: Vec<&(usize, Finding)> = found.iter().filter(|(at, _)| is_cause(*at)).collect();
+    let mut causes: Vec<&(usize, Finding)> =
+        findings.iter().filter(|(at, _)| is_cause(*at)).collect();
     // Prefer the cause with the newest evidence. A waiting task explains the least, so it goes
     // last.
     causes.sort_by_key(|(at, f)| {
@@ -302,7 +311,7 @@ fn symptoms(
     });
     let mut main = problem(store, subject, *at, head);
     main.impact = symptoms.iter().map(|(at, f)| impact(*at, f)).max().unwrap_or(main.impact);
-    let mut blames = head.caused_by.clone();
+    let mut caused_by = head.caused_by.clone();
     if let Some((at, cause)) = causes.first() {
         main.cause = Some(RULES[*at].id);
         main.message = format!("{}: {}", main.message, cause.message);
@@ -327,8 +336,8 @@ fn symptoms(
             }
         }
         main.remedies = remedies;
-        blames = cause.caused_by.clone().or(blames);
-    } else if blames.is_none()
+        caused_by = cause.caused_by.clone().or(caused_by);
+    } else if caused_by.is_none()
         && !store.tasks_unavailable()
         && matches!(main.rule, "service-down" | "service-below")
         && !main.message.ends_with(REPLACEMENT_STARTING)
@@ -342,7 +351,7 @@ fn symptoms(
         .chain(causes.iter().skip(1))
         .map(|(at, f)| Arc::new(problem(store, subject, *at, f)))
         .collect();
-    Some((main, blames))
+    Some((main, caused_by))
 }
 
 /// Groups problems under the node, quorum or network problem that explains them.
@@ -360,11 +369,11 @@ fn group_by_root_cause(heads: Vec<UngroupedProblem>) -> Vec<Arc<Problem>> {
     let quorum = heads.iter().position(|h| h.problem.family() == Some(Family::Quorum));
     let leaderless = heads.iter().position(|h| h.problem.rule == "quorum-lost");
     let mut parent_of: Vec<Option<usize>> = vec![None; heads.len()];
-    for (at, UngroupedProblem { problem, caused_by: blames, .. }) in heads.iter().enumerate() {
+    for (at, UngroupedProblem { problem, caused_by, .. }) in heads.iter().enumerate() {
         if NODE_FAILURE_RULES.contains(&problem.rule) {
             continue;
         }
-        let blamed = blames.as_ref().and_then(|subject| lost.get(subject));
+        let blamed = caused_by.as_ref().and_then(|subject| lost.get(subject));
         let same = NODE_SIDE_EFFECT_RULES
             .contains(&problem.rule)
             .then(|| lost.get(&problem.subject))
@@ -421,15 +430,15 @@ fn group_by_root_cause(heads: Vec<UngroupedProblem>) -> Vec<Arc<Problem>> {
         let head = Arc::make_mut(head);
         head.related.sort_by(compare_by_impact);
         if NODE_FAILURE_RULES.contains(&head.rule) {
-            let toll = consequences(&head.related);
-            head.message.insert_str(*consequences_offset, &toll);
+            let summary = consequences(&head.related);
+            head.message.insert_str(*consequences_offset, &summary);
             let state = match head.rule {
                 "node-down" => "is down",
                 "disk-full" => "has no disk space left",
                 _ => "is disconnected",
             };
-            if !toll.is_empty() {
-                head.brief = format!(" {state}{toll}");
+            if !summary.is_empty() {
+                head.brief = format!(" {state}{summary}");
             }
         } else if head.rule == "quorum-lost" {
             head.message += &consequences(&head.related);
@@ -457,16 +466,16 @@ fn pinned_service_remedy(problem: &Problem) -> Option<(Remedy, String)> {
 
 /// Summarizes the consequences of a problem, for example
 /// `; shop_db is down; 3 services are missing replicas`.
-fn consequences(folded: &[Arc<Problem>]) -> String {
+fn consequences(related: &[Arc<Problem>]) -> String {
     // Also match a symptom that was grouped under an update problem of the same service.
     let matches_rule = |p: &Problem, rule: &str| {
         p.rule == rule || p.related.iter().any(|f| f.rule == rule && f.subject == p.subject)
     };
     let objects_with_rule = |rule: &str| -> Vec<&str> {
-        folded.iter().filter(|p| matches_rule(p, rule)).map(|p| &*p.object).collect()
+        related.iter().filter(|p| matches_rule(p, rule)).map(|p| &*p.object).collect()
     };
     let mut text = String::new();
-    if folded.iter().any(|p| p.rule == "quorum-risk") {
+    if related.iter().any(|p| p.rule == "quorum-risk") {
         text += "; quorum at risk: can't lose another manager";
     }
     let down = objects_with_rule("service-down");

@@ -242,6 +242,20 @@ fn failures_after_a_dependency_is_scaled_to_zero_become_one_problem() {
 }
 
 #[test]
+fn stopped_service_with_its_own_symptom_is_one_problem() {
+    let mut c = shop_with(&["shop_api", "hr"]);
+    scale_db(&mut c, 0, 10);
+    c.services[0].update = c.services[1].update.clone();
+    let update = c.services[0].update.as_mut().unwrap();
+    (update.state, update.message) = (UpdateState::RollbackCompleted, "due to failure".into());
+    (update.started, update.completed) = (Some(ago(10)), Some(ago(10)));
+    fail_dependents(&mut c, 5);
+    let problem = most_urgent_problem(&c);
+    assert_eq!((problem.object.as_str(), problem.affected_count()), ("shop_db", 2));
+    assert!(problem.related.iter().any(|p| p.rule == "update-rolled-back"), "{problem:#?}");
+}
+
+#[test]
 fn single_failing_service_names_the_dependency_that_was_stopped() {
     let report = |change: fn(&mut Cluster), failed: i64| {
         let mut w = Simulation::new(shop_with(&["hr"]));
