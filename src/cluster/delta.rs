@@ -39,6 +39,15 @@ pub struct ClusterInfo {
     pub history_limit: u64,
 }
 
+impl ClusterInfo {
+    /// Returns how many terminated tasks the manager retains per slot, if it reported its history
+    /// limit. The limit includes the live task.
+    pub fn terminated_tasks_per_slot(&self) -> Option<usize> {
+        let retained = self.history_limit.checked_sub(1)?.max(1);
+        Some(usize::try_from(retained).unwrap_or(usize::MAX))
+    }
+}
+
 /// A Swarm-scoped event from `GET /events`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EngineEvent {

@@ -7,7 +7,9 @@
 mod addresses;
 mod attachments;
 mod audit_result;
+mod clock;
 mod delta;
+mod history;
 mod ids;
 mod journal;
 mod leaderless;
@@ -26,7 +28,13 @@ mod versions;
 pub use addresses::AddressUsage;
 pub use attachments::{AttachedContainer, NetworkInUse};
 pub use audit_result::AuditResult;
+pub use clock::Clock;
 pub use delta::{ClusterInfo, Delta, EngineEvent, ListId, ListScope};
+pub use history::{
+    Crash, CrashLimits, CrashLoop, IdleSlots, IdleState, OBSERVATION_PERIOD, RECENT_WINDOW,
+    ServiceHistory, SlotHistory, TaskHistory, classify_idle_slots, confirmed_crash_loop,
+    current_spec_failure, exited_prematurely, running_since,
+};
 pub use ids::{ConfigId, ContainerId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 pub use journal::{
     Consequence, Disruption, DisruptionKind, Entry, EntryCategory, EntryLevel, Journal,
@@ -50,14 +58,12 @@ pub use object::{
 pub use quorum::{Quorum, VoteLoss, Voter};
 pub use relations::{Publisher, Relations};
 pub use scheduling::{
-    CapacityLimit, Constraint, EARLY_EXIT_THRESHOLD, EvictionImpact, IdleSlots, IdleState,
-    NoRestart, NodeLossImpact, OldTasks, PlacementCapacity, Stall, StartFirstConflict,
-    blocked_replacement, classify_idle_slots, constraint_key_and_value, current_spec_exit,
-    current_spec_failure, earlier_volume_users, exited_prematurely, is_eligible, may_run,
-    placement_capacity, running_elsewhere, services_at_risk, services_at_risk_on,
-    simulate_eviction, stalled_update, start_first_conflict, stopped_by_scaling, supports_platform,
-    task_predating_previous_spec, unmet_constraint, unschedulable_task, violates_constraints,
-    worst_node_loss,
+    CapacityLimit, Constraint, EvictionImpact, NoRestart, NodeLossImpact, OldTasks,
+    PlacementCapacity, Stall, StartFirstConflict, blocked_replacement, constraint_key_and_value,
+    earlier_volume_users, is_eligible, may_run, placement_capacity, running_elsewhere,
+    services_at_risk, services_at_risk_on, simulate_eviction, stalled_update, start_first_conflict,
+    stopped_by_scaling, supports_platform, task_predating_previous_spec, unmet_constraint,
+    unschedulable_task, violates_constraints, worst_node_loss,
 };
 pub use secret_detection::{SECRET_PLACEHOLDER, looks_secret};
 pub use spec::{

@@ -12,7 +12,6 @@ mod context;
 mod detection;
 mod error_class;
 mod grouping;
-mod history;
 pub mod incident;
 mod onset;
 mod preceding_change;

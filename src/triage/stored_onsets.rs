@@ -56,13 +56,13 @@ impl OnsetWriter {
 /// Returns the start time that an earlier session persisted for `problem`. Ignores times from
 /// before an automatic rollback completed, because that incident is resolved.
 pub(super) fn stored_onset(store: &Store, problem: &Problem) -> Onset {
-    let kept = store.observations().onset(&problem.key());
+    let stored = store.observations().onset(&problem.key());
     let service = problem.subject.service().and_then(|id| store.service(id));
     let rollback =
         service.filter(|s| s.was_auto_rolled_back() && problem.rule != "update-rolled-back");
     let rollback = rollback.and_then(|service| service.update.as_ref()?.completed);
-    let kept = kept.filter(|kept| rollback.is_none_or(|rollback| kept.since > rollback));
-    kept.map_or(Onset::Unknown, Onset::from)
+    let stored = stored.filter(|stored| rollback.is_none_or(|rollback| stored.since > rollback));
+    stored.map_or(Onset::Unknown, Onset::from)
 }
 
 /// Describes a start time that is not known exactly.

@@ -2,8 +2,10 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use crate::cluster::CrashLimits;
+
 /// How long a service may be missing replicas by default before it is reported.
-pub const GRACE: Duration = Duration::from_secs(15);
+pub const GRACE: Duration = CrashLimits::DEFAULT.grace;
 
 /// The limits that rules compare against.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,13 +46,19 @@ pub struct Thresholds {
     pub ignore: BTreeSet<String>,
 }
 
+impl Thresholds {
+    pub(super) fn crash_limits(&self) -> CrashLimits {
+        CrashLimits { grace: self.grace, crashes: self.loop_failures, within: self.loop_within }
+    }
+}
+
 impl Default for Thresholds {
     fn default() -> Self {
         let minutes = |n: u64| Duration::from_secs(n * 60);
         Self {
             grace: GRACE,
-            loop_failures: 3,
-            loop_within: Duration::from_secs(90),
+            loop_failures: CrashLimits::DEFAULT.crashes,
+            loop_within: CrashLimits::DEFAULT.within,
             stuck: minutes(1),
             preparing: minutes(2),
             starting: minutes(2),

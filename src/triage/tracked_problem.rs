@@ -124,10 +124,10 @@ struct OccurrenceCounter {
 impl OccurrenceCounter {
     /// Records a recurrence. Returns the count for `cause`, or the total if the cause is unknown.
     fn record_recurrence(&mut self, cause: Option<CauseIdentity>) -> u32 {
-        let over = std::mem::replace(&mut self.cause, cause);
-        match self.earlier.iter_mut().find(|(previous, _)| *previous == over) {
+        let ended = std::mem::replace(&mut self.cause, cause);
+        match self.earlier.iter_mut().find(|(previous, _)| *previous == ended) {
             Some((_, times)) => *times += 1,
-            None => self.earlier.push((over, 1)),
+            None => self.earlier.push((ended, 1)),
         }
         let all = 1 + self.earlier.iter().map(|(_, times)| times).sum::<u32>();
         cause.map_or(all, |_| self.times())
@@ -169,7 +169,7 @@ pub(super) struct TrackedProblem {
     is_rollback_only: bool,
     /// The start of this occurrence, if the service had recovered from the previous one.
     start: Option<Recurrence>,
-    noticed: Detection,
+    detection: Detection,
     /// A cache for [`Self::annotated`], as the source problem and the annotated result.
     annotated: Option<(Arc<Problem>, Arc<Problem>)>,
 }
@@ -189,7 +189,7 @@ impl TrackedProblem {
             resolved_since: None,
             is_rollback_only: false,
             start: None,
-            noticed: Detection::new(problem, detected_at),
+            detection: Detection::new(problem, detected_at),
             annotated: None,
         }
     }
@@ -211,7 +211,7 @@ impl TrackedProblem {
             self.opened_at = now;
             self.is_preexisting = false;
             let times = self.occurrences.record_recurrence(cause);
-            self.noticed.record_recurrence(&problem, times, now);
+            self.detection.record_recurrence(&problem, times, now);
             let since = self.adjust_onset(problem.since);
             if since != problem.since {
                 Arc::make_mut(&mut problem).since = since;
@@ -220,17 +220,22 @@ impl TrackedProblem {
             if !self.is_rollback_only {
                 self.occurrences.cause = cause.or(self.occurrences.cause);
             }
-            self.noticed.record_ongoing(&problem, now);
+            self.detection.record_ongoing(&problem, now);
             let previous = self.recorded_onset(store, &problem);
             let since = self.adjust_onset(problem.since).or_earlier(previous);
             let since = self.refine_onset(store, since, &problem, now);
             if since != problem.since {
-                let own = Arc::make_mut(&mut problem);
-                own.since = since;
-                if own.preceding_change.as_ref().is_some_and(|change| is_after(change.at, since)) {
+                let problem = Arc::make_mut(&mut problem);
+                problem.since = since;
+                if problem
+                    .preceding_change
+                    .as_ref()
+                    .is_some_and(|change| is_after(change.at, since))
+                {
                     let resolved_at = self.start.map(|start| start.resolved_at);
-                    own.preceding_change = preceding_change(store, own, (since, resolved_at), None)
-                        .map(|(before, _)| before);
+                    problem.preceding_change =
+                        preceding_change(store, problem, (since, resolved_at), None)
+                            .map(|(before, _)| before);
                 }
             }
         }
@@ -251,26 +256,27 @@ impl TrackedProblem {
 
     /// Returns the problem annotated with its history and its acknowledged or muted state.
     pub fn annotated(&mut self, suppression: Option<Quiet>) -> Arc<Problem> {
-        let seen = (self.resolved_since, self.occurrences.times(), suppression, self.noticed());
+        let seen = (self.resolved_since, self.occurrences.times(), suppression, self.detected_at());
         let is_current =
             |p: &Problem| (p.resolved_at, p.occurrences, p.suppression, p.detected_at) == seen;
         // Show a resolved problem at its worst. Its final state usually just says that tasks are
         // starting.
         let current = if self.resolved_since.is_some() { &self.worst } else { &self.problem };
-        if let Some((source, told)) = &self.annotated
+        if let Some((source, annotated)) = &self.annotated
             && Arc::ptr_eq(source, current)
-            && is_current(told)
+            && is_current(annotated)
         {
-            return Arc::clone(told);
+            return Arc::clone(annotated);
         }
         let mut problem = Arc::clone(current);
         if !is_current(&problem) {
-            let own = Arc::make_mut(&mut problem);
-            (own.resolved_at, own.occurrences, own.suppression, own.detected_at) = seen;
+            let problem = Arc::make_mut(&mut problem);
+            (problem.resolved_at, problem.occurrences, problem.suppression, problem.detected_at) =
+                seen;
             if self.resolved_since.is_some() {
                 // A resolved problem needs no action.
-                own.remedies.clear();
-                own.scale_target = None;
+                problem.remedies.clear();
+                problem.scale_target = None;
             }
         }
         self.annotated = Some((Arc::clone(current), Arc::clone(&problem)));
@@ -278,8 +284,8 @@ impl TrackedProblem {
     }
 
     /// Returns the detection time, or the start time for a problem that predates this session.
-    pub fn noticed(&self) -> Option<Timestamp> {
-        self.noticed.at().or(self.problem.since.exact())
+    pub fn detected_at(&self) -> Option<Timestamp> {
+        self.detection.at().or(self.problem.since.exact())
     }
 
     /// Returns when `latest` started and, if the service recovered in between, when the previous

@@ -128,12 +128,12 @@ impl Triage {
 
     /// Evaluates changed objects, up to the per-update limit. Returns true if the problems changed.
     pub fn update(&mut self, store: &mut Store, now: Timestamp) -> bool {
-        let touched = store.take_dirty();
+        let dirty = store.take_dirty();
         // A partially loaded model would look like an outage.
         if !store.is_loaded() {
             return false;
         }
-        self.enqueue_changed(store, touched, now);
+        self.enqueue_changed(store, dirty, now);
         while let Some((at, subject)) = self.due.first().cloned() {
             if at > now {
                 break;
@@ -181,32 +181,32 @@ impl Triage {
         self.rebuild_problems(store, now)
     }
 
-    fn enqueue_changed(&mut self, store: &Store, touched: DirtySet, now: Timestamp) {
+    fn enqueue_changed(&mut self, store: &Store, dirty: DirtySet, now: Timestamp) {
         // Loading persisted history does not change the findings, but it can change how they are
         // shown.
-        self.stale |= touched.all;
-        if touched.all || (!self.is_initialized && self.queue.is_empty()) {
+        self.stale |= dirty.all;
+        if dirty.all || (!self.is_initialized && self.queue.is_empty()) {
             self.enqueue_all(store);
             return;
         }
-        self.swarm_check_pending |= !touched.node_tasks.is_empty();
+        self.swarm_check_pending |= !dirty.node_tasks.is_empty();
         let is_due = self.swarm_check_pending
             && self.swarm_checked_at.is_none_or(|at| at.age(now) >= SWARM_CHECK_INTERVAL);
-        if is_due || touched.swarm || !touched.nodes.is_empty() {
+        if is_due || dirty.swarm || !dirty.nodes.is_empty() {
             self.enqueue(Subject::Other);
             self.enqueue_dependent();
         }
-        if touched.swarm {
+        if dirty.swarm {
             let outdated =
                 self.findings.iter().filter(|(_, (_, problems))| problems.is_outdated(store));
             for subject in outdated.map(|(subject, _)| subject.clone()).collect::<Vec<_>>() {
                 self.enqueue(subject);
             }
         }
-        for id in touched.services {
+        for id in dirty.services {
             self.enqueue(Subject::Service(id));
         }
-        for id in touched.nodes.into_iter().chain(touched.node_tasks) {
+        for id in dirty.nodes.into_iter().chain(dirty.node_tasks) {
             self.enqueue(Subject::Node(id));
         }
     }
@@ -227,12 +227,13 @@ impl Triage {
 
     /// Queues the objects whose findings depend on nodes or on the tasks of other services.
     fn enqueue_dependent(&mut self) {
-        let is_dependent =
-            |raw: &RuleFindings| raw.iter().any(|(at, _)| RULES[*at].depends_on_other_services());
+        let is_dependent = |findings: &RuleFindings| {
+            findings.iter().any(|(at, _)| RULES[*at].depends_on_other_services())
+        };
         let dependent: Vec<Subject> = self
             .findings
             .iter()
-            .filter(|(_, (raw, _))| is_dependent(raw))
+            .filter(|(_, (findings, _))| is_dependent(findings))
             .map(|(s, _)| s.clone())
             .collect();
         for subject in dependent {
@@ -292,10 +293,13 @@ impl Triage {
                 }
             }
         }
-        self.schedule(&subject, context.take_next_check());
+        self.schedule(&subject, context.clock.take_next_check());
         // When a node has disk space again, re-evaluate the services that were failing on it.
-        let is_full = |raw: &RuleFindings| raw.iter().any(|(at, _)| RULES[*at].id == "disk-full");
-        if self.findings.get(&subject).is_some_and(|(raw, _)| is_full(raw)) && !is_full(&findings) {
+        let is_full =
+            |findings: &RuleFindings| findings.iter().any(|(at, _)| RULES[*at].id == "disk-full");
+        if self.findings.get(&subject).is_some_and(|(findings, _)| is_full(findings))
+            && !is_full(&findings)
+        {
             let affected =
                 self.findings.iter().filter(|(_, (_, problems))| problems.is_caused_by(&subject));
             for service in affected.map(|(service, _)| service.clone()).collect::<Vec<_>>() {
@@ -307,7 +311,7 @@ impl Triage {
         } else if self
             .findings
             .get(&subject)
-            .is_none_or(|(raw, problems)| *raw != findings || problems.is_outdated(store))
+            .is_none_or(|(previous, problems)| *previous != findings || problems.is_outdated(store))
         {
             let last = self.findings.get(&subject).map(|(_, problems)| problems);
             let problems = SubjectProblems::new(store, &subject, &findings, last, |p| {
@@ -371,20 +375,20 @@ impl Triage {
     fn track_problems(&mut self, store: &Store, open: Vec<Arc<Problem>>, now: Timestamp) {
         // Also track grouped problems of other objects, which can outlast their parent. Advice is
         // skipped because its start time is never shown.
-        let folded = open.iter().flat_map(|head| {
+        let grouped = open.iter().flat_map(|head| {
             let can_outlast_parent =
                 |p: &&Arc<Problem>| p.severity > Severity::Advice && p.subject != head.subject;
             head.related.iter().filter(can_outlast_parent).map(Arc::clone)
         });
-        let folded: Vec<_> = folded.collect();
+        let grouped: Vec<_> = grouped.collect();
         let is_initial = !self.is_initialized;
         let mut heads = HashSet::new();
         for problem in open {
             let key = problem.key();
             heads.insert(key.clone());
-            if let Some(quieted) = self.suppressed.get(&key)
-                && quieted.quiet == Quiet::Acknowledged
-                && quieted.like != like(&problem)
+            if let Some(suppressed) = self.suppressed.get(&key)
+                && suppressed.quiet == Quiet::Acknowledged
+                && suppressed.like != fingerprint(&problem)
             {
                 self.suppressed.remove(&key);
             }
@@ -397,7 +401,7 @@ impl Triage {
         }
         // Keep tracking grouped problems so that they retain their age when the parent is resolved.
         let mut grouped_keys = HashSet::new();
-        for problem in folded {
+        for problem in grouped {
             let key = problem.key();
             if heads.contains(&key) || !grouped_keys.insert(key.clone()) {
                 continue;
@@ -433,7 +437,7 @@ impl Triage {
         match quiet {
             None => drop(self.suppressed.remove(&key)),
             Some(quiet) => {
-                let like = like(problem);
+                let like = fingerprint(problem);
                 self.suppressed.insert(key.clone(), SuppressedProblem { key, quiet, like });
             }
         }
@@ -450,8 +454,8 @@ impl Triage {
     /// Returns the start times of open problems if they are due to be persisted. Returns `None`
     /// until the stored ones have been loaded, so that they are not overwritten.
     pub fn take_onsets(&mut self, store: &Store, now: Timestamp) -> Option<Vec<ProblemOnset>> {
-        let is_recalled = store.observations().has_loaded_onsets();
-        is_recalled.then(|| self.onsets.take(&self.problems, now)).flatten()
+        let is_loaded = store.observations().has_loaded_onsets();
+        is_loaded.then(|| self.onsets.take(&self.problems, now)).flatten()
     }
 
     /// Returns the acknowledged and muted problems for persisting.
@@ -462,8 +466,8 @@ impl Triage {
     }
 
     /// Restores the acknowledged and muted problems of an earlier session.
-    pub fn restore_suppressed(&mut self, quieted: Vec<SuppressedProblem>) {
-        for stored in quieted {
+    pub fn restore_suppressed(&mut self, suppressed: Vec<SuppressedProblem>) {
+        for stored in suppressed {
             self.suppressed.entry(stored.key.clone()).or_insert(stored);
         }
         self.expired_at = None;
@@ -471,7 +475,7 @@ impl Triage {
 }
 
 /// Returns a fingerprint that changes when an acknowledged problem needs attention again.
-fn like(problem: &Problem) -> String {
+fn fingerprint(problem: &Problem) -> String {
     let cause = problem.cause.unwrap_or("");
     format!("{} {} {cause}", problem.rule, problem.severity.as_str())
 }

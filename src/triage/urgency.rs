@@ -40,7 +40,7 @@ impl Problem {
 
     /// Returns the number of grouped problems that affect other objects.
     pub fn affected_count(&self) -> usize {
-        self.related.iter().filter(|folded| folded.subject != self.subject).count()
+        self.related.iter().filter(|related| related.subject != self.subject).count()
     }
 }
 

@@ -9,6 +9,7 @@ mod blame;
 mod canary;
 mod causes;
 mod completed_work;
+mod crash_loops;
 mod decoding;
 mod deploys;
 mod drift;

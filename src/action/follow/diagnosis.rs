@@ -1,13 +1,14 @@
 //! Explains why a service is not converging.
 
-use std::{collections::HashMap, time::Duration};
+use std::time::Duration;
 
 use super::{Phase, TaskCounts};
 use crate::{
     action::plan::explain_shortage,
     cluster::{
-        IdleState, RestartCondition, Service, SlotKey, Store, Task, TaskId, TaskState, Timestamp,
-        current_spec_exit, exited_prematurely, may_run, stalled_update, unschedulable_task,
+        IdleState, RestartCondition, Service, Store, Task, TaskHistory, TaskId, TaskState,
+        Timestamp, confirmed_crash_loop, exited_prematurely, may_run, stalled_update,
+        unschedulable_task,
     },
 };
 
@@ -69,15 +70,14 @@ pub(super) fn abandoned_task<'s>(service: &Service, store: &'s Store) -> Option<
     if service.is_updating() || service.mode.is_job() {
         return None;
     }
-    let tasks = || store.tasks_of(&service.id);
+    let history = TaskHistory::new(store.tasks_of(&service.id));
     let slots =
-        service.idle_slots(tasks()).into_iter().filter(|(_, idle)| *idle == IdleState::GivenUp);
+        history.idle_slots(service).into_iter().filter(|(_, idle)| *idle == IdleState::GivenUp);
     // A global service needs no task on a node that is no longer eligible.
     let needed = slots.map(|(slot, _)| slot).filter(|(_, node)| {
         node.is_none_or(|id| store.node(id).is_some_and(|node| may_run(service, node)))
     });
-    let last_tasks = needed
-        .filter_map(|slot| tasks().filter(|t| t.slot_key() == slot).max_by_key(|t| t.created));
+    let last_tasks = needed.filter_map(|slot| history.slot(slot).tasks().next_back());
     // The engine is about to replace a task of an older spec, whatever the restart policy says.
     last_tasks
         .filter(|task| task.spec.template == service.template)
@@ -101,33 +101,23 @@ pub(super) fn abandoned_message(task: &Task, store: &Store) -> String {
 /// since `since`. The engine keeps restarting such tasks and still reports the update as completed.
 ///
 /// Newly created services are exempt, because they may be waiting for other new services.
-pub(super) fn crash_loop(service: &Service, store: &Store, since: Timestamp) -> Option<String> {
+pub(super) fn crash_loop(
+    service: &Service,
+    store: &Store,
+    since: Timestamp,
+    now: Timestamp,
+) -> Option<String> {
     let is_new_service = service.update.is_none() && service.previous.is_none();
     if is_new_service || service.is_updating() || service.mode.is_job() {
         return None;
     }
-    let symptom = match current_spec_exit(service, store)?.state {
+    let crash_loop = confirmed_crash_loop(service, store, since, now)?;
+    let symptom = match crash_loop.crashes.first()?.state {
         TaskState::Complete => "keep exiting with code 0",
         _ => "keep failing",
     };
     let prefix = if service.update.is_some() { "the update finished, but " } else { "" };
-    is_crash_looping(service, store, since).then(|| format!("{prefix}its tasks {symptom}"))
-}
-
-/// Number of failures in one slot that indicates a crash loop rather than a slow start. A lower
-/// threshold applies if the manager's task history is too short to show this many.
-const CRASH_LOOP_THRESHOLD: u64 = 3;
-
-/// Returns true if the current spec's tasks have failed repeatedly in one slot since `since`.
-pub(super) fn is_crash_looping(service: &Service, store: &Store, since: Timestamp) -> bool {
-    let mut failures_by_slot: HashMap<SlotKey<'_>, u64> = HashMap::new();
-    let has_exited = |task: &&Task| task.failed() || exited_prematurely(task, service);
-    let is_recent = |t: &&Task| t.spec.template == service.template && t.since > Some(since);
-    for task in store.tasks_of(&service.id).filter(is_recent).filter(has_exited) {
-        *failures_by_slot.entry(task.slot_key()).or_default() += 1;
-    }
-    let retained = store.info().history_limit.saturating_sub(1);
-    failures_by_slot.into_values().any(|n| n >= retained.clamp(2, CRASH_LOOP_THRESHOLD))
+    crash_loop.stable.is_empty().then(|| format!("{prefix}its tasks {symptom}"))
 }
 
 /// Returns the phase of an update that the engine paused with `message`.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::{
-    ActionTracker, Phase, ResolvedOutcome, diagnosis, is_intact,
+    ActionTracker, Phase, ResolvedOutcome, is_intact,
     unknown_outcome::{LATE_WRITE_WINDOW, NOT_APPLIED_DETAIL},
 };
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
         execute::Outcome,
         plan::{Change, Document, StackObject, Step, Target, WrittenObjects},
     },
-    cluster::{AuditResult, Service, Store, TaskState, Timestamp},
+    cluster::{AuditResult, Service, Store, TaskState, Timestamp, confirmed_crash_loop},
 };
 
 /// How long to wait for a written service to appear in the store. It normally appears much sooner.
@@ -300,7 +300,9 @@ impl PlanTracker {
             let is_pending = task.is_some_and(|task| task.state == TaskState::Pending);
             let is_crash_looping = || {
                 let service = find_service(tracker.step(), store);
-                service.is_some_and(|service| diagnosis::is_crash_looping(service, store, since))
+                service.is_some_and(|service| {
+                    confirmed_crash_loop(service, store, since, now).is_some()
+                })
             };
             since.age(now) >= PENDING_TIMEOUT && is_pending
                 || since.age(now) >= CRASH_LOOP_TIMEOUT && is_crash_looping()

@@ -13,7 +13,7 @@ use crate::{
     action::plan::{Change, Step},
     cluster::{
         Service, Store, Task, TaskId, TaskState, Timestamp, UpdateState, UpdateStatus,
-        exited_prematurely, same_spec,
+        confirmed_crash_loop, exited_prematurely, same_spec,
     },
 };
 
@@ -142,7 +142,7 @@ impl Rollout {
         }
         match phase {
             Phase::Done => self.recheck_done(phase, service, store, now),
-            Phase::Failed(_) => self.recheck_failed(phase, service, store),
+            Phase::Failed(_) => self.recheck_failed(phase, service, store, now),
             _ => {}
         }
         if !phase.is_finished() {
@@ -194,7 +194,8 @@ impl Rollout {
             }
             return Phase::Failed(diagnosis::abandoned_message(task, store));
         }
-        if let Some(reason) = diagnosis::crash_loop(service, store, self.ignore_failures_until) {
+        if let Some(reason) = diagnosis::crash_loop(service, store, self.ignore_failures_until, now)
+        {
             self.stability = Stability::CrashLooping;
             return Phase::Failed(reason);
         }
@@ -270,11 +271,17 @@ impl Rollout {
     }
 
     /// Keeps the message of a failure current, and resumes tracking if a crash loop has ended.
-    fn recheck_failed(&mut self, phase: &mut Phase, service: &Service, store: &Store) {
+    fn recheck_failed(
+        &mut self,
+        phase: &mut Phase,
+        service: &Service,
+        store: &Store,
+        now: Timestamp,
+    ) {
         // The task's error may arrive one poll after the update was reported as failed.
         self.observe(service, store);
         if self.stability == Stability::CrashLooping
-            && diagnosis::crash_loop(service, store, self.ignore_failures_until).is_none()
+            && confirmed_crash_loop(service, store, self.ignore_failures_until, now).is_none()
         {
             (*phase, self.stability) = (Phase::Converging, Stability::Unsettled);
         } else if let Some(verdict) = self.engine_verdict(service, store) {

@@ -5,12 +5,10 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    NoRestart, current_spec_failure, is_eligible, no_restart, supports_platform, unmet_constraint,
-};
+use super::{NoRestart, is_eligible, no_restart, supports_platform, unmet_constraint};
 use crate::cluster::{
     Availability, Node, NodeId, NodeState, PublishMode, Resources, Service, ServiceId, Store, Task,
-    TaskState,
+    TaskState, current_spec_failure,
 };
 
 /// The effect of an eviction on one service.

@@ -3,7 +3,7 @@
 //! A drain, or a label or role change that violates a constraint, goes through the restart policy
 //! and uses up a restart attempt (swarmkit `orchestrator/restart`). A rolling update does neither.
 
-use crate::cluster::{RestartCondition, Service, Store, Task};
+use crate::cluster::{RestartCondition, Service, Store, Task, TaskHistory};
 
 /// The reason why a restart policy leaves a slot empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,11 +41,8 @@ pub fn no_restart(task: &Task, service: &Service, store: &Store) -> Option<NoRes
 
 /// Counts the restarts in the task's slot that the engine holds against `max_attempts`.
 fn count_restarts(task: &Task, service: &Service, store: &Store) -> u64 {
-    let mut history: Vec<&Task> = store
-        .tasks_of(&service.id)
-        .filter(|other| other.slot == task.slot && other.created <= task.created)
-        .collect();
-    history.sort_by_key(|other| std::cmp::Reverse(other.created));
+    let is_up_to_task = |t: &&Task| t.slot_key() == task.slot_key() && t.created <= task.created;
+    let history = TaskHistory::new(store.tasks_of(&service.id).filter(is_up_to_task));
     // Any spec change resets the counter, starting with the first task that is created afterwards.
     let reset_at = service.spec_changed_at().filter(|changed| Some(*changed) <= task.created);
     // The window ends at the task's last state change, not at the time of the eviction.
@@ -56,7 +53,7 @@ fn count_restarts(task: &Task, service: &Service, store: &Store) -> u64 {
     };
     // A task is a restart if the task before it in the slot had the same spec.
     let is_counted = |pair: &&[&Task]| {
-        pair[0].spec == pair[1].spec && pair[0].created >= reset_at && is_in_window(pair[0])
+        pair[0].spec == pair[1].spec && pair[1].created >= reset_at && is_in_window(pair[1])
     };
-    history.windows(2).take_while(is_counted).count() as u64
+    history.tasks().windows(2).rev().take_while(is_counted).count() as u64
 }

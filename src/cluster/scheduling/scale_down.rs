@@ -1,8 +1,8 @@
 //! Predicts which replicas a scale-down removes.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
-use crate::cluster::{NodeId, ServiceId, Store, Task};
+use crate::cluster::{NodeId, ServiceId, SlotHistory, Store, TaskHistory};
 
 /// Returns the number of running tasks that stop if the service is scaled down to `replicas`.
 ///
@@ -10,17 +10,16 @@ use crate::cluster::{NodeId, ServiceId, Store, Task};
 /// it prefers to keep running tasks. Slots with no node or with two tasks are removed first
 /// (swarmkit `orchestrator/replicated`).
 pub fn stopped_by_scaling(store: &Store, service: &ServiceId, replicas: u64) -> u64 {
-    let mut slots: BTreeMap<u64, Vec<&Task>> = BTreeMap::new();
-    for task in store.tasks_of(service).filter(|t| t.is_wanted()) {
-        slots.entry(task.slot).or_default().push(task);
-    }
-    let running = |slot: &[&Task]| slot.iter().filter(|t| store.is_running(t)).count() as u64;
-    let mut slots: Vec<_> = slots.into_values().map(|slot| (running(&slot), slot)).collect();
+    let history = TaskHistory::new(store.tasks_of(service).filter(|t| t.is_wanted()));
+    let running =
+        |slot: SlotHistory<'_, '_>| slot.tasks().filter(|t| store.is_running(t)).count() as u64;
+    let mut slots: Vec<_> = history.slots().map(|slot| (running(slot), slot)).collect();
     slots.sort_by_key(|(running, _)| *running == 0);
     let mut on_node: HashMap<&NodeId, usize> = HashMap::new();
     let mut order = Vec::new();
     for (running, slot) in slots {
-        let node = if let [task] = slot[..] { task.node.as_ref() } else { None };
+        let node =
+            slot.tasks().next().filter(|_| slot.tasks().len() == 1).and_then(|t| t.node.as_ref());
         let rank = node
             .map_or(usize::MAX, |node| *on_node.entry(node).and_modify(|n| *n += 1).or_insert(1));
         order.push((rank, running));

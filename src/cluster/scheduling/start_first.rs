@@ -115,14 +115,13 @@ pub fn blocked_replacement<'s>(service: &Service, store: &'s Store) -> Option<St
         return None;
     }
     let tasks = || store.tasks_of(&service.id).filter(|t| t.is_wanted());
-    let slot_key = |t: &Task| (t.slot, t.node.clone().filter(|_| t.slot == 0));
     let is_new_and_pending =
         |t: &&Task| t.spec.template == service.template && t.state == TaskState::Pending;
     let pending = tasks()
         .filter(is_new_and_pending)
         .filter(|t| !t.err.is_empty())
         .max_by_key(|t| t.created)?;
-    let is_predecessor = |t: &Task| store.is_running(t) && slot_key(t) == slot_key(pending);
+    let is_predecessor = |t: &Task| store.is_running(t) && t.slot_key() == pending.slot_key();
     tasks()
         .any(is_predecessor)
         .then(|| Stall { task: pending, conflict: start_first_conflict(service, store) })

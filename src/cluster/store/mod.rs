@@ -2,7 +2,6 @@
 
 mod apply;
 mod availability;
-mod containers;
 mod counts;
 mod nodes;
 mod objects;
@@ -18,10 +17,10 @@ use hashbrown::{HashMap, HashSet};
 use task_slab::TaskSlab;
 
 use super::{
-    ClusterInfo, Config, ConfigId, ContainerExit, Drift, Entry, EntryCategory, IdleSlots, Journal,
-    Leaderless, ListId, ListScope, Mode, Network, NetworkId, Node, NodeId, Observations, Relations,
-    Resources, Secret, SecretId, Service, ServiceId, StatePart, Subject, Task, TaskId, TaskState,
-    Timestamp, UnavailableParts, UpdateStatus,
+    ClusterInfo, Config, ConfigId, Container, ContainerExit, Drift, Entry, EntryCategory,
+    IdleSlots, Journal, Leaderless, ListId, ListScope, Membership, Mode, Network, NetworkId, Node,
+    NodeId, Observations, Relations, Resources, Secret, SecretId, Service, ServiceId, StatePart,
+    Subject, Task, TaskId, TaskState, Timestamp, UnavailableParts, UpdateStatus,
 };
 
 pub use counts::{ServiceProgress, SwarmHealth, Tally};
@@ -483,6 +482,26 @@ impl Store {
     /// Returns true if the task is running and its node is not down.
     pub fn is_running(&self, task: &Task) -> bool {
         task.state == TaskState::Running && self.is_up(task.node.as_ref())
+    }
+
+    /// Returns how a container on `node` relates to the Swarm. Anyone can set container labels, so
+    /// the task must also refer back to the container.
+    pub fn membership(&self, container: &Container, node: &NodeId) -> Membership {
+        let Some(id) = &container.task else { return Membership::Standalone };
+        let owns_container = |task: &Task| {
+            task.node.as_ref() == Some(node)
+                && task
+                    .container
+                    .as_deref()
+                    .is_none_or(|container_id| container_id == container.id.as_str())
+        };
+        match self.task(id) {
+            Some(task) if owns_container(task) => Membership::Task(id.clone()),
+            Some(_) => Membership::Standalone,
+            None if !self.is_loaded() || self.tasks_unavailable() => Membership::Unknown,
+            None if container.node.as_ref() == Some(node) => Membership::Unlisted,
+            None => Membership::OtherSwarm,
+        }
     }
 
     pub(super) fn is_up(&self, node: Option<&NodeId>) -> bool {

@@ -1,12 +1,14 @@
-//! Recognizes expected delays that should not be reported, such as task startup and shutdown,
-//! restart delays, and engine restarts.
+//! Recognizes expected delays that should not be reported, such as task startup and shutdown
+//! and restart delays.
 
-use std::{collections::HashMap, time::Duration};
+use std::time::Duration;
 
-use super::{Context, ServiceContext, nanos};
+use hashbrown::HashMap;
+
+use super::{Context, ServiceContext};
 use crate::cluster::{
     Availability, IdleState, Node, NodeId, NodeState, Service, ServiceProgress, SlotKey, Store,
-    Task, TaskHealthCheck, TaskState, Timestamp, supports_platform, unmet_constraint,
+    Task, TaskHealthCheck, TaskHistory, TaskState, Timestamp, supports_platform, unmet_constraint,
 };
 use crate::triage::error_class::{ErrorClass, classify};
 
@@ -44,9 +46,14 @@ impl ServiceContext<'_> {
             && self.cx.store.nodes().all(is_ineligible)
     }
 
-    /// Returns when the previous task in the slot ended, or is due to end.
+    /// Returns when the previous task in the slot of `task` ended, or is due to end.
     fn slot_vacated_at(&self, task: &Task) -> Option<Timestamp> {
-        self.slot_ended_at.get(&task.slot_key()).copied().unwrap_or_default()
+        self.slot_ended_at(task.slot_key())
+    }
+
+    /// Returns the last time that a task ended in `slot`, or the deadline of one that is stopping.
+    pub fn slot_ended_at(&self, slot: SlotKey<'_>) -> Option<Timestamp> {
+        self.history.tasks.slot(slot).tasks().filter_map(|t| end_time(self.cx.store, t)).max()
     }
 
     /// Returns true if a waiting task has been in its state for too long. The limit allows for
@@ -98,14 +105,9 @@ impl ServiceContext<'_> {
         // If a replica has no task at all, give the orchestrator time to create one after the last
         // change or exit.
         let lacks_tasks = (self.waiting.len() as u64) < self.missing.shortfall();
-        let ended = self.slot_ended_at.values().copied().max().unwrap_or_default();
+        let ended = || self.tasks().iter().filter_map(|task| end_time(cx.store, task)).max();
         let emptied = cx.store.emptied_at(&self.service.id);
-        is_late || (lacks_tasks && cx.has_elapsed(changed.max(ended).max(emptied), grace))
-    }
-
-    /// Returns when a task of this global service last ended on `node`.
-    pub fn ended_on(&self, node: &Node) -> Option<Timestamp> {
-        self.slot_ended_at.get(&(0, Some(&node.id))).copied().unwrap_or_default()
+        is_late || (lacks_tasks && cx.has_elapsed(changed.max(ended()).max(emptied), grace))
     }
 
     /// Returns true if the slot has completed its work or is waiting for its next run.
@@ -127,29 +129,28 @@ impl ServiceContext<'_> {
 
 /// Returns when a task ended. For a task that is stopping on a live node, returns the end of its
 /// stop grace period. Returns `None` if the task is still live or the time is unknown.
-pub(super) fn end_time(store: &Store, task: &Task) -> Option<Timestamp> {
+fn end_time(store: &Store, task: &Task) -> Option<Timestamp> {
     let is_up = || task.node.as_ref().and_then(|id| store.node(id)).is_none_or(Node::is_up);
     if task.is_stopping() && is_up() {
-        return Some(task.updated?.add_nanos(nanos(task.spec.stop_grace)));
+        return Some(task.updated?.saturating_add(task.spec.stop_grace));
     }
     // A task that is rejected during its restart delay is not replaced until the delay expires.
     let delay =
         if task.ended_in_restart_delay() { task.spec.restart.delay } else { Duration::ZERO };
-    task.since.filter(|_| task.state.is_terminal()).map(|end| end.add_nanos(nanos(delay)))
+    task.since.filter(|_| task.state.is_terminal()).map(|end| end.saturating_add(delay))
 }
 
 /// Returns a service's task counts and idle slots. A slot whose next run is overdue is not idle.
 pub(super) fn counts_and_idle_slots<'t>(
     cx: &Context<'_>,
     service: &Service,
-    tasks: &[&'t Task],
+    tasks: &TaskHistory<'t>,
 ) -> (ServiceProgress, HashMap<SlotKey<'t>, IdleState>) {
     let mut missing = cx.store.service_progress(service);
     if service.mode.is_job() {
         return (missing, HashMap::new());
     }
-    let mut idle_slots: HashMap<_, _> =
-        service.idle_slots(tasks.iter().copied()).into_iter().collect();
+    let mut idle_slots = tasks.idle_slots(service);
     idle_slots.retain(|_, idle| {
         let overdue =
             matches!(idle, IdleState::NextRun(at) if cx.has_elapsed(*at, cx.thresholds.grace));
@@ -178,79 +179,4 @@ pub fn has_space_again(cx: &Context<'_>, node: &NodeId) -> bool {
         };
         cx.has_elapsed(newest, DISK_FULL_RETRY) && cx.store.tasks_on(node).any(started)
     })
-}
-
-/// Returns true if a task was killed because its node's engine stopped. In that case all tasks on
-/// the node are killed at once and the node is updated (observed with `--force-new-cluster`).
-fn engine_stopped(cx: &Context<'_>, task: &Task) -> bool {
-    const SIMULTANEOUS_WINDOW: u64 = 1_500_000_000;
-    let killed =
-        |t: &Task| t.state == TaskState::Failed && classify(t) == Some(ErrorClass::Exit(137));
-    let Some((node, end)) = task.node.as_ref().zip(task.since).filter(|_| killed(task)) else {
-        return false;
-    };
-    let others = || cx.store.tasks_on(node).filter(|other| other.id != task.id);
-    // Replicas that are killed right after starting can die together for unrelated reasons.
-    let lifetime = |t: &Task| t.created.zip(t.since).map(|(created, end)| created.age(end));
-    let ran = |t: &Task| lifetime(t).is_some_and(|lifetime| lifetime > cx.thresholds.grace);
-    let was_killed_together = |other: &Task| {
-        (other.service != task.service || (ran(task) && ran(other)))
-            && killed(other)
-            && other
-                .since
-                .is_some_and(|at| at.nanos_until(end).unsigned_abs() <= SIMULTANEOUS_WINDOW)
-    };
-    let survived = |other: &Task| other.state == TaskState::Running && other.since < task.since;
-    (others().any(was_killed_together)
-        || node_updated_near(cx, node, end, (MAX_NODE_UPDATE_LEAD, ENGINE_EXIT_WINDOW)))
-        && !others().any(survived)
-}
-
-/// An engine's tasks end within this many nanoseconds of it stopping or starting.
-const ENGINE_EXIT_WINDOW: i64 = 5_000_000_000;
-
-/// The maximum delay between an engine stopping and its node being updated. The engine may have to
-/// restart, and the managers may have to elect a leader first.
-const MAX_NODE_UPDATE_DELAY: i64 = 60_000_000_000;
-
-/// How long before a task's exit a node update still indicates an engine restart. The measured gap
-/// is a few milliseconds, plus clock skew. With a longer window, an unrelated label change could
-/// make an OOM kill look like a restart.
-const MAX_NODE_UPDATE_LEAD: i64 = 2_000_000_000;
-
-/// Returns true if `node` was updated between `before` nanoseconds before `at` and `later`
-/// nanoseconds after it.
-fn node_updated_near(
-    cx: &Context<'_>,
-    node: &NodeId,
-    at: Timestamp,
-    (before, later): (i64, i64),
-) -> bool {
-    let around = at.add_nanos(-before)..=at.add_nanos(later);
-    let near = |updated_at: Option<Timestamp>| {
-        updated_at.is_some_and(|updated_at| around.contains(&updated_at))
-    };
-    let seen = cx.store.observations().node(node);
-    cx.store.node(node).is_some_and(|n| near(n.updated))
-        || seen.is_some_and(|m| near(m.recovered_at) || near(m.state_since))
-}
-
-/// Returns true if a task ended because its node's engine restarted. In that case all tasks on the
-/// node end at once, with exit code 255 or a missing container, and the node is updated.
-pub(super) fn engine_restarted(cx: &Context<'_>, task: &Task) -> bool {
-    let has_restart_error = Task::looks_like_engine_restart;
-    let Some((node, end)) = task.node.as_ref().zip(task.since).filter(|_| has_restart_error(task))
-    else {
-        return engine_stopped(cx, task);
-    };
-    if node_updated_near(cx, node, end, (ENGINE_EXIT_WINDOW, MAX_NODE_UPDATE_DELAY)) {
-        return true;
-    }
-    let near = |at: Timestamp| at.nanos_until(end).abs() <= ENGINE_EXIT_WINDOW;
-    let others = || cx.store.tasks_on(node).filter(|other| other.id != task.id);
-    let survived = |other: &Task| {
-        other.state == TaskState::Running && other.since < Some(end.add_nanos(-ENGINE_EXIT_WINDOW))
-    };
-    others().any(|other| has_restart_error(other) && other.since.is_some_and(near))
-        && !others().any(survived)
 }

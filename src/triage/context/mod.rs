@@ -1,29 +1,26 @@
 //! The input to rules: a view of the model at one point in time, and a per-service view whose tasks
 //! are classified once and shared by all rules.
 
-mod crash_loop;
 pub(super) mod expected_delays;
-mod resolved_failures;
 
-use std::{
-    cell::{Cell, OnceCell},
-    collections::{HashMap, HashSet},
-    time::Duration,
-};
+use std::{cell::OnceCell, time::Duration};
 
-use self::expected_delays::{counts_and_idle_slots, end_time, engine_restarted};
+use hashbrown::{HashMap, HashSet};
+
+use self::expected_delays::{counts_and_idle_slots, has_disk_full_error, has_space_again};
 use super::{
     Onset, Thresholds,
     error_class::{ErrorClass, classify},
     rules::placement_diagnosis::PlacementDiagnosis,
 };
+pub use crate::cluster::RECENT_WINDOW;
 use crate::cluster::{
-    IdleState, Node, NodeId, Service, ServiceProgress, SlotKey, Store, Task, TaskHealthCheck,
-    TaskId, TaskState, Timestamp, UpdateState, UpdateStatus,
+    Clock, CrashLoop, IdleState, Node, NodeId, Service, ServiceHistory, ServiceProgress,
+    SlotHistory, SlotKey, Store, Task, TaskState, Timestamp, UpdateState, UpdateStatus,
 };
 
-/// How long a failure remains relevant and can be reported as a cause.
-pub const RECENT_WINDOW: Duration = Duration::from_secs(15 * 60);
+/// The maximum expected delay between the creation of a service and that of its first task.
+const FIRST_TASK_DELAY: Duration = Duration::from_secs(60);
 
 /// The model at one point in time.
 pub struct Context<'a> {
@@ -31,41 +28,22 @@ pub struct Context<'a> {
     /// The current time on the manager's clock.
     pub now: Timestamp,
     pub thresholds: &'a Thresholds,
-    next_check: Cell<Option<Timestamp>>,
+    pub clock: Clock,
 }
 
 impl<'a> Context<'a> {
     pub fn new(store: &'a Store, now: Timestamp, thresholds: &'a Thresholds) -> Self {
-        Self { store, now, thresholds, next_check: Cell::new(None) }
+        Self { store, now, thresholds, clock: Clock::new(now) }
     }
 
-    /// Returns true if at least `limit` has passed since `since`, or if `since` is unknown.
-    /// Otherwise, schedules a re-evaluation for when the limit is reached.
+    /// See [`Clock::has_elapsed`].
     pub fn has_elapsed(&self, since: impl Into<Option<Timestamp>>, limit: Duration) -> bool {
-        let Some(since) = since.into().filter(|since| since.age(self.now) < limit) else {
-            return true;
-        };
-        self.schedule_check(since.add_nanos(nanos(limit)));
-        false
+        self.clock.has_elapsed(since.into(), limit)
     }
 
-    /// Returns true if `at` is at most `within` ago, and schedules a re-evaluation for when that
-    /// stops being true.
+    /// See [`Clock::is_recent`].
     pub fn is_recent(&self, at: impl Into<Option<Timestamp>>, within: Duration) -> bool {
-        let Some(at) = at.into().filter(|at| at.age(self.now) <= within) else { return false };
-        self.schedule_check(at.add_nanos(nanos(within)));
-        true
-    }
-
-    fn schedule_check(&self, at: Timestamp) {
-        if at > self.now && self.next_check.get().is_none_or(|before| at < before) {
-            self.next_check.set(Some(at));
-        }
-    }
-
-    /// Takes the next time at which the findings may change without any change to the model.
-    pub fn take_next_check(&self) -> Option<Timestamp> {
-        self.next_check.take()
+        self.clock.is_recent(at.into(), within)
     }
 
     /// Returns the nodes that are ready and active.
@@ -74,18 +52,6 @@ impl<'a> Context<'a> {
             n.state == crate::cluster::NodeState::Ready
                 && n.availability == crate::cluster::Availability::Active
         })
-    }
-
-    /// Estimates when a running task started. Nodes report task states again after a leader change,
-    /// which resets the timestamp, so the result is capped at the latest plausible start time.
-    pub fn running_since(&self, task: &Task) -> Option<Timestamp> {
-        let start = match task.spec.health {
-            TaskHealthCheck::Defined(check) => check.max_startup_time().max(self.thresholds.grace),
-            TaskHealthCheck::Inherited | TaskHealthCheck::Disabled => self.thresholds.grace,
-        };
-        let start = nanos(task.spec.restart.delay.saturating_add(start));
-        let latest = task.created.map(|created| created.add_nanos(start));
-        task.since.into_iter().chain(latest).min()
     }
 
     /// Returns when a node entered its current state. Prefers the observed time and falls back to
@@ -109,8 +75,7 @@ pub struct ServiceContext<'a> {
     pub changed_at: Option<Timestamp>,
     /// The running and desired task counts.
     pub missing: ServiceProgress,
-    /// All tasks that the manager still retains.
-    pub tasks: Vec<&'a Task>,
+    pub history: ServiceHistory<'a>,
     /// Tasks that should be running but are not, oldest first. Excludes those that are waiting for
     /// their next scheduled run.
     pub waiting: Vec<&'a Task>,
@@ -119,21 +84,17 @@ pub struct ServiceContext<'a> {
     /// Running tasks that are considered stable. Excludes tasks that are stopping and, in a crash
     /// loop, tasks that have not run for long enough.
     pub stable: Vec<&'a Task>,
-    /// Failed tasks, newest first.
-    pub failures: Vec<&'a Task>,
-    /// Failures that the service has since recovered from.
-    resolved_failures: HashSet<&'a TaskId>,
     /// The failures and unexpected exits that make up a crash loop, newest first.
     pub looping: Vec<&'a Task>,
+    /// The time between the failures of the crash loop, if it is regular.
+    pub loop_interval: Option<Duration>,
     /// Tasks that explain why the service is unhealthy, with their error classes, newest first.
     pub task_errors: Vec<(&'a Task, ErrorClass)>,
     /// Tasks that were running on a node that is now down and have no running replacement.
     pub lost: Vec<&'a Task>,
     /// Slots that are idle because they are done, between runs, or not allowed to restart.
     pub idle_slots: HashMap<SlotKey<'a>, IdleState>,
-    /// The last time a task ended in each slot, or the deadline of a task that is stopping.
-    pub(super) slot_ended_at: HashMap<SlotKey<'a>, Option<Timestamp>>,
-    /// The failures since each slot's last clean exit, each with whether the slot is still empty.
+    /// The unresolved failures, each with whether the slot is still empty.
     pub(super) failure_streak: Vec<(&'a Task, bool)>,
     /// True if replicas are missing because of an error rather than a normal startup delay.
     pub is_failing: bool,
@@ -142,54 +103,57 @@ pub struct ServiceContext<'a> {
     /// True if the service has a new problem that is unrelated to its completed rollback.
     pub has_problem_after_rollback: bool,
     placement_diagnosis: OnceCell<Option<PlacementDiagnosis<'a>>>,
-    pub(super) history_cutoffs: OnceCell<HashMap<SlotKey<'a>, Option<Timestamp>>>,
-    /// A cache of the failed tasks by slot.
-    failures_by_slot: OnceCell<HashMap<SlotKey<'a>, Vec<&'a Task>>>,
 }
 
 impl<'a> ServiceContext<'a> {
     /// Classifies the tasks of `service`.
     pub fn new(cx: &'a Context<'a>, service: &'a Service) -> Self {
         let store = cx.store;
-        // For a job, only the latest run is relevant.
-        let tasks: Vec<&Task> =
-            store.tasks_of(&service.id).filter(|t| service.is_current_iteration(t)).collect();
-        let running: Vec<&Task> = tasks.iter().copied().filter(|t| store.is_running(t)).collect();
-        let filled: HashSet<SlotKey<'_>> = running.iter().map(|t| t.slot_key()).collect();
-        let (missing, idle_slots) = counts_and_idle_slots(cx, service, &tasks);
-        let is_waiting = |t: &&Task| {
-            let waits = t.is_wanted() && !t.state.is_terminal() && !store.is_running(t);
-            waits && !store.is_on_unjoined_node(t)
+        let mut history =
+            ServiceHistory::new(service, store, cx.thresholds.crash_limits(), &cx.clock);
+        history.resolve(|task| {
+            has_disk_full_error(task)
+                && task.node.as_ref().is_some_and(|node| has_space_again(cx, node))
+        });
+        let (missing, idle_slots) = counts_and_idle_slots(cx, service, &history.tasks);
+        let (mut running, mut waiting, mut lost) = (Vec::new(), Vec::new(), Vec::new());
+        for slot in history.tasks.slots() {
+            for task in slot.tasks().filter(|task| !task.state.is_terminal()) {
+                if store.is_running(task) {
+                    running.push(task);
+                    continue;
+                }
+                if task.state == TaskState::Running && is_vacant(slot, store) {
+                    lost.push(task);
+                }
+                let is_idle = idle_slots.contains_key(&task.slot_key());
+                if task.is_wanted() && !is_idle && !store.is_on_unjoined_node(task) {
+                    waiting.push(task);
+                }
+            }
+        }
+        waiting.sort_unstable_by_key(|t| (t.created, &t.id));
+        let changed_at = store.spec_changed_at(service);
+        let crash_loop = history.has_unresolved_crashes().then(|| {
+            history
+                .crash_loop(changed_at.filter(|_| last_change_affected_tasks(service)), &cx.clock)
+        });
+        let (looping, stable, loop_interval) = match crash_loop.flatten() {
+            Some(CrashLoop { crashes, stable, interval, .. }) => (crashes, stable, interval),
+            None => (Vec::new(), running.iter().copied().filter(|t| t.is_wanted()).collect(), None),
         };
-        let is_idle = |t: &Task| idle_slots.contains_key(&t.slot_key());
-        let mut waiting: Vec<&Task> =
-            tasks.iter().copied().filter(is_waiting).filter(|t| !is_idle(t)).collect();
-        waiting.sort_by_key(|t| (t.created, &t.id));
-        let failed =
-            |t: &&Task| t.failed() && !t.was_orphaned_by_node_removal() && !engine_restarted(cx, t);
-        let mut failures: Vec<&Task> = tasks.iter().copied().filter(failed).collect();
-        failures.sort_by_key(|t| (std::cmp::Reverse(t.since), &t.id));
-        let down = |t: &&Task| t.state == TaskState::Running && !store.is_running(t);
-        let lost = tasks
-            .iter()
-            .copied()
-            .filter(down)
-            .filter(|t| !filled.contains(&t.slot_key()))
-            .collect();
         let mut context = Self {
             cx,
             service,
-            changed_at: store.spec_changed_at(service),
+            changed_at,
             missing,
             idle_slots,
-            slot_ended_at: HashMap::new(),
-            tasks,
+            history,
             waiting,
-            stable: running.iter().copied().filter(|t| t.is_wanted()).collect(),
+            stable,
             running,
-            failures,
-            resolved_failures: HashSet::new(),
-            looping: Vec::new(),
+            looping,
+            loop_interval,
             task_errors: Vec::new(),
             lost,
             failure_streak: Vec::new(),
@@ -197,44 +161,34 @@ impl<'a> ServiceContext<'a> {
             has_own_failures: false,
             has_problem_after_rollback: false,
             placement_diagnosis: OnceCell::new(),
-            history_cutoffs: OnceCell::new(),
-            failures_by_slot: OnceCell::new(),
         };
-        context.detect_crash_loop();
-        context.find_task_errors(&filled);
+        context.find_task_errors();
         context
+    }
+
+    /// Returns all tasks that the manager retains. For a job, these are the tasks of the latest run.
+    pub fn tasks(&self) -> &[&'a Task] {
+        self.history.tasks.tasks()
+    }
+
+    /// Returns true if the service has recovered from the failure of `task`.
+    pub fn is_resolved(&self, task: &Task) -> bool {
+        self.history.unresolved_crash(task).is_none()
+    }
+
+    /// Returns true if the failure of `task` is unresolved and nothing runs in its slot.
+    fn leaves_slot_vacant(&self, task: &Task) -> bool {
+        !self.is_resolved(task)
+            && is_vacant(self.history.tasks.slot(task.slot_key()), self.cx.store)
     }
 
     /// Collects the tasks that explain the service's state: waiting tasks with an error, failures
     /// in empty slots, and recent failures.
     ///
-    /// Failures of an old spec are ignored unless they belong to a failed update. So are failures
-    /// in a slot that later had a healthy task that was stopped deliberately.
-    fn find_task_errors(&mut self, filled: &HashSet<SlotKey<'_>>) {
-        let mut clean_exits: HashMap<SlotKey<'_>, Option<Timestamp>> = HashMap::new();
-        let ended = |t: &&&Task| {
-            t.state.is_terminal() && !t.state.is_failure() && self.outlived_failures(t)
-                || t.looks_like_engine_restart()
-                    && self.run_time(t) >= self.cx.thresholds.grace
-                    && engine_restarted(self.cx, t)
-        };
-        // A task that ran until its node was lost shows that the slot had recovered.
-        for task in self.tasks.iter().filter(ended).chain(&self.lost) {
-            let end = clean_exits.entry(task.slot_key()).or_default();
-            *end = task.since.max(*end);
-        }
-        let is_unresolved = |t: &Task| {
-            !self.resolved_failures.contains(&t.id)
-                && clean_exits.get(&t.slot_key()).is_none_or(|at| t.since >= *at)
-        };
-        let is_failing = |t: &Task| is_unresolved(t) && !filled.contains(&t.slot_key());
-        self.has_problem_after_rollback = self.has_problem_after_rollback(is_failing);
-        let ends =
-            self.tasks.iter().filter_map(|t| Some((t.slot_key(), end_time(self.cx.store, t)?)));
-        for (slot, at) in ends {
-            let end = self.slot_ended_at.entry(slot).or_default();
-            *end = Some(at).max(*end);
-        }
+    /// Failures that are resolved or have an old spec are ignored, unless they belong to a failed
+    /// update.
+    fn find_task_errors(&mut self) {
+        self.has_problem_after_rollback = self.has_problem_after_rollback();
         let mut task_errors: Vec<(&Task, ErrorClass)> =
             self.waiting.iter().filter_map(|task| Some((*task, classify(task)?))).collect();
         self.is_failing = task_errors.iter().any(|(task, _)| self.has_persistent_error(task));
@@ -242,19 +196,20 @@ impl<'a> ServiceContext<'a> {
         let has_failed =
             |update: &UpdateStatus| update.is_rollback() || update.state == UpdateState::Paused;
         let explains_update = self.service.update.as_ref().is_some_and(has_failed);
-        let relevant = self.failures.iter().copied().filter(|t| self.is_relevant(t));
-        for task in relevant.collect::<Vec<_>>() {
-            let now = is_failing(task);
-            if is_unresolved(task) {
-                self.failure_streak.push((task, now));
+        let looping: HashSet<_> = self.looping.iter().map(|task| &task.id).collect();
+        for &task in &self.history.failures {
+            let is_resolved = self.is_resolved(task);
+            if !self.is_relevant(task) || (is_resolved && !explains_update) {
+                continue;
             }
-            self.is_failing |= now;
-            self.has_own_failures |= now && task.state != TaskState::Orphaned;
-            let is_in_loop = || self.looping.iter().any(|t| t.id == task.id);
-            let counts = explains_update || !self.is_resolved(task);
-            let is_recent_failure =
-                || counts && task.since.is_some_and(|at| at.age(self.cx.now) < RECENT_WINDOW);
-            if (now || is_recent_failure() || is_in_loop())
+            let is_vacant = self.leaves_slot_vacant(task);
+            if !is_resolved {
+                self.failure_streak.push((task, is_vacant));
+            }
+            self.is_failing |= is_vacant;
+            self.has_own_failures |= is_vacant && task.state != TaskState::Orphaned;
+            let is_recent = task.since.is_some_and(|at| at.age(self.cx.now) < RECENT_WINDOW);
+            if (is_vacant || is_recent || looping.contains(&task.id))
                 && let Some(class) = classify(task)
             {
                 task_errors.push((task, class));
@@ -289,16 +244,17 @@ impl<'a> ServiceContext<'a> {
 
     /// Returns true if a new problem has appeared since the rollback completed: the restored spec
     /// is failing, nothing is running, or replicas are missing much later.
-    fn has_problem_after_rollback(&self, is_failing: impl Fn(&Task) -> bool) -> bool {
+    fn has_problem_after_rollback(&self) -> bool {
         let is_rollback_complete =
             |update: &&UpdateStatus| update.state == UpdateState::RollbackCompleted;
         let Some(update) = self.service.update.as_ref().filter(is_rollback_complete) else {
             return false;
         };
         let fails = self
+            .history
             .failures
             .iter()
-            .any(|t| !self.is_from_rolled_back_update(update, t) && is_failing(t));
+            .any(|t| !self.is_from_rolled_back_update(update, t) && self.leaves_slot_vacant(t));
         // All tasks were running when the rollback completed, so later losses are unrelated to it.
         let has_new_losses =
             || !self.lost.is_empty() || self.waiting.iter().any(|t| t.created > update.completed);
@@ -394,7 +350,7 @@ impl<'a> ServiceContext<'a> {
             _ => false,
         };
         let is_first = self.service.update.is_none() && self.service.previous.is_none();
-        is_first && !self.tasks.is_empty() && !self.tasks.iter().any(ran)
+        is_first && !self.tasks().is_empty() && !self.tasks().iter().any(ran)
     }
 
     /// Returns when the service started missing replicas or crash-looping.
@@ -418,7 +374,7 @@ impl<'a> ServiceContext<'a> {
         let failures = self.failure_streak.iter().filter(|(_, now)| *now).map(|(t, _)| t.since);
         let looping = self.looping.iter().map(|t| t.since);
         let given_up = self.idle_slots.iter().filter(|(_, idle)| **idle == IdleState::GivenUp);
-        let given_up = given_up.filter_map(|(slot, _)| self.slot_ended_at.get(slot).copied());
+        let given_up = given_up.map(|(slot, _)| self.slot_ended_at(*slot));
         let all = waiting
             .chain(failures)
             .chain(given_up)
@@ -436,18 +392,19 @@ impl<'a> ServiceContext<'a> {
         if runs || self.service.mode.is_job() || self.missing.desired == 0 {
             return None;
         }
-        let failed: HashSet<_> = self.failures.iter().map(|t| &t.id).collect();
+        let failed: HashSet<_> = self.history.failures.iter().map(|t| &t.id).collect();
         // This includes tasks that ended because their node was lost.
         let ended_cleanly = |t: &&&Task| t.state.is_terminal() && !failed.contains(&t.id);
-        let last = self.tasks.iter().filter(ended_cleanly).filter_map(|t| t.since).max();
-        // The service was up until the last failure of a task that had run for a while.
-        let mut ran_until = last;
+        let last = self.tasks().iter().filter(ended_cleanly).filter_map(|t| t.since).max();
         let mut down = None;
-        for task in self.failures.iter().filter(|t| !self.is_resolved(t)) {
-            let Some(at) = task.since.filter(|at| Some(*at) > ran_until) else { break };
-            down = Some(at);
-            if self.run_time(task) >= self.cx.thresholds.grace {
-                ran_until = Some(at);
+        for crash in self.history.failures.iter().filter_map(|t| self.history.unresolved_crash(t)) {
+            if crash.task.since <= last {
+                break;
+            }
+            down = crash.task.since;
+            // The service was up until the last failure of a task that had run for a while.
+            if crash.run_time >= self.cx.thresholds.grace {
+                break;
             }
         }
         down
@@ -456,31 +413,73 @@ impl<'a> ServiceContext<'a> {
     /// Returns when a slot became empty, if its previous task could not be scheduled and was
     /// canceled, and the replacement is not running yet.
     pub fn unscheduled_since(&self) -> Option<Timestamp> {
-        let is_unplaced =
-            |t: &Task| t.desired == TaskState::Shutdown && t.node.is_none() && !t.err.is_empty();
-        let unplaced = self.tasks.iter().filter(|t| is_unplaced(t));
-        let mut slots = HashMap::new();
-        for task in unplaced {
-            let since = slots.entry(task.slot_key()).or_insert(task.created);
-            *since = task.created.max(*since);
-        }
-        if slots.is_empty() {
-            return None;
-        }
-        for task in &self.tasks {
-            let ran_since = task.state.is_terminal()
-                && slots.get(&task.slot_key()).is_some_and(|at| task.created > *at);
-            if ran_since || task.state == TaskState::Running {
-                slots.remove(&task.slot_key());
-            }
-        }
-        self.waiting.iter().filter_map(|t| *slots.get(&t.slot_key())?).min()
+        let vacated_at = |waiting: &&Task| {
+            let slot = self.history.tasks.slot(waiting.slot_key());
+            let created = slot
+                .newest(|t| {
+                    t.desired == TaskState::Shutdown && t.node.is_none() && !t.err.is_empty()
+                })?
+                .created;
+            let has_run_since = |t: &Task| {
+                t.state == TaskState::Running || (t.state.is_terminal() && t.created > created)
+            };
+            created.filter(|_| !slot.tasks().any(has_run_since))
+        };
+        self.waiting.iter().filter_map(vacated_at).min()
+    }
+
+    /// Returns how many terminated tasks the manager retains per slot, if it prunes any. In
+    /// testing, it retained all tasks of a job.
+    fn history_limit(&self) -> Option<usize> {
+        let limit = self.cx.store.info().terminated_tasks_per_slot();
+        limit.filter(|_| !self.service.mode.is_job())
+    }
+
+    /// Returns true if `task` is live or within its slot's history limit. The manager sometimes
+    /// retains one extra task, which would make failure counts fluctuate during a crash loop.
+    fn is_retained(&self, task: &Task) -> bool {
+        !task.state.is_terminal()
+            || self.history_limit().is_none_or(|n| self.history.tasks.terminated_after(task) < n)
+    }
+
+    /// Returns the crash-looping tasks that are within the task history limit.
+    pub fn retained_loop_tasks(&self) -> Vec<&'a Task> {
+        self.looping.iter().copied().filter(|task| self.is_retained(task)).collect()
+    }
+
+    /// Returns true if the current failures reach back to the start of a slot's history, so earlier
+    /// ones may have been pruned.
+    pub fn history_is_full(&self) -> bool {
+        let limit = self.history_limit().unwrap_or(1);
+        let mut failed = self.failure_streak.iter().map(|(task, _)| task).chain(&self.looping);
+        !self.service.mode.is_job()
+            && failed.any(|task| 1 + self.history.tasks.terminated_after(task) >= limit)
+    }
+
+    /// Returns true if the manager may have pruned tasks of this single-replica service.
+    pub fn may_have_pruned_tasks(&self) -> bool {
+        let ended = self.tasks().iter().filter(|task| task.state.is_terminal()).count();
+        let oldest = self.tasks().iter().filter_map(|task| task.created).min();
+        let delay = self.service.created.zip(oldest).map(|(service, task)| service.age(task));
+        ended >= self.history_limit().unwrap_or(1) && delay.is_none_or(|d| d > FIRST_TASK_DELAY)
     }
 
     /// Returns the lost node that explains the missing tasks, if any.
     pub fn lost_node(&self) -> Option<&'a NodeId> {
         self.lost.first().and_then(|t| t.node.as_ref())
     }
+}
+
+/// Returns true if no task is running in `slot`.
+fn is_vacant(slot: SlotHistory<'_, '_>, store: &Store) -> bool {
+    slot.newest(|task| store.is_running(task)).is_none()
+}
+
+/// Returns false if the last change left the service's tasks alone, as a label change does.
+fn last_change_affected_tasks(service: &Service) -> bool {
+    service.update.is_some()
+        || service.previous_template != Some(service.template)
+        || service.previous_replicas() == Some(0)
 }
 
 /// Formats names in the given order, such as `a, b, c, d and 4 more`.

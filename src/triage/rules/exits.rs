@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use super::service::only_exits_cleanly;
 use crate::{
-    cluster::{Task, TaskHealthCheck},
+    cluster::{Crash, OBSERVATION_PERIOD, Task, TaskHealthCheck},
     text::{format_bytes, format_duration, pluralize},
     triage::{Onset, Remedy, ServiceContext, Severity, error_class::ErrorClass, rule::Finding},
 };
@@ -19,9 +19,10 @@ fn times(s: &ServiceContext<'_>, tasks: &[&Task]) -> String {
 
 /// Formats the interval of regular failures as a suffix such as `, every ~105s` or `, every ~4m`.
 fn interval_suffix(s: &ServiceContext<'_>) -> String {
-    let Some(time) = s.failure_interval().map(|time| time.as_secs()) else { return String::new() };
+    let time = s.loop_interval.map_or(0, |time| time.as_secs());
     match time {
-        0..180 => format!(", every ~{time}s"),
+        0..60 => String::new(),
+        60..180 => format!(", every ~{time}s"),
         _ => format!(", every ~{}m", (time + 30) / 60),
     }
 }
@@ -42,17 +43,32 @@ fn short_count(s: &ServiceContext<'_>, n: usize) -> String {
 /// Reports a service whose running tasks have not yet outlived the ones that failed before them.
 fn unconfirmed_recovery(s: &ServiceContext<'_>) -> Option<Finding> {
     // Other rules report a service that is currently failing.
-    if s.is_failing || s.down_since().is_some() {
+    if s.service.mode.is_job() || s.is_failing || s.down_since().is_some() {
         return None;
     }
+    let failed_twice = s.history.unproven_slots(2, &s.cx.clock);
+    let newest_where = |include: &dyn Fn(&[Crash<'_>]) -> bool| -> Vec<&Task> {
+        failed_twice
+            .iter()
+            .filter(|crashes| include(crashes))
+            .map(|crashes| crashes[0].task)
+            .collect()
+    };
+    let started_before_change = |crashes: &[Crash<'_>]| {
+        crashes.last().is_some_and(|oldest| oldest.task.since <= s.changed_at)
+            && s.cx.is_recent(s.changed_at, OBSERVATION_PERIOD)
+    };
+    let has_current_spec = |crashes: &[Crash<'_>]| {
+        crashes.iter().take(2).all(|crash| crash.task.spec.template == s.service.template)
+    };
     let candidates = [
-        (s.loop_before_change(), "but may still be crash-looping", "The service was changed"),
         (
-            s.all_failed_since_update(),
-            "but may fail again",
-            "Every replica failed after the update",
+            newest_where(&started_before_change),
+            "but may still be crash-looping",
+            "The service was changed",
         ),
-        (s.failed_twice(), "but may fail again", "A replica failed twice in a row"),
+        (all_failed_since_update(s), "but may fail again", "Every replica failed after the update"),
+        (newest_where(&has_current_spec), "but may fail again", "A replica failed twice in a row"),
     ];
     let (failed, verdict, reason) =
         candidates.into_iter().find(|(failed, ..)| !failed.is_empty())?;
@@ -61,6 +77,21 @@ fn unconfirmed_recovery(s: &ServiceContext<'_>) -> Option<Finding> {
     let finding = Finding::new(Severity::Warning, message, Onset::By(since))
         .explanation(format!("{reason}, and the new tasks have not yet outlived the failed ones."));
     Some(finding.tasks(s.cx, failed).remedy(Remedy::Tasks, "inspect the tasks"))
+}
+
+/// Returns the failures if every replica failed after a recent update and no replacement has
+/// outlived its predecessor yet.
+fn all_failed_since_update<'a>(s: &ServiceContext<'a>) -> Vec<&'a Task> {
+    let started = s.service.update.as_ref().filter(|u| !u.is_rollback()).and_then(|u| u.started);
+    let failed =
+        s.history.unproven_slots(1, &s.cx.clock).into_iter().map(|crashes| crashes[0].task);
+    let failed: Vec<&Task> =
+        failed.filter(|t| t.spec.template == s.service.template && t.created >= started).collect();
+    // A single exit with code 137 or 143 may just be a manual kill.
+    let may_be_accident = matches!(failed[..], [only] if matches!(only.exit_code, Some(137 | 143)));
+    let all_failed = !failed.is_empty() && failed.len() as u64 >= s.missing.desired;
+    let is_reported = all_failed && !may_be_accident && s.cx.is_recent(started, OBSERVATION_PERIOD);
+    if is_reported { failed } else { Vec::new() }
 }
 
 /// Reports tasks that fail repeatedly, even if one is running at every check. The message includes

@@ -10,7 +10,8 @@ use crate::{
 /// warning, because a job does not serve traffic.
 pub fn failed(s: &ServiceContext<'_>) -> Option<Finding> {
     let (done, total) = s.missing.job?;
-    let failures: Vec<&Task> = s.failures.iter().copied().filter(|t| !s.is_resolved(t)).collect();
+    let failures: Vec<&Task> =
+        s.history.failures.iter().copied().filter(|t| !s.is_resolved(t)).collect();
     if done >= total {
         return None;
     }
@@ -50,7 +51,7 @@ pub fn attempts_used_up(s: &ServiceContext<'_>) -> Option<Finding> {
         return None;
     }
     let given_up = |t: &&&Task| s.idle_slots.get(&t.slot_key()) == Some(&IdleState::GivenUp);
-    let newest = s.tasks.iter().filter(given_up).max_by_key(|t| t.created)?;
+    let newest = s.tasks().iter().filter(given_up).max_by_key(|t| t.created)?;
     let policy = &newest.spec.restart;
     let policy_reason = match (&policy.condition, policy.max_attempts) {
         (RestartCondition::None, _) => "its restart policy is none".to_owned(),

@@ -64,7 +64,8 @@ impl<'a> PlacementDiagnosis<'a> {
         nodes.sort_by(|a, b| (&a.hostname, &a.id).cmp(&(&b.hostname, &b.id)));
         let rejections: Vec<(&Node, Vec<PlacementFailure>)> =
             nodes.iter().map(|node| (*node, requirements.rejection_reasons(node))).collect();
-        let (primary_reason, is_unexplained, besides) = rank_reasons(&rejections, reported_reasons);
+        let (primary_reason, is_unexplained, secondary_reasons) =
+            rank_reasons(&rejections, reported_reasons);
         let (cx, grace) = (s.cx, s.cx.thresholds.grace);
         let is_new = |n: &Node| !cx.has_elapsed(cx.state_since(n).max(n.updated), grace);
         let is_about_to_resolve =
@@ -80,7 +81,7 @@ impl<'a> PlacementDiagnosis<'a> {
             tasks,
             primary_reason,
             is_unexplained,
-            secondary_reasons: besides,
+            secondary_reasons,
             checked_nodes: nodes,
             suitable_nodes: free,
             is_about_to_resolve,

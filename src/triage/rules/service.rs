@@ -75,7 +75,7 @@ fn add_context(s: &ServiceContext<'_>, mut finding: Finding) -> Finding {
     }
     let tasks = s.task_errors.iter().map(|(t, _)| *t).chain(s.waiting.iter().copied());
     let finding = finding.tasks(s.cx, tasks);
-    if s.failures.is_empty() {
+    if s.history.failures.is_empty() {
         finding.remedy(Remedy::Tasks, "inspect the tasks")
     } else {
         finding.remedy(Remedy::Logs, "read the last task's output")
@@ -85,9 +85,9 @@ fn add_context(s: &ServiceContext<'_>, mut finding: Finding) -> Finding {
 /// Returns true if a ready task is waiting for an unscheduled predecessor to stop. That task has no
 /// node to confirm the stop, so the wait must time out (swarmkit `orchestrator/restart`).
 fn waits_for_unscheduled_task(s: &ServiceContext<'_>) -> bool {
-    let unplaced = |t: &&Task| !t.is_wanted() && !t.state.is_terminal() && t.node.is_none();
-    let slots: HashSet<_> = s.tasks.iter().copied().filter(unplaced).map(Task::slot_key).collect();
-    s.waiting.iter().any(|t| t.is_in_restart_delay() && slots.contains(&t.slot_key()))
+    let is_unplaced = |t: &Task| !t.is_wanted() && !t.state.is_terminal() && t.node.is_none();
+    let mut delayed = s.waiting.iter().filter(|t| t.is_in_restart_delay());
+    delayed.any(|t| s.history.tasks.slot(t.slot_key()).tasks().any(is_unplaced))
 }
 
 /// Formats a summary such as `web 1/3`, or `web is crash-looping (1/3 running)` if `status` is set.
@@ -170,7 +170,8 @@ fn scaled_up_from_0(s: &ServiceContext<'_>) -> Option<Timestamp> {
 fn is_failing_at_startup(s: &ServiceContext<'_>) -> bool {
     let is_first = s.service.update.is_none() && s.service.previous.is_none();
     let start = scaled_up_from_0(s).or(s.service.created);
-    let failures: Vec<&Task> = s.failures.iter().copied().filter(|t| t.since > start).collect();
+    let failures: Vec<&Task> =
+        s.history.failures.iter().copied().filter(|t| t.since > start).collect();
     let slots: HashSet<_> = failures.iter().map(|t| t.slot_key()).collect();
     let once = slots.len() == failures.len();
     let limit =
@@ -251,9 +252,10 @@ fn is_missing_on(s: &ServiceContext<'_>, node: &Node) -> bool {
     let mut waiting = s.waiting.iter().filter(|t| t.node.as_ref() == Some(&node.id)).peekable();
     match waiting.peek() {
         Some(_) => waiting.any(|task| s.is_late(task)),
-        None => {
-            s.cx.has_elapsed(missing_since(s, node).max(s.ended_on(node)), s.cx.thresholds.grace)
-        }
+        None => s.cx.has_elapsed(
+            missing_since(s, node).max(s.slot_ended_at((0, Some(&node.id)))),
+            s.cx.thresholds.grace,
+        ),
     }
 }
 
@@ -262,7 +264,7 @@ fn is_missing_on(s: &ServiceContext<'_>, node: &Node) -> bool {
 /// node are excluded, because removing a node implies that nothing runs on it.
 pub fn orphaned(s: &ServiceContext<'_>) -> Option<Finding> {
     let orphans: Vec<&Task> =
-        s.failures.iter().copied().filter(|t| t.state == TaskState::Orphaned).collect();
+        s.history.failures.iter().copied().filter(|t| t.state == TaskState::Orphaned).collect();
     let oldest = orphans.iter().map(|t| t.since).min()?;
     Some(
         Finding::warning(

@@ -31,7 +31,7 @@ pub fn all_on_one(s: &ServiceContext<'_>) -> Option<Finding> {
         return None;
     }
     // Spreading would not help if the other nodes cannot pull the image.
-    if s.tasks.iter().any(|task| task.err.contains("No such image")) {
+    if s.tasks().iter().any(|task| task.err.contains("No such image")) {
         return None;
     }
     let others = s.cx.store.nodes().filter(|n| n.id != *first && is_eligible(s.service, n)).count();
@@ -254,7 +254,7 @@ pub fn single_replica(s: &ServiceContext<'_>) -> Option<Finding> {
     let is_single_replica = s.service.mode == Mode::Replicated(1) && s.cx.store.nodes().len() > 1;
     // A one-shot process does not need redundancy.
     let is_one_shot = s.service.restart.condition == RestartCondition::None
-        || s.tasks.iter().any(|t| t.state == TaskState::Complete);
+        || s.tasks().iter().any(|t| t.state == TaskState::Complete);
     let is_long_running = s.service.is_server() || !is_one_shot;
     // Other rules take over while the service is down.
     (is_single_replica && is_long_running && !s.is_missing_tasks()).then(|| {

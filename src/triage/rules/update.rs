@@ -1,11 +1,11 @@
 //! Rules for updates and rollbacks, based on a service's `UpdateStatus`.
 
-use std::{collections::HashMap, time::Duration};
+use std::time::Duration;
 
 use crate::{
     cluster::{
-        FailureAction, SlotKey, StartFirstConflict, Task, TaskId, TaskState, Timestamp,
-        UpdateState, UpdateStatus, stalled_update,
+        FailureAction, StartFirstConflict, Task, TaskId, TaskState, Timestamp, UpdateState,
+        UpdateStatus, running_since, stalled_update,
     },
     text::{format_duration, pluralize},
     triage::{Remedy, ServiceContext, Severity, context::RECENT_WINDOW, rule::Finding},
@@ -50,7 +50,7 @@ fn failed_tasks<'s>(s: &ServiceContext<'s>, update: &UpdateStatus) -> Vec<&'s Ta
             t.since >= update.started
         }
     };
-    s.failures.iter().copied().filter(is_from_update).collect()
+    s.history.failures.iter().copied().filter(is_from_update).collect()
 }
 
 /// Returns the update's tasks that completed successfully, if nothing else stopped the update.
@@ -63,7 +63,7 @@ fn completed_tasks<'s>(
     is_from_update: impl Fn(&Task) -> bool,
 ) -> Vec<&'s Task> {
     let created =
-        s.tasks.iter().copied().filter(|t| t.created >= update.started && is_from_update(t));
+        s.tasks().iter().copied().filter(|t| t.created >= update.started && is_from_update(t));
     let mut tasks: Vec<&Task> = created.collect();
     let is_done = |t: &Task| t.state == TaskState::Complete && !t.completed_unexpectedly();
     let nothing_failed = match task_in_message(&tasks, update) {
@@ -85,17 +85,17 @@ fn task_in_message<'s>(tasks: &[&'s Task], update: &UpdateStatus) -> Option<&'s 
 fn stopped_task<'s>(s: &ServiceContext<'s>, update: &UpdateStatus) -> Option<&'s Task> {
     let was_stopped =
         |t: &&Task| t.state == TaskState::Shutdown || t.was_canceled() || t.is_stopping();
-    task_in_message(&s.tasks, update).filter(was_stopped)
+    task_in_message(s.tasks(), update).filter(was_stopped)
 }
 
 /// Returns true if the final state of the task that stopped the update has not been fetched yet.
 /// Services are fetched before their tasks, and only the task shows whether it really failed.
 fn is_task_state_pending(s: &ServiceContext<'_>, update: &UpdateStatus) -> bool {
     let stop_time = update.completed.or(s.service.updated);
-    let is_unread = match task_in_message(&s.tasks, update) {
+    let is_unread = match task_in_message(s.tasks(), update) {
         Some(task) => task.is_wanted() && !task.state.is_terminal(),
         None if update.is_rollback()
-            && s.failures.iter().any(|t| s.is_from_rolled_back_update(update, t)) =>
+            && s.history.failures.iter().any(|t| s.is_from_rolled_back_update(update, t)) =>
         {
             false
         }
@@ -113,12 +113,9 @@ fn slots_not_updated(s: &ServiceContext<'_>, update: &UpdateStatus) -> Option<us
     if completed_tasks(s, update, is_new).is_empty() {
         return None;
     }
-    let mut newest: HashMap<SlotKey<'_>, &Task> = HashMap::new();
-    for task in s.tasks.iter().copied().filter(|t| t.desired != TaskState::Remove) {
-        let at = newest.entry(task.slot_key()).or_insert(task);
-        *at = if task.created > at.created { task } else { at };
-    }
-    Some(newest.values().filter(|t| !is_new(t)).count())
+    let newest =
+        s.history.tasks.slots().filter_map(|slot| slot.newest(|t| t.desired != TaskState::Remove));
+    Some(newest.filter(|t| !is_new(t)).count())
 }
 
 const ANY_EXIT_EXPLANATION: &str =
@@ -157,7 +154,7 @@ pub fn paused(s: &ServiceContext<'_>) -> Option<Finding> {
     // too.
     let is_fresh = |t: &&Task| {
         t.spec.template == s.service.template
-            && !s.cx.has_elapsed(s.cx.running_since(t), s.cx.thresholds.grace)
+            && !s.cx.has_elapsed(running_since(t, s.cx.thresholds.grace), s.cx.thresholds.grace)
     };
     let may_fail =
         s.running.iter().any(is_fresh) && s.cx.is_recent(stopped_at(s, update), SETTLE_TIME);
@@ -397,6 +394,7 @@ pub fn continuing_despite_failures(s: &ServiceContext<'_>) -> Option<Finding> {
     let has_current_spec = |t: &&&Task| t.spec.template == s.service.template;
     let stable_count = s.stable.iter().filter(has_current_spec).count();
     let failed: Vec<&Task> = s
+        .history
         .failures
         .iter()
         .filter(has_current_spec)

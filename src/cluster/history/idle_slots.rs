@@ -5,6 +5,7 @@ use std::{cmp::Reverse, time::Duration};
 
 use hashbrown::HashMap;
 
+use super::slots::{SlotHistory, TaskHistory};
 use crate::cluster::{
     Mode, RestartCondition, Service, ServiceId, SlotKey, Store, Task, TaskHealthCheck, TaskState,
     Timestamp,
@@ -57,100 +58,67 @@ impl IdleSlots {
     }
 }
 
-/// The tasks that determine the state of one slot.
-#[derive(Default)]
-struct SlotTasks<'t> {
-    /// True if a task is running or about to run.
-    is_busy: bool,
-    /// The task that is waiting for its restart delay.
-    waiting: Option<&'t Task>,
-    /// A task that was waiting for its restart delay when its node was removed.
-    lost: Option<&'t Task>,
-    /// The newest task that has terminated.
-    last: Option<&'t Task>,
-    /// The newest terminated task that is not in state `shutdown`. A task that was waiting on a
-    /// lost node is shut down when the node returns, which says nothing about the last run.
-    last_exited: Option<&'t Task>,
-    /// The newest task that has started and is now being stopped. On a lost node, a task stays in
-    /// this state for a day.
-    stopping: Option<&'t Task>,
-}
-
-/// Returns the idle slots among the `tasks` of one service.
+/// Returns the idle slots among the `tasks` of one service, judging by the tasks alone.
 ///
 /// The orchestrator shuts down an exited task and creates its replacement in one transaction
 /// (swarmkit `orchestrator/restart`). If there is no replacement now, there will never be one.
 pub fn classify_idle_slots<'t>(
     tasks: impl Iterator<Item = &'t Task>,
 ) -> HashMap<SlotKey<'t>, IdleState> {
-    group_by_slot(tasks)
-        .into_iter()
-        .filter_map(|(key, slot)| Some((key, slot.idle_state()?)))
-        .collect()
-}
-
-fn group_by_slot<'t>(tasks: impl Iterator<Item = &'t Task>) -> HashMap<SlotKey<'t>, SlotTasks<'t>> {
-    let mut slots: HashMap<SlotKey<'t>, SlotTasks<'t>> = HashMap::new();
-    // Tasks that a scale-down is removing no longer occupy a slot.
-    for task in tasks.filter(|t| t.desired != TaskState::Remove) {
-        let slot = slots.entry(task.slot_key()).or_default();
-        if task.was_orphaned_by_node_removal() {
-            // This does not count as a run. If the task was waiting, the engine notices that it is
-            // dead when the delay ends, and its replacement waits for the full delay again.
-            slot.lost = slot.lost.or((task.desired == TaskState::Ready).then_some(task));
-        } else if task.state.is_terminal() && !task.is_wanted() {
-            // Compare creation times, because a node that reconnects refreshes state timestamps.
-            let is_newest =
-                |last: Option<&Task>| last.is_none_or(|last| task.created > last.created);
-            if is_newest(slot.last) {
-                slot.last = Some(task);
-            }
-            if task.state != TaskState::Shutdown && is_newest(slot.last_exited) {
-                slot.last_exited = Some(task);
-            }
-        } else if !task.is_wanted() {
-            let has_run = task.state.ordinal() > TaskState::Ready.ordinal();
-            let is_newer = slot.stopping.is_none_or(|other| task.created > other.created);
-            slot.stopping = if has_run && is_newer { Some(task) } else { slot.stopping };
-        } else if task.desired == TaskState::Ready && task.err.is_empty() {
-            slot.waiting = Some(task);
-        } else {
-            slot.is_busy = true;
-        }
-    }
-    slots
+    let history = TaskHistory::new(tasks);
+    let slots = history.slots().filter_map(VacantSlot::new);
+    slots.filter_map(|slot| Some((slot.last.slot_key(), slot.idle_state()?))).collect()
 }
 
 impl Service {
-    /// Returns the idle slots among this service's `tasks`. Unlike [`idle`], this also uses the
-    /// service's ports and replica count to find slots that should be running and never will be.
+    /// Returns the idle slots among this service's `tasks`. See [`TaskHistory::idle_slots`].
     pub fn idle_slots<'t>(
         &self,
         tasks: impl Iterator<Item = &'t Task>,
     ) -> HashMap<SlotKey<'t>, IdleState> {
-        let slots = group_by_slot(tasks);
-        let classify = |slot: &SlotTasks<'_>| match (slot.idle_state()?, slot.last?) {
-            (IdleState::Done, last) if !self.ports.is_empty() || was_healthy_server(last) => {
-                Some(IdleState::GivenUp)
+        TaskHistory::new(tasks).idle_slots(self)
+    }
+}
+
+impl<'t> TaskHistory<'t> {
+    /// Returns the idle slots. Unlike [`classify_idle_slots`], this also uses the service's ports
+    /// and replica count to find slots that should be running and never will be.
+    pub fn idle_slots(&self, service: &Service) -> HashMap<SlotKey<'t>, IdleState> {
+        let (mut idle, mut stopped) = (HashMap::new(), Vec::new());
+        for slot in self.slots().filter_map(VacantSlot::new) {
+            let last = slot.last;
+            let state = match slot.idle_state() {
+                Some(IdleState::Done) if !service.ports.is_empty() || was_healthy_server(last) => {
+                    Some(IdleState::GivenUp)
+                }
+                // A global service needs no task on a node that stopped matching its constraints.
+                Some(IdleState::GivenUp) if service.mode.is_global() && last.was_evicted() => None,
+                state => state,
+            };
+            idle.extend(state.map(|state| (last.slot_key(), state)));
+            // The orchestrator stopped the task, as in a drain, and was not allowed to replace it.
+            if last.state == TaskState::Shutdown && slot.next.is_none() && limits_restarts(last) {
+                stopped.push(last);
             }
-            // A global service needs no task on a node that stopped matching its constraints.
-            (IdleState::GivenUp, last) if self.mode.is_global() && last.was_evicted() => None,
-            (idle, _) => Some(idle),
-        };
-        let mut idle: HashMap<_, _> =
-            slots.iter().filter_map(|(key, slot)| Some((*key, classify(slot)?))).collect();
-        if let Mode::Replicated(replicas) = self.mode {
+        }
+        if let Mode::Replicated(replicas) = service.mode
+            && !stopped.is_empty()
+        {
             // A scale-down can leave a slot with only old tasks, which looks the same as a drained
             // slot. Count only as many stopped slots as the service is missing, newest first.
-            let mut stopped: Vec<&Task> =
-                slots.values().filter_map(SlotTasks::unreplaced).collect();
+            let slots = self.slots().filter(|slot| slot.tasks().any(occupies_slot)).count();
             stopped.sort_by_key(|task| (Reverse(task.since), task.slot));
             let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
-            stopped.truncate(replicas.saturating_sub(slots.len() - stopped.len()));
+            stopped.truncate(replicas.saturating_sub(slots - stopped.len()));
             idle.extend(stopped.into_iter().map(|task| (task.slot_key(), IdleState::GivenUp)));
         }
         idle
     }
+}
+
+/// Returns false for a task that a scale-down is removing.
+fn occupies_slot(task: &Task) -> bool {
+    task.desired != TaskState::Remove
 }
 
 /// Returns true if `task` ran for minutes with a passing health check.
@@ -165,30 +133,49 @@ fn was_healthy_server(task: &Task) -> bool {
     lifetime.is_some_and(|lifetime| lifetime.saturating_sub(startup) >= MIN_SERVER_UPTIME)
 }
 
-impl<'t> SlotTasks<'t> {
-    /// Returns the slot's last task if the orchestrator stopped it, as in a drain, and the restart
-    /// policy prevented a replacement.
-    fn unreplaced(&self) -> Option<&'t Task> {
-        let last = self.last.filter(|task| task.state == TaskState::Shutdown)?;
-        let has_successor = self.is_busy
-            || self.waiting.or(self.lost).is_some()
-            || self.stopping.is_some_and(|task| task.created > last.created);
-        (!has_successor && limits_restarts(last)).then_some(last)
+/// A slot whose last task has terminated, and in which no task is running or about to run.
+struct VacantSlot<'t> {
+    last: &'t Task,
+    /// The task that is waiting for its restart delay.
+    next: Option<&'t Task>,
+}
+
+impl<'t> VacantSlot<'t> {
+    fn new(slot: SlotHistory<'_, 't>) -> Option<Self> {
+        let newest = |predicate: fn(&Task) -> bool| {
+            slot.newest(|t| predicate(t) && occupies_slot(t) && !t.was_orphaned_by_node_removal())
+        };
+        let is_due =
+            |t: &Task| t.is_wanted() && (t.desired != TaskState::Ready || !t.err.is_empty());
+        if newest(is_due).is_some() {
+            return None;
+        }
+        let waiting = newest(Task::is_wanted);
+        // A task that was waiting on a lost node is shut down when the node returns, which says
+        // nothing about the last run.
+        let exited = newest(|t| !t.is_live() && t.state != TaskState::Shutdown);
+        let last = waiting.and(exited).or_else(|| newest(|t| !t.is_live()))?;
+        // A newer task has started and is being stopped, so `last` no longer describes the slot.
+        // On a lost node, a task stays in this state for a day.
+        let stopping =
+            newest(|t| t.is_stopping() && t.state.ordinal() > TaskState::Ready.ordinal());
+        if stopping.is_some_and(|stopping| stopping.created > last.created) {
+            return None;
+        }
+        let lost =
+            || slot.newest(|t| t.was_orphaned_by_node_removal() && t.desired == TaskState::Ready);
+        Some(Self { last, next: waiting.or_else(lost) })
     }
 
     fn idle_state(&self) -> Option<IdleState> {
-        let last = self.waiting.and(self.last_exited).or(self.last).filter(|_| !self.is_busy)?;
-        // A newer task is being stopped, so `last` no longer describes the slot, whatever a lost
-        // node last reported.
-        if self.stopping.is_some_and(|stopping| stopping.created > last.created) {
-            return None;
-        }
+        let last = self.last;
         let policy = &last.spec.restart;
         let succeeded = last.state == TaskState::Complete;
-        let delays = if self.waiting.is_some() { 1 } else { 2 };
-        if let Some(next) = self.waiting.or(self.lost) {
-            let delay = i64::try_from(policy.delay.as_nanos()).unwrap_or(i64::MAX);
-            let at = next.created?.add_nanos(delay.saturating_mul(delays));
+        if let Some(next) = self.next {
+            // If the node of the waiting task was removed, the engine notices that when the delay
+            // ends. The replacement then waits for the full delay again.
+            let delays = if next.was_orphaned_by_node_removal() { 2 } else { 1 };
+            let at = next.created?.saturating_add(policy.delay.saturating_mul(delays));
             return (succeeded && policy.is_periodic()).then_some(IdleState::NextRun(at));
         }
         if succeeded && policy.stops_on_success() {

@@ -1,0 +1,62 @@
+//! Tests that triage, progress tracking and plans agree on whether a service is crash-looping.
+
+use skep::{
+    cluster::{TaskState, confirmed_crash_loop, current_spec_failure},
+    triage::{Thresholds, problems},
+};
+
+use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
+
+/// Builds a service whose replicas each exited `crashes` times with `exit_code`, ten seconds apart.
+/// Their replacements have been running for `uptime` seconds.
+fn crashing(replicas: u64, crashes: i64, exit_code: i64, uptime: i64) -> Cluster {
+    let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", replicas);
+    c.tasks.clear();
+    let err = format!("task: non-zero exit ({exit_code})");
+    for slot in 1..=replicas {
+        for crash in 0..crashes {
+            c = c.task(slot, TaskState::Failed, &err, uptime + 5 + 10 * crash);
+        }
+        c = c.task(slot, TaskState::Running, "", uptime);
+    }
+    c
+}
+
+/// Returns whether triage reports the service, whether progress tracking would give up on it, and
+/// whether a plan would warn that its new tasks fail.
+fn verdicts(c: &Cluster) -> [bool; 3] {
+    let (store, service) = (c.store(), &c.services[0]);
+    [
+        problems(&store, NOW, &Thresholds::default()).iter().any(|p| p.needs_attention()),
+        confirmed_crash_loop(service, &store, ago(3_600), NOW).is_some(),
+        current_spec_failure(service, &store).is_some(),
+    ]
+}
+
+#[test]
+fn crash_loop_ends_after_the_grace_period_and_plans_wait_longer() {
+    assert_eq!(verdicts(&crashing(1, 1, 1, 1)), [false; 3]);
+    for uptime in 1..40 {
+        let expected = [uptime < 15, uptime < 15, uptime < 30];
+        assert_eq!(verdicts(&crashing(1, 3, 1, uptime)), expected, "up for {uptime} s");
+    }
+}
+
+#[test]
+fn two_crashes_per_replica_are_reported_but_do_not_fail_a_rollout() {
+    assert_eq!(verdicts(&crashing(3, 2, 1, 1)), [true, false, true]);
+}
+
+#[test]
+fn exit_code_255_is_a_crash_unless_the_engine_restarted() {
+    let mut c = crashing(1, 3, 255, 1);
+    assert_eq!(verdicts(&c), [true; 3]);
+    c.nodes.iter_mut().for_each(|node| node.updated = Some(ago(4)));
+    assert_eq!(verdicts(&c), [false; 3]);
+}
+
+#[test]
+fn crashes_before_the_given_time_do_not_confirm_a_loop() {
+    let c = crashing(1, 3, 1, 1);
+    assert!(confirmed_crash_loop(&c.services[0], &c.store(), ago(20), NOW).is_none());
+}
