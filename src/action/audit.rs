@@ -33,9 +33,9 @@ pub struct ShellRecord {
 }
 
 impl Audit {
-    /// Creates an audit log that appends to `path`. `who` is the user who runs skep.
-    pub fn new(path: PathBuf, who: String) -> Self {
-        Self { path, user: who }
+    /// Creates an audit log that appends to `path`. `user` is the person who runs skep.
+    pub fn new(path: PathBuf, user: String) -> Self {
+        Self { path, user }
     }
 
     /// Returns the name of the user who runs skep.
@@ -55,7 +55,7 @@ impl Audit {
         step: &Step,
         result: AuditResult,
         detail: &str,
-    ) -> Result<(), String> {
+    ) -> io::Result<()> {
         let mut line = json!({
             "format": FORMAT,
             "at": jiff::Timestamp::now().to_string(),
@@ -86,7 +86,7 @@ impl Audit {
         sent_line: &Value,
         result: AuditResult,
         detail: &str,
-    ) -> Result<(), String> {
+    ) -> io::Result<()> {
         let mut line = sent_line.clone();
         line["at"] = jiff::Timestamp::now().to_string().into();
         line["result"] = result.stored_name().into();
@@ -106,7 +106,7 @@ impl Audit {
         shell: &ShellPlan,
         started_at: &str,
         end: Option<&ShellRecord>,
-    ) -> Result<(), String> {
+    ) -> io::Result<()> {
         let now = jiff::Timestamp::now().to_string();
         let mut line = json!({
             "format": FORMAT,
@@ -136,11 +136,9 @@ impl Audit {
         self.append(&line)
     }
 
-    fn append(&self, line: &Value) -> Result<(), String> {
+    fn append(&self, line: &Value) -> io::Result<()> {
         let (path, line) = (self.path.clone(), format!("{}\n", sanitize_json(&line.to_string())));
-        DISK.run(move || append_lines(&path, &line), drop).map_err(|error: io::Error| {
-            tracing::error!(%error, "cannot write the audit log");
-            error.to_string()
-        })
+        DISK.run(move || append_lines(&path, &line), drop)
+            .inspect_err(|error| tracing::error!(%error, "cannot write the audit log"))
     }
 }

@@ -1,13 +1,16 @@
 //! Applies approved plans. Each step is a single write that is never applied twice.
 
-use std::time::{Duration, Instant};
+use std::{
+    io,
+    time::{Duration, Instant},
+};
 
 use super::{
     audit::Audit,
     follow::{contains_change, describe_difference, is_intact, is_only_write},
     plan::{
-        ApprovalError, ApprovedPlan, Change, Document, NodeChange, ReadBack, StackObject, Step,
-        Target, matches_write, name_of, written_spec,
+        ApprovalError, ApprovedPlan, Document, ReadBack, Request, StackObject, Step, Target,
+        matches_write, name_of, written_spec,
     },
     port_retry::retry_while_port_in_use,
 };
@@ -55,7 +58,7 @@ pub enum StepEvent {
     Finished(Outcome),
 }
 
-/// Delays between retries of a failed read. MultiClusterScreens they cover a typical leader election.
+/// Delays between retries of a failed read. Together they cover a typical leader election.
 const READ_RETRY_DELAYS: [Duration; 3] =
     [Duration::from_millis(300), Duration::from_millis(700), Duration::from_secs(2)];
 
@@ -132,8 +135,8 @@ impl Executor {
         if let Some(reason) = self.cluster_mismatch(approved.plan().cluster(), "").await {
             for step in &approved.plan().steps {
                 let reason = format!("nothing was sent: {reason}");
-                if let Err(reason) = self.record(step, AuditResult::Rejected, &reason) {
-                    on_event(step, StepEvent::AuditFailed(reason));
+                if let Err(error) = self.record(step, AuditResult::Rejected, &reason) {
+                    on_event(step, StepEvent::AuditFailed(error.to_string()));
                 }
                 on_event(step, StepEvent::Finished(Outcome::Rejected(reason)));
             }
@@ -156,12 +159,11 @@ impl Executor {
         on_event: &mut impl FnMut(&Step, StepEvent),
     ) -> Outcome {
         let mut audit_failed = false;
-        let mut record = |written: Result<(), String>,
-                          on_event: &mut dyn FnMut(&Step, StepEvent)| {
-            if let Err(reason) = written
+        let mut record = |written: io::Result<()>, on_event: &mut dyn FnMut(&Step, StepEvent)| {
+            if let Err(error) = written
                 && !std::mem::replace(&mut audit_failed, true)
             {
-                on_event(step, StepEvent::AuditFailed(reason));
+                on_event(step, StepEvent::AuditFailed(error.to_string()));
             }
         };
         let outcome = if *is_disconnected {
@@ -194,7 +196,7 @@ impl Executor {
         outcome
     }
 
-    fn record(&self, step: &Step, result: AuditResult, detail: &str) -> Result<(), String> {
+    fn record(&self, step: &Step, result: AuditResult, detail: &str) -> io::Result<()> {
         self.audit.record(&self.cluster, step, result, detail)
     }
 
@@ -241,7 +243,7 @@ impl Executor {
 
     async fn apply_step(&self, step: &Step) -> Outcome {
         // The engine doesn't check the version when it removes a service, so compare specs first.
-        if step.change == Change::Remove && is_standalone_removal(step) {
+        if step.change.is_removal() && step.target.node().is_none() && is_standalone_removal(step) {
             match self.find(step).await {
                 ReadBack::NotFound => return removed_concurrently(step),
                 ReadBack::Found(current)
@@ -310,41 +312,39 @@ impl Executor {
     }
 
     async fn write(&self, step: &Step, version: u64) -> Result<Vec<String>, EngineError> {
-        match (&step.target, &step.change) {
-            (Target::New(kind, _), change) => {
-                let send = || self.engine.create(kind.path(), &step.after, change.credentials());
-                retry_while_port_in_use(send).await
+        let (engine, after) = (&self.engine, &step.after);
+        let credentials = step.change.credentials();
+        let sent = match (&step.target, step.change.profile().request) {
+            (Target::New(kind, _), _) => {
+                return retry_while_port_in_use(|| engine.create(kind.path(), after, credentials))
+                    .await;
             }
-            (Target::Object(StackObject::Network, id), Change::Remove) => {
+            (Target::Service(id), Request::Update) => {
+                return engine.update_service(id, version, after, false).await;
+            }
+            (Target::Service(id), Request::Rollback) => {
+                return engine.update_service(id, version, &step.before, true).await;
+            }
+            (Target::Service(id), Request::Deploy) => {
+                let send = || engine.deploy_service(id, version, after, credentials);
+                return retry_while_port_in_use(send).await;
+            }
+            (Target::Service(id), Request::Remove) => engine.remove("services", id.as_str()).await,
+            (Target::Object(StackObject::Network, id), Request::Remove) => {
                 let timeout =
                     if is_standalone_removal(step) { REMOVAL_TIMEOUT } else { TASK_STOP_TIMEOUT };
-                self.remove_network(id, timeout).await.map(|()| Vec::new())
+                self.remove_network(id, timeout).await
             }
-            (target @ (Target::Service(_) | Target::Object(..)), Change::Remove) => {
-                let kind = format!("{}s", target.kind());
-                self.engine.remove(&kind, target.id()).await.map(|()| Vec::new())
+            (Target::Object(kind, id), Request::Remove) => engine.remove(kind.path(), id).await,
+            (Target::Object(kind, id), Request::Update | Request::Rollback | Request::Deploy) => {
+                engine.update_object(kind.path(), id, version, after).await
             }
-            (Target::Service(id), change) if change.is_deploy() => {
-                let credentials = change.credentials();
-                let send = || self.engine.deploy_service(id, version, &step.after, credentials);
-                retry_while_port_in_use(send).await
+            (Target::Node(id), Request::Remove) => engine.remove_node(id).await,
+            (Target::Node(id), Request::Update | Request::Rollback | Request::Deploy) => {
+                engine.update_node(id, version, after).await
             }
-            (Target::Object(kind, id), _) => {
-                let request = self.engine.update_object(kind.path(), id, version, &step.after);
-                request.await.map(|()| Vec::new())
-            }
-            (Target::Service(id), change) => {
-                let rollback = *change == Change::Rollback;
-                let body = if rollback { &step.before } else { &step.after };
-                self.engine.update_service(id, version, body, rollback).await
-            }
-            (Target::Node(id), Change::Node(NodeChange::Remove)) => {
-                self.engine.remove_node(id).await.map(|()| Vec::new())
-            }
-            (Target::Node(id), _) => {
-                self.engine.update_node(id, version, &step.after).await.map(|()| Vec::new())
-            }
-        }
+        };
+        sent.map(|()| Vec::new())
     }
 
     /// Removes a network, retrying for up to `timeout` while stopping tasks still use it.
@@ -472,9 +472,7 @@ impl Executor {
             ReadBack::Unreadable(reason) => Outcome::Unknown(unverified_message(error, &reason)),
         }
     }
-}
 
-impl Executor {
     /// Returns true if `current` contains the planned change, and if so adds its spec to the history.
     fn confirms(&self, step: &Step, sent_version: u64, current: &Document) -> bool {
         let applied = is_applied(step, sent_version, current);
@@ -525,7 +523,7 @@ fn unverified_message(error: &EngineError, reason: &str) -> String {
 /// Returns true if the object has not changed since the plan was made.
 fn is_unchanged(step: &Step, current: &Document) -> bool {
     let same_previous =
-        step.change != Change::Rollback || current.previous.as_ref() == Some(&step.after);
+        !step.change.is_engine_rollback() || current.previous.as_ref() == Some(&step.after);
     current.spec == step.before && same_previous
 }
 
@@ -556,5 +554,5 @@ pub async fn read(engine: &Engine, target: &Target) -> Result<Document, EngineEr
         Target::New(kind, _) => Document::from_object(*kind, &raw),
     };
     let request = format!("GET /{kind}/{}", target.id());
-    document.map_err(|message| EngineError::Api { request, status: 200, message })
+    document.map_err(|error| EngineError::Api { request, status: 200, message: error.to_string() })
 }

@@ -128,7 +128,7 @@ fn change_without_a_canary_option_explains_why() {
         let plan = plan(change, document(spec, Some(&self::spec("api:0", own_policy()))), &swarm());
         assert!(!plan.is_empty(), "{:?}", plan.skipped);
         assert!(!plan.can_toggle_canary(WATCH));
-        plan.toggle_canary(WATCH, &swarm().store()).unwrap_err()
+        plan.toggle_canary(WATCH, &swarm().store()).unwrap_err().to_string()
     };
     let mut job = spec("api:1", own_policy());
     job["Mode"] = json!({ "ReplicatedJob": { "TotalCompletions": 4 } });
@@ -169,7 +169,8 @@ fn older_spec_can_be_restored_with_a_canary_rollout() {
     with_missing_secret["TaskTemplate"]["ContainerSpec"]["Secrets"] =
         json!([{ "SecretID": "id-of-key", "SecretName": "key" }]);
     let rollback = Change::Canary(Box::new(Change::Restore(with_missing_secret.into())), WATCH);
-    let errors = plan(&rollback, document(after, None), &swarm()).skipped;
+    let skipped = plan(&rollback, document(after, None), &swarm()).skipped;
+    let errors: Vec<String> = skipped.iter().map(ToString::to_string).collect();
     assert!(
         errors.iter().any(|reason| reason.contains("secret key no longer exists")),
         "{errors:?}"

@@ -139,9 +139,12 @@ fn scaling_an_unloaded_service_to_zero_requires_typed_confirmation() {
 fn rejected_rollback_explains_that_the_engine_already_rolled_back() {
     let c = one_shot(1).update(UpdateState::RollbackCompleted, "rollback completed");
     let errors = plan(&document(&replicas(1)), Change::Rollback, &c).skipped;
-    assert!(errors[0].contains("the last update was already rolled back"), "{errors:?}");
+    assert!(
+        errors[0].to_string().contains("the last update was already rolled back"),
+        "{errors:?}"
+    );
     let errors = plan(&document(&replicas(1)), Change::Rollback, &one_shot(1)).skipped;
-    assert!(errors[0].ends_with("has never been updated"), "{errors:?}");
+    assert!(errors[0].to_string().ends_with("has never been updated"), "{errors:?}");
 }
 
 /// During a rollback, the engine treats a slot whose task has exited as empty.

@@ -202,7 +202,7 @@ fn removal() -> ActionTracker {
     let document = Document::from_node(&raw).unwrap();
     let change = Change::Node(skep::action::plan::NodeChange::Remove);
     let plan = Plan::new(ClusterNo(0), &[document], &change, &with_a_dead_node().store());
-    assert_eq!(plan.skipped, Vec::<String>::new());
+    assert_eq!(plan.skipped, []);
     let mut follow = ActionTracker::new(&plan.steps[0], NOW);
     follow.phase = Phase::unknown("the answer was lost");
     follow
@@ -1070,7 +1070,7 @@ fn rollback_is_reported_in_progress_and_succeeds_if_requested() {
             "Mode": { "Replicated": { "Replicas": 3 } } } });
     let document = Document::from_service(&raw).unwrap();
     let plan = Plan::new(ClusterNo(0), &[document], &Change::Rollback, &swarm().store());
-    assert_eq!(plan.skipped, Vec::<String>::new());
+    assert_eq!(plan.skipped, []);
     let mut c = swarm().update(UpdateState::RollbackCompleted, "rollback completed");
     c.last().version = 100;
     c.last().update.as_mut().unwrap().completed = Some(later(1));

@@ -1,7 +1,9 @@
 //! Tests that a write changes only the fields it targets and preserves fields unknown to skep.
 
 use serde_json::{Value, json};
-use skep::action::plan::{Change, Document, ScaleTo, from_yaml, mask_for_editing, to_yaml};
+use skep::action::plan::{
+    Change, Document, Refusal, ScaleTo, from_yaml, mask_for_editing, to_yaml,
+};
 
 use crate::decoding::fixture;
 
@@ -71,7 +73,7 @@ fn rollback_restores_the_entire_previous_spec() {
         let after = Change::Rollback.apply(&document);
         match &document.previous {
             Some(previous) => assert_eq!(after.as_ref(), Ok(previous)),
-            None => assert!(after.unwrap_err().contains("no previous spec")),
+            None => assert!(matches!(after, Err(Refusal::NoPreviousSpec(_)))),
         }
     }
 }

@@ -7,7 +7,9 @@ use std::{
 
 use serde_json::{Value, json};
 use skep::{
-    action::plan::{Change, Document, NodeChange, Plan, ScaleTo, from_yaml, parse_labels},
+    action::plan::{
+        Change, Document, DocumentError, NodeChange, Plan, ScaleTo, from_yaml, parse_labels,
+    },
     cluster::{Availability, Role, Store, changes},
     grant::ClusterNo,
 };
@@ -86,7 +88,7 @@ fn store() -> Store {
     swarm.secret("pw").network("front", "10.0.1.0/24").store()
 }
 
-fn count_plans(read: Result<Document, String>, all: &[Change], store: &Store) -> usize {
+fn count_plans(read: Result<Document, DocumentError>, all: &[Change], store: &Store) -> usize {
     let Ok(document) = read else { return 0 };
     let plan = |change| Plan::new(ClusterNo(0), std::slice::from_ref(&document), change, store);
     let plans = all.iter().map(plan).inspect(|plan| {
@@ -182,7 +184,7 @@ fn type_error_names_the_field_and_its_actual_type() {
     let read = |pointer: &str, wrong: Value| {
         let mut odd = service();
         *odd.pointer_mut(pointer).unwrap() = wrong;
-        Document::from_service(&odd).unwrap_err()
+        Document::from_service(&odd).unwrap_err().to_string()
     };
     let mode = read("/Spec/Mode/Replicated", json!("x"));
     assert_eq!(mode, "Spec.Mode.Replicated is a string, not an object");
@@ -208,7 +210,7 @@ fn change_without_effect_is_rejected() {
             "already has this update policy",
         ),
     ] {
-        let error = change.apply(&document).unwrap_err();
+        let error = change.apply(&document).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
     let labels = NodeChange::Labels([("a".to_owned(), Some("1".to_owned()))].into());

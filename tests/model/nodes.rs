@@ -4,7 +4,7 @@ use serde_json::json;
 use skep::{
     action::{
         follow::{ActionTracker, Phase},
-        plan::{Change, ConfirmMode, Document, Impact, NodeChange, OnFailure, Plan, Risk},
+        plan::{Change, ConfirmMode, Document, Impact, NodeChange, OnFailure, Plan, Refusal, Risk},
     },
     cluster::{
         Availability, Mode, NodeState, Platform, PublishMode, Reachability, Role, TaskState,
@@ -99,7 +99,11 @@ fn drain_includes_a_service_whose_task_is_being_replaced_on_the_node() {
 fn node_change_that_is_already_in_effect_is_rejected() {
     for change in [NodeChange::Availability(Availability::Active), NodeChange::Role(Role::Worker)] {
         let plan = plan(&three_manager_cluster(), "w1", change);
-        assert!(plan.is_empty() && plan.skipped[0].contains("already"), "{:?}", plan.skipped);
+        assert!(
+            plan.is_empty() && matches!(plan.skipped[0].reason, Refusal::NoEffect(_)),
+            "{:?}",
+            plan.skipped
+        );
     }
 }
 
@@ -127,10 +131,14 @@ fn demotion_that_would_lose_quorum_is_rejected() {
     lost.manager.as_mut().unwrap().reachability = Reachability::Unreachable;
     let rejected = plan(&degraded, "m2", demote.clone());
     assert!(rejected.is_empty(), "one of two managers is not a quorum");
-    assert!(rejected.skipped[0].contains("would lose quorum"), "{:?}", rejected.skipped);
+    assert!(
+        matches!(rejected.skipped[0].reason, Refusal::QuorumLost { .. }),
+        "{:?}",
+        rejected.skipped
+    );
     assert!(!plan(&degraded, "m3", demote.clone()).is_empty(), "the lost manager can be demoted");
     let last = plan(&cluster().manager("m1").node("w1"), "m1", demote);
-    assert!(last.skipped[0].contains("last manager"), "{:?}", last.skipped);
+    assert_eq!(last.skipped[0].reason, Refusal::LastManager);
 }
 
 fn plan_all(c: &Cluster, names: &[&str], change: NodeChange) -> Plan {
@@ -143,7 +151,8 @@ fn plan_for_several_nodes_considers_their_combined_effect() {
     let demoted =
         plan_all(&three_manager_cluster(), &["m1", "m2", "m3"], NodeChange::Role(Role::Worker));
     assert_eq!(demoted.steps.len(), 2, "{:?}", demoted.skipped);
-    assert_eq!(demoted.skipped, ["m3: can't demote the last manager. Promote another node first"]);
+    let skipped: Vec<_> = demoted.skipped.iter().map(|node| (&*node.name, &node.reason)).collect();
+    assert_eq!(skipped, [("m3", &Refusal::LastManager)]);
     let promoted =
         plan_all(&three_manager_cluster(), &["w1", "w2"], NodeChange::Role(Role::Manager));
     assert!(promoted.steps[1].task_summary.contains("managers 4 → 5"), "{:?}", promoted.steps[1]);
@@ -215,8 +224,8 @@ fn drain_is_outdated_if_it_would_strand_more_tasks_than_shown() {
 #[test]
 fn only_workers_that_are_not_ready_can_be_removed() {
     let c = three_manager_cluster().node("w3").down("w3", "heartbeat failure");
-    assert!(plan(&c, "w1", NodeChange::Remove).skipped[0].contains("Drain it"));
-    assert!(plan(&c, "m1", NodeChange::Remove).skipped[0].contains("Demote it first"));
+    assert_eq!(plan(&c, "w1", NodeChange::Remove).skipped[0].reason, Refusal::NodeIsReady);
+    assert_eq!(plan(&c, "m1", NodeChange::Remove).skipped[0].reason, Refusal::NodeIsManager);
     // Like Docker, skep allows removing a node that may still be running, but it warns first.
     let mut unknown = c.clone();
     unknown.nodes.iter_mut().find(|n| &*n.hostname == "w1").unwrap().state = NodeState::Unknown;
@@ -660,7 +669,7 @@ fn nodes_with_the_same_hostname_are_identified_by_id() {
     let label = plan(&c, NodeChange::Labels(labels));
     assert!(label.steps[0].command.ends_with(" k3j2abcdefghijklmnopqrstu"));
     let rejected = plan(&c, NodeChange::Availability(Availability::Active)).skipped;
-    assert!(rejected[0].starts_with("w1 (k3j2abcdefgh): "), "{rejected:?}");
+    assert_eq!(rejected[0].name, "w1 (k3j2abcdefgh)");
 }
 
 #[test]
@@ -728,7 +737,7 @@ fn track_change(
     edit: impl FnOnce(&mut Cluster),
 ) -> ActionTracker {
     let plan = plan(c, "w1", change);
-    assert_eq!(plan.skipped, Vec::<String>::new());
+    assert_eq!(plan.skipped, []);
     let mut tracker = ActionTracker::new(&plan.steps[0], NOW);
     tracker.mark_applied(c.nodes[3].version + 1);
     c.nodes[3].version += 1;

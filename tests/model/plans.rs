@@ -3,7 +3,8 @@
 use serde_json::json;
 use skep::{
     action::plan::{
-        ApprovalError, Change, ConfirmMode, Confirmation, Document, Plan, Risk, ScaleTo, Shortage,
+        ApprovalError, Change, ConfirmMode, Confirmation, Document, ImageError, Plan, Refusal,
+        Risk, ScaleTo, Shortage, Skipped,
     },
     cluster::{
         CapacityLimit, Mode, NodeState, PublishMode, TaskState, UpdateState, template_fingerprint,
@@ -301,22 +302,28 @@ fn image_update_warns_about_running_update_and_missing_digest() {
 
 #[test]
 fn invalid_changes_are_rejected() {
-    let refused = |change: Change| plan(change, &swarm()).skipped.join(";");
-    assert!(refused(Change::Rollback).contains("no previous spec"));
-    assert!(refused(Change::Scale(ScaleTo::Exactly(2))).contains("already at 2"));
-    assert!(refused(Change::Scale(ScaleTo::By(-3))).contains("below zero"));
-    assert!(refused(Change::Scale(ScaleTo::By(999_999))).contains("too many"));
-    assert_eq!(refused(Change::Scale(ScaleTo::By(999_998))), "");
-    assert!(refused(Change::Image("Bad Name".into())).contains("can't contain"));
-    assert!(refused(Change::Image("API:1".into())).contains("lowercase"));
-    assert!(refused(Change::Image("a".repeat(1 << 20))).contains("can't exceed 255"));
+    let refused =
+        |change: Change| plan(change, &swarm()).skipped.pop().map(|skipped| skipped.reason);
+    let scale = |to| refused(Change::Scale(to));
+    assert!(matches!(refused(Change::Rollback), Some(Refusal::NoPreviousSpec(_))));
+    assert!(matches!(scale(ScaleTo::Exactly(2)), Some(Refusal::NoEffect(_))));
+    assert_eq!(scale(ScaleTo::By(-3)), Some(Refusal::NegativeReplicas { current: 2, delta: -3 }));
+    assert_eq!(scale(ScaleTo::By(999_999)), Some(Refusal::TooManyReplicas(1_000_001)));
+    assert_eq!(scale(ScaleTo::By(999_998)), None);
+    for (image, error) in [
+        ("Bad Name".into(), ImageError::InvalidCharacter(' ')),
+        ("API:1".into(), ImageError::Uppercase("API:1".into())),
+        ("a".repeat(1 << 20), ImageError::TooLong),
+    ] {
+        assert_eq!(refused(Change::Image(image)), Some(error.into()));
+    }
     let mut global = document("web", 2);
     global.spec["Mode"] = json!({ "Global": {} });
     let mut store = swarm();
     store.last().mode = Mode::Global;
     let plan =
         Plan::new(ClusterNo(0), &[global], &Change::Scale(ScaleTo::Exactly(3)), &store.store());
-    assert!(plan.is_empty() && plan.skipped[0].contains("scale can only be used with replicated"));
+    assert!(plan.is_empty() && plan.skipped[0].reason == Refusal::NotScalable);
 }
 
 /// The engine would reject the update only after confirmation. It accepts a rollback to the port,
@@ -335,10 +342,11 @@ fn port_published_by_another_service_is_rejected() {
         Plan::new(ClusterNo(0), std::slice::from_ref(&current), &change, &swarm.store())
     };
     let edit = |port| plan_for(Change::Spec(Box::new(with_port(port).spec)));
-    let text = ["p2: port 8081 is already published by web"];
-    assert_eq!(edit(8081).skipped, text);
-    assert_eq!(plan_for(Change::Rollback).skipped, text);
-    assert_eq!(edit(8082).skipped, [""; 0]);
+    let reason = Refusal::PortsInUse(vec![("8081".into(), "web".into())]);
+    let expected = [Skipped { name: "p2".into(), reason, is_carried_over: false }];
+    assert_eq!(edit(8081).skipped, expected);
+    assert_eq!(plan_for(Change::Rollback).skipped, expected);
+    assert_eq!(edit(8082).skipped, []);
     // When both services roll back together, web releases the port.
     let web = Document {
         name: "web".into(),
@@ -397,7 +405,13 @@ fn changing_the_tag_drops_the_old_digest() {
     }
     let short = Change::Image("api:2@sha256:0123".into());
     let refused = Plan::new(ClusterNo(0), &[document], &short, &swarm().store());
-    assert!(refused.is_empty() && refused.skipped[0].contains("invalid digest"));
+    assert!(
+        refused.is_empty()
+            && matches!(
+                refused.skipped[0].reason,
+                Refusal::InvalidImage(ImageError::InvalidDigest(_))
+            )
+    );
 }
 
 /// Returns a service whose tasks hold a host port, a large reservation, or every allowed placement.

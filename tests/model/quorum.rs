@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 use skep::{
-    action::plan::{Change, ConfirmMode, Document, NodeChange, Plan, Risk},
+    action::plan::{Change, ConfirmMode, Document, NodeChange, Plan, Refusal, Risk},
     cluster::{
         Availability, Delta, Leaderless, ManagerReport, Node, NodeState, Reachability, Role, Since,
         Store, TaskState, Timestamp, UpdateState, UpdateStatus, VoteLoss,
@@ -139,7 +139,7 @@ fn plans_account_for_lost_voters() {
     let repair = plan(&c, 2, demote());
     assert!(repair.warnings.is_empty(), "{:?}", repair.warnings);
     assert!(
-        repair.steps[0].task_summary.contains("tolerate one failure"),
+        repair.steps[0].task_summary.contains("tolerate one manager failure"),
         "{}",
         repair.steps[0].task_summary
     );
@@ -150,7 +150,7 @@ fn plans_account_for_lost_voters() {
     );
     let promoted = plan(&c, 3, NodeChange::Role(Role::Manager));
     assert!(
-        promoted.steps[0].task_summary.contains("tolerate one failure"),
+        promoted.steps[0].task_summary.contains("tolerate one manager failure"),
         "{}",
         promoted.steps[0].task_summary
     );
@@ -163,7 +163,11 @@ fn plans_account_for_lost_voters() {
 fn demotion_is_rejected_when_two_voters_are_already_lost() {
     let c = down(four_voters(), 1);
     let demotion = plan(&c, 0, NodeChange::Role(Role::Worker));
-    assert!(demotion.skipped[0].contains("1 of 3 managers reachable"), "{:?}", demotion.skipped);
+    assert!(
+        matches!(demotion.skipped[0].reason, Refusal::QuorumLost { reachable: 1, total: 3, .. }),
+        "{:?}",
+        demotion.skipped
+    );
 }
 
 #[test]
@@ -212,7 +216,7 @@ fn former_manager_without_a_vote_can_be_removed() {
     assert_eq!(c.nodes[2].role, Role::Manager);
     // A manager that still has a vote cannot be removed.
     let voter = down(three_manager_cluster(), 2);
-    assert!(self::plan(&voter, 2, NodeChange::Remove).skipped[0].contains("Demote it first"));
+    assert_eq!(self::plan(&voter, 2, NodeChange::Remove).skipped[0].reason, Refusal::NodeIsManager);
 }
 
 #[test]
@@ -430,7 +434,7 @@ fn lost_quorum_appears_in_check_snapshot_and_report() {
     snapshot.set_title(None);
     assert!(snapshot.leaderless_reason().is_some_and(|reason| reason.contains("quorum lost")));
     let report = snapshot.incident(Since::At(ago(60))).markdown();
-    assert!(report.contains("| nodes | unknown: the swarm has no leader |"), "{report}");
+    assert!(report.contains("| nodes | unknown: the Swarm has no leader |"), "{report}");
     assert!(report.contains("1 of 3 managers responds"), "{report}");
     // Unknown details are omitted.
     assert!(report.starts_with("# Incident report: unix:///d\n"), "{report}");

@@ -89,7 +89,9 @@ fn rollback_plan_reports_an_identical_or_previously_failing_spec() {
     assert!(risks(&rollback).contains(&undoes), "{:?}", rollback.warnings);
     let same = document("api:1.8");
     let no_op = plan(&c, same);
-    assert!(no_op.is_empty() && no_op.skipped[0].contains("the previous spec is identical"));
+    assert!(
+        no_op.is_empty() && no_op.skipped[0].to_string().contains("the previous spec is identical")
+    );
     let update = document("api:1.9");
     c.last().update = None;
     assert!(!warns!(plan(&c, update), Risk::RollbackUndoesRollback { .. }));
@@ -264,10 +266,10 @@ fn rollback_remedy_notes_when_the_problem_predates_the_change() {
     };
     assert_eq!(
         advice(43, 2),
-        "or restore the previous spec",
+        "restore the previous spec",
         "one earlier failure may be a coincidence"
     );
-    assert_eq!(advice(60, 2), "or restore the previous spec");
+    assert_eq!(advice(60, 2), "restore the previous spec");
     assert_eq!(
         advice(25, 2),
         "pick an older spec that worked; the failures predate the last change"

@@ -66,7 +66,11 @@ fn objects_in_use_are_rejected_and_secret_removal_requires_its_name() {
         (StackObject::Network, "id-of-mesh", "published ports need the ingress network"),
     ] {
         let refused = plan(kind, id);
-        assert!(refused.is_empty() && refused.skipped[0].contains(reason), "{:?}", refused.skipped);
+        assert!(
+            refused.is_empty() && refused.skipped[0].to_string().contains(reason),
+            "{:?}",
+            refused.skipped
+        );
     }
     assert_eq!(plan(StackObject::Secret, "id-of-spare").confirm, ConfirmMode::Type("spare".into()));
     assert_eq!(plan(StackObject::Network, "id-of-front").confirm, ConfirmMode::Yes);
@@ -88,7 +92,8 @@ fn missing_secret_is_rejected_and_edited_secret_name_is_resolved() {
         |change: Change| Plan::new(ClusterNo(0), std::slice::from_ref(&web), &change, &store);
     let rollback = plan(Change::Rollback);
     assert!(
-        rollback.is_empty() && rollback.skipped[0].contains("secret old no longer exists"),
+        rollback.is_empty()
+            && rollback.skipped[0].to_string().contains("secret old no longer exists"),
         "{:?}",
         rollback.skipped
     );
@@ -97,7 +102,11 @@ fn missing_secret_is_rejected_and_edited_secret_name_is_resolved() {
     let secret = &edited.steps[0].after["TaskTemplate"]["ContainerSpec"]["Secrets"][0];
     assert_eq!(secret["SecretID"], "id-of-spare");
     let wrong = plan(Change::Spec(Box::new(spec("id-of-key", "nothing"))));
-    assert!(wrong.skipped[0].contains("no such secret: nothing"), "{:?}", wrong.skipped);
+    assert!(
+        wrong.skipped[0].to_string().contains("no such secret: nothing"),
+        "{:?}",
+        wrong.skipped
+    );
 }
 
 /// The secret was recreated under the same name. Docker would use the new secret too.

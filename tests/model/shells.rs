@@ -3,7 +3,7 @@
 use skep::{
     action::{
         audit::{Audit, ShellRecord},
-        plan::{ApprovalError, ConfirmMode, Confirmation, ShellPlan},
+        plan::{ApprovalError, ConfirmMode, Confirmation, ShellPlan, ShellRefusal},
     },
     cluster::{AuditResult, Store, TaskState, Timestamp},
     commands::{find_task, shell_grant},
@@ -59,22 +59,17 @@ fn shell_requires_a_running_task_on_a_reachable_linux_node() {
     let store = swarm.task(1, TaskState::Failed, "boom", 60).store();
     let task = find_task(&store, "web.1").unwrap();
     let error = ShellPlan::new(&grant(false), task, Vec::new(), &store).unwrap_err();
-    assert_eq!(error, "web.1 is not running (state: failed)");
+    assert_eq!(error, ShellRefusal::NotRunning { task: "web.1".into(), state: TaskState::Failed });
     let store = cluster().manager("m1").node("n2").service("web", 2).down("n2", "lost").store();
     let unreachable_task = store.tasks().find(|task| !store.is_running(task)).unwrap();
     let error = ShellPlan::new(&grant(false), unreachable_task, Vec::new(), &store).unwrap_err();
-    assert!(error.ends_with("is unreachable because node n2 is down"), "{error}");
+    assert!(matches!(&error, ShellRefusal::NodeDown { node, .. } if node == "n2"), "{error}");
     let mut swarm = cluster().manager("m1").service("web", 1);
     swarm.nodes[0].os = "windows".into();
     let store = swarm.store();
     let task = find_task(&store, "web.1").unwrap();
     let error = ShellPlan::new(&grant(false), task, Vec::new(), &store).unwrap_err();
-    assert!(
-        error.contains("on a Windows node")
-            && error.contains("docker exec -it")
-            && error.ends_with("on m1"),
-        "{error}"
-    );
+    assert!(matches!(&error, ShellRefusal::Windows { node, .. } if node == "m1"), "{error}");
 }
 
 #[test]

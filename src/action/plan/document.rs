@@ -2,8 +2,9 @@
 
 use serde_json::{Map, Value};
 
-use super::{StackObject, Target};
-use crate::cluster::{CurrentSpec, ServiceId, StackDeploy, StatePart, Store};
+use self::DocumentError::Missing;
+use super::{StackObject, Target, id_of, name_of};
+use crate::cluster::{CurrentSpec, NodeId, ServiceId, StackDeploy, StatePart, Store};
 
 /// A freshly read object with its complete spec.
 #[derive(Clone, Debug, PartialEq)]
@@ -18,7 +19,81 @@ pub struct Document {
     pub previous: Option<Value>,
 }
 
+/// The reason why an engine response or a spec has the wrong structure.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DocumentError {
+    /// Holds the kind of object and the attribute that it lacks.
+    #[error("the {0} has no {1}")]
+    Missing(&'static str, &'static str),
+    #[error("{field} is missing")]
+    Null { field: String },
+    #[error("{field} is {found}, not an object")]
+    NotAnObject { field: String, found: &'static str },
+}
+
 impl Document {
+    /// Parses the response to `GET /services/{id}`.
+    ///
+    /// # Errors
+    /// Fails if a required field is missing or malformed.
+    pub fn from_service(raw: &Value) -> Result<Self, DocumentError> {
+        let text = |v: &Value| v.as_str().map(str::to_owned);
+        let spec = extract_spec(raw)?;
+        Ok(Self {
+            target: ServiceId::from(raw["ID"].as_str().ok_or(Missing("service", "ID"))?).into(),
+            name: text(&raw["Spec"]["Name"]).ok_or(Missing("service", "name"))?,
+            version: raw["Version"]["Index"].as_u64().ok_or(Missing("service", "version"))?,
+            spec,
+            previous: raw.get("PreviousSpec").filter(|p| p.is_object()).cloned(),
+        })
+    }
+
+    /// Parses the response to `GET /nodes/{id}`.
+    ///
+    /// # Errors
+    /// Fails if a required field is missing or malformed.
+    pub fn from_node(raw: &Value) -> Result<Self, DocumentError> {
+        let name = raw["Description"]["Hostname"].as_str().filter(|name| !name.is_empty());
+        let id = raw["ID"].as_str().ok_or(Missing("node", "ID"))?;
+        Ok(Self {
+            target: NodeId::from(id).into(),
+            name: name.unwrap_or(id).to_owned(),
+            version: raw["Version"]["Index"].as_u64().ok_or(Missing("node", "version"))?,
+            spec: extract_spec(raw)?,
+            previous: None,
+        })
+    }
+
+    /// Parses the inspect response for a network, secret, config or service. Networks are not
+    /// versioned, so their version defaults to 1.
+    ///
+    /// # Errors
+    /// Fails if a required field is missing or malformed.
+    pub fn from_object(kind: StackObject, raw: &Value) -> Result<Self, DocumentError> {
+        if kind == StackObject::Service {
+            return Self::from_service(raw);
+        }
+        let is_network = kind == StackObject::Network;
+        let id = id_of(raw);
+        if id.is_empty() {
+            return Err(Missing(kind.as_str(), "ID"));
+        }
+        let version = raw["Version"]["Index"].as_u64().or(is_network.then_some(1));
+        Ok(Self {
+            target: Target::Object(kind, id.to_owned()),
+            name: name_of(raw).to_owned(),
+            version: version.ok_or(Missing(kind.as_str(), "version"))?,
+            spec: if is_network { raw.clone() } else { extract_spec(raw)? },
+            previous: None,
+        })
+    }
+
+    /// Returns the replica count of a replicated service, or the total completions of a replicated
+    /// job.
+    pub fn replicas(&self) -> Option<u64> {
+        replicas(&self.spec)
+    }
+
     /// Builds the history record for a spec that a user wrote. Returns `None` unless the object is
     /// a service.
     pub fn to_write_record(&self, (user, action): (&str, &str)) -> Option<CurrentSpec> {
@@ -45,6 +120,15 @@ impl Document {
     }
 }
 
+/// Like [`Document::replicas`], but takes a bare spec.
+pub(super) fn replicas(spec: &Value) -> Option<u64> {
+    let mode = &spec["Mode"];
+    if let Some(replicated) = mode.get("Replicated") {
+        return Some(replicated["Replicas"].as_u64().unwrap_or(1));
+    }
+    mode.get("ReplicatedJob").map(|job| job["TotalCompletions"].as_u64().unwrap_or(1))
+}
+
 /// The paths in a spec that must be JSON objects if they are present.
 const OBJECT_PATHS: [&[&str]; 12] = [
     &[],
@@ -64,8 +148,8 @@ const OBJECT_PATHS: [&[&str]; 12] = [
 /// Extracts the spec from an engine response and checks its structure.
 ///
 /// # Errors
-/// Fails if the spec is missing or one of the `OBJECTS` is not a JSON object.
-pub(super) fn extract_spec(raw: &Value) -> Result<Value, String> {
+/// Fails if the spec is missing or one of the `OBJECT_PATHS` is not a JSON object.
+fn extract_spec(raw: &Value) -> Result<Value, DocumentError> {
     let spec = &raw["Spec"];
     for path in OBJECT_PATHS {
         let part = path.iter().fold(spec, |part, field| &part[field]);
@@ -86,7 +170,7 @@ pub(super) fn set_field(
     spec: &mut Value,
     path: &[&str],
     value: impl Into<Value>,
-) -> Result<(), String> {
+) -> Result<(), DocumentError> {
     let mut current = spec;
     for (depth, field) in path.iter().enumerate() {
         if current.is_null() {
@@ -102,21 +186,17 @@ pub(super) fn set_field(
     Ok(())
 }
 
-/// Formats a type error, such as `Spec.Mode.Replicated is a string, not an object`.
-fn not_an_object_error(path: &[&str], found: &Value) -> String {
+fn not_an_object_error(path: &[&str], found: &Value) -> DocumentError {
+    let field = [&["Spec"], path].concat().join(".");
     let found = match found {
-        Value::Null => return format!("{} is missing", field_name(path)),
+        Value::Null => return DocumentError::Null { field },
         Value::Bool(_) => "a boolean",
         Value::Number(_) => "a number",
         Value::String(_) => "a string",
         Value::Array(_) => "a list",
         Value::Object(_) => "an object",
     };
-    format!("{} is {found}, not an object", field_name(path))
-}
-
-fn field_name(path: &[&str]) -> String {
-    [&["Spec"], path].concat().join(".")
+    DocumentError::NotAnObject { field, found }
 }
 
 /// Returns the container image of a service spec.

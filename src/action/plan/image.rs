@@ -1,5 +1,26 @@
 //! Validates image references and detects digests left over from another tag.
 
+/// The reason why an image reference is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ImageError {
+    #[error("the image name is empty")]
+    Empty,
+    #[error("an image name can't exceed 255 characters")]
+    TooLong,
+    #[error("an image name can't contain {0:?}")]
+    InvalidCharacter(char),
+    #[error("invalid image '{0}': the repository name must be lowercase")]
+    Uppercase(String),
+    #[error("invalid image '{0}': expected a reference like registry:5000/shop/api:1.9")]
+    InvalidName(String),
+    #[error("invalid image '{0}': expected a name, not an image ID")]
+    ImageId(String),
+    #[error("invalid tag '{0}': use letters, digits, _ and (except at the start) . or -")]
+    InvalidTag(String),
+    #[error("invalid digest '{0}': expected sha256: and 64 hexadecimal digits")]
+    InvalidDigest(String),
+}
+
 /// A parsed image reference, such as `registry:5000/shop/api:1.9@sha256:…`.
 #[derive(Clone, Copy)]
 struct ImageReference<'i> {
@@ -33,20 +54,23 @@ pub fn strip_stale_digest<'i>(before: &str, image: &'i str) -> Option<&'i str> {
     (same_digest && tag_changed).then(|| image.split('@').next().unwrap_or(image))
 }
 
+/// Validates the requested image and strips any digest left over from the current image.
+pub(super) fn normalize<'i>(current: &str, requested: &'i str) -> Result<&'i str, ImageError> {
+    let image = strip_stale_digest(current, requested).unwrap_or(requested);
+    validate(image).map(|()| image)
+}
+
 /// Checks the syntax of an image reference. Any further validation is left to the engine.
-///
-/// # Errors
-/// Returns a user-facing message if the reference is invalid.
-pub(super) fn validate(image: &str) -> Result<(), String> {
+pub(super) fn validate(image: &str) -> Result<(), ImageError> {
     if image.is_empty() {
-        return Err("the image name is empty".into());
+        return Err(ImageError::Empty);
     }
     // Docker's maximum lengths for a full reference and for a name (distribution/reference).
     if image.len() > 520 || ImageReference::parse(image).name.len() > 255 {
-        return Err("an image name can't exceed 255 characters".into());
+        return Err(ImageError::TooLong);
     }
     if let Some(bad) = image.chars().find(|c| c.is_whitespace() || c.is_control()) {
-        return Err(format!("an image name can't contain {bad:?}"));
+        return Err(ImageError::InvalidCharacter(bad));
     }
     let ImageReference { name, tag, digest } = ImageReference::parse(image);
     let (registry, path) = match name.split_once('/') {
@@ -58,24 +82,19 @@ pub(super) fn validate(image: &str) -> Result<(), String> {
     // treating all of it as a path.
     let is_valid_name = registry.is_none_or(is_address) && is_path(path) || is_path(name);
     if !is_valid_name {
-        let reason = match path.chars().any(|c| c.is_ascii_uppercase()) {
-            true => "the repository name must be lowercase",
-            false => "expected a reference like registry:5000/shop/api:1.9",
-        };
-        return Err(format!("invalid image '{image}': {reason}"));
+        return Err(match path.chars().any(|c| c.is_ascii_uppercase()) {
+            true => ImageError::Uppercase(image.into()),
+            false => ImageError::InvalidName(image.into()),
+        });
     }
     if image.len() == 64 && image.bytes().all(is_hex) {
-        return Err(format!("invalid image '{image}': expected a name, not an image ID"));
+        return Err(ImageError::ImageId(image.into()));
     }
     if let Some(tag) = tag.filter(|tag| !is_tag(tag)) {
-        return Err(format!(
-            "invalid tag '{tag}': use letters, digits, _ and (except at the start) . or -"
-        ));
+        return Err(ImageError::InvalidTag(tag.into()));
     }
     if let Some(digest) = digest.filter(|digest| !is_digest(digest)) {
-        return Err(format!(
-            "invalid digest '{digest}': expected sha256: and 64 hexadecimal digits"
-        ));
+        return Err(ImageError::InvalidDigest(digest.into()));
     }
     Ok(())
 }
@@ -166,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn check_accepts_valid_references_and_explains_invalid_ones() {
+    fn validate_accepts_valid_references_and_explains_invalid_ones() {
         for good in [
             "api",
             "api:1.9",
@@ -207,7 +226,10 @@ mod tests {
             ("[::x]/a", "invalid image"),
             (&DIGEST[7..], "not an image ID"),
         ] {
-            assert!(validate(bad).is_err_and(|reason| reason.contains(expected)), "{bad}");
+            assert!(
+                validate(bad).is_err_and(|reason| reason.to_string().contains(expected)),
+                "{bad}"
+            );
         }
         let upper = DIGEST.to_uppercase().replace("SHA", "sha");
         assert!(validate(&format!("api@{upper}")).is_err());

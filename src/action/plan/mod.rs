@@ -3,7 +3,6 @@
 //! This module performs no I/O. A plan is built from freshly read documents and the store, and is
 //! then shown to the user. [`Plan::approve`] turns it into the only type that an executor accepts.
 
-mod change;
 mod command;
 mod diff;
 mod document;
@@ -11,11 +10,12 @@ mod effects;
 mod history;
 mod image;
 mod mask;
-mod node;
+mod operation;
 mod outdated;
 mod pin;
 mod rebase;
 mod references;
+mod refusal;
 mod rollout;
 mod schema;
 mod shell;
@@ -27,22 +27,24 @@ mod volume_options;
 mod warning;
 mod yaml;
 
-pub use change::{Change, ScaleTo};
 pub use diff::{DiffLine, Mark, specs as diff_specs, texts as text_diff};
-pub use document::{Document, ReadBack};
+pub use document::{Document, DocumentError, ReadBack};
 pub(in crate::action) use effects::placement::explain_shortage;
 pub use history::{
     PastDeploy, PastService, RollbackTarget, ServiceHistory, SpecHistorySource, detect_drift,
     past_deploys,
 };
-pub use image::strip_stale_digest;
+pub use image::{ImageError, strip_stale_digest};
 pub use mask::{mask_document, mask_env, mask_for_editing, mask_text};
-pub use node::{NodeChange, diff_labels, format_labels, parse_labels};
+pub use operation::{
+    Change, LabelError, Names, NodeChange, NodeChangeState, Profile, Request, RolloutRole,
+    ScaleError, ScaleTo, Targets, diff_labels, format_labels, parse_labels,
+};
 use rebase::rebase;
-use references::resolve_edited_references;
-pub use rollout::OriginalPolicy;
+pub use refusal::{NoPreviousSpec, Refusal, Skipped};
 pub use rollout::policy::{has_canary_policy, is_canary, overrides_original, update_policy};
-pub use shell::{ApprovedShell, ShellPlan};
+pub use rollout::{CanaryError, OriginalPolicy};
+pub use shell::{ApprovedShell, ShellPlan, ShellRefusal};
 pub use shortage::Shortage;
 use stack::check_ports_available;
 pub(in crate::action) use stack::written_spec;
@@ -64,7 +66,7 @@ use std::{cmp::Reverse, collections::HashSet};
 use serde_json::Value;
 
 use crate::{
-    cluster::{Availability, EvictionImpact, Role, Store, same_spec},
+    cluster::{EvictionImpact, Store, same_spec},
     grant::{ClusterNo, Grant, WriteGrant},
 };
 
@@ -107,36 +109,14 @@ impl Step {
     /// Returns the change to plan after someone else has modified the object. An edited spec is
     /// rebased so that only the user's edits are applied.
     pub fn rebased_change(&self, current: &Document) -> Change {
-        let change = match self.change.split_canary().0 {
-            Change::Spec(edited) => {
-                Change::Spec(Box::new(rebase(&self.before, edited, &current.spec)))
-            }
-            change => change.clone(),
-        };
-        match self.change.split_canary().1 {
-            Some(monitor) => Change::Canary(Box::new(change), monitor),
-            None => change,
-        }
+        let Some(edited) = self.change.edited_spec() else { return self.change.clone() };
+        let rebased = Change::Spec(Box::new(rebase(&self.before, edited, &current.spec)));
+        rebased.with_canary(self.change.split_canary().1)
     }
 
     /// Returns a short description of the step, such as `scale web 3 → 5`.
     pub fn title(&self) -> String {
-        match (&self.change, change::replicas(&self.before), change::replicas(&self.after)) {
-            (Change::Scale(_), Some(from), Some(to)) => {
-                format!("scale {} {from} → {to}", self.name)
-            }
-
-            (change, _, _) => match &self.target {
-                Target::New(kind, name) => format!("create {} {name}", kind.as_str()),
-                Target::Object(kind, _) => {
-                    format!("{} {} {}", change.verb(), kind.as_str(), self.name)
-                }
-                _ => {
-                    let suffix = if change.split_canary().1.is_some() { " (canary)" } else { "" };
-                    format!("{} {}{suffix}", change.verb(), self.name)
-                }
-            },
-        }
+        self.change.title(self)
     }
 }
 
@@ -219,8 +199,8 @@ pub struct Plan {
     pub steps: Vec<Step>,
     /// The warnings, most severe first.
     pub warnings: Vec<Warning>,
-    /// A `name: reason` message for each object that was skipped.
-    pub skipped: Vec<String>,
+    /// The objects that the change does not apply to.
+    pub skipped: Vec<Skipped>,
     pub confirm: ConfirmMode,
 }
 
@@ -235,6 +215,22 @@ impl ApprovedPlan {
     pub fn plan(&self) -> &Plan {
         &self.plan
     }
+}
+
+/// Returns the spec that `change` gives `document`, and the fields that the engine will store
+/// differently. `batch` holds all objects of the plan.
+fn checked_spec(
+    change: &Change,
+    document: &Document,
+    batch: &[Document],
+    store: &Store,
+) -> Result<(Value, Vec<Adjustment>), Refusal> {
+    let operation = change.operation();
+    operation.check(document, store)?;
+    let mut after = change.apply(document)?;
+    let adjustments = operation.validate(document, &mut after, store)?;
+    check_ports_available(document, batch, &after, store)?;
+    Ok((after, adjustments))
 }
 
 impl Plan {
@@ -256,12 +252,11 @@ impl Plan {
         // Simulate node changes in a copy of the store, so that each node's prediction accounts for
         // the other nodes in the plan.
         let is_batch = documents.len() > 1;
-        let mut simulated = match change {
-            Change::Node(change) if is_batch => Some((change, store.clone())),
-            _ => None,
-        };
-        if let Some((change @ NodeChange::Availability(Availability::Drain), simulated)) =
-            &mut simulated
+        let mut simulated =
+            change.node().filter(|_| is_batch).map(|change| (change, store.clone()));
+        // No evicted task may move to a node that the same plan drains later.
+        if let Some((change, simulated)) = &mut simulated
+            && change.evicts_all_tasks()
         {
             change.simulate(documents, simulated);
         }
@@ -269,72 +264,51 @@ impl Plan {
         for document in documents {
             let store = simulated.as_ref().map_or(store, |(_, simulated)| simulated);
             let names = TargetNames::new(document, store);
-            let after = change.check(document, store).and_then(|()| change.apply(document));
-            let mut adjustments = Vec::new();
-            let after = after.and_then(|after| match change.split_canary().0 {
-                Change::Spec(_) => {
-                    let mut after = resolve_edited_references(&document.spec, after, store)?;
-                    adjustments = validate::check_edit(&mut after, &document.spec, store)
-                        .map_err(|rejection| rejection.to_string())?;
-                    match adjustments.first() {
-                        Some(adjustment) if same_spec(&after, &document.spec) => {
-                            Err(adjustment.to_string())
-                        }
-                        _ => Ok(after),
-                    }
+            let (after, adjustments) = match checked_spec(change, document, documents, store) {
+                Ok(checked) => checked,
+                Err(reason) => {
+                    let name = names.display;
+                    plan.skipped.push(Skipped { name, reason, is_carried_over: false });
+                    continue;
                 }
-                _ => Ok(after),
-            });
-            let after = after.and_then(|after| {
-                check_ports_available(document, documents, &after, store).map(|()| after)
-            });
-            match after {
-                Err(reason) => plan.skipped.push(format!("{}: {reason}", names.display)),
-                Ok(after) => {
-                    let prediction = effects::predict_change(document, &after, change, store);
-                    if prediction.is_dangerous() {
-                        plan.confirm = ConfirmMode::Type(names.confirmation.clone());
-                    }
-                    let object = is_batch.then(|| names.display.clone());
-                    let volumes = VolumeChange::find(&after, &[&document.spec]);
-                    let risks = (prediction.risks.into_iter())
-                        .chain(adjustments.into_iter().map(Risk::FieldAdjusted))
-                        .chain(volumes.into_iter().map(Risk::VolumeOptionsIgnored));
-                    for risk in risks {
-                        // An impact that several drained nodes share is reported once, for the whole plan.
-                        let is_impact = matches!(risk, Risk::Evicted { .. });
-                        match plan.warnings.iter_mut().find(|other| is_impact && other.risk == risk)
-                        {
-                            Some(other) => other.object = None,
-                            None => plan.warnings.push(Warning { object: object.clone(), risk }),
-                        }
-                    }
-                    quorum_risk = prediction.quorum_risk;
-                    plan.stopped_tasks += prediction.stops;
-                    plan.restarted_tasks += prediction.restarts;
-                    plan.documents.push(document.clone());
-                    plan.steps.push(Step {
-                        target: document.target.clone(),
-                        name: names.display,
-                        confirm_name: names.confirmation,
-                        version: document.version,
-                        change: change.clone(),
-                        diff: diff::specs(&document.spec, &after),
-                        task_summary: prediction.summary,
-                        command: command::equivalent_command(
-                            document,
-                            &names.argument,
-                            &after,
-                            change,
-                        ),
-                        before: document.spec.clone(),
-                        after,
-                        evictions: prediction.leaving,
-                    });
-                    if let Some((change, simulated)) = &mut simulated {
-                        change.simulate(std::slice::from_ref(document), simulated);
-                    }
+            };
+            let prediction = effects::predict_change(document, &after, change, store);
+            if prediction.is_dangerous() {
+                plan.confirm = ConfirmMode::Type(names.confirmation.clone());
+            }
+            let object = is_batch.then(|| names.display.clone());
+            let volumes = VolumeChange::find(&after, &[&document.spec]);
+            let risks = (prediction.risks.into_iter())
+                .chain(adjustments.into_iter().map(Risk::FieldAdjusted))
+                .chain(volumes.into_iter().map(Risk::VolumeOptionsIgnored));
+            for risk in risks {
+                // An impact that several drained nodes share is reported once, for the whole plan.
+                let is_impact = matches!(risk, Risk::Evicted { .. });
+                match plan.warnings.iter_mut().find(|other| is_impact && other.risk == risk) {
+                    Some(other) => other.object = None,
+                    None => plan.warnings.push(Warning { object: object.clone(), risk }),
                 }
+            }
+            quorum_risk = prediction.quorum_risk;
+            plan.remaining_managers = prediction.remaining_managers.or(plan.remaining_managers);
+            plan.stopped_tasks += prediction.stops;
+            plan.restarted_tasks += prediction.restarts;
+            plan.documents.push(document.clone());
+            plan.steps.push(Step {
+                target: document.target.clone(),
+                name: names.display,
+                confirm_name: names.confirmation,
+                version: document.version,
+                change: change.clone(),
+                diff: diff::specs(&document.spec, &after),
+                task_summary: prediction.summary,
+                command: change.command(document, &names.argument, &after),
+                before: document.spec.clone(),
+                after,
+                evictions: prediction.leaving,
+            });
+            if let Some((change, simulated)) = &mut simulated {
+                change.simulate(std::slice::from_ref(document), simulated);
             }
         }
         plan.warnings.extend(quorum_risk.map(Warning::from));
@@ -342,15 +316,17 @@ impl Plan {
             plan.warnings.insert(0, Risk::IncompleteData { lists }.into());
         }
         plan.warnings.sort_by_key(|warning| Reverse(warning.severity()));
-        if *change == Change::Node(NodeChange::Role(Role::Worker)) {
-            let demoted = plan.documents.iter().filter_map(|document| document.target.node());
-            plan.remaining_managers =
-                Some(demoted.fold(store.quorum(), |quorum, id| quorum.without(id)).reachable());
-        }
-        if plan.steps.len() > 1 {
-            plan.confirm = ConfirmMode::Type(change::count_label(&plan.steps));
-        }
-        plan.title = change.title(&plan.steps, documents);
+        let verb = change.verb();
+        plan.title = match (plan.steps.as_slice(), documents) {
+            ([], [document]) => format!("{verb} {}", document.name),
+            ([], _) => format!("{verb} {} objects", documents.len()),
+            ([step], _) => step.title(),
+            ([first, ..], _) => {
+                let count = format!("{} {}s", plan.steps.len(), first.target.kind());
+                plan.confirm = ConfirmMode::Type(count.clone());
+                format!("{verb} {count}")
+            }
+        };
         plan
     }
 

@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use super::{
-    Change, ConfirmMode, Document, Plan, Severity, StackAction, StackPlan, Warning, WarningKey,
-    stack::StackWarningKey,
+    Change, ConfirmMode, Document, Plan, Severity, Skipped, StackAction, StackPlan, Warning,
+    WarningKey, stack::StackWarningKey,
 };
 use crate::cluster::EvictionImpact;
 
@@ -34,6 +34,12 @@ impl Plan {
     /// Carries over the warnings that the operator has already seen in the outdated plan.
     pub fn inherit_seen_warnings(&mut self, outdated: &Self) {
         self.seen_warnings.extend(outdated.warning_keys());
+    }
+
+    /// Carries over the objects that the outdated plan skipped, which were not read again.
+    pub fn inherit_skipped(&mut self, outdated: &Self) {
+        let carry_over = |skipped: &Skipped| Skipped { is_carried_over: true, ..skipped.clone() };
+        self.skipped.splice(0..0, outdated.skipped.iter().map(carry_over));
     }
 
     /// Returns the keys of the warnings in this plan and its predecessors. Notes are left out,

@@ -23,10 +23,6 @@ impl Plan {
         let mut constraints = current.as_array().cloned().unwrap_or_default();
         constraints.push(pin.into());
         set_field(&mut spec, &PATH, constraints).ok()?;
-        let change = Change::Spec(Box::new(spec));
-        Some(match canary {
-            Some(monitor) => Change::Canary(Box::new(change), monitor),
-            None => change,
-        })
+        Some(Change::Spec(Box::new(spec)).with_canary(canary))
     }
 }

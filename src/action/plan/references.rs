@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::document::set_field;
+use super::{Refusal, document::set_field};
 use crate::cluster::{StatePart, Store};
 
 /// Updates the ID of each secret or config reference whose name was edited.
@@ -11,9 +11,9 @@ use crate::cluster::{StatePart, Store};
 /// Fails if no secret or config has the new name.
 pub(super) fn resolve_edited_references(
     before: &Value,
-    mut after: Value,
+    after: &mut Value,
     store: &Store,
-) -> Result<Value, String> {
+) -> Result<(), Refusal> {
     for (kind, part) in [("Secret", StatePart::Secrets), ("Config", StatePart::Configs)] {
         let (list, id, name) = (format!("{kind}s"), format!("{kind}ID"), format!("{kind}Name"));
         let references_in = |spec: &Value| spec["TaskTemplate"]["ContainerSpec"][&list].clone();
@@ -40,11 +40,11 @@ pub(super) fn resolve_edited_references(
             set_field(
                 item,
                 &[&id],
-                found.ok_or_else(|| format!("no such {kind_name}: {object_name}"))?,
+                found.ok_or(Refusal::NoSuchObject { kind: kind_name, name: object_name })?,
             )?;
         }
     }
-    Ok(after)
+    Ok(())
 }
 
 /// Points references to deleted secrets and configs at the current objects with the same names, so

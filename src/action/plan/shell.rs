@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{ApprovalError, ConfirmMode, Confirmation};
 use crate::{
-    cluster::{NodeId, ServiceId, Store, Task, TaskId},
+    cluster::{NodeId, ServiceId, Store, Task, TaskId, TaskState},
     grant::{ClusterNo, ShellGrant},
     text::shell_quote,
 };
@@ -35,6 +35,22 @@ pub struct ShellPlan {
     pub confirm: ConfirmMode,
 }
 
+/// The reason why no command can run in a task's container.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ShellRefusal {
+    #[error("{task} is unreachable because node {node} is down")]
+    NodeDown { task: String, node: String },
+    #[error("{task} is not running (state: {state})")]
+    NotRunning { task: String, state: TaskState },
+    #[error("{task} has no container yet")]
+    NoContainer { task: String },
+    #[error(
+        "{task} is on a Windows node, where skep can't stop the processes it starts. Run 'docker \
+         exec -it {container} cmd' on {node}"
+    )]
+    Windows { task: String, node: String, container: String },
+}
+
 /// A shell plan that the user has confirmed. Only [`ShellPlan::approve`] can create one.
 #[derive(Clone, Debug)]
 pub struct ApprovedShell {
@@ -57,28 +73,23 @@ impl ShellPlan {
         task: &Task,
         command: Vec<String>,
         store: &Store,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ShellRefusal> {
         let name = store.task_name(task);
         if !store.is_running(task) {
-            let state = task.state.as_str();
             let node = task.node.as_ref().and_then(|id| store.node(id));
             return Err(match node.filter(|node| !node.is_up()) {
                 Some(node) => {
-                    format!("{name} is unreachable because node {} is down", node.hostname)
+                    ShellRefusal::NodeDown { task: name, node: node.hostname.to_string() }
                 }
-                None => format!("{name} is not running (state: {state})"),
+                None => ShellRefusal::NotRunning { task: name, state: task.state.clone() },
             });
         }
         let (Some(container), Some(node)) = (task.container.clone(), task.node.clone()) else {
-            return Err(format!("{name} has no container yet"));
+            return Err(ShellRefusal::NoContainer { task: name });
         };
         if store.node(&node).is_some_and(|node| &*node.os == "windows") {
-            let host = store.node_label(&node);
-            return Err(format!(
-                "{name} is on a Windows node, where skep can't stop the processes it starts. Run \
-                 'docker exec -it {} cmd' on {host}",
-                short_id(&container)
-            ));
+            let (node, container) = (store.node_label(&node), short_id(&container).to_owned());
+            return Err(ShellRefusal::Windows { task: name, node, container });
         }
         let confirm = if grant.requires_typed_confirmation() {
             ConfirmMode::Type(name.clone())

@@ -108,7 +108,7 @@ async fn exec_in_cluster(
     let cleaner = starter.clone();
     let cleanup = tokio::spawn(async move { cleaner.clean_up().await });
     let planned = find_task(&store, options.task).map_err(Error::new).and_then(|task| {
-        ShellPlan::new(&starter.grant, task, options.command.to_vec(), &store).map_err(Error::msg)
+        ShellPlan::new(&starter.grant, task, options.command.to_vec(), &store).map_err(Error::from)
     });
     let code = match planned {
         Ok(plan) => exec_in_container(&starter, plan, options, events).await,

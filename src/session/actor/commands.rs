@@ -145,7 +145,7 @@ impl Actor {
                 audit.record(&cluster, step, *result, detail)
             };
             if let Ok(Err(reason)) = tokio::task::spawn_blocking(append).await {
-                let _ = out.send(Event::AuditFailed(target, reason)).await;
+                let _ = out.send(Event::AuditFailed(target, reason.to_string())).await;
             }
         });
     }

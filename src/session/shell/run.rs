@@ -108,8 +108,8 @@ impl RunningCommand {
         if let Err(reason) =
             self.audit.record_shell(&swarm, &self.shell, &self.started_at, Some(&record))
         {
-            tracing::error!(reason, "failed to write the shell's exit to the audit log");
-            self.tracked.guard.report(ShellWarningKind::AuditFailed(reason));
+            tracing::error!(%reason, "failed to write the shell's exit to the audit log");
+            self.tracked.guard.report(ShellWarningKind::AuditFailed(reason.to_string()));
         }
         let has_exited = matches!(outcome, ShellOutcome::Exited(_) | ShellOutcome::NotStarted(_));
         let is_debug_container = matches!(self.target, ExecTarget::Debug(_));

@@ -84,7 +84,8 @@ impl ShellStarter {
         let started_at = jiff::Timestamp::now().to_string();
         let record =
             |end_record| self.audit.record_shell(&self.swarm, &shell, &started_at, end_record);
-        let report_audit_error = |reason| guard.report(ShellWarningKind::AuditFailed(reason));
+        let report_audit_error =
+            |error: std::io::Error| guard.report(ShellWarningKind::AuditFailed(error.to_string()));
         record(None).unwrap_or_else(report_audit_error);
         let started = match (&shell.debug_image, io.size) {
             (Some(image), Some(size)) => {
@@ -118,9 +119,7 @@ impl ShellStarter {
         let may_have_run = leftover.is_some() && matches!(shell_error, ShellError::Unreachable(_));
         let result = if may_have_run { AuditResult::Disconnected } else { AuditResult::Rejected };
         let end_record = ShellRecord { result, exit: None, detail: shell_error.to_string() };
-        if let Err(reason) = record(Some(&end_record)) {
-            guard.report(ShellWarningKind::AuditFailed(reason));
-        }
+        record(Some(&end_record)).unwrap_or_else(report_audit_error);
         if let Some(shell_record) = leftover {
             tokio::spawn(self.cleaner().clean_up(TrackedShell { record: shell_record, guard }));
         }

@@ -35,8 +35,8 @@ use crate::{
     action::{
         follow::{ActionTracker, Phase},
         plan::{
-            ApprovedPlan, ApprovedShell, ApprovedStack, Change, Document, NodeChange, Plan, Target,
-            format_labels,
+            ApprovedPlan, ApprovedShell, ApprovedStack, Change, Document, NodeChange, Plan,
+            Skipped, Target, format_labels,
         },
     },
     cluster::{DataKind, NodeId, Role, ServiceId, Subject, TaskId},
@@ -347,15 +347,10 @@ impl Cluster {
     pub(in crate::ui) fn replan_if_riskier(&self, reviewed: &Plan) -> Option<Plan> {
         let (documents, change) = reviewed.inputs()?;
         let mut current = self.plan(documents, change);
-        // Skipped objects were not read again, so carry over their original reasons.
-        let mark_as_earlier = |reason: &String| match reason.ends_with(EARLIER_PLAN_SUFFIX) {
-            true => reason.clone(),
-            false => format!("{reason}{EARLIER_PLAN_SUFFIX}"),
-        };
-        current.skipped.splice(0..0, reviewed.skipped.iter().map(mark_as_earlier));
         if !reviewed.is_outdated_by(&current) {
             return None;
         }
+        current.inherit_skipped(reviewed);
         current.inherit_seen_warnings(reviewed);
         Some(current)
     }
@@ -371,15 +366,13 @@ impl Cluster {
     }
 }
 
-/// The suffix for skip reasons that are carried over from an earlier plan.
-const EARLIER_PLAN_SUFFIX: &str = " (when first planned)";
-
 /// The maximum number of reasons to show in full. The rest are counted.
 const MAX_REASONS: usize = 2;
 
 /// Joins the reasons why objects were skipped into one line.
-pub(in crate::ui) fn join_reasons(reasons: &[String]) -> String {
-    let mut message = reasons[..reasons.len().min(MAX_REASONS)].join("; ");
+pub(in crate::ui) fn join_reasons(reasons: &[Skipped]) -> String {
+    let shown: Vec<String> = reasons.iter().take(MAX_REASONS).map(Skipped::to_string).collect();
+    let mut message = shown.join("; ");
     if reasons.len() > MAX_REASONS {
         message += &format!("; and {} more", reasons.len() - MAX_REASONS);
     }

@@ -100,7 +100,7 @@ impl Workspace<'_> {
         let options = history.rollback_targets(self.cluster.model.live());
         let engine_rollback =
             self.cluster.plan(std::slice::from_ref(&history.document), &Change::Rollback);
-        if options.iter().all(|option| option.change == Change::Rollback) {
+        if options.iter().all(|option| option.change.is_engine_rollback()) {
             if engine_rollback.is_empty() {
                 let history_note = history
                     .incomplete_reason
@@ -112,7 +112,12 @@ impl Workspace<'_> {
             }
             return self.open_plan(engine_rollback, None);
         }
-        let notes = engine_rollback.skipped.into_iter().chain(history.incomplete_reason).collect();
+        let notes = engine_rollback
+            .skipped
+            .iter()
+            .map(ToString::to_string)
+            .chain(history.incomplete_reason)
+            .collect();
         self.popups.push(Popup::Versions(Box::new(VersionsPopup::for_service(
             &history.document,
             options,

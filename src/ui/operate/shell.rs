@@ -41,7 +41,7 @@ impl Workspace<'_> {
         };
         match ShellPlan::new(grant, task, Vec::new(), store) {
             Ok(plan) => self.popups.push(Popup::Shell(Box::new(ShellPopup::new(plan, None)))),
-            Err(reason) => self.cluster.show_toast(reason),
+            Err(reason) => self.cluster.show_toast(reason.to_string()),
         }
     }
 

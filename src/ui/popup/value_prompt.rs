@@ -1,5 +1,7 @@
 //! Prompts for the argument of an action: a replica count, an image or node labels.
 
+use std::error::Error;
+
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{
     Frame,
@@ -62,10 +64,10 @@ const MAX_ERROR_ROWS: usize = 4;
 
 impl ValuePrompt {
     /// Parses the input into a change.
-    fn change(&self) -> Result<Change, String> {
+    fn change(&self) -> Result<Change, Box<dyn Error>> {
         let text = self.input.text().trim();
         match self.kind {
-            PromptKind::Scale => ScaleTo::parse(text).map(Change::Scale),
+            PromptKind::Scale => Ok(Change::Scale(ScaleTo::parse(text)?)),
             PromptKind::Image if text.is_empty() => Err("Enter an image, such as api:1.9".into()),
             PromptKind::Image => Ok(Change::Image(text.to_owned())),
             PromptKind::Labels => {
@@ -77,7 +79,7 @@ impl ValuePrompt {
     }
 
     /// Returns true if the input is still the prefilled value but the service has since changed.
-    /// Submitting it would revert that change by accident. Updates `shown`, so it warns only once.
+    /// Submitting it would revert that change by accident. Updates `initial_value`, so it warns only once.
     fn is_prefill_outdated(&mut self, store: &Store) -> bool {
         if self.kind == PromptKind::Labels || self.input.text() != self.initial_value {
             return false;
@@ -129,7 +131,7 @@ impl PopupBehavior for ValuePrompt {
                 self.error = Some(format!("Changed in the meantime. {current}."));
             }
             KeyCode::Enter if self.pending_request.is_none() => match self.change() {
-                Err(error) => self.error = Some(error),
+                Err(error) => self.error = Some(error.to_string()),
                 Ok(change) => {
                     self.error = None;
                     let targets = self.targets.clone();

@@ -6,10 +6,8 @@ pub(super) use quote::quote_arg;
 use serde_json::Value;
 
 use super::{
-    Change, Document,
-    change::replicas,
+    Document,
     document::image_of,
-    effects::removal,
     mask::{collect_secrets, mask_arguments, mask_document, mask_env, mask_known, mask_text},
 };
 use crate::{
@@ -20,43 +18,10 @@ use crate::{
     text::{clean, shell_quote},
 };
 
-/// Returns the shell command for `change`. Changes that have no flag are listed in a trailing
-/// comment. `object_name` is the name or ID that identifies the object to Docker.
-pub(super) fn equivalent_command(
-    document: &Document,
-    object_name: &str,
-    after: &Value,
-    change: &Change,
-) -> String {
-    let name = quote_arg(object_name);
-    match change {
-        Change::Scale(_) => {
-            format!("docker service scale {name}={}", replicas(after).unwrap_or_default())
-        }
-        Change::Image(requested) => {
-            let image = image_of(after).unwrap_or(requested);
-            format!(
-                "docker service update {}--image {} {name}",
-                resolve_image_flag(image),
-                quote_arg(image)
-            )
-        }
-        Change::Force => format!("docker service update --force {name}"),
-        Change::Rollback => format!("docker service rollback {name}"),
-        Change::Node(change) => change.command(object_name, &document.spec),
-        Change::Remove => removal::command(document, object_name),
-        Change::Deploy(_) => String::new(),
-        Change::Spec(_)
-        | Change::Restore(_)
-        | Change::Undo(..)
-        | Change::Canary(..)
-        | Change::Policy(_)
-        | Change::PromoteCanary(_) => update_command(&name, &document.spec, after),
-    }
-}
-
-/// Returns the `docker service update` command that turns one spec into another.
-fn update_command(quoted_name: &str, before: &Value, after: &Value) -> String {
+/// Returns the `docker service update` command that turns the service's spec into `after`. Changes
+/// that have no flag are listed in a trailing comment. `name` identifies the service to Docker.
+pub(super) fn update_command(document: &Document, name: &str, after: &Value) -> String {
+    let (before, quoted_name) = (&document.spec, quote_arg(name));
     let mut flags = Flags { secrets: collect_secrets(before, after), ..Flags::default() };
     flags.add_field("", Field::root(), before, after);
     // The paths go into a shell comment, so a newline must not end the comment early.
@@ -86,7 +51,7 @@ fn update_command(quoted_name: &str, before: &Value, after: &Value) -> String {
 
 /// Returns `--no-resolve-image` unless the image has a digest. skep writes an image as typed,
 /// whereas the Docker CLI would pin it to the registry's digest.
-fn resolve_image_flag(image: &str) -> &'static str {
+pub(super) fn resolve_image_flag(image: &str) -> &'static str {
     if image.contains('@') { "" } else { "--no-resolve-image " }
 }
 
@@ -263,8 +228,7 @@ mod tests {
             spec: before,
             previous: None,
         };
-        let line =
-            equivalent_command(&document, "web", &after, &Change::Spec(Box::new(after.clone())));
+        let line = update_command(&document, "web", &after);
         assert_eq!(
             line,
             "docker service update --env-rm B --env-add A=5 --env-add 'DB_PASSWORD=<hidden>' \
@@ -278,12 +242,7 @@ mod tests {
                 "Name": "local", "Options": { "device": "//h/s", "o": "username=x,password=hunter2" },
             } },
         }]);
-        let line = equivalent_command(
-            &document,
-            "web",
-            &mounted,
-            &Change::Spec(Box::new(mounted.clone())),
-        );
+        let line = update_command(&document, "web", &mounted);
         assert_eq!(
             line,
             "docker service update --mount-add 'type=volume,src=v,dst=/v,volume-driver=local,\
@@ -293,22 +252,12 @@ mod tests {
         let mut repeated = document.spec.clone();
         repeated["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["DB_PASSWORD=it's hunter2"]);
         repeated["TaskTemplate"]["ContainerSpec"]["Args"] = json!(["-x", "it's hunter2"]);
-        let line = equivalent_command(
-            &document,
-            "web",
-            &repeated,
-            &Change::Spec(Box::new(repeated.clone())),
-        );
+        let line = update_command(&document, "web", &repeated);
         assert!(line.contains("--args") && !line.contains("hunter2"), "{line}");
         let mut hostile = document.spec.clone();
         hostile["Labels"] = json!({"a": "1\n$(reboot)"});
         hostile["x\nreboot"] = 1.into();
-        let line = equivalent_command(
-            &document,
-            "web",
-            &hostile,
-            &Change::Spec(Box::new(hostile.clone())),
-        );
+        let line = update_command(&document, "web", &hostile);
         assert_eq!(
             line,
             "docker service update --label-add $'a=1\\n$(reboot)' web   # and, with no flag: x␊reboot"

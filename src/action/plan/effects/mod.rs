@@ -7,10 +7,9 @@ mod cause;
 mod eviction;
 mod failures;
 mod interrupted_updates;
-mod node;
+pub(super) mod node;
 pub(super) mod placement;
 mod prediction;
-pub(super) mod removal;
 pub(super) mod reruns;
 pub(super) mod scaling;
 mod spec_risks;
@@ -21,6 +20,7 @@ use serde_json::Value;
 
 use self::cause::Cause;
 pub(super) use self::{
+    interrupted_updates::interrupted_update_risks,
     prediction::Prediction,
     update::{SpecUpdate, replaces_tasks},
 };
@@ -49,13 +49,15 @@ pub(super) fn predict_change(
     change: &Change,
     store: &Store,
 ) -> Prediction {
-    let update = SpecUpdate { document, after, change: change.split_canary().0 };
-    let service = document.target.service().and_then(|id| store.service(id));
-    let mut prediction = match (change, service) {
-        (Change::Node(change), _) => return change.predict(document, store),
-        (Change::Remove, _) => return removal::predict(document, store),
-        (_, Some(service)) => predict(service, Cause::Update(update), store),
-        (_, None) => Prediction {
+    change.operation().predict(SpecUpdate { document, after, change }, store)
+}
+
+/// Predicts the effect of writing a service's spec.
+pub(super) fn predict_update(update: SpecUpdate<'_>, store: &Store) -> Prediction {
+    let service = update.document.target.service().and_then(|id| store.service(id));
+    let mut prediction = match service {
+        Some(service) => predict(service, Cause::Update(update), store),
+        None => Prediction {
             summary: "effect unknown: the service has not been loaded yet".into(),
             risks: match update.replicas() {
                 (Some(1..), Some(0)) => vec![Risk::AllReplicasStop],
@@ -64,6 +66,6 @@ pub(super) fn predict_change(
             ..Prediction::default()
         },
     };
-    prediction.risks.extend(spec_risks::collect(update, change.split_canary().1, service, store));
+    prediction.risks.extend(spec_risks::collect(update, service, store));
     prediction
 }

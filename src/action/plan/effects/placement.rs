@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::{SpecUpdate, reruns::count_outdated_in_unfinished_update, scaling::running};
 use crate::{
-    action::plan::{Risk, change::replicas, shortage::shortages},
+    action::plan::{Risk, document::replicas, shortage::shortages},
     cluster::{
         Mode, OldTasks, PlacementCapacity, Platform, Port, PublishMode, Resources, Service,
         ServiceId, StartFirstConflict, Store, placement_capacity, start_first_conflict,

@@ -13,6 +13,8 @@ pub(in crate::action::plan) struct Prediction {
     pub risks: Vec<Risk>,
     /// The risk to the Swarm's quorum. In a plan for several nodes, only the last one applies.
     pub quorum_risk: Option<Risk>,
+    /// For a demotion, the number of reachable managers that remain.
+    pub remaining_managers: Option<usize>,
     /// Requires a typed confirmation even if no risk is a [`Severity::Danger`].
     pub is_destructive: bool,
     /// Running tasks that are replaced or stopped.

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::placement::with_placement_of;
 use crate::{
-    action::plan::{Document, change::replicas},
+    action::plan::{Document, document::replicas},
     cluster::{Mode, Service, Store, Task, stopped_by_scaling, unmet_constraint},
     text::pluralize,
 };
@@ -65,6 +65,6 @@ pub(in crate::action::plan) fn scale_up_summary(from: u64, to: u64, room: u64) -
 }
 
 /// Counts the service's running tasks that are not being shut down.
-pub(super) fn running(service: &Service, store: &Store) -> u64 {
+pub(in crate::action::plan) fn running(service: &Service, store: &Store) -> u64 {
     store.tasks_of(&service.id).filter(|t| store.is_running(t) && t.is_wanted()).count() as u64
 }

@@ -1,15 +1,13 @@
 //! Risks that come from the new spec itself or from the state of the service's last update: images,
 //! rollback targets and canary rollouts.
 
-use std::time::Duration;
-
 use super::{
     SpecUpdate,
     failures::{error_of, last_failure},
 };
 use crate::{
     action::plan::{
-        Change, Risk,
+        Risk, RolloutRole,
         document::image_of,
         rollout::policy::{canary_risks, is_canary},
     },
@@ -19,15 +17,14 @@ use crate::{
 /// The length of `sha256:` plus the 12 digits that Docker shows of a digest.
 const SHORT_DIGEST_LEN: usize = 19;
 
-/// Collects the risks of `update`. `canary` is the time for which a canary rollout watches each task.
+/// Collects the risks of `update`.
 pub(super) fn collect(
     update: SpecUpdate<'_>,
-    canary: Option<Duration>,
     service: Option<&Service>,
     store: &Store,
 ) -> Vec<Risk> {
     let mut risks = Vec::new();
-    if let Some(watch) = canary {
+    if let Some(watch) = update.change.split_canary().1 {
         risks.extend(canary_risks(update.desired_tasks(store), watch));
     }
     risks.extend(service.and_then(|service| unfinished_update(update, service, store)));
@@ -50,7 +47,7 @@ pub(super) fn collect(
 }
 
 fn changes_policy(update: SpecUpdate<'_>) -> bool {
-    matches!(update.change, Change::Policy(_) | Change::PromoteCanary(_))
+    update.change.profile().rollout == RolloutRole::PolicyOnly
 }
 
 fn unfinished_update(update: SpecUpdate<'_>, service: &Service, store: &Store) -> Option<Risk> {
@@ -76,18 +73,15 @@ fn new_image(update: SpecUpdate<'_>) -> Option<&str> {
 
 /// Returns a warning if the user typed a new tag in front of the old digest.
 fn dropped_digest(update: SpecUpdate<'_>) -> Option<Risk> {
-    let typed = match update.change {
-        Change::Image(image) => image,
-        Change::Spec(spec) => image_of(spec)?,
-        _ => return None,
-    };
+    let operation = update.change.operation();
+    let typed = operation.typed_image()?;
     let (_, digest) = typed.split_once('@').filter(|_| image_of(update.after) != Some(typed))?;
     Some(Risk::OldDigestDropped { digest: digest.get(..SHORT_DIGEST_LEN).unwrap_or(digest).into() })
 }
 
 fn unpinned_image(update: SpecUpdate<'_>, service: Option<&Service>, store: &Store) -> Vec<Risk> {
     // A stack plan reports the images of all its services together.
-    let is_deploy = matches!(update.change, Change::Deploy(_));
+    let is_deploy = update.change.is_deploy();
     let Some(image) = new_image(update).filter(|image| !is_deploy && !image.contains('@')) else {
         return Vec::new();
     };

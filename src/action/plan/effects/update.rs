@@ -14,7 +14,7 @@ use super::{
     },
 };
 use crate::{
-    action::plan::{Change, Document, Risk, change::replicas},
+    action::plan::{Change, Document, Risk, document::replicas},
     cluster::{
         Service, Store, Task, endpoint_fingerprint, may_run, template_fingerprint, unmet_constraint,
     },
@@ -49,7 +49,7 @@ impl<'a> SpecUpdate<'a> {
     }
 
     pub(super) fn is_rollback(self) -> bool {
-        *self.change == Change::Rollback
+        self.change.is_engine_rollback()
     }
 
     /// Returns the replica counts before and after. A global service has none.

@@ -9,49 +9,48 @@ use serde_json::Value;
 
 use self::policy::{canary_policy, set_policy, update_policy};
 pub use self::stack::OriginalPolicy;
-use super::{Change, Document, Plan, effects::replaces_tasks};
+use super::{Change, Document, Plan, RolloutRole, effects::replaces_tasks};
 use crate::cluster::Store;
 
-impl Change {
-    /// Returns the underlying change and, for a canary rollout, how long each task is monitored.
-    pub(super) fn split_canary(&self) -> (&Self, Option<Duration>) {
-        match self {
-            Self::Canary(change, watch) => (change, Some(*watch)),
-            change => (change, None),
-        }
-    }
+/// The reason why a change can't be a canary rollout.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CanaryError {
+    #[error("there is nothing to do")]
+    EmptyPlan,
+    #[error("a rollback follows the service's rollback policy")]
+    EngineRollback,
+    #[error("a canary rollout requires an update that replaces tasks")]
+    NotARollout,
+    #[error("{0} is a job, so it has no update policy and reruns in full")]
+    Job(String),
+    #[error("no task of {0} is replaced, so there is nothing to roll out")]
+    NoTaskReplaced(String),
+    #[error("{0} already has a canary update policy")]
+    AlreadyCanary(String),
+}
 
-    /// Returns the reason why the change can't be a canary rollout for this service, if any.
-    fn canary_blocker(
-        &self,
-        document: &Document,
-        after: &Value,
-        watch: Duration,
-    ) -> Option<String> {
-        let name = &document.name;
-        let policy = update_policy(after);
-        let is_job =
-            ["ReplicatedJob", "GlobalJob"].iter().any(|mode| !after["Mode"][mode].is_null());
-        Some(match self {
-            Self::Rollback => "a rollback follows the service's rollback policy".into(),
-            Self::Image(_)
-            | Self::Force
-            | Self::Spec(_)
-            | Self::Restore(_)
-            | Self::Undo(..)
-            | Self::Deploy(_) => {
-                if is_job {
-                    format!("{name} is a job, so it has no update policy and reruns in full")
-                } else if !replaces_tasks(document, after) {
-                    format!("no task of {name} is replaced, so there is nothing to roll out")
-                } else if *policy == canary_policy(policy, watch) {
-                    format!("{name} already has a canary update policy")
-                } else {
-                    return None;
-                }
-            }
-            _ => "a canary rollout requires an update that replaces tasks".into(),
-        })
+/// Checks that `change`, which results in the spec `after`, can be a canary rollout.
+fn check_canary(
+    change: &Change,
+    document: &Document,
+    after: &Value,
+    monitor: Duration,
+) -> Result<(), CanaryError> {
+    match change.profile().rollout {
+        RolloutRole::NewSpec | RolloutRole::EarlierSpec => {}
+        RolloutRole::None | RolloutRole::PolicyOnly => return Err(CanaryError::NotARollout),
+    }
+    let (name, policy) = (document.name.clone(), update_policy(after));
+    if change.is_engine_rollback() {
+        Err(CanaryError::EngineRollback)
+    } else if ["ReplicatedJob", "GlobalJob"].iter().any(|mode| !after["Mode"][mode].is_null()) {
+        Err(CanaryError::Job(name))
+    } else if !replaces_tasks(document, after) {
+        Err(CanaryError::NoTaskReplaced(name))
+    } else if *policy == canary_policy(policy, monitor) {
+        Err(CanaryError::AlreadyCanary(name))
+    } else {
+        Ok(())
     }
 }
 
@@ -63,10 +62,8 @@ pub(super) fn with_canary_policy(
     document: &Document,
     after: &Value,
     watch: Duration,
-) -> Result<Value, String> {
-    if let Some(reason) = Change::Deploy(None).canary_blocker(document, after, watch) {
-        return Err(reason);
-    }
+) -> Result<Value, CanaryError> {
+    check_canary(&Change::Deploy(None), document, after, watch)?;
     let mut spec = after.clone();
     set_policy(&mut spec, &canary_policy(update_policy(after), watch));
     Ok(spec)
@@ -80,14 +77,14 @@ impl Plan {
 
     /// Returns true if the plan can switch between a normal and a canary rollout.
     pub fn can_toggle_canary(&self, watch: Duration) -> bool {
-        self.watch().is_some() || self.canary_blocker(watch).is_none()
+        self.watch().is_some() || self.check_canary(watch).is_ok()
     }
 
-    fn canary_blocker(&self, watch: Duration) -> Option<String> {
-        self.steps
-            .iter()
-            .zip(&self.documents)
-            .find_map(|(step, document)| step.change.canary_blocker(document, &step.after, watch))
+    fn check_canary(&self, watch: Duration) -> Result<(), CanaryError> {
+        let mut steps = self.steps.iter().zip(&self.documents);
+        steps.try_for_each(|(step, document)| {
+            check_canary(&step.change, document, &step.after, watch)
+        })
     }
 
     /// Returns the plan switched between a normal and a canary rollout. A canary rollout monitors
@@ -95,14 +92,13 @@ impl Plan {
     ///
     /// # Errors
     /// Returns the reason why the plan can't be a canary rollout.
-    pub fn toggle_canary(&self, watch: Duration, store: &Store) -> Result<Self, String> {
-        let Some(step) = self.steps.first() else { return Err("there is nothing to do".into()) };
-        let change = match step.change.split_canary() {
+    pub fn toggle_canary(&self, watch: Duration, store: &Store) -> Result<Self, CanaryError> {
+        let change = match self.steps.first().ok_or(CanaryError::EmptyPlan)?.change.split_canary() {
             (inner, Some(_)) => inner.clone(),
-            (inner, None) => match self.canary_blocker(watch) {
-                Some(reason) => return Err(reason),
-                None => Change::Canary(Box::new(inner.clone()), watch),
-            },
+            (inner, None) => {
+                self.check_canary(watch)?;
+                inner.clone().with_canary(Some(watch))
+            }
         };
         Ok(Self::new(self.cluster, &self.documents, &change, store))
     }

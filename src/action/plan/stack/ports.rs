@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{Blocker, StackAction, StackChange, StackObject, StackWarning};
 use crate::{
-    action::plan::Document,
+    action::plan::{Document, Refusal},
     cluster::{PublishMode, Service, Store},
 };
 
@@ -151,13 +151,13 @@ pub(super) fn conflict_blockers(changes: &[StackChange], store: &Store) -> Vec<B
 /// no task starts (measured on 26.1).
 ///
 /// # Errors
-/// Returns a message that lists the ports that other services publish.
+/// Returns the ports that other services publish.
 pub(in crate::action::plan) fn check_ports_available(
     document: &Document,
     together: &[Document],
     after: &Value,
     store: &Store,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     let requested = added_ports(&document.spec, after);
     if requested.is_empty() {
         return Ok(());
@@ -165,8 +165,7 @@ pub(in crate::action::plan) fn check_ports_available(
     let mut held = held(store);
     held.retain(|name, _| together.iter().all(|other| other.name != *name));
     let conflicts = conflicts(&document.name, &requested, &held).into_iter();
-    let conflicts: Vec<String> = conflicts
-        .map(|(port, holder)| format!("port {port} is already published by {holder}"))
-        .collect();
-    if conflicts.is_empty() { Ok(()) } else { Err(conflicts.join(", ")) }
+    let conflicts: Vec<_> =
+        conflicts.map(|(port, holder)| (port.to_string(), holder.to_string())).collect();
+    if conflicts.is_empty() { Ok(()) } else { Err(Refusal::PortsInUse(conflicts)) }
 }

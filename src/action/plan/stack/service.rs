@@ -131,9 +131,12 @@ pub(super) fn plan_service(
     {
         let single_task_warning = (supports_canary && change.desired_tasks == 1)
             .then(|| Risk::CanaryHasOneTask { monitor }.into());
-        change
-            .warnings
-            .extend(canary_spec.err().map(StackWarning::CanarySkipped).or(single_task_warning));
+        change.warnings.extend(
+            canary_spec
+                .err()
+                .map(|reason| StackWarning::CanarySkipped(reason.to_string()))
+                .or(single_task_warning),
+        );
     }
     if restarts > 0 {
         let task_fields = |spec: &Value| {

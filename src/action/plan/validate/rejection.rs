@@ -1,6 +1,7 @@
 //! The reasons for which the engine rejects a spec.
 
 use super::TemplateError;
+use crate::action::plan::ImageError;
 use crate::cluster::spec::Quantity;
 
 /// A reason for which the engine would reject a spec, or would store it unsafely.
@@ -17,7 +18,7 @@ pub enum Rejection {
     #[error("the size is {bytes} bytes, and must be less than {limit}")]
     TooLarge { bytes: usize, limit: usize },
     #[error("{0}")]
-    InvalidImage(String),
+    InvalidImage(ImageError),
     #[error("invalid constraint \"{0}\". Write KEY==VALUE or KEY!=VALUE")]
     InvalidConstraint(String),
     #[error(

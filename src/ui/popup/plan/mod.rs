@@ -110,7 +110,7 @@ impl PopupBehavior for PlanPopup {
                         let notice = self.notice.take();
                         return Reaction::close_and(move |host| host.open_plan(plan, notice));
                     }
-                    Err(reason) => self.notice = Some(reason),
+                    Err(reason) => self.notice = Some(reason.to_string()),
                 }
                 self.scroll = Scroll::default();
                 return Reaction::Stay;

@@ -1,0 +1,306 @@
+//! The operations that can be planned. Each module holds everything that is specific to its
+//! operation, and [`Change`] selects one.
+//!
+//! Code outside this module asks a change for its [`Profile`] and does not match on its variants.
+
+mod deploy;
+mod edit;
+mod force;
+mod node;
+mod policy;
+mod remove;
+mod rollback;
+mod scale;
+mod update_image;
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+pub use self::{
+    node::{LabelError, NodeChange, NodeChangeState, diff_labels, format_labels, parse_labels},
+    scale::{ScaleError, ScaleTo},
+};
+use super::{
+    Adjustment, Credentials, Document, Refusal, Step, Target,
+    command::update_command,
+    effects::{Prediction, SpecUpdate, predict_update},
+    rollout::policy::{canary_policy, set_policy, update_policy},
+};
+use crate::cluster::Store;
+
+/// A requested change to a service, node or other Swarm object.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Change {
+    /// Sets the replica count.
+    Scale(ScaleTo),
+    /// Sets the image.
+    Image(String),
+    /// Replaces all tasks without changing their configuration.
+    Force,
+    /// Asks the engine to roll back to the previous spec.
+    Rollback,
+    /// Replaces the spec with an edited copy.
+    Spec(Box<Value>),
+    /// Replaces the spec with an earlier version.
+    Restore(Box<Value>),
+    /// Reverts one write and preserves any changes made since. Holds the spec that was written and
+    /// the spec that it replaced.
+    Undo(Box<Value>, Box<Value>),
+    /// Applies the inner change as a canary rollout, monitoring each task for the given duration.
+    Canary(Box<Self>, Duration),
+    /// Sets the update policy. Null selects the engine's default.
+    Policy(Box<Value>),
+    /// Promotes a canary rollout by setting the update policy for the remaining tasks.
+    PromoteCanary(Box<Value>),
+    /// Changes a node.
+    Node(NodeChange),
+    /// Creates or updates an object as part of a stack deploy.
+    Deploy(Option<Credentials>),
+    /// Removes the object, either on its own or as part of a stack deploy.
+    Remove,
+}
+
+/// The facts about an operation that the executor, the progress display and the UI depend on.
+#[derive(Clone, Copy, Debug)]
+pub struct Profile {
+    pub names: Names,
+    pub targets: Targets,
+    pub request: Request,
+    pub rollout: RolloutRole,
+    /// The status to show once the operation has finished, such as `drained`. If `None`, the status
+    /// describes the service's tasks.
+    pub done_label: Option<&'static str>,
+}
+
+/// The names of an operation. Scripts match on the stored names, so those must not change.
+#[derive(Clone, Copy, Debug)]
+pub struct Names {
+    /// The phrase that precedes the object's name in a title, such as `update image of`.
+    pub verb: &'static str,
+    /// The value of the `action` field in the audit file.
+    pub audit: &'static str,
+    /// The name that is stored in the spec history.
+    pub history: &'static str,
+}
+
+impl Names {
+    fn all(name: &'static str) -> Self {
+        Self { verb: name, audit: name, history: name }
+    }
+}
+
+/// The objects that an operation applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Targets {
+    Services,
+    Nodes,
+    /// One node at a time, because the operation affects the managers' fault tolerance.
+    SingleNode,
+    /// Services, networks, secrets and configs.
+    Objects,
+}
+
+/// The API request that applies an operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Request {
+    /// Sends the new spec.
+    Update,
+    /// Asks the engine to restore the previous spec.
+    Rollback,
+    /// Sends the new spec as `docker stack deploy` does, with registry credentials.
+    Deploy,
+    Remove,
+}
+
+/// How an operation takes part in a service's rollouts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RolloutRole {
+    /// The operation does not start a rollout.
+    None,
+    /// The operation rolls out a new spec. It can run as a canary.
+    NewSpec,
+    /// The operation rolls out an earlier spec, which brings its own update policy.
+    EarlierSpec,
+    /// The operation changes the policy of the rollout in progress.
+    PolicyOnly,
+}
+
+/// The behavior of one kind of change.
+pub(super) trait Operation {
+    fn profile(&self) -> Profile;
+
+    /// Returns the spec that results from the operation. Unrelated fields are preserved.
+    fn apply(&self, document: &Document) -> Result<Value, Refusal>;
+
+    /// Returns the equivalent `docker` command. `name` identifies the object and is not quoted.
+    fn command(&self, document: &Document, name: &str, after: &Value) -> String;
+
+    /// Checks that the operation is possible and safe in the cluster's current state.
+    fn check(&self, _document: &Document, _store: &Store) -> Result<(), Refusal> {
+        Ok(())
+    }
+
+    /// Validates user input in the resulting spec, and adjusts the spec as the engine will.
+    fn validate(
+        &self,
+        _document: &Document,
+        _after: &mut Value,
+        _store: &Store,
+    ) -> Result<Vec<Adjustment>, Refusal> {
+        Ok(Vec::new())
+    }
+
+    /// Predicts the effect on tasks. The prediction also determines whether the user must type the
+    /// object's name to confirm. The default covers any update of a service's spec.
+    fn predict(&self, update: SpecUpdate<'_>, store: &Store) -> Prediction {
+        predict_update(update, store)
+    }
+
+    /// Returns a title for `step` if the verb and the object's name are not enough.
+    fn title(&self, _step: &Step) -> Option<String> {
+        None
+    }
+
+    /// Returns the image reference as the user typed it.
+    fn typed_image(&self) -> Option<&str> {
+        None
+    }
+}
+
+impl Change {
+    /// Returns the operation that implements this change. A canary only modifies its operation.
+    pub(super) fn operation(&self) -> Box<dyn Operation + '_> {
+        match self {
+            Self::Scale(to) => Box::new(*to),
+            Self::Image(image) => Box::new(update_image::UpdateImage(image)),
+            Self::Force => Box::new(force::Force),
+            Self::Rollback => Box::new(rollback::Rollback),
+            Self::Spec(edited) => Box::new(edit::Edit(edited)),
+            Self::Restore(earlier) => Box::new(rollback::Restore(earlier)),
+            Self::Undo(written, before) => Box::new(rollback::Undo { written, before }),
+            Self::Canary(change, _) => change.operation(),
+            Self::Policy(policy) => Box::new(policy::SetPolicy { policy, is_promotion: false }),
+            Self::PromoteCanary(policy) => {
+                Box::new(policy::SetPolicy { policy, is_promotion: true })
+            }
+            Self::Node(change) => Box::new(node::OnNode(change.operation())),
+            Self::Deploy(_) => Box::new(deploy::Deploy),
+            Self::Remove => Box::new(remove::Remove),
+        }
+    }
+
+    pub fn profile(&self) -> Profile {
+        self.operation().profile()
+    }
+
+    /// Returns the spec that results from this change. Unrelated fields are preserved.
+    ///
+    /// # Errors
+    /// Fails if the change does not apply to this object or would have no effect.
+    pub fn apply(&self, document: &Document) -> Result<Value, Refusal> {
+        let mut spec = self.operation().apply(document)?;
+        if let Some(monitor) = self.split_canary().1 {
+            let policy = canary_policy(update_policy(&spec), monitor);
+            set_policy(&mut spec, &policy);
+        }
+        Ok(spec)
+    }
+
+    /// Returns the equivalent `docker` command.
+    pub(super) fn command(&self, document: &Document, name: &str, after: &Value) -> String {
+        match self.is_canary() {
+            // The operation's own command would omit the update policy.
+            true => update_command(document, name, after),
+            false => self.operation().command(document, name, after),
+        }
+    }
+
+    /// Returns a short description of `step`, such as `scale web 3 → 5`.
+    pub(super) fn title(&self, step: &Step) -> String {
+        let (verb, name) = (self.verb(), &step.name);
+        self.operation().title(step).unwrap_or_else(|| match &step.target {
+            Target::New(kind, name) => format!("create {} {name}", kind.as_str()),
+            Target::Object(kind, _) => format!("{verb} {} {name}", kind.as_str()),
+            Target::Service(_) if self.is_canary() => format!("{verb} {name} (canary)"),
+            Target::Service(_) | Target::Node(_) => format!("{verb} {name}"),
+        })
+    }
+
+    /// Returns the phrase that precedes the object's name in a title, such as `update image of`.
+    pub fn verb(&self) -> &'static str {
+        self.profile().names.verb
+    }
+
+    /// Returns the value of the `action` field in the audit file.
+    pub fn audit_name(&self) -> &'static str {
+        self.profile().names.audit
+    }
+
+    /// Returns the name that is stored in the spec history.
+    pub fn history_name(&self) -> &'static str {
+        self.profile().names.history
+    }
+
+    /// Returns true if the change creates or updates an object in a stack deploy.
+    pub fn is_deploy(&self) -> bool {
+        self.profile().request == Request::Deploy
+    }
+
+    /// Returns true if the change is the engine's own rollback.
+    pub fn is_engine_rollback(&self) -> bool {
+        self.profile().request == Request::Rollback
+    }
+
+    pub fn is_removal(&self) -> bool {
+        self.profile().request == Request::Remove
+    }
+
+    pub fn is_canary(&self) -> bool {
+        self.split_canary().1.is_some()
+    }
+
+    /// Returns true if the change promotes a canary rollout.
+    pub fn is_promotion(&self) -> bool {
+        matches!(self, Self::PromoteCanary(_))
+    }
+
+    /// Returns the underlying change and, for a canary rollout, how long each task is monitored.
+    pub fn split_canary(&self) -> (&Self, Option<Duration>) {
+        let Self::Canary(change, monitor) = self else { return (self, None) };
+        (change, Some(*monitor))
+    }
+
+    /// Returns this change as a canary rollout if `monitor` is set.
+    #[must_use]
+    pub fn with_canary(self, monitor: Option<Duration>) -> Self {
+        match monitor {
+            Some(monitor) => Self::Canary(Box::new(self), monitor),
+            None => self,
+        }
+    }
+
+    /// Returns the change to a node, if this is one.
+    pub fn node(&self) -> Option<&NodeChange> {
+        let Self::Node(change) = self else { return None };
+        Some(change)
+    }
+
+    /// Returns the spec that the user edited, if this change writes one.
+    pub fn edited_spec(&self) -> Option<&Value> {
+        let Self::Spec(edited) = self.split_canary().0 else { return None };
+        Some(edited)
+    }
+
+    /// Returns the complete spec that this change writes, if it does not derive one.
+    pub fn replacement_spec(&self) -> Option<&Value> {
+        let (Self::Spec(spec) | Self::Restore(spec)) = self.split_canary().0 else { return None };
+        Some(spec)
+    }
+
+    /// Returns the registry credentials to send with a deploy, if any.
+    pub fn credentials(&self) -> Option<&str> {
+        let Self::Deploy(credentials) = self.split_canary().0 else { return None };
+        credentials.as_ref().map(|auth| auth.0.as_str())
+    }
+}

@@ -1,0 +1,104 @@
+//! Drains, pauses or activates a node.
+
+use serde_json::Value;
+
+use super::{NodeChangeState, NodeOperation};
+use crate::{
+    action::plan::{
+        Refusal, Risk,
+        document::set_field,
+        effects::{
+            Prediction,
+            node::{count_live_tasks, eviction_summary, predict_constraints, predict_evictions},
+        },
+        operation::{Names, Profile, Request, RolloutRole, Targets},
+    },
+    cluster::{Availability, Node, NodeState, Store, Task},
+};
+
+pub(super) struct SetAvailability<'a>(pub &'a Availability);
+
+impl NodeOperation for SetAvailability<'_> {
+    fn profile(&self) -> Profile {
+        let (name, done_label) = match self.0 {
+            Availability::Drain => ("drain", Some("drained")),
+            Availability::Pause => ("pause", None),
+            _ => ("activate", None),
+        };
+        Profile {
+            names: Names::all(name),
+            targets: Targets::Nodes,
+            request: Request::Update,
+            rollout: RolloutRole::None,
+            done_label,
+        }
+    }
+
+    fn apply(&self, spec: &mut Value) -> Result<(), Refusal> {
+        if spec["Availability"] == self.0.as_str() {
+            return Err(Refusal::NoEffect(format!("availability is already set to {}", self.0)));
+        }
+        Ok(set_field(spec, &["Availability"], self.0.as_str())?)
+    }
+
+    fn command(&self, name: &str, _: &Value) -> String {
+        format!("docker node update --availability {} {name}", self.0)
+    }
+
+    fn simulate(&self, node: &Node) -> Node {
+        Node { availability: self.0.clone(), ..node.clone() }
+    }
+
+    fn predict(&self, node: &Node, store: &Store) -> Prediction {
+        if self.evicts_all_tasks() {
+            return predict_drain(node, store);
+        }
+        let prediction = predict_constraints(node, &self.simulate(node), store);
+        let summary = match self.0 {
+            Availability::Pause => "no tasks are affected; new tasks go to other nodes".into(),
+            _ => format!(
+                "{}; the node accepts new tasks. Tasks that moved away return only when their \
+                 service is redeployed",
+                prediction.summary
+            ),
+        };
+        Prediction { summary, ..prediction }
+    }
+
+    fn progress(&self, node: &Node, _: &Store) -> NodeChangeState {
+        if node.availability == *self.0 {
+            return NodeChangeState::InEffect;
+        }
+        NodeChangeState::Overwritten(format!("availability {} → {}", self.0, node.availability))
+    }
+
+    fn evicts_all_tasks(&self) -> bool {
+        *self.0 == Availability::Drain
+    }
+}
+
+fn predict_drain(node: &Node, store: &Store) -> Prediction {
+    let mut risks = Vec::new();
+    let can_take_tasks = |other: &Node| {
+        other.id != node.id
+            && other.state == NodeState::Ready
+            && other.availability == Availability::Active
+    };
+    if count_live_tasks(node, store) > 0 && !store.nodes().any(can_take_tasks) {
+        risks.push(Risk::NoOtherNode);
+    }
+    // A node is usually drained in order to shut it down.
+    let after = store.quorum().with_node_down(&node.id);
+    if store.quorum().has_active_vote(&node.id) && after.fault_tolerance().is_none() {
+        risks.push(Risk::ManagerNeededForQuorum {
+            node: node.hostname.to_string(),
+            remaining: after.reachable(),
+            total: after.total(),
+            needed: after.needed(),
+        });
+    }
+    let mut prediction = predict_evictions(node, Task::is_wanted, store);
+    prediction.summary = eviction_summary(&prediction.leaving, "no tasks are running on this node");
+    prediction.risks.splice(0..0, risks);
+    prediction
+}

@@ -1,0 +1,98 @@
+//! Removes a service, network, secret or config.
+
+use serde_json::Value;
+
+use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
+use crate::{
+    action::plan::{
+        Document, Refusal, Risk, StackObject, Target,
+        effects::{Prediction, SpecUpdate, scaling::running},
+    },
+    cluster::{Service, Store, Subject},
+    text::{pluralize, shell_quote},
+};
+
+pub(super) struct Remove;
+
+impl Operation for Remove {
+    fn profile(&self) -> Profile {
+        Profile {
+            names: Names::all("remove"),
+            targets: Targets::Objects,
+            request: Request::Remove,
+            rollout: RolloutRole::None,
+            done_label: Some("removed"),
+        }
+    }
+
+    fn check(&self, document: &Document, store: &Store) -> Result<(), Refusal> {
+        if let Target::Object(StackObject::Network, id) = &document.target
+            && store.network(id).is_some_and(|network| network.ingress)
+        {
+            return Err(Refusal::IngressNetwork);
+        }
+        let subject = document.target.subject();
+        if matches!(subject, Subject::Service(_)) {
+            return Ok(());
+        }
+        let mut users = store.users_of(&subject).iter().filter_map(|id| store.service(id));
+        match users.next() {
+            Some(first) => {
+                Err(Refusal::InUse { service: first.name.to_string(), others: users.count() })
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn apply(&self, _: &Document) -> Result<Value, Refusal> {
+        Ok(Value::Null)
+    }
+
+    fn command(&self, document: &Document, name: &str, _: &Value) -> String {
+        format!("docker {} rm {}", document.target.kind(), shell_quote(name))
+    }
+
+    fn predict(&self, SpecUpdate { document, .. }: SpecUpdate<'_>, store: &Store) -> Prediction {
+        if let Some(service) = document.target.service().and_then(|id| store.service(id)) {
+            return predict_for_service(service, store);
+        }
+        let kind = document.target.kind();
+        let mut risks = Vec::new();
+        if store.relations().is_used_by_previous_spec(document.target.id()) {
+            risks.push(Risk::RollbackNeedsObject { kind });
+        }
+        // A secret can't be read back from the Swarm, and a config's source file may no longer exist.
+        if kind != StackObject::Network.as_str() {
+            risks.push(Risk::ContentLost { kind });
+        }
+        Prediction { summary: "no tasks are affected".into(), risks, ..Prediction::default() }
+    }
+}
+
+fn predict_for_service(service: &Service, store: &Store) -> Prediction {
+    let tasks = store.service_progress(service).running;
+    let mut risks = Vec::new();
+    if tasks > 0 && !service.mode.is_job() {
+        risks.push(Risk::ServiceRemoved);
+    }
+    risks.push(match &service.stack {
+        Some(stack) => Risk::DeployRecreatesService { stack: stack.to_string() },
+        None => Risk::UndoEndsWithSession,
+    });
+    let named = service.mounts.iter().filter(|mount| mount.is_named_volume());
+    let mut volumes: Vec<String> = named.map(|mount| mount.source.to_string()).collect();
+    volumes.dedup();
+    if !volumes.is_empty() {
+        risks.push(Risk::VolumesRemain { volumes });
+    }
+    Prediction {
+        summary: match tasks {
+            0 => "no tasks are running".into(),
+            n => pluralize(n, "running task stops", "running tasks stop"),
+        },
+        risks,
+        is_destructive: true,
+        stops: running(service, store),
+        ..Prediction::default()
+    }
+}

@@ -1,0 +1,122 @@
+//! The three ways to return a service to an earlier spec.
+
+use serde_json::Value;
+
+use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
+use crate::{
+    action::plan::{
+        Document, NoPreviousSpec, Refusal,
+        command::{quote_arg, update_command},
+        document::missing_references,
+        rebase::rebase,
+    },
+    cluster::{Store, UpdateState},
+};
+
+fn profile(request: Request) -> Profile {
+    Profile {
+        names: Names::all("roll back"),
+        targets: Targets::Services,
+        request,
+        rollout: RolloutRole::EarlierSpec,
+        done_label: None,
+    }
+}
+
+/// Checks that every network, secret and config in `spec` still exists. Otherwise, no task could
+/// start.
+fn check_references(spec: &Value, store: &Store) -> Result<(), Refusal> {
+    let missing = missing_references(spec, store);
+    if missing.is_empty() { Ok(()) } else { Err(Refusal::MissingReferences(missing)) }
+}
+
+/// Returns `spec` unless the service already has it.
+fn if_different(spec: Value, document: &Document, message: &str) -> Result<Value, Refusal> {
+    if spec == document.spec { Err(Refusal::NoEffect(message.into())) } else { Ok(spec) }
+}
+
+/// Asks the engine to restore the previous spec.
+pub(super) struct Rollback;
+
+impl Operation for Rollback {
+    fn profile(&self) -> Profile {
+        profile(Request::Rollback)
+    }
+
+    fn check(&self, document: &Document, store: &Store) -> Result<(), Refusal> {
+        if let Some(previous) = &document.previous {
+            return check_references(previous, store);
+        }
+        // The engine discards the previous spec when it automatically rolls back a failed update
+        // (measured).
+        let service = document.target.service().and_then(|id| store.service(id));
+        let state = service.and_then(|service| Some(&service.update.as_ref()?.state));
+        Err(Refusal::NoPreviousSpec(match state {
+            None => NoPreviousSpec::NeverUpdated,
+            Some(UpdateState::RollbackStarted) => NoPreviousSpec::RollingBack,
+            Some(UpdateState::RollbackCompleted | UpdateState::RollbackPaused) => {
+                NoPreviousSpec::RolledBack
+            }
+            Some(_) => NoPreviousSpec::NotStored,
+        }))
+    }
+
+    fn apply(&self, document: &Document) -> Result<Value, Refusal> {
+        let previous = document.previous.clone();
+        let previous = previous.ok_or(Refusal::NoPreviousSpec(NoPreviousSpec::NotStored))?;
+        if_different(previous, document, "nothing to roll back: the previous spec is identical")
+    }
+
+    fn command(&self, _: &Document, name: &str, _: &Value) -> String {
+        format!("docker service rollback {}", quote_arg(name))
+    }
+}
+
+/// Writes a spec from skep's history.
+pub(super) struct Restore<'a>(pub &'a Value);
+
+impl Operation for Restore<'_> {
+    fn profile(&self) -> Profile {
+        profile(Request::Update)
+    }
+
+    fn check(&self, _: &Document, store: &Store) -> Result<(), Refusal> {
+        check_references(self.0, store)
+    }
+
+    fn apply(&self, document: &Document) -> Result<Value, Refusal> {
+        if_different(self.0.clone(), document, "the service already has this spec")
+    }
+
+    fn command(&self, document: &Document, name: &str, after: &Value) -> String {
+        update_command(document, name, after)
+    }
+}
+
+/// Reverts one write and preserves any changes made since.
+pub(super) struct Undo<'a> {
+    pub written: &'a Value,
+    pub before: &'a Value,
+}
+
+impl Operation for Undo<'_> {
+    fn profile(&self) -> Profile {
+        profile(Request::Update)
+    }
+
+    fn check(&self, document: &Document, store: &Store) -> Result<(), Refusal> {
+        check_references(&rebase(self.written, self.before, &document.spec), store)
+    }
+
+    fn apply(&self, document: &Document) -> Result<Value, Refusal> {
+        if self.written == self.before {
+            return Err(Refusal::NoEffect("there is nothing to undo".into()));
+        }
+        let reverted = rebase(self.written, self.before, &document.spec);
+        if_different(reverted, document, "the change has already been undone")
+    }
+
+    fn command(&self, document: &Document, name: &str, after: &Value) -> String {
+        update_command(document, name, after)
+    }
+}

@@ -1,0 +1,48 @@
+//! Sets the image of a service.
+
+use serde_json::Value;
+
+use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
+use crate::action::plan::{
+    Document, Refusal,
+    command::{quote_arg, resolve_image_flag},
+    document::image_of,
+    image,
+};
+
+pub(super) struct UpdateImage<'a>(pub &'a str);
+
+impl Operation for UpdateImage<'_> {
+    fn profile(&self) -> Profile {
+        Profile {
+            names: Names { history: "update image", ..Names::all("update image of") },
+            targets: Targets::Services,
+            request: Request::Update,
+            rollout: RolloutRole::NewSpec,
+            done_label: None,
+        }
+    }
+
+    fn apply(&self, document: &Document) -> Result<Value, Refusal> {
+        let mut spec = document.spec.clone();
+        let container = spec.pointer_mut("/TaskTemplate/ContainerSpec");
+        let container = container.and_then(Value::as_object_mut).ok_or(Refusal::NoContainer)?;
+        let current = image_of(&document.spec).unwrap_or_default();
+        if current == self.0 {
+            let message = format!("already runs {current}; use force to redeploy it");
+            return Err(Refusal::NoEffect(message));
+        }
+        container.insert("Image".into(), image::normalize(current, self.0)?.into());
+        Ok(spec)
+    }
+
+    fn command(&self, _: &Document, name: &str, after: &Value) -> String {
+        let image = image_of(after).unwrap_or(self.0);
+        let resolve = resolve_image_flag(image);
+        format!("docker service update {resolve}--image {} {}", quote_arg(image), quote_arg(name))
+    }
+
+    fn typed_image(&self) -> Option<&str> {
+        Some(self.0)
+    }
+}

@@ -1,0 +1,102 @@
+//! The reasons why an object is left out of a plan.
+
+use std::fmt;
+
+use super::{Adjustment, DocumentError, ImageError, Rejection};
+
+/// The reason why a change can't be planned for an object.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// The object is already in the requested state. Writing an identical spec would overwrite the
+    /// previous spec, which a rollback needs.
+    #[error("{0}")]
+    NoEffect(String),
+    /// The engine would not store the only field that was edited.
+    #[error("{0}")]
+    EditIgnored(Adjustment),
+    #[error("scale can only be used with replicated or replicated-job mode")]
+    NotScalable,
+    #[error("{current}{delta} would be below zero")]
+    NegativeReplicas { current: u64, delta: i64 },
+    #[error("{0} replicas are too many")]
+    TooManyReplicas(u64),
+    #[error("the service does not run a container")]
+    NoContainer,
+    #[error("the service has no task template")]
+    NoTaskTemplate,
+    #[error("no previous spec to roll back to: {0}")]
+    NoPreviousSpec(NoPreviousSpec),
+    /// The earlier spec refers to networks, secrets or configs that no longer exist.
+    #[error("can't roll back: {}", .0.join(", "))]
+    MissingReferences(Vec<String>),
+    #[error("no such {kind}: {name}")]
+    NoSuchObject { kind: &'static str, name: String },
+    /// Holds each port with the name of the service that publishes it.
+    #[error("{}", describe_ports(.0))]
+    PortsInUse(Vec<(String, String)>),
+    #[error("published ports need the ingress network")]
+    IngressNetwork,
+    #[error("{}", describe_users(.service, *.others))]
+    InUse { service: String, others: usize },
+    #[error("can't demote the last manager. Promote another node first")]
+    LastManager,
+    #[error(
+        "the Swarm would lose quorum: {reachable} of {total} managers reachable, {needed} needed"
+    )]
+    QuorumLost { reachable: usize, total: usize, needed: usize },
+    #[error("can't remove a manager. Demote it first")]
+    NodeIsManager,
+    #[error(
+        "can't remove a node that is ready. Drain it, then run 'docker swarm leave' on it or stop \
+         its engine"
+    )]
+    NodeIsReady,
+    #[error(transparent)]
+    InvalidImage(#[from] ImageError),
+    #[error(transparent)]
+    InvalidSpec(#[from] Rejection),
+    #[error(transparent)]
+    Malformed(#[from] DocumentError),
+}
+
+fn describe_ports(ports: &[(String, String)]) -> String {
+    let describe = |(port, service): &_| format!("port {port} is already published by {service}");
+    ports.iter().map(describe).collect::<Vec<_>>().join(", ")
+}
+
+fn describe_users(service: &str, others: usize) -> String {
+    match others {
+        0 => format!("service {service} uses it"),
+        _ => format!("services {service} and {others} more use it"),
+    }
+}
+
+/// The reason why a service has no previous spec.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NoPreviousSpec {
+    #[error("the service has never been updated")]
+    NeverUpdated,
+    #[error("the last update is being rolled back")]
+    RollingBack,
+    #[error("the last update was already rolled back")]
+    RolledBack,
+    #[error("the engine has not stored one")]
+    NotStored,
+}
+
+/// An object that was left out of a plan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Skipped {
+    /// The object's display name.
+    pub name: String,
+    pub reason: Refusal,
+    /// True if an earlier version of the plan skipped the object, and it was not read again.
+    pub is_carried_over: bool,
+}
+
+impl fmt::Display for Skipped {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let suffix = if self.is_carried_over { " (when first planned)" } else { "" };
+        write!(f, "{}: {}{suffix}", self.name, self.reason)
+    }
+}
