@@ -70,6 +70,7 @@ fn shell_requires_a_running_task_on_a_reachable_linux_node() {
     let task = find_task(&store, "web.1").unwrap();
     let error = ShellPlan::new(&grant(false), task, Vec::new(), &store).unwrap_err();
     assert!(matches!(&error, ShellRefusal::Windows { node, .. } if node == "m1"), "{error}");
+    assert!(error.to_string().contains("docker exec -it"), "{error}");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     action::plan::{Change, Document, NodeChange, ReadBack, Step, Target, overrides_original},
-    cluster::{AuditResult, Role, Service, ServiceId, Store, TaskId, Timestamp},
+    cluster::{AuditResult, Service, ServiceId, Store, TaskId, Timestamp},
 };
 
 /// Tracks the progress of one action on one object.
@@ -49,11 +49,11 @@ enum Progress {
 impl ActionTracker {
     /// Starts tracking `step`. Call [`Self::mark_applied`] once the write has been accepted.
     pub fn new(step: &Step, now: Timestamp) -> Self {
-        let progress = match &step.change {
-            Change::Remove | Change::Node(NodeChange::Remove) => Progress::Removal,
-            Change::Node(change) => Progress::Node(NodeProgress::new(change, &step.evictions, now)),
-            change => Progress::Service {
-                rollout: Box::new(Rollout::new(change, now)),
+        let progress = match step.change.node() {
+            _ if step.change.is_removal() => Progress::Removal,
+            Some(change) => Progress::Node(NodeProgress::new(change, &step.evictions, now)),
+            None => Progress::Service {
+                rollout: Box::new(Rollout::new(&step.change, now)),
                 canary_undo: CanaryUndo::from_step(step),
             },
         };
@@ -83,10 +83,8 @@ impl ActionTracker {
 
     /// Inherits the canary undo data of an earlier action on the same object.
     pub fn continue_from(&mut self, earlier: &Self) {
-        if let (Change::PromoteCanary(_), Change::Canary(change, _)) =
-            (&self.step.change, &earlier.step.change)
-        {
-            self.title = format!("promote canary: {} {}", change.verb(), self.name);
+        if self.step.change.is_promotion() && earlier.step.change.is_canary() {
+            self.title = format!("promote canary: {} {}", earlier.step.change.verb(), self.name);
         }
         if let Progress::Service { canary_undo, .. } = &mut self.progress
             && let Some(inherited) = earlier.canary_undo().and_then(|undo| undo.after(&self.step))
@@ -195,7 +193,7 @@ impl ActionTracker {
     /// Completes a demotion when the node itself reports that it is a worker and no manager is left
     /// to confirm it.
     pub fn confirm_demotion(&mut self) {
-        if self.step.change != Change::Node(NodeChange::Role(Role::Worker)) {
+        if !self.step.change.node().is_some_and(NodeChange::demotes) {
             return;
         }
         match self.phase {

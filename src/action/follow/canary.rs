@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::{
-    action::plan::{Change, Step, has_canary_policy, is_canary, update_policy},
+    action::plan::{Change, RolloutRole, Step, has_canary_policy, is_canary, update_policy},
     cluster::{Service, Store, Task, TaskId, Timestamp, UpdateState},
 };
 
@@ -52,36 +52,26 @@ pub(super) struct CanaryUndo {
 impl CanaryUndo {
     /// Returns the undo data for `step`, if it starts a canary rollout of a single service.
     pub fn from_step(step: &Step) -> Option<Self> {
-        let Change::Canary(change, _) = &step.change else { return None };
+        // A deploy is undone as a whole, not service by service.
+        if !step.change.is_canary() || step.change.is_deploy() {
+            return None;
+        }
         // If the change also edits the update policy, the edited policy is the one to restore.
-        let policy_source = match &**change {
-            Change::Spec(spec) | Change::Restore(spec) => spec,
-            // A deploy is undone as a whole, not service by service.
-            Change::Deploy(_) => return None,
-            _ => &step.before,
-        };
+        let policy_source = step.change.replacement_spec().unwrap_or(&step.before);
         let (written, before) = (step.after.clone(), step.before.clone());
         Some(Self { written, before, policy: update_policy(policy_source).clone() })
     }
 
     /// Returns the undo data that still applies after a later `step` on the same service.
     pub fn after(&self, step: &Step) -> Option<Self> {
-        match &step.change {
-            // A restored spec brings its own update policy.
-            Change::Restore(_) | Change::Undo(..) | Change::Rollback => None,
-            Change::Canary(change, _)
-                if matches!(**change, Change::Restore(_) | Change::Undo(..)) =>
-            {
-                None
-            }
-            Change::Canary(..) | Change::Image(_) | Change::Force | Change::Spec(_) => {
-                has_canary_policy(&step.before).then(|| Self {
-                    written: step.after.clone(),
-                    before: step.before.clone(),
-                    policy: self.policy.clone(),
-                })
-            }
-            _ => Some(self.clone()),
+        match step.change.profile().rollout {
+            RolloutRole::EarlierSpec => None,
+            RolloutRole::NewSpec => has_canary_policy(&step.before).then(|| Self {
+                written: step.after.clone(),
+                before: step.before.clone(),
+                policy: self.policy.clone(),
+            }),
+            RolloutRole::None | RolloutRole::PolicyOnly => Some(self.clone()),
         }
     }
 

@@ -2,10 +2,10 @@
 
 use super::{Phase, phase::later_write_message};
 use crate::{
-    action::plan::NodeChange,
+    action::plan::{NodeChange, NodeChangeState},
     cluster::{
-        Availability, EvictionImpact, Node, NodeId, Role, ServiceId, Store, Task, TaskState,
-        Timestamp, running_elsewhere, violates_constraints,
+        EvictionImpact, Node, NodeId, ServiceId, Store, Task, TaskState, Timestamp,
+        running_elsewhere, violates_constraints,
     },
 };
 
@@ -34,15 +34,12 @@ impl NodeProgress {
     pub fn update(&mut self, node: Option<&Node>, store: &Store) -> Phase {
         self.to_move = 0;
         let Some(node) = node else { return Phase::Failed("the node was removed".into()) };
-        if let Some(difference) = overwritten_setting(node, &self.change) {
-            return Phase::Superseded(later_write_message(&difference));
-        }
-        let is_in_effect = match self.change {
-            // A promotion is complete once the other managers can reach the node. A demotion is
-            // complete once the node has no manager status.
-            NodeChange::Role(Role::Manager) => store.quorum().has_active_vote(&node.id),
-            NodeChange::Role(_) => node.manager.is_none(),
-            _ => true,
+        let is_in_effect = match self.change.progress(node, store) {
+            NodeChangeState::Pending => false,
+            NodeChangeState::InEffect => true,
+            NodeChangeState::Overwritten(difference) => {
+                return Phase::Superseded(later_write_message(&difference));
+            }
         };
         if self.update_evacuation(node, store) && is_in_effect {
             Phase::Done
@@ -54,7 +51,7 @@ impl NodeProgress {
     /// Updates the task counts. Returns true if all tasks that must leave the node have stopped and
     /// their replacements are running elsewhere.
     fn update_evacuation(&mut self, node: &Node, store: &Store) -> bool {
-        let is_drain = self.change == NodeChange::Availability(Availability::Drain);
+        let is_drain = self.change.evicts_all_tasks();
         let is_affected =
             |t: &Task| self.leaving.iter().any(|leaving| leaving.service == t.service);
         let must_leave =
@@ -114,26 +111,6 @@ impl NodeProgress {
             .filter(is_failed_replacement)
             .max_by_key(|t| (t.created, &t.id));
         store.tasks_of(service).find(|t| is_unschedulable(t)).or(newest)
-    }
-}
-
-/// Describes the setting that differs from the request because a later write changed it.
-fn overwritten_setting(node: &Node, change: &NodeChange) -> Option<String> {
-    match change {
-        NodeChange::Availability(requested) if node.availability != *requested => {
-            Some(format!("availability {requested} → {}", node.availability))
-        }
-        NodeChange::Role(requested) if node.role != *requested => {
-            Some(format!("role {requested} → {}", node.role))
-        }
-        NodeChange::Labels(requested) => {
-            let current_label = |key: &str| node.labels.iter().find(|(label, _)| **label == *key);
-            let same = requested.iter().all(|(key, requested)| {
-                current_label(key).map(|(_, v)| &**v) == requested.as_deref()
-            });
-            (!same).then(|| "labels differ".into())
-        }
-        _ => None,
     }
 }
 

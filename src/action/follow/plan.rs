@@ -15,7 +15,7 @@ use super::{
 use crate::{
     action::{
         execute::Outcome,
-        plan::{Change, Document, StackObject, Step, Target, WrittenObjects},
+        plan::{Document, StackObject, Step, Target, WrittenObjects},
     },
     cluster::{AuditResult, Service, Store, TaskState, Timestamp, confirmed_crash_loop},
 };
@@ -201,7 +201,7 @@ impl PlanTracker {
     }
 
     fn await_service(&mut self, step: &Step, version: u64) {
-        if is_service(step) && step.change != Change::Remove {
+        if is_service(step) && !step.change.is_removal() {
             self.awaited.push(Step { version, ..step.clone() });
         }
     }

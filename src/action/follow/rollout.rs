@@ -88,7 +88,7 @@ enum LaterWrite {
 
 impl Rollout {
     pub(super) fn new(change: &Change, started_at: Timestamp) -> Self {
-        let is_rollback = *change == Change::Rollback;
+        let is_rollback = change.is_engine_rollback();
         Self {
             tasks: TaskCounts::default(),
             canary: None,

@@ -15,6 +15,18 @@ pub enum Target {
 }
 
 impl Target {
+    /// Returns the target for `subject`, if a plan can change that kind of object directly.
+    pub fn from_subject(subject: &Subject) -> Option<Self> {
+        Some(match subject {
+            Subject::Service(id) => Self::Service(id.clone()),
+            Subject::Node(id) => Self::Node(id.clone()),
+            Subject::Network(id) => Self::Object(StackObject::Network, id.to_string()),
+            Subject::Secret(id) => Self::Object(StackObject::Secret, id.to_string()),
+            Subject::Config(id) => Self::Object(StackObject::Config, id.to_string()),
+            _ => return None,
+        })
+    }
+
     /// Returns the object's ID, or its name if it does not exist yet.
     pub fn id(&self) -> &str {
         match self {

@@ -5,6 +5,7 @@ use crate::{
     ui::{
         app::{cluster::Cluster, workspace::Workspace},
         input::actions::{ActionKind, KeyContext},
+        operate::Operator,
         popup::{CompletionSources, Host, Popup},
     },
 };
@@ -15,6 +16,14 @@ const MAX_RECENT_COMMANDS: usize = 8;
 impl Host for Workspace<'_> {
     fn compare(&mut self, configs: &[ConfigId]) {
         self.compare_configs(configs);
+    }
+
+    fn operator(&mut self) -> Operator<'_> {
+        Self::operator(self)
+    }
+
+    fn clear_marks(&mut self) {
+        self.screens.clear_marks();
     }
 
     fn cluster_mut(&mut self) -> &mut Cluster {

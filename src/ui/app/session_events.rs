@@ -59,19 +59,21 @@ impl Workspace<'_> {
                     containers.map(|containers| (containers.items, containers.gaps.count));
                 self.cluster.model.set_containers(&node, containers);
             }
-            Event::Documents(token, result) => self.documents(token, result),
-            Event::Versions(token, read) => self.handle_spec_history(token, read),
-            Event::PastDeploys(token, read) => self.handle_past_deploys(token, read),
-            Event::StackRecorded(token, recorded) => self.stack_recorded(token, recorded),
+            Event::Documents(token, result) => self.operator().handle_documents(token, result),
+            Event::Versions(token, read) => self.operator().handle_spec_history(token, read),
+            Event::PastDeploys(token, read) => self.operator().handle_past_deploys(token, read),
+            Event::StackRecorded(token, recorded) => {
+                self.operator().stack_recorded(token, recorded)
+            }
             Event::Directory(token, names) => {
                 if let Some(Popup::StackFiles(prompt)) = self.popups.last_mut() {
                     prompt.complete(token, &names);
                 }
             }
-            Event::DeployedFiles(files) => self.handle_deployed_files(files),
+            Event::DeployedFiles(files) => self.operator().handle_deployed_files(files),
             Event::ReadBack(token, found) => self.cluster.handle_read_back(token, &found),
             Event::Raw(token, result) => self.handle_raw_document(token, result),
-            Event::Shell(token, started) => self.shell_started(token, *started),
+            Event::Shell(token, started) => self.operator().handle_shell_start(token, *started),
             Event::OrphanedShells(messages) | Event::InterruptedWrites(messages) => {
                 for message in messages {
                     self.cluster.show_warning(message);
@@ -81,7 +83,7 @@ impl Workspace<'_> {
                 self.cluster.report_audit_failure(&target, &reason)
             }
             Event::SaveFailed(message) => self.cluster.toasts.append(message, self.cluster.now()),
-            Event::Outcome(target, outcome) => self.outcome(&target, *outcome),
+            Event::Outcome(target, outcome) => self.operator().handle_outcome(&target, *outcome),
             Event::Lines(token, task, frames) => {
                 if let Some(log) = self.screens.logs.log.as_mut().filter(|l| l.token == token)
                     && let Some(text) = log.push_frames(&task, frames)

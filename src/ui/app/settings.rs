@@ -6,7 +6,6 @@ use crossterm::event::KeyEvent;
 use ratatui::style::Style;
 
 use crate::{
-    action::plan::Change,
     cluster::Subject,
     config::Theme,
     grant::{ClusterNo, ShellGrant, WriteGrant},
@@ -128,15 +127,4 @@ pub(in crate::ui) struct OtherClusterAlert {
     pub critical: bool,
     /// The number of additional clusters with problems.
     pub more: usize,
-}
-
-/// The operation to continue with once the requested documents arrive.
-#[derive(Clone, Debug)]
-pub(in crate::ui) enum PendingOperation {
-    /// Plans the given change.
-    Plan(Change),
-    /// Opens the spec editor.
-    Edit,
-    /// Lists the specs that the service can be rolled back to.
-    Rollback,
 }

@@ -6,6 +6,7 @@ use crate::{
     ui::{
         app::{cluster::Cluster, settings::Request},
         input::actions::KeyContext,
+        operate::Operator,
         popup::{Contexts, Help, Page, PageKind, Popup},
         screen::{
             Screen,
@@ -63,22 +64,22 @@ impl Layers {
             Popup::Page(page) => page.node(),
             _ => None,
         });
-        let mut looks: Vec<NodeId> = page.into_iter().collect();
+        let mut visible: Vec<NodeId> = page.into_iter().collect();
         let shows_versions = self.has_page(|kind| matches!(kind, PageKind::Versions));
         if shows_versions || self.screens.view == View::Nodes {
-            looks.push((&*cluster.model.live().info().manager_id).into());
+            visible.push((&*cluster.model.live().info().manager_id).into());
         }
         if !cluster.settings.has_node_access {
-            return looks;
+            return visible;
         }
         if shows_versions {
             let mut nodes: Vec<&Node> = cluster.model.store().nodes().collect();
             nodes.sort_by(|a, b| (&a.hostname, &a.id).cmp(&(&b.hostname, &b.id)));
-            looks.extend(nodes.into_iter().take(MAX_COMPARED_NODES).map(|node| node.id.clone()));
+            visible.extend(nodes.into_iter().take(MAX_COMPARED_NODES).map(|node| node.id.clone()));
         } else if self.screens.view == View::Nodes {
-            looks.extend(self.screens.nodes.table.visible_rows().iter().cloned());
+            visible.extend(self.screens.nodes.table.visible_rows().iter().cloned());
         }
-        looks
+        visible
     }
 
     /// Returns the node whose containers are on screen, unless the display is paused.
@@ -106,6 +107,11 @@ impl Workspace<'_> {
     pub(in crate::ui) fn view_state(&self) -> ScreenState<'_> {
         let (screens, multi_cluster) = (&*self.screens, &*self.multi_cluster);
         ScreenState { cluster: self.cluster, screens, multi_cluster, parent_popup: None }
+    }
+
+    /// Returns the component that runs operations on the cluster.
+    pub(in crate::ui) fn operator(&mut self) -> Operator<'_> {
+        Operator { cluster: self.cluster, popups: self.popups }
     }
 
     /// Returns the screen that has keyboard focus.

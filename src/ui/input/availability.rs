@@ -1,24 +1,13 @@
 //! Decides which actions apply to the current selection. The footer and help show only those.
 
 use crate::{
-    action::plan::{StackObject, Target},
+    action::plan::Target,
     cluster::{Subject, TaskId},
     ui::{
         input::actions::{Action, ActionKind, KeyContext, Requirement},
         screen::{kinds::View, screen_state::ScreenState, tasks::TaskScope},
     },
 };
-
-/// Returns the removal target for `subject`. Stacks and nodes are planned separately.
-pub(in crate::ui) fn removal_target(subject: &Subject) -> Option<Target> {
-    Some(match subject {
-        Subject::Service(id) => id.clone().into(),
-        Subject::Network(id) => Target::Object(StackObject::Network, id.to_string()),
-        Subject::Secret(id) => Target::Object(StackObject::Secret, id.to_string()),
-        Subject::Config(id) => Target::Object(StackObject::Config, id.to_string()),
-        _ => return None,
-    })
-}
 
 impl ScreenState<'_> {
     /// Returns true if `action` is currently available. Write actions never are in read-only mode.
@@ -45,8 +34,7 @@ impl ScreenState<'_> {
             Requirement::Node => matches!(subject(), Some(Subject::Node(_))),
             Requirement::Removable => subject().is_some_and(|subject| match &subject {
                 Subject::Stack(name) => !name.is_empty(),
-                Subject::Node(_) => true,
-                _ => removal_target(&subject).is_some(),
+                _ => Target::from_subject(&subject).is_some(),
             }),
             Requirement::NodeOrTask => {
                 matches!(subject(), Some(Subject::Node(_) | Subject::Task(..)))

@@ -1,15 +1,14 @@
 //! Parses and runs palette commands.
 
 use crate::{
-    action::plan::{Change, NodeChange, ScaleTo},
-    cluster::{Availability, ConfigId, NodeId, Role, ServiceId, Store, Subject},
+    action::plan::{Change, ScaleTo},
+    cluster::{ConfigId, NodeId, ServiceId, Store, Subject},
     ui::{
         app::{settings::Request, workspace::Workspace},
         input::{
-            actions::{self, ActionKind},
+            actions::{self, ActionKind, Requirement},
             synonyms,
         },
-        popup::{Operate, PromptKind},
         screen::{
             kinds::{MultiClusterView, View},
             logs::LogSource,
@@ -57,7 +56,7 @@ impl Workspace<'_> {
             return Ok(());
         }
         if verb == "stack"
-            && let Some(result) = name.and_then(|rest| self.stack_command(rest))
+            && let Some(result) = name.and_then(|rest| self.operator().stack_command(rest))
         {
             return result;
         }
@@ -130,15 +129,12 @@ impl Workspace<'_> {
             "tasks" => ActionKind::Enter,
             "logs" => ActionKind::OpenLogs,
             "describe" => ActionKind::Describe,
-            "scale" => ActionKind::Scale,
-            "update" => ActionKind::Update,
-            "rollback" => ActionKind::Rollback,
-            "force" => ActionKind::Force,
-            "remove" => ActionKind::Remove,
-            "edit" => ActionKind::Edit,
             "yaml" => ActionKind::Yaml,
-            "shell" => ActionKind::Shell,
-            other => return Err(format!("Unknown command: {other}")),
+            _ => operation_named(
+                verb,
+                &[Requirement::Service, Requirement::Task, Requirement::Removable],
+            )
+            .ok_or_else(|| format!("Unknown command: {verb}"))?,
         };
         let id = lookup(name)?;
         self.popups.pop();
@@ -156,43 +152,34 @@ impl Workspace<'_> {
         if self.cluster.is_read_only() {
             return Some(Err("read-only: changes are disabled".into()));
         }
-        let targets = match name {
-            None => self.targets(),
+        let selection = match name {
+            None => self.view_state().action_targets(),
             Some(name) => match self.cluster.model.store().service_by_name(name) {
-                Some(service) => vec![service.id.clone()],
+                Some(service) => vec![Subject::Service(service.id.clone())],
                 None => return Some(Err(format!("No such service: {name}"))),
             },
         };
         self.popups.pop();
-        self.plan_change(targets, Change::Scale(to));
+        self.operator().plan(&selection, Change::Scale(to));
         Some(Ok(()))
     }
 
     /// Runs a command that takes a node name. Returns `None` if `verb` is not a node command.
     fn node_command(&mut self, verb: &str, name: &str) -> Option<Result<(), String>> {
-        let change = match verb {
-            "drain" => Some(NodeChange::Availability(Availability::Drain)),
-            "activate" => Some(NodeChange::Availability(Availability::Active)),
-            "pause-node" => Some(NodeChange::Availability(Availability::Pause)),
-            "promote" => Some(NodeChange::Role(Role::Manager)),
-            "demote" => Some(NodeChange::Role(Role::Worker)),
-            "labels" | "blast" | "node" | "containers" => None,
-            _ => return None,
-        };
+        let operation = operation_named(verb, &[Requirement::Node]);
+        if operation.is_none() && !matches!(verb, "blast" | "node" | "containers") {
+            return None;
+        }
         let id = match find_node(self.cluster.model.store(), name) {
             Ok(id) => id,
             Err(error) => return Some(Err(error)),
         };
-        if (change.is_some() || verb == "labels") && self.cluster.is_read_only() {
+        if operation.is_some() && self.cluster.is_read_only() {
             return Some(Err("read-only: changes are disabled".into()));
         }
         self.popups.pop();
-        match (change, verb) {
-            (Some(change), _) => {
-                let label = self.cluster.model.store().node_label(&id);
-                self.read_and_plan(vec![id.into()], &label, Change::Node(change));
-            }
-            (None, "labels") => self.prompt_for_labels(&id),
+        match (operation, verb) {
+            (Some(act), _) => self.act_on(act, &[Subject::Node(id)]),
             (None, "blast") => self.open_blast_radius(id),
             (None, "containers") => self.open_containers_of(id, None),
             (None, _) => self.describe_subject(Subject::Node(id)),
@@ -214,16 +201,17 @@ impl Workspace<'_> {
             }
             ActionKind::Describe => self.describe_subject(Subject::Service(id)),
             ActionKind::Yaml => self.open_yaml_for(&Subject::Service(id)),
-            ActionKind::Scale => self.prompt_for_services(PromptKind::Scale, vec![id]),
-            ActionKind::Update => self.prompt_for_services(PromptKind::Image, vec![id]),
-            ActionKind::Rollback => self.roll_back_service(id),
-            ActionKind::Force => self.plan_change(vec![id], Change::Force),
-            ActionKind::Remove => self.plan_change(vec![id], Change::Remove),
-            ActionKind::Edit => self.edit(id),
-            ActionKind::Shell => self.confirm_shell_for(Some(Subject::Service(id))),
+            ActionKind::Shell => self.operator().confirm_shell_for(Some(Subject::Service(id))),
+            _ if actions::action(act).writes => self.act_on(act, &[Subject::Service(id)]),
             _ => {}
         }
     }
+}
+
+/// Looks up an operation by its action ID, among those that require one of `requirements`.
+fn operation_named(id: &str, requirements: &[Requirement]) -> Option<ActionKind> {
+    let action = actions::ACTIONS.iter().find(|action| action.id == id)?;
+    (action.writes && requirements.contains(&action.requires)).then_some(action.kind)
 }
 
 /// Looks up a config by name.

@@ -14,7 +14,7 @@ use crate::{
             workspace::Workspace,
         },
         input::actions::{self, ActionKind, KeyContext, Requirement},
-        popup::{LinePrompt, Palette, Popup, PromptKind, Reaction, is_ctrl_c},
+        popup::{LinePrompt, Palette, Popup, Reaction, is_ctrl_c},
         screen::{
             FollowUp, Handled, Screen,
             kinds::{MultiClusterView, View},
@@ -127,7 +127,7 @@ impl Workspace<'_> {
             None => self.screens.focused_mut(),
         };
         match screen.handle_action(act, self.cluster) {
-            Handled::No => self.act_in_workspace(act),
+            Handled::No => self.act_on(act, &self.view_state().action_targets()),
             Handled::Yes => {}
             Handled::FollowUp(FollowUp::OpenProblemLogs) => self.open_problem_logs(),
             Handled::FollowUp(FollowUp::Scale(id)) => self.act_on_service(ActionKind::Scale, id),
@@ -141,8 +141,10 @@ impl Workspace<'_> {
         }
     }
 
-    /// Performs an action that the focused screen did not handle.
-    fn act_in_workspace(&mut self, act: ActionKind) {
+    /// Performs an action that the focused screen did not handle. Operations apply to `selection`.
+    pub(super) fn act_on(&mut self, act: ActionKind, selection: &[Subject]) {
+        let availability = |to| Change::Node(NodeChange::Availability(to));
+        let role = |to| Change::Node(NodeChange::Role(to));
         match act {
             ActionKind::GoTo(view) => {
                 match view {
@@ -194,19 +196,29 @@ impl Workspace<'_> {
             }
             ActionKind::Palette => self.popups.push(Popup::Palette(Palette::default())),
             ActionKind::Help => self.open_help(self.view_state().context()),
-            ActionKind::Scale => self.prompt_for_selection(PromptKind::Scale),
-            ActionKind::Update => self.update_selected(),
-            ActionKind::Edit => self.edit_selected(),
-            ActionKind::Rollback => self.roll_back(),
-            ActionKind::Force => self.plan_for_selection(Change::Force),
-            ActionKind::Shell => self.confirm_shell_in_selection(),
-            ActionKind::Drain => self.plan_node(NodeChange::Availability(Availability::Drain)),
-            ActionKind::Activate => self.plan_node(NodeChange::Availability(Availability::Active)),
-            ActionKind::PauseNode => self.plan_node(NodeChange::Availability(Availability::Pause)),
-            ActionKind::Promote => self.plan_node(NodeChange::Role(Role::Manager)),
-            ActionKind::Demote => self.plan_node(NodeChange::Role(Role::Worker)),
-            ActionKind::Labels => self.prompt_for_selected_labels(),
-            ActionKind::Remove => self.remove_selected(),
+            ActionKind::Scale => self.operator().prompt_for_scale(selection),
+            ActionKind::Update if selection.is_empty() && self.screens.focus() == View::Stacks => {
+                self.operator().prompt_for_files(None);
+            }
+            ActionKind::Update => self.operator().update(selection),
+            ActionKind::Edit => self.operator().edit(selection),
+            ActionKind::Rollback => self.operator().roll_back(selection),
+            ActionKind::Force => self.operator().plan(selection, Change::Force),
+            ActionKind::Drain => self.operator().plan(selection, availability(Availability::Drain)),
+            ActionKind::Activate => {
+                self.operator().plan(selection, availability(Availability::Active))
+            }
+            ActionKind::PauseNode => {
+                self.operator().plan(selection, availability(Availability::Pause))
+            }
+            ActionKind::Promote => self.operator().plan(selection, role(Role::Manager)),
+            ActionKind::Demote => self.operator().plan(selection, role(Role::Worker)),
+            ActionKind::Labels => self.operator().prompt_for_labels(selection),
+            ActionKind::Remove => self.operator().remove(selection),
+            ActionKind::Shell => {
+                let under_cursor = self.view_state().subject();
+                self.operator().confirm_shell_for(under_cursor);
+            }
             ActionKind::OpenLogs => self.open_logs(),
             ActionKind::OpenMoreLogs => self.open_stack_logs_for_selection(),
             ActionKind::Containers => match self.selected_node_and_container() {
@@ -238,10 +250,10 @@ impl Workspace<'_> {
             }
             ActionKind::History => self.screens.tasks.toggle_history(),
             ActionKind::FailedLog => self.open_failed_task_log(),
-            ActionKind::FailedRollback => self.roll_back_failed_action(),
-            ActionKind::RestorePolicy => self.restore_policy(),
-            ActionKind::Dismiss => self.dismiss(),
-            ActionKind::Actions => self.open_actions(),
+            ActionKind::FailedRollback => self.operator().roll_back_failed_action(),
+            ActionKind::RestorePolicy => self.operator().restore_policy(),
+            ActionKind::Dismiss => self.operator().dismiss(),
+            ActionKind::Actions => self.operator().open_actions(),
             ActionKind::BlastRadius => self.open_selected_blast_radius(),
             ActionKind::Report => self.cluster.report(),
             ActionKind::Reconnect => self.cluster.send_command(Command::Retry),
@@ -268,7 +280,7 @@ impl Workspace<'_> {
             | ActionKind::Wrap
             | ActionKind::CycleTimestamps => self.act_in_log(act),
             ActionKind::Redraw => self.cluster.effects.push(Effect::Redraw),
-            ActionKind::Quit => self.quit(),
+            ActionKind::Quit => self.operator().quit(),
             // Popups handle these themselves.
             ActionKind::Reveal
             | ActionKind::ShowPlan
@@ -285,6 +297,17 @@ impl Workspace<'_> {
         let handled = self.screens.logs.handle_action(act, self.cluster);
         if let Handled::FollowUp(FollowUp::PromptHighlight(text)) = handled {
             self.popups.push(Popup::Line(LinePrompt::highlight(&text)));
+        }
+    }
+
+    /// Opens the log of the service whose action is failing, at the failed task's last line.
+    fn open_failed_task_log(&mut self) {
+        let Some((service, task)) = self.cluster.most_relevant_task() else {
+            return self.cluster.show_toast("no action has a failing task");
+        };
+        self.act_on_service(ActionKind::OpenLogs, service);
+        if let Some(log) = &mut self.screens.logs.log {
+            log.seek_end(task.into());
         }
     }
 
@@ -352,7 +375,7 @@ impl Workspace<'_> {
             Subject::Other => return,
         };
         if view != View::Tasks {
-            self.act_in_workspace(ActionKind::GoTo(view));
+            self.act_on(ActionKind::GoTo(view), &[]);
         }
         self.set_filter("");
         self.screens.get_mut(view).select(subject, self.cluster);

@@ -6,9 +6,9 @@
 //!    each iteration it runs effects and sends commands to [`Sessions`](crate::session::Sessions).
 //! 2. [`app`](crate::ui::app): [`App::update`](crate::ui::App::update) borrows the active cluster.
 //! 3. [`input::dispatch`](crate::ui::input::dispatch) routes the key to the top popup or an action.
-//! 4. This module selects the targets, opens the prompt, requests the documents, builds the plan
+//! 4. [`Operator`] resolves the targets, opens the prompt, requests the documents, builds the plan
 //!    and sends the command that applies it.
-//! 5. [`popup::prompt_for_selection`](crate::ui::popup::ask) prompts for a value.
+//! 5. [`popup::value_prompt`](crate::ui::popup::value_prompt) prompts for a value.
 //! 6. `session::actor::commands` receives the command in the cluster's session.
 //! 7. `session::operations` reads the documents, and later applies the approved plan.
 //! 8. [`app::session_events`](crate::ui::app::session_events) handles the responses.
@@ -29,186 +29,231 @@ pub(in crate::ui) mod shell;
 pub(in crate::ui) mod stack_card;
 pub(in crate::ui) mod stacks;
 
-use std::path::PathBuf;
-
 use crate::{
     action::{
         follow::{ActionTracker, Phase},
         plan::{
-            ApprovedPlan, ApprovedShell, ApprovedStack, Change, Document, NodeChange, Plan,
-            Skipped, Target, format_labels,
+            ApprovedPlan, Change, Document, NodeChange, Plan, Refusal, ShellPlan, Skipped, Target,
+            Targets, format_labels,
         },
     },
-    cluster::{DataKind, NodeId, Role, ServiceId, Subject, TaskId},
+    cluster::{DataKind, ServiceId, Store, Subject},
     grant::WriteGrant,
-    session::{Command, StackRequest, Token},
+    session::{Command, Token},
     ui::{
-        app::{
-            cluster::Cluster,
-            settings::{PendingOperation, StackPlanOptions},
-            workspace::Workspace,
-        },
+        app::cluster::Cluster,
         input::line_editor::LineEditor,
         popup::{
-            Editor, Operate, PlanPopup, Popup, PromptKind, ValuePrompt, Waiting,
-            value_prompt::current_value,
+            Editor, PlanPopup, Popup, PromptKind, ValuePrompt, Waiting, value_prompt::current_value,
         },
     },
 };
 
-impl Workspace<'_> {
-    /// Returns the services that an action applies to.
-    pub(in crate::ui) fn targets(&self) -> Vec<ServiceId> {
-        self.view_state().target_services()
+/// Leads the user through an operation: prompt, plan, confirmation and outcome.
+///
+/// It has no access to the screens. Callers pass the objects to act on, so an operation behaves the
+/// same whether it starts from a key, a page or the palette.
+pub(in crate::ui) struct Operator<'a> {
+    pub cluster: &'a mut Cluster,
+    pub popups: &'a mut Vec<Popup>,
+}
+
+/// The operation to continue with once the session responds.
+#[derive(Clone, Debug)]
+pub(in crate::ui) enum PendingOperation {
+    /// Plans the given change.
+    Plan(Change),
+    /// Opens the spec editor.
+    Edit,
+    /// Lists the specs that the service or stack can be rolled back to.
+    Rollback,
+    /// Hands the terminal to a shell.
+    Shell(Box<ShellPlan>),
+}
+
+/// Returns the services in `selection`, resolving tasks and stacks to their services.
+pub(in crate::ui) fn services_in(selection: &[Subject], store: &Store) -> Vec<ServiceId> {
+    let services = |subject: &Subject| match subject {
+        Subject::Service(id) | Subject::Task(_, id) => vec![id.clone()],
+        Subject::Stack(_) => store.users_of(subject).to_vec(),
+        _ => Vec::new(),
+    };
+    selection.iter().flat_map(services).collect()
+}
+
+impl Operator<'_> {
+    fn services(&self, selection: &[Subject]) -> Vec<ServiceId> {
+        services_in(selection, self.cluster.model.store())
     }
 
-    /// Returns the nodes that an action applies to.
-    fn node_targets(&self) -> Vec<Target> {
-        let node = |subject| match subject {
-            Subject::Node(id) => Some(Target::from(id)),
-            _ => None,
-        };
-        self.view_state().action_targets().into_iter().filter_map(node).collect()
-    }
-
-    pub(in crate::ui) fn prompt_for_selection(&mut self, kind: PromptKind) {
-        let targets = self.targets();
-        self.prompt_for_services(kind, targets);
-    }
-
-    pub(in crate::ui) fn prompt_for_services(&mut self, kind: PromptKind, targets: Vec<ServiceId>) {
-        if targets.is_empty() {
-            return self.cluster.show_toast("no service is selected");
-        }
-        let store = self.cluster.model.live();
-        let services: Vec<_> = targets.iter().filter_map(|id| store.service(id)).collect();
-        let verb = match kind {
-            PromptKind::Scale => {
-                let unscalable: Vec<_> =
-                    services.iter().filter(|s| !s.mode.can_scale() && !s.is_unreadable).collect();
-                if !unscalable.is_empty() && unscalable.len() == services.len() {
-                    let first = unscalable[0];
-                    let message = format!(
-                        "{} is {}: scale can only be used with replicated or replicated-job mode",
-                        first.name,
-                        first.mode.as_str()
-                    );
-                    return self.cluster.show_toast(message);
-                }
-                "Scale"
+    /// Returns the objects in `selection` that are of the given kind. If there are none, or too
+    /// many, explains that in a toast and returns `None`.
+    fn targets(&mut self, selection: &[Subject], kind: Targets) -> Option<Vec<Target>> {
+        let objects = selection.iter().filter_map(Target::from_subject);
+        let (targets, if_empty): (Vec<Target>, _) = match kind {
+            Targets::Services => {
+                let services = self.services(selection).into_iter().map(Target::from);
+                (services.collect(), "no service is selected")
             }
-            PromptKind::Image | PromptKind::Labels => "Update image of",
+            Targets::Nodes | Targets::SingleNode => {
+                (objects.filter(|target| target.node().is_some()).collect(), "no node is selected")
+            }
+            Targets::Objects => (
+                objects.filter(|target| target.node().is_none()).collect(),
+                "this can't be removed from here",
+            ),
         };
-        let initial_value = current_value(kind, services.into_iter());
-        let title = format!("{verb} {}", self.cluster.services_label(&targets));
-        let targets = targets.into_iter().map(Target::from).collect();
-        let input = LineEditor::prefilled(&initial_value);
+        self.cluster.show_toast(match targets.len() {
+            0 => if_empty,
+            2.. if kind == Targets::SingleNode => {
+                "Select a single node. Each one affects the managers' fault tolerance."
+            }
+            _ => return Some(targets),
+        });
+        None
+    }
+
+    /// Plans `change` for the objects in `selection` that it applies to.
+    pub fn plan(&mut self, selection: &[Subject], change: Change) {
+        if let Some(targets) = self.targets(selection, change.profile().targets) {
+            self.read_and_plan(targets, change);
+        }
+    }
+
+    /// Fetches the current specs of `targets`, then shows the plan for `change`.
+    pub fn read_and_plan(&mut self, targets: Vec<Target>, change: Change) {
+        let description = format!("{} {}", change.verb(), self.cluster.targets_label(&targets));
+        let token = self.wait("Reading", description, PendingOperation::Plan(change));
+        self.cluster.send_command(Command::Documents(token, targets));
+    }
+
+    /// Prompts for the replica count of the selected services.
+    pub fn prompt_for_scale(&mut self, selection: &[Subject]) {
+        let (ids, store) = (self.services(selection), self.cluster.model.live());
+        let services: Vec<_> = ids.iter().filter_map(|id| store.service(id)).collect();
+        if let Some(first) = services.first()
+            && services.iter().all(|service| !service.mode.can_scale() && !service.is_unreadable)
+        {
+            let message =
+                format!("{} is {}: {}", first.name, first.mode.as_str(), Refusal::NotScalable);
+            return self.cluster.show_toast(message);
+        }
+        self.prompt_for_services(PromptKind::Scale, "Scale", selection);
+    }
+
+    /// Prompts for the image of the selected services.
+    fn prompt_for_image(&mut self, selection: &[Subject]) {
+        self.prompt_for_services(PromptKind::Image, "Update image of", selection);
+    }
+
+    fn prompt_for_services(&mut self, kind: PromptKind, verb: &str, selection: &[Subject]) {
+        let Some(targets) = self.targets(selection, Targets::Services) else { return };
+        let store = self.cluster.model.live();
+        let services = targets.iter().filter_map(|target| store.service(target.service()?));
+        let input = LineEditor::prefilled(&current_value(kind, services));
+        self.open_prompt(kind, verb, targets, input);
+    }
+
+    /// Prompts for the labels of the selected node.
+    pub fn prompt_for_labels(&mut self, selection: &[Subject]) {
+        let Some(targets) = self.targets(selection, Targets::Nodes) else { return };
+        let [Target::Node(id)] = targets.as_slice() else {
+            return self
+                .cluster
+                .show_toast("Select a single node to edit labels. Esc clears the marks.");
+        };
+        let Some(node) = self.cluster.model.live().node(id) else { return };
+        let labels = format_labels(node.labels.iter().map(|(k, v)| (&**k, &**v)));
+        // Typing should edit the existing labels instead of replacing them.
+        self.open_prompt(PromptKind::Labels, "Labels of", targets, LineEditor::with_text(&labels));
+    }
+
+    fn open_prompt(
+        &mut self,
+        kind: PromptKind,
+        verb: &str,
+        targets: Vec<Target>,
+        input: LineEditor,
+    ) {
         self.popups.push(Popup::ValuePrompt(ValuePrompt {
             kind,
+            title: format!("{verb} {}", self.cluster.targets_label(&targets)),
             targets,
-            title,
-            initial_value,
+            initial_value: input.text().to_owned(),
             input,
             error: None,
             pending_request: None,
         }));
     }
 
-    pub(in crate::ui) fn plan_for_selection(&mut self, change: Change) {
-        let targets = self.targets();
-        self.plan_change(targets, change);
-    }
-
-    /// Reads the documents and then shows the plan.
-    pub(in crate::ui) fn plan_change(&mut self, targets: Vec<ServiceId>, change: Change) {
-        if targets.is_empty() {
-            return self.cluster.show_toast("no service is selected");
+    /// Opens the editor on the spec of the selected service.
+    pub fn edit(&mut self, selection: &[Subject]) {
+        let Some(targets) = self.targets(selection, Targets::Services) else { return };
+        if targets.len() > 1 {
+            return self.cluster.show_toast(match selection {
+                [Subject::Stack(_), ..] => {
+                    "Select a single service to edit. Enter lists the stack's services."
+                }
+                _ => "Select a single service to edit. Esc clears the marks.",
+            });
         }
-        let names = self.cluster.services_label(&targets);
-        self.read_and_plan(targets.into_iter().map(Target::from).collect(), &names, change);
-    }
-
-    /// Plans a change of the marked nodes, or of the one under the cursor.
-    pub(in crate::ui) fn plan_node(&mut self, change: NodeChange) {
-        let targets = self.node_targets();
-        if targets.is_empty() {
-            return self.cluster.show_toast("no node is selected");
-        }
-        let may_reduce_quorum =
-            matches!(change, NodeChange::Role(Role::Worker) | NodeChange::Remove);
-        if may_reduce_quorum && targets.len() > 1 {
-            return self.cluster.show_toast(
-                "Select a single node. Each one affects the managers' fault tolerance.",
-            );
-        }
-        let names = self.cluster.targets_label(&targets);
-        self.read_and_plan(targets, &names, Change::Node(change));
-    }
-
-    /// Prompts for the labels of the selected node.
-    pub(in crate::ui) fn prompt_for_selected_labels(&mut self) {
-        match self.node_targets().as_slice() {
-            [Target::Node(id)] => self.prompt_for_labels(id),
-            [] => self.cluster.show_toast("no node is selected"),
-            _ => self
-                .cluster
-                .show_toast("Select a single node to edit labels. Esc clears the marks."),
-        }
-    }
-
-    pub(in crate::ui) fn prompt_for_labels(&mut self, id: &NodeId) {
-        let Some(node) = self.cluster.model.live().node(id) else { return };
-        let labels = format_labels(node.labels.iter().map(|(k, v)| (&**k, &**v)));
-        let title = format!("Labels of {}", self.cluster.model.live().node_label(&node.id));
-        self.popups.push(Popup::ValuePrompt(ValuePrompt {
-            kind: PromptKind::Labels,
-            targets: vec![id.clone().into()],
-            title,
-            // Typing should edit the existing labels instead of replacing them.
-            input: LineEditor::with_text(&labels),
-            initial_value: labels,
-            error: None,
-            pending_request: None,
-        }));
-    }
-
-    /// Opens the editor on the spec of the service under the cursor.
-    pub(in crate::ui) fn edit_selected(&mut self) {
-        match self.targets().as_slice() {
-            [id] => self.edit(id.clone()),
-            [] => self.cluster.show_toast("no service is selected"),
-            _ if matches!(self.view_state().subject(), Some(Subject::Stack(_))) => {
-                self.cluster.show_toast(
-                    "Select a single service to edit. Enter lists the stack's services.",
-                );
-            }
-            _ => self.cluster.show_toast("Select a single service to edit. Esc clears the marks."),
-        }
-    }
-}
-
-impl Operate for Workspace<'_> {
-    fn read_and_plan(&mut self, targets: Vec<Target>, names: &str, change: Change) {
-        let token = self.cluster.new_token();
-        let description = format!("{} {names}", change.verb());
-        match self.popups.last_mut() {
-            Some(Popup::ValuePrompt(prompt)) => prompt.pending_request = Some(token),
-            _ => self.popups.push(Popup::Waiting(Waiting { token, description, verb: "Reading" })),
-        }
-        self.cluster.operations.pending = Some((token, PendingOperation::Plan(change)));
+        let description = format!("the spec of {}", self.cluster.targets_label(&targets));
+        let token = self.wait("Reading", description, PendingOperation::Edit);
         self.cluster.send_command(Command::Documents(token, targets));
     }
 
-    /// Opens the editor on a service's spec.
-    fn edit(&mut self, target: ServiceId) {
+    /// Shows that a request is pending, and returns the token to send with that request.
+    fn wait(&mut self, verb: &'static str, description: String, next: PendingOperation) -> Token {
         let token = self.cluster.new_token();
-        let description = format!("the spec of {}", self.cluster.service_name(&target));
-        self.popups.push(Popup::Waiting(Waiting { token, description, verb: "Reading" }));
-        self.cluster.operations.pending = Some((token, PendingOperation::Edit));
-        self.cluster.send_command(Command::Documents(token, vec![target.into()]));
+        match (self.popups.last_mut(), &next) {
+            (Some(Popup::ValuePrompt(prompt)), PendingOperation::Plan(_)) => {
+                prompt.pending_request = Some(token);
+            }
+            _ => self.popups.push(Popup::Waiting(Waiting { token, description, verb })),
+        }
+        self.cluster.operations.pending = Some((token, next));
+        token
     }
 
-    fn open_plan(&mut self, mut plan: Plan, notice: Option<String>) {
+    /// Ends the wait for `token`. Returns `None` if the user has canceled the request.
+    fn finish_waiting(&mut self, token: Token) -> Option<PendingOperation> {
+        let (_, next) =
+            self.cluster.operations.pending.take_if(|(pending, _)| *pending == token)?;
+        self.close_waiting_popup(token);
+        Some(next)
+    }
+
+    fn close_waiting_popup(&mut self, token: Token) {
+        self.popups.pop_if(|top| matches!(top, Popup::Waiting(waiting) if waiting.token == token));
+    }
+
+    /// Handles the response to a request for documents.
+    pub fn handle_documents(&mut self, token: Token, result: Result<Vec<Document>, String>) {
+        let Some(next) = self.finish_waiting(token) else { return };
+        // A prompt stays open below the plan so that Esc returns to it.
+        if let Some(Popup::ValuePrompt(prompt)) = self.popups.last_mut() {
+            prompt.pending_request = None;
+            prompt.error = result.as_ref().err().cloned();
+        } else if let Err(error) = &result {
+            self.cluster.show_sticky_toast(error.clone());
+        }
+        let Ok(mut documents) = result else { return };
+        match next {
+            PendingOperation::Plan(change) => {
+                let plan = self.cluster.plan(&documents, &change);
+                self.open_plan(plan, None);
+            }
+            PendingOperation::Edit => {
+                let editor = documents.pop().map(|document| Box::new(Editor::new(document)));
+                self.popups.extend(editor.map(Popup::Editor));
+            }
+            // These wait for other responses.
+            PendingOperation::Rollback | PendingOperation::Shell(_) => {}
+        }
+    }
+
+    /// Shows a plan for confirmation, or explains why it is empty.
+    pub fn open_plan(&mut self, mut plan: Plan, notice: Option<String>) {
         if self.cluster.settings.grant.as_ref().is_some_and(WriteGrant::requires_typed_confirmation)
         {
             plan.require_typed_confirmation();
@@ -225,88 +270,21 @@ impl Operate for Workspace<'_> {
         self.popups.push(Popup::Plan(PlanPopup::new(plan, notice)));
     }
 
-    /// Sends an approved plan and tracks each of its steps.
-    fn apply_plan(&mut self, approved: ApprovedPlan) {
+    /// Sends an approved plan and tracks each of its steps. Returns false if a deploy in progress
+    /// prevents that.
+    pub fn apply_plan(&mut self, approved: ApprovedPlan) -> bool {
         let targets = approved.plan().steps.iter().map(|step| &step.target);
         if let Some(reason) = self.cluster.deploy_conflict(targets) {
-            return self.cluster.show_warning(reason);
+            self.cluster.show_warning(reason);
+            return false;
         }
         let started_at = self.cluster.manager_now();
         for step in &approved.plan().steps {
             self.cluster.follow(ActionTracker::new(step, started_at));
         }
         self.popups.clear();
-        self.screens.clear_marks();
         self.cluster.send_command(Command::Apply(approved));
-    }
-
-    fn prompt_for_files(&mut self, stack: Option<&str>) {
-        self.prompt_for_files(stack);
-    }
-
-    fn plan_stack(&mut self, options: StackPlanOptions) {
-        self.record_stack(options);
-    }
-
-    fn list_dir(&mut self, folder: PathBuf) {
-        let token = self.cluster.new_token();
-        if let Some(Popup::StackFiles(prompt)) = self.popups.last_mut() {
-            prompt.start_completion(token);
-        }
-        self.cluster.send_command(Command::ListDirectory(token, folder));
-    }
-
-    fn stop_recording(&mut self) {
-        self.cancel_recording();
-    }
-
-    fn apply_stack_plan(&mut self, approved: ApprovedStack, request: StackRequest) {
-        self.send_stack(approved, request);
-    }
-
-    fn confirm_shell(&mut self, task: &TaskId) {
-        self.confirm_shell_in(task);
-    }
-
-    fn start_shell(&mut self, approved: ApprovedShell) {
-        self.start_approved_shell(approved);
-    }
-}
-
-impl Workspace<'_> {
-    /// Handles the response to a request for documents.
-    pub(in crate::ui) fn documents(&mut self, token: Token, result: Result<Vec<Document>, String>) {
-        let Some((_, pending)) = self.cluster.operations.pending.take_if(|(t, _)| *t == token)
-        else {
-            return;
-        };
-        // Close the waiting popup. A prompt stays open below the plan so that Esc returns to it.
-        if matches!(self.popups.last(), Some(Popup::Waiting(Waiting { token: t, .. })) if *t == token)
-        {
-            self.popups.pop();
-        }
-        if let Some(Popup::ValuePrompt(prompt)) = self.popups.last_mut() {
-            prompt.pending_request = None;
-            prompt.error = result.as_ref().err().cloned();
-        }
-        match (result, pending) {
-            (Err(error), _) => {
-                if !matches!(self.popups.last(), Some(Popup::ValuePrompt(_))) {
-                    self.cluster.show_sticky_toast(error);
-                }
-            }
-            // A rollback needs more than documents and has its own response handlers.
-            (Ok(_), PendingOperation::Rollback) => {}
-            (Ok(handle_documents), PendingOperation::Plan(change)) => {
-                let plan = self.cluster.plan(&handle_documents, &change);
-                self.open_plan(plan, None);
-            }
-            (Ok(mut handle_documents), PendingOperation::Edit) => {
-                if let Some(document) = handle_documents.pop() {
-                    self.popups.push(Popup::Editor(Box::new(Editor::new(document))));
-                }
-            }
-        }
+        true
     }
 }
 
@@ -359,7 +337,7 @@ impl Cluster {
     pub(in crate::ui) fn plan(&self, documents: &[Document], change: &Change) -> Plan {
         let store = self.model.live();
         let mut plan = Plan::new(self.no, documents, change, store);
-        if *change == Change::Node(NodeChange::Role(Role::Worker)) {
+        if change.node().is_some_and(NodeChange::demotes) {
             self.warn_if_demoting_connected_manager(&mut plan);
         }
         plan

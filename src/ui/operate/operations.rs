@@ -3,13 +3,13 @@
 use crate::{
     action::{
         follow::{ActionTracker, PlanTracker},
-        plan::{OriginalPolicy, ShellPlan, overrides_original},
+        plan::{OriginalPolicy, overrides_original},
     },
     cluster::{Store, Timestamp},
     session::{StackRequest, Token},
     ui::{
-        app::settings::{PendingOperation, StackPlanOptions},
-        operate::report::PendingReport,
+        app::settings::StackPlanOptions,
+        operate::{PendingOperation, report::PendingReport},
     },
 };
 
@@ -53,13 +53,11 @@ pub(in crate::ui) struct Operations {
     pub stacks: Vec<StackOperation>,
     /// The stack plan that is waiting for its recording.
     pub stack_plan: Option<(Token, StackPlanOptions)>,
-    /// The pending request for documents, and its purpose.
+    /// The request that the user is waiting for, and its purpose.
     pub pending: Option<(Token, PendingOperation)>,
     /// The pending request that determines whether a write was applied.
     pub reading_back: Option<Token>,
     pub read_back_at: Option<Timestamp>,
-    /// The shell that is being started.
-    pub shell: Option<(Token, ShellPlan)>,
     /// The incident report that is waiting for logs.
     pub report: Option<PendingReport>,
 }

@@ -1,16 +1,17 @@
 //! Handles the outcomes of writes, and reads objects back when an outcome is unknown.
 
+use super::Operator;
 use crate::{
     action::{
         follow::Phase,
-        plan::{Change, ReadBack, Step, Target},
+        plan::{ReadBack, Step, Target},
     },
     cluster::Timestamp,
     session::{Command, Outcome, Token},
     text::truncate_message,
     ui::{
-        app::{cluster::Cluster, workspace::Workspace},
-        popup::{Editor, Operate, Popup},
+        app::cluster::Cluster,
+        popup::{Editor, Popup},
     },
     watcher::ConnectionState,
 };
@@ -97,9 +98,9 @@ impl Cluster {
     }
 }
 
-impl Workspace<'_> {
+impl Operator<'_> {
     /// Handles the outcome of one step of a plan.
-    pub(in crate::ui) fn outcome(&mut self, target: &Target, outcome: Outcome) {
+    pub(in crate::ui) fn handle_outcome(&mut self, target: &Target, outcome: Outcome) {
         let Some(index) = self.cluster.sending_index(target) else {
             return self.stack_outcome(target, outcome);
         };
@@ -139,8 +140,8 @@ impl Workspace<'_> {
                 } else {
                     // Reopen the editor below the plan so that the user does not have to retype
                     // the edit.
-                    if let Change::Spec(edited) = change {
-                        let editor = Editor::resume(*document, *edited);
+                    if let Some(edited) = change.edited_spec().filter(|_| !change.is_canary()) {
+                        let editor = Editor::resume(*document, edited.clone());
                         self.popups.push(Popup::Editor(Box::new(editor)));
                     }
                     self.open_plan(plan, Some(notice));

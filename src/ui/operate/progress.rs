@@ -9,24 +9,23 @@ use ratatui::{
 };
 use serde_json::Value;
 
+use super::Operator;
 use crate::{
     action::{
         follow::{ActionTracker, CanaryStatus, NextStep, Phase, PlanTracker, Rollout},
-        plan::{Change, NodeChange},
+        plan::Change,
     },
-    cluster::{
-        Availability, Role, Service, ServiceId, TaskHealthCheck, TaskId, TaskState, same_spec,
-    },
+    cluster::{Service, ServiceId, TaskHealthCheck, TaskId, TaskState, same_spec},
     config::Slot,
     session::StackRequest,
     text::{format_duration, format_duration_exact, pluralize},
     ui::{
-        app::{Effect, cluster::Cluster, settings::StackPlanOptions, workspace::Workspace},
+        app::{Effect, cluster::Cluster, settings::StackPlanOptions},
         chrome::{clear, draw_border},
         input::actions::ActionKind,
         operate::stack_card,
-        popup::{Operate, Page, PageKind, Popup, Quit},
-        screen::{kinds::View, logs::LogSource, screen_state::ScreenState},
+        popup::{Page, PageKind, Popup, Quit},
+        screen::screen_state::ScreenState,
         widget::{bar::bar, text},
     },
 };
@@ -314,13 +313,9 @@ pub(super) fn canary_comparison(cluster: &Cluster, canary: &CanaryStatus) -> Str
 /// Returns the status of a finished action. A node counts as drained regardless of what happened to
 /// the services that had tasks on it.
 fn done_label(follow: &ActionTracker) -> &'static str {
-    match &follow.step().change {
-        Change::Node(NodeChange::Availability(Availability::Drain)) => "drained",
-        Change::Node(NodeChange::Role(Role::Worker)) => "demoted",
-        Change::Remove | Change::Node(NodeChange::Remove) => "removed",
-        _ if follow.rollout().is_some_and(|rollout| rollout.tasks.ran_to_completion) => "completed",
-        _ => "converged",
-    }
+    let is_completed = follow.rollout().is_some_and(|rollout| rollout.tasks.ran_to_completion);
+    let default = if is_completed { "completed" } else { "converged" };
+    follow.step().change.profile().done_label.unwrap_or(default)
 }
 
 /// Returns the progress line: one cell per slot, or a single bar if there are many slots.
@@ -409,14 +404,14 @@ impl Cluster {
             let is_finished = operation.follow.is_finished();
             return Some(if is_finished { "restore policies" } else { "promote canary" });
         }
-        self.policy_to_restore().map(|(_, change)| match change {
-            Change::PromoteCanary(_) => "promote canary",
-            _ => "restore policy",
+        self.policy_to_restore().map(|(_, change)| match change.is_promotion() {
+            true => "promote canary",
+            false => "restore policy",
         })
     }
 }
 
-impl Workspace<'_> {
+impl Operator<'_> {
     /// Opens a page with the full details of all actions.
     pub(in crate::ui) fn open_actions(&mut self) {
         if self.cluster.operations.is_empty() {
@@ -425,27 +420,12 @@ impl Workspace<'_> {
         self.popups.push(Popup::Page(Page::new("Actions".into(), PageKind::Live(full_lines))));
     }
 
-    pub(in crate::ui) fn open_failed_task_log(&mut self) {
-        match self.cluster.most_relevant_task() {
-            Some((service, task)) => {
-                // Open the whole service's log, positioned at the task's last line.
-                let name = self.cluster.service_name(&service);
-                self.follow_log(LogSource::Services(vec![service]), name);
-                if let Some(log) = &mut self.screens.logs.log {
-                    log.seek_end(task.into());
-                }
-                self.go_to(View::Logs);
-            }
-            None => self.cluster.show_toast("no action has a failing task"),
-        }
-    }
-
     pub(in crate::ui) fn roll_back_failed_action(&mut self) {
         if self.cluster.operations.stack_to_roll_back().is_some() {
             return self.roll_back_deploy();
         }
         match self.cluster.rollback_change() {
-            Some((service, change)) => self.plan_change(vec![service], change),
+            Some((service, change)) => self.read_and_plan(vec![service.into()], change),
             None => match self.cluster.operations.last_removed_service(self.cluster.model.live()) {
                 Some(removal) => {
                     let request = StackRequest::RecreateService(Box::new(removal.step().clone()));
@@ -466,7 +446,7 @@ impl Workspace<'_> {
             return self.plan_stack(StackPlanOptions::new(request));
         }
         match self.cluster.policy_to_restore() {
-            Some((service, change)) => self.plan_change(vec![service], change),
+            Some((service, change)) => self.read_and_plan(vec![service.into()], change),
             None => self.cluster.show_toast("no canary to promote or update policy to restore"),
         }
     }

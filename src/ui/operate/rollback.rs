@@ -1,65 +1,36 @@
 //! Rolls back to an earlier spec, using either the engine's rollback or a spec that skep stored.
 
-use std::sync::Arc;
-
+use super::Operator;
 use crate::{
     action::plan::{Change, PastDeploy, ServiceHistory},
-    cluster::{ServiceId, Subject},
+    cluster::Subject,
     session::{Command, Token},
     ui::{
-        app::{settings::PendingOperation, workspace::Workspace},
-        operate::join_reasons,
-        popup::{Operate, Popup, VersionsPopup, Waiting},
+        operate::{PendingOperation, join_reasons},
+        popup::{Popup, VersionsPopup},
     },
 };
 
-impl Workspace<'_> {
+impl Operator<'_> {
     /// Rolls back the selected stack or services. A single service can be rolled back further than
     /// the engine's previous spec.
-    pub(in crate::ui) fn roll_back(&mut self) {
-        if let [Subject::Stack(name)] = self.view_state().action_targets().as_slice()
-            && !name.is_empty()
-        {
-            let name = Arc::clone(name);
-            return self.roll_back_stack(&name);
-        }
-        match self.targets().as_slice() {
-            [id] => self.roll_back_service(id.clone()),
-            _ => self.plan_for_selection(Change::Rollback),
+    pub(in crate::ui) fn roll_back(&mut self, selection: &[Subject]) {
+        match (selection, self.services(selection).as_slice()) {
+            ([Subject::Stack(name)], _) if !name.is_empty() => {
+                let token = self.wait_for_history(&format!("stack {name}"));
+                let services = self.cluster.model.live().services_of(name);
+                self.cluster.send_command(Command::PastDeploys(token, services));
+            }
+            (_, [id]) => {
+                let token = self.wait_for_history(&self.cluster.service_name(id));
+                self.cluster.send_command(Command::Versions(token, id.clone()));
+            }
+            _ => self.plan(selection, Change::Rollback),
         }
     }
 
-    /// Requests a service's spec history, which leads to a rollback plan or a list of versions.
-    pub(in crate::ui) fn roll_back_service(&mut self, id: ServiceId) {
-        let token = self.start_history_request(&self.cluster.service_name(&id));
-        self.cluster.send_command(Command::Versions(token, id));
-    }
-
-    /// Requests a stack's earlier deploys, which are then listed for the user to choose from.
-    fn roll_back_stack(&mut self, name: &str) {
-        let token = self.start_history_request(&format!("stack {name}"));
-        let services = self.cluster.model.live().services_of(name);
-        self.cluster.send_command(Command::PastDeploys(token, services));
-    }
-
-    fn start_history_request(&mut self, name: &str) -> Token {
-        let token = self.cluster.new_token();
-        let description = format!("roll back {name}");
-        self.popups.push(Popup::Waiting(Waiting { token, description, verb: "Reading" }));
-        self.cluster.operations.pending = Some((token, PendingOperation::Rollback));
-        token
-    }
-
-    /// Clears the pending history request and returns true if `token` identifies it.
-    fn finish_history_request(&mut self, token: Token) -> bool {
-        if self.cluster.operations.pending.take_if(|(pending, _)| *pending == token).is_none() {
-            return false;
-        }
-        if matches!(self.popups.last(), Some(Popup::Waiting(Waiting { token: t, .. })) if *t == token)
-        {
-            self.popups.pop();
-        }
-        true
+    fn wait_for_history(&mut self, name: &str) -> Token {
+        self.wait("Reading", format!("roll back {name}"), PendingOperation::Rollback)
     }
 
     /// Handles the response to a request for a stack's earlier deploys.
@@ -68,7 +39,7 @@ impl Workspace<'_> {
         token: Token,
         result: Result<Vec<PastDeploy>, String>,
     ) {
-        if !self.finish_history_request(token) {
+        if self.finish_waiting(token).is_none() {
             return;
         }
         match result {
@@ -90,7 +61,7 @@ impl Workspace<'_> {
         token: Token,
         result: Result<Box<ServiceHistory>, String>,
     ) {
-        if !self.finish_history_request(token) {
+        if self.finish_waiting(token).is_none() {
             return;
         }
         let history = match result {

@@ -1,24 +1,20 @@
 //! Opens a shell in a task's container: confirms it, hands over the terminal and reports the
 //! result.
 
+use super::{Operator, PendingOperation};
 use crate::{
     action::plan::{ApprovedShell, ShellPlan},
     cluster::{Subject, TaskId},
     session::{ShellError, ShellHandle, ShellOutcome, ShellWarning, ShellWarningKind, Token},
     ui::{
-        app::{Effect, cluster::Cluster, message::ShellExit, workspace::Workspace},
-        popup::{Operate, Popup, ShellPopup, Waiting},
+        app::{Effect, cluster::Cluster, message::ShellExit},
+        popup::{Popup, ShellPopup},
     },
 };
 
 const NO_SHELL: &str = "This container has no shell. You can start a debug container instead:";
 
-impl Workspace<'_> {
-    /// Asks whether to start a shell in the selected task.
-    pub(in crate::ui) fn confirm_shell_in_selection(&mut self) {
-        self.confirm_shell_for(self.view_state().subject());
-    }
-
+impl Operator<'_> {
     /// Asks whether to start a shell in the task that `subject` stands for.
     pub(in crate::ui) fn confirm_shell_for(&mut self, subject: Option<Subject>) {
         match subject.and_then(|subject| self.cluster.model.task_of(&subject)) {
@@ -29,7 +25,8 @@ impl Workspace<'_> {
         }
     }
 
-    pub(in crate::ui) fn confirm_shell_in(&mut self, id: &TaskId) {
+    /// Asks whether to start a shell in a task.
+    pub(in crate::ui) fn confirm_shell(&mut self, id: &TaskId) {
         let Some(grant) = self.cluster.settings.shell.as_ref() else {
             return self
                 .cluster
@@ -45,29 +42,21 @@ impl Workspace<'_> {
         }
     }
 
-    pub(in crate::ui) fn start_approved_shell(&mut self, approved: ApprovedShell) {
-        let token = self.cluster.new_token();
+    pub(in crate::ui) fn start_shell(&mut self, approved: ApprovedShell) {
         let plan = approved.plan().clone();
         let description = format!("a shell in {} on {}", plan.name, plan.host);
-        self.popups.push(Popup::Waiting(Waiting { token, description, verb: "Starting" }));
-        self.cluster.operations.shell = Some((token, plan));
+        let token = self.wait("Starting", description, PendingOperation::Shell(Box::new(plan)));
         self.cluster.effects.push(Effect::Shell(self.cluster.no, token, Box::new(approved)));
     }
 
     /// Handles the result of starting a shell. If the user has canceled in the meantime, dropping
     /// the connection stops the shell.
-    pub(in crate::ui) fn shell_started(
+    pub(in crate::ui) fn handle_shell_start(
         &mut self,
         token: Token,
         started: Result<ShellHandle, ShellError>,
     ) {
-        let Some((_, plan)) = self.cluster.operations.shell.take_if(|(t, _)| *t == token) else {
-            return;
-        };
-        if matches!(self.popups.last(), Some(Popup::Waiting(Waiting { token: t, .. })) if *t == token)
-        {
-            self.popups.pop();
-        }
+        let Some(PendingOperation::Shell(plan)) = self.finish_waiting(token) else { return };
         match started {
             Ok(connection) => {
                 self.cluster.effects.push(Effect::HandOver(self.cluster.no, Box::new(connection)));

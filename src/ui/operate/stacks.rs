@@ -1,6 +1,9 @@
 //! Deploys, rolls back and removes stacks: prompts for the files, shows the plan and tracks the
 //! result.
 
+use std::path::PathBuf;
+
+use super::Operator;
 use crate::{
     action::{
         follow::{Phase, PlanEvent, PlanTracker, Stop, StopCause},
@@ -9,11 +12,10 @@ use crate::{
     cluster::{StackDeploy, Subject},
     session::{Command, DeployedFiles, Outcome, StackRequest, Token},
     ui::{
-        app::{cluster::Cluster, settings::StackPlanOptions, workspace::Workspace},
-        input::{availability::removal_target, deploy_args::DeployArgs, line_editor::LineEditor},
+        app::{cluster::Cluster, settings::StackPlanOptions},
+        input::{deploy_args::DeployArgs, line_editor::LineEditor},
         operate::operations::StackOperation,
-        popup::{Operate, Popup, PromptKind, StackPlanPopup, StackPrompt, Waiting},
-        screen::kinds::View,
+        popup::{Popup, StackPlanPopup, StackPrompt, Waiting},
     },
 };
 
@@ -21,23 +23,22 @@ const SINGLE_STACK_HINT: &str = "Select a single stack. Esc clears the marks.";
 /// The usage of the palette's stack commands.
 const USAGE: &str = "stack deploy FILE… [NAME], stack plan FILE… [NAME], stack rm NAME";
 
-impl Workspace<'_> {
+impl Operator<'_> {
     /// Redeploys the selected stack, or prompts for an image if services are selected.
-    pub(in crate::ui) fn update_selected(&mut self) {
-        match self.view_state().action_targets().as_slice() {
+    pub(in crate::ui) fn update(&mut self, selection: &[Subject]) {
+        match selection {
             [Subject::Stack(name)] if !name.is_empty() => {
                 let name = name.to_string();
                 self.prompt_for_files(Some(&name));
             }
             [Subject::Stack(_), _, ..] => self.cluster.show_toast(SINGLE_STACK_HINT),
-            [] if self.screens.focus() == View::Stacks => self.prompt_for_files(None),
-            _ => self.prompt_for_selection(PromptKind::Image),
+            _ => self.prompt_for_image(selection),
         }
     }
 
-    /// Plans the removal of the marked objects, or of the one under the cursor.
-    pub(in crate::ui) fn remove_selected(&mut self) {
-        match self.view_state().action_targets().as_slice() {
+    /// Plans the removal of the selected objects.
+    pub(in crate::ui) fn remove(&mut self, selection: &[Subject]) {
+        match selection {
             [Subject::Stack(name)] if name.is_empty() => {
                 self.cluster.show_toast("these services don't belong to a stack");
             }
@@ -47,15 +48,8 @@ impl Workspace<'_> {
             }
             [Subject::Stack(_), _, ..] => self.cluster.show_toast(SINGLE_STACK_HINT),
             [] => self.cluster.show_toast("nothing is selected to remove"),
-            [Subject::Node(_), ..] => self.plan_node(NodeChange::Remove),
-            selection => {
-                let targets: Vec<Target> = selection.iter().filter_map(removal_target).collect();
-                if targets.is_empty() {
-                    return self.cluster.show_toast("this can't be removed from here");
-                }
-                let names = self.cluster.targets_label(&targets);
-                self.read_and_plan(targets, &names, Change::Remove);
-            }
+            [Subject::Node(_), ..] => self.plan(selection, Change::Node(NodeChange::Remove)),
+            _ => self.plan(selection, Change::Remove),
         }
     }
 
@@ -137,10 +131,7 @@ impl Workspace<'_> {
     ) {
         let pending = self.cluster.operations.stack_plan.take_if(|(t, _)| *t == token);
         let Some((_, options)) = pending else { return };
-        if matches!(self.popups.last(), Some(Popup::Waiting(Waiting { token: t, .. })) if *t == token)
-        {
-            self.popups.pop();
-        }
+        self.close_waiting_popup(token);
         let prompt = match self.popups.last_mut() {
             Some(Popup::StackFiles(prompt)) if prompt.waiting == Some(token) => Some(prompt),
             _ => None,
@@ -249,7 +240,7 @@ impl Cluster {
     }
 }
 
-impl Workspace<'_> {
+impl Operator<'_> {
     pub(in crate::ui) fn prompt_for_files(&mut self, stack: Option<&str>) {
         let line = self.cluster.last_files(stack);
         let prompt = StackPrompt::new(stack, LineEditor::with_text(&line));
@@ -277,7 +268,8 @@ impl Workspace<'_> {
         }
     }
 
-    pub(in crate::ui) fn record_stack(&mut self, options: StackPlanOptions) {
+    /// Records the inputs of a stack plan, then shows the plan.
+    pub(in crate::ui) fn plan_stack(&mut self, options: StackPlanOptions) {
         let token = self.cluster.new_token();
         match self.popups.last_mut() {
             Some(Popup::StackFiles(prompt)) => prompt.waiting = Some(token),
@@ -292,13 +284,27 @@ impl Workspace<'_> {
         self.cluster.operations.stack_plan = Some((token, options));
     }
 
-    pub(in crate::ui) fn cancel_recording(&mut self) {
+    /// Requests a directory listing for path completion.
+    pub(in crate::ui) fn list_dir(&mut self, dir: PathBuf) {
+        let token = self.cluster.new_token();
+        if let Some(Popup::StackFiles(prompt)) = self.popups.last_mut() {
+            prompt.start_completion(token);
+        }
+        self.cluster.send_command(Command::ListDirectory(token, dir));
+    }
+
+    pub(in crate::ui) fn stop_recording(&mut self) {
         self.cluster.operations.stack_plan = None;
         self.cluster.send_command(Command::StopRecording);
     }
 
-    /// Sends an approved stack plan and tracks it as a single action.
-    pub(in crate::ui) fn send_stack(&mut self, approved: ApprovedStack, request: StackRequest) {
+    /// Sends an approved stack plan and tracks it as a single action. Returns false if another
+    /// write is still in flight.
+    pub(in crate::ui) fn apply_stack_plan(
+        &mut self,
+        approved: ApprovedStack,
+        request: StackRequest,
+    ) -> bool {
         let started_at = self.cluster.manager_now();
         let stack = approved.plan().stack.clone();
         let steps = approved.plan().steps();
@@ -312,7 +318,8 @@ impl Workspace<'_> {
             Some(format!("nothing was sent: {} is still in progress", operation.follow.title))
         });
         if let Some(reason) = busy {
-            return self.cluster.show_warning(reason);
+            self.cluster.show_warning(reason);
+            return false;
         }
         if let Some(deployed) = request.deployed_files(approved.plan().monitor().is_some()) {
             let last_deploys = &mut self.cluster.popup_memory.files;
@@ -337,7 +344,7 @@ impl Workspace<'_> {
         operations.stacks.retain(|operation| operation.request.stack() != stack);
         operations.stacks.push(StackOperation { follow, request, policies });
         self.popups.clear();
-        self.screens.clear_marks();
         self.cluster.send_command(Command::Deploy(Box::new(approved)));
+        true
     }
 }

@@ -1,7 +1,5 @@
 //! The traits that connect popups to the workspace, and helpers shared by all popups.
 
-use std::path::PathBuf;
-
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::{
     Frame,
@@ -10,23 +8,28 @@ use ratatui::{
 };
 
 use crate::{
-    action::plan::{ApprovedPlan, ApprovedShell, ApprovedStack, Change, Plan, Target},
-    cluster::{ConfigId, ServiceId, Subject, TaskId},
+    cluster::{ConfigId, ServiceId, Subject},
     config::Slot,
-    session::StackRequest,
     ui::{
-        app::{Effect, cluster::Cluster, settings::StackPlanOptions},
+        app::{Effect, cluster::Cluster},
         input::{
             actions::{ActionKind, KeyContext},
             line_editor::LineEditor,
         },
+        operate::Operator,
         screen::screen_state::ScreenState,
         widget::text,
     },
 };
 
 /// The operations that a popup can perform on the underlying workspace.
-pub(in crate::ui) trait Host: Operate {
+pub(in crate::ui) trait Host {
+    /// Returns the component that runs operations on the cluster.
+    fn operator(&mut self) -> Operator<'_>;
+
+    /// Unmarks all rows, after an operation has been applied to them.
+    fn clear_marks(&mut self);
+
     /// Returns the workspace's cluster.
     fn cluster_mut(&mut self) -> &mut Cluster;
 
@@ -62,42 +65,6 @@ pub(in crate::ui) trait Host: Operate {
 
     /// Opens the view that lists `subject` and selects it.
     fn navigate_to(&mut self, subject: &Subject);
-}
-
-/// The steps of the [`crate::ui::operate`] workflows that popups can trigger.
-pub(in crate::ui) trait Operate {
-    /// Opens the editor on a service's spec.
-    fn edit(&mut self, target: ServiceId);
-
-    /// Fetches the current specs of `targets`, then shows the plan for `change`.
-    fn read_and_plan(&mut self, targets: Vec<Target>, names: &str, change: Change);
-
-    /// Shows a plan for confirmation.
-    fn open_plan(&mut self, plan: Plan, notice: Option<String>);
-
-    /// Applies an approved plan.
-    fn apply_plan(&mut self, approved: ApprovedPlan);
-
-    /// Prompts for the Compose files of `stack`, or of a new stack if it is `None`.
-    fn prompt_for_files(&mut self, stack: Option<&str>);
-
-    /// Records the inputs of a stack plan, then shows the plan.
-    fn plan_stack(&mut self, options: StackPlanOptions);
-
-    /// Requests a directory listing for path completion.
-    fn list_dir(&mut self, dir: PathBuf);
-
-    /// Cancels the recording for a pending stack plan.
-    fn stop_recording(&mut self);
-
-    /// Applies an approved stack plan.
-    fn apply_stack_plan(&mut self, approved: ApprovedStack, request: StackRequest);
-
-    /// Asks for confirmation before opening a shell in a task's container.
-    fn confirm_shell(&mut self, task: &TaskId);
-
-    /// Starts an approved shell.
-    fn start_shell(&mut self, approved: ApprovedShell);
 }
 
 /// A callback that runs on the workspace after a popup has handled input.

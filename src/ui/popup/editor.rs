@@ -98,7 +98,7 @@ impl Editor {
                 Reaction::stay_and(move |host| {
                     let cluster = host.cluster_mut();
                     let plan = Plan::new(cluster.no, &[document], &change, cluster.model.live());
-                    host.open_plan(plan, None);
+                    host.operator().open_plan(plan, None);
                 })
             }
         }

@@ -23,9 +23,7 @@ use ratatui::{Frame, layout::Rect};
 
 use crate::ui::screen::screen_state::ScreenState;
 
-pub(in crate::ui) use crate::ui::popup::behavior::{
-    Host, Operate, PopupBehavior, Reaction, is_ctrl_c,
-};
+pub(in crate::ui) use crate::ui::popup::behavior::{Host, PopupBehavior, Reaction, is_ctrl_c};
 pub(in crate::ui) use crate::ui::popup::contexts::Contexts;
 pub(in crate::ui) use crate::ui::popup::copy::CopyMenu;
 pub(in crate::ui) use crate::ui::popup::editor::Editor;

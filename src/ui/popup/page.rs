@@ -122,7 +122,7 @@ impl PopupBehavior for Page {
             ActionKind::Shell => {
                 let subject = self.subject();
                 if let Some(id) = subject.and_then(|subject| cluster.model.task_of(&subject)) {
-                    return Reaction::stay_and(move |host| host.confirm_shell(&id));
+                    return Reaction::stay_and(move |host| host.operator().confirm_shell(&id));
                 }
                 return toast("A shell requires a task. Select one first.");
             }
@@ -140,7 +140,9 @@ impl PopupBehavior for Page {
                     && !cluster.is_read_only()
                     && !name.is_empty()
                 {
-                    return Reaction::close_and(move |host| host.prompt_for_files(Some(&name)));
+                    return Reaction::close_and(move |host| {
+                        host.operator().prompt_for_files(Some(&name))
+                    });
                 }
             }
             act if self.scroll.navigate(act) => {}

@@ -86,7 +86,7 @@ impl PopupBehavior for ShellPopup {
             return Reaction::Stay;
         };
         match self.plan.clone().approve(grant, &confirmation) {
-            Ok(approved) => Reaction::close_and(|host| host.start_shell(approved)),
+            Ok(approved) => Reaction::close_and(|host| host.operator().start_shell(approved)),
             Err(ApprovalError::NotConfirmed) => {
                 self.prompt.error = Some(ConfirmError::Mismatch);
                 Reaction::Stay

@@ -13,7 +13,7 @@ use crate::{
     action::plan::{
         Change, NodeChange, ScaleTo, Target, diff_labels, parse_labels, strip_stale_digest,
     },
-    cluster::{Mode, Service, Store},
+    cluster::{Mode, Service, Store, Subject},
     config::Slot,
     session::Token,
     ui::{
@@ -115,8 +115,8 @@ impl PopupBehavior for ValuePrompt {
             KeyCode::Esc => return Reaction::Cancel,
             _ if act == Some(ActionKind::Edit) && self.kind == PromptKind::Image => {
                 if let [Target::Service(service_id)] = self.targets.as_slice() {
-                    let service_id = service_id.clone();
-                    return Reaction::stay_and(move |host| host.edit(service_id));
+                    let service = Subject::Service(service_id.clone());
+                    return Reaction::stay_and(move |host| host.operator().edit(&[service]));
                 }
                 self.error = Some("You can edit only one service at a time.".into());
             }
@@ -136,8 +136,7 @@ impl PopupBehavior for ValuePrompt {
                     self.error = None;
                     let targets = self.targets.clone();
                     return Reaction::stay_and(move |host| {
-                        let names = host.cluster_mut().targets_label(&targets);
-                        host.read_and_plan(targets, &names, change);
+                        host.operator().read_and_plan(targets, change);
                     });
                 }
             },

@@ -33,9 +33,8 @@ impl PopupBehavior for Waiting {
     fn cancel(&mut self, host: &mut dyn Host) {
         let operations = &mut host.cluster_mut().operations;
         operations.pending = None;
-        operations.shell = None;
         if operations.stack_plan.is_some() {
-            host.stop_recording();
+            host.operator().stop_recording();
         }
     }
 

@@ -82,7 +82,7 @@ impl Workspace<'_> {
             _ if self.screens.focus() == View::Services
                 && self.screens.services.table.current().is_some() =>
             {
-                Ok(services_source(self.targets()))
+                Ok(services_source(self.view_state().target_services()))
             }
             Ok(Subject::Stack(name)) if !name.is_empty() => {
                 let result = self.open_stack_logs(&name);

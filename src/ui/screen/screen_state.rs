@@ -5,6 +5,7 @@ use crate::{
     ui::{
         app::cluster::Cluster,
         input::actions::KeyContext,
+        operate::services_in,
         screen::{
             Screen,
             registry::{MultiClusterScreens, Screens},
@@ -52,12 +53,7 @@ impl<'a> ScreenState<'a> {
 
     /// Returns the services that an action applies to, resolving tasks and stacks to services.
     pub fn target_services(&self) -> Vec<ServiceId> {
-        let services = |subject| match subject {
-            Subject::Service(id) | Subject::Task(_, id) => vec![id],
-            stack @ Subject::Stack(_) => self.cluster.model.store().users_of(&stack).to_vec(),
-            _ => Vec::new(),
-        };
-        self.action_targets().into_iter().flat_map(services).collect()
+        services_in(&self.action_targets(), self.cluster.model.store())
     }
 
     /// Returns the target of an action that takes one object. If several objects are marked, the

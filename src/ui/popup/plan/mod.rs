@@ -99,7 +99,7 @@ impl PopupBehavior for PlanPopup {
                     return Reaction::Stay;
                 };
                 let plan = cluster.plan(documents, &change);
-                return Reaction::close_and(move |host| host.open_plan(plan, None));
+                return Reaction::close_and(move |host| host.operator().open_plan(plan, None));
             }
             Some(ActionKind::ToggleCanary) => {
                 match self
@@ -108,7 +108,9 @@ impl PopupBehavior for PlanPopup {
                 {
                     Ok(plan) => {
                         let notice = self.notice.take();
-                        return Reaction::close_and(move |host| host.open_plan(plan, notice));
+                        return Reaction::close_and(move |host| {
+                            host.operator().open_plan(plan, notice)
+                        });
                     }
                     Err(reason) => self.notice = Some(reason.to_string()),
                 }
@@ -124,9 +126,17 @@ impl PopupBehavior for PlanPopup {
             Ok(approved) => match cluster.replan_if_riskier(&self.plan) {
                 Some(plan) => {
                     let notice = OUTDATED_NOTICE.to_owned();
-                    return Reaction::close_and(|host| host.open_plan(plan, Some(notice)));
+                    return Reaction::close_and(|host| {
+                        host.operator().open_plan(plan, Some(notice))
+                    });
                 }
-                None => return Reaction::close_and(|host| host.apply_plan(approved)),
+                None => {
+                    return Reaction::close_and(|host| {
+                        if host.operator().apply_plan(approved) {
+                            host.clear_marks();
+                        }
+                    });
+                }
             },
             Err(ApprovalError::NotConfirmed) => self.prompt.error = Some(ConfirmError::Mismatch),
             Err(reason @ ApprovalError::WrongCluster) => {

@@ -138,7 +138,7 @@ impl VersionRow {
     }
 
     fn for_service(document: &Document, entry: RollbackTarget) -> Self {
-        let previous = (entry.change == Change::Rollback).then(|| "previous spec".to_owned());
+        let previous = entry.change.is_engine_rollback().then(|| "previous spec".to_owned());
         let reverted = entry.is_undone.then(|| REVERTED_LABEL.to_owned());
         let short_lived =
             entry.brief_duration().map(|duration| format!("lasted only {}", format_age(duration)));
@@ -206,11 +206,11 @@ impl PopupBehavior for VersionsPopup {
                 return Reaction::stay_and(move |host| match target {
                     Selection::Spec(document, change) => {
                         let plan = host.cluster_mut().plan(&[*document], &change);
-                        host.open_plan(plan, None);
+                        host.operator().open_plan(plan, None);
                     }
                     Selection::Deploy(past) => {
                         let request = StackRequest::PastDeploy(past);
-                        host.plan_stack(StackPlanOptions::new(request));
+                        host.operator().plan_stack(StackPlanOptions::new(request));
                     }
                 });
             }
@@ -280,9 +280,9 @@ impl PopupBehavior for VersionsPopup {
 
 /// Describes a version: how it would be restored, when it was current and who applied it.
 fn describe_version(entry: &RollbackTarget) -> String {
-    let method = match entry.change {
-        Change::Rollback => "Docker's rollback target",
-        _ => "can be restored with a service update",
+    let method = match entry.change.is_engine_rollback() {
+        true => "Docker's rollback target",
+        false => "can be restored with a service update",
     };
     let Some(version) = &entry.version else { return method.into() };
     let since = if version.exactly { "active from" } else { "active before" };

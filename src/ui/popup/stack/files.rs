@@ -138,20 +138,20 @@ impl PopupBehavior for StackPrompt {
     fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
         match key.code {
             KeyCode::Esc if !self.is_from_command && self.waiting.take().is_some() => {
-                return Reaction::stay_and(|host| host.stop_recording());
+                return Reaction::stay_and(|host| host.operator().stop_recording());
             }
             KeyCode::Esc => return Reaction::Cancel,
             KeyCode::Enter if self.waiting.is_none() => match self.plan_options(below.cluster) {
                 Err(reason) => self.error = Some(reason),
                 Ok(wish) => {
                     self.error = None;
-                    return Reaction::stay_and(move |host| host.plan_stack(wish));
+                    return Reaction::stay_and(move |host| host.operator().plan_stack(wish));
                 }
             },
             KeyCode::Tab if self.waiting.is_none() => {
                 let folders = below.cluster.settings.base_dirs();
                 let (folder, _) = folders.split_for_completion(self.input.split_at_cursor().0);
-                return Reaction::stay_and(move |host| host.list_dir(folder));
+                return Reaction::stay_and(move |host| host.operator().list_dir(folder));
             }
             _ if self.waiting.is_none() && self.input.handle_key(key) => {
                 (self.error, self.completing) = (None, None);
@@ -171,7 +171,7 @@ impl PopupBehavior for StackPrompt {
 
     fn cancel(&mut self, host: &mut dyn Host) {
         if self.waiting.is_some() {
-            host.stop_recording();
+            host.operator().stop_recording();
         }
     }
 

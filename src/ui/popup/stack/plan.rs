@@ -182,7 +182,11 @@ impl PopupBehavior for StackPlanPopup {
             Ok(_) if self.replace_if_riskier(cluster) => Reaction::Stay,
             Ok(approved) => {
                 let request = self.request.clone();
-                Reaction::close_and(move |host| host.apply_stack_plan(approved, request))
+                Reaction::close_and(move |host| {
+                    if host.operator().apply_stack_plan(approved, request) {
+                        host.clear_marks();
+                    }
+                })
             }
             Err(ApprovalError::NotConfirmed) => {
                 if let Some(prompt) = &mut self.prompt {
