@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+pub use super::plan::Outcome;
 use super::{
     audit::Audit,
     follow::{contains_change, describe_difference, is_intact, is_only_write},
@@ -21,27 +22,6 @@ use crate::{
     grant::{ClusterNo, WriteGrant},
     state::{DeployProgressFile, HistoryWriter, Record, SpecHistory},
 };
-
-/// Outcome of a step's write.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Outcome {
-    /// The write was applied, as confirmed by reading the object back.
-    Applied {
-        /// The version after the write.
-        version: u64,
-        /// Warnings from the engine.
-        warnings: Vec<String>,
-    },
-    /// The object has changed since it was read, so the plan is out of date.
-    Conflict(Box<Document>),
-    /// The object to create already exists, or the object to change was removed. The plan is out
-    /// of date and nothing was changed.
-    Outdated(String),
-    /// The write was rejected with this message. Nothing was changed.
-    Rejected(String),
-    /// The response was lost, was inconclusive, or contradicts the object's current state.
-    Unknown(String),
-}
 
 /// How long to wait for the tasks on a network to stop. This exceeds most stop grace periods.
 const TASK_STOP_TIMEOUT: Duration = Duration::from_secs(90);

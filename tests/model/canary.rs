@@ -208,11 +208,14 @@ fn canary_counts_down_to_the_next_task() {
     // The countdown does not start until the new task is running.
     let mut c = canary_in_progress(60);
     c.tasks.last_mut().unwrap().state = TaskState::Starting;
-    assert_eq!(track_canary(&c).canary.unwrap().next, NextStep::Replacing);
+    assert_eq!(
+        track_canary(&c).rollout().unwrap().canary.as_ref().unwrap().next,
+        NextStep::Replacing
+    );
     // An update with a different policy is not a canary rollout.
     let mut c = canary_in_progress(60);
     c.last().update_config.on_failure = FailureAction::Pause;
-    assert_eq!(track_canary(&c).canary, None);
+    assert_eq!(track_canary(&c).rollout().unwrap().canary, None);
 }
 
 #[test]

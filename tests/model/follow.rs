@@ -861,7 +861,7 @@ fn update_is_stuck_when_replicas_exceed_capacity() {
         f.mark_applied(100);
         f.update(&c.store_at(later(at)), later(at));
         assert_eq!(f.phase, Phase::Converging);
-        f.stuck()
+        f.stuck().map(str::to_owned)
     };
     assert_eq!(stuck(&c, 1), None, "a brief wait is not reported");
     let reason = "scheduling is blocked: the limit is 1 per node, with 2 eligible nodes; \
@@ -894,7 +894,7 @@ fn scale_is_stuck_when_replicas_exceed_capacity() {
         f.mark_applied(100);
         f.update(&c.store_at(later(at)), later(at));
         assert_eq!(f.phase, Phase::Converging);
-        f.stuck()
+        f.stuck().map(str::to_owned)
     };
     let mut limited = c.clone();
     limited.last().max_per_node = 1;

@@ -440,8 +440,8 @@ fn drain_counts_only_tasks_that_can_move() {
     }
     let mut early = tracker.clone();
     early.update(&c.store_at(NOW), NOW);
-    assert_eq!((early.phase, early.done, early.total), (Phase::Done, 3, 3));
-    assert_eq!(early.note.as_deref(), Some("db 0/1: no other node can run its task"));
+    assert_eq!((early.phase.clone(), early.done(), early.total()), (Phase::Done, 3, 3));
+    assert_eq!(early.note(), Some("db 0/1: no other node can run its task"));
     let mut db = c.tasks[0].clone();
     db.id = "db-waits".into();
     db.service = c.services[2].id.clone();
@@ -644,7 +644,7 @@ fn drain_reports_a_replacement_task_that_fails_to_start() {
     let mut given_up = tracker.clone();
     given_up.update(&rejected.store_at(NOW), NOW);
     assert_eq!(given_up.phase, Phase::Done);
-    assert_eq!(given_up.note.as_deref(), Some("web 0/1: No such image: web:2"));
+    assert_eq!(given_up.note(), Some("web 0/1: No such image: web:2"));
     // A failed task that was created before the drain is ignored.
     rejected.tasks.last_mut().unwrap().created = Some(crate::cluster_fixture::ago(5));
     tracker.update(&rejected.store_at(NOW), NOW);

@@ -13,10 +13,7 @@ use super::{
     unknown_outcome::{LATE_WRITE_WINDOW, NOT_APPLIED_DETAIL},
 };
 use crate::{
-    action::{
-        execute::Outcome,
-        plan::{Document, StackObject, Step, Target, WrittenObjects},
-    },
+    action::plan::{Document, Outcome, StackObject, Step, Target, WrittenObjects},
     cluster::{AuditResult, Service, Store, TaskState, Timestamp, confirmed_crash_loop},
 };
 

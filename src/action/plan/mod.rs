@@ -11,6 +11,7 @@ mod history;
 mod image;
 mod mask;
 mod operation;
+mod outcome;
 mod outdated;
 mod pin;
 mod rebase;
