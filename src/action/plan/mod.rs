@@ -41,6 +41,7 @@ pub use operation::{
     Change, LabelError, Names, NodeChange, NodeChangeState, Profile, Request, RolloutRole,
     ScaleError, ScaleTo, Targets, diff_labels, format_labels, parse_labels,
 };
+pub use outcome::Outcome;
 use rebase::rebase;
 pub use refusal::{NoPreviousSpec, Refusal, Skipped};
 pub use rollout::policy::{has_canary_policy, is_canary, overrides_original, update_policy};
