@@ -294,8 +294,8 @@ fn crash_loop_with_tasks_that_run_for_minutes_keeps_its_severity() {
             );
             assert!(reported[0].2.starts_with("web is crash-looping"), "{reported:?}");
             let interval_text = match run_secs + 5 {
-                secs @ 0..180 => format!("times, every ~{secs}s"),
-                secs => format!("times, every ~{}m", (secs + 30) / 60),
+                secs @ 0..180 => format!("failures, every ~{secs}s"),
+                secs => format!("failures, every ~{}m", (secs + 30) / 60),
             };
             assert!(reported[0].2.ends_with(&interval_text), "{reported:?}");
         }

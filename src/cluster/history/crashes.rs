@@ -361,8 +361,9 @@ pub fn current_spec_failure<'s>(service: &'s Service, store: &'s Store) -> Optio
     let tasks = history.tasks.tasks().iter().copied();
     let mut running = tasks.filter(|task| is_current(task) && store.is_running(task));
     // Exit code 137 only shows that the container was killed, which can have any cause.
-    let may_be_one_off =
-        running.clone().any(|task| task.is_wanted()) || crash.task.exit_code == Some(137);
+    let may_be_one_off = running.clone().any(|task| task.is_wanted())
+        || crash.task.exit_code == Some(137)
+        || crash.task.looks_like_engine_restart();
     let required = history.recovery_time(crash.run_time);
     let works = crash.run_time >= HEALTHY_RUN_TIME
         || (may_be_one_off && history.crash_loop(None, &clock).is_none())
