@@ -65,7 +65,7 @@ fn scale_summary_separates_starting_from_pending_replicas() {
     let impact = |document: &Document, c: &Cluster, to| {
         let change = Change::Scale(ScaleTo::Exactly(to));
         let plan = Plan::new(ClusterNo(0), std::slice::from_ref(document), &change, &c.store());
-        plan.steps[0].task_summary.split("; currently on").next().unwrap().to_owned()
+        plan.steps[0].task_summary.split("; existing tasks run on").next().unwrap().to_owned()
     };
     let mut document = document("web", 2);
     assert_eq!(impact(&document, &swarm(), 3), "1 replica starts");
@@ -188,7 +188,7 @@ fn scale_down_counts_the_running_tasks_it_stops() {
     };
     let impact = |(c, document): (Cluster, Document), change: Change| {
         let plan = Plan::new(ClusterNo(0), &[document], &change, &c.store());
-        plan.steps[0].task_summary.split("; currently on").next().unwrap().to_owned()
+        plan.steps[0].task_summary.split("; existing tasks run on").next().unwrap().to_owned()
     };
     let to = |replicas| Change::Scale(ScaleTo::Exactly(replicas));
     let four = || swarm(&[0, 1, 2, 3], 2);

@@ -50,7 +50,7 @@ fn task_is_found_by_any_name_that_docker_prints() {
         resolve("task0").unwrap_err().contains("is ambiguous"),
         "the prefix matches several IDs"
     );
-    assert_eq!(resolve("nothing").unwrap_err(), "no such task: nothing");
+    assert_eq!(resolve("nothing").unwrap_err(), "no such task: nothing.");
 }
 
 #[test]

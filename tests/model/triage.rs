@@ -84,7 +84,7 @@ fn lost_manager_and_quorum_risk_are_one_problem() {
         "{}",
         reported[0].message
     );
-    assert!(reported[0].message.contains(" (heartbeat failure), "));
+    assert!(reported[0].message.contains(" is down (heartbeat failure); "));
     assert!(reported[0].brief.starts_with(expected), "{}", reported[0].brief);
     let hint = "bring m3 back, or remove it and add another manager";
     assert_eq!(reported[0].remedies[0], (Remedy::Node, hint.to_owned()));
