@@ -1,10 +1,13 @@
 //! Reads Docker contexts from the Docker CLI's config directory.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use serde::Deserialize;
 
-use super::{Endpoint, tls::TlsFiles};
+use super::{Endpoint, EndpointError, tls::TlsFiles};
 
 /// A Docker context, which may be invalid.
 #[derive(Clone, Debug)]
@@ -12,7 +15,42 @@ pub struct DockerContext {
     /// The context's name, or a prefix of its directory name if the metadata is unreadable.
     pub name: String,
     /// The context's endpoint, or the reason it is invalid.
-    pub endpoint: Result<Endpoint, String>,
+    pub endpoint: Result<Endpoint, ContextError>,
+}
+
+/// A Docker context that is missing or invalid.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ContextError {
+    #[error("context '{name}' not found. {}", not_found_hint(.others))]
+    NotFound { name: String, others: Vec<DockerContext> },
+    #[error("context '{name}': {error}")]
+    Invalid { name: String, error: Box<Self> },
+    #[error("{file}: {error}")]
+    Unreadable { file: PathBuf, error: Arc<std::io::Error> },
+    #[error(
+        "{file}: invalid context file ({error}). Remove it, or recreate it with 'docker context create'"
+    )]
+    Malformed { file: PathBuf, error: Arc<serde_json::Error> },
+    #[error("no Docker endpoint configured")]
+    NoEndpoint,
+    #[error(transparent)]
+    Endpoint(#[from] EndpointError),
+}
+
+/// Lists the usable contexts or, if there are none, what is wrong with the others.
+fn not_found_hint(contexts: &[DockerContext]) -> String {
+    let errors: Vec<_> = contexts
+        .iter()
+        .filter_map(|c| c.endpoint.as_ref().err())
+        .map(ToString::to_string)
+        .collect();
+    let names: Vec<_> =
+        contexts.iter().filter(|c| c.endpoint.is_ok()).map(|c| c.name.as_str()).collect();
+    match (names.is_empty(), errors.is_empty()) {
+        (false, _) => format!("Available contexts: {}", names.join(", ")),
+        (true, true) => "Create it with 'docker context create'".into(),
+        (true, false) => errors.join("; "),
+    }
 }
 
 /// The Docker CLI's config directory, if one could be determined.
@@ -90,45 +128,36 @@ impl DockerDir {
     /// Returns the endpoint of the context called `name`.
     ///
     /// # Errors
-    /// Returns a one-line message if the context doesn't exist or is invalid.
-    pub fn context(&self, name: &str) -> Result<Endpoint, String> {
-        let all = self.contexts();
-        if let Some(context) = all.iter().find(|c| c.name == name) {
-            return context
+    /// Fails if the context doesn't exist or is invalid.
+    pub fn context(&self, name: &str) -> Result<Endpoint, ContextError> {
+        let (all, name) = (self.contexts(), name.to_owned());
+        match all.iter().find(|context| context.name == name) {
+            Some(context) => context
                 .endpoint
                 .clone()
-                .map_err(|reason| format!("context '{name}': {reason}"));
+                .map_err(|error| ContextError::Invalid { name, error: error.into() }),
+            None => Err(ContextError::NotFound { name, others: all }),
         }
-        let errors: Vec<_> =
-            all.iter().filter_map(|c| c.endpoint.as_ref().err()).map(String::as_str).collect();
-        let names: Vec<_> =
-            all.iter().filter(|c| c.endpoint.is_ok()).map(|c| c.name.as_str()).collect();
-        let hint = match (names.is_empty(), errors.is_empty()) {
-            (false, _) => format!("Available contexts: {}", names.join(", ")),
-            (true, true) => "Create it with 'docker context create'".into(),
-            (true, false) => errors.join("; "),
-        };
-        Err(format!("context '{name}' not found. {hint}"))
     }
 }
 
 fn read_context(docker: &Path, dir: &Path) -> DockerContext {
     let file = dir.join("meta.json");
     let digest = dir.file_name().unwrap_or_default();
-    let invalid_context = |reason: String| DockerContext {
+    let invalid_context = |error| DockerContext {
         name: digest.to_string_lossy().chars().take(12).collect(),
-        endpoint: Err(format!("{}: {reason}", file.display())),
+        endpoint: Err(error),
     };
     let text = match std::fs::read_to_string(&file) {
         Ok(text) => text,
-        Err(error) => return invalid_context(error.to_string()),
+        Err(error) => {
+            return invalid_context(ContextError::Unreadable { file, error: error.into() });
+        }
     };
     let meta: Meta = match serde_json::from_str(&text) {
         Ok(meta) => meta,
         Err(error) => {
-            return invalid_context(format!(
-                "invalid context file ({error}). Remove it, or recreate it with 'docker context create'"
-            ));
+            return invalid_context(ContextError::Malformed { file, error: error.into() });
         }
     };
     // The metadata and TLS directories are both named after the digest of the context's name.
@@ -136,12 +165,12 @@ fn read_context(docker: &Path, dir: &Path) -> DockerContext {
     DockerContext { name: meta.name, endpoint: endpoint(meta.endpoints.docker, &tls_dir) }
 }
 
-fn endpoint(meta: Option<MetaEndpoint>, tls_dir: &Path) -> Result<Endpoint, String> {
-    let meta = meta.ok_or("no Docker endpoint configured")?;
+fn endpoint(meta: Option<MetaEndpoint>, tls_dir: &Path) -> Result<Endpoint, ContextError> {
+    let meta = meta.ok_or(ContextError::NoEndpoint)?;
     if meta.host.is_empty() {
         return Ok(Endpoint::default_socket());
     }
     let tls = (tls_dir.is_dir() || meta.skip_tls_verify)
         .then(|| TlsFiles::in_dir(tls_dir, !meta.skip_tls_verify));
-    Endpoint::parse(&meta.host, tls.as_ref()).map_err(|e| e.to_string())
+    Ok(Endpoint::parse(&meta.host, tls.as_ref())?)
 }

@@ -51,7 +51,7 @@ pub struct SshTarget {
 }
 
 /// An error from parsing an endpoint.
-#[derive(Debug, thiserror::Error, PartialEq, Eq)]
+#[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum EndpointError {
     /// The text is not in a format that the Docker CLI accepts.
     #[error(

@@ -17,7 +17,7 @@ mod tls;
 mod transport;
 
 pub use connector::{Connector, Stream};
-pub use context::{DockerContext, DockerDir};
+pub use context::{ContextError, DockerContext, DockerDir};
 pub use endpoint::{Endpoint, EndpointError, SshTarget};
 pub use node_endpoint::{NodeAddress, NodeRoute, NodeSettings, RouteError, node_route};
 pub use selection::{ClusterSelection, ClusterTarget, UnopenedCluster, choose, unopened_clusters};

@@ -180,7 +180,7 @@ pub fn unopened_clusters(
     let default = ("default".to_owned(), Ok(Endpoint::default_socket()));
     let contexts = docker.contexts().into_iter().map(|context| (context.name, context.endpoint));
     for (name, endpoint) in std::iter::once(default).chain(contexts) {
-        let target = endpoint.map(|endpoint| ClusterTarget {
+        let target = endpoint.map_err(|error| error.to_string()).map(|endpoint| ClusterTarget {
             name: Some(name.clone()),
             endpoints: vec![endpoint],
             ..ClusterTarget::default()
@@ -210,7 +210,7 @@ fn add_named_cluster(
             endpoints: vec![endpoint],
             ..ClusterTarget::default()
         }),
-        Err(reason) => selection.notices.push(reason),
+        Err(error) => selection.notices.push(error.to_string()),
     }
 }
 
@@ -233,7 +233,7 @@ fn add_configured_cluster(
     for name in &cluster.contexts {
         match docker.context(name) {
             Ok(endpoint) => endpoints.push(endpoint),
-            Err(reason) => report_error(reason),
+            Err(error) => report_error(error.to_string()),
         }
     }
     if cluster.endpoints.is_empty() && cluster.contexts.is_empty() {

@@ -122,7 +122,7 @@ fn check_content(data: &Value, limit: usize) -> Option<Rejection> {
 fn is_cidr(text: &str) -> bool {
     let Some((address, prefix)) = text.split_once('/') else { return false };
     match (address.parse::<IpAddr>(), prefix.parse::<u8>()) {
-        (Ok(address), Ok(prefix)) => prefix <= if address.is_ipv4() { 32 } else { 128 },
+        (Ok(address), Ok(prefix)) => ipnet::IpNet::new(address, prefix).is_ok(),
         _ => false,
     }
 }
