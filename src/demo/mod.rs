@@ -18,6 +18,7 @@ mod sim;
 mod story;
 mod streams;
 mod system_info;
+mod update;
 mod updater;
 
 use std::{

@@ -12,7 +12,7 @@ use tokio::sync::broadcast;
 
 use super::{
     objects::pool::{Address, Pool},
-    updater::Update,
+    update::Update,
 };
 
 /// Nanoseconds since the Unix epoch.
