@@ -14,5 +14,5 @@ pub use file::{
 };
 pub use keys::{KeyConfig, KeyOverride};
 pub use nodes::{NODE_PLACEHOLDERS, NodeConfig, NodesConfig};
-pub use theme::{Slot, Theme, Themes};
+pub use theme::{Slot, Theme, ThemeError, Themes};
 pub use triage::TriageConfig;

@@ -205,11 +205,22 @@ impl Theme {
     }
 }
 
+/// A theme that can't be used. `theme` is a built-in theme's name or a file's path.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ThemeError {
+    #[error("unknown theme '{name}'. Available themes: {}", .available.join(", "))]
+    Unknown { name: String, available: Vec<String> },
+    #[error("theme {theme}: {error}")]
+    Unreadable { theme: String, error: std::sync::Arc<std::io::Error> },
+    #[error("theme {theme}, line {line}: {message}")]
+    Invalid { theme: String, line: usize, message: String },
+}
+
 /// All available themes, adapted to the current terminal.
 #[derive(Clone, Debug)]
 pub struct Themes {
     /// Each theme by name, or the error that prevented it from loading.
-    by_name: BTreeMap<String, Result<Theme, String>>,
+    by_name: BTreeMap<String, Result<Theme, ThemeError>>,
     colors: TerminalColors,
 }
 
@@ -218,9 +229,12 @@ impl Themes {
     pub fn embedded(colors: TerminalColors) -> Self {
         let by_name = BUILTIN_THEMES.iter().map(|(name, file)| {
             let theme = file.as_ref().map(|file| Theme::new(name, file, colors));
-            let format_error =
-                |(line, message): &(usize, String)| format!("theme {name}, line {line}: {message}");
-            ((*name).to_owned(), theme.map_err(format_error))
+            let invalid = |(line, message): &(usize, String)| ThemeError::Invalid {
+                theme: (*name).to_owned(),
+                line: *line,
+                message: message.clone(),
+            };
+            ((*name).to_owned(), theme.map_err(invalid))
         });
         Self { by_name: by_name.collect(), colors }
     }
@@ -236,11 +250,16 @@ impl Themes {
                 continue;
             };
             let theme = match std::fs::read_to_string(&path) {
-                Err(message) => Err(format!("theme {}: {message}", path.display())),
+                Err(error) => Err(ThemeError::Unreadable {
+                    theme: path.display().to_string(),
+                    error: error.into(),
+                }),
                 Ok(text) => parse_theme(&text)
                     .map(|theme_file| Theme::new(&name, &theme_file, colors))
-                    .map_err(|(line, message)| {
-                        format!("theme {}, line {line}: {message}", path.display())
+                    .map_err(|(line, message)| ThemeError::Invalid {
+                        theme: path.display().to_string(),
+                        line,
+                        message,
                     }),
             };
             themes.by_name.insert(name, theme);
@@ -266,8 +285,8 @@ impl Themes {
     /// An exact match wins. Otherwise, case and the spelling of "color" are ignored.
     ///
     /// # Errors
-    /// Returns a one-line message if the theme doesn't exist or is invalid.
-    pub fn get(&self, name: Option<&str>) -> Result<Theme, String> {
+    /// Fails if the theme doesn't exist or is invalid.
+    pub fn get(&self, name: Option<&str>) -> Result<Theme, ThemeError> {
         let name = name.unwrap_or(self.colors.default_theme());
         let similar = || {
             let normalized = normalize(name);
@@ -277,8 +296,8 @@ impl Themes {
                 .map(|(_, theme)| theme)
         };
         self.by_name.get(name).or_else(similar).cloned().unwrap_or_else(|| {
-            let all: Vec<&str> = self.names().collect();
-            Err(format!("unknown theme '{name}'. Available themes: {}", all.join(", ")))
+            let available = self.names().map(str::to_owned).collect();
+            Err(ThemeError::Unknown { name: name.to_owned(), available })
         })
     }
 }
@@ -380,7 +399,7 @@ mod tests {
                     assert_eq!(colours, expected, "{name} {slot:?} {depth:?}");
                 }
             }
-            assert!(themes.get(Some("nord?")).unwrap_err().contains("dark, dracula"));
+            assert!(themes.get(Some("nord?")).unwrap_err().to_string().contains("dark, dracula"));
         }
     }
 
@@ -472,12 +491,12 @@ mod tests {
             "omitted slots come from the base theme"
         );
         assert_eq!(user_theme.screen().bg, Some(Color::Rgb(0, 0, 0)));
-        let message = themes.get(Some("bad")).unwrap_err();
+        let message = themes.get(Some("bad")).unwrap_err().to_string();
         assert!(
             message.contains("bad.toml, line 3") && message.contains("invalid color 'red'"),
             "{message}"
         );
-        let message = themes.get(Some("odd")).unwrap_err();
+        let message = themes.get(Some("odd")).unwrap_err().to_string();
         assert!(message.contains("line 4") && message.contains("texd"), "{message}");
     }
 

@@ -71,7 +71,7 @@ impl Host for Workspace<'_> {
                     std::mem::replace(&mut self.cluster.settings.appearance.theme, theme);
                 palette.original_theme.get_or_insert(original);
             }
-            Some(Err(error)) => palette.error = Some(error),
+            Some(Err(error)) => palette.error = Some(error.to_string()),
             None => {
                 if let Some(theme) = palette.original_theme.take() {
                     self.cluster.settings.appearance.theme = theme;

@@ -29,7 +29,13 @@ impl Workspace<'_> {
             None => (command.as_str(), None),
         };
         if verb == "theme" {
-            let theme = self.cluster.settings.appearance.themes.get(name)?;
+            let theme = self
+                .cluster
+                .settings
+                .appearance
+                .themes
+                .get(name)
+                .map_err(|error| error.to_string())?;
             self.cluster.show_toast(format!(
                 "To keep this theme, set theme = \"{}\" in the config file.",
                 theme.name()
