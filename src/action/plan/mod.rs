@@ -274,7 +274,7 @@ impl Plan {
                     continue;
                 }
             };
-            let prediction = effects::predict_change(document, &after, change, store);
+            let prediction = change.predict(document, &after, store);
             if prediction.is_dangerous() {
                 plan.confirm = ConfirmMode::Type(names.confirmation.clone());
             }

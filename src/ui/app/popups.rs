@@ -1,12 +1,16 @@
 //! Implements the operations that popups perform on the underlying workspace.
 
+use std::path::PathBuf;
+
 use crate::{
-    cluster::{ConfigId, ServiceId, Subject},
+    action::plan::{ApprovedPlan, ApprovedShell, ApprovedStack, Change, Plan, Target},
+    cluster::{ConfigId, ServiceId, Subject, TaskId},
+    session::StackRequest,
     ui::{
-        app::{cluster::Cluster, workspace::Workspace},
+        app::{cluster::Cluster, settings::StackPlanOptions, workspace::Workspace},
         input::actions::{ActionKind, KeyContext},
         operate::Operator,
-        popup::{CompletionSources, Host, Popup},
+        popup::{CompletionSources, Host, Popup, behavior::Operate},
     },
 };
 
@@ -18,8 +22,8 @@ impl Host for Workspace<'_> {
         self.compare_configs(configs);
     }
 
-    fn operator(&mut self) -> Operator<'_> {
-        Self::operator(self)
+    fn operator(&mut self) -> Box<dyn Operate + '_> {
+        Box::new(Self::operator(self))
     }
 
     fn clear_marks(&mut self) {
@@ -102,5 +106,51 @@ impl Host for Workspace<'_> {
 
     fn navigate_to(&mut self, subject: &Subject) {
         self.show_object(subject);
+    }
+}
+
+impl Operate for Operator<'_> {
+    fn edit(&mut self, selection: &[Subject]) {
+        Self::edit(self, selection);
+    }
+
+    fn read_and_plan(&mut self, targets: Vec<Target>, change: Change) {
+        Self::read_and_plan(self, targets, change);
+    }
+
+    fn open_plan(&mut self, plan: Plan, notice: Option<String>) {
+        Self::open_plan(self, plan, notice);
+    }
+
+    fn apply_plan(&mut self, approved: ApprovedPlan) -> bool {
+        Self::apply_plan(self, approved)
+    }
+
+    fn prompt_for_files(&mut self, stack: Option<&str>) {
+        Self::prompt_for_files(self, stack);
+    }
+
+    fn plan_stack(&mut self, options: StackPlanOptions) {
+        Self::plan_stack(self, options);
+    }
+
+    fn list_dir(&mut self, dir: PathBuf) {
+        Self::list_dir(self, dir);
+    }
+
+    fn stop_recording(&mut self) {
+        Self::stop_recording(self);
+    }
+
+    fn apply_stack_plan(&mut self, approved: ApprovedStack, request: StackRequest) -> bool {
+        Self::apply_stack_plan(self, approved, request)
+    }
+
+    fn confirm_shell(&mut self, task: &TaskId) {
+        Self::confirm_shell(self, task);
+    }
+
+    fn start_shell(&mut self, approved: ApprovedShell) {
+        Self::start_shell(self, approved);
     }
 }

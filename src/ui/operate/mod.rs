@@ -29,15 +29,16 @@ pub(in crate::ui) mod shell;
 pub(in crate::ui) mod stack_card;
 pub(in crate::ui) mod stacks;
 
+use self::operations::PendingOperation;
 use crate::{
     action::{
         follow::{ActionTracker, Phase},
         plan::{
-            ApprovedPlan, Change, Document, NodeChange, Plan, Refusal, ShellPlan, Skipped, Target,
-            Targets, format_labels,
+            ApprovedPlan, Change, Document, NodeChange, Plan, Refusal, Skipped, Target, Targets,
+            format_labels,
         },
     },
-    cluster::{DataKind, ServiceId, Store, Subject},
+    cluster::{DataKind, ServiceId, Subject},
     grant::WriteGrant,
     session::{Command, Token},
     ui::{
@@ -46,6 +47,7 @@ use crate::{
         popup::{
             Editor, PlanPopup, Popup, PromptKind, ValuePrompt, Waiting, value_prompt::current_value,
         },
+        screen::screen_state::services_in,
     },
 };
 
@@ -56,29 +58,6 @@ use crate::{
 pub(in crate::ui) struct Operator<'a> {
     pub cluster: &'a mut Cluster,
     pub popups: &'a mut Vec<Popup>,
-}
-
-/// The operation to continue with once the session responds.
-#[derive(Clone, Debug)]
-pub(in crate::ui) enum PendingOperation {
-    /// Plans the given change.
-    Plan(Change),
-    /// Opens the spec editor.
-    Edit,
-    /// Lists the specs that the service or stack can be rolled back to.
-    Rollback,
-    /// Hands the terminal to a shell.
-    Shell(Box<ShellPlan>),
-}
-
-/// Returns the services in `selection`, resolving tasks and stacks to their services.
-pub(in crate::ui) fn services_in(selection: &[Subject], store: &Store) -> Vec<ServiceId> {
-    let services = |subject: &Subject| match subject {
-        Subject::Service(id) | Subject::Task(_, id) => vec![id.clone()],
-        Subject::Stack(_) => store.users_of(subject).to_vec(),
-        _ => Vec::new(),
-    };
-    selection.iter().flat_map(services).collect()
 }
 
 impl Operator<'_> {

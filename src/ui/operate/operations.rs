@@ -3,14 +3,11 @@
 use crate::{
     action::{
         follow::{ActionTracker, PlanTracker},
-        plan::{OriginalPolicy, overrides_original},
+        plan::{Change, OriginalPolicy, ShellPlan, overrides_original},
     },
     cluster::{Store, Timestamp},
     session::{StackRequest, Token},
-    ui::{
-        app::settings::StackPlanOptions,
-        operate::{PendingOperation, report::PendingReport},
-    },
+    ui::{app::settings::StackPlanOptions, operate::report::PendingReport},
 };
 
 /// A deploy, removal or rollback of a stack, with the request that it was planned from.
@@ -40,6 +37,19 @@ impl StackOperation {
         };
         self.policies.iter().filter(is_overridden).cloned().collect()
     }
+}
+
+/// The operation to continue with once the session responds.
+#[derive(Clone, Debug)]
+pub(in crate::ui) enum PendingOperation {
+    /// Plans the given change.
+    Plan(Change),
+    /// Opens the spec editor.
+    Edit,
+    /// Lists the specs that the service or stack can be rolled back to.
+    Rollback,
+    /// Hands the terminal to a shell.
+    Shell(Box<ShellPlan>),
 }
 
 /// The actions in progress and their pending requests.

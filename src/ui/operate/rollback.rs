@@ -6,7 +6,7 @@ use crate::{
     cluster::Subject,
     session::{Command, Token},
     ui::{
-        operate::{PendingOperation, join_reasons},
+        operate::{join_reasons, operations::PendingOperation},
         popup::{Popup, VersionsPopup},
     },
 };

@@ -1,7 +1,7 @@
 //! Opens a shell in a task's container: confirms it, hands over the terminal and reports the
 //! result.
 
-use super::{Operator, PendingOperation};
+use super::{Operator, operations::PendingOperation};
 use crate::{
     action::plan::{ApprovedShell, ShellPlan},
     cluster::{Subject, TaskId},

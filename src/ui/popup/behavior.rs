@@ -1,5 +1,7 @@
 //! The traits that connect popups to the workspace, and helpers shared by all popups.
 
+use std::path::PathBuf;
+
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::{
     Frame,
@@ -8,15 +10,16 @@ use ratatui::{
 };
 
 use crate::{
-    cluster::{ConfigId, ServiceId, Subject},
+    action::plan::{ApprovedPlan, ApprovedShell, ApprovedStack, Change, Plan, Target},
+    cluster::{ConfigId, ServiceId, Subject, TaskId},
     config::Slot,
+    session::StackRequest,
     ui::{
-        app::{Effect, cluster::Cluster},
+        app::{Effect, cluster::Cluster, settings::StackPlanOptions},
         input::{
             actions::{ActionKind, KeyContext},
             line_editor::LineEditor,
         },
-        operate::Operator,
         screen::screen_state::ScreenState,
         widget::text,
     },
@@ -25,7 +28,7 @@ use crate::{
 /// The operations that a popup can perform on the underlying workspace.
 pub(in crate::ui) trait Host {
     /// Returns the component that runs operations on the cluster.
-    fn operator(&mut self) -> Operator<'_>;
+    fn operator(&mut self) -> Box<dyn Operate + '_>;
 
     /// Unmarks all rows, after an operation has been applied to them.
     fn clear_marks(&mut self);
@@ -65,6 +68,43 @@ pub(in crate::ui) trait Host {
 
     /// Opens the view that lists `subject` and selects it.
     fn navigate_to(&mut self, subject: &Subject);
+}
+
+/// The steps of an operation that popups can trigger. The trait keeps popups from depending on the
+/// component that opens them.
+pub(in crate::ui) trait Operate {
+    /// Opens the editor on the spec of the selected service.
+    fn edit(&mut self, selection: &[Subject]);
+
+    /// Fetches the current specs of `targets`, then shows the plan for `change`.
+    fn read_and_plan(&mut self, targets: Vec<Target>, change: Change);
+
+    /// Shows a plan for confirmation.
+    fn open_plan(&mut self, plan: Plan, notice: Option<String>);
+
+    /// Sends an approved plan. Returns false if nothing was sent.
+    fn apply_plan(&mut self, approved: ApprovedPlan) -> bool;
+
+    /// Prompts for the Compose files of `stack`, or of a new stack if it is `None`.
+    fn prompt_for_files(&mut self, stack: Option<&str>);
+
+    /// Records the inputs of a stack plan, then shows the plan.
+    fn plan_stack(&mut self, options: StackPlanOptions);
+
+    /// Requests a directory listing for path completion.
+    fn list_dir(&mut self, dir: PathBuf);
+
+    /// Cancels the recording for a pending stack plan.
+    fn stop_recording(&mut self);
+
+    /// Sends an approved stack plan. Returns false if nothing was sent.
+    fn apply_stack_plan(&mut self, approved: ApprovedStack, request: StackRequest) -> bool;
+
+    /// Asks for confirmation before opening a shell in a task's container.
+    fn confirm_shell(&mut self, task: &TaskId);
+
+    /// Starts an approved shell.
+    fn start_shell(&mut self, approved: ApprovedShell);
 }
 
 /// A callback that runs on the workspace after a popup has handled input.

@@ -1,11 +1,10 @@
 //! Read-only access to the cluster and the focused screen underneath any popups.
 
 use crate::{
-    cluster::{ServiceId, Subject},
+    cluster::{ServiceId, Store, Subject},
     ui::{
         app::cluster::Cluster,
         input::actions::KeyContext,
-        operate::services_in,
         screen::{
             Screen,
             registry::{MultiClusterScreens, Screens},
@@ -72,4 +71,14 @@ impl<'a> ScreenState<'a> {
             )),
         }
     }
+}
+
+/// Returns the services in `selection`, resolving tasks and stacks to their services.
+pub(in crate::ui) fn services_in(selection: &[Subject], store: &Store) -> Vec<ServiceId> {
+    let services = |subject: &Subject| match subject {
+        Subject::Service(id) | Subject::Task(_, id) => vec![id.clone()],
+        Subject::Stack(_) => store.users_of(subject).to_vec(),
+        _ => Vec::new(),
+    };
+    selection.iter().flat_map(services).collect()
 }

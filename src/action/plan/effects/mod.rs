@@ -16,15 +16,13 @@ mod spec_risks;
 mod update;
 mod volumes;
 
-use serde_json::Value;
-
 use self::cause::Cause;
 pub(super) use self::{
     interrupted_updates::interrupted_update_risks,
     prediction::Prediction,
     update::{SpecUpdate, replaces_tasks},
 };
-use super::{Change, Document, Risk};
+use super::Risk;
 use crate::cluster::{Service, Store};
 
 /// Predicts what happens to the tasks of `service`.
@@ -40,16 +38,6 @@ fn predict(service: &Service, cause: Cause<'_>, store: &Store) -> Prediction {
         prediction.risks.push(risk);
     }
     prediction
-}
-
-/// Predicts the effect of `change`, which gives the object in `document` the spec `after`.
-pub(super) fn predict_change(
-    document: &Document,
-    after: &Value,
-    change: &Change,
-    store: &Store,
-) -> Prediction {
-    change.operation().predict(SpecUpdate { document, after, change }, store)
 }
 
 /// Predicts the effect of writing a service's spec.

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     action::plan::{
-        Risk, RolloutRole,
+        Request, Risk, RolloutRole,
         document::image_of,
         rollout::policy::{canary_risks, is_canary},
     },
@@ -24,7 +24,7 @@ pub(super) fn collect(
     store: &Store,
 ) -> Vec<Risk> {
     let mut risks = Vec::new();
-    if let Some(watch) = update.change.split_canary().1 {
+    if let Some(watch) = update.canary {
         risks.extend(canary_risks(update.desired_tasks(store), watch));
     }
     risks.extend(service.and_then(|service| unfinished_update(update, service, store)));
@@ -47,7 +47,7 @@ pub(super) fn collect(
 }
 
 fn changes_policy(update: SpecUpdate<'_>) -> bool {
-    update.change.profile().rollout == RolloutRole::PolicyOnly
+    update.profile.rollout == RolloutRole::PolicyOnly
 }
 
 fn unfinished_update(update: SpecUpdate<'_>, service: &Service, store: &Store) -> Option<Risk> {
@@ -73,15 +73,14 @@ fn new_image(update: SpecUpdate<'_>) -> Option<&str> {
 
 /// Returns a warning if the user typed a new tag in front of the old digest.
 fn dropped_digest(update: SpecUpdate<'_>) -> Option<Risk> {
-    let operation = update.change.operation();
-    let typed = operation.typed_image()?;
+    let typed = update.typed_image?;
     let (_, digest) = typed.split_once('@').filter(|_| image_of(update.after) != Some(typed))?;
     Some(Risk::OldDigestDropped { digest: digest.get(..SHORT_DIGEST_LEN).unwrap_or(digest).into() })
 }
 
 fn unpinned_image(update: SpecUpdate<'_>, service: Option<&Service>, store: &Store) -> Vec<Risk> {
     // A stack plan reports the images of all its services together.
-    let is_deploy = update.change.is_deploy();
+    let is_deploy = update.profile.request == Request::Deploy;
     let Some(image) = new_image(update).filter(|image| !is_deploy && !image.contains('@')) else {
         return Vec::new();
     };

@@ -14,7 +14,7 @@ use super::{
     },
 };
 use crate::{
-    action::plan::{Change, Document, Risk, document::replicas},
+    action::plan::{Document, Profile, Request, Risk, document::replicas},
     cluster::{
         Service, Store, Task, endpoint_fingerprint, may_run, template_fingerprint, unmet_constraint,
     },
@@ -31,7 +31,11 @@ pub(in crate::action::plan) struct SpecUpdate<'a> {
     pub document: &'a Document,
     /// The new spec.
     pub after: &'a Value,
-    pub change: &'a Change,
+    pub profile: Profile,
+    /// For a canary rollout, how long each task is monitored.
+    pub canary: Option<Duration>,
+    /// The image reference as the user typed it.
+    pub typed_image: Option<&'a str>,
 }
 
 /// How the orchestrator sees a running task in relation to a new spec.
@@ -49,7 +53,7 @@ impl<'a> SpecUpdate<'a> {
     }
 
     pub(super) fn is_rollback(self) -> bool {
-        self.change.is_engine_rollback()
+        self.profile.request == Request::Rollback
     }
 
     /// Returns the replica counts before and after. A global service has none.

@@ -11,7 +11,7 @@ use crate::{
         Change, Document, Risk,
         document::set_field,
         effects::{
-            self, SpecUpdate,
+            self,
             placement::{NewPlacement, predict_new_service},
             reruns::count_outdated_in_unfinished_update,
             scaling::scale_up_summary,
@@ -111,7 +111,7 @@ pub(super) fn plan_service(
         true => Change::PromoteCanary(Box::default()),
         false => Change::Deploy(None),
     };
-    let prediction = effects::predict_change(&document, &change.after, &change_kind, store);
+    let prediction = change_kind.predict(&document, &change.after, store);
     change.is_dangerous |= prediction.is_dangerous();
     change.task_summary = prediction.summary;
     change.warnings.extend(prediction.risks.into_iter().map(StackWarning::from));
@@ -123,9 +123,7 @@ pub(super) fn plan_service(
     change.restarts = Some(restarts);
     change.restarts_is_upper_bound = prediction.restarts_is_upper_bound;
     change.unplaced = Some(prediction.unplaced);
-    change.desired_tasks =
-        SpecUpdate { document: &document, after: &change.after, change: &change_kind }
-            .desired_tasks(store);
+    change.desired_tasks = change_kind.update(&document, &change.after).desired_tasks(store);
     if let Some(monitor) =
         recording.watch.filter(|_| effects::replaces_tasks(&document, &change.after))
     {

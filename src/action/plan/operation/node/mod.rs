@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-pub use self::labels::{LabelError, diff_labels, format_labels, parse_labels};
 use super::{Operation, Profile};
 use crate::{
     action::plan::{
@@ -19,6 +18,7 @@ use crate::{
     },
     cluster::{Availability, Delta, Node, Role, Store, Timestamp},
 };
+pub use labels::{LabelError, diff_labels, format_labels, parse_labels};
 
 /// A change to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
