@@ -155,7 +155,7 @@ fn lost_node_with_pinned_service_suggests_restoring_it_or_labeling_another() {
     (new.node, new.spec) = (None, spec);
     let problem = most_urgent_problem(&c);
     assert_eq!(problem.rule, "node-down");
-    let hint = "bring the node back, or add the label to another node (labels) (db can't run anywhere else)";
+    let hint = "bring the node back, or add the label to another node (db can't run anywhere else)";
     assert_eq!(problem.remedies[0], (Remedy::Node, hint.into()), "{problem:?}");
 }
 

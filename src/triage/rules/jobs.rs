@@ -3,7 +3,11 @@
 use crate::{
     cluster::{Availability, IdleState, Mode, RestartCondition, Task, TaskState},
     text::pluralize,
-    triage::{Remedy, ServiceContext, rule::Finding},
+    triage::{
+        Remedy, ServiceContext,
+        error_class::{ErrorClass, classify},
+        rule::Finding,
+    },
 };
 
 /// Reports an unfinished job with failed tasks, whether or not it is still retrying. This is only a
@@ -76,6 +80,9 @@ pub fn attempts_used_up(s: &ServiceContext<'_>) -> Option<Finding> {
 
 /// Describes why `task` is no longer running.
 fn exit_reason(s: &ServiceContext<'_>, task: &Task) -> String {
+    if let Some(ErrorClass::Exit(code)) = classify(task) {
+        return format!("exit {code}");
+    }
     let node = task.node.as_ref().and_then(|id| s.cx.store.node(id));
     match (&task.state, node) {
         _ if !task.err.is_empty() => task.err.to_string(),

@@ -420,7 +420,7 @@ pub fn unavailable(s: &ServiceContext<'_>) -> Option<Finding> {
     let all_down = candidates.iter().all(|node| !node.is_up());
     let mut options = vec!["bring the node back"];
     options.extend((!all_down).then_some("make it active again (activate)"));
-    options.extend(uses_node_label(&failing).then_some("add the label to another node (labels)"));
+    options.extend(uses_node_label(&failing).then_some("add the label to another node"));
     let mut found = finding(s, diagnosis, message)
         .explanation("A node only accepts new tasks when it is ready and active.")
         .remedy(Remedy::Node, options.join(", or "));
