@@ -217,13 +217,18 @@ fn writes(demo: &Demo) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_key_or_action_sends_a_write_in_read_only_mode() {
     let (demo, _dir) = serve("story", &[]);
-    let mut pressed = tokio::task::JoinSet::new();
+    // Connect first, because pressing keys keeps the runtime busy enough to time out a probe.
+    let mut connected = Vec::new();
     for screen in &SCREENS {
         let mut live = HeadlessUi::start(&demo, true);
         live.resize(100, 24);
+        live.wait_for("● live").await;
+        live.wait_for("shop_api").await;
+        connected.push((live, screen));
+    }
+    let mut pressed = tokio::task::JoinSet::new();
+    for (mut live, screen) in connected {
         pressed.spawn(async move {
-            live.wait_for("● live").await;
-            live.wait_for("shop_api").await;
             press_everything(&mut live, slice::from_ref(screen)).await;
             assert_eq!(live.applied_plans, 0);
         });
