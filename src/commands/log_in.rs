@@ -5,13 +5,15 @@ use std::time::{Duration, Instant};
 use crate::connect::{Connector, SshPrompts};
 
 /// How long to wait for non-interactive logins. Interactive logins aren't subject to this limit.
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// After one login succeeds, the others get twice as long as it took, plus this much.
 const GRACE_PERIOD: Duration = Duration::from_millis(300);
 
 /// Logs in to each endpoint over SSH. Non-interactive logins are tried concurrently first.
 /// Endpoints that need a prompt are then handled one at a time.
-pub(super) async fn log_in(connectors: impl Iterator<Item = &Connector>) {
+///
+/// Returns true if every login failed.
+pub(super) async fn log_in(connectors: impl Iterator<Item = &Connector>) -> bool {
     let mut attempts = tokio::task::JoinSet::new();
     for connector in connectors.cloned() {
         attempts.spawn(async move {
@@ -19,6 +21,7 @@ pub(super) async fn log_in(connectors: impl Iterator<Item = &Connector>) {
             (connector, result)
         });
     }
+    let mut remaining = attempts.len();
     let started_at = Instant::now();
     let mut timeout = LOGIN_TIMEOUT;
     let mut needs_prompt = Vec::new();
@@ -29,13 +32,14 @@ pub(super) async fn log_in(connectors: impl Iterator<Item = &Connector>) {
             // A manager that is down must not delay the others.
             Ok(()) => timeout = timeout.min(started_at.elapsed() * 2 + GRACE_PERIOD),
             Err(error) if error.needs_prompt => needs_prompt.push(connector),
-            Err(_) => {}
+            Err(_) => remaining -= 1,
         }
     }
     // Let pending logins continue in the background. The session will wait for them.
     attempts.detach_all();
     for connector in needs_prompt {
         // If this fails, the session retries and reports the error.
-        let _ = connector.log_in(SshPrompts::Terminal).await;
+        remaining -= usize::from(connector.log_in(SshPrompts::Terminal).await.is_err());
     }
+    remaining == 0
 }

@@ -8,7 +8,7 @@ use super::{
     error::{FAILED, USAGE, WithExitCode},
     exec::terminate_shells,
     history,
-    log_in::log_in,
+    log_in::{LOGIN_TIMEOUT, log_in},
     output::print_notices,
     shell_grant, write_grant,
 };
@@ -202,7 +202,9 @@ pub(super) async fn run(
         openable.push(entry);
     }
     print_notices(&notices);
-    log_in(sessions.iter().flat_map(|s| &s.managers)).await;
+    // If every login failed, wait for the sessions to report why, so that skep exits with the error.
+    let all_failed = log_in(sessions.iter().flat_map(|s| &s.managers)).await;
+    let startup_timeout = if all_failed { LOGIN_TIMEOUT } else { FIRST_RESPONSE_TIMEOUT };
     let mut sessions = Sessions::start(sessions, deferred);
     // Query the terminal's background color while waiting for the engines. The terminal is in raw
     // mode during the query, so a signal must not exit skep until it completes or times out.
@@ -213,8 +215,7 @@ pub(super) async fn run(
     }
     let mut dark =
         tokio::task::spawn_blocking(move || (depth > ColorDepth::Mono).then(ui::is_dark).flatten());
-    let responses =
-        async { (sessions.wait_for_startup(FIRST_RESPONSE_TIMEOUT).await, (&mut dark).await) };
+    let responses = async { (sessions.wait_for_startup(startup_timeout).await, (&mut dark).await) };
     let result = tokio::select! {
         responses = responses => Ok(responses),
         code = signals.next() => Err(code),
