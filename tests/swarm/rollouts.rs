@@ -125,7 +125,7 @@ pub fn stack_canary(lab: &Lab) {
     let mut tui = open(lab);
     tui.keys(&format!(":stack deploy '{first}' first\r"));
     tui.wait_for_text(LONG_TIMEOUT, "Plan: deploy first");
-    assert!(!tui.screen().contains("canary (1 task"), "{}", tui.screen());
+    assert!(!tui.screen().contains("Tab canary"), "{}", tui.screen());
     tui.keys("y");
     tui.wait_for_line(LONG_TIMEOUT, &["✓", "deploy first", "3 of 3 services converged"]);
     let original_policy = policy();

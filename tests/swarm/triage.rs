@@ -780,13 +780,13 @@ pub fn records_timeline(lab: &Lab) {
         LONG_TIMEOUT,
         &["story", "image lab/app:1.0 → lab/app:1.1", "env DB_PASSWORD changed (masked)"],
     );
-    tui.wait_for_line(LONG_TIMEOUT, &["story", "⇒", "later", "image lab/app:1.0 → lab/app:1.1"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["story", "image lab/app:1.0 → lab/app:1.1", "⇒"]);
     tui.wait_for_text(SHORT_TIMEOUT, "failures in the last ");
     tui.keys("\x1b");
     tui.keys("V");
-    tui.wait_for_text(SHORT_TIMEOUT, "changes only");
+    tui.wait_for_text(SHORT_TIMEOUT, "· changes only");
     tui.keys("V");
-    tui.wait_for_text(SHORT_TIMEOUT, "only failures");
+    tui.wait_for_text(SHORT_TIMEOUT, "· failures only");
     tui.wait_until(SHORT_TIMEOUT, "successful tasks are hidden", |s| !s.contains("running on"));
     tui.keys("\x1b");
     tui.keys(">>>>");

@@ -108,10 +108,7 @@ pub fn rolls_back_stack(lab: &Lab) {
     let is_reported = |service| output.contains(&format!("{service}: env BAD=1 added"));
     assert!(code == 2 && is_reported("whole_api") && is_reported("whole_web"), "{code} {output}");
     let (_, output) = stack(&["plan", "whole", "-c", &write_compose_file(lab, "1.1")]);
-    assert!(
-        output.contains("Reverts changes made since the last deploy: env BAD=1 added"),
-        "{output}"
-    );
+    assert!(output.contains("Reverts changes since the last deploy: env BAD=1 added"), "{output}");
 
     let mut tui = open_tui(lab, 1);
     tui.keys("9/\x15whole\r");
