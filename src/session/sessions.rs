@@ -42,7 +42,8 @@ impl Sessions {
     ///
     /// Clusters are numbered in order, starting with `configs` and continuing with `deferred`.
     pub fn start(configs: Vec<SessionConfig>, deferred: Vec<SessionConfig>) -> Self {
-        let (out, events) = mpsc::channel(256);
+        // An event can carry hundreds of tasks, so a long queue would raise peak memory.
+        let (out, events) = mpsc::channel(64);
         let (registrar, requests) = Registrar::new();
         let (shells, shell_warnings) = OpenShells::new();
         let (commands, first_deferred) = (HashMap::new(), configs.len());

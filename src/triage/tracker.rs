@@ -20,7 +20,7 @@ use super::{
 use crate::cluster::{DirtySet, ProblemOnset, Store, Subject, Timestamp};
 
 /// The number of tasks to evaluate per update. The rest is deferred to keep input responsive.
-const MAX_TASKS_PER_UPDATE: usize = 2_000;
+const MAX_TASKS_PER_UPDATE: usize = 1_000;
 /// The delay between rebuilds, in nanoseconds, for each problem beyond [`UNTHROTTLED_PROBLEMS`].
 const REBUILD_DELAY_PER_PROBLEM: i64 = 250_000;
 const UNTHROTTLED_PROBLEMS: usize = 100;

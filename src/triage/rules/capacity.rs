@@ -53,17 +53,14 @@ pub fn full(cx: &Context<'_>) -> Option<Finding> {
 
 /// Reports that the tasks of the node with the largest reservations would not fit on the others.
 pub fn no_spare_capacity(cx: &Context<'_>) -> Option<Finding> {
-    let mut nodes: Vec<&Node> = cx.schedulable_nodes().collect();
-    if nodes.len() < 2 {
-        return None;
-    }
-    nodes.sort_by_key(|n| {
+    // A single node has nowhere to move its tasks to, whatever its capacity.
+    cx.schedulable_nodes().nth(1)?;
+    let largest = cx.schedulable_nodes().min_by_key(|n| {
         let tally = cx.store.node_tally(&n.id);
         (std::cmp::Reverse((tally.memory, tally.nano_cpus)), &n.hostname)
-    });
-    let largest = nodes[0];
-    let homeless = unschedulable_tasks(cx, largest);
-    (homeless > 0).then(|| {
+    })?;
+    let unplaced = unschedulable_tasks(cx, largest);
+    (unplaced > 0).then(|| {
         let reserved = cx.store.reserved_on(largest);
         let reserved: Vec<String> =
             [(Resource::Cpu, reserved.nano_cpus), (Resource::Memory, reserved.memory)]
@@ -80,7 +77,7 @@ pub fn no_spare_capacity(cx: &Context<'_>) -> Option<Finding> {
         Finding::advice(format!(
             "if {} fails, {} can't be rescheduled ({} reserved there)",
             largest.hostname,
-            pluralize(homeless, "task", "tasks"),
+            pluralize(unplaced, "task", "tasks"),
             reserved.join(" and "),
         ))
         .remedy(Remedy::Node, "add a node, or reserve less")
@@ -105,7 +102,7 @@ pub fn unschedulable_tasks(cx: &Context<'_>, lost: &Node) -> usize {
     reservations.sort_by_key(|reservation| {
         std::cmp::Reverse((reservation.memory, reservation.nano_cpus, &reservation.generic))
     });
-    let mut homeless = 0;
+    let mut unplaced = 0;
     for reservation in reservations {
         // The top node may lack another resource. Try the next ones, and push skipped nodes back
         // later.
@@ -128,9 +125,9 @@ pub fn unschedulable_tasks(cx: &Context<'_>, lost: &Node) -> usize {
                 free_resources[index] = free_resources[index].saturating_sub(reservation);
                 by_free_memory.push(order(&free_resources[index], index));
             }
-            None => homeless += 1,
+            None => unplaced += 1,
         }
         by_free_memory.extend(skipped);
     }
-    homeless
+    unplaced
 }

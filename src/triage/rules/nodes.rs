@@ -33,7 +33,7 @@ fn is_stale_entry(cx: &Context<'_>, node: &Node) -> bool {
 fn stranded_tasks<'a>(cx: &Context<'a>, node: &Node) -> Vec<&'a Task> {
     let mut tasks: Vec<&Task> =
         cx.store.tasks_on(&node.id).filter(|t| t.state == TaskState::Running).collect();
-    tasks.sort_by_key(|t| cx.store.task_name(t));
+    tasks.sort_by_cached_key(|t| cx.store.task_name(t));
     tasks
 }
 
@@ -209,7 +209,7 @@ pub fn task_on_drained(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         };
         cx.has_elapsed(requested_at, cx.thresholds.stuck.saturating_add(grace))
     });
-    tasks.sort_by_key(|t| cx.store.task_name(t));
+    tasks.sort_by_cached_key(|t| cx.store.task_name(t));
     if tasks.is_empty() {
         return None;
     }

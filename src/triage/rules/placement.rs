@@ -163,7 +163,7 @@ pub fn resources(s: &ServiceContext<'_>) -> Option<Finding> {
     };
     let (kind, n) = required.amounts().max_by_key(|(kind, n)| lacking(kind, *n))?;
     let free = |node: &Node| store.free_on(node).get(&kind);
-    nodes.sort_by_key(|node| std::cmp::Reverse(free(node)));
+    nodes.sort_by_cached_key(|node| std::cmp::Reverse(free(node)));
     let best = nodes.first().map_or_else(
         || "no node is eligible".to_owned(),
         |node| {
