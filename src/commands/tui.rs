@@ -259,7 +259,7 @@ pub(super) async fn run(
     };
     let mouse = !(cli.no_mouse || file.no_mouse || cli.wall);
     let ssh = std::env::var("SSH_CONNECTION").ok();
-    let terminal_options = TerminalOptions { ssh, low_bandwidth: low_bandwidth, mouse };
+    let terminal_options = TerminalOptions { ssh, low_bandwidth, mouse };
     let app = |now| App::new(opening, open_clusters, now);
     let outcome = ui::run(app, &mut sessions, terminal_options, &mut signals).await;
     let (shells, shell_events) = sessions.shutdown();

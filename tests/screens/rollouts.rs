@@ -50,7 +50,7 @@ fn canary_in_progress() -> Cluster {
     service.update_config = UpdateConfig {
         parallelism: 1,
         delay: monitor,
-        monitor: monitor,
+        monitor,
         on_failure: FailureAction::Rollback,
         order: "stop-first".into(),
     };

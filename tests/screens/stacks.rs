@@ -386,7 +386,7 @@ fn rolling_out() -> Cluster {
     service.update_config = UpdateConfig {
         parallelism: 1,
         delay: monitor,
-        monitor: monitor,
+        monitor,
         on_failure: FailureAction::Rollback,
         order: "stop-first".into(),
     };

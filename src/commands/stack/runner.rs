@@ -160,7 +160,8 @@ impl Runner {
             }
             Event::AuditFailed(_, reason) => {
                 // A persistent error, such as a full disk, is reported only once.
-                if self.tracker.audit_error.replace(reason.clone()).as_ref() != Some(&reason) {
+                let previous = self.tracker.audit_error.replace(reason.clone());
+                if previous.as_ref() != Some(&reason) {
                     print_notices(&[format!("not recorded in the audit log: {reason}")]);
                 }
             }

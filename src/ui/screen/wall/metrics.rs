@@ -83,13 +83,13 @@ fn draw_tile(
     let x = area.x + area.width.saturating_sub(width) / 2;
     let mut y = area.y + area.height.saturating_sub(total_height) / 2;
     let style = cluster.style(tile.slot).add_modifier(Modifier::BOLD);
-    let rect = Rect { x, y, width: width, height: height }.intersection(area);
+    let rect = Rect { x, y, width, height }.intersection(area);
     big_text::draw(&tile.value, scale, rect, frame.buffer_mut(), style);
     y += height + gap;
     for line in &tile.lines {
         let width = (line.width() as u16).min(area.width.saturating_sub(1));
         let x = area.x + (area.width - width) / 2;
-        let rect = Rect { x, y, width: width, height: 1 }.intersection(area);
+        let rect = Rect { x, y, width, height: 1 }.intersection(area);
         frame.render_widget(line, rect);
         y += 1;
     }

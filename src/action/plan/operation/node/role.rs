@@ -48,7 +48,7 @@ impl NodeOperation for Promote {
         let total = store.quorum().total() + 1;
         let spare = (store.quorum().reachable() + 1).checked_sub(needed(total));
         prediction.summary += &describe_managers(total - 1, total, spare);
-        prediction.quorum_risk = (total % 2 == 0).then_some(Risk::EvenManagerCount(total));
+        prediction.quorum_risk = total.is_multiple_of(2).then_some(Risk::EvenManagerCount(total));
         if !node.is_up() {
             prediction.risks.insert(0, Risk::UnreachableManager(node.state.clone()));
         }
