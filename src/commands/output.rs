@@ -61,7 +61,9 @@ fn wrap(text: &str, columns: usize) -> String {
     for line in text.lines() {
         let indent = line.find(char::is_alphanumeric).map_or(0, |index| line[..index].width());
         let indent = " ".repeat(indent);
-        out += &textwrap::fill(line, wrap_options(columns).subsequent_indent(&indent));
+        let wrapped = textwrap::fill(line, wrap_options(columns).subsequent_indent(&indent));
+        // textwrap moves an indented word that is too long to a line of its own.
+        out += wrapped.trim_start_matches('\n');
         out.push('\n');
     }
     out

@@ -412,7 +412,7 @@ mod tests {
         };
         let message = worker.to_string();
         assert!(
-            message.ends_with("try: skep -H tcp://10.0.0.1:2375 -H 'ssh://m/a b'"),
+            message.ends_with("run: skep -H tcp://10.0.0.1:2375 -H 'ssh://m/a b'"),
             "{message}"
         );
     }

@@ -93,10 +93,7 @@ fn one_shot_service_whose_last_run_failed_is_reported() {
         .task(3, TaskState::Failed, EXIT, 300);
     let reported = alerts(&c);
     assert_eq!((reported.len(), reported[0].0), (1, "service-below"));
-    assert!(
-        reported[0].2.starts_with("backup 0/3, 2 done: task: non-zero exit (1)"),
-        "{reported:?}"
-    );
+    assert!(reported[0].2.starts_with("backup 0/3, 2 done: exit 1"), "{reported:?}");
     assert_eq!(c.store().health().missing, 1);
 }
 

@@ -61,7 +61,8 @@ fn row(line: &NodeRow) -> Vec<String> {
 fn version_table(lines: &[NodeRow]) -> String {
     let versions = |line| node_versions(line);
     let rows = version_matrix(lines.iter().map(|l| (&*l.node.hostname, versions(l))));
-    let widths = version_widths(&rows, 80);
+    // The table is indented by two columns.
+    let widths = version_widths(&rows, 80 - 2);
     let mut table = vec![VERSION_HEADINGS.map(str::to_owned).to_vec()];
     table.extend(rows.iter().map(|row| row.format_cells(widths).map(|(text, _)| text).to_vec()));
     let mut out = String::from("\n");
@@ -162,7 +163,7 @@ mod tests {
         let has = |parts: &[&str]| text.lines().any(|line| parts.iter().all(|w| line.contains(w)));
         assert!(has(&["mgr-1", "local", "0.50", "8/23.5 GiB", "50.5/252 GiB", "3d"]), "{text}");
         assert!(has(&["a-host-name-that-ha…", "ssh, manager", " ? "]), "{text}");
-        assert!(has(&["!20.10.24+dfs…", "!5.15.0", "!Red Hat", "!devicem…", "!1"]), "{text}");
+        assert!(has(&["!20.10.24+dfs", "!5.15.0", "!Red Hat", "!devicemapper", "!1"]), "{text}");
         assert!(has(&["28.5.2 ", "Debian 12 ", "overlay2", " 2 "]), "{text}");
         assert!(has(&["wrk-2", "none", "?"]) && has(&["wrk-2: no", "route"]), "{text}");
         assert!(!text.contains('\u{1b}') && text.contains("over tcp only"), "{text}");
