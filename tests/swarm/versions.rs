@@ -114,7 +114,7 @@ pub fn rolls_back_stack(lab: &Lab) {
     tui.keys("9/\x15whole\r");
     tui.wait_for_line(LONG_TIMEOUT, &["›", "whole"]);
     tui.keys("r");
-    tui.wait_for_line(SHORT_TIMEOUT, &["›", "2/2", "env BAD removed"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["›", "2 of 2", "env BAD removed"]);
     tui.keys("j\r");
     tui.wait_for_text(SHORT_TIMEOUT, "Plan: roll back stack whole");
     tui.keys("y");
