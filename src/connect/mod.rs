@@ -1,6 +1,6 @@
 //! Connects to Docker Engines over a local socket, TCP, TLS or the system's `ssh`.
 //!
-//! [`selection()`] selects the clusters to open, an [`Endpoint`] is the address of one engine, and a
+//! [`choose()`] selects the clusters to open, an [`Endpoint`] is the address of one engine, and a
 //! [`Connector`] opens byte streams to it. skep's own HTTP client and bollard share the same
 //! connector, so the layers above this module don't depend on the transport.
 

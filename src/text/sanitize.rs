@@ -16,7 +16,7 @@ pub fn clean(text: &str) -> Cow<'_, str> {
     Cow::Owned(text.chars().filter_map(replacement).collect())
 }
 
-/// Like [`sanitize`], but preserves newlines and tabs.
+/// Like [`clean`], but preserves newlines and tabs.
 pub fn sanitize_multiline(text: &str) -> Cow<'_, str> {
     let is_allowed = |c: char| matches!(c, '\n' | '\t') || is_harmless(c);
     if text.chars().all(is_allowed) {

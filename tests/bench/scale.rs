@@ -58,11 +58,7 @@ pub fn largest() {
     let label = "load 100,000 tasks / curl of the same lists";
     let resident = measure_load(&server.socket, label);
     let detail = format!("{:.0} MiB peak", resident as f64 / MB);
-    print_row(
-        "resident memory with 100,000 tasks / 150 MiB",
-        resident as f64 / MB / 150.0,
-        &detail,
-    );
+    print_row("resident memory with 100,000 tasks / 90 MiB", resident as f64 / MB / 90.0, &detail);
     drop(server);
 
     let mut args = LARGEST.to_vec();

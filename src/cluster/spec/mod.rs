@@ -1,7 +1,7 @@
 //! Service specs: their fields, normalization, human-readable diffs, fingerprints and history.
 //!
 //! Specs stay raw JSON, so that fields from newer engines survive a write. Everything that skep
-//! knows about an individual field is in [`table`].
+//! knows about an individual field is in `table.rs`.
 
 mod diff;
 mod element;

@@ -61,7 +61,7 @@ pub struct Interner {
     spec_bytes: usize,
     /// The JSON lengths of the cached specs that start with each prefix.
     lengths: HashMap<[u8; SPEC_PREFIX_LEN], Vec<usize>>,
-    /// The spec matched by the last call to `meet`.
+    /// The spec matched by the last call to `match_cached_spec`.
     last_match: Option<Arc<TaskSpec>>,
     /// The JSON and ID of each attached network, keyed by the JSON prefix that contains the ID.
     networks: HashMap<[u8; NETWORK_PREFIX_LEN], (Box<str>, NetworkId)>,
@@ -106,7 +106,7 @@ impl Interner {
         Ok((id, length))
     }
 
-    /// Returns the spec just matched by `meet`, or else looks up or parses `text`.
+    /// Returns the spec just matched by `match_cached_spec`, or else looks up or parses `text`.
     fn spec(&mut self, text: &str) -> Result<Arc<TaskSpec>, serde_json::Error> {
         if let Some(cached) = self.last_match.take().or_else(|| self.specs.get(text).cloned()) {
             return Ok(cached);
