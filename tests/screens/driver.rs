@@ -88,8 +88,8 @@ impl Driver {
         self.send_session_event(SessionEvent::Cluster(ClusterNo(cluster), event));
     }
 
-    pub fn send_session_event(&mut self, told: SessionEvent) {
-        let effects = self.app.update(Msg::Session(told), self.now);
+    pub fn send_session_event(&mut self, event: SessionEvent) {
+        let effects = self.app.update(Msg::Session(event), self.now);
         self.effects.extend(effects);
     }
 

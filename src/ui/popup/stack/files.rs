@@ -143,9 +143,9 @@ impl PopupBehavior for StackPrompt {
             KeyCode::Esc => return Reaction::Cancel,
             KeyCode::Enter if self.waiting.is_none() => match self.plan_options(below.cluster) {
                 Err(reason) => self.error = Some(reason),
-                Ok(wish) => {
+                Ok(request) => {
                     self.error = None;
-                    return Reaction::stay_and(move |host| host.operator().plan_stack(wish));
+                    return Reaction::stay_and(move |host| host.operator().plan_stack(request));
                 }
             },
             KeyCode::Tab if self.waiting.is_none() => {
