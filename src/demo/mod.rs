@@ -30,7 +30,7 @@ use std::{
 };
 
 pub use faults::{FaultError, Faults};
-use sim::Sim;
+use sim::{Sim, SimState};
 
 /// Interval between simulation steps.
 const TICK: Duration = Duration::from_millis(50);
@@ -65,6 +65,13 @@ pub struct Options {
     pub seed: u64,
     /// Faults to simulate.
     pub faults: Faults,
+}
+
+/// Where a task runs, relative to the manager that serves the API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TaskLocation {
+    Manager,
+    OtherNode,
 }
 
 /// State shared between the request handlers and the simulation clock.
@@ -145,6 +152,25 @@ impl Demo {
 
     pub fn socket(&self) -> &Path {
         &self.socket
+    }
+
+    /// Kills a running task at `location`, as `docker kill` would, and returns the name of its
+    /// service. Only services that have not failed before are chosen. Returns `None` if there is no
+    /// such task.
+    pub fn kill_task(&self, location: TaskLocation) -> Option<String> {
+        let mut guard = self.shared.sim_mut();
+        let sim: &Sim = &guard;
+        let is_candidate = |number: &u64| {
+            let task = &sim.tasks[number];
+            task.state == SimState::Running
+                && sim.is_local(task) == (location == TaskLocation::Manager)
+        };
+        let mut healthy = sim.services.values().filter(|service| service.attempts.is_empty());
+        let (number, name) = healthy.find_map(|service| {
+            Some((service.tasks.iter().copied().find(is_candidate)?, service.name().to_owned()))
+        })?;
+        guard.fail(number, SimState::Failed, 137, "task: non-zero exit (137)");
+        Some(name)
     }
 
     /// Returns the requests received so far, such as `GET /v1.51/nodes`. Tests use this to verify

@@ -237,6 +237,7 @@ impl Sim {
         if !task.should_run() {
             if reachable {
                 let was_running = task.state == SimState::Running;
+                self.emit_exit(number, 143);
                 self.set_state(number, SimState::Shutdown, "shutdown");
                 if let Some(task) = self.tasks.get_mut(&number)
                     && was_running
@@ -290,6 +291,7 @@ impl Sim {
                     && self.now - self.tasks[&number].started >= after
                 {
                     if code == 0 {
+                        self.emit_exit(number, 0);
                         self.set_state(number, SimState::Complete, "finished");
                         self.set_desired(number, SimState::Shutdown);
                         self.mark_service_dirty(number);
@@ -345,6 +347,7 @@ impl Sim {
 
     /// Fails a task and creates a replacement that waits for the restart delay.
     pub fn fail(&mut self, number: u64, state: SimState, exit: i64, err: &str) {
+        self.emit_exit(number, exit);
         self.set_state(
             number,
             state,

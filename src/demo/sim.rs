@@ -287,11 +287,12 @@ impl Sim {
 
     /// Broadcasts an event and retains it for `since` queries.
     pub fn event(&mut self, kind: &str, action: &str, id: &str, attributes: Value) {
+        let scope = if kind == "container" { "local" } else { "swarm" };
         let line = json!({
             "Type": kind,
             "Action": action,
             "Actor": { "ID": id, "Attributes": attributes },
-            "scope": "swarm",
+            "scope": scope,
             "time": self.now / SECOND,
             "timeNano": self.now,
         })
@@ -302,6 +303,11 @@ impl Sim {
         self.events.push_back((self.now, line.clone()));
         // Sending fails only if there are no subscribers, which is fine.
         let _ = self.publish.send(line);
+    }
+
+    /// Returns true if the task is on the leader, which is the node that serves the API.
+    pub fn is_local(&self, task: &SimTask) -> bool {
+        task.node.as_ref().and_then(|id| self.nodes.get(id)).is_some_and(|node| node.leader)
     }
 
     /// Finds a service by ID, name or unique ID prefix.

@@ -83,6 +83,7 @@ pub(super) fn events(shared: &Shared, query: &Query) -> ApiResult {
             filters.matches("type", |v| is("Type", v))
                 && filters.matches("scope", |v| is("scope", v))
                 && filters.matches("event", |v| is("Action", v))
+                && filters.matches_labels("label", &event["Actor"]["Attributes"])
                 && filters.matches("service", |v| {
                     event["Actor"]["ID"] == v || event["Actor"]["Attributes"]["name"] == v
                 })

@@ -249,11 +249,7 @@ impl SimContainer {
 
 /// Returns all containers on the leader, which is the node that serves the API.
 fn all(sim: &Sim) -> Vec<SimContainer> {
-    let local_node = sim.nodes.values().find(|node| node.leader).map(|node| node.id.as_str());
-    let local_tasks = sim
-        .tasks
-        .values()
-        .filter(|task| local_node.is_some() && task.node.as_deref() == local_node);
+    let local_tasks = sim.tasks.values().filter(|task| sim.is_local(task));
     let mut all: Vec<SimContainer> =
         local_tasks.filter_map(|task| SimContainer::from_task(sim, task)).collect();
     all.extend(
@@ -262,6 +258,22 @@ fn all(sim: &Sim) -> Vec<SimContainer> {
     // The engine lists the newest first.
     all.sort_by(|a, b| b.created.cmp(&a.created).then_with(|| a.id.cmp(&b.id)));
     all
+}
+
+impl Sim {
+    /// Emits the `die` event for a task that is about to end, if it has a container on this node.
+    pub fn emit_exit(&mut self, number: u64, exit_code: i64) {
+        let task =
+            self.tasks.get(&number).filter(|task| !task.is_terminal() && self.is_local(task));
+        let Some(container) = task.and_then(|task| SimContainer::from_task(self, task)) else {
+            return;
+        };
+        let mut attributes = container.labels;
+        attributes["exitCode"] = exit_code.to_string().into();
+        attributes["image"] = container.image.into();
+        attributes["name"] = container.name.into();
+        self.event("container", "die", &container.id, attributes);
+    }
 }
 
 /// Handles `GET /containers/json`. Lists only running containers unless `include_stopped` is set.
