@@ -12,17 +12,33 @@ use super::{
     lists::encode_json,
     wire::decode_event,
 };
-use crate::cluster::{EngineEvent, Timestamp};
+use crate::cluster::{EngineEvent, ServiceId, TaskId, Timestamp};
 
 /// The timeout for the response headers, which the engine sends before any event occurs.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of one event. A longer line means that the stream is invalid.
 const MAX_EVENT_BYTES: usize = 4 << 20;
+/// The maximum length of an ID in a container event. Swarm IDs have 25 characters.
+const MAX_ID_BYTES: usize = 64;
+/// The labels that Swarm sets on a task's container. Container events have them as attributes.
+const SERVICE_ID_LABEL: &str = "com.docker.swarm.service.id";
+const TASK_ID_LABEL: &str = "com.docker.swarm.task.id";
 
 /// An open stream of engine events.
 pub struct EventStream {
     response: Box<EngineResponse>,
     reader: EventReader,
+}
+
+/// An open stream of the task exits on one node.
+pub struct TaskExitStream(EventStream);
+
+/// An engine's report that the container of a task has exited. Any container can carry Swarm's
+/// labels, so only the manager's task list proves that the task has ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TaskExit {
+    pub service: ServiceId,
+    pub task: TaskId,
 }
 
 /// An incremental parser for newline-delimited events.
@@ -37,9 +53,41 @@ impl Engine {
     pub async fn events(&self, since: Timestamp) -> Result<EventStream> {
         let filters = encode_json(&json!({ "scope": ["swarm"] }));
         let (secs, nanos) = since.secs_and_nanos();
-        let path = format!("/events?since={secs}.{nanos:09}&filters={filters}");
-        let response = Box::new(self.get(&path, HEADER_TIMEOUT, Limits::STREAM).await?);
+        self.open_events(&format!("/events?since={secs}.{nanos:09}&filters={filters}")).await
+    }
+
+    /// Opens the stream of task exits on this engine's node, which may be a worker.
+    ///
+    /// `oom` events are not requested. A `die` event follows if the kill ends the container, and
+    /// the task is unaffected otherwise.
+    pub async fn task_exits(&self) -> Result<TaskExitStream> {
+        let filters = json!({ "type": ["container"], "event": ["die"], "label": [TASK_ID_LABEL] });
+        let path = format!("/events?filters={}", encode_json(&filters));
+        self.open_events(&path).await.map(TaskExitStream)
+    }
+
+    async fn open_events(&self, path: &str) -> Result<EventStream> {
+        let response = Box::new(self.get(path, HEADER_TIMEOUT, Limits::STREAM).await?);
         Ok(EventStream { response, reader: EventReader::default() })
+    }
+}
+
+impl TaskExitStream {
+    /// Returns the next batch of exits, which may be empty, or `None` if the engine closed the
+    /// stream. This method is cancel safe.
+    pub async fn next(&mut self) -> Result<Option<Vec<TaskExit>>> {
+        let Some(events) = self.0.next().await? else { return Ok(None) };
+        Ok(Some(events.iter().filter_map(TaskExit::from_event).collect()))
+    }
+}
+
+impl TaskExit {
+    /// Returns `None` for any other event, since a proxy may ignore the filters.
+    fn from_event(event: &EngineEvent) -> Option<Self> {
+        let (service, task) = (event.attribute(SERVICE_ID_LABEL), event.attribute(TASK_ID_LABEL));
+        let is_exit = &*event.kind == "container" && &*event.action == "die";
+        let has_ids = [service, task].iter().all(|id| (1..=MAX_ID_BYTES).contains(&id.len()));
+        (is_exit && has_ids).then(|| Self { service: service.into(), task: task.into() })
     }
 }
 

@@ -31,7 +31,7 @@ mod writes;
 pub use client::{Engine, ResponseCost};
 pub use decode_error::DecodeError;
 pub use error::{EngineError, Result};
-pub use events::{EventReader, EventStream};
+pub use events::{EventReader, EventStream, TaskExit, TaskExitStream};
 pub use gate::{ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_WRITES, Traffic};
 pub use images::Image;
 pub use json_array::DecodeErrors;

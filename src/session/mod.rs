@@ -8,6 +8,7 @@ mod actor;
 mod clock;
 mod connection;
 mod drift;
+mod exit_feed;
 mod jobs;
 mod load;
 mod logs;

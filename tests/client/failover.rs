@@ -30,7 +30,7 @@ fn truncated() -> ProxyAction {
 struct Managers {
     demo: Demo,
     proxies: [MockProxy; 3],
-    /// The managers that received an events request, in order. skep only requests events from the
+    /// The managers that received a request for Swarm events, in order. skep only sends it to the
     /// manager that it uses or is about to use.
     watched: Arc<Mutex<Vec<usize>>>,
     _dir: tempfile::TempDir,
@@ -49,7 +49,7 @@ impl Managers {
     fn override_path(&self, manager: usize, path: &'static str, action: ProxyAction) {
         let (engine, watched) = (self.demo.socket().to_owned(), Arc::clone(&self.watched));
         self.proxies[manager].handler(move |line| {
-            watched.lock().unwrap().extend(line.contains("/events").then_some(manager));
+            watched.lock().unwrap().extend(line.contains("/events?since=").then_some(manager));
             if line.contains(path) { action.clone() } else { ProxyAction::Forward(engine.clone()) }
         });
     }

@@ -173,7 +173,7 @@ async fn assert_backoff(managers: usize, attempts: usize, seconds: u64) {
         let (proxy, opened) = (MockProxy::new(demo.socket()), Arc::clone(&opened));
         let upstream = demo.socket().to_owned();
         proxy.handler(move |line| {
-            opened.fetch_add(usize::from(line.contains("/events")), Ordering::Relaxed);
+            opened.fetch_add(usize::from(line.contains("/events?since=")), Ordering::Relaxed);
             match line.contains("/tasks") {
                 true => {
                     ProxyAction::Respond("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n[{".into())

@@ -10,6 +10,7 @@
 mod api_version;
 mod budget;
 mod clusters;
+mod crashes;
 mod docker_cli;
 mod docker_flags;
 mod exec_engine;

@@ -1,12 +1,23 @@
 //! A socket proxy in front of the engine. Data that it denies is reported as unknown, and
 //! everything else keeps working.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::{Duration, Instant},
+};
 
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{host, live::HeadlessUi, mock_proxy::MockProxy, serve, skep};
+use super::{
+    host,
+    live::HeadlessUi,
+    mock_proxy::{MockProxy, ProxyAction},
+    serve, skep,
+};
 
 /// Runs `check`, `snapshot` and `report` through a proxy that denies the given endpoints. Returns
 /// the exit code of `check`, the combined text output, and the cluster's JSON snapshot.
@@ -198,11 +209,17 @@ async fn write_denied_by_a_read_only_proxy_is_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn closed_event_stream_is_reopened_silently() {
     let (demo, _dir) = serve("calm", &["cut-events=700"]);
-    let mut live = HeadlessUi::start(&demo, true);
+    let (proxy, engine) = (MockProxy::new(demo.socket()), demo.socket().to_owned());
+    let opened = Arc::new(AtomicUsize::new(0));
+    let count = Arc::clone(&opened);
+    proxy.handler(move |line| {
+        count.fetch_add(usize::from(line.contains("/events?since=")), Ordering::Relaxed);
+        ProxyAction::Forward(engine.clone())
+    });
+    let mut live = HeadlessUi::open_endpoints(vec![(vec![proxy.endpoint()], true)]);
     live.wait_for("● live").await;
     let started_at = Instant::now();
-    let opened = || demo.requests().iter().filter(|r| r.ends_with("/events")).count();
-    while opened() < 4 {
+    while opened.load(Ordering::Relaxed) < 4 {
         assert!(
             started_at.elapsed() < Duration::from_secs(30),
             "the event stream was not reopened"

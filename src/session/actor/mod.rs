@@ -11,7 +11,7 @@ use crate::{
     action::{audit::Audit, execute::Executor},
     cluster::{Leaderless, NodeId, ServiceId},
     connect::{Connector, NodeSettings, SshPrompts},
-    engine::{Engine, EngineError, Probe},
+    engine::{Engine, EngineError, Probe, TaskExit},
     grant::{ClusterNo, ShellGrant, WriteGrant},
     session::{
         clock::wall_clock,
@@ -24,6 +24,7 @@ use crate::{
             selector::{Manager, Rating},
         },
         drift::DriftWatch,
+        exit_feed::{ExitFeed, MAX_QUEUED_EXITS},
         jobs::catch_panic,
         logs::follow::Tails,
         nodes::{NodeAccessStatus, NodeEngines, containers::ContainerPoller},
@@ -87,6 +88,9 @@ pub(super) struct Actor {
     logs: (Token, Vec<FollowedLog>),
     tails: Tails,
     nodes: NodeEngines,
+    exit_sender: mpsc::Sender<TaskExit>,
+    /// The task exits that the manager's engine and the connected nodes report.
+    exits: mpsc::Receiver<TaskExit>,
     containers: ContainerPoller,
     recorder: StackRecorder,
     drift: DriftWatch,
@@ -157,6 +161,8 @@ impl Actor {
         let debug_image = config.nodes.config.debug_image.clone();
         let (nodes, updates) = NodeEngines::start(std::mem::take(&mut config.nodes));
         tokio::spawn(forward_node_updates(updates, out.clone()));
+        let (exit_sender, exits) = mpsc::channel(MAX_QUEUED_EXITS);
+        nodes.report_exits(exit_sender.clone());
         let history_writer = HistoryWriter::new(config.history.clone(), move |reason| {
             let sender = sender.clone();
             runtime.spawn(async move { sender.send(Event::SaveFailed(reason)).await });
@@ -176,6 +182,8 @@ impl Actor {
             logs: (Token(0), Vec::new()),
             tails: Tails::default(),
             nodes,
+            exit_sender,
+            exits,
             containers: ContainerPoller::default(),
             recorder: StackRecorder::default(),
             drift,
@@ -492,6 +500,9 @@ impl Actor {
         self.load_history();
         self.persist_specs(&mut watch);
         watch.watch(self.watched.clone());
+        // An endpoint that denies Swarm events denies container events too.
+        let _exit_feed = (!watch.lacks_events())
+            .then(|| ExitFeed::start(engine.clone(), self.exit_sender.clone()));
         self.tails.set(&self.log_reader(&engine), &self.out, self.logs.0, &self.logs.1);
         let started_at = Instant::now();
         // Run the first probe early, because the race ended before every manager had responded.
@@ -551,6 +562,8 @@ impl Actor {
                         failover.start(FailoverReason::Slow, self.race_others(index, FailoverReason::Slow));
                     }
                 }
+                // This comes last, so that a node that floods skep with events delays nothing else.
+                Some(exit) = self.exits.recv() => watch.record_exit(exit),
             }
         }
     }

@@ -17,7 +17,7 @@ use self::registry::{NodeRequest, Registry, RegistryTimings};
 use crate::{
     cluster::{Machine, NodeId},
     connect::{NodeSettings, SshPrompts, Transport},
-    engine::Engine,
+    engine::{Engine, TaskExit},
 };
 
 /// The reason that a node's engine can't be used.
@@ -129,6 +129,12 @@ impl NodeEngines {
     /// to look up the addresses of the other nodes.
     pub fn use_manager(&self, engine: Engine, node: NodeId) {
         let _ = self.0.send(NodeRequest::Manager(engine, node));
+    }
+
+    /// Sends the task exits on every node that connects from now on to `exits`, for as long as the
+    /// node stays connected. The current manager's node is left to the caller.
+    pub(in crate::session) fn report_exits(&self, exits: mpsc::Sender<TaskExit>) {
+        let _ = self.0.send(NodeRequest::ReportExits(exits));
     }
 
     /// Returns a node's engine, connecting and verifying its identity if necessary.

@@ -8,7 +8,7 @@ use super::{NodeAccess, NodeAccessError, NodeAccessStatus};
 use crate::{
     cluster::Machine,
     engine::{Engine, NodeInfo},
-    session::connection::backoff::Backoff,
+    session::{connection::backoff::Backoff, exit_feed::ExitFeed},
 };
 
 /// A connection to a node's engine whose identity has been verified.
@@ -39,6 +39,8 @@ pub(super) enum ConnectionState {
 pub(super) struct NodeEntry {
     pub state: ConnectionState,
     pub machine: Option<Arc<Machine>>,
+    /// The subscription to task exits, which ends when `state` changes.
+    pub exit_feed: Option<ExitFeed>,
     pub waiters: Vec<Waiter>,
     /// When the node was last requested or watched.
     pub last_used: Instant,
@@ -61,6 +63,7 @@ impl NodeEntry {
         Self {
             state: ConnectionState::Untried,
             machine: None,
+            exit_feed: None,
             waiters: Vec::new(),
             last_used: now,
             state_changed_at: now,
@@ -97,6 +100,7 @@ impl NodeEntry {
         self.state_changed_at = Instant::now();
         (self.last_check, self.last_metrics, self.is_checking) = (None, None, false);
         self.state = state;
+        self.exit_feed = None;
         if !matches!(self.state, ConnectionState::Connected(_)) {
             self.machine = None;
         }

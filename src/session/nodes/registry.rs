@@ -15,9 +15,8 @@ use super::{
 use crate::{
     cluster::{Machine, NodeId},
     connect::SshPrompts,
-    engine::Engine,
-    engine::EngineError,
-    session::{connection::backoff::Backoff, jobs::catch_panic},
+    engine::{Engine, EngineError, TaskExit},
+    session::{connection::backoff::Backoff, exit_feed::ExitFeed, jobs::catch_panic},
 };
 
 /// The registry's timeouts and intervals.
@@ -70,6 +69,8 @@ pub(super) enum NodeRequest {
     /// Requests all connected engines.
     ConnectedEngines(oneshot::Sender<Vec<EngineAndNode>>),
     Watch(Vec<NodeId>),
+    /// Sets the channel for the task exits on connected nodes.
+    ReportExits(mpsc::Sender<TaskExit>),
     /// Retries all failed connections.
     Retry,
 }
@@ -84,6 +85,8 @@ enum JobResult {
 pub(super) struct Registry<L> {
     login: L,
     updates: mpsc::UnboundedSender<NodeAccessUpdate>,
+    /// The channel for task exits. One-shot commands have none, and open no event streams.
+    exits: Option<mpsc::Sender<TaskExit>>,
     manager: Option<EngineAndNode>,
     nodes: HashMap<NodeId, NodeEntry>,
     watched: Vec<NodeId>,
@@ -102,7 +105,16 @@ where
         timings: RegistryTimings,
     ) -> Self {
         let (nodes, watched) = (HashMap::new(), Vec::new());
-        Self { login, updates, manager: None, nodes, watched, timings, jobs: JoinSet::new() }
+        Self {
+            login,
+            updates,
+            exits: None,
+            manager: None,
+            nodes,
+            watched,
+            timings,
+            jobs: JoinSet::new(),
+        }
     }
 
     /// Handles requests until all handles are dropped, then closes every connection.
@@ -163,6 +175,7 @@ where
                 }
                 let _ = reply.send(engines);
             }
+            NodeRequest::ReportExits(exits) => self.exits = Some(exits),
             NodeRequest::Retry => {
                 for entry in self.nodes.values_mut() {
                     entry.clear_failure();
@@ -309,7 +322,11 @@ where
         }
         match result {
             JobResult::Login(Ok(connection)) => {
+                let engine = connection.engine.clone();
                 entry.set_state(ConnectionState::Connected(connection));
+                let is_manager = self.manager.as_ref().is_some_and(|(_, manager)| manager == node);
+                let exits = self.exits.clone().filter(|_| !is_manager);
+                entry.exit_feed = exits.map(|exits| ExitFeed::start(engine, exits));
                 entry.backoff = Backoff::default();
             }
             JobResult::Login(Err(error)) => {
@@ -523,6 +540,48 @@ mod tests {
         for expected in ["connecting", "connected", "failed", "connecting"] {
             assert_eq!(next_status(&mut update_rx).await, expected);
         }
+    }
+
+    #[tokio::test]
+    async fn exits_are_reported_until_the_node_is_disconnected() {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+        let dir = tempfile::tempdir().unwrap();
+        let socket = dir.path().join("d.sock");
+        let listener = tokio::net::UnixListener::bind(&socket).unwrap();
+        let node_engine = Engine::new(Connector::new(Endpoint::Unix(socket)));
+        let login = move |_, _, _| {
+            let connection = NodeConnection { engine: node_engine.clone(), ..connected_engine() };
+            std::future::ready(Ok::<_, NodeAccessError>(connection))
+        };
+        let (requests, request_rx) = mpsc::unbounded_channel();
+        let (update_tx, _update_rx) = mpsc::unbounded_channel();
+        tokio::spawn(Registry::new(login, update_tx, RegistryTimings::default()).run(request_rx));
+        let (engines, node) = (NodeEngines(requests), NodeId::from("n1"));
+        let (exit_tx, mut exit_rx) = mpsc::channel(1);
+        engines.report_exits(exit_tx);
+        assert!(engines.engine(&node).await.is_ok());
+
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let mut request = Vec::new();
+        while !request.ends_with(b"\r\n\r\n") {
+            request.push(stream.read_u8().await.unwrap());
+        }
+        let labels = serde_json::json!({
+            "com.docker.swarm.service.id": "web",
+            "com.docker.swarm.task.id": "t1",
+        });
+        let event = serde_json::json!({
+            "Type": "container",
+            "Action": "die",
+            "Actor": { "Attributes": labels },
+        });
+        stream.write_all(format!("HTTP/1.1 200 OK\r\n\r\n{event}\n").as_bytes()).await.unwrap();
+        let expected = TaskExit { service: "web".into(), task: "t1".into() };
+        assert_eq!(exit_rx.recv().await, Some(expected));
+
+        // A node that becomes the current manager loses its separate connection.
+        engines.use_manager(engine(), node);
+        assert!(stream.read_u8().await.is_err(), "the stream is closed");
     }
 
     #[tokio::test]

@@ -77,6 +77,8 @@ pub(in crate::session) struct Pacer {
     rate: f64,
     /// The minimum number of bytes that a response is charged for.
     min_bytes: u64,
+    /// The fraction of due requests that are expected to be sent rather than skipped.
+    utilization: f64,
     share: f64,
     /// The costs of the most recent requests.
     recent_costs: VecDeque<ResponseCost>,
@@ -107,6 +109,7 @@ impl Pacer {
             desired_interval: schedule.active,
             rate: budget.rate * schedule.weight,
             min_bytes: 0,
+            utilization: 1.0,
             share: budget.share * schedule.weight,
             recent_costs: VecDeque::with_capacity(COST_HISTORY_LEN),
             due: now,
@@ -183,8 +186,18 @@ impl Pacer {
             self.needs_refetch = true;
             return;
         }
-        let earliest = self.paid_until.checked_sub(self.payback_time()).unwrap_or(now);
-        self.due = self.due.min(earliest.max(now));
+        self.due = self.due.min(self.earliest_borrow(now));
+    }
+
+    /// Makes the next request due at `at`, or later if a recent request has already borrowed from
+    /// the budget.
+    pub fn request_at(&mut self, at: Instant) {
+        self.due = self.earliest_borrow(at);
+    }
+
+    /// Returns the first time, no earlier than `from`, at which a request may borrow from the budget.
+    fn earliest_borrow(&self, from: Instant) -> Instant {
+        self.paid_until.checked_sub(self.payback_time()).map_or(from, |at| at.max(from))
     }
 
     /// Schedules a prompt retry after a failure.
@@ -220,12 +233,18 @@ impl Pacer {
         self.min_bytes = bytes;
     }
 
+    /// Sets the fraction of due requests that are expected to be sent. The budget for the skipped
+    /// ones goes to other kinds of request.
+    pub fn set_utilization(&mut self, utilization: f64) {
+        self.utilization = utilization;
+    }
+
     /// Returns the budget needed to poll at the desired interval.
     fn demand(&self) -> Budget {
         let (price, interval_secs) = (self.cost(), self.desired_interval.as_secs_f64());
         Budget {
-            share: price.time.as_secs_f64() / interval_secs,
-            rate: price.bytes as f64 / interval_secs,
+            share: price.time.as_secs_f64() * self.utilization / interval_secs,
+            rate: price.bytes as f64 * self.utilization / interval_secs,
         }
     }
 
@@ -473,6 +492,35 @@ mod tests {
         assert!(time_until_due(&large, now) > Duration::from_secs(50));
         distribute_budget(BUDGET, &mut [&mut small, &mut large], Some(now));
         assert_eq!(time_until_due(&large, now), Duration::from_secs(1));
+    }
+
+    #[test]
+    fn budget_of_skipped_requests_goes_to_other_kinds() {
+        let now = Instant::now();
+        let [mut skipping, mut busy] = [(); 2].map(|()| {
+            let mut pacer = Pacer::new(SCHEDULE, BUDGET, now);
+            pacer.record_response(cost(1), now);
+            pacer
+        });
+        let budget = Budget { rate: 500.0, ..BUDGET };
+        distribute_budget(budget, &mut [&mut skipping, &mut busy], None);
+        assert_eq!(busy.interval(), Duration::from_secs(4));
+        skipping.set_utilization(0.0);
+        distribute_budget(budget, &mut [&mut skipping, &mut busy], None);
+        assert_eq!(busy.interval(), Duration::from_secs(2));
+    }
+
+    #[test]
+    fn scheduled_requests_borrow_at_most_one_request_ahead() {
+        let now = Instant::now();
+        let mut pacer = Pacer::new(SCHEDULE, BUDGET, now);
+        let delay = Duration::from_millis(150);
+        for expected in [delay, delay, Duration::from_secs(40)] {
+            pacer.request_at(now + delay);
+            assert_eq!(time_until_due(&pacer, now), expected);
+            pacer.in_flight_since(now);
+            pacer.record_response(cost(1_000), now);
+        }
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::{
 use hashbrown::DefaultHashBuilder;
 
 use crate::{
-    cluster::{Delta, ListId, ListScope, NodeId, ServiceId, Task, TaskState, Timestamp},
+    cluster::{Delta, ListId, ListScope, NodeId, ServiceId, Task, TaskId, TaskState, Timestamp},
     engine::{EngineError, ResponseCost, TaskList},
     session::{
         clock::wall_clock,
@@ -55,6 +55,8 @@ pub(in crate::session) struct TaskListSummary {
     pub counts: hashbrown::HashMap<ServiceId, ServiceTaskCounts>,
     /// The service and node of each task that is still shutting down.
     pub stopping: HashSet<(ServiceId, NodeId)>,
+    /// The tasks that are starting or running. Empty for a sweep.
+    pub started: HashSet<TaskId>,
     /// The service and node of the first few assigned tasks.
     pub sample: Vec<(ServiceId, NodeId)>,
 }
@@ -124,6 +126,7 @@ pub(in crate::session) async fn stream_list(
     };
     let mut batch = vec![Delta::TasksBegin(list, scope)];
     let (mut batch_len, mut stopping, mut sample) = (0, HashSet::new(), Vec::new());
+    let mut started = HashSet::new();
     let mut counts = hashbrown::HashMap::<ServiceId, ServiceTaskCounts>::new();
     let result = loop {
         let chunk = {
@@ -148,6 +151,9 @@ pub(in crate::session) async fn stream_list(
                     if let Some(fingerprint) = fingerprints.get_mut(&task.service) {
                         *fingerprint = fingerprint
                             .wrapping_add(FINGERPRINT_HASHER.hash_one((&task.id, task.version)));
+                        if matches!(task.state, TaskState::Starting | TaskState::Running) {
+                            started.insert(task.id.clone());
+                        }
                     }
                     counts.entry_ref(&task.service).or_default().add(task, at);
                     add_to_sample(&mut sample, task);
@@ -174,6 +180,7 @@ pub(in crate::session) async fn stream_list(
                     fingerprints,
                     counts,
                     stopping,
+                    started,
                     sample,
                 });
             }

@@ -6,6 +6,9 @@
 //! that changed, have not converged, or are on screen. Those requests use an index on the manager
 //! and take milliseconds. A slow *sweep* of all tasks catches anything that was missed.
 //!
+//! The engines that skep is connected to also report when a task's container exits. The tasks of
+//! that service are then fetched without waiting for the pulse.
+//!
 //! Each kind of request gets a share of the [`budget`]. All polling slows down while the cluster is
 //! idle.
 
@@ -19,6 +22,7 @@ pub(super) mod lists;
 mod new_specs;
 pub(super) mod objects;
 mod pacing;
+mod pending_exits;
 pub(super) mod references;
 pub(super) mod refusals;
 mod requests;
@@ -43,13 +47,14 @@ use crate::session::{
     watch::new_specs::NewSpecs,
     watch::objects::FetchedObjects,
     watch::pacing::{PULSE, SCHEDULES},
+    watch::pending_exits::PendingExits,
     watch::references::References,
     watch::refusals::{Refusals, catch_rejection, node_deltas, service_deltas, unavailable},
     watch::usage::{Meter, RequestKind, Usage},
 };
 use crate::{
     cluster::{CurrentSpec, Delta, ListId, ListScope, Node, NodeId, Service, ServiceId, StatePart},
-    engine::{DecodedList, Engine, EngineError, Probe, ResponseCost, ServiceReader},
+    engine::{DecodedList, Engine, EngineError, Probe, ResponseCost, ServiceReader, TaskExit},
 };
 
 /// Result of [`Watch::next`].
@@ -111,6 +116,7 @@ pub(in crate::session) struct Watch {
     has_task_list: bool,
     hot_services: HotServices,
     changed_services: ChangedServices,
+    pending_exits: PendingExits,
     references: References,
     new_specs: NewSpecs,
     jobs: Jobs<Finished>,
@@ -167,6 +173,7 @@ impl Watch {
             has_task_list: false,
             hot_services: HotServices::default(),
             changed_services: ChangedServices::default(),
+            pending_exits: PendingExits::default(),
             references: References::default(),
             new_specs: NewSpecs::default(),
             jobs: Jobs::new(endpoint),
@@ -270,6 +277,11 @@ impl Watch {
         self.refusals.retry_at(RequestKind::Nodes).is_some()
     }
 
+    /// Returns true if the event stream is forbidden.
+    pub fn lacks_events(&self) -> bool {
+        self.feed.is_forbidden()
+    }
+
     /// Returns true if the task list is forbidden or too large.
     fn lacks_tasks(&self) -> bool {
         self.refusals.retry_at(RequestKind::Sweep).is_some()
@@ -308,6 +320,13 @@ impl Watch {
             // Visible tasks can change without an event.
             self.pacer(RequestKind::InView).expedite(now);
         }
+    }
+
+    /// Schedules a refresh of the service whose task has exited. The report may come from any node,
+    /// so it is no evidence that the manager is responsive.
+    pub fn record_exit(&mut self, exit: TaskExit) {
+        self.meter.events += 1;
+        self.pending_exits.add(exit, Instant::now());
     }
 
     /// Retries rejected and failing lists at the user's request.

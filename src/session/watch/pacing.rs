@@ -24,12 +24,17 @@ const fn schedule(active: u64, idle: u64, max_interval: u64, weight: f64) -> Pol
     }
 }
 
-pub(super) const PULSE: PollSchedule = schedule(2_000, 6_000, 60, 0.2);
+/// The pulse finds crashes on nodes that skep is not connected to. The idle interval equals
+/// Docker's default restart delay, which is how long a crashed task is missing from the counts.
+pub(super) const PULSE: PollSchedule = schedule(2_000, 5_000, 60, 0.2);
 /// Changed services are fetched within two seconds, no matter how busy the manager is.
 const CHANGED: PollSchedule = schedule(2_000, 5_000, 2, 0.2);
 const NODES: PollSchedule = schedule(3_000, 30_000, 60, 0.1);
 const IN_VIEW: PollSchedule = schedule(700, 5_000, 20, 0.25);
 const HOT: PollSchedule = schedule(900, 10_000, 30, 0.15);
+/// Exits trigger these requests, so the interval only determines how much budget they reserve. The
+/// budget may delay them for minutes, because regular polling finds the same changes.
+const EXITED: PollSchedule = schedule(10_000, 10_000, 900, 0.25);
 const SWEEP: PollSchedule = schedule(10_000, 120_000, 900, 0.2);
 /// Networks, secrets and configs are refreshed on events. Polling while the cluster is active
 /// catches lost events, and an idle cluster is effectively never polled. A list is fetched within
@@ -38,7 +43,7 @@ const OBJECTS: PollSchedule = schedule(60_000, 86_400_000, 2, 0.1);
 
 /// The schedule for each request kind, in the order of [`RequestKind::ALL`].
 pub(super) const SCHEDULES: [PollSchedule; RequestKind::ALL.len()] =
-    [PULSE, CHANGED, NODES, IN_VIEW, HOT, SWEEP, OBJECTS, OBJECTS, OBJECTS];
+    [PULSE, CHANGED, NODES, IN_VIEW, HOT, EXITED, SWEEP, OBJECTS, OBJECTS, OBJECTS];
 
 /// How long visible tasks are polled at the fast rate after a key press.
 const USER_ACTIVE_WINDOW: Duration = Duration::from_secs(30);
@@ -51,6 +56,19 @@ const BASELINE_INTERVAL_SECS: f64 = 2.0;
 const IDLE_BASELINE_SHARE: f64 = 0.7;
 /// The fraction of the `watch` baseline that skep may use when there is no event stream.
 const IDLE_BASELINE_SHARE_WITHOUT_EVENTS: f64 = 0.85;
+
+/// Returns the fraction of due requests of this kind that have something to fetch.
+///
+/// In a quiet cluster, reserving budget for requests that are skipped would slow down the pulse.
+fn utilization(kind: RequestKind, is_quiet: bool, has_recent_exit: bool) -> f64 {
+    match kind {
+        RequestKind::Exited if !has_recent_exit => 0.0,
+        RequestKind::Changed | RequestKind::Hot if is_quiet => 0.0,
+        // The visible tasks of a settled service are fetched only every second time.
+        RequestKind::InView if is_quiet => 0.5,
+        _ => 1.0,
+    }
+}
 
 impl Watch {
     pub(super) fn pacer(&mut self, kind: RequestKind) -> &mut Pacer {
@@ -114,7 +132,10 @@ impl Watch {
         let reschedule_at = (has_full_budget
             != std::mem::replace(&mut self.has_full_budget, has_full_budget))
         .then_some(now);
+        let is_quiet = !has_full_budget && self.hot_services.is_quiet(now);
+        let has_recent_exit = self.pending_exits.has_recent_exit(now);
         for kind in RequestKind::ALL {
+            self.pacer(kind).set_utilization(utilization(kind, is_quiet, has_recent_exit));
             // Changed services must be fetched promptly, so their small responses are not rounded
             // up.
             self.pacer(kind).set_min_bytes(if kind == RequestKind::Changed {
@@ -173,6 +194,30 @@ impl Watch {
 mod tests {
     use super::*;
     use crate::session::watch::budget::Budget;
+
+    /// The response sizes are those of a Swarm with 5 nodes and 20 services of 3 tasks.
+    #[test]
+    fn quiet_swarm_affords_the_idle_pulse_within_the_idle_budget() {
+        let (now, service_list_bytes) = (Instant::now(), 12_400_u64);
+        let rate = service_list_bytes as f64 / BASELINE_INTERVAL_SECS * IDLE_BASELINE_SHARE;
+        let budget = Budget { rate, ..Budget::default() };
+        let mut pacers = RequestKind::ALL.map(|kind| {
+            let bytes = match kind {
+                RequestKind::Pulse => service_list_bytes,
+                RequestKind::Nodes => 10_000,
+                RequestKind::Sweep => 66_000,
+                _ => service_list_bytes / 2,
+            };
+            let time = Duration::from_millis(1);
+            let mut pacer = Pacer::new(SCHEDULES[kind as usize], budget, now);
+            pacer.record_response(ResponseCost { time, bytes, ..ResponseCost::default() }, now);
+            pacer.update_interval(IDLE_AFTER, now);
+            pacer.set_utilization(utilization(kind, true, false));
+            pacer
+        });
+        distribute_budget(budget, &mut pacers.each_mut(), None);
+        assert_eq!(pacers[RequestKind::Pulse as usize].interval(), PULSE.idle);
+    }
 
     /// This must hold regardless of the cost of the list and the number of events.
     #[test]

@@ -33,7 +33,9 @@ impl Refusals {
     pub fn part(kind: RequestKind) -> Option<StatePart> {
         match kind {
             RequestKind::Nodes => Some(StatePart::Nodes),
-            RequestKind::InView | RequestKind::Hot | RequestKind::Sweep => Some(StatePart::Tasks),
+            RequestKind::InView | RequestKind::Hot | RequestKind::Exited | RequestKind::Sweep => {
+                Some(StatePart::Tasks)
+            }
             RequestKind::Networks | RequestKind::Secrets | RequestKind::Configs => {
                 kind.object_part()
             }

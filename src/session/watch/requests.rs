@@ -26,6 +26,7 @@ impl Watch {
         self.hot_services.is_user_active = self.is_user_active(now);
         self.request_services(now);
         self.defer_rejected(now);
+        self.request_exited_tasks(now);
         if self.pacer(RequestKind::Nodes).is_due(now) {
             self.pacer(RequestKind::Nodes).in_flight_since(now);
             let engine = self.engine.clone();
@@ -88,9 +89,31 @@ impl Watch {
             let Some(retry_at) = self.refusals.retry_at(kind) else { continue };
             match kind {
                 // The sweep detects when tasks are available again.
-                RequestKind::InView | RequestKind::Hot => self.pacer(kind).skip(now),
+                RequestKind::InView | RequestKind::Hot | RequestKind::Exited => {
+                    self.pacer(kind).skip(now)
+                }
                 _ => self.pacer(kind).defer(retry_at.max(now)),
             }
+        }
+    }
+
+    /// Requests the tasks of the services in which a container has exited, as soon as the manager
+    /// is likely to know about the exit and the budget allows.
+    fn request_exited_tasks(&mut self, now: Instant) {
+        let kind = RequestKind::Exited;
+        if self.pacer(kind).is_in_flight() {
+            return;
+        }
+        let can_list_tasks = self.tasks_stale_until.is_none() && !self.lacks_tasks();
+        let services = &self.hot_services;
+        // Listing a large service takes the manager seconds, so it is left to regular polling.
+        self.pending_exits
+            .retain(|id| can_list_tasks && services.contains(id) && !services.is_large(id));
+        let Some(due) = self.pending_exits.due() else { return self.pacer(kind).skip(now) };
+        self.pacer(kind).request_at(due);
+        if self.pacer(kind).is_due(now) {
+            let services = self.pending_exits.start_request(now);
+            self.request_tasks(kind, ListScope::Services(services), now);
         }
     }
 

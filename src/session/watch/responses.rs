@@ -96,6 +96,10 @@ impl Watch {
     /// Processes a task list. `is_sweep` is true if the list covers all services.
     fn update_tasks(&mut self, summary: TaskListSummary, is_sweep: bool, now: Instant) {
         let starting = self.hot_services.starting_on_first_fetch(&summary);
+        for service in self.pending_exits.confirm(&summary) {
+            let surprise = self.hot_services.record_exit(&service, now);
+            self.record_activity(surprise, now);
+        }
         let surprise = self.hot_services.update_tasks(summary, is_sweep, now);
         self.record_activity(surprise, now);
         if !starting.is_empty() {

@@ -18,6 +18,8 @@ pub(in crate::session) enum RequestKind {
     InView,
     /// The tasks of services that changed recently or have not converged.
     Hot,
+    /// The tasks of services in which a container has just exited.
+    Exited,
     /// All tasks.
     Sweep,
     Networks,
@@ -26,12 +28,13 @@ pub(in crate::session) enum RequestKind {
 }
 
 impl RequestKind {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Pulse,
         Self::Changed,
         Self::Nodes,
         Self::InView,
         Self::Hot,
+        Self::Exited,
         Self::Sweep,
         Self::Networks,
         Self::Secrets,
@@ -63,6 +66,7 @@ impl RequestKind {
             Self::Nodes => "nodes",
             Self::InView => "visible tasks",
             Self::Hot => "changing tasks",
+            Self::Exited => "exited tasks",
             Self::Sweep => "all tasks",
             Self::Networks => "networks",
             Self::Secrets => "secrets",

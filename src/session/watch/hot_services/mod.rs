@@ -136,6 +136,16 @@ impl TrackedService {
         self.task_counts.is_some_and(|task_counts| task_counts.running != self.snapshot.running)
     }
 
+    /// Returns true if the tasks are likely to change. `down_nodes` report no changes.
+    fn is_hot(&self, down_nodes: &HashSet<NodeId>, now: Instant) -> bool {
+        self.changed_at.is_some_and(|at| now.duration_since(at) < HOT_DURATION)
+            || self.needs_fetch
+            || !self.snapshot.converged
+            || self.stopping.iter().any(|node| !down_nodes.contains(node))
+            || self.task_counts.is_some_and(ServiceTaskCounts::is_crash_looping)
+            || self.has_count_mismatch()
+    }
+
     /// Returns true if the tasks should be included in the next request. Requests are frequent
     /// while the cluster is active, so pending and crash-looping services are only included
     /// periodically.
@@ -294,6 +304,17 @@ impl HotServices {
         }
     }
 
+    /// Records that a task of the service has exited, so that its replacement is followed. Returns
+    /// how surprising the exit is.
+    pub fn record_exit(&mut self, id: &ServiceId, now: Instant) -> Surprise {
+        self.known.get_mut(id).map_or(Surprise::NONE, |known| known.record_change(now))
+    }
+
+    /// Returns true if no service is hot, whether on screen or not.
+    pub fn is_quiet(&self, now: Instant) -> bool {
+        !self.known.values().any(|known| known.is_hot(&self.down_nodes, now))
+    }
+
     /// Marks all services as changed after a node event, since any of them may have lost a task.
     pub fn mark_all_changed(&mut self, now: Instant) {
         self.known.values_mut().for_each(|known| known.record_external_change(now));
@@ -324,15 +345,7 @@ impl HotServices {
 
     fn all_hot(&self, now: Instant) -> Vec<&ServiceId> {
         let is_hot = |id: &ServiceId, k: &TrackedService| {
-            let recent = k.changed_at.is_some_and(|at| now.duration_since(at) < HOT_DURATION);
-            let is_stopping = k.stopping.iter().any(|node| !self.down_nodes.contains(node));
-            let is_crash_looping = k.task_counts.is_some_and(ServiceTaskCounts::is_crash_looping);
-            (recent
-                || k.needs_fetch
-                || !k.snapshot.converged
-                || is_stopping
-                || is_crash_looping
-                || k.has_count_mismatch())
+            k.is_hot(&self.down_nodes, now)
                 && k.is_due(self.is_user_active, now)
                 && !self.watched.contains(id)
         };

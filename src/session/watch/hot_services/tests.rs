@@ -296,3 +296,16 @@ fn starting_service_is_detected_on_first_fetch_unless_it_restarts_regularly() {
         "only the first fetch counts"
     );
 }
+
+#[test]
+fn exit_ends_the_quiet_until_the_service_has_settled() {
+    let (mut services, start) = (HotServices::default(), Instant::now());
+    services.update_services(&service_list(3, 0), start);
+    services.watch(service_ids(&["s000"]));
+    assert!(services.is_quiet(start));
+    assert_eq!(services.record_exit(&"unknown".into(), start), Surprise::NONE);
+    assert_eq!(services.record_exit(&"s000".into(), start), Surprise::FULL);
+    services.update_tasks(running(3), true, start);
+    assert!(!services.is_quiet(start), "a service on screen counts too");
+    assert!(services.is_quiet(start + HOT_DURATION));
+}
