@@ -68,7 +68,7 @@ pub fn changed_real() {
 }
 
 /// Returns the manager socket from `SKEP_BENCH_SOCKET`, or prints a "skipped" row if it is unset.
-fn real_engine() -> Option<std::path::PathBuf> {
+pub fn real_engine() -> Option<std::path::PathBuf> {
     let socket = std::env::var_os("SKEP_BENCH_SOCKET").map(Into::into);
     if socket.is_none() {
         println!("| real engine | | skipped: set SKEP_BENCH_SOCKET to a manager's socket |");

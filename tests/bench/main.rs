@@ -16,6 +16,7 @@ mod live;
 
 mod clusters;
 mod cost;
+mod crashes;
 mod process;
 mod scale;
 mod soak;
@@ -383,6 +384,8 @@ fn main() {
     for (name, benchmark) in [
         ("quiet-real", cost::quiet_real as fn()),
         ("changed-real", cost::changed_real),
+        ("crashes", crashes::simulated),
+        ("crashes-real", crashes::real),
         ("pending", cost::pending),
         ("hour", cost::hour),
         ("soak", soak::soak),

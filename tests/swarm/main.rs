@@ -22,6 +22,7 @@
 mod calm;
 mod causes;
 mod containers;
+mod crashes;
 mod differential;
 mod drain_restarts;
 mod harm;

@@ -68,10 +68,10 @@ impl Proxy {
         Self { child, config, log, endpoint: format!("127.0.0.1:{port}") }
     }
 
-    /// Returns the number of closed event streams in the proxy's log.
+    /// Returns the number of closed Swarm event streams in the proxy's log.
     fn closed_stream_count(&self) -> usize {
         let log = std::fs::read_to_string(&self.log).unwrap_or_default();
-        log.lines().filter(|line| line.contains("/events?")).count()
+        log.lines().filter(|line| line.contains("/events?since=")).count()
     }
 
     fn skep(&self, args: &[&str]) -> (i32, String) {

@@ -3,7 +3,7 @@
 use std::{process::Command, time::Duration};
 
 use super::{
-    calm, causes, containers, differential, drain_restarts, hostile,
+    calm, causes, containers, crashes, differential, drain_restarts, hostile,
     lab::{Lab, wait},
     logs, node_reach, nodes, notation, objects, plans, production, proxy, quorum, reach, rollouts,
     sent, shell, stacks, triage,
@@ -192,6 +192,7 @@ pub const ALL: &[(&str, Scenario)] = &[
         "node access: lists containers and logs, and marks non-Swarm containers",
         containers::lists_containers_and_logs,
     ),
+    ("crashes: appear at once on connected nodes", crashes::appear_at_once_on_connected_nodes),
     ("ssh: measures the overhead", reach::measures_ssh_overhead),
     (
         "logs: shows failed tasks, jumps to errors and names lost nodes",

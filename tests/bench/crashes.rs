@@ -1,0 +1,154 @@
+//! Compares how soon skep and `watch -n2 docker service ls` show a killed task in a quiet Swarm.
+//!
+//! Both watch the same kills. A kill counts as shown once the service's row has fewer running than
+//! desired tasks.
+
+use std::{
+    path::Path,
+    process::Command,
+    time::{Duration, Instant},
+};
+
+use skep::demo::{Demo, Faults, Options, Size, TaskLocation};
+
+use super::{
+    cost::real_engine,
+    print_row,
+    process::{Skep, scratch_dir},
+    ratio,
+};
+
+/// The number of kills per location. Each one hits a different service.
+const TRIALS: usize = 7;
+/// Time for the previous task to be replaced and for skep's polling to slow down again.
+const SETTLE_TIME: Duration = Duration::from_secs(35);
+/// A kill that is not shown within this time counts as taking this long.
+const MAX_DETECTION_TIME: Duration = Duration::from_secs(10);
+/// The pause between two runs of `watch -n2`.
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Measures detection on a simulated Swarm with 20 services.
+pub fn simulated() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let _context = runtime.enter();
+    let size = Size { nodes: 5, services: 20, tasks: 100, stacks: 1, networks: 1, churn: 0.0 };
+    let faults = Faults::default();
+    let options = Options { scenario: String::new(), size: Some(size), seed: 1, faults };
+    let demo = Demo::start(&scratch_dir().join("crashes.sock"), options).unwrap();
+    for location in [TaskLocation::Manager, TaskLocation::OtherNode] {
+        measure("simulated", location, demo.socket(), || {
+            (demo.kill_task(location).expect("a task to kill"), Instant::now())
+        });
+    }
+}
+
+/// Measures detection on a real Swarm, which `tests/bench/table real` sets up. Kills containers on
+/// the manager, and on the node behind `SKEP_BENCH_WORKER_SOCKET` if that is set.
+pub fn real() {
+    let Some(manager) = real_engine() else { return };
+    let mut killed = Vec::new();
+    measure("real", TaskLocation::Manager, &manager, || kill_container(&manager, &mut killed));
+    if let Some(worker) = std::env::var_os("SKEP_BENCH_WORKER_SOCKET") {
+        killed.clear();
+        measure("real", TaskLocation::OtherNode, &manager, || {
+            kill_container(Path::new(&worker), &mut killed)
+        });
+    }
+}
+
+/// Runs `docker` and returns its output, or `None` if it is missing or fails.
+fn docker(socket: &Path, args: &[&str]) -> Option<String> {
+    let host = format!("unix://{}", socket.display());
+    let output = Command::new("docker").args(["-H", &host]).args(args).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Kills a container of a service that is not in `killed`. Returns the service's name and the time
+/// of the kill.
+fn kill_container(socket: &Path, killed: &mut Vec<String>) -> (String, Instant) {
+    let format = r#"{{.ID}} {{.Label "com.docker.swarm.service.name"}}"#;
+    let list = docker(socket, &["ps", "--format", format]).expect("docker ps succeeds");
+    let (container, service) = list
+        .lines()
+        .filter_map(|line| line.split_once(' '))
+        .find(|(_, service)| !service.is_empty() && !killed.iter().any(|name| name == service))
+        .expect("a task to kill");
+    killed.push(service.to_owned());
+    let killed_at = Instant::now();
+    docker(socket, &["kill", container]).expect("docker kill succeeds");
+    (service.to_owned(), killed_at)
+}
+
+/// Returns true if the row of `service` has a count such as `2/3`.
+fn shows_missing_task(screen: &str, service: &str) -> bool {
+    let parse_count = |word: &str| {
+        let (running, desired) = word.split_once('/')?;
+        Some((running.parse::<u64>().ok()?, desired.parse::<u64>().ok()?))
+    };
+    screen.lines().any(|line| {
+        // Later columns can hold counts too, so only the first one after the name is used.
+        let mut row = line.split_whitespace().skip_while(|word| *word != service);
+        row.find_map(parse_count).is_some_and(|(running, desired)| running < desired)
+    })
+}
+
+/// Reads a screen until it shows the kill, and returns the time since `killed_at`. `pause` is the
+/// time between two reads.
+fn detection_time(
+    service: &str,
+    killed_at: Instant,
+    pause: Duration,
+    screen: impl Fn() -> String,
+) -> Duration {
+    while !shows_missing_task(&screen(), service) && killed_at.elapsed() < MAX_DETECTION_TIME {
+        std::thread::sleep(pause);
+    }
+    killed_at.elapsed().min(MAX_DETECTION_TIME)
+}
+
+fn measure(
+    swarm_kind: &str,
+    location: TaskLocation,
+    socket: &Path,
+    mut kill: impl FnMut() -> (String, Instant),
+) {
+    let place = match location {
+        TaskLocation::Manager => "a connected node",
+        TaskLocation::OtherNode => "another node",
+    };
+    let label =
+        format!("{swarm_kind}: time to show a crash on {place} / `watch -n2 docker service ls`");
+    if docker(socket, &["service", "ls"]).is_none() {
+        return println!("| {label} | | skipped: the docker CLI is missing or failed |");
+    }
+    let skep = Skep::start(socket, &["--view", "services"]);
+    skep.wait_for(skep.started_at, "a live connection", |s| s.contains("● live"));
+    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    for trial in 0..TRIALS {
+        // Vary the pause, so that the kills don't stay in step with skep's polling.
+        std::thread::sleep(SETTLE_TIME + Duration::from_millis(fastrand::u64(0..5_000)));
+        let (service, killed_at) = kill();
+        // Spread the kills evenly over the interval of `watch`.
+        let next_refresh = WATCH_INTERVAL.mul_f64((trial as f64 + 0.5) / TRIALS as f64);
+        std::thread::scope(|scope| {
+            let watch = scope.spawn(|| {
+                std::thread::sleep(next_refresh.saturating_sub(killed_at.elapsed()));
+                let list = || docker(socket, &["service", "ls"]).unwrap_or_default();
+                detection_time(&service, killed_at, WATCH_INTERVAL, list)
+            });
+            let pause = Duration::from_millis(5);
+            ours.push(detection_time(&service, killed_at, pause, || skep.screen()));
+            theirs.push(watch.join().unwrap());
+        });
+    }
+    ours.sort();
+    theirs.sort();
+    let (our_median, their_median) = (ours[TRIALS / 2], theirs[TRIALS / 2]);
+    let detail = format!(
+        "{:.2} s / {:.2} s (median of {TRIALS}); skep's slowest {:.2} s",
+        our_median.as_secs_f64(),
+        their_median.as_secs_f64(),
+        ours[TRIALS - 1].as_secs_f64()
+    );
+    print_row(&label, ratio(our_median, their_median), &detail);
+}
