@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{
-    Config, ContainerExit, Drift, Leaderless, Network, Node, Secret, Service, ServiceId, StatePart,
-    Task, TaskId, Timestamp,
+    Config, ContainerExit, Drift, Leaderless, Machine, Network, Node, NodeId, SampleBatch, Secret,
+    Service, ServiceId, StatePart, Task, TaskId, Timestamp,
 };
 
 /// Identifies one task list request. Later requests have larger IDs.
@@ -116,6 +116,10 @@ pub enum Delta {
     TasksAbort(ListId),
     /// Exit details of a task's container, fetched from its node.
     ContainerExited(TaskId, ContainerExit),
+    /// Usage samples from one source, or the reason that it has none.
+    Samples(SampleBatch),
+    /// The host metrics of a node, read from the node itself.
+    Machine(NodeId, Arc<Machine>),
     /// The complete list of stacks that have drifted from their last deploy.
     Drifts(Vec<Drift>),
     /// The engine reported an event.

@@ -23,6 +23,7 @@ pub mod spec;
 mod store;
 mod time;
 mod unavailable;
+mod usage;
 mod versions;
 
 pub use addresses::AddressUsage;
@@ -77,6 +78,11 @@ pub use store::{
 };
 pub use time::{Since, Timestamp, describe_clock_skew};
 pub use unavailable::{StatePart, UnavailableParts};
+pub use usage::{
+    HostUsage, MAX_SAMPLED_NODES, MAX_SAMPLED_TASKS, Measurement, Metric, SAMPLE_STALE_AFTER,
+    Sample, SampleBatch, SampleError, SampleSource, SampleTarget, TaskUsage, USAGE_HISTORY_LEN,
+    USAGE_HISTORY_STEP, UsageSamples, UsageTotal,
+};
 pub use versions::{
     VERSION_HEADINGS, VersionCell, VersionRow, majority_versions, version_matrix, version_widths,
 };

@@ -81,6 +81,11 @@ impl Node {
         Resources { nano_cpus: self.nano_cpus, memory: self.memory, generic }
     }
 
+    /// Returns true for a node of the embedded Swarm. Its address does not lead to a real host.
+    pub fn is_embedded(&self) -> bool {
+        self.engine_labels.iter().any(|(key, _)| &**key == "skep.embedded")
+    }
+
     /// Returns true unless the node is `down`. The Docker CLI uses the same rule to decide whether
     /// a node's tasks count as running.
     pub fn is_up(&self) -> bool {

@@ -53,6 +53,8 @@ impl Store {
                 self.lists.remove(&list);
             }
             Delta::ContainerExited(task, exit) => self.set_container_exit(task, exit),
+            Delta::Samples(batch) => self.record_samples(batch, at),
+            Delta::Machine(node, machine) => self.record_machine(node, machine, at),
             Delta::Drifts(drifts) => self.replace_drifts(drifts),
             Delta::Event(event) => self.record_event(event),
         }

@@ -9,6 +9,7 @@ mod revisions;
 mod services;
 mod task_slab;
 mod tasks;
+mod usage;
 
 use std::sync::{Arc, OnceLock};
 
@@ -20,7 +21,7 @@ use super::{
     ClusterInfo, Config, ConfigId, Container, ContainerExit, Drift, Entry, EntryCategory,
     IdleSlots, Journal, Leaderless, ListId, ListScope, Membership, Mode, Network, NetworkId, Node,
     NodeId, Observations, Relations, Resources, Secret, SecretId, Service, ServiceId, StatePart,
-    Subject, Task, TaskId, TaskState, Timestamp, UnavailableParts, UpdateStatus,
+    Subject, Task, TaskId, TaskState, Timestamp, UnavailableParts, UpdateStatus, UsageSamples,
 };
 
 pub use counts::{ServiceProgress, SwarmHealth, Tally};
@@ -67,6 +68,7 @@ pub struct Store {
     pub(super) drifts: Option<Vec<Drift>>,
     /// Container exit details, for the tasks whose nodes have been queried.
     pub(super) container_exits: HashMap<TaskId, ContainerExit>,
+    usage: UsageSamples,
     pub(super) dirty: DirtySet,
     pub(super) observations: Observations,
     pub(super) journal: Journal,

@@ -17,10 +17,12 @@ pub enum DataKind {
     Secrets,
     Configs,
     Journal,
+    /// The usage samples of tasks.
+    Usage,
 }
 
 impl DataKind {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Swarm,
         Self::Nodes,
         Self::Services,
@@ -29,6 +31,7 @@ impl DataKind {
         Self::Secrets,
         Self::Configs,
         Self::Journal,
+        Self::Usage,
     ];
 
     /// Returns the kind of data that `part` provides.

@@ -1,0 +1,174 @@
+//! The measured CPU, memory and I/O usage of tasks, and the free space on their hosts.
+
+mod history;
+mod sample;
+mod total;
+
+use std::{sync::Arc, time::Duration};
+
+use hashbrown::HashMap;
+
+use self::history::History;
+pub use self::{
+    history::{USAGE_HISTORY_LEN, USAGE_HISTORY_STEP},
+    sample::{Metric, Sample},
+    total::{Measurement, UsageTotal},
+};
+use super::{Machine, NodeId, Task, TaskId, Timestamp};
+
+/// The age at which a sample no longer counts as current. Samples arrive about every 5 seconds.
+pub const SAMPLE_STALE_AFTER: Duration = Duration::from_secs(20);
+/// The maximum number of tasks that are sampled at the same time.
+pub const MAX_SAMPLED_TASKS: usize = 5_000;
+/// The maximum number of nodes that are sampled at the same time. Each needs an SSH process.
+pub const MAX_SAMPLED_NODES: usize = 50;
+/// The maximum number of tasks whose samples are stored, unless all of them are current.
+const MAX_STORED_TASKS: usize = 6_000;
+/// The percentage of throttled scheduler periods at which a task counts as throttled.
+const THROTTLED_PERCENT: f64 = 50.0;
+
+/// A running task to sample.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct SampleTarget {
+    /// The node whose engine reports the container's stats.
+    pub node: NodeId,
+    pub task: TaskId,
+    pub container: Arc<str>,
+}
+
+/// Where samples come from.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum SampleSource {
+    Node(NodeId),
+    Prometheus,
+}
+
+/// The reason that a source provides no samples.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SampleError {
+    /// A one-line description of the error. The text is untrusted.
+    pub reason: String,
+    /// A one-line suggestion for fixing the error.
+    pub hint: String,
+}
+
+/// The result of one round of requests to a source.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SampleBatch {
+    pub source: SampleSource,
+    pub samples: Result<Vec<(TaskId, Sample)>, SampleError>,
+}
+
+/// The samples of one task.
+#[derive(Clone, Debug)]
+pub struct TaskUsage {
+    pub latest: Sample,
+    /// When `latest` was received.
+    pub at: Timestamp,
+    /// When the current run of heavily throttled samples started.
+    pub throttled_since: Option<Timestamp>,
+    history: History,
+}
+
+impl TaskUsage {
+    /// Returns true unless the latest sample is stale.
+    pub fn is_current(&self, now: Timestamp) -> bool {
+        self.at.age(now) < SAMPLE_STALE_AFTER
+    }
+}
+
+/// A node's host metrics and the time at which they were received.
+#[derive(Clone, Debug)]
+pub struct HostUsage {
+    pub machine: Arc<Machine>,
+    pub at: Timestamp,
+}
+
+/// The samples that skep has taken so far.
+#[derive(Clone, Debug, Default)]
+pub struct UsageSamples {
+    tasks: HashMap<TaskId, Box<TaskUsage>>,
+    hosts: HashMap<NodeId, HostUsage>,
+    /// The error, if any, of the last round of requests to each source.
+    errors: HashMap<SampleSource, Option<SampleError>>,
+    /// Whether any source has ever provided a sample.
+    has_samples: bool,
+}
+
+impl UsageSamples {
+    /// Returns true once any source has provided a sample.
+    pub fn has_samples(&self) -> bool {
+        self.has_samples
+    }
+
+    pub fn task(&self, id: &TaskId) -> Option<&TaskUsage> {
+        self.tasks.get(id).map(|usage| &**usage)
+    }
+
+    pub fn host(&self, id: &NodeId) -> Option<&HostUsage> {
+        self.hosts.get(id)
+    }
+
+    /// Returns the reason that the last round of requests to `source` failed.
+    pub fn error(&self, source: &SampleSource) -> Option<&SampleError> {
+        self.errors.get(source)?.as_ref()
+    }
+
+    pub fn uses_prometheus(&self) -> bool {
+        self.errors.contains_key(&SampleSource::Prometheus)
+    }
+
+    /// Returns the sum of the tasks' histories, oldest first, as `len` steps that end at `now`. A
+    /// step is `None` if none of the tasks was sampled during it.
+    pub fn history<'t>(
+        &self,
+        tasks: impl IntoIterator<Item = &'t Task>,
+        metric: Metric,
+        len: usize,
+        now: Timestamp,
+    ) -> Vec<Option<f64>> {
+        // The current step may not have a sample yet, so it is filled with the latest value.
+        let mut sums = vec![None; len];
+        for (task, usage) in tasks.into_iter().filter_map(|t| Some((t, self.task(&t.id)?))) {
+            let is_ongoing = !task.state.is_terminal() && usage.is_current(now);
+            for (steps_ago, sum) in sums.iter_mut().rev().enumerate() {
+                let latest = || usage.latest.get(metric).filter(|_| steps_ago == 0 && is_ongoing);
+                if let Some(value) = usage.history.get(metric, now, steps_ago).or_else(latest) {
+                    *sum.get_or_insert(0.0) += value;
+                }
+            }
+        }
+        sums
+    }
+
+    pub(super) fn record(&mut self, task: TaskId, sample: Sample, at: Timestamp) {
+        self.has_samples = true;
+        let usage = self.tasks.entry(task).or_insert_with(|| {
+            let history = History::new(at);
+            Box::new(TaskUsage { latest: sample, at, throttled_since: None, history })
+        });
+        let is_throttled = sample.throttled_percent.is_some_and(|p| p >= THROTTLED_PERCENT);
+        let since = usage.throttled_since.filter(|_| usage.is_current(at)).unwrap_or(at);
+        usage.throttled_since = is_throttled.then_some(since);
+        (usage.latest, usage.at) = (sample, at);
+        usage.history.record(&sample, at);
+    }
+
+    pub(super) fn record_host(&mut self, node: NodeId, machine: Arc<Machine>, at: Timestamp) {
+        self.hosts.insert(node, HostUsage { machine, at });
+    }
+
+    pub(super) fn set_error(&mut self, source: SampleSource, error: Option<SampleError>) {
+        self.errors.insert(source, error);
+    }
+
+    /// Drops the samples that are older than the history. If too many tasks remain, drops all that
+    /// are not current.
+    pub(super) fn prune(&mut self, now: Timestamp) {
+        let max_age = match self.tasks.len() {
+            0..=MAX_STORED_TASKS => USAGE_HISTORY_STEP * USAGE_HISTORY_LEN as u32,
+            _ => SAMPLE_STALE_AFTER,
+        };
+        self.tasks.retain(|_, usage| usage.at.age(now) < max_age);
+    }
+}
