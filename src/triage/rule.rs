@@ -38,7 +38,7 @@ pub enum Family {
     Tasks,
     /// Images that can't be pulled.
     Image,
-    /// Resource reservations that exhaust the available capacity.
+    /// Reservations or usage that exhaust a capacity or a limit.
     Capacity,
     /// Mounts, secrets, configs, networks, ports.
     Dependency,

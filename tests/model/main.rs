@@ -48,4 +48,5 @@ mod store;
 mod triage;
 mod unreadable_services;
 mod updates;
+mod usage;
 mod watcher;

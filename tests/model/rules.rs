@@ -13,7 +13,10 @@ use skep::{
     triage::{Problem, RULES, Remedy, Severity, Thresholds, problems},
 };
 
-use crate::cluster_fixture::{Cluster, NOW, ago, cluster, drift, unfinished};
+use crate::{
+    cluster_fixture::{Cluster, NOW, ago, cluster, drift, unfinished},
+    usage,
+};
 
 /// Builds a cluster with three managers, a worker and a service that triggers no rule.
 fn healthy_cluster() -> Cluster {
@@ -169,6 +172,10 @@ fn cases() -> Vec<(&'static str, Scenario, &'static str)> {
     let updating = |c: Cluster| c.update(UpdateState::Updating, "update in progress");
     vec![
         ("quorum-lost", with(healthy_cluster(), |c| { set_reachability(c, 1, Reachability::Unreachable); set_reachability(c, 2, Reachability::Unreachable); }).into(), "1 of 3 managers reachable, 2 needed (lost: m2, m3)"),
+        ("memory-near-limit", usage::rule_scenario().into(), "95% of its 100 MiB memory limit"),
+        ("cpu-throttled", usage::rule_scenario().into(), "its limit of 0.5 CPU"),
+        ("node-memory-low", usage::rule_scenario().into(), "512 MiB of 8 GiB"),
+        ("node-disk-low", usage::rule_scenario().into(), "1 GiB of 50 GiB"),
         ("quorum-risk", with(healthy_cluster(), |c| set_reachability(c, 2, Reachability::Unreachable)).into(), "can't lose another (lost: m3)"),
         ("manager-unreachable", with(healthy_cluster().manager("m5").manager("m6"), |c| set_reachability(c, 2, Reachability::Unreachable)).into(), "4 of 5 managers left"),
         ("role-pending", with(healthy_cluster(), |c| { c.nodes[3].role = Role::Manager; c.nodes[3].updated = Some(ago(90)); }).into(), "n4 should be a manager but is still a worker"),
@@ -278,6 +285,7 @@ fn every_rule_fires_in_its_scenario() {
     let mut failures = Vec::new();
     for (rule, scenario, expected) in cases() {
         let mut store = scenario.store();
+        usage::add_samples_for(rule, &mut store);
         if rule == "address-exhaustion" {
             tiny_network(&mut store);
         }

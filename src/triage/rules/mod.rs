@@ -16,6 +16,7 @@ pub mod service;
 pub mod spread;
 pub mod stuck;
 pub mod update;
+pub mod usage;
 
 use super::{
     Severity,
@@ -61,6 +62,9 @@ rules! {
     "cert-expiry", Node, Warning, Standalone, 40, Node(nodes::cert_expiry), "a node has been offline for so long that its certificate may have expired";
     "clock-skew", Node, Warning, Standalone, 38, Node(nodes::clock_skew), "a node's clock differs from the leader's";
     "ca-rotation", Manager, Warning, Standalone, 36, Swarm(managers::ca_rotation), "a root CA rotation is stuck, so nodes trust different root certificates";
+    "memory-near-limit", Capacity, Warning, Standalone, 35, Service(usage::memory_near_limit), "a sampled task is close to its memory limit";
+    "node-memory-low", Node, Warning, Standalone, 35, Node(usage::node_memory_low), "a node's host metrics show little available memory";
+    "node-disk-low", Node, Warning, Standalone, 35, Node(usage::node_disk_low), "a node's host metrics show little free space for Docker's data";
     "task-on-drained", Node, Warning, Standalone, 34, Node(nodes::task_on_drained), "tasks remain on a drained node";
     "orphaned-tasks", Tasks, Warning, Standalone, 32, Service(service::orphaned), "tasks were orphaned on a lost node and may still be running there";
     "secret-gone", Dependency, Warning, Standalone, 31, Service(objects::secret_gone), "a service refers to a secret that does not exist";
@@ -70,6 +74,7 @@ rules! {
     "port-twice", Dependency, Warning, Standalone, 30, Swarm(objects::port_conflict), "several services publish the same routing mesh port";
     "digest-drift", Image, Warning, Standalone, 30, Service(image::digest_drift), "a service's tasks run different digests of the same tag";
     "volume-left", Dependency, Warning, Standalone, 29, Service(spread::volume_left), "a single-replica service moved away from the data in its local volume";
+    "cpu-throttled", Capacity, Warning, Standalone, 28, Service(usage::cpu_throttled), "a sampled task is being slowed down by its CPU limit";
     "capacity-full", Capacity, Warning, Standalone, 28, Swarm(capacity::full), "almost all CPU or memory is reserved";
 
     "no-disk-space", Dependency, Warning, Cause, 0, Service(dependencies::disk_full), "tasks fail because the disk is full";

@@ -1,0 +1,96 @@
+//! Rules for measured usage. They take no samples themselves, so they report only on tasks and
+//! nodes whose usage has recently been on screen.
+
+use std::time::Duration;
+
+use crate::{
+    cluster::{HostUsage, Metric, Node, Task, TaskUsage},
+    text::{format_bytes, format_cpus},
+    triage::{Context, Onset, Remedy, ServiceContext, rule::Finding},
+};
+
+/// How long a sample supports a finding. Sampling stops when the user opens the Problems view, and
+/// the finding has to outlast that.
+const SAMPLE_VALIDITY: Duration = Duration::from_secs(300);
+/// How long a task must be throttled before it is reported. Many programs are throttled at startup.
+const MIN_THROTTLED_TIME: Duration = Duration::from_secs(30);
+/// A disk with this much free space is not reported, however large it is.
+const ENOUGH_FREE_DISK: u64 = 20 << 30;
+
+/// Returns the service's running tasks that have a recent sample.
+fn sampled_tasks<'a>(s: &ServiceContext<'a>) -> impl Iterator<Item = (&'a Task, &'a TaskUsage)> {
+    let sampled = |task: &&'a Task| Some((*task, s.cx.store.usage().task(&task.id)?));
+    s.running.iter().filter_map(sampled).filter(|(_, u)| s.cx.is_recent(u.at, SAMPLE_VALIDITY))
+}
+
+fn host<'a>(cx: &Context<'a>, node: &Node) -> Option<&'a HostUsage> {
+    let host = cx.store.usage().host(&node.id)?;
+    (node.is_up() && cx.is_recent(host.at, SAMPLE_VALIDITY)).then_some(host)
+}
+
+/// Returns true if `free` leaves no more of `total` unused than the `full_percent` threshold allows.
+fn is_nearly_full(cx: &Context<'_>, free: u64, total: u64) -> bool {
+    let used = u128::from(total.saturating_sub(free));
+    total > 0 && used * 100 >= u128::from(total) * u128::from(cx.thresholds.full_percent)
+}
+
+/// Reports the task that is closest to its memory limit.
+pub fn memory_near_limit(s: &ServiceContext<'_>) -> Option<Finding> {
+    let with_percent = sampled_tasks(s).filter_map(|(task, usage)| {
+        let used = usage.latest.get(Metric::Memory)?;
+        Some((task, usage.at, used, used / Metric::Memory.limit(task)? * 100.0))
+    });
+    let (task, at, used, percent) = with_percent.max_by(|a, b| a.3.total_cmp(&b.3))?;
+    (percent >= s.cx.thresholds.full_percent as f64).then(|| {
+        let (name, limit) = (s.cx.store.task_name(task), format_bytes(task.spec.limits.memory));
+        Finding::warning(format!("{name} uses {percent:.0}% of its {limit} memory limit"), Onset::Unknown)
+            .brief(format!("memory at {percent:.0}% of the limit"))
+            .explanation("The kernel kills the task if it needs more memory than its limit. Steady growth suggests a leak.")
+            .fact(at, format!("{name} used {} of {limit}", format_bytes(used as u64)))
+            .remedy(Remedy::Describe, "see whether memory is growing")
+            .remedy(Remedy::Update, "raise the limit (Ctrl-e: TaskTemplate.Resources.Limits.MemoryBytes)")
+    })
+}
+
+/// Reports the task that its CPU limit has been slowing down for the longest time.
+pub fn cpu_throttled(s: &ServiceContext<'_>) -> Option<Finding> {
+    let throttled = sampled_tasks(s).filter_map(|(task, usage)| {
+        let since = usage.throttled_since.filter(|at| at.age(usage.at) >= MIN_THROTTLED_TIME)?;
+        (task.spec.limits.nano_cpus > 0).then_some((task, usage, since))
+    });
+    let (task, usage, since) = throttled.min_by_key(|(task, _, since)| (*since, &task.id))?;
+    let (name, limit) = (s.cx.store.task_name(task), format_cpus(task.spec.limits.nano_cpus));
+    let percent = usage.latest.throttled_percent?;
+    Some(
+        Finding::warning(format!("{name} is throttled by its limit of {limit} CPU"), Onset::By(since))
+            .brief("CPU throttled")
+            .explanation("The kernel pauses the task whenever it has used its CPU quota, which increases its response time.")
+            .fact(usage.at, format!("{name} was throttled in {percent:.0}% of scheduler periods"))
+            .remedy(Remedy::Update, "raise the limit (Ctrl-e: TaskTemplate.Resources.Limits.NanoCPUs)")
+            .remedy(Remedy::Scale, "spread the load over more replicas"),
+    )
+}
+
+pub fn node_memory_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
+    let host = host(cx, node)?;
+    let (free, total) = (host.machine.available_memory?, host.machine.memory?);
+    is_nearly_full(cx, free, total).then(|| {
+        let amount = format!("{} of {} available", format_bytes(free), format_bytes(total));
+        Finding::warning(format!("{} is low on memory ({amount})", node.hostname), Onset::Unknown)
+            .explanation("When memory runs out, the kernel kills processes, including tasks that are within their limits.")
+            .fact(host.at, amount)
+            .remedy(Remedy::Tasks, "find the tasks that use the most memory")
+    })
+}
+
+pub fn node_disk_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
+    let host = host(cx, node)?;
+    let disk = host.machine.disk.filter(|disk| disk.free < ENOUGH_FREE_DISK)?;
+    is_nearly_full(cx, disk.free, disk.total).then(|| {
+        let amount = format!("{} of {} free", format_bytes(disk.free), format_bytes(disk.total));
+        Finding::warning(format!("{} is low on disk space ({amount})", node.hostname), Onset::Unknown)
+            .explanation("Image pulls and new tasks fail when the disk with Docker's data directory is full. Old images and container logs are the usual cause.")
+            .fact(host.at, amount)
+            .remedy(Remedy::Describe, "see the node's details")
+    })
+}
