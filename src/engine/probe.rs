@@ -314,7 +314,7 @@ fn message_or_state(message: String, state: &str) -> String {
 }
 
 /// Parses an API version into numbers so that `1.9` compares as older than `1.41`.
-fn parse_api_version(version: &str) -> Option<(u32, u32)> {
+pub(super) fn parse_api_version(version: &str) -> Option<(u32, u32)> {
     let (major, minor) = version.split_once('.')?;
     Some((major.parse().ok()?, minor.parse().ok()?))
 }

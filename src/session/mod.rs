@@ -18,6 +18,7 @@ mod outbox;
 mod probe;
 mod protocol;
 mod registrar;
+mod sampler;
 mod sessions;
 mod shell;
 mod stacks;
@@ -40,6 +41,7 @@ pub use protocol::{
     Command, ConnectionStatus, Event, FollowedLog, Generation, LogSourceId, ManagerStatus, RawKind,
     Reachability, SessionEvent, Token,
 };
+pub use sampler::SampleSources;
 pub use sessions::Sessions;
 pub use shell::{
     OpenShells, ShellError, ShellHandle, ShellInput, ShellIo, ShellOutcome, ShellOutput,

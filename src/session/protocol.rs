@@ -21,7 +21,8 @@ use crate::{
     },
     cluster::{
         Container, ContainerExit, ContainerId, CurrentSpec, Delta, Drift, Entry, Leaderless,
-        NodeId, ProblemOnset, RolledBackDeploy, Service, ServiceId, TaskId, Timestamp,
+        NodeId, ProblemOnset, RolledBackDeploy, SampleBatch, SampleTarget, Service, ServiceId,
+        TaskId, Timestamp,
     },
     connect::Transport,
     engine::{DecodedList, LogFrame},
@@ -160,6 +161,8 @@ pub enum Command {
     WatchNodes(Vec<NodeId>),
     /// Polls the containers of this node until further notice. `None` stops polling.
     Containers(Option<NodeId>),
+    /// Replaces the tasks whose usage is sampled, most important first.
+    Sample(Vec<SampleTarget>),
     /// Fetches the raw document of a container for display.
     ContainerDocument(Token, NodeId, ContainerId),
     /// Reads the exit details of these tasks' containers, but only from nodes already connected.
@@ -281,6 +284,8 @@ pub enum Event {
     Containers(NodeId, Box<Result<DecodedList<Container>, NodeAccessError>>),
     /// The exit details of a task's container, as reported by its node.
     ContainerExited(TaskId, ContainerExit),
+    /// Usage samples from one source, or the reason that it has none.
+    Samples(SampleBatch),
     /// The requested report of the load that watching causes.
     Usage(Box<Usage>),
     /// The requested documents.

@@ -146,6 +146,7 @@ impl Watcher {
             Event::ContainerExited(task, exit) => {
                 self.store.apply(Delta::ContainerExited(task, exit), manager_now);
             }
+            Event::Samples(batch) => self.store.apply(Delta::Samples(batch), manager_now),
             Event::Drifts(drifts) => self.store.apply(Delta::Drifts(drifts), manager_now),
             other => return Some(Notification::Unhandled(other)),
         }
@@ -214,6 +215,9 @@ impl Watcher {
     }
 
     fn set_node_status(&mut self, node: NodeId, status: NodeAccessStatus) {
+        if let Some(machine) = status.machine.clone() {
+            self.store.apply(Delta::Machine(node.clone(), machine), self.manager_now());
+        }
         self.needs_exit_details = true;
         if self.node_status.get(&node) != Some(&status) {
             self.node_status.insert(node, status);

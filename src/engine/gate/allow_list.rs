@@ -52,6 +52,7 @@ pub const ALLOWED_READS: &[&str] = &[
     "/containers/json",
     "/containers/{id}/json",
     "/containers/{id}/logs",
+    "/containers/{id}/stats",
     "/images/json",
     "/distribution/{name}/json",
 ];

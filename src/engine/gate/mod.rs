@@ -101,6 +101,8 @@ impl Limits {
     pub const TASKS: Self = Self::new(2 << 30, 20, 300);
     /// Limits for optional lists.
     pub const OPTIONAL: Self = Self { is_optional: true, ..Self::new(64 << 20, 5, 5) };
+    /// Limits for the stats of one container, which are about 2 KiB.
+    pub const STATS: Self = Self::new(1 << 20, 5, 5);
     /// Limits for the body of an error response.
     const ERROR_BODY: Self = Self::new(1 << 20, 5, 10);
     /// Limits for event and log streams, which may run or stay idle indefinitely. Their readers

@@ -3,11 +3,13 @@
 
 mod containers;
 mod host_metrics;
+mod stats;
 
 use std::{sync::Arc, time::Duration};
 
 use serde::Deserialize;
 
+pub use self::stats::ContainerCounters;
 use super::{
     client::Engine, error::Result, gate::Limits, lists::percent_encode, probe::PROBE_TIMEOUT,
     wire::decode_nodes,

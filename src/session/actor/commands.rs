@@ -43,6 +43,7 @@ impl Actor {
             Command::StoreOnsets(onsets) => self.persist(Record::Onsets(onsets)),
             Command::LastLines(task) => ends::fetch_last_lines(engine, &self.out, task),
             Command::WatchNodes(nodes) => self.nodes.watch(nodes),
+            Command::Sample(targets) => self.sampler.set_targets(targets),
             Command::Containers(node) => self.list_containers(node),
             Command::ContainerDocument(token, node, id) => {
                 containers::inspect_container(&self.nodes, &self.out, token, (node, id));
@@ -152,6 +153,7 @@ impl Actor {
 
     fn retry_nodes(&mut self) {
         self.nodes.retry();
+        self.sampler.retry();
         self.containers.retry(&self.nodes, self.config.budget, &self.out);
     }
 
@@ -177,6 +179,7 @@ impl Actor {
                     Command::StoreMuted(muted) => self.persist(Record::Muted(muted)),
                     Command::StoreOnsets(onsets) => self.persist(Record::Onsets(onsets)),
                     Command::WatchNodes(nodes) => self.nodes.watch(nodes),
+                    Command::Sample(targets) => self.sampler.set_targets(targets),
                     Command::Containers(node) => self.list_containers(node),
                     Command::ContainerDocument(token, node, id) => {
                         containers::inspect_container(&self.nodes, &self.out, token, (node, id));

@@ -32,6 +32,7 @@ use crate::{
         outbox::{EventSender, UiClosed},
         protocol::{Command, ConnectionStatus, Event, FollowedLog, Generation, Token},
         registrar::{Join, Registrar},
+        sampler::{SampleSources, Sampler},
         shell::{OpenShells, ShellStarter},
         stacks::StackRecorder,
         watch::{Watch, budget::Budget, failover_reason::FailoverReason},
@@ -92,6 +93,7 @@ pub(super) struct Actor {
     /// The task exits that the manager's engine and the connected nodes report.
     exits: mpsc::Receiver<TaskExit>,
     containers: ContainerPoller,
+    sampler: Sampler,
     recorder: StackRecorder,
     drift: DriftWatch,
     /// The image for debug containers, which are used when a container has no shell.
@@ -159,7 +161,9 @@ impl Actor {
         let (join_sender, joins) = mpsc::channel(8);
         let (sender, runtime) = (out.clone(), tokio::runtime::Handle::current());
         let debug_image = config.nodes.config.debug_image.clone();
+        let prometheus = None;
         let (nodes, updates) = NodeEngines::start(std::mem::take(&mut config.nodes));
+        let sampler = Sampler::new(SampleSources { nodes: nodes.clone(), prometheus }, out.clone());
         tokio::spawn(forward_node_updates(updates, out.clone()));
         let (exit_sender, exits) = mpsc::channel(MAX_QUEUED_EXITS);
         nodes.report_exits(exit_sender.clone());
@@ -185,6 +189,7 @@ impl Actor {
             exit_sender,
             exits,
             containers: ContainerPoller::default(),
+            sampler,
             recorder: StackRecorder::default(),
             drift,
             debug_image,

@@ -21,10 +21,6 @@ static LOGIN_PERMITS: Semaphore = Semaphore::const_new(8);
 /// The maximum number of login attempts when sshd reports too many concurrent connections.
 const MAX_LOGIN_ATTEMPTS: u32 = 3;
 
-/// The engine label that marks nodes of the embedded Swarm. Their addresses don't lead to real
-/// hosts.
-const EMBEDDED_LABEL: &str = "skep.embedded";
-
 /// Connects to a node, using the address that the current manager reports for it.
 pub(super) async fn log_in(
     settings: Arc<NodeSettings>,
@@ -51,7 +47,7 @@ pub(super) async fn log_in(
         node_removed: error.is_not_found(node.as_str()),
         ..NodeAccessError::new(error.to_string(), "check that the node is still in the Swarm")
     })?;
-    if details.engine_labels.iter().any(|(key, _)| &**key == EMBEDDED_LABEL) {
+    if details.is_embedded() {
         let hint = "on a real Swarm, skep connects over SSH (see 'skep help nodes')";
         return Err(NodeAccessError::new("the embedded Swarm has no machines to log in to", hint));
     }

@@ -46,6 +46,7 @@ impl Workspace<'_> {
             | Event::Onsets(_)
             | Event::Node(..)
             | Event::ContainerExited(..)
+            | Event::Samples(_)
             | Event::Drifts(_) => {}
             Event::LastLines(task, lines) => {
                 self.cluster.handle_log_tail(&task, &lines);
