@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::{
     Options, StartError,
+    containers::stats::{LEAK_KILLED_AT, kill_leaking_task},
     generated::generate_swarm,
     objects::ObjectKind,
     sim::{ImageBehavior, Nanos, SECOND, Sim, SimNode, SimState},
@@ -354,8 +355,8 @@ fn build_shop(sim: &mut Sim) {
     sim.image_behaviors.insert("tools/backup:5".into(), ImageBehavior::Exit(20 * SECOND, 0));
 }
 
-/// Schedules the story: a successful deploy, a bad image that pauses an update, a crash loop, and a
-/// node that goes down and comes back. Everything then recovers and the story repeats.
+/// Schedules the story: a successful deploy, a bad image that pauses an update, a crash loop, a node
+/// that goes down and comes back, and a memory leak. Everything then recovers and the story repeats.
 fn schedule_story(sim: &mut Sim) {
     sim.image_behaviors.insert("shop/api:1.9".into(), ImageBehavior::Exit(SECOND * 3 / 2, 1));
     sim.image_behaviors.insert("shop/api:1.10".into(), ImageBehavior::Exit(SECOND * 3 / 2, 1));
@@ -393,6 +394,7 @@ fn schedule_story(sim: &mut Sim) {
                 sim.roll_back("shop_api");
             }
         }),
+        (LEAK_KILLED_AT, kill_leaking_task),
     ];
     sim.story_length = 180 * SECOND;
 }

@@ -1,6 +1,7 @@
 //! The containers on the manager's node: those of its tasks, plus three standalone containers.
 
 pub(super) mod logs;
+pub(super) mod stats;
 
 use serde_json::{Value, json};
 
@@ -219,7 +220,8 @@ impl SimContainer {
             "Args": self.command.get(1..),
             "State": {
                 "Status": self.state(), "Running": running, "Paused": false, "Restarting": false,
-                "OOMKilled": false, "Dead": false, "Pid": if running { 4242 } else { 0 },
+                "OOMKilled": matches!(self.ended, Some((_, 137))),
+                "Dead": false, "Pid": if running { 4242 } else { 0 },
                 "ExitCode": self.ended.map_or(0, |(_, code)| code), "Error": "",
                 "StartedAt": at(self.started), "FinishedAt": at(self.ended.map_or(0, |(at, _)| at)),
             },

@@ -173,6 +173,7 @@ async fn route_containers(
                 .ok_or_else(|| api_error(404, format!("No such container: {id}")))?;
             Ok(streams::log_stream(shared, vec![writer], query))
         }
+        ("GET", [id, "stats"]) => containers::stats::stats(&shared.sim(), id),
         ("POST", [_, "exec"]) => {
             Err(api_error(501, "demo containers are simulated and cannot run commands"))
         }

@@ -1,0 +1,108 @@
+//! Simulates the resource usage of task containers, in the format of cgroup v2.
+
+use std::f64::consts::TAU;
+
+use serde_json::{Value, json};
+
+use crate::demo::{
+    http::response::{ApiResult, api_error, ok},
+    render,
+    sim::{Nanos, SECOND, Sim, SimState, SimTask},
+};
+
+/// The time in the story at which the leaking task reaches its memory limit.
+pub(in crate::demo) const LEAK_KILLED_AT: Nanos = 150 * SECOND;
+const LEAKING_SERVICE: &str = "mon_agent";
+const LEAKING_NODE: &str = "mgr-1";
+/// The memory that usage is scaled to for a task without a limit.
+const UNLIMITED_MEMORY: f64 = 256.0 * 1024.0 * 1024.0;
+const PAGE_CACHE_BYTES: u64 = 2 << 20;
+
+/// The average load of a container.
+struct Load {
+    cores: f64,
+    /// The share of the memory limit that is in use.
+    memory: f64,
+    /// Bytes per second.
+    network: f64,
+    /// Bytes per second.
+    disk: f64,
+}
+
+fn load_of(image: &str) -> Load {
+    let (cores, memory, network, disk) = match image.split(':').next().unwrap_or(image) {
+        "shop/web" => (0.14, 0.42, 220e3, 0.0),
+        "shop/api" => (0.31, 0.55, 90e3, 4e3),
+        "shop/worker" => (0.22, 0.48, 12e3, 30e3),
+        "postgres" => (0.58, 0.66, 310e3, 1.8e6),
+        "edge/proxy" => (0.06, 0.30, 640e3, 2e3),
+        _ => (0.015, 0.35, 3e3, 1e3),
+    };
+    Load { cores, memory, network, disk }
+}
+
+fn is_leaking(sim: &Sim, task: &SimTask) -> bool {
+    let node = task.node.as_ref().and_then(|id| sim.nodes.get(id));
+    !sim.story.is_empty()
+        && task.started < sim.story_started_at + LEAK_KILLED_AT
+        && node.is_some_and(|node| node.hostname == LEAKING_NODE)
+        && sim.services.get(&task.service).is_some_and(|s| s.name() == LEAKING_SERVICE)
+}
+
+/// Kills the leaking task, as the kernel would at its memory limit.
+pub(in crate::demo) fn kill_leaking_task(sim: &mut Sim) {
+    let mut running = sim.tasks.iter().filter(|(_, task)| task.state == SimState::Running);
+    if let Some((&number, _)) = running.find(|(_, task)| is_leaking(sim, task)) {
+        sim.fail(number, SimState::Failed, 137, "task: non-zero exit (137)");
+    }
+}
+
+/// Handles `GET /containers/{id}/stats`. Unlike a real engine, this one also serves the containers
+/// of other nodes, because those nodes have no engines of their own.
+pub(in crate::demo) fn stats(sim: &Sim, id: &str) -> ApiResult {
+    let task = sim.tasks.values().find(|task| task.container.as_deref() == Some(id));
+    let task = task.ok_or_else(|| api_error(404, format!("No such container: {id}")))?;
+    if task.state != SimState::Running {
+        return Ok(ok(&json!({ "id": id, "read": "0001-01-01T00:00:00Z", "memory_stats": {} })));
+    }
+    let load = load_of(&task.image);
+    let seconds = (sim.now - task.started) as f64 / SECOND as f64;
+    // A number from 0 to 1 that makes the replicas of a service differ.
+    let variation = f64::from(id.bytes().fold(0, u8::wrapping_add)) / 255.0;
+    let wave = |period: f64| TAU * (seconds / period + variation);
+    // The integral of a rate that swings around `rate`. It never decreases.
+    let counter = |rate: f64| {
+        let swing = |period: f64| 0.35 * period / TAU * (1.0 + wave(period).sin());
+        (rate * (0.8 + 0.4 * variation) * (seconds + swing(47.0) + swing(173.0))) as u64
+    };
+    let template: Value = serde_json::from_str(&task.template).unwrap_or_default();
+    let limit = template["Resources"]["Limits"]["MemoryBytes"].as_f64().filter(|n| *n > 0.0);
+    let mut share = load.memory * (0.9 + 0.2 * variation + 0.04 * wave(97.0).sin());
+    if is_leaking(sim, task) {
+        let progress = (sim.now - sim.story_started_at) as f64 / LEAK_KILLED_AT as f64;
+        share += (0.99 - share) * progress.clamp(0.0, 1.0).sqrt();
+    }
+    let memory = (limit.unwrap_or(UNLIMITED_MEMORY) * share) as u64;
+    Ok(ok(&json!({
+        "id": id,
+        "read": render::time(sim.now),
+        "cpu_stats": {
+            "cpu_usage": { "total_usage": counter(load.cores * 1e9) },
+            "system_cpu_usage": (sim.now - sim.created) * 4,
+            "online_cpus": 4,
+            "throttling_data": { "periods": 0, "throttled_periods": 0, "throttled_time": 0 },
+        },
+        "memory_stats": {
+            "usage": memory + PAGE_CACHE_BYTES,
+            "stats": { "anon": memory, "inactive_file": PAGE_CACHE_BYTES },
+            "limit": limit.map_or(8 << 30, |limit| limit as u64),
+        },
+        "networks": {
+            "eth0": { "rx_bytes": counter(load.network * 0.4), "tx_bytes": counter(load.network) },
+        },
+        "blkio_stats": { "io_service_bytes_recursive": [
+            { "major": 8, "minor": 0, "op": "read", "value": counter(load.disk * 0.3) },
+            { "major": 8, "minor": 0, "op": "write", "value": counter(load.disk) },
+        ] },
+    })))
+}
