@@ -102,6 +102,18 @@ pub enum CliCommand {
         #[arg(long)]
         json: bool,
     },
+    /// List the services, tasks, nodes or stacks that use the most memory or CPU
+    Top {
+        /// What to list
+        #[arg(long, value_enum, default_value_t)]
+        by: TopGroup,
+        /// What to sort by
+        #[arg(long, value_enum, default_value_t)]
+        sort: TopOrder,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
     /// Serve the simulated Swarm to any Docker client
     DemoServe {
         /// Unix socket to listen on
@@ -215,6 +227,24 @@ pub enum CliCommand {
     },
     /// Print the man page
     Man,
+}
+
+/// The kind of object that `skep top` lists.
+#[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]
+pub enum TopGroup {
+    #[default]
+    Service,
+    Task,
+    Node,
+    Stack,
+}
+
+/// The metric that `skep top` sorts by.
+#[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]
+pub enum TopOrder {
+    #[default]
+    Memory,
+    Cpu,
 }
 
 /// The subcommands of `skep stack`. They accept the command lines of `docker stack`.

@@ -20,6 +20,7 @@ mod snapshot;
 mod stack;
 mod table;
 mod target;
+mod top;
 mod tui;
 
 use std::{io::IsTerminal, path::Path, time::Duration};
@@ -167,6 +168,7 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
             report::run(choice, &thresholds, history(&file, demo.as_ref()), since, out.as_deref())
                 .await
         }
+        Some(CliCommand::Top { by, sort, json }) => top::run(choice, *by, *sort, *json).await,
         Some(CliCommand::Nodes { login, json }) => nodes::run(choice, *login, *json).await,
         Some(CliCommand::Exec { task, command, yes, debug }) => {
             let options = exec::ExecOptions { task, command, yes: *yes, debug: *debug };
