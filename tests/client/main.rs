@@ -38,6 +38,7 @@ mod swapped_swarm;
 #[path = "../swarm/tui.rs"]
 #[allow(dead_code, reason = "the tests against a real Swarm use the other helpers")]
 mod tui;
+mod usage;
 mod wall;
 mod wall_reconnect;
 mod writes;

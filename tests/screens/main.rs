@@ -34,5 +34,6 @@ mod spec_rollback;
 mod stacks;
 mod synonyms;
 mod triage;
+mod usage;
 mod views;
 mod wall;

@@ -41,6 +41,7 @@ pub const TOPICS: &[Topic] = topics! {
     "logs" => "Reading, searching and saving logs",
     "shell" => "Running a shell or a command in a task",
     "nodes" => "Node access, host metrics and containers",
+    "usage" => "CPU and memory, skep top and Prometheus",
     "wall" => "The wall display and its alert hook",
     "scripting" => "Health checks, snapshots and incident reports",
     "config" => "Settings, themes and the state directory",

@@ -8,7 +8,7 @@ use ratatui::style::Style;
 
 use crate::{
     action::{follow::ActionTracker, plan::Target},
-    cluster::{EntryLevel, NodeId, ServiceId, Timestamp},
+    cluster::{EntryLevel, NodeId, ServiceId, Subject, Timestamp},
     config::Slot,
     grant::ClusterNo,
     session::{Command, DeployedFiles, Token},
@@ -17,6 +17,7 @@ use crate::{
         app::{
             AvailableCluster, Effect,
             model::Model,
+            sampling::Sampling,
             settings::{OtherClusterAlert, Request, Settings},
             subscriptions::Subscriptions,
             toast::{Toast, Toasts},
@@ -73,6 +74,7 @@ pub struct Cluster {
     /// The store revision and the value of `is_live` when state was last derived.
     last_derived: (u64, bool),
     subscriptions: Subscriptions,
+    pub(in crate::ui) sampling: Sampling,
     pub(in crate::ui) operations: Operations,
     pub(in crate::ui) popup_memory: PopupMemory,
     pub(in crate::ui) others: OtherClusters,
@@ -105,6 +107,7 @@ impl Cluster {
             needs_refresh: false,
             last_derived: (0, false),
             subscriptions: Subscriptions::default(),
+            sampling: Sampling::default(),
             operations: Operations::default(),
             popup_memory: PopupMemory::default(),
             others: OtherClusters::default(),
@@ -310,6 +313,13 @@ impl Cluster {
         if self.is_live() {
             self.read_back();
         }
+    }
+
+    /// Tells the session whose usage is on screen. A paused display needs no samples.
+    pub(super) fn sample(&mut self, subjects: Vec<Subject>) {
+        let subjects = if self.model.is_paused() { Vec::new() } else { subjects };
+        let command = self.sampling.set_subjects(subjects, self.model.live(), self.now());
+        self.send_commands(command);
     }
 
     /// Tells the session what is on screen. The services of running operations are watched too.

@@ -7,6 +7,7 @@ pub(in crate::ui) mod draw;
 pub(in crate::ui) mod message;
 pub(in crate::ui) mod model;
 pub(in crate::ui) mod popups;
+mod sampling;
 pub(in crate::ui) mod session_events;
 pub(in crate::ui) mod settings;
 pub(in crate::ui) mod startup_options;
@@ -331,6 +332,11 @@ impl App {
         }
         // An open log keeps streaming even while another view is shown.
         screens.logs.collect_watched_services(cx, &mut watched_services);
+        let sampled = match self.multi_cluster.screen() {
+            Some(screen) => screen.sampled_subjects(cx),
+            None if is_shown => self.layers[index].sampled_subjects(cx),
+            None => Vec::new(),
+        };
         let visible_nodes = if is_shown {
             self.layers[index].visible_nodes(&self.clusters[index])
         } else {
@@ -339,6 +345,7 @@ impl App {
         let container_node =
             is_shown.then(|| self.layers[index].container_node(&self.clusters[index])).flatten();
         self.clusters[index].subscribe(watched_services, visible_nodes, container_node);
+        self.clusters[index].sample(sampled);
     }
 
     /// Returns true if any deferred work remains. Pending table rows count only once the previous

@@ -1,7 +1,7 @@
 //! Mutable access to one cluster and its screens and popups, borrowed from the app.
 
 use crate::{
-    cluster::{Node, NodeId},
+    cluster::{Node, NodeId, Subject},
     session::Command,
     ui::{
         app::{cluster::Cluster, settings::Request},
@@ -9,7 +9,7 @@ use crate::{
         operate::Operator,
         popup::{Contexts, Help, Page, PageKind, Popup},
         screen::{
-            Screen,
+            Cx, Screen,
             kinds::View,
             registry::{MultiClusterScreens, Screens},
             screen_state::ScreenState,
@@ -80,6 +80,19 @@ impl Layers {
             visible.extend(self.screens.nodes.table.visible_rows().iter().cloned());
         }
         visible
+    }
+
+    /// Returns the objects whose usage is on screen. A page covers everything below it.
+    pub fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {
+        let page = self.popups.iter().rev().find_map(|popup| match popup {
+            Popup::Page(page) => Some(&page.kind),
+            _ => None,
+        });
+        match page {
+            Some(PageKind::Describe { subject, .. }) => vec![subject.clone()],
+            Some(_) => Vec::new(),
+            None => self.screens.sampled_subjects(cx),
+        }
     }
 
     /// Returns the node whose containers are on screen, unless the display is paused.

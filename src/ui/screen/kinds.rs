@@ -21,6 +21,7 @@ macro_rules! kinds {
             Configs: configs, "Configs", ["cfg", "cm", "config"], [];
             Volumes: volumes, "Volumes", ["vol", "volume"], [];
             Containers: containers, "Containers", ["co", "container"], [];
+            Usage: usage, "Usage", [], [];
             All: all, "All kinds", ["kinds"], ["0"];
             #[cfg(test)]
             Fixture: fixture, "Fixture", ["fx"], ["F12"];

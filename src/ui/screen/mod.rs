@@ -23,6 +23,7 @@ pub(in crate::ui) mod secrets;
 pub(in crate::ui) mod services;
 pub(in crate::ui) mod stacks;
 pub(in crate::ui) mod tasks;
+pub(in crate::ui) mod usage;
 pub(in crate::ui) mod volumes;
 pub(in crate::ui) mod wall;
 
@@ -186,6 +187,11 @@ pub(in crate::ui) trait Screen {
 
     /// Appends the services that the session should keep up to date for this screen.
     fn collect_watched_services(&self, _cx: Cx<'_>, _wanted: &mut Vec<ServiceId>) {}
+
+    /// Returns the objects whose usage the screen shows or sorts by, most important first.
+    fn sampled_subjects(&self, _cx: Cx<'_>) -> Vec<Subject> {
+        Vec::new()
+    }
 
     /// Handles a screen-specific action.
     fn handle_action(&mut self, _act: ActionKind, _cluster: &mut Cluster) -> Handled {

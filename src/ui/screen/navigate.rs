@@ -88,6 +88,17 @@ impl Screens {
         }
     }
 
+    /// Returns the objects whose usage the visible screens need.
+    pub fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {
+        let parent = self.task_parent(cx.cluster);
+        // A zoomed pane hides the other panes.
+        let is_zoomed = self.view == View::Overview && self.overview.zoomed;
+        let views = self.visible().iter().filter(|view| !is_zoomed || **view == self.focus());
+        views
+            .flat_map(|view| self.get(*view).sampled_subjects(self.cx(*view, cx, parent.as_ref())))
+            .collect()
+    }
+
     /// Forces every screen to rebuild its rows on the next refresh.
     pub fn invalidate(&mut self) {
         for view in &View::ALL[1..] {

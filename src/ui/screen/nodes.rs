@@ -9,8 +9,13 @@ use crate::{
     config::Slot,
     ui::{
         app::{cluster::Cluster, model::Model},
-        chrome::{draw_border, draw_empty, draw_rows, title, unavailable_message},
-        screen::{Count, Cx, Screen},
+        chrome::{draw_border, draw_empty, title, unavailable_message},
+        screen::{
+            Count, Cx, Screen,
+            usage::columns::{
+                HasUsage, cpu_column, draw_rows_with_usage, memory_column, sampled_rows,
+            },
+        },
         table::{
             Sorting, Table,
             columns::{Cell, Column, Key},
@@ -101,6 +106,12 @@ fn labels(node: &Node) -> String {
 const LOAD: &str = "LOAD";
 const DISK_FREE: &str = "DISK FREE";
 
+impl HasUsage for Node {
+    fn usage_subject(&self, _: &Model) -> Subject {
+        Subject::Node(self.id.clone())
+    }
+}
+
 pub const COLUMNS: &[Column<Node>] = &[
     Column {
         title: "",
@@ -174,6 +185,8 @@ pub const COLUMNS: &[Column<Node>] = &[
         },
         key: |n, c| Key::Number(-(c.store().node_tally(&n.id).running as i64)),
     },
+    cpu_column(),
+    memory_column(),
     Column {
         title: "CPU RESERVED",
         min: 12,
@@ -338,7 +351,8 @@ fn version<'a>(n: &'a Node, c: &'a Model, index: usize) -> Cell<'a> {
 }
 
 /// The object kinds that the rows depend on.
-const SOURCE_KINDS: &[DataKind] = &[DataKind::Swarm, DataKind::Nodes, DataKind::Tasks];
+const SOURCE_KINDS: &[DataKind] =
+    &[DataKind::Swarm, DataKind::Nodes, DataKind::Tasks, DataKind::Usage];
 
 /// The state of the Nodes screen.
 pub struct Nodes {
@@ -393,7 +407,11 @@ impl Screen for Nodes {
         }
         let store = cluster.model.store();
         let columns = columns(&cluster.model);
-        draw_rows(cluster, frame, inner, (table, &columns, cx.focused), |id| store.node(id));
+        draw_rows_with_usage(cx, frame, inner, (table, &columns), |id| store.node(id));
+    }
+
+    fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {
+        sampled_rows(cx, &self.table, COLUMNS).cloned().map(Subject::Node).collect()
     }
 
     fn rows(&self) -> Option<&dyn Rows> {

@@ -13,8 +13,13 @@ use crate::{
     triage::Severity,
     ui::{
         app::{cluster::Cluster, model::Model},
-        chrome::{draw_border, draw_empty, draw_rows, title, unavailable_message},
-        screen::{Count, Cx, Screen},
+        chrome::{draw_border, draw_empty, title, unavailable_message},
+        screen::{
+            Count, Cx, Screen,
+            usage::columns::{
+                HasUsage, cpu_column, draw_rows_with_usage, memory_column, sampled_rows,
+            },
+        },
         table::{
             Sorting, Table,
             columns::{Cell, Column, Key},
@@ -240,6 +245,12 @@ pub fn search_texts<'a>(service: &'a Service, model: &'a Model) -> Vec<Cow<'a, s
     texts
 }
 
+impl HasUsage for Service {
+    fn usage_subject(&self, _: &Model) -> Subject {
+        Subject::Service(self.id.clone())
+    }
+}
+
 pub const COLUMNS: &[Column<Service>] = &[
     Column {
         title: "",
@@ -305,6 +316,8 @@ pub const COLUMNS: &[Column<Service>] = &[
             })
         },
     },
+    cpu_column(),
+    memory_column(),
     Column {
         title: "IMAGE",
         min: 20,
@@ -365,7 +378,7 @@ pub const COLUMNS: &[Column<Service>] = &[
 
 /// The object kinds that the rows depend on. A service's health depends on its tasks and nodes.
 const SOURCE_KINDS: &[DataKind] =
-    &[DataKind::Swarm, DataKind::Services, DataKind::Tasks, DataKind::Nodes];
+    &[DataKind::Swarm, DataKind::Services, DataKind::Tasks, DataKind::Nodes, DataKind::Usage];
 
 /// The state of the Services screen.
 pub struct Services {
@@ -459,7 +472,11 @@ impl Screen for Services {
             return draw_empty(cluster, frame, inner, hidden, empty_message);
         }
         let store = cluster.model.store();
-        draw_rows(cluster, frame, inner, (table, COLUMNS, cx.focused), |id| store.service(id));
+        draw_rows_with_usage(cx, frame, inner, (table, COLUMNS), |id| store.service(id));
+    }
+
+    fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {
+        sampled_rows(cx, &self.table, COLUMNS).cloned().map(Subject::Service).collect()
     }
 
     fn rows(&self) -> Option<&dyn Rows> {

@@ -11,6 +11,7 @@ use crate::{
         screen::{
             list::{List, ListKind, column},
             problems::format,
+            usage::columns::{HasUsage, cpu_column, memory_column},
         },
         table::{
             Row,
@@ -35,6 +36,12 @@ pub(in crate::ui) struct StackRow {
     /// Drift since the last deploy: the number of changed or removed services, the total number of
     /// services, and a summary.
     drift: Option<(usize, usize, String)>,
+}
+
+impl HasUsage for StackRow {
+    fn usage_subject(&self, _: &Model) -> Subject {
+        Subject::Stack(self.name.clone())
+    }
 }
 
 impl Row for StackRow {
@@ -109,7 +116,7 @@ impl ListKind for StackKind {
 
     const TITLE: &'static str = "Stacks";
     const SOURCE_KINDS: &'static [DataKind] =
-        &[DataKind::Swarm, DataKind::Services, DataKind::Tasks, DataKind::Nodes];
+        &[DataKind::Swarm, DataKind::Services, DataKind::Tasks, DataKind::Nodes, DataKind::Usage];
     const PART: StatePart = StatePart::Services;
     const EMPTY_MESSAGE: &'static str = "no stacks yet; deploy one with :stack deploy FILE NAME";
     const SEARCH_FIELDS: &'static str = "name, images, problems, services";
@@ -154,6 +161,8 @@ impl ListKind for StackKind {
             },
             |r, _| Key::Number(-(r.progress.desired as i64)),
         ),
+        cpu_column(),
+        memory_column(),
         column(
             "CHANGED",
             (4, 7),

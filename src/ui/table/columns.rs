@@ -100,6 +100,11 @@ pub struct Column<R> {
     pub key: for<'a> fn(&'a R, &'a Model) -> Key<'a>,
 }
 
+impl<R> Column<R> {
+    /// The drop priority of a column that is left out even if it fits, unless it is the sort column.
+    pub const HIDDEN: u8 = u8::MAX;
+}
+
 /// Everything needed to draw a table.
 pub struct TableView<'t, R> {
     /// All columns, including any that don't fit.
@@ -259,7 +264,10 @@ impl<R> TableView<'_, R> {
                 content[i].max(title_width).clamp(min_width, c.max)
             })
             .collect();
-        let mut visible = vec![true; self.columns.len()];
+        let is_sorted = |i: usize| self.sort.is_some_and(|sorted| sorted.0 == i);
+        let mut visible: Vec<bool> = (0..self.columns.len())
+            .map(|i| self.columns[i].drop_priority != Column::<R>::HIDDEN || is_sorted(i))
+            .collect();
         let total = |visible: &[bool], widths: &[usize]| -> usize {
             let used: usize =
                 widths.iter().zip(visible).filter(|(_, s)| **s).map(|(w, _)| w + COLUMN_GAP).sum();
@@ -279,7 +287,6 @@ impl<R> TableView<'_, R> {
         };
         // Drop the least important columns first, but never the sort column. The second pass
         // handles short columns whose content is wider than their declared minimum.
-        let is_sorted = |i: usize| self.sort.is_some_and(|sorted| sorted.0 == i);
         let declared_mins: Vec<usize> =
             self.columns.iter().map(|c| c.min.max(text::width(c.title))).collect();
         for mins in [declared_mins, min_width(0, 1)] {

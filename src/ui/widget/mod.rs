@@ -6,3 +6,4 @@ pub mod diff;
 pub mod image;
 pub mod sparkline;
 pub mod text;
+pub mod usage_chart;

@@ -10,6 +10,7 @@ pub(in crate::ui) mod node;
 pub(in crate::ui) mod objects;
 pub(in crate::ui) mod service;
 pub(in crate::ui) mod task;
+mod usage;
 pub(in crate::ui) mod versions;
 
 use std::time::Duration;
@@ -85,6 +86,11 @@ pub(in crate::ui) fn lines(
         Subject::Container(node, id) => page.container(node, id),
         Subject::Other => {}
     }
+    // Usage goes between the object's summary and its first section.
+    let summary_len = page.lines.iter().position(|line| line.width() == 0);
+    let sections = page.lines.split_off(summary_len.unwrap_or(page.lines.len()));
+    page.usage(subject);
+    page.lines.extend(sections);
     match fetched {
         None => page.note("loading details…"),
         Some(Err(error)) => {

@@ -11,8 +11,11 @@ use crate::{
     config::Slot,
     ui::{
         app::{cluster::Cluster, model::Model},
-        chrome::{draw_border, draw_empty, draw_rows, title, unavailable_message},
-        screen::{Count, Cx, Screen},
+        chrome::{draw_border, draw_empty, title, unavailable_message},
+        screen::{
+            Count, Cx, Screen,
+            usage::columns::{draw_rows_with_usage, sampled_rows},
+        },
         table::{
             Row, Sorting, Table,
             columns::{Cell, Column},
@@ -48,6 +51,9 @@ pub(in crate::ui) trait ListKind {
 
     const COLUMNS: &'static [Column<Self::Row>];
 
+    /// The index of the column that the list is sorted by at first.
+    const INITIAL_SORT: usize = 0;
+
     /// Returns the column titles.
     fn titles() -> Vec<&'static str> {
         Self::COLUMNS.iter().map(|column| column.title).collect()
@@ -77,6 +83,7 @@ impl<K: ListKind> Default for List<K> {
     fn default() -> Self {
         let mut table = Table::with_sorting(Sorting::By(K::titles));
         table.can_be_marked = true;
+        table.sort = K::INITIAL_SORT;
         Self { table, last_build: None }
     }
 }
@@ -136,7 +143,11 @@ impl<K: ListKind> Screen for List<K> {
                 &empty_message,
             );
         }
-        draw_rows(cluster, frame, inner, (table, K::COLUMNS, cx.focused), Some);
+        draw_rows_with_usage(cx, frame, inner, (table, K::COLUMNS), Some);
+    }
+
+    fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {
+        sampled_rows(cx, &self.table, K::COLUMNS).map(K::subject).collect()
     }
 
     fn rows(&self) -> Option<&dyn Rows> {

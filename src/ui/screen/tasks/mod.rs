@@ -8,14 +8,20 @@ use hashbrown::HashSet;
 use ratatui::{Frame, layout::Rect, text::Line};
 
 use crate::{
-    cluster::{DataKind, NodeId, ServiceId, StatePart, Store, Subject, Task, TaskRef, TaskState},
+    cluster::{
+        DataKind, MAX_SAMPLED_TASKS, NodeId, ServiceId, StatePart, Store, Subject, Task, TaskRef,
+        TaskState,
+    },
     config::Slot,
     ui::{
         app::{cluster::Cluster, model::Model},
-        chrome::{draw_border, draw_empty, draw_rows, title, unavailable_message},
+        chrome::{draw_border, draw_empty, title, unavailable_message},
         screen::{
             Count, Cx, Screen,
             tasks::rows::{RowsByService, SortBudget},
+            usage::columns::{
+                HasUsage, cpu_column, draw_rows_with_usage, memory_column, sampled_rows,
+            },
         },
         table::{
             Row, Sorting, Table,
@@ -96,6 +102,13 @@ fn state_cell<'a>(task: &'a Task, model: &'a Model) -> Cell<'a> {
 /// The index of the column that sorts by name and slot, which is the order rows are built in.
 pub const NAME_COLUMN: usize = 1;
 
+impl HasUsage for TaskRow {
+    fn usage_subject(&self, model: &Model) -> Subject {
+        task_for_row(self, model)
+            .map_or(Subject::Other, |t| Subject::Task(t.id.clone(), t.service.clone()))
+    }
+}
+
 pub const COLUMNS: &[Column<TaskRow>] = &[
     Column {
         title: "",
@@ -159,6 +172,8 @@ pub const COLUMNS: &[Column<TaskRow>] = &[
         cell: |r, c| task_for_row(r, c).map_or(Cell::dim(""), |t| state_cell(t, c)),
         key: |r, c| Key::Number(task_for_row(r, c).map_or(0, |t| i64::from(t.state.ordinal()))),
     },
+    cpu_column(),
+    memory_column(),
     Column {
         title: "DESIRED",
         min: 7,
@@ -238,7 +253,7 @@ const OFFSCREEN_TASKS_PER_FRAME: usize = 16_384;
 
 /// The object kinds that the rows depend on. Each row shows a service name and a node name.
 const SOURCE_KINDS: &[DataKind] =
-    &[DataKind::Swarm, DataKind::Tasks, DataKind::Services, DataKind::Nodes];
+    &[DataKind::Swarm, DataKind::Tasks, DataKind::Services, DataKind::Nodes, DataKind::Usage];
 
 /// The state of the Tasks screen.
 pub struct Tasks {
@@ -383,7 +398,17 @@ impl Screen for Tasks {
             let hidden = table.hidden_rows("tasks", SEARCH_FIELDS);
             return draw_empty(cluster, frame, inner, hidden, &empty_message);
         }
-        draw_rows(cluster, frame, inner, (table, COLUMNS, cx.focused), Some);
+        draw_rows_with_usage(cx, frame, inner, (table, COLUMNS), Some);
+    }
+
+    fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {
+        let model = &cx.cluster.model;
+        let is_running =
+            |row: &&TaskRow| task_for_row(row, model).is_some_and(|t| model.store().is_running(t));
+        // There can be 100,000 rows. Twice the limit leaves room for the repeated visible ones.
+        let rows =
+            sampled_rows(cx, &self.table, COLUMNS).filter(is_running).take(2 * MAX_SAMPLED_TASKS);
+        rows.map(|row| row.usage_subject(model)).collect()
     }
 
     fn rows(&self) -> Option<&dyn Rows> {

@@ -19,7 +19,7 @@ use crate::{
         screen::{
             Cx,
             problems::format,
-            wall::{Wall, WallPage, failures, findings, lists, metrics},
+            wall::{Wall, WallPage, failures, findings, lists, metrics, usage},
         },
         widget::{big_text, text},
     },
@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// Maximum number of pages shown as dots. Beyond this, the footer shows a page number instead.
-const MAX_PAGE_DOTS: usize = 11;
+const MAX_PAGE_DOTS: usize = 13;
 
 /// Returns the wall's area, shifted slightly to prevent burn-in, or `None` if it is too small.
 fn rect(wall: &Wall, now: Timestamp, area: Rect) -> Option<Rect> {
@@ -54,6 +54,7 @@ pub(in crate::ui) fn draw(wall: &Wall, cx: Cx<'_>, frame: &mut Frame<'_>, area: 
         | WallPage::Problems(no)
         | WallPage::Services(no)
         | WallPage::Nodes(no)
+        | WallPage::Usage(no)
         | WallPage::Failures(no) => {
             cx.open_clusters().find(|open| open.no == no).unwrap_or(cx.cluster)
         }
@@ -71,6 +72,7 @@ pub(in crate::ui) fn draw(wall: &Wall, cx: Cx<'_>, frame: &mut Frame<'_>, area: 
         WallPage::Problems(_) => findings::draw(cluster, frame, body),
         WallPage::Services(_) => lists::draw_services(cluster, frame, body),
         WallPage::Nodes(_) => lists::draw_nodes(cluster, frame, body),
+        WallPage::Usage(_) => usage::draw(cluster, frame, body),
         WallPage::Failures(_) => failures::draw(cluster, frame, body),
         WallPage::Disconnected(_) => {}
     }
@@ -93,6 +95,7 @@ fn draw_header(wall: &Wall, cx: Cx<'_>, cluster: &Cluster, frame: &mut Frame<'_>
         WallPage::Problems(_) => "Problems",
         WallPage::Services(_) => "Services",
         WallPage::Nodes(_) => "Nodes: tasks running",
+        WallPage::Usage(_) => "Usage by service",
         WallPage::Failures(_) => "Failures, last hour",
     };
     let silent = cluster.watcher().unresponsive_list();

@@ -7,6 +7,7 @@ pub(in crate::ui) mod findings;
 pub(in crate::ui) mod lists;
 pub(in crate::ui) mod metrics;
 pub(in crate::ui) mod settings;
+mod usage;
 
 pub use settings::WallSettings;
 
@@ -41,6 +42,8 @@ pub(in crate::ui) enum WallPage {
     Problems(ClusterNo),
     Services(ClusterNo),
     Nodes(ClusterNo),
+    /// The services that use the most memory and CPU.
+    Usage(ClusterNo),
     /// Task failures in the last hour.
     Failures(ClusterNo),
 }
@@ -101,7 +104,7 @@ impl Wall {
                 continue;
             }
             pages.extend([WallPage::Metrics(no), WallPage::Problems(no), WallPage::Services(no)]);
-            pages.extend([WallPage::Nodes(no), WallPage::Failures(no)]);
+            pages.extend([WallPage::Nodes(no), WallPage::Usage(no), WallPage::Failures(no)]);
         }
         pages
     }
@@ -176,6 +179,12 @@ impl Screen for Wall {
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
         draw::draw(self, cx, frame, area);
+    }
+
+    fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {
+        let is_shown = self.page == WallPage::Usage(cx.cluster.no);
+        let services = cx.cluster.model.store().services().filter(|_| is_shown);
+        services.map(|service| Subject::Service(service.id.clone())).collect()
     }
 
     fn rows(&self) -> Option<&dyn Rows> {

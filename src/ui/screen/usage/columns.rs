@@ -1,0 +1,149 @@
+//! The CPU and memory columns that the lists of services, tasks, nodes and stacks share.
+
+use ratatui::{Frame, layout::Rect, text::Line};
+
+use crate::{
+    cluster::{Measurement, Metric, Subject, UsageTotal},
+    config::Slot,
+    ui::{
+        app::model::Model,
+        chrome,
+        screen::Cx,
+        table::{
+            Row, Table,
+            columns::{Cell, Column, Key},
+        },
+        widget::{text, usage_chart},
+    },
+};
+
+const CPU: &str = "CPU";
+const MEMORY: &str = "MEM";
+/// The width of a value such as `≥123M`.
+const VALUE_WIDTH: usize = 5;
+/// The width of a limit such as `/128M`.
+const LIMIT_WIDTH: usize = 5;
+/// The number of history steps in a sparkline, which cover one minute.
+const SPARKLINE_STEPS: usize = 6;
+const MIN_SPARKLINE_STEPS: usize = 3;
+
+/// A table row whose tasks can be sampled.
+pub(in crate::ui) trait HasUsage {
+    fn usage_subject(&self, model: &Model) -> Subject;
+}
+
+pub(in crate::ui) const fn cpu_column<R: HasUsage>() -> Column<R> {
+    usage_column(CPU, |r, m| cell(r, m, Metric::Cpu), |r, m| key(r, m, Metric::Cpu))
+}
+
+pub(in crate::ui) const fn memory_column<R: HasUsage>() -> Column<R> {
+    usage_column(MEMORY, |r, m| cell(r, m, Metric::Memory), |r, m| key(r, m, Metric::Memory))
+}
+
+const fn usage_column<R>(
+    title: &'static str,
+    cell: for<'a> fn(&'a R, &'a Model) -> Cell<'a>,
+    key: for<'a> fn(&'a R, &'a Model) -> Key<'a>,
+) -> Column<R> {
+    Column { title, min: VALUE_WIDTH + 1, max: 24, drop_priority: 1, align_right: true, cell, key }
+}
+
+pub(super) fn total(row: &impl HasUsage, model: &Model, metric: Metric) -> UsageTotal {
+    model.store().usage_of(&row.usage_subject(model), metric, model.now)
+}
+
+pub(super) fn key(row: &impl HasUsage, model: &Model, metric: Metric) -> Key<'static> {
+    Key::Number(total(row, model, metric).measurement.sort_key())
+}
+
+/// Returns the color for a value, which depends on the task that is closest to its limit.
+pub(in crate::ui) fn color(total: &UsageTotal) -> Slot {
+    match (total.measurement.current(), total.max_limit_ratio.unwrap_or(0.0)) {
+        (None, _) => Slot::Dim,
+        (_, 0.95..) => Slot::Critical,
+        (_, 0.8..) => Slot::Warn,
+        _ => Slot::Text,
+    }
+}
+
+/// Returns a cell such as `▂▃▃▄▅▆  96M/128M`. A narrow column omits the sparkline, then the limit.
+fn cell(row: &impl HasUsage, model: &Model, metric: Metric) -> Cell<'static> {
+    let (store, subject) = (model.store(), row.usage_subject(model));
+    let total = store.usage_of(&subject, metric, model.now);
+    if total.measurement == Measurement::NotRunning {
+        return Cell::dim("");
+    }
+    let history =
+        store.usage().history(store.usage_tasks(&subject), metric, SPARKLINE_STEPS, model.now);
+    let scale = usage_chart::scale(metric, &history, total.limit);
+    let value = format!("{:>VALUE_WIDTH$}", total.measurement.format(metric));
+    // Few services have a CPU limit, so only the memory column has room for one.
+    let limit = (metric == Metric::Memory).then(|| {
+        let limit = total.limit.map(|limit| format!("/{}", metric.format(limit)));
+        format!("{:<LIMIT_WIDTH$}", limit.unwrap_or_default())
+    });
+    let format = move |width: usize| {
+        let limit = limit.as_deref().filter(|_| width > VALUE_WIDTH + LIMIT_WIDTH).unwrap_or("");
+        let numbers = format!("{value}{limit}");
+        let steps = width.saturating_sub(text::width(&numbers) + 1).min(SPARKLINE_STEPS);
+        if steps < MIN_SPARKLINE_STEPS {
+            return numbers;
+        }
+        let sparkline = usage_chart::chart(&history[SPARKLINE_STEPS - steps..], scale, steps, 1);
+        format!("{} {numbers}", sparkline.concat())
+    };
+    Cell::new(format(usize::MAX), color(&total)).with_short_form(format)
+}
+
+fn is_usage_column<R>(column: &Column<R>) -> bool {
+    [CPU, MEMORY].contains(&column.title)
+}
+
+fn is_sorted_by_usage<T: Row, R>(table: &Table<T>, columns: &[Column<R>]) -> bool {
+    columns.get(table.sort).is_some_and(is_usage_column)
+}
+
+/// Returns true if the table shows usage. A pane of the Overview has no room for it, and leaving it
+/// out means that an idle skep sends no stats requests.
+fn shows_usage<T: Row, R>(cx: Cx<'_>, table: &Table<T>, columns: &[Column<R>]) -> bool {
+    columns.iter().any(is_usage_column) && (cx.is_full_size || is_sorted_by_usage(table, columns))
+}
+
+/// Returns the rows to sample: the visible ones, followed by all others if the table is sorted by
+/// usage.
+pub(in crate::ui) fn sampled_rows<'t, T: Row, R>(
+    cx: Cx<'_>,
+    table: &'t Table<T>,
+    columns: &[Column<R>],
+) -> impl Iterator<Item = &'t T> + use<'t, T, R> {
+    let visible = if shows_usage(cx, table, columns) { table.visible_rows() } else { &[] };
+    let all = if is_sorted_by_usage(table, columns) { table.rows() } else { &[] };
+    visible.iter().chain(all)
+}
+
+/// Draws a table that may have usage columns. They are left out until the first sample arrives. The
+/// reason for missing samples is drawn on the border below `inner`.
+pub(in crate::ui) fn draw_rows_with_usage<'a, T: Row, R: 'a>(
+    cx: Cx<'a>,
+    frame: &mut Frame<'_>,
+    inner: Rect,
+    (table, columns): (&'a Table<T>, &[Column<R>]),
+    object: impl Fn(&'a T) -> Option<&'a R>,
+) {
+    let cluster = cx.cluster;
+    let is_shown = shows_usage(cx, table, columns);
+    let has_values = is_shown && cluster.model.store().usage().has_samples();
+    let hide_if_empty = |column: &Column<R>| match is_usage_column(column) && !has_values {
+        true => Column { drop_priority: Column::<R>::HIDDEN, ..*column },
+        false => Column { ..*column },
+    };
+    let columns: Vec<Column<R>> = columns.iter().map(hide_if_empty).collect();
+    chrome::draw_rows(cluster, frame, inner, (table, &columns, cx.focused), object);
+    if let Some(notice) = cluster.sampling.notice(cluster.model.store()).filter(|_| is_shown) {
+        let width = usize::from(inner.width.saturating_sub(2));
+        let notice = format!(" {} ", text::truncate(&text::clean(&notice), width));
+        let area = Rect { y: inner.bottom(), height: 1, ..inner }.intersection(frame.area());
+        let area = Rect { width: area.width.min(text::width(&notice) as u16), ..area };
+        frame.render_widget(Line::styled(notice, cluster.style(Slot::Warn)), area);
+    }
+}

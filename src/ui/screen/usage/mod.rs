@@ -1,0 +1,150 @@
+//! The Usage screen, which lists the services that use the most memory.
+
+pub(in crate::ui) mod columns;
+
+use std::{borrow::Cow, sync::Arc};
+
+use self::columns::{HasUsage, color, cpu_column, key, memory_column, total};
+use crate::{
+    cluster::{DataKind, Metric, ServiceId, StatePart, Store, Subject},
+    config::Slot,
+    ui::{
+        app::{cluster::Cluster, model::Model},
+        screen::list::{List, ListKind, column},
+        table::{
+            Row,
+            columns::{Cell, Column, Key},
+        },
+    },
+};
+
+pub(in crate::ui) type Usage = List<UsageKind>;
+
+/// A service that has running tasks.
+#[derive(Clone, Debug)]
+pub(in crate::ui) struct UsageRow {
+    id: ServiceId,
+    name: Arc<str>,
+}
+
+impl Row for UsageRow {
+    type Id = ServiceId;
+    fn id(&self) -> ServiceId {
+        self.id.clone()
+    }
+}
+
+impl HasUsage for UsageRow {
+    fn usage_subject(&self, _: &Model) -> Subject {
+        Subject::Service(self.id.clone())
+    }
+}
+
+/// Returns a cell with the number of running tasks, or with `sampled/running` if they differ.
+fn tasks_cell(row: &UsageRow, model: &Model) -> Cell<'static> {
+    let total = total(row, model, Metric::Memory);
+    match total.sampled == total.running {
+        true => Cell::text(total.running.to_string()),
+        false => Cell::new(format!("{}/{}", total.sampled, total.running), Slot::Warn),
+    }
+}
+
+/// Returns a cell with the share of its limit that the service's busiest task uses.
+fn limit_cell(row: &UsageRow, model: &Model, metric: Metric) -> Cell<'static> {
+    let total = total(row, model, metric);
+    let percent = total.max_limit_ratio.map(|ratio| format!("{:.0}%", ratio * 100.0));
+    Cell::new(percent.unwrap_or_default(), color(&total))
+}
+
+fn limit_key(row: &UsageRow, model: &Model, metric: Metric) -> Key<'static> {
+    Key::Number(total(row, model, metric).max_limit_ratio.map_or(1, |ratio| (ratio * -1e4) as i64))
+}
+
+fn reserved_cell(row: &UsageRow, model: &Model, metric: Metric) -> Cell<'static> {
+    Cell::dim(total(row, model, metric).reserved.map(|n| metric.format(n)).unwrap_or_default())
+}
+
+fn reserved_key(row: &UsageRow, model: &Model, metric: Metric) -> Key<'static> {
+    Key::Number(total(row, model, metric).reserved.map_or(1, |reserved| -reserved as i64))
+}
+
+fn rate_cell(row: &UsageRow, model: &Model, metric: Metric) -> Cell<'static> {
+    Cell::dim(total(row, model, metric).measurement.format(metric))
+}
+
+/// Defines a right-aligned column whose cell and sort key depend on a metric.
+macro_rules! metric_column {
+    ($title:literal, $drop_priority:literal, $cell:ident, $key:ident, $metric:ident) => {
+        column(
+            $title,
+            (7, 10),
+            $drop_priority,
+            true,
+            |r, m| $cell(r, m, Metric::$metric),
+            |r, m| $key(r, m, Metric::$metric),
+        )
+    };
+}
+
+pub(in crate::ui) struct UsageKind;
+
+impl ListKind for UsageKind {
+    type Row = UsageRow;
+
+    const TITLE: &'static str = "Usage";
+    const SOURCE_KINDS: &'static [DataKind] =
+        &[DataKind::Swarm, DataKind::Services, DataKind::Tasks, DataKind::Nodes, DataKind::Usage];
+    const PART: StatePart = StatePart::Services;
+    const EMPTY_MESSAGE: &'static str = "no running tasks";
+    const SEARCH_FIELDS: &'static str = "name";
+    const INITIAL_SORT: usize = 2;
+    const COLUMNS: &'static [Column<UsageRow>] = &[
+        column(
+            "SERVICE",
+            (16, 40),
+            0,
+            false,
+            |r, _| Cell::name(&*r.name, Slot::Text),
+            |_, _| Key::Position,
+        ),
+        column(
+            "TASKS",
+            (5, 9),
+            0,
+            true,
+            |r, m| tasks_cell(r, m),
+            |r, m| Key::Number(-(m.store().tally(&r.id).running as i64)),
+        ),
+        Column { min: 18, drop_priority: 0, ..memory_column() },
+        Column { min: 12, drop_priority: 0, ..cpu_column() },
+        metric_column!("MEM/LIMIT", 1, limit_cell, limit_key, Memory),
+        metric_column!("CPU/LIMIT", 5, limit_cell, limit_key, Cpu),
+        metric_column!("MEM RSV", 2, reserved_cell, reserved_key, Memory),
+        metric_column!("CPU RSV", 6, reserved_cell, reserved_key, Cpu),
+        metric_column!("NET IN", 3, rate_cell, key, NetworkIn),
+        metric_column!("NET OUT", 4, rate_cell, key, NetworkOut),
+        metric_column!("READ", 8, rate_cell, key, DiskRead),
+        metric_column!("WRITE", 7, rate_cell, key, DiskWrite),
+    ];
+
+    fn rows(cluster: &Cluster) -> Vec<UsageRow> {
+        let store = cluster.model.store();
+        let running = cluster.model.order.services.iter().filter(|id| store.tally(id).running > 0);
+        let to_row = |id: &ServiceId| {
+            Some(UsageRow { id: id.clone(), name: store.service(id)?.name.clone() })
+        };
+        running.filter_map(to_row).collect()
+    }
+
+    fn count(store: &Store) -> usize {
+        store.services().filter(|service| store.tally(&service.id).running > 0).count()
+    }
+
+    fn subject(row: &UsageRow) -> Subject {
+        Subject::Service(row.id.clone())
+    }
+
+    fn search_texts<'r>(row: &'r UsageRow, _: &'r Model) -> Vec<Cow<'r, str>> {
+        vec![Cow::Borrowed(&*row.name)]
+    }
+}

@@ -1,0 +1,70 @@
+//! The wall's usage page, which ranks services by memory and by CPU.
+
+use ratatui::{
+    Frame,
+    layout::{Constraint, Layout, Rect},
+    style::Modifier,
+    text::{Line, Span},
+};
+
+use super::draw::{draw_lines, pad};
+use crate::{
+    cluster::{Measurement, Metric, Subject, UsageTotal},
+    config::Slot,
+    ui::{app::cluster::Cluster, screen::usage::columns::color, widget::text},
+};
+
+const VALUE_WIDTH: usize = 7;
+const MAX_NAME_WIDTH: usize = 28;
+
+pub(super) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+    let notice = cluster.sampling.notice(cluster.model.store());
+    let notice_height = Constraint::Length(u16::from(notice.is_some()));
+    let [body, footer] = Layout::vertical([Constraint::Fill(1), notice_height]).areas(area);
+    let [left, right] = Layout::horizontal([Constraint::Fill(1); 2]).spacing(3).areas(body);
+    draw_ranking(cluster, frame, left, "Memory", Metric::Memory);
+    draw_ranking(cluster, frame, right, "CPU", Metric::Cpu);
+    if let Some(notice) = notice {
+        let notice = text::truncate(&text::clean(&notice), footer.width.into()).into_owned();
+        frame.render_widget(Line::styled(notice, cluster.style(Slot::Warn)), footer);
+    }
+}
+
+/// Draws the services with the highest value of `metric`, each with a bar relative to the first.
+fn draw_ranking(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect, title: &str, metric: Metric) {
+    let (store, now) = (cluster.model.store(), cluster.model.now);
+    let mut ranking: Vec<(&str, UsageTotal)> = store
+        .services()
+        .map(|s| (&*s.name, store.usage_of(&Subject::Service(s.id.clone()), metric, now)))
+        .filter(|(_, total)| total.measurement != Measurement::NotRunning)
+        .collect();
+    ranking.sort_by_key(|(name, total)| (total.measurement.sort_key(), *name));
+    let rows = usize::from(area.height).saturating_sub(2);
+    ranking.truncate(rows);
+    let max = ranking.first().and_then(|(_, total)| total.measurement.current()).unwrap_or(0.0);
+    let names: Vec<_> = ranking.iter().map(|(name, _)| text::clean(name)).collect();
+    let names: Vec<&str> = names.iter().map(|name| &**name).collect();
+    let longest = names.iter().map(|name| text::width(name)).max().unwrap_or(0);
+    let name_width = longest.min(MAX_NAME_WIDTH).min(usize::from(area.width) / 2);
+    let bar_width = usize::from(area.width).saturating_sub(name_width + VALUE_WIDTH + 1);
+    let mut lines = vec![Line::styled(title, cluster.style(Slot::Title)), Line::default()];
+    for (name, (_, total)) in text::shorten_names(&names, name_width).iter().zip(&ranking) {
+        let share = total.measurement.current().filter(|_| max > 0.0).map_or(0.0, |n| n / max);
+        let value = format!("{:>VALUE_WIDTH$} ", total.measurement.format(metric));
+        let slot = color(total);
+        let bar_slot = if slot == Slot::Text { Slot::Info } else { slot };
+        lines.push(Line::from(vec![
+            Span::styled(pad(name, name_width), cluster.style(slot)),
+            Span::styled(value, cluster.style(slot).add_modifier(Modifier::BOLD)),
+            Span::styled(
+                "▇".repeat((share * bar_width as f64).round() as usize),
+                cluster.style(bar_slot),
+            ),
+        ]));
+        // Double-space short lists.
+        if ranking.len() * 2 <= rows {
+            lines.push(Line::default());
+        }
+    }
+    draw_lines(frame, area, lines);
+}
