@@ -21,6 +21,7 @@ mod process;
 mod scale;
 mod soak;
 mod tables;
+mod usage;
 
 use std::{
     cell::Cell,
@@ -377,6 +378,9 @@ fn main() {
     if is_selected("quiet") {
         cost::quiet();
     }
+    if is_selected("usage") {
+        usage::sampler_memory();
+    }
     if is_selected("clusters") {
         clusters::clusters();
     }
@@ -386,6 +390,7 @@ fn main() {
         ("changed-real", cost::changed_real),
         ("crashes", crashes::simulated),
         ("crashes-real", crashes::real),
+        ("usage-real", usage::engine_cpu),
         ("pending", cost::pending),
         ("hour", cost::hour),
         ("soak", soak::soak),

@@ -45,6 +45,7 @@ mod shell;
 mod stacks;
 mod triage;
 mod tui;
+mod usage;
 mod versions;
 mod writes;
 

@@ -8,7 +8,7 @@ use super::{
     logs, node_reach, nodes, notation, objects, plans, production, proxy, quorum, reach, rollouts,
     sent, shell, stacks, triage,
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
-    versions, writes,
+    usage, versions, writes,
 };
 
 type Scenario = fn(&Lab);
@@ -184,6 +184,11 @@ pub const ALL: &[(&str, Scenario)] = &[
         "node access: the node page recovers from outages, and nothing is left behind",
         node_reach::describe_page_recovers_from_outages,
     ),
+    (
+        "usage: CPU matches the cgroup counters, and page cache is not counted",
+        usage::matches_the_cgroup_counters,
+    ),
+    ("usage: a lost node turns stale", usage::lost_node_turns_stale),
     (
         "node access: confirms OOM kills and shows health check output",
         node_reach::engine_confirms_exit_causes,

@@ -1,0 +1,79 @@
+//! Compares skep's CPU and memory figures with the kernel's counters, on three engine versions.
+
+use std::time::Instant;
+
+use serde_json::Value;
+
+use super::{
+    lab::{Lab, wait},
+    node_reach::config,
+    reach::Ssh,
+    tui::LONG_TIMEOUT,
+};
+
+/// Writes 64 MiB to a volume, which stays in the page cache, and then keeps one core busy.
+const WORKLOAD: &str =
+    "head -c 67108864 /dev/zero > /data/file; echo > /ready; while :; do :; done";
+/// Prints the container's CPU time: `usage_usec N ...` with cgroup v2, or nanoseconds with v1.
+const READ_CPU_TIME: &str =
+    "cat /sys/fs/cgroup/cpuacct/cpuacct.usage 2>/dev/null || cat /sys/fs/cgroup/cpu.stat";
+
+fn cpu_seconds(lab: &Lab, node: u32, container: &str) -> f64 {
+    let text = lab.docker(node, &["exec", container, "sh", "-c", READ_CPU_TIME]);
+    match text.split_whitespace().collect::<Vec<_>>()[..] {
+        ["usage_usec", micros, ..] => micros.parse::<f64>().unwrap() / 1e6,
+        _ => text.parse::<f64>().unwrap() / 1e9,
+    }
+}
+
+pub fn matches_the_cgroup_counters(lab: &Lab) {
+    let ssh = Ssh::new(&[lab]);
+    let config_path = config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
+    let create = "service create --detach --no-resolve-image --name busy --mode global \
+        --constraint node.role==manager --limit-cpu 0.1 --stop-grace-period 1s \
+        --mount type=volume,target=/data lab/app:1.0 sh -c";
+    lab.docker(1, &create.split_whitespace().chain([WORKLOAD]).collect::<Vec<_>>());
+    lab.wait_for_replicas("busy", "3");
+    let containers = [1, 2, 3].map(|node| (node, lab.docker(node, &["ps", "-qf", "name=busy"])));
+    wait(LONG_TIMEOUT, "the files to be written", || {
+        let is_ready = |(node, id): &(u32, String)| {
+            lab.try_docker(*node, &["exec", id, "ls", "/ready"]).status.success()
+        };
+        containers.iter().all(is_ready)
+    });
+    let read_all =
+        || containers.each_ref().map(|(node, id)| (cpu_seconds(lab, *node, id), Instant::now()));
+    // skep's interval lies within the longer one that is measured here, so the two agree only when
+    // the load is steady. A busy host can disturb a single attempt.
+    wait(LONG_TIMEOUT, "CPU to be within 10% of the cgroup counters", || {
+        let before = read_all();
+        let (code, text) =
+            ssh.skep(&["--config", &config_path, "-H", &lab.endpoint(1), "top", "--json"]);
+        assert_eq!(code, 0, "{text}");
+        let json: Value = serde_json::from_str(&text).unwrap_or_else(|e| panic!("{e}: {text}"));
+        before.iter().zip(read_all()).zip(1..).all(|((before, after), node)| {
+            let name = format!("busy.node{node}");
+            let task =
+                json["tasks"].as_array().unwrap().iter().find(|t| t["name"] == *name).unwrap();
+            assert!(task["memory_bytes"].as_u64().unwrap() < 16 << 20, "counts page cache: {task}");
+            let expected = (after.0 - before.0) / (after.1 - before.1).as_secs_f64() * 100.0;
+            (task["cpu_percent"].as_f64().unwrap() / expected - 1.0).abs() < 0.1
+        })
+    });
+    lab.docker(1, &["service", "rm", "busy"]);
+    ssh.assert_no_leftovers();
+}
+
+pub fn lost_node_turns_stale(lab: &Lab) {
+    let ssh = Ssh::new(&[lab]);
+    let config_path = config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
+    lab.service("pinned", 1, &["--constraint", "node.hostname==node5"]);
+    let mut tui = ssh.open(&["--config", &config_path, "-H", &lab.endpoint(1), "--view", "tasks"]);
+    tui.keys("/pinned\r");
+    tui.wait_for_line(LONG_TIMEOUT, &["pinned.1", "node5", "%"]);
+    lab.run(&["cut", "5"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["node5", "%)"]);
+    lab.run(&["heal", "5"]);
+    tui.quit();
+    lab.reset();
+}
