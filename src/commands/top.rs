@@ -35,7 +35,7 @@ pub(super) async fn run(
     nodes.use_manager(loaded.engine, NodeId::from(&*store.info().manager_id));
     let targets: Vec<_> = store.tasks().filter_map(|task| store.sample_target(task)).collect();
     let is_idle = targets.is_empty();
-    let sources = SampleSources { nodes, prometheus: None };
+    let sources = SampleSources { nodes, prometheus: cluster.nodes.prometheus };
     for batch in sources.sample_once(targets).await {
         if let Err(error) = &batch.samples {
             let source = match &batch.source {

@@ -38,6 +38,9 @@ pub struct ConfigFile {
     pub keys: KeyConfig,
     /// Node access settings for all clusters.
     pub nodes: NodesConfig,
+    /// The Prometheus server for clusters that don't set their own.
+    #[serde(deserialize_with = "http_url")]
+    pub prometheus: Option<String>,
     pub rollout: RolloutConfig,
     pub wall: WallConfig,
     pub history: HistoryConfig,
@@ -138,6 +141,21 @@ pub struct ClusterConfig {
     /// Node access settings for this cluster.
     #[serde(default)]
     pub nodes: NodesConfig,
+    /// The URL of a Prometheus server that scrapes cAdvisor on the cluster's nodes.
+    #[serde(default, deserialize_with = "http_url")]
+    pub prometheus: Option<String>,
+}
+
+/// Deserializes the URL of an HTTP server. The error omits the URL, which may contain a password.
+fn http_url<'de, D: serde::Deserializer<'de>>(d: D) -> Result<Option<String>, D::Error> {
+    let url = String::deserialize(d)?;
+    let is_valid = url.parse::<ureq::http::Uri>().is_ok_and(|uri| {
+        matches!(uri.scheme_str(), Some("http" | "https")) && uri.query().is_none()
+    });
+    match is_valid {
+        true => Ok(Some(url)),
+        false => Err(serde::de::Error::custom("expected a URL such as http://prometheus:9090")),
+    }
 }
 
 /// An annotated example config file.

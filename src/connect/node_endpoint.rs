@@ -12,6 +12,8 @@ pub struct NodeSettings {
     pub config: NodesConfig,
     /// Certificates for `tcp://` endpoints of nodes.
     pub tls: Option<TlsFiles>,
+    /// The URL of a Prometheus server that provides usage in place of the nodes' engines.
+    pub prometheus: Option<String>,
 }
 
 /// A node's identity and address as listed by the managers. The node supplies these values, so they
@@ -134,7 +136,8 @@ mod tests {
 
     fn route(config: &str, manager: &str) -> Result<(String, bool), RouteError> {
         let tls = Some(TlsFiles::system());
-        let settings = NodeSettings { config: toml::from_str(config).unwrap(), tls };
+        let settings =
+            NodeSettings { config: toml::from_str(config).unwrap(), tls, prometheus: None };
         let route = node_route(&settings, &node(), &manager.parse().unwrap())?;
         Ok((route.endpoint.to_string(), route.jump))
     }

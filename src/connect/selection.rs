@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::{Endpoint, EndpointError, NodeSettings, context::DockerDir, tls::TlsFiles};
-use crate::config::{ClusterConfig, ConfigFile, NodesConfig};
+use crate::config::{ClusterConfig, ConfigFile};
 
 /// A cluster to open, with its manager endpoints and settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,9 +26,10 @@ pub struct ClusterTarget {
 }
 
 impl ClusterTarget {
-    /// Fills in unset node access settings from the global `[nodes]` table.
-    fn inherit_node_settings(&mut self, global: &NodesConfig) {
-        self.nodes.config = std::mem::take(&mut self.nodes.config).or(global);
+    /// Fills in unset node access settings from the top level of the config file.
+    fn inherit_node_settings(&mut self, global: &ConfigFile) {
+        self.nodes.config = std::mem::take(&mut self.nodes.config).or(&global.nodes);
+        self.nodes.prometheus = self.nodes.prometheus.take().or_else(|| global.prometheus.clone());
     }
 }
 
@@ -75,7 +76,7 @@ pub fn choose(
     env: impl Fn(&str) -> Option<String>,
 ) -> Result<ClusterSelection, EndpointError> {
     let mut selection = select_clusters(hosts, contexts, config, docker, env)?;
-    selection.clusters.iter_mut().for_each(|cluster| cluster.inherit_node_settings(&config.nodes));
+    selection.clusters.iter_mut().for_each(|cluster| cluster.inherit_node_settings(config));
     Ok(selection)
 }
 
@@ -160,7 +161,7 @@ pub fn unopened_clusters(
     let mut all = Vec::new();
     let mut add = |name: &str, source, mut target: Result<ClusterTarget, String>| {
         if let Ok(target) = &mut target {
-            target.inherit_node_settings(&config.nodes);
+            target.inherit_node_settings(config);
         }
         // Compare endpoints, because the cluster may be open under another name.
         let is_open = |endpoint: &Endpoint| {
@@ -246,7 +247,11 @@ fn add_configured_cluster(
         read_only: cluster.read_only,
         production: cluster.production,
         color: cluster.colour.clone(),
-        nodes: NodeSettings { config: cluster.nodes.clone(), tls: files },
+        nodes: NodeSettings {
+            config: cluster.nodes.clone(),
+            tls: files,
+            prometheus: cluster.prometheus.clone(),
+        },
     });
 }
 

@@ -1,7 +1,16 @@
 //! Samples usage from the simulated Swarm, and from a real Prometheus on loopback.
 
+use std::{
+    fmt::Write,
+    future::IntoFuture,
+    path::Path,
+    process::Stdio,
+    time::{Duration, Instant},
+};
+
 use serde_json::Value;
 use skep::demo::Demo;
+use tokio::net::TcpListener;
 
 use crate::{host, live::HeadlessUi, serve, skep};
 
@@ -55,4 +64,85 @@ async fn stats_are_requested_only_for_a_view_with_usage() {
     ui.command("usage").await;
     ui.wait_for("K/s").await;
     assert!(stats_requests(&demo) > 0);
+}
+
+/// Returns cAdvisor's metrics for a task that uses a quarter of each of two CPUs and 64 MiB, and for
+/// a task whose node was lost four minutes ago.
+fn cadvisor_metrics(task: &str, lost_task: &str) -> String {
+    let now = jiff::Timestamp::now().as_millisecond();
+    let seconds = now as f64 / 1e3;
+    let mut text = String::new();
+    for (task, at, metric, labels, value) in [
+        (task, now, "cpu_usage_seconds_total", r#"cpu="cpu00""#, seconds / 4.0),
+        (task, now, "cpu_usage_seconds_total", r#"cpu="cpu01""#, seconds / 4.0),
+        (task, now, "memory_working_set_bytes", "", f64::from(64 << 20)),
+        (task, now, "memory_usage_bytes", "", f64::from(900 << 20)),
+        (task, now, "network_receive_bytes_total", r#"interface="eth0""#, seconds * 2_048.0),
+        (lost_task, now - 240_000, "memory_working_set_bytes", "", f64::from(32 << 20)),
+    ] {
+        let labels = format!(r#"container_label_com_docker_swarm_task_id="{task}",{labels}"#);
+        writeln!(text, "container_{metric}{{{labels}}} {value} {at}").unwrap();
+    }
+    text
+}
+
+/// Starts Prometheus with two jobs that both scrape `target`. Returns `None` if it isn't installed.
+fn start_prometheus(dir: &Path, address: &str, target: &str) -> Option<tokio::process::Child> {
+    let job =
+        |name| format!("- {{job_name: {name}, static_configs: [{{targets: ['{target}']}}]}}\n");
+    let config =
+        format!("global: {{scrape_interval: 1s}}\nscrape_configs:\n{}{}", job("a"), job("b"));
+    std::fs::write(dir.join("prometheus.yml"), config).unwrap();
+    tokio::process::Command::new("prometheus")
+        .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"])
+        .arg(format!("--web.listen-address={address}"))
+        .current_dir(dir)
+        .stderr(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .ok()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prometheus_replaces_the_stats_requests() {
+    let (demo, dir) = serve("calm", &[]);
+    let (_, snapshot, _) = skep(&["-H", &host(&demo), "snapshot", "--json"]).await;
+    let snapshot: Value = serde_json::from_str(&snapshot).unwrap();
+    let id =
+        |name| named(&snapshot["clusters"][0]["tasks"], name)["id"].as_str().unwrap().to_owned();
+    let (task, lost_task) = (id("shop_web.1"), id("shop_web.2"));
+    let cadvisor = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let target = cadvisor.local_addr().unwrap().to_string();
+    let metrics = move || std::future::ready(cadvisor_metrics(&task, &lost_task));
+    tokio::spawn(axum::serve(cadvisor, axum::Router::new().fallback(metrics)).into_future());
+
+    let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
+    let config = dir.path().join("skep.toml");
+    let cluster = format!("name = 'demo'\nendpoints = ['{}']", host(&demo));
+    let url = format!("http://ops:hunter2@{address}/");
+    std::fs::write(&config, format!("[[cluster]]\n{cluster}\nprometheus = '{url}'")).unwrap();
+    let args = ["--config", config.to_str().unwrap(), "-c", "demo"];
+    let (code, _, err) = top(&args).await;
+    assert!(code == 3 && !err.is_empty() && !err.contains("hunter2"), "{code}: {err}");
+
+    let Some(_prometheus) = start_prometheus(dir.path(), &address, &target) else {
+        assert!(std::env::var_os("SKEP_SWARM").is_none(), "prometheus is not installed");
+        return eprintln!("skipped: prometheus is not installed");
+    };
+    let started_at = Instant::now();
+    let json = loop {
+        let (_, json, err) = top(&args).await;
+        if json["tasks"][0]["cpu_percent"].is_number() {
+            break json;
+        }
+        assert!(started_at.elapsed() < Duration::from_secs(90), "no samples: {err}");
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    };
+    let web = named(&json["services"], "shop_web");
+    assert_eq!(
+        [&web["memory_bytes"], &web["tasks_sampled"], &web["tasks_running"]],
+        [64 << 20, 1, 4]
+    );
+    assert!((web["cpu_percent"].as_f64().unwrap() - 50.0).abs() < 1.0, "{web}");
+    assert_eq!(stats_requests(&demo), 0);
 }

@@ -161,7 +161,7 @@ impl Actor {
         let (join_sender, joins) = mpsc::channel(8);
         let (sender, runtime) = (out.clone(), tokio::runtime::Handle::current());
         let debug_image = config.nodes.config.debug_image.clone();
-        let prometheus = None;
+        let prometheus = config.nodes.prometheus.take();
         let (nodes, updates) = NodeEngines::start(std::mem::take(&mut config.nodes));
         let sampler = Sampler::new(SampleSources { nodes: nodes.clone(), prometheus }, out.clone());
         tokio::spawn(forward_node_updates(updates, out.clone()));
