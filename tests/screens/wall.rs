@@ -92,7 +92,11 @@ fn no_key_on_the_wall_starts_a_write() {
     }
     driver.keys("y<enter>");
     let harmless = |e: &Effect| {
-        matches!(e, Effect::Redraw | Effect::Session(_, Command::Watch(_) | Command::UserActive))
+        matches!(
+            e,
+            Effect::Redraw
+                | Effect::Session(_, Command::Watch(_) | Command::Sample(_) | Command::UserActive)
+        )
     };
     let other: Vec<_> = driver.effects.iter().filter(|e| !harmless(e)).collect();
     assert!(other.is_empty(), "{other:?}");
@@ -111,7 +115,7 @@ fn pages_rotate_automatically_until_held() {
         seen.push(title(&driver).split_whitespace().nth(3).unwrap_or("").to_owned());
     }
     seen.dedup();
-    assert_eq!(seen[..5], ["Swarm", "Problems", "Services", "Nodes:", "Failures,"]);
+    assert_eq!(seen[..6], ["Swarm", "Problems", "Services", "Nodes:", "Failures,", "Usage"]);
     driver.keys("<space>");
     let held = driver.screen(120, 40).lines().nth(3).map(str::to_owned);
     for _ in 0..60 {

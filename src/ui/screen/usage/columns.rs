@@ -26,26 +26,30 @@ const LIMIT_WIDTH: usize = 5;
 /// The number of history steps in a sparkline, which cover one minute.
 const SPARKLINE_STEPS: usize = 6;
 const MIN_SPARKLINE_STEPS: usize = 3;
+/// The minimum width to which long text columns yield, so that usage displaces fewer columns.
+const MIN_TEXT_WIDTH: usize = 20;
 
 /// A table row whose tasks can be sampled.
 pub(in crate::ui) trait HasUsage {
     fn usage_subject(&self, model: &Model) -> Subject;
 }
 
+/// Returns the CPU column. At 80 columns, most tables have room only for memory.
 pub(in crate::ui) const fn cpu_column<R: HasUsage>() -> Column<R> {
-    usage_column(CPU, |r, m| cell(r, m, Metric::Cpu), |r, m| key(r, m, Metric::Cpu))
+    usage_column(CPU, 5, |r, m| cell(r, m, Metric::Cpu), |r, m| key(r, m, Metric::Cpu))
 }
 
 pub(in crate::ui) const fn memory_column<R: HasUsage>() -> Column<R> {
-    usage_column(MEMORY, |r, m| cell(r, m, Metric::Memory), |r, m| key(r, m, Metric::Memory))
+    usage_column(MEMORY, 1, |r, m| cell(r, m, Metric::Memory), |r, m| key(r, m, Metric::Memory))
 }
 
 const fn usage_column<R>(
     title: &'static str,
+    drop_priority: u8,
     cell: for<'a> fn(&'a R, &'a Model) -> Cell<'a>,
     key: for<'a> fn(&'a R, &'a Model) -> Key<'a>,
 ) -> Column<R> {
-    Column { title, min: VALUE_WIDTH + 1, max: 24, drop_priority: 1, align_right: true, cell, key }
+    Column { title, min: VALUE_WIDTH + 1, max: 24, drop_priority, align_right: true, cell, key }
 }
 
 pub(super) fn total(row: &impl HasUsage, model: &Model, metric: Metric) -> UsageTotal {
@@ -133,11 +137,12 @@ pub(in crate::ui) fn draw_rows_with_usage<'a, T: Row, R: 'a>(
     let cluster = cx.cluster;
     let is_shown = shows_usage(cx, table, columns);
     let has_values = is_shown && cluster.model.store().usage().has_samples();
-    let hide_if_empty = |column: &Column<R>| match is_usage_column(column) && !has_values {
-        true => Column { drop_priority: Column::<R>::HIDDEN, ..*column },
-        false => Column { ..*column },
+    let adjust = |column: &Column<R>| match (has_values, is_usage_column(column)) {
+        (true, _) => Column { min: column.min.min(MIN_TEXT_WIDTH), ..*column },
+        (false, true) => Column { drop_priority: Column::<R>::HIDDEN, ..*column },
+        (false, false) => Column { ..*column },
     };
-    let columns: Vec<Column<R>> = columns.iter().map(hide_if_empty).collect();
+    let columns: Vec<Column<R>> = columns.iter().map(adjust).collect();
     chrome::draw_rows(cluster, frame, inner, (table, &columns, cx.focused), object);
     if let Some(notice) = cluster.sampling.notice(cluster.model.store()).filter(|_| is_shown) {
         let width = usize::from(inner.width.saturating_sub(2));

@@ -104,7 +104,7 @@ impl Wall {
                 continue;
             }
             pages.extend([WallPage::Metrics(no), WallPage::Problems(no), WallPage::Services(no)]);
-            pages.extend([WallPage::Nodes(no), WallPage::Usage(no), WallPage::Failures(no)]);
+            pages.extend([WallPage::Nodes(no), WallPage::Failures(no), WallPage::Usage(no)]);
         }
         pages
     }
