@@ -33,7 +33,7 @@ pub struct Cli {
     #[arg(long)]
     pub wall: bool,
     /// Initial view: overview, services, nodes, tasks, events, logs, problems, stacks, networks,
-    /// secrets, configs, volumes, all or clusters
+    /// secrets, configs, volumes, usage, all or clusters
     #[arg(long, value_name = "VIEW")]
     pub view: Option<String>,
     /// Use this config file instead of the one in the config directory
@@ -104,11 +104,11 @@ pub enum CliCommand {
     },
     /// List the services, tasks, nodes or stacks that use the most memory or CPU
     Top {
-        /// What to list
-        #[arg(long, value_enum, default_value_t)]
+        /// What to list: service, task, node or stack
+        #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
         by: TopGroup,
-        /// What to sort by
-        #[arg(long, value_enum, default_value_t)]
+        /// What to sort by: memory or cpu
+        #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
         sort: TopOrder,
         /// Print JSON
         #[arg(long)]
