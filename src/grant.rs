@@ -1,4 +1,4 @@
-//! Capability tokens that permit writes or shells on one open cluster.
+//! Capability tokens that permit writes, shells or disk cleanup on one open cluster.
 //!
 //! Grants are created only at startup, from flags and the config file. Only `commands::permit` may
 //! create them, and no other layer may import that module (`tests/tidy` enforces both rules). A
@@ -17,6 +17,9 @@ pub type WriteGrant = Grant<MayWrite>;
 /// Permission to run commands in one cluster's containers and to start debug containers there.
 pub type ShellGrant = Grant<MayRunShells>;
 
+/// Permission to remove images and volumes from one cluster's nodes.
+pub type CleanupGrant = Grant<MayCleanUp>;
+
 /// A permission for one cluster.
 #[derive(Clone, Debug)]
 pub struct Grant<K> {
@@ -32,6 +35,10 @@ pub enum MayWrite {}
 /// The marker type for [`ShellGrant`].
 #[derive(Clone, Debug)]
 pub enum MayRunShells {}
+
+/// The marker type for [`CleanupGrant`].
+#[derive(Clone, Debug)]
+pub enum MayCleanUp {}
 
 impl<K> Grant<K> {
     /// Creates a grant for `cluster`.

@@ -20,6 +20,7 @@ mod relations;
 mod scheduling;
 mod secret_detection;
 pub mod spec;
+mod storage;
 mod store;
 mod time;
 mod unavailable;
@@ -73,6 +74,7 @@ pub use spec::{
     endpoint_fingerprint, field_label, normalize_spec, same_field, same_spec, template_fingerprint,
     without_scale,
 };
+pub use storage::{NodeListings, StoredImage, StoredVolume};
 pub use store::{
     DataKind, DirtySet, ServiceProgress, StackProgress, Store, SwarmHealth, Tally, TaskRef,
 };

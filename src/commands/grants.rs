@@ -1,6 +1,6 @@
 //! Creates grants. No other module may do so.
 
-use crate::grant::{ClusterNo, Grant, ShellGrant, WriteGrant};
+use crate::grant::{CleanupGrant, ClusterNo, Grant, ShellGrant, WriteGrant};
 
 /// Returns the write grant for a cluster, or `None` if it is read-only. A grant for a production
 /// cluster requires typed confirmation for every plan.
@@ -10,6 +10,15 @@ pub fn write_grant(cluster: ClusterNo, read_only: bool, production: bool) -> Opt
 
 /// Like [`write_grant`], but returns the grant for opening shells in the cluster's containers.
 pub fn shell_grant(cluster: ClusterNo, read_only: bool, production: bool) -> Option<ShellGrant> {
+    mint_grant(cluster, read_only, production)
+}
+
+/// Like [`write_grant`], but returns the grant for removing images and volumes from the nodes.
+pub fn cleanup_grant(
+    cluster: ClusterNo,
+    read_only: bool,
+    production: bool,
+) -> Option<CleanupGrant> {
     mint_grant(cluster, read_only, production)
 }
 

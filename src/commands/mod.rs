@@ -35,7 +35,7 @@ pub use self::{
     cluster_snapshot::ClusterSnapshot,
     contexts::{ContextRow, contexts_text},
     exec::find_task,
-    grants::{shell_grant, write_grant},
+    grants::{cleanup_grant, shell_grant, write_grant},
     logs::LogPrinter,
     nodes::{NodeRow, node_json, nodes_text},
     output::print_usage,

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     connect::{Connector, Endpoint, SshPrompts, Transport},
-    grant::{ShellGrant, WriteGrant},
+    grant::{CleanupGrant, ShellGrant, WriteGrant},
 };
 
 /// The oldest supported API version (Docker 20.10), which introduced service status counts.
@@ -52,6 +52,11 @@ impl Engine {
     /// Returns a client that shares this client's connections and may start shells.
     pub fn for_shell(&self, grant: &ShellGrant) -> Self {
         Self { gate: self.gate.for_shell(grant) }
+    }
+
+    /// Returns a client that shares this client's connections and may remove images and volumes.
+    pub fn for_cleanup(&self, grant: &CleanupGrant) -> Self {
+        Self { gate: self.gate.for_cleanup(grant) }
     }
 
     pub fn endpoint(&self) -> &Endpoint {

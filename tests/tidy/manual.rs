@@ -11,7 +11,7 @@ use skep::{
     cli::Cli,
     commands::help::TOPICS,
     config::{ColorDepth, EXAMPLE_CONFIG, TerminalColors, Themes},
-    engine::{ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_WRITES},
+    engine::{ALLOWED_CLEANUP_REQUESTS, ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_WRITES},
     triage::{RULES, Role, Rule},
     ui::{
         Keymap,
@@ -37,6 +37,9 @@ const GENERATORS: &[(&str, Generator)] = &[
     ("read-requests", || requests(ALLOWED_READS.iter().map(|path| ("GET", *path)))),
     ("write-requests", || {
         requests(ALLOWED_WRITES.iter().map(|(method, path)| (method.as_str(), *path)))
+    }),
+    ("cleanup-requests", || {
+        requests(ALLOWED_CLEANUP_REQUESTS.iter().map(|(method, path)| (method.as_str(), *path)))
     }),
     ("shell-requests", || {
         requests(ALLOWED_SHELL_REQUESTS.iter().map(|(method, path)| (method.as_str(), *path)))

@@ -11,6 +11,8 @@ pub(super) enum Access {
     ReadWrite,
     /// Also allows exec sessions and debug containers, but no other writes.
     Shell,
+    /// Also allows removing images and volumes, but no other writes.
+    Cleanup,
 }
 
 /// Strips the API version prefix from a path.
@@ -54,6 +56,9 @@ pub const ALLOWED_READS: &[&str] = &[
     "/containers/{id}/logs",
     "/containers/{id}/stats",
     "/images/json",
+    "/images/{id}/json",
+    "/volumes",
+    "/system/df",
     "/distribution/{name}/json",
 ];
 
@@ -88,6 +93,10 @@ pub const ALLOWED_SHELL_REQUESTS: &[(Method, &str)] = &[
     (Method::DELETE, "/containers/{id}"),
 ];
 
+/// The additional requests that a cleanup grant allows.
+pub const ALLOWED_CLEANUP_REQUESTS: &[(Method, &str)] =
+    &[(Method::DELETE, "/images/{id}"), (Method::DELETE, "/volumes/{id}")];
+
 /// Returns true if `access` permits the request.
 pub(super) fn is_allowed(access: Access, method: &Method, path: &str) -> bool {
     let path = bare_path(path);
@@ -108,6 +117,7 @@ pub(super) fn is_allowed(access: Access, method: &Method, path: &str) -> bool {
             Access::ReadOnly => &[],
             Access::ReadWrite => ALLOWED_WRITES,
             Access::Shell => ALLOWED_SHELL_REQUESTS,
+            Access::Cleanup => ALLOWED_CLEANUP_REQUESTS,
         }
         .iter()
         .any(|(m, p)| m == method && matches_pattern(p))
@@ -116,6 +126,27 @@ pub(super) fn is_allowed(access: Access, method: &Method, path: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_cleanup_removes_images_and_volumes_and_nothing_prunes() {
+        for access in [Access::ReadOnly, Access::ReadWrite, Access::Shell, Access::Cleanup] {
+            for path in ["/v1.41/images/sha256%3Aab", "/v1.41/volumes/data"] {
+                let expected = access == Access::Cleanup;
+                assert_eq!(
+                    is_allowed(access, &Method::DELETE, path),
+                    expected,
+                    "{access:?} {path}"
+                );
+            }
+            for kind in ["images", "volumes", "containers", "networks", "build"] {
+                let path = format!("/v1.41/{kind}/prune");
+                assert!(!is_allowed(access, &Method::POST, &path), "{access:?} {path}");
+            }
+        }
+        for path in ["/v1.41/services/a", "/v1.41/containers/a"] {
+            assert!(!is_allowed(Access::Cleanup, &Method::DELETE, path), "{path}");
+        }
+    }
 
     #[test]
     fn each_access_level_allows_only_its_listed_requests() {

@@ -20,7 +20,9 @@ use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request, Response, StatusCode, body::Incoming, upgrade::Upgraded};
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 
-pub use self::allow_list::{ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_WRITES};
+pub use self::allow_list::{
+    ALLOWED_CLEANUP_REQUESTS, ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_WRITES,
+};
 use self::allow_list::{Access, is_allowed};
 pub(super) use self::allow_list::{bare_path, strip_api_version};
 pub(super) use self::values::too_many_values;
@@ -30,7 +32,7 @@ use super::{
 };
 use crate::{
     connect::{Connector, Endpoint},
-    grant::{ShellGrant, WriteGrant},
+    grant::{CleanupGrant, ShellGrant, WriteGrant},
     text::truncate_message,
 };
 
@@ -193,6 +195,11 @@ impl Gate {
     /// Returns a clone that also allows shell requests.
     pub fn for_shell(&self, _grant: &ShellGrant) -> Self {
         Self { access: Access::Shell, ..self.clone() }
+    }
+
+    /// Returns a clone that also allows removing images and volumes.
+    pub fn for_cleanup(&self, _grant: &CleanupGrant) -> Self {
+        Self { access: Access::Cleanup, ..self.clone() }
     }
 
     pub fn connector(&self) -> &Connector {

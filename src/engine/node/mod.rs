@@ -4,6 +4,7 @@
 mod containers;
 mod host_metrics;
 mod stats;
+mod storage;
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,0 +1,264 @@
+//! Lists and removes the images and volumes on a node.
+//!
+//! Objects are removed one at a time and never with force. The engine's prune endpoints don't know
+//! what a Swarm still needs, so they are not on the allow-list.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use bollard::{
+    Docker,
+    models::{ContainerSummary, ImageSummary},
+    query_parameters::{
+        ListContainersOptions, ListImagesOptions, ListVolumesOptions, RemoveImageOptions,
+        RemoveVolumeOptions,
+    },
+};
+use serde::Deserialize;
+
+use crate::{
+    cluster::{StoredImage, StoredVolume, Timestamp},
+    engine::{
+        client::Engine,
+        error::{EngineError, Result},
+        gate::Limits,
+        lists::percent_encode,
+    },
+};
+
+const LIST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The timeout for measuring or deleting data, for which the engine visits every file.
+const DISK_TIMEOUT: Duration = Duration::from_secs(120);
+
+impl Engine {
+    /// Lists the images on this node, with the number of containers that use each.
+    ///
+    /// # Errors
+    /// Fails if a request fails or a response is invalid.
+    pub async fn stored_images(&self) -> Result<Vec<StoredImage>> {
+        let options = ListImagesOptions { shared_size: true, ..ListImagesOptions::default() };
+        let list = |docker: Docker| async move { docker.list_images(Some(options)).await };
+        let summaries = self.call(LIST_TIMEOUT, Limits::BUFFERED, list).await?;
+        // The image list has its own container counts only since API 1.51.
+        let mut users: HashMap<String, usize> = HashMap::new();
+        for container in self.container_summaries().await? {
+            *users.entry(container.image_id.unwrap_or_default()).or_default() += 1;
+        }
+        let mut images = Vec::with_capacity(summaries.len());
+        for summary in summaries {
+            let mut image = stored_image(&summary);
+            image.containers = users.get(&summary.id).copied().unwrap_or(0);
+            if is_in_containerd_store(&summary) {
+                image.date = self.last_tag_time(&summary.id).await?;
+            }
+            images.push(image);
+        }
+        Ok(images)
+    }
+
+    /// Returns when an image was last pulled or tagged, or `None` if the engine doesn't know.
+    async fn last_tag_time(&self, id: &str) -> Result<Option<Timestamp>> {
+        let id = percent_encode(id);
+        let inspect = |docker: Docker| async move { docker.inspect_image(&id).await };
+        match self.call(LIST_TIMEOUT, Limits::OPTIONAL, inspect).await {
+            Ok(image) => {
+                let time = image.metadata.and_then(|metadata| metadata.last_tag_time);
+                Ok(time.and_then(|time| Timestamp::parse(&time)))
+            }
+            // The image was removed after it was listed.
+            Err(EngineError::NotFound { .. }) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn container_summaries(&self) -> Result<Vec<ContainerSummary>> {
+        let options = ListContainersOptions { all: true, ..ListContainersOptions::default() };
+        let list = |docker: Docker| async move { docker.list_containers(Some(options)).await };
+        self.call(LIST_TIMEOUT, Limits::BUFFERED, list).await
+    }
+
+    /// Lists the volumes on this node, except for CSI cluster volumes, which belong to the Swarm.
+    /// With `with_sizes`, the engine also measures every volume, which can take minutes.
+    ///
+    /// # Errors
+    /// Fails if a request fails or a response is invalid.
+    pub async fn stored_volumes(&self, with_sizes: bool) -> Result<Vec<StoredVolume>> {
+        let list =
+            |docker: Docker| async move { docker.list_volumes(None::<ListVolumesOptions>).await };
+        let listed = self.call(LIST_TIMEOUT, Limits::BUFFERED, list).await?;
+        let mut users: HashMap<String, usize> = HashMap::new();
+        for container in self.container_summaries().await? {
+            for mount in container.mounts.unwrap_or_default() {
+                *users.entry(mount.name.unwrap_or_default()).or_default() += 1;
+            }
+        }
+        let sizes = if with_sizes { self.volume_sizes().await? } else { HashMap::new() };
+        let volumes = listed.volumes.unwrap_or_default().into_iter();
+        Ok(volumes
+            .filter(|volume| volume.cluster_volume.is_none())
+            .map(|volume| StoredVolume {
+                name: volume.name.as_str().into(),
+                driver: volume.driver.as_str().into(),
+                filesystem: volume.options.get("type").map_or("", String::as_str).into(),
+                size: sizes.get(&volume.name).copied(),
+                containers: users.get(&volume.name).copied().unwrap_or(0),
+            })
+            .collect())
+    }
+
+    /// Measures the volumes. bollard can't be used, because it decodes only the response format of
+    /// API 1.52 and later.
+    async fn volume_sizes(&self) -> Result<HashMap<String, u64>> {
+        let path = "/system/df?type=volume&verbose=1";
+        let body = self.get(path, DISK_TIMEOUT, Limits::BUFFERED).await?.read_body().await?;
+        let usage: WireDiskUsage = serde_json::from_slice(&body)
+            .map_err(|error| self.invalid_response("/system/df", &error.to_string()))?;
+        Ok(usage.into_sizes())
+    }
+
+    /// Removes an image. `id` must be an ID, because removing a name can succeed while the image is
+    /// in use.
+    ///
+    /// # Errors
+    /// Fails without a cleanup grant, or if the engine rejects the request.
+    pub async fn remove_image(&self, id: &str) -> Result<()> {
+        let id = percent_encode(id);
+        let remove = |docker: Docker| async move {
+            docker.remove_image(&id, None::<RemoveImageOptions>, None).await
+        };
+        self.call(DISK_TIMEOUT, Limits::BUFFERED, remove).await.map(drop)
+    }
+
+    /// Removes a volume and its data.
+    ///
+    /// # Errors
+    /// Fails without a cleanup grant, or if the engine rejects the request.
+    pub async fn remove_volume(&self, name: &str) -> Result<()> {
+        let name = percent_encode(name);
+        let remove = |docker: Docker| async move {
+            docker.remove_volume(&name, None::<RemoveVolumeOptions>).await
+        };
+        self.call(DISK_TIMEOUT, Limits::BUFFERED, remove).await
+    }
+}
+
+/// Returns true if the image is in the containerd store, where its ID is its manifest digest. Older
+/// API versions omit the descriptor.
+fn is_in_containerd_store(image: &ImageSummary) -> bool {
+    image.descriptor.is_some() || image.repo_digests.iter().any(|name| name.ends_with(&image.id))
+}
+
+fn stored_image(image: &ImageSummary) -> StoredImage {
+    // The containerd store lists an image that was pulled by digest under `RepoTags`.
+    let (pulled_by_digest, tags): (Vec<Arc<str>>, Vec<Arc<str>>) =
+        real_names(&image.repo_tags).partition(|name| name.contains('@'));
+    let repo_digests: Vec<Arc<str>> =
+        real_names(&image.repo_digests).filter(|name| name.contains('@')).collect();
+    // The containerd store also gives a digest to images that were built or loaded on the node.
+    let is_from_registry =
+        !pulled_by_digest.is_empty() || !is_in_containerd_store(image) && !repo_digests.is_empty();
+    let mut digests = [pulled_by_digest, repo_digests].concat();
+    digests.dedup();
+    StoredImage {
+        id: image.id.as_str().into(),
+        tags,
+        digests,
+        size: u64::try_from(image.size).unwrap_or(0),
+        shared_size: u64::try_from(image.shared_size).ok(),
+        date: Some(Timestamp::from_secs(image.created.max(0))),
+        is_from_registry,
+        containers: 0,
+    }
+}
+
+/// Skips the placeholders that older API versions list for an unnamed image.
+fn real_names(names: &[String]) -> impl Iterator<Item = Arc<str>> {
+    names.iter().filter(|name| !name.starts_with("<none>")).map(|name| Arc::from(name.as_str()))
+}
+
+/// The response to `GET /system/df`, in the formats before and after API 1.52.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireDiskUsage {
+    volumes: Option<Vec<WireVolume>>,
+    #[serde(alias = "VolumesUsage")]
+    volume_usage: Option<WireVolumeUsage>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireVolumeUsage {
+    items: Option<Vec<WireVolume>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireVolume {
+    name: String,
+    usage_data: Option<WireUsageData>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireUsageData {
+    /// The size in bytes, or -1 if the driver can't measure it.
+    size: i64,
+}
+
+impl WireDiskUsage {
+    fn into_sizes(self) -> HashMap<String, u64> {
+        let volumes = self.volume_usage.and_then(|usage| usage.items).or(self.volumes);
+        let sizes = volumes.unwrap_or_default().into_iter().filter_map(|volume| {
+            let size = u64::try_from(volume.usage_data?.size).ok()?;
+            Some((volume.name, size))
+        });
+        sizes.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn image(id: &str, tags: &[&str], digests: &[&str]) -> StoredImage {
+        stored_image(&ImageSummary {
+            id: id.into(),
+            repo_tags: tags.iter().map(ToString::to_string).collect(),
+            repo_digests: digests.iter().map(ToString::to_string).collect(),
+            size: 100,
+            shared_size: -1,
+            ..ImageSummary::default()
+        })
+    }
+
+    #[test]
+    fn classic_image_is_from_a_registry_if_it_has_a_digest() {
+        let pulled = image("sha256:aa", &[], &["app@sha256:bb"]);
+        assert!(pulled.is_from_registry);
+        assert_eq!((pulled.label().as_str(), pulled.shared_size), ("app@bb", None));
+        assert!(!image("sha256:aa", &["app:1"], &[]).is_from_registry);
+        let unnamed = image("sha256:aa", &["<none>:<none>"], &["<none>@<none>"]);
+        assert!(!unnamed.is_from_registry && unnamed.tags.is_empty());
+    }
+
+    #[test]
+    fn containerd_image_is_from_a_registry_only_if_it_was_pulled_by_digest() {
+        let pulled = image("sha256:aa", &["app@sha256:aa"], &["app@sha256:aa"]);
+        assert!(pulled.is_from_registry && pulled.tags.is_empty());
+        assert_eq!(pulled.digests.len(), 1);
+        assert!(!image("sha256:aa", &["app:1"], &["app@sha256:aa"]).is_from_registry);
+        assert!(!image("sha256:aa", &[], &["sha256:aa"]).is_from_registry);
+    }
+
+    #[test]
+    fn volume_sizes_are_read_from_both_response_formats() {
+        let items = r#"[{"Name":"a","UsageData":{"Size":7}},{"Name":"b","UsageData":{"Size":-1}}]"#;
+        for json in [
+            format!(r#"{{"Volumes":{items}}}"#),
+            format!(r#"{{"VolumeUsage":{{"Items":{items}}}}}"#),
+            format!(r#"{{"VolumesUsage":{{"TotalCount":2}},"Volumes":{items}}}"#),
+        ] {
+            let usage: WireDiskUsage = serde_json::from_str(&json).unwrap();
+            assert_eq!(usage.into_sizes(), HashMap::from([("a".to_owned(), 7)]), "{json}");
+        }
+    }
+}
