@@ -3,6 +3,7 @@
 //! This module performs no I/O. A plan is built from freshly read documents and the store, and is
 //! then shown to the user. [`Plan::approve`] turns it into the only type that an executor accepts.
 
+pub mod cleanup;
 mod command;
 mod diff;
 mod document;

@@ -1,0 +1,14 @@
+//! Plans for freeing disk space on nodes: pruning images, and removing a volume.
+
+mod keep;
+mod progress;
+mod removals;
+
+pub use self::keep::{
+    KeepReason, KeepRules, MissingSpecs, NeededImages, PruneOptions, RetainedImages, SwarmImage,
+};
+pub use self::progress::{CleanupProgress, RemovalOutcome, RemovalReport};
+pub use self::removals::{
+    ApprovedCleanup, CleanupLine, CleanupPlan, CleanupWarning, KeptImage, Removal, SkippedNode,
+    StoredObject, VolumeInUse,
+};

@@ -1,0 +1,344 @@
+//! The plan that lists what to remove from each node, and what stays.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use super::keep::{KeepReason, KeepRules, MissingSpecs};
+use crate::{
+    action::plan::{ApprovalError, ConfirmMode, Confirmation},
+    cluster::{NodeId, NodeListings, Store, StoredImage, StoredVolume},
+    grant::{CleanupGrant, ClusterNo},
+    text::{format_bytes, name_list, pluralize, shell_quote},
+};
+
+/// An object that takes up space on a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StoredObject {
+    Image(StoredImage),
+    Volume(StoredVolume),
+}
+
+/// The removal of one object from one node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Removal {
+    pub node: NodeId,
+    /// The node's name.
+    pub host: String,
+    pub object: StoredObject,
+}
+
+impl Removal {
+    /// Returns the object's display name.
+    pub fn name(&self) -> String {
+        match &self.object {
+            StoredObject::Image(image) => image.label(),
+            StoredObject::Volume(volume) => volume.name.to_string(),
+        }
+    }
+
+    /// Estimates the number of bytes that the removal frees.
+    pub fn size(&self) -> Option<u64> {
+        match &self.object {
+            StoredObject::Image(image) => Some(image.unique_size()),
+            StoredObject::Volume(volume) => volume.size,
+        }
+    }
+
+    /// Returns the equivalent command to run on the node.
+    pub fn command(&self) -> String {
+        match &self.object {
+            StoredObject::Image(image) => format!("docker image rm {}", shell_quote(&image.id)),
+            StoredObject::Volume(volume) => {
+                format!("docker volume rm {}", shell_quote(&volume.name))
+            }
+        }
+    }
+}
+
+/// An image that stays on some nodes for the same reason.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeptImage {
+    pub id: Arc<str>,
+    pub name: String,
+    pub reason: KeepReason,
+    /// The names of the services whose specs refer to the image.
+    pub services: Vec<Arc<str>>,
+    /// The names of the nodes.
+    pub hosts: Vec<String>,
+}
+
+/// A node that the plan leaves out, because it could not be read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SkippedNode {
+    pub node: NodeId,
+    /// The node's name.
+    pub host: String,
+    pub reason: String,
+}
+
+/// A risk that the user should know about before confirming.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CleanupWarning {
+    #[error("{} may not exist in any registry and can't be restored.", pluralize(*.0, "image", "images"))]
+    LocalImages(usize),
+    #[error("The volume's data is deleted and can't be restored.")]
+    DataLoss,
+    #[error("The driver {0} may delete the data for all nodes.")]
+    SharedDriver(Arc<str>),
+    #[error("The volume is mounted by {0}. New tasks on this node start with an empty volume.")]
+    Mounted(String),
+}
+
+/// The reason why a volume can't be removed from a node.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{volume} is in use on {host} by {}", pluralize(*.containers, "container", "containers"))]
+pub struct VolumeInUse {
+    pub volume: Arc<str>,
+    pub host: String,
+    pub containers: usize,
+}
+
+/// One line in the list of what a plan removes and keeps.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CleanupLine {
+    Heading(String),
+    Remove(String),
+    Keep(String),
+}
+
+/// A preview of removals from one or more nodes, awaiting confirmation.
+#[derive(Clone, Debug)]
+pub struct CleanupPlan {
+    cluster: ClusterNo,
+    /// A short description, such as `prune images`.
+    pub title: String,
+    /// The removals, grouped by node.
+    pub removals: Vec<Removal>,
+    /// The images that stay, sorted by reason.
+    pub kept: Vec<KeptImage>,
+    pub skipped: Vec<SkippedNode>,
+    pub warnings: Vec<CleanupWarning>,
+    pub confirm: ConfirmMode,
+}
+
+/// A cleanup plan that the user has confirmed. Only [`CleanupPlan::approve`] can create one.
+#[derive(Clone, Debug)]
+pub struct ApprovedCleanup {
+    plan: CleanupPlan,
+    grant: CleanupGrant,
+}
+
+impl ApprovedCleanup {
+    pub fn plan(&self) -> &CleanupPlan {
+        &self.plan
+    }
+
+    /// Returns the grant that the plan was approved with.
+    pub fn grant(&self) -> &CleanupGrant {
+        &self.grant
+    }
+}
+
+impl CleanupPlan {
+    /// Plans the removal of every image on `nodes` that `rules` don't keep.
+    ///
+    /// # Errors
+    /// Fails if some specs are unknown, because any image could then be needed.
+    pub fn prune(
+        cluster: ClusterNo,
+        nodes: &[NodeId],
+        listings: &NodeListings<StoredImage>,
+        rules: &KeepRules,
+        store: &Store,
+    ) -> Result<Self, MissingSpecs> {
+        if let Some(missing) = rules.missing_specs() {
+            return Err(missing.clone());
+        }
+        let mut hosts: Vec<(String, &NodeId)> =
+            nodes.iter().map(|node| (store.node_label(node), node)).collect();
+        hosts.sort();
+        hosts.dedup();
+        let (mut removals, mut skipped, mut local_count) = (Vec::new(), Vec::new(), 0_usize);
+        let mut kept: BTreeMap<(KeepReason, String, Arc<str>), KeptImage> = BTreeMap::new();
+        for (host, node) in hosts {
+            let images = match listings.get(node) {
+                Some(Ok(images)) => images,
+                unread => {
+                    let error = unread.and_then(|listing| listing.as_ref().err());
+                    let reason = error.map_or("it was not read", String::as_str).to_owned();
+                    skipped.push(SkippedNode { node: node.clone(), host, reason });
+                    continue;
+                }
+            };
+            // The engine lists the newest first, so an image is removed before its base image.
+            for image in images {
+                let Some(reason) = rules.reason(image) else {
+                    local_count += usize::from(!image.is_from_registry);
+                    let object = StoredObject::Image(image.clone());
+                    removals.push(Removal { node: node.clone(), host: host.clone(), object });
+                    continue;
+                };
+                let key = (reason, image.label(), image.id.clone());
+                let entry = kept.entry(key).or_insert_with(|| KeptImage {
+                    id: image.id.clone(),
+                    name: image.label(),
+                    reason,
+                    services: rules.services(image),
+                    hosts: Vec::new(),
+                });
+                entry.hosts.push(host.clone());
+            }
+        }
+        let mut plan = Self {
+            cluster,
+            title: "prune images".into(),
+            removals,
+            kept: kept.into_values().collect(),
+            skipped,
+            warnings: Vec::new(),
+            confirm: ConfirmMode::Yes,
+        };
+        if local_count > 0 {
+            plan.warnings.push(CleanupWarning::LocalImages(local_count));
+            plan.require_typed_confirmation();
+        }
+        Ok(plan)
+    }
+
+    /// Plans the removal of one volume from one node. The user must type the volume's name.
+    ///
+    /// # Errors
+    /// Fails if a container on the node mounts the volume.
+    pub fn remove_volume(
+        cluster: ClusterNo,
+        node: &NodeId,
+        volume: &StoredVolume,
+        store: &Store,
+    ) -> Result<Self, VolumeInUse> {
+        let host = store.node_label(node);
+        if volume.containers > 0 {
+            let (volume, containers) = (volume.name.clone(), volume.containers);
+            return Err(VolumeInUse { volume, host, containers });
+        }
+        let mut warnings = vec![CleanupWarning::DataLoss];
+        if &*volume.driver != "local" {
+            warnings.push(CleanupWarning::SharedDriver(volume.driver.clone()));
+        }
+        if let Some(mounted) = store.relations().volume(&volume.name) {
+            let services = mounted.services.iter().filter_map(|id| store.service(id));
+            warnings.push(CleanupWarning::Mounted(name_list(services.map(|s| &*s.name))));
+        }
+        let object = StoredObject::Volume(volume.clone());
+        Ok(Self {
+            cluster,
+            title: format!("remove volume {} from {host}", volume.name),
+            removals: vec![Removal { node: node.clone(), host, object }],
+            kept: Vec::new(),
+            skipped: Vec::new(),
+            warnings,
+            confirm: ConfirmMode::Type(volume.name.to_string()),
+        })
+    }
+
+    /// Requires a typed confirmation. Dangerous plans already require one.
+    pub fn require_typed_confirmation(&mut self) {
+        if self.confirm == ConfirmMode::Yes {
+            self.confirm = ConfirmMode::Type(count_objects(&self.removals));
+        }
+    }
+
+    /// Returns the removals of each node.
+    pub fn removals_by_node(&self) -> impl Iterator<Item = &[Removal]> {
+        self.removals.chunk_by(|a, b| a.node == b.node)
+    }
+
+    /// Estimates the number of bytes that the plan frees.
+    pub fn reclaimable(&self) -> Option<u64> {
+        total_size(&self.removals)
+    }
+
+    /// Describes the plan's effect in one sentence.
+    pub fn summary(&self) -> String {
+        if self.removals.is_empty() {
+            return "Nothing to remove.".into();
+        }
+        let nodes = pluralize(self.removals_by_node().count(), "node", "nodes");
+        let freed =
+            self.reclaimable().map(|bytes| format!(" and frees about {}", format_bytes(bytes)));
+        let objects = count_objects(&self.removals);
+        format!("Removes {objects} from {nodes}{}.", freed.unwrap_or_default())
+    }
+
+    /// Describes the warnings and the skipped nodes. The text is not sanitized.
+    pub fn cautions(&self) -> Vec<String> {
+        let skipped =
+            self.skipped.iter().map(|node| format!("{} is skipped: {}", node.host, node.reason));
+        self.warnings.iter().map(ToString::to_string).chain(skipped).collect()
+    }
+
+    /// Lists what the plan removes, and what it keeps and why. The text is not sanitized.
+    pub fn lines(&self) -> Vec<CleanupLine> {
+        let size_suffix = |size: Option<u64>| {
+            size.map_or_else(String::new, |bytes| format!(" ({})", format_bytes(bytes)))
+        };
+        let mut lines = Vec::new();
+        for removals in self.removals_by_node() {
+            let (host, size) = (&removals[0].host, size_suffix(total_size(removals)));
+            lines.push(CleanupLine::Heading(format!("Remove from {host}{size}")));
+            for removal in removals {
+                let size = size_suffix(removal.size());
+                lines.push(CleanupLine::Remove(format!("{}{size}", removal.name())));
+            }
+        }
+        for images in self.kept.chunk_by(|a, b| a.reason == b.reason) {
+            lines.push(CleanupLine::Heading(format!("Keep: {}", images[0].reason.label())));
+            for image in images {
+                let hosts = name_list(image.hosts.iter().map(String::as_str));
+                let mut text = format!("{} on {hosts}", image.name);
+                if !image.services.is_empty() {
+                    let services = name_list(image.services.iter().map(|name| &**name));
+                    text += &format!(" (for {services})");
+                }
+                lines.push(CleanupLine::Keep(text));
+            }
+        }
+        lines
+    }
+
+    /// Returns the equivalent command to run on each node, or `None` if the plan is empty.
+    pub fn command(&self) -> Option<String> {
+        match self.removals.as_slice() {
+            [] => None,
+            [removal] => Some(format!("{}  # on {}", removal.command(), removal.host)),
+            _ => Some("docker image rm ID  # for each image, on its node".into()),
+        }
+    }
+
+    /// Approves the plan for execution.
+    ///
+    /// # Errors
+    /// Fails if the grant is for another cluster, the confirmation is wrong, or the plan is empty.
+    pub fn approve(
+        self,
+        grant: &CleanupGrant,
+        confirmation: &Confirmation,
+    ) -> Result<ApprovedCleanup, ApprovalError> {
+        self.confirm.check(self.cluster, grant, confirmation)?;
+        if self.removals.is_empty() {
+            return Err(ApprovalError::NotConfirmed);
+        }
+        Ok(ApprovedCleanup { plan: self, grant: grant.clone() })
+    }
+}
+
+/// Formats the number of removals, such as `3 images`. A plan removes only one kind of object.
+pub(super) fn count_objects(removals: &[Removal]) -> String {
+    match removals.first().map(|removal| &removal.object) {
+        Some(StoredObject::Volume(_)) => pluralize(removals.len(), "volume", "volumes"),
+        _ => pluralize(removals.len(), "image", "images"),
+    }
+}
+
+/// Returns the bytes that `removals` free, or `None` if any size is unknown.
+fn total_size(removals: &[Removal]) -> Option<u64> {
+    removals.iter().try_fold(0_u64, |sum, removal| Some(sum.saturating_add(removal.size()?)))
+}
