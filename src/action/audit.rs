@@ -4,7 +4,10 @@ use std::{io, path::PathBuf};
 
 use serde_json::{Value, json};
 
-use super::plan::{ShellPlan, Step, Target};
+use super::plan::{
+    ShellPlan, Step, Target,
+    cleanup::{Removal, StoredObject},
+};
 use crate::cluster::AuditResult;
 use crate::{
     state::{DISK, append_lines},
@@ -132,6 +135,40 @@ impl Audit {
             line["result"] = end.result.stored_name().into();
             line["exit"] = end.exit.into();
             line["detail"] = end.detail.as_str().into();
+        }
+        self.append(&line)
+    }
+
+    /// Appends a line for the removal of an image or a volume from a node.
+    ///
+    /// # Errors
+    /// See [`Self::record`].
+    pub fn record_removal(
+        &self,
+        cluster: &str,
+        removal: &Removal,
+        result: AuditResult,
+        detail: &str,
+    ) -> io::Result<()> {
+        let kind = match &removal.object {
+            StoredObject::Image(_) => "image",
+            StoredObject::Volume(_) => "volume",
+        };
+        let mut line = json!({
+            "format": FORMAT,
+            "at": jiff::Timestamp::now().to_string(),
+            "who": self.user,
+            "cluster": cluster,
+            "action": format!("remove {kind}"),
+            "command": removal.command(),
+            "node": removal.host,
+            "node_id": removal.node.as_str(),
+            "result": result.stored_name(),
+            "detail": detail,
+        });
+        line[kind] = removal.name().into();
+        if let StoredObject::Image(image) = &removal.object {
+            line["image_id"] = image.id.to_string().into();
         }
         self.append(&line)
     }

@@ -4,6 +4,7 @@
 //! the cluster converges.
 
 pub mod audit;
+pub mod cleanup;
 mod deploy;
 pub mod execute;
 pub mod follow;

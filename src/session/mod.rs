@@ -5,6 +5,7 @@
 //! tagged with the generation of the connection that it came from.
 
 mod actor;
+mod cleanup;
 mod clock;
 mod connection;
 mod drift;
@@ -25,6 +26,7 @@ mod stacks;
 mod watch;
 
 pub use actor::SessionConfig;
+pub use cleanup::start_cleanup;
 pub use connection::{
     leaderless::leaderless,
     one_shot::{
@@ -35,6 +37,7 @@ pub use connection::{
 };
 pub use logs::ends::read_log_tails;
 pub use logs::{LogEvent, LogLine, LogQuery, ReadLogsError, read_logs};
+pub use nodes::storage::{NodeReads, load_retained_images, read_images};
 pub use nodes::{NodeAccess, NodeAccessError, NodeAccessStatus, NodeEngines};
 pub use probe::{ProbeError, describe_endpoint};
 pub use protocol::{

@@ -37,11 +37,19 @@ pub(super) fn unresolved_writes(lines: impl Iterator<Item = Value>) -> Vec<Value
     let mut is_last = |line: &Value| {
         object(line).is_some_and(|(kind, _)| seen_objects.insert((kind, line[kind].to_string())))
     };
-    let writes = latest_per_write(lines).into_iter().filter(|line| line["action"] != "shell");
+    let writes = latest_per_write(lines)
+        .into_iter()
+        .filter(|line| line["action"] != "shell" && !is_cleanup(line));
     writes
         .rev()
         .filter(|line| is_last(line) && is_pending(line) && line["read_back"] != true)
         .collect()
+}
+
+/// Returns true if `line` records the removal of an image or a volume. Such a line names a node,
+/// but doesn't change the node's spec.
+fn is_cleanup(line: &Value) -> bool {
+    line["image_id"].is_string() || line["volume"].is_string()
 }
 
 fn is_pending(line: &Value) -> bool {
@@ -108,7 +116,7 @@ fn action(line: &Value) -> Option<Entry> {
         text: format!("{action_name}{outcome}: {detail}").into(),
         subject,
         gravity: EntryLevel::Note,
-        meaning: EntryCategory::Action,
+        meaning: if is_cleanup(line) { EntryCategory::Other } else { EntryCategory::Action },
         who: Some(user).filter(|user| !user.is_empty()).map(Into::into),
     })
 }
@@ -166,6 +174,14 @@ mod tests {
         assert_eq!(texts(&["sent", "unknown"]), ["scale (unknown): docker service scale web=3"]);
         assert_eq!(texts(&["sent", "unknown", "taken"]), ["scale: docker service scale web=3"]);
         assert_eq!(texts(&["sent", "taken", "sent", "taken"]).len(), 2);
+    }
+
+    #[test]
+    fn interrupted_image_removal_is_not_mistaken_for_a_node_update() {
+        let line = json!({ "at": "2026-12-23T07:00:00Z", "action": "remove image", "result": "sent",
+            "command": "docker image rm sha256:ab", "node": "n1", "node_id": "n", "image_id": "sha256:ab" });
+        assert!(unresolved_writes(std::iter::once(line.clone())).is_empty());
+        assert_eq!(timeline_entries(std::iter::once(line))[0].meaning, EntryCategory::Other);
     }
 
     /// If skep is killed, the outcome is appended at the next start, after any lines from other

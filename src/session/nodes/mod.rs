@@ -8,6 +8,7 @@ pub(in crate::session) mod containers;
 mod login;
 mod node_entry;
 mod registry;
+pub(in crate::session) mod storage;
 
 use std::sync::Arc;
 

@@ -1,0 +1,93 @@
+//! Applies the removals of an approved cleanup plan, and audits each one.
+
+use super::{
+    audit::Audit,
+    plan::cleanup::{ApprovedCleanup, Removal, RemovalOutcome, RemovalReport, StoredObject},
+};
+use crate::{
+    cluster::AuditResult,
+    engine::{Engine, EngineError},
+};
+
+/// Sends the removals of one plan.
+#[derive(Debug)]
+pub struct CleanupExecutor {
+    approved: ApprovedCleanup,
+    audit: Audit,
+    /// The Swarm's ID, for the audit file.
+    swarm: String,
+}
+
+impl CleanupExecutor {
+    pub fn new(approved: ApprovedCleanup, audit: Audit, swarm: String) -> Self {
+        Self { approved, audit, swarm }
+    }
+
+    pub fn removals(&self) -> &[Removal] {
+        &self.approved.plan().removals
+    }
+
+    /// Sends the removal at `index` to `engine`, which must be the engine of the removal's node.
+    /// The request is never repeated.
+    pub async fn remove(&self, engine: &Engine, index: usize) -> RemovalReport {
+        let Some(removal) = self.removals().get(index) else {
+            let outcome = RemovalOutcome::Rejected("not part of the plan".into());
+            return RemovalReport { index, outcome, audit_error: None };
+        };
+        let sent_error = self.record(removal, AuditResult::Sent, "").await;
+        let outcome = send(&engine.for_cleanup(self.approved.grant()), &removal.object).await;
+        let result = match &outcome {
+            RemovalOutcome::Removed => AuditResult::Applied,
+            RemovalOutcome::Conflict(_) => AuditResult::Conflict,
+            RemovalOutcome::Rejected(_) => AuditResult::Rejected,
+            RemovalOutcome::Unknown(_) => AuditResult::Unknown,
+        };
+        let result_error = self.record(removal, result, outcome.error().unwrap_or_default()).await;
+        RemovalReport { index, outcome, audit_error: sent_error.or(result_error) }
+    }
+
+    /// Appends a line to the audit file. Returns the error if that fails.
+    async fn record(&self, removal: &Removal, result: AuditResult, detail: &str) -> Option<String> {
+        let (audit, swarm) = (self.audit.clone(), self.swarm.clone());
+        let (removal, detail) = (removal.clone(), detail.to_owned());
+        let append = move || audit.record_removal(&swarm, &removal, result, &detail);
+        match tokio::task::spawn_blocking(append).await {
+            Ok(appended) => appended.err().map(|error| error.to_string()),
+            Err(error) => Some(error.to_string()),
+        }
+    }
+}
+
+async fn send(engine: &Engine, object: &StoredObject) -> RemovalOutcome {
+    let result = match object {
+        StoredObject::Image(image) => engine.remove_image(&image.id).await,
+        StoredObject::Volume(volume) => engine.remove_volume(&volume.name).await,
+    };
+    let Err(error) = result else { return RemovalOutcome::Removed };
+    if let EngineError::Api { status: 409, message, .. } = &error {
+        return RemovalOutcome::Conflict(message.clone());
+    }
+    let is_unknown = error.is_outcome_unknown();
+    let may_be_gone = is_unknown || matches!(error, EngineError::NotFound { .. });
+    if may_be_gone && is_gone(engine, object).await {
+        RemovalOutcome::Removed
+    } else if is_unknown {
+        RemovalOutcome::Unknown(error.to_string())
+    } else {
+        RemovalOutcome::Rejected(error.to_string())
+    }
+}
+
+/// Returns true if the engine confirms that `object` no longer exists.
+async fn is_gone(engine: &Engine, object: &StoredObject) -> bool {
+    match object {
+        StoredObject::Image(image) => {
+            let listed = engine.images().await;
+            listed.is_ok_and(|images| images.iter().all(|other| *other.id != *image.id))
+        }
+        StoredObject::Volume(volume) => {
+            let listed = engine.stored_volumes(false).await;
+            listed.is_ok_and(|volumes| volumes.iter().all(|other| other.name != volume.name))
+        }
+    }
+}
