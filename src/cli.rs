@@ -110,10 +110,14 @@ pub enum CliCommand {
         /// What to sort by: memory or cpu
         #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
         sort: TopOrder,
+    /// List the images on all nodes, and the space that a prune would free
+    Images {
         /// Print JSON
         #[arg(long)]
         json: bool,
     },
+    /// Remove images that no service, rollback or container needs from the nodes
+    Prune(PruneArgs),
     /// Serve the simulated Swarm to any Docker client
     DemoServe {
         /// Unix socket to listen on
@@ -245,6 +249,27 @@ pub enum TopOrder {
     #[default]
     Memory,
     Cpu,
+/// The options of `skep prune`.
+#[derive(Debug, clap::Args)]
+pub struct PruneArgs {
+    /// Prune only this node (can be repeated)
+    #[arg(long = "node", value_name = "NAME")]
+    pub nodes: Vec<String>,
+    /// Keep images that are newer than this, such as 12h or 30d
+    #[arg(long, value_name = "TIME", default_value = "7d")]
+    pub older_than: String,
+    /// Also remove images that may not exist in any registry
+    #[arg(long)]
+    pub include_local: bool,
+    /// Show the plan without applying it
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Don't ask for confirmation
+    #[arg(long, short)]
+    pub yes: bool,
+    /// Print JSON (requires --yes or --dry-run)
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// The subcommands of `skep stack`. They accept the command lines of `docker stack`.

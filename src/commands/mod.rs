@@ -10,10 +10,12 @@ mod error;
 mod exec;
 mod grants;
 pub mod help;
+mod images;
 mod log_in;
 mod logs;
 mod nodes;
 mod output;
+mod prune;
 mod read_swarms;
 mod report;
 mod snapshot;
@@ -170,6 +172,12 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         }
         Some(CliCommand::Top { by, sort, json }) => top::run(choice, *by, *sort, *json).await,
         Some(CliCommand::Nodes { login, json }) => nodes::run(choice, *login, *json).await,
+        Some(CliCommand::Images { json }) => {
+            images::run(choice, &history(&file, demo.as_ref()).versions, *json).await
+        }
+        Some(CliCommand::Prune(args)) => {
+            prune::run(choice, history(&file, demo.as_ref()), args).await
+        }
         Some(CliCommand::Exec { task, command, yes, debug }) => {
             let options = exec::ExecOptions { task, command, yes: *yes, debug: *debug };
             exec::run(choice, &history(&file, demo.as_ref()), &options).await

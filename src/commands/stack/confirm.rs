@@ -70,7 +70,9 @@ pub(super) async fn confirm_plan(
 }
 
 /// Prompts for confirmation on the terminal.
-async fn prompt_for_confirmation(confirm: ConfirmMode) -> Result<Confirmation> {
+pub(in crate::commands) async fn prompt_for_confirmation(
+    confirm: ConfirmMode,
+) -> Result<Confirmation> {
     let prompt = match &confirm {
         ConfirmMode::Yes => "Apply this plan? [y/N] ".to_owned(),
         ConfirmMode::Type(expected) => format!("type \"{}\" to confirm: ", clean(expected)),

@@ -14,7 +14,7 @@ mod text;
 
 use std::time::Duration;
 
-pub(super) use self::passthrough::config;
+pub(super) use self::{confirm::prompt_for_confirmation, passthrough::config};
 pub use self::{
     drift::{drift_json, drift_text},
     json::stack_plan_json,
