@@ -34,6 +34,7 @@ pub struct Cli {
     pub wall: bool,
     /// Initial view: overview, services, nodes, tasks, events, logs, problems, stacks, networks,
     /// secrets, configs, volumes, usage, all or clusters
+    /// secrets, configs, images, volumes, all or clusters
     #[arg(long, value_name = "VIEW")]
     pub view: Option<String>,
     /// Use this config file instead of the one in the config directory

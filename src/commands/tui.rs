@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use anyhow::{Context, Error, Result, anyhow, bail};
 
 use super::{
+    cleanup_grant,
     error::{FAILED, USAGE, WithExitCode},
     exec::terminate_shells,
     history,
@@ -152,6 +153,7 @@ pub(super) async fn run(
             has_node_access: cluster.nodes.config.is_set(),
             grant,
             shell,
+            cleanup: cleanup_grant(ClusterNo(index), cluster.read_only, cluster.production),
             production: cluster.production,
             color,
             reserved: false,
@@ -177,8 +179,9 @@ pub(super) async fn run(
         // Each spare is a separate cluster and needs its own grants.
         let grant = write_grant(ClusterNo(sessions.len()), read_only, open.production);
         let shell = shell_grant(ClusterNo(sessions.len()), read_only, open.production);
+        let cleanup = cleanup_grant(ClusterNo(sessions.len()), read_only, open.production);
         sessions.push(SessionConfig { grant: grant.clone(), shell: shell.clone(), ..config });
-        open_clusters.push(OpenCluster { grant, shell, ..open });
+        open_clusters.push(OpenCluster { grant, shell, cleanup, ..open });
     }
     // Grants are only created at startup, so create them now for clusters that may be opened later.
     let (mut deferred, mut openable) = (Vec::new(), Vec::new());

@@ -42,7 +42,7 @@ pub use nodes::{NodeAccess, NodeAccessError, NodeAccessStatus, NodeEngines};
 pub use probe::{ProbeError, describe_endpoint};
 pub use protocol::{
     Command, ConnectionStatus, Event, FollowedLog, Generation, LogSourceId, ManagerStatus, RawKind,
-    Reachability, SessionEvent, Token,
+    Reachability, SessionEvent, StorageEvent, StorageRequest, Token,
 };
 pub use sampler::SampleSources;
 pub use sessions::Sessions;

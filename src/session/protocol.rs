@@ -17,11 +17,13 @@ use crate::{
         plan::{
             ApprovedPlan, ApprovedShell, ApprovedStack, Document, PastDeploy, ReadBack, Recording,
             ServiceHistory, Target,
+            cleanup::{ApprovedCleanup, RemovalReport, RetainedImages},
         },
     },
     cluster::{
         Container, ContainerExit, ContainerId, CurrentSpec, Delta, Drift, Entry, Leaderless,
         NodeId, ProblemOnset, RolledBackDeploy, SampleBatch, SampleTarget, Service, ServiceId,
+        NodeId, ProblemOnset, RolledBackDeploy, Service, ServiceId, StoredImage, StoredVolume,
         TaskId, Timestamp,
     },
     connect::Transport,
@@ -108,6 +110,32 @@ pub struct FollowedLog {
     pub alive: bool,
 }
 
+/// A request that concerns the images or volumes on nodes.
+#[derive(Debug)]
+pub enum StorageRequest {
+    /// Lists the images on `nodes`, and those in the spec histories of `services`.
+    Images { nodes: Vec<NodeId>, services: Vec<ServiceId> },
+    /// Lists the volumes on `nodes`, and optionally measures them.
+    Volumes { nodes: Vec<NodeId>, with_sizes: bool },
+    /// Applies a cleanup plan.
+    Apply(Box<ApprovedCleanup>),
+}
+
+/// One of the responses to a [`StorageRequest`].
+#[derive(Debug)]
+pub enum StorageEvent {
+    /// The images that skep's own files refer to. This precedes the images of the nodes.
+    Retained(RetainedImages),
+    /// The images on a node, or the reason that they cannot be listed.
+    Images(NodeId, Result<Vec<StoredImage>, String>),
+    /// The volumes on a node, or the reason that they cannot be listed.
+    Volumes(NodeId, Result<Vec<StoredVolume>, String>),
+    /// The outcome of one removal.
+    Removal(RemovalReport),
+    /// There are no more responses to the request.
+    Finished,
+}
+
 /// A command from the UI to a session.
 #[derive(Debug)]
 pub enum Command {
@@ -143,6 +171,8 @@ pub enum Command {
     StoreSpecs(Vec<CurrentSpec>),
     /// Records that a deploy has already been undone.
     StoreUndoneDeploy(RolledBackDeploy),
+    /// Lists or removes images or volumes on nodes.
+    Storage(Token, StorageRequest),
     /// Starts an approved shell.
     Shell(Token, Box<ApprovedShell>, ShellIo),
     /// Replaces the set of followed logs. The token identifies the log view.
@@ -306,6 +336,8 @@ pub enum Event {
     ReadBack(Token, Vec<(Target, ReadBack)>),
     /// The requested raw document.
     Raw(Token, Result<Box<Value>, String>),
+    /// A response to a request for images, volumes or their removal.
+    Storage(Token, Box<StorageEvent>),
     /// The result of starting a shell.
     Shell(Token, Box<Result<ShellHandle, ShellError>>),
     /// Messages about shells that an earlier skep process left behind and that may still be

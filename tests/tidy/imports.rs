@@ -75,6 +75,8 @@ const SESSION_PROTOCOL_TYPES: &[&str] = &[
     "Token",
     "SessionEvent",
     "StackRequest",
+    "StorageEvent",
+    "StorageRequest",
     "ShellOutcome",
     "ShellWarningKind",
     "ShellError",

@@ -102,6 +102,9 @@ impl Actor {
             Command::StoreSpecs(specs) => self.persist(Record::Specs(specs)),
             Command::StoreUndoneDeploy(deploy) => self.persist(Record::Undone(deploy)),
             Command::ListDirectory(token, folder) => list_dir(&self.out, token, folder),
+            Command::Storage(token, request) => {
+                self.handle_storage_request(token, request, Some(engine))
+            }
             Command::Shell(token, approved, means) => {
                 let starter = starter.filter(|_| self.config.shell.is_some()).cloned();
                 let out = self.out.clone();
@@ -221,6 +224,7 @@ impl Actor {
                     Command::Raw(token, _, _) => {
                         self.out.send(Event::Raw(token, Err(reason.to_owned()))).await?;
                     }
+                    Command::Storage(token, request) => self.handle_storage_request(token, request, None),
                     Command::Shell(token, ..) => {
                         let error = ShellError::Unreachable(reason.to_owned());
                         self.out.send(Event::Shell(token, Box::new(Err(error)))).await?;

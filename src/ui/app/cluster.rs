@@ -216,6 +216,7 @@ impl Cluster {
     pub(in crate::ui) fn is_busy(&self) -> bool {
         let operations = &self.operations;
         operations.follows.iter().any(|f| !f.is_adopted && !f.is_finished())
+            || operations.is_cleaning_up()
             || operations.stacks.iter().any(|deploy| !deploy.follow.is_finished())
     }
 

@@ -11,6 +11,7 @@ mod sampling;
 pub(in crate::ui) mod session_events;
 pub(in crate::ui) mod settings;
 pub(in crate::ui) mod startup_options;
+pub(in crate::ui) mod storage;
 mod subscriptions;
 pub(in crate::ui) mod toast;
 pub(in crate::ui) mod trend;
@@ -85,6 +86,7 @@ impl App {
                     has_node_access: config.has_node_access,
                     grant: config.grant,
                     shell: config.shell,
+                    cleanup: config.cleanup,
                     appearance: options.appearance.clone(),
                     keymap: Arc::clone(&options.keymap),
                     show_help_hint: options.help_marker.is_some(),
@@ -322,6 +324,9 @@ impl App {
             if screens.visible().contains(&View::Events) {
                 model.refresh_consequences();
             }
+            if matches!(screens.view, View::Images | View::Nodes) {
+                model.refresh_image_overview();
+            }
             screens.refresh(Cx::new(&self.clusters, index));
         }
         self.workspace(index).refresh(is_shown);
@@ -392,6 +397,10 @@ impl App {
         let confirmation = match self.layers[self.current].popups.last_mut() {
             Some(Popup::Plan(plan)) => &mut plan.prompt,
             Some(Popup::Shell(shell)) => &mut shell.prompt,
+            Some(Popup::Cleanup(cleanup)) => match &mut cleanup.prompt {
+                Some(confirmation) => confirmation,
+                None => return,
+            },
             Some(Popup::StackPlan(stack)) => match &mut stack.prompt {
                 Some(confirmation) => confirmation,
                 None => return,
@@ -518,6 +527,7 @@ impl App {
         if read_only {
             other.grant = None;
             other.shell = None;
+            other.cleanup = None;
         }
         // Manually opening a second endpoint of an open cluster must not rename it.
         let available = &self.clusters[target.0].others.available_clusters;

@@ -10,7 +10,10 @@ use crate::{
     session::NodeAccessStatus,
     text::format_age,
     triage::{Problem, Severity},
-    ui::{app::containers::NodeContainers, table::order::NameOrder},
+    ui::{
+        app::{containers::NodeContainers, storage::Storage},
+        table::order::NameOrder,
+    },
     watcher::Watcher,
 };
 
@@ -25,6 +28,8 @@ pub struct Model {
     pub service_severities: HashMap<ServiceId, Severity>,
     /// Containers of the node that is shown in the containers view.
     pub(super) containers: Option<NodeContainers>,
+    /// The images and volumes that have been read from nodes.
+    pub(in crate::ui) storage: Storage,
     /// The versions that more than half of the nodes share, in the order of [`Model::versions`].
     majority_versions: [Option<Arc<str>>; 5],
     majority_versions_key: u64,
@@ -52,6 +57,7 @@ impl Model {
             paused: None,
             service_severities: HashMap::new(),
             containers: None,
+            storage: Storage::default(),
             majority_versions: [const { None }; 5],
             majority_versions_key: u64::MAX,
             revision: 0,
@@ -162,7 +168,7 @@ impl Model {
     /// node details change.
     pub(in crate::ui) fn cache_key(&self, kinds: &[DataKind]) -> u64 {
         (self.store().revision_of_all(kinds) << 16)
-            ^ (self.revision + self.watcher.node_status_revision())
+            ^ (self.revision + self.storage.revision + self.watcher.node_status_revision())
     }
 
     /// Returns a cache key that changes whenever the journal changes.
@@ -176,6 +182,13 @@ impl Model {
     pub(in crate::ui) fn refresh_order(&mut self) {
         let paused = self.paused.as_ref();
         self.order.refresh(paused.map_or(self.watcher.store(), |paused| &paused.store));
+    }
+
+    /// Recomputes which images a prune would keep, unless the display is paused.
+    pub(in crate::ui) fn refresh_image_overview(&mut self) {
+        if !self.is_paused() {
+            self.storage.refresh_overview(self.watcher.store(), self.now);
+        }
     }
 
     /// Recomputes the consequences of changes if the journal has changed.

@@ -4,7 +4,7 @@ use crate::{
     cluster::Timestamp,
     session::{Event, Token},
     ui::{
-        app::{Effect, workspace::Workspace},
+        app::{Effect, storage::Storage, workspace::Workspace},
         operate::operations::Operations,
         popup::{PageKind, Popup},
     },
@@ -74,6 +74,7 @@ impl Workspace<'_> {
             Event::DeployedFiles(files) => self.operator().handle_deployed_files(files),
             Event::ReadBack(token, found) => self.cluster.handle_read_back(token, &found),
             Event::Raw(token, result) => self.handle_raw_document(token, result),
+            Event::Storage(token, event) => self.operator().handle_storage_event(token, *event),
             Event::Shell(token, started) => self.operator().handle_shell_start(token, *started),
             Event::OrphanedShells(messages) | Event::InterruptedWrites(messages) => {
                 for message in messages {
@@ -124,6 +125,8 @@ impl Workspace<'_> {
         self.popups.clear();
         self.screens.clear_marks();
         self.cluster.operations = Operations::default();
+        self.cluster.model.storage = Storage::default();
+        self.screens.invalidate();
         let id: String = self.cluster.model.live().info().id.chars().take(12).collect();
         let plan_note = if had_plan { " The plan was discarded and nothing was sent." } else { "" };
         self.cluster.show_warning(format!("Now connected to a different Swarm ({id}).{plan_note}"));

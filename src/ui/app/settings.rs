@@ -8,7 +8,7 @@ use ratatui::style::Style;
 use crate::{
     cluster::Subject,
     config::Theme,
-    grant::{ClusterNo, ShellGrant, WriteGrant},
+    grant::{CleanupGrant, ClusterNo, ShellGrant, WriteGrant},
     session::StackRequest,
     triage::Thresholds,
     ui::{Appearance, Keymap, input::deploy_args::BaseDirs},
@@ -29,6 +29,8 @@ pub struct Settings {
     pub grant: Option<WriteGrant>,
     /// Permission to run commands in the cluster's containers.
     pub shell: Option<ShellGrant>,
+    /// Permission to remove images and volumes from the cluster's nodes.
+    pub cleanup: Option<CleanupGrant>,
     pub appearance: Appearance,
     pub keymap: Arc<Keymap>,
     /// The fields to show from JSON log lines. If empty, all fields are shown.
@@ -60,6 +62,9 @@ impl Settings {
         }
         self.production |= other.production;
         self.grant = self.grant.take().zip(other.grant).map(|(ours, theirs)| {
+            if theirs.requires_typed_confirmation() { ours.typed_confirmation() } else { ours }
+        });
+        self.cleanup = self.cleanup.take().zip(other.cleanup).map(|(ours, theirs)| {
             if theirs.requires_typed_confirmation() { ours.typed_confirmation() } else { ours }
         });
         self.shell = self.shell.take().zip(other.shell).map(|(ours, theirs)| {

@@ -6,7 +6,7 @@ use ratatui::style::Style;
 
 use crate::{
     config::{Borders, ColorDepth, RolloutConfig, TerminalColors, Theme, Themes},
-    grant::{ClusterNo, ShellGrant, WriteGrant},
+    grant::{CleanupGrant, ClusterNo, ShellGrant, WriteGrant},
     triage::Thresholds,
     ui::{
         input::keymap::Keymap,
@@ -109,6 +109,8 @@ pub struct OpenCluster {
     pub grant: Option<WriteGrant>,
     /// Permission to run commands in the cluster's containers.
     pub shell: Option<ShellGrant>,
+    /// Permission to remove images and volumes from the cluster's nodes.
+    pub cleanup: Option<CleanupGrant>,
     /// If true, a banner is shown and every plan requires typed confirmation.
     pub production: bool,
     /// The color that identifies the cluster.

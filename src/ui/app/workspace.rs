@@ -184,6 +184,30 @@ impl Workspace<'_> {
         self.refresh_plans();
         self.refresh_evidence(is_shown);
         self.refresh_logs();
+        if is_shown {
+            self.refresh_storage();
+        }
+    }
+
+    /// Requests the images or volumes that are on screen and have not been read recently.
+    fn refresh_storage(&mut self) {
+        let model = &self.cluster.model;
+        if !self.cluster.is_live() || !model.live().is_loaded() || model.is_paused() {
+            return;
+        }
+        match self.screens.view {
+            View::Images => {
+                let nodes = self.cluster.listed_nodes();
+                self.cluster.refresh_images(nodes);
+            }
+            View::Nodes => {
+                let rows = self.screens.nodes.table.visible_rows().to_vec();
+                let nodes = self.cluster.accessible_nodes(rows);
+                self.cluster.refresh_images(nodes);
+            }
+            View::Volumes => self.cluster.refresh_volumes(),
+            _ => {}
+        }
     }
 
     /// Updates unconfirmed plans to reflect the current cluster state.

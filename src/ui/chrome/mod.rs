@@ -6,6 +6,6 @@ pub(in crate::ui) mod pane;
 
 pub(in crate::ui) use header::draw_tiny;
 pub(in crate::ui) use pane::{
-    clear, draw_border, draw_empty, draw_rows, draw_rows_with_staleness, nodes_ready, paused_badge,
-    popup, services_converged, tasks_running, title, unavailable_message,
+    clear, draw_border, draw_empty, draw_notes, draw_rows, draw_rows_with_staleness, nodes_ready,
+    paused_badge, popup, services_converged, tasks_running, title, unavailable_message,
 };

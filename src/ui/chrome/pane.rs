@@ -117,6 +117,24 @@ pub(in crate::ui) fn draw_rows_with_staleness<'a, T: Row, R: 'a>(
     view.draw(inner, frame.buffer_mut(), &cluster.settings.appearance.theme);
 }
 
+/// Draws one line for each note at the bottom of `area`, and returns the area above them.
+pub(in crate::ui) fn draw_notes(
+    cluster: &Cluster,
+    frame: &mut Frame<'_>,
+    area: Rect,
+    notes: &[(String, Slot)],
+) -> Rect {
+    let height = (notes.len() as u16).min(area.height / 2);
+    let above = Rect { height: area.height - height, ..area };
+    let width = usize::from(area.width.saturating_sub(1));
+    for (y, (note, slot)) in (above.bottom()..area.bottom()).zip(notes) {
+        let note = format!(" {}", text::truncate(&text::clean(note), width));
+        frame
+            .render_widget(Line::styled(note, cluster.style(*slot)), Rect { y, height: 1, ..area });
+    }
+    above
+}
+
 /// Formats the ready and total node counts, such as `11/12`. Unknown values appear as `?`.
 pub(in crate::ui) fn nodes_ready(store: &Store) -> String {
     match (store.nodes_known(), store.leaderless()) {

@@ -34,6 +34,7 @@ impl ScreenState<'_> {
             Requirement::Node => matches!(subject(), Some(Subject::Node(_))),
             Requirement::Removable => subject().is_some_and(|subject| match &subject {
                 Subject::Stack(name) => !name.is_empty(),
+                Subject::Volume(_) => true,
                 _ => Target::from_subject(&subject).is_some(),
             }),
             Requirement::NodeOrTask => {
@@ -73,6 +74,8 @@ impl ScreenState<'_> {
             ActionKind::GoTo(view) => screens.view != view,
             ActionKind::NextCluster | ActionKind::PreviousCluster => cluster.others.names.len() > 1,
             ActionKind::Back => self.multi_cluster.active.is_some() || screens.can_go_back(),
+            ActionKind::Prune => matches!(screens.focus(), View::Nodes | View::Images),
+            ActionKind::MeasureVolumes => screens.view == View::Volumes,
             ActionKind::Zoom => screens.can_zoom(),
             ActionKind::Edit => !matches!(self.subject(), Some(Subject::Stack(_))),
             ActionKind::Shell => self.selected_task().is_some_and(|id| {

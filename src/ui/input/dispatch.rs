@@ -215,6 +215,18 @@ impl Workspace<'_> {
             ActionKind::Demote => self.operator().plan(selection, role(Role::Worker)),
             ActionKind::Labels => self.operator().prompt_for_labels(selection),
             ActionKind::Remove => self.operator().remove(selection),
+            ActionKind::Prune if matches!(self.screens.focus(), View::Nodes | View::Images) => {
+                self.operator().prune(selection);
+            }
+            ActionKind::Prune => {
+                self.cluster.show_toast("Open Nodes or :images to prune images.");
+            }
+            ActionKind::MeasureVolumes if self.screens.view == View::Volumes => {
+                self.cluster.measure_volumes();
+            }
+            ActionKind::MeasureVolumes => {
+                self.cluster.show_toast("Open :volumes to measure volumes.");
+            }
             ActionKind::Shell => {
                 let under_cursor = self.view_state().subject();
                 self.operator().confirm_shell_for(under_cursor);
@@ -256,7 +268,10 @@ impl Workspace<'_> {
             ActionKind::Actions => self.operator().open_actions(),
             ActionKind::BlastRadius => self.open_selected_blast_radius(),
             ActionKind::Report => self.cluster.report(),
-            ActionKind::Reconnect => self.cluster.send_command(Command::Retry),
+            ActionKind::Reconnect => {
+                self.cluster.model.storage.expire();
+                self.cluster.send_command(Command::Retry);
+            }
             ActionKind::Wall => self.multi_cluster.toggle(MultiClusterView::Wall, self.cluster),
             ActionKind::Versions => self.open_versions(),
             ActionKind::Stats => self.open_stats(),

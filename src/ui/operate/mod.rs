@@ -19,6 +19,7 @@
 //! In addition, [`crate::action::plan`] builds plans from documents, [`outcome`] handles the
 //! results of the requests, and [`progress`] displays them.
 
+pub(in crate::ui) mod cleanup;
 pub(in crate::ui) mod connected_manager;
 pub(in crate::ui) mod operations;
 pub(in crate::ui) mod outcome;
@@ -227,7 +228,10 @@ impl Operator<'_> {
                 self.popups.extend(editor.map(Popup::Editor));
             }
             // These wait for other responses.
-            PendingOperation::Rollback | PendingOperation::Shell(_) => {}
+            PendingOperation::Rollback
+            | PendingOperation::Shell(_)
+            | PendingOperation::Prune(_)
+            | PendingOperation::RemoveVolume(..) => {}
         }
     }
 

@@ -1,11 +1,13 @@
 //! The state of actions in progress and their pending requests.
 
+use std::sync::Arc;
+
 use crate::{
     action::{
         follow::{ActionTracker, PlanTracker},
-        plan::{Change, OriginalPolicy, ShellPlan, overrides_original},
+        plan::{Change, OriginalPolicy, ShellPlan, cleanup::CleanupProgress, overrides_original},
     },
-    cluster::{Store, Timestamp},
+    cluster::{NodeId, Store, Timestamp},
     session::{StackRequest, Token},
     ui::{app::settings::StackPlanOptions, operate::report::PendingReport},
 };
@@ -39,6 +41,13 @@ impl StackOperation {
     }
 }
 
+/// A removal of images or of a volume that has been sent.
+pub(in crate::ui) struct CleanupOperation {
+    pub token: Token,
+    pub title: String,
+    pub progress: CleanupProgress,
+}
+
 /// The operation to continue with once the session responds.
 #[derive(Clone, Debug)]
 pub(in crate::ui) enum PendingOperation {
@@ -50,6 +59,10 @@ pub(in crate::ui) enum PendingOperation {
     Rollback,
     /// Hands the terminal to a shell.
     Shell(Box<ShellPlan>),
+    /// Plans a prune of these nodes.
+    Prune(Vec<NodeId>),
+    /// Plans the removal of the named volume from one of these nodes.
+    RemoveVolume(Arc<str>, Vec<NodeId>),
 }
 
 /// The actions in progress and their pending requests.
@@ -61,6 +74,8 @@ pub(in crate::ui) struct Operations {
     pub searched_revision: u64,
     /// The tracked actions on stacks.
     pub stacks: Vec<StackOperation>,
+    /// The latest cleanup. Only one runs at a time.
+    pub cleanup: Option<CleanupOperation>,
     /// The stack plan that is waiting for its recording.
     pub stack_plan: Option<(Token, StackPlanOptions)>,
     /// The request that the user is waiting for, and its purpose.
@@ -76,6 +91,11 @@ impl Operations {
     /// Returns true if there are no actions to show.
     pub fn is_empty(&self) -> bool {
         self.follows.is_empty() && self.stacks.is_empty()
+    }
+
+    /// Returns true if images or volumes are being removed.
+    pub fn is_cleaning_up(&self) -> bool {
+        self.cleanup.as_ref().is_some_and(|cleanup| !cleanup.progress.is_finished())
     }
 
     /// Returns all tracked services and nodes, including the services of stacks.

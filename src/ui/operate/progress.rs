@@ -476,7 +476,7 @@ impl Operator<'_> {
                 .stacks
                 .iter()
                 .any(|operation| !operation.follow.is_finished());
-        let busy = busy || self.cluster.others.busy;
+        let busy = busy || self.cluster.operations.is_cleaning_up() || self.cluster.others.busy;
         let failed = self.cluster.operations.failed_stack().map(str::to_owned);
         let failed = failed.or_else(|| self.cluster.others.failed_stack.clone());
         if busy || failed.is_some() {

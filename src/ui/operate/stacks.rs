@@ -48,6 +48,7 @@ impl Operator<'_> {
             }
             [Subject::Stack(_), _, ..] => self.cluster.show_toast(SINGLE_STACK_HINT),
             [] => self.cluster.show_toast("nothing is selected to remove"),
+            [Subject::Volume(_), ..] => self.remove_volume(selection),
             [Subject::Node(_), ..] => self.plan(selection, Change::Node(NodeChange::Remove)),
             _ => self.plan(selection, Change::Remove),
         }

@@ -2,6 +2,7 @@
 //! submodule contains the state, key handling and rendering of one popup.
 
 pub(in crate::ui) mod behavior;
+pub(in crate::ui) mod cleanup;
 pub(in crate::ui) mod contexts;
 pub(in crate::ui) mod copy;
 pub(in crate::ui) mod describe;
@@ -24,6 +25,7 @@ use ratatui::{Frame, layout::Rect};
 use crate::ui::screen::screen_state::ScreenState;
 
 pub(in crate::ui) use crate::ui::popup::behavior::{Host, PopupBehavior, Reaction, is_ctrl_c};
+pub(in crate::ui) use crate::ui::popup::cleanup::CleanupPopup;
 pub(in crate::ui) use crate::ui::popup::contexts::Contexts;
 pub(in crate::ui) use crate::ui::popup::copy::CopyMenu;
 pub(in crate::ui) use crate::ui::popup::editor::Editor;
@@ -57,6 +59,8 @@ pub enum Popup {
     StackPlan(Box<StackPlanPopup>),
     /// A confirmation prompt for opening a shell.
     Shell(Box<ShellPopup>),
+    /// A plan for removing images or a volume, or its progress.
+    Cleanup(Box<CleanupPopup>),
     /// The service spec editor.
     Editor(Box<Editor>),
     /// A scrollable, read-only page.
@@ -76,6 +80,7 @@ impl Popup {
     /// Returns true if the popup is preparing a change to the cluster.
     pub(in crate::ui) fn writes(&self) -> bool {
         matches!(self, Self::ValuePrompt(_) | Self::Plan(_) | Self::StackPlan(_) | Self::Editor(_))
+            || matches!(self, Self::Cleanup(cleanup) if cleanup.prompt.is_some())
     }
 
     /// Names this popup in the Esc hint of a plan that was opened from it.
@@ -99,6 +104,7 @@ impl Popup {
             Self::StackFiles(popup) => popup,
             Self::StackPlan(popup) => &**popup,
             Self::Shell(popup) => &**popup,
+            Self::Cleanup(popup) => &**popup,
             Self::Editor(popup) => &**popup,
             Self::Page(popup) => popup,
             Self::Help(popup) => popup,
@@ -119,6 +125,7 @@ impl Popup {
             Self::StackFiles(popup) => popup,
             Self::StackPlan(popup) => &mut **popup,
             Self::Shell(popup) => &mut **popup,
+            Self::Cleanup(popup) => &mut **popup,
             Self::Editor(popup) => &mut **popup,
             Self::Page(popup) => popup,
             Self::Help(popup) => popup,

@@ -19,6 +19,7 @@ macro_rules! kinds {
             Networks: networks, "Networks", ["net", "network"], [];
             Secrets: secrets, "Secrets", ["sec", "secret"], [];
             Configs: configs, "Configs", ["cfg", "cm", "config"], [];
+            Images: images, "Images", ["img", "image"], [];
             Volumes: volumes, "Volumes", ["vol", "volume"], [];
             Containers: containers, "Containers", ["co", "container"], [];
             Usage: usage, "Usage", [], [];

@@ -105,6 +105,7 @@ fn labels(node: &Node) -> String {
 
 const LOAD: &str = "LOAD";
 const DISK_FREE: &str = "DISK FREE";
+const RECLAIMABLE: &str = "RECLAIMABLE";
 
 impl HasUsage for Node {
     fn usage_subject(&self, _: &Model) -> Subject {
@@ -291,6 +292,21 @@ pub const COLUMNS: &[Column<Node>] = &[
         },
     },
     Column {
+        title: RECLAIMABLE,
+        min: 11,
+        max: 12,
+        drop_priority: 15,
+        align_right: true,
+        cell: |n, c| match c.storage.overview.reclaimable.get(&n.id) {
+            Some(bytes) => Cell::text(text::format_bytes(*bytes)),
+            None => Cell::dim("?"),
+        },
+        key: |n, c| {
+            let bytes = c.storage.overview.reclaimable.get(&n.id);
+            Key::Number(bytes.map_or(1, |bytes| (*bytes as i64).saturating_neg()))
+        },
+    },
+    Column {
         title: "MESSAGE",
         min: 12,
         max: 40,
@@ -318,8 +334,10 @@ fn columns(model: &Model) -> Vec<Column<Node>> {
     let mut machines =
         model.store().nodes().filter_map(|node| model.node_status(&node.id)?.machine.as_ref());
     let has_measurements = machines.any(|machine| machine.load.is_some() || machine.disk.is_some());
+    let has_reclaimable = model.storage.overview.reclaimable.values().any(|bytes| *bytes > 0);
     let ranked = |column: &Column<Node>| match column.title {
         LOAD | DISK_FREE if has_measurements => Column { drop_priority: 2, ..*column },
+        RECLAIMABLE if has_reclaimable => Column { drop_priority: 3, ..*column },
         _ => Column { ..*column },
     };
     COLUMNS.iter().map(ranked).collect()

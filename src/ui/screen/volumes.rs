@@ -1,13 +1,14 @@
-//! The Volumes screen. Volumes are derived from service mounts and shown with the services that
-//! use them and the nodes that hold their data.
+//! The Volumes screen. It lists the volumes on the nodes that have been read, and those that
+//! services mount. For other nodes, task history shows where the data probably is.
 
-use std::{borrow::Cow, sync::Arc};
+use std::{borrow::Cow, collections::HashMap, sync::Arc};
 
 use crate::{
-    cluster::{DataKind, StatePart, Store, Subject, Volume},
+    cluster::{DataKind, StatePart, Store, StoredVolume, Subject, Volume},
     config::Slot,
     ui::{
         app::{cluster::Cluster, model::Model},
+        input::actions::{ActionKind, KeyContext},
         screen::list::{List, ListKind, column},
         table::{
             Row,
@@ -27,6 +28,34 @@ pub(in crate::ui) struct VolumeRow {
     nodes: Vec<String>,
     /// Names of the services that mount the volume.
     services: Vec<Arc<str>>,
+    /// The size in bytes of each copy that has been measured.
+    sizes: Vec<u64>,
+}
+
+impl VolumeRow {
+    /// Creates the row of a volume that no service mounts.
+    fn unmounted(stored: &StoredVolume) -> Self {
+        let volume = Volume {
+            name: stored.name.clone(),
+            driver: stored.driver.clone(),
+            filesystem: stored.filesystem.clone(),
+            is_cluster: false,
+            services: Vec::new(),
+        };
+        Self { volume, nodes: Vec::new(), services: Vec::new(), sizes: Vec::new() }
+    }
+
+    /// Returns the total size of the copies that have been measured.
+    fn size(&self) -> Option<u64> {
+        self.sizes.iter().copied().reduce(u64::saturating_add)
+    }
+
+    /// Returns the size cell. A plus sign marks a sum that lacks some nodes.
+    fn size_cell(&self) -> Cell<'static> {
+        let Some(size) = self.size() else { return Cell::dim("?") };
+        let suffix = if self.sizes.len() < self.nodes.len() { "+" } else { "" };
+        Cell::text(format!("{}{suffix}", text::format_bytes(size)))
+    }
 }
 
 impl Row for VolumeRow {
@@ -46,7 +75,7 @@ pub(in crate::ui) fn storage_label(volume: &Volume) -> &'static str {
 }
 
 /// Returns a cell that shows as many of the space-separated names as fit.
-fn name_list_cell(names: String) -> Cell<'static> {
+pub(in crate::ui) fn name_list_cell(names: String) -> Cell<'static> {
     Cell::text(names.clone()).with_short_form(move |width| text::fit_words(&names, width))
 }
 
@@ -98,6 +127,14 @@ impl ListKind for VolumeKind {
             |r, _| Key::Number(-(r.nodes.len() as i64)),
         ),
         column(
+            "SIZE",
+            (8, 12),
+            1,
+            true,
+            |r, _| r.size_cell(),
+            |r, _| Key::Number(r.size().map_or(1, |size| (size as i64).saturating_neg())),
+        ),
+        column(
             "DATA",
             (21, 22),
             2,
@@ -108,24 +145,50 @@ impl ListKind for VolumeKind {
     ];
 
     fn rows(cluster: &Cluster) -> Vec<VolumeRow> {
-        let store = cluster.model.store();
-        let name = |id: &_| store.service(id).map(|s| s.name.clone());
-        let mut rows: Vec<VolumeRow> = store
-            .relations()
-            .volumes()
-            .iter()
-            .map(|volume| VolumeRow {
-                nodes: store
-                    .nodes_with_volume(volume)
-                    .into_iter()
-                    .map(|id| store.hostname(id).to_owned())
-                    .collect(),
+        let (store, stored) = (cluster.model.store(), &cluster.model.storage.volumes);
+        let mut rows: HashMap<Arc<str>, VolumeRow> = HashMap::new();
+        for volume in store.relations().volumes().iter() {
+            let name = |id: &_| store.service(id).map(|s| s.name.clone());
+            // Task history only suggests where the data is, so a node's own list takes precedence.
+            let mut nodes = store.nodes_with_volume(volume);
+            nodes.retain(|node| stored.on(node).is_none());
+            let row = VolumeRow {
+                nodes: nodes.into_iter().map(|id| store.hostname(id).to_owned()).collect(),
                 services: volume.services.iter().filter_map(name).collect(),
                 volume: volume.clone(),
-            })
-            .collect();
+                sizes: Vec::new(),
+            };
+            rows.insert(volume.name.clone(), row);
+        }
+        for node in store.nodes() {
+            for volume in stored.on(&node.id).unwrap_or_default() {
+                let row =
+                    rows.entry(volume.name.clone()).or_insert_with(|| VolumeRow::unmounted(volume));
+                row.nodes.push(node.hostname.to_string());
+                row.sizes.extend(volume.size);
+            }
+        }
+        let mut rows: Vec<VolumeRow> = rows.into_values().collect();
+        for row in &mut rows {
+            row.nodes.sort();
+        }
         rows.sort_by(|a, b| natural_cmp(&a.volume.name, &b.volume.name));
         rows
+    }
+
+    fn notes(cluster: &Cluster) -> Vec<(String, Slot)> {
+        let (model, storage) = (&cluster.model, &cluster.model.storage);
+        if storage.volumes.by_node.is_empty() {
+            return Vec::new();
+        }
+        let key = cluster.key_for(ActionKind::MeasureVolumes, KeyContext::Table);
+        let sizes = match storage.measured_at {
+            Some(at) => Some(format!("Sizes were requested {} ago.", model.age(Some(at)))),
+            None => key.map(|key| format!("Press {key} to measure sizes.")),
+        };
+        let gap = storage.volumes.gap(model.store());
+        let sizes = sizes.map(|text| (text, Slot::Dim));
+        sizes.into_iter().chain(gap.map(|text| (text, Slot::Warn))).collect()
     }
 
     fn count(store: &Store) -> usize {

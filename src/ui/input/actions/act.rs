@@ -37,6 +37,8 @@ pub enum ActionKind {
     Demote,
     Labels,
     Remove,
+    Prune,
+    MeasureVolumes,
     OpenLogs,
     OpenMoreLogs,
     Containers,

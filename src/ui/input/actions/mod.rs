@@ -475,6 +475,22 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             &[Table],
             Nothing,
         )),
+        mutating(overridable(row(
+            ActionKind::Prune,
+            "prune",
+            &["K"],
+            "remove unused images (Nodes and Images)",
+            &[Table],
+            Nothing,
+        ))),
+        overridable(row(
+            ActionKind::MeasureVolumes,
+            "volume-sizes",
+            &["S"],
+            "measure the size of each volume (Volumes)",
+            &[Table],
+            Nothing,
+        )),
         row(ActionKind::Reconnect, "reconnect", &["C"], "reconnect now", SCREENS, Nothing),
         row(
             ActionKind::Wall,

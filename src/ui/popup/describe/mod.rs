@@ -77,7 +77,7 @@ pub(in crate::ui) fn lines(
         },
         Subject::Volume(name) => match store.relations().volume(name) {
             Some(volume) => page.volume(volume),
-            None => page.note("This volume is no longer mounted by any service."),
+            None => page.note("No service mounts this volume."),
         },
         Subject::Stack(name) => match store.relations().stack(name) {
             Some(stack) => page.stack(stack),

@@ -16,6 +16,8 @@ use crate::{
             Count, Cx, Screen,
             usage::columns::{draw_rows_with_usage, sampled_rows},
         },
+        chrome::{draw_border, draw_empty, draw_notes, draw_rows, title, unavailable_message},
+        screen::{Count, Cx, Screen},
         table::{
             Row, Sorting, Table,
             columns::{Cell, Column},
@@ -61,6 +63,11 @@ pub(in crate::ui) trait ListKind {
 
     /// Returns all rows, sorted by name.
     fn rows(cluster: &Cluster) -> Vec<Self::Row>;
+
+    /// Returns the lines to show below the table.
+    fn notes(_cluster: &Cluster) -> Vec<(String, Slot)> {
+        Vec::new()
+    }
 
     /// Counts the objects without building rows.
     fn count(store: &Store) -> usize;
@@ -129,6 +136,7 @@ impl<K: ListKind> Screen for List<K> {
             heading = Line::styled(format!(" {} ? ", K::TITLE), cluster.style(Slot::Title));
         }
         let inner = draw_border(cluster, frame, area, heading, cx.focused);
+        let inner = draw_notes(cluster, frame, inner, &K::notes(cluster));
         if table.rows().is_empty() {
             let empty_message = match unavailable_message(cluster, K::PART) {
                 Some(unknown) => unknown,

@@ -1,0 +1,93 @@
+//! Handles the UI's requests for the images and volumes on nodes.
+
+use super::Actor;
+use crate::{
+    action::{
+        audit::Audit,
+        cleanup::CleanupExecutor,
+        plan::cleanup::{ApprovedCleanup, RemovalOutcome, RemovalReport},
+    },
+    engine::Engine,
+    session::{
+        cleanup::start_cleanup,
+        nodes::storage::{load_retained_images, read_images, read_volumes},
+        outbox::{EventSender, UiClosed},
+        protocol::{Event, StorageEvent, StorageRequest, Token},
+    },
+};
+
+impl Actor {
+    /// Starts working on `request` in the background. `manager` is `None` while disconnected.
+    pub(super) fn handle_storage_request(
+        &self,
+        token: Token,
+        request: StorageRequest,
+        manager: Option<&Engine>,
+    ) {
+        let out = self.out.clone();
+        match request {
+            StorageRequest::Images { nodes, services } => {
+                let mut reads = read_images(&self.nodes, nodes);
+                let (history, swarm) = self.spec_history();
+                let load = load_retained_images(history, swarm, services, self.debug_image.clone());
+                tokio::spawn(async move {
+                    send(&out, token, StorageEvent::Retained(load.await)).await?;
+                    while let Some(read) = reads.join_next().await {
+                        let Ok((node, images)) = read else { continue };
+                        send(&out, token, StorageEvent::Images(node, images)).await?;
+                    }
+                    send(&out, token, StorageEvent::Finished).await
+                });
+            }
+            StorageRequest::Volumes { nodes, with_sizes } => {
+                let mut reads = read_volumes(&self.nodes, nodes, with_sizes);
+                tokio::spawn(async move {
+                    while let Some(read) = reads.join_next().await {
+                        let Ok((node, volumes)) = read else { continue };
+                        send(&out, token, StorageEvent::Volumes(node, volumes)).await?;
+                    }
+                    send(&out, token, StorageEvent::Finished).await
+                });
+            }
+            StorageRequest::Apply(approved) => match manager {
+                // Another configured cluster may have turned out to be the same Swarm and read-only.
+                _ if self.config.grant.is_none() => {
+                    reject(out, token, &approved, "this cluster is read-only");
+                }
+                None => reject(out, token, &approved, "no manager is connected"),
+                Some(manager) => self.apply_cleanup(token, *approved, manager),
+            },
+        }
+    }
+
+    fn apply_cleanup(&self, token: Token, approved: ApprovedCleanup, manager: &Engine) {
+        let audit = Audit::new(self.config.history.audit.clone(), self.config.user.clone());
+        let swarm = self.swarm.clone().unwrap_or_else(|| manager.endpoint().to_string());
+        let executor = CleanupExecutor::new(approved, audit, swarm);
+        let mut reports = start_cleanup(executor, manager.clone(), self.nodes.clone());
+        let out = self.out.clone();
+        tokio::spawn(async move {
+            while let Some(report) = reports.recv().await {
+                send(&out, token, StorageEvent::Removal(report)).await?;
+            }
+            send(&out, token, StorageEvent::Finished).await
+        });
+    }
+}
+
+/// Reports that none of the plan's removals was sent.
+fn reject(out: EventSender, token: Token, approved: &ApprovedCleanup, reason: &'static str) {
+    let count = approved.plan().removals.len();
+    tokio::spawn(async move {
+        for index in 0..count {
+            let outcome = RemovalOutcome::Rejected(format!("not sent: {reason}"));
+            let report = RemovalReport { index, outcome, audit_error: None };
+            send(&out, token, StorageEvent::Removal(report)).await?;
+        }
+        send(&out, token, StorageEvent::Finished).await
+    });
+}
+
+async fn send(out: &EventSender, token: Token, event: StorageEvent) -> Result<(), UiClosed> {
+    out.send(Event::Storage(token, Box::new(event))).await
+}

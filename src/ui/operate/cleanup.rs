@@ -1,0 +1,228 @@
+//! Reads the images and volumes on nodes, plans their removal and tracks its progress.
+
+use std::sync::Arc;
+
+use super::{
+    Operator,
+    operations::{CleanupOperation, PendingOperation},
+};
+use crate::{
+    action::plan::cleanup::{ApprovedCleanup, CleanupPlan, CleanupProgress},
+    cluster::{NodeId, Subject},
+    session::{Command, StorageEvent, StorageRequest, Token},
+    text::pluralize,
+    ui::{
+        app::cluster::Cluster,
+        popup::{CleanupPopup, Popup},
+    },
+};
+
+/// The maximum number of nodes that the Images and Volumes screens read. Each connection uses
+/// memory on both ends.
+const MAX_LISTED_NODES: usize = 200;
+
+impl Operator<'_> {
+    /// Plans a prune of the selected nodes, or of all nodes if no node is selected.
+    pub(in crate::ui) fn prune(&mut self, selection: &[Subject]) {
+        if !self.can_start_cleanup() {
+            return;
+        }
+        let mut nodes: Vec<NodeId> = Vec::new();
+        for subject in selection {
+            if let Subject::Node(id) = subject {
+                nodes.push(id.clone());
+            }
+        }
+        if nodes.is_empty() {
+            nodes.extend(self.cluster.model.live().nodes().map(|node| node.id.clone()));
+        }
+        let description = format!("the images on {}", pluralize(nodes.len(), "node", "nodes"));
+        let token = self.wait("Reading", description, PendingOperation::Prune(nodes.clone()));
+        self.cluster.request_images(token, nodes);
+    }
+
+    /// Plans the removal of the selected volume from one of the nodes that have it.
+    pub(in crate::ui) fn remove_volume(&mut self, selection: &[Subject]) {
+        let [Subject::Volume(name)] = selection else {
+            return self.cluster.show_toast("Select a single volume. Esc clears the marks.");
+        };
+        if !self.can_start_cleanup() {
+            return;
+        }
+        let volumes = &self.cluster.model.storage.volumes;
+        let mut nodes = self.cluster.listed_nodes();
+        nodes.retain(|node| volumes.on(node).unwrap_or_default().iter().any(|v| v.name == *name));
+        if nodes.is_empty() {
+            return self.cluster.show_toast(format!("No reachable node has the volume {name}."));
+        }
+        let next = PendingOperation::RemoveVolume(name.clone(), nodes.clone());
+        let token = self.wait("Reading", format!("the volume {name}"), next);
+        let request = StorageRequest::Volumes { nodes, with_sizes: false };
+        self.cluster.send_command(Command::Storage(token, request));
+    }
+
+    /// Returns true if a cleanup may be planned. Otherwise, shows the one that is in progress or
+    /// explains the reason.
+    fn can_start_cleanup(&mut self) -> bool {
+        if self.cluster.settings.cleanup.is_none() {
+            self.cluster.show_toast("read-only: changes are disabled");
+            return false;
+        }
+        let is_running = self.cluster.operations.is_cleaning_up();
+        if is_running {
+            self.popups.push(Popup::Cleanup(Box::default()));
+        }
+        !is_running
+    }
+
+    /// Handles one response to a request for images, volumes or a cleanup.
+    pub(in crate::ui) fn handle_storage_event(&mut self, token: Token, event: StorageEvent) {
+        match event {
+            StorageEvent::Retained(retained) => self.cluster.model.storage.set_retained(retained),
+            StorageEvent::Images(node, images) => {
+                self.cluster.model.storage.set_images(node, images)
+            }
+            StorageEvent::Volumes(node, volumes) => {
+                self.cluster.model.storage.set_volumes(node, volumes);
+            }
+            StorageEvent::Removal(report) => {
+                let cleanup = self.cluster.operations.cleanup.as_mut();
+                if let Some(cleanup) = cleanup.filter(|cleanup| cleanup.token == token) {
+                    cleanup.progress.record(report);
+                }
+            }
+            StorageEvent::Finished => match self.finish_waiting(token) {
+                Some(PendingOperation::Prune(nodes)) => self.open_prune_plan(&nodes),
+                Some(PendingOperation::RemoveVolume(name, nodes)) => {
+                    self.open_volume_plans(&name, &nodes);
+                }
+                _ => self.report_cleanup(token),
+            },
+        }
+    }
+
+    fn open_prune_plan(&mut self, nodes: &[NodeId]) {
+        let (store, storage) = (self.cluster.model.live(), &self.cluster.model.storage);
+        let rules = storage.keep_rules(store, self.cluster.manager_now());
+        match CleanupPlan::prune(self.cluster.no, nodes, &storage.images.by_node, &rules, store) {
+            Ok(plan) => self.open_cleanup_plans(vec![plan]),
+            Err(missing) => self.cluster.show_sticky_toast(format!("Can't prune: {missing}")),
+        }
+    }
+
+    /// Shows one plan for each node that the volume can be removed from.
+    fn open_volume_plans(&mut self, name: &Arc<str>, nodes: &[NodeId]) {
+        let (store, storage) = (self.cluster.model.live(), &self.cluster.model.storage);
+        let mut plans = Vec::new();
+        let mut refusal = format!("No reachable node has the volume {name}.");
+        for node in nodes {
+            let volumes = storage.volumes.on(node).unwrap_or_default();
+            let Some(volume) = volumes.iter().find(|volume| volume.name == *name) else { continue };
+            match CleanupPlan::remove_volume(self.cluster.no, node, volume, store) {
+                Ok(plan) => plans.push(plan),
+                Err(in_use) => refusal = in_use.to_string(),
+            }
+        }
+        if plans.is_empty() {
+            self.cluster.show_sticky_toast(refusal);
+        } else {
+            self.open_cleanup_plans(plans);
+        }
+    }
+
+    fn open_cleanup_plans(&mut self, mut plans: Vec<CleanupPlan>) {
+        let grant = self.cluster.settings.cleanup.as_ref();
+        if grant.is_some_and(|grant| grant.requires_typed_confirmation()) {
+            plans.iter_mut().for_each(CleanupPlan::require_typed_confirmation);
+        }
+        self.popups.push(Popup::Cleanup(Box::new(CleanupPopup::review(plans))));
+    }
+
+    /// Reports the result of the cleanup that was sent with `token`, if there is one.
+    fn report_cleanup(&mut self, token: Token) {
+        let cleanup = self.cluster.operations.cleanup.as_ref();
+        let Some(cleanup) = cleanup.filter(|cleanup| cleanup.token == token) else { return };
+        let progress = cleanup.progress.clone();
+        self.cluster.model.storage.expire();
+        if let Some(error) = &progress.audit_error {
+            self.cluster.show_warning(format!("The audit file is missing some removals: {error}"));
+        }
+        if matches!(self.popups.last(), Some(Popup::Cleanup(_))) {
+            return;
+        }
+        match progress.failures().first() {
+            Some(failure) => {
+                self.cluster.show_sticky_toast(format!("{} {failure}", progress.summary()));
+            }
+            None => self.cluster.show_toast(progress.summary()),
+        }
+    }
+}
+
+impl Cluster {
+    /// Sends an approved cleanup and starts tracking it.
+    pub(in crate::ui) fn start_cleanup(&mut self, approved: ApprovedCleanup) {
+        let (token, progress) = (self.new_token(), CleanupProgress::new(approved.plan()));
+        let title = approved.plan().title.clone();
+        self.operations.cleanup = Some(CleanupOperation { token, title, progress });
+        self.send_command(Command::Storage(token, StorageRequest::Apply(Box::new(approved))));
+    }
+
+    /// Returns the nodes that the Images screen reads, sorted by name.
+    pub(in crate::ui) fn listed_nodes(&self) -> Vec<NodeId> {
+        self.model.order.nodes.iter().take(MAX_LISTED_NODES).cloned().collect()
+    }
+
+    /// Returns those of `nodes` that skep may contact without being asked to. Unless node access is
+    /// configured, these are the connected manager and the nodes that already have a connection.
+    pub(in crate::ui) fn accessible_nodes(&self, mut nodes: Vec<NodeId>) -> Vec<NodeId> {
+        let manager = &*self.model.live().info().manager_id;
+        nodes.retain(|node| {
+            self.settings.has_node_access
+                || node.as_str() == manager
+                || self.model.node_status(node).is_some_and(|status| status.access.is_connected())
+        });
+        nodes
+    }
+
+    /// Reads the images of those `nodes` that have not been read recently.
+    pub(in crate::ui) fn refresh_images(&mut self, nodes: Vec<NodeId>) {
+        let now = self.now();
+        let nodes = self.model.storage.images.take_due(nodes, now);
+        if !nodes.is_empty() {
+            let token = self.new_token();
+            self.request_images(token, nodes);
+        }
+    }
+
+    fn request_images(&mut self, token: Token, nodes: Vec<NodeId>) {
+        let services = self.model.live().services().map(|service| service.id.clone()).collect();
+        self.send_command(Command::Storage(token, StorageRequest::Images { nodes, services }));
+    }
+
+    /// Reads the volumes of the accessible nodes that have not been read recently.
+    pub(in crate::ui) fn refresh_volumes(&mut self) {
+        let (nodes, now) = (self.accessible_nodes(self.listed_nodes()), self.now());
+        let nodes = self.model.storage.volumes.take_due(nodes, now);
+        if !nodes.is_empty() {
+            let request = StorageRequest::Volumes { nodes, with_sizes: false };
+            let token = self.new_token();
+            self.send_command(Command::Storage(token, request));
+        }
+    }
+
+    /// Measures the volumes on all accessible nodes.
+    pub(in crate::ui) fn measure_volumes(&mut self) {
+        let nodes = self.accessible_nodes(self.listed_nodes());
+        self.show_toast(format!(
+            "Measuring the volumes on {}. This can take a while.",
+            pluralize(nodes.len(), "node", "nodes")
+        ));
+        self.model.storage.measured_at = Some(self.manager_now());
+        let token = self.new_token();
+        self.send_command(Command::Storage(
+            token,
+            StorageRequest::Volumes { nodes, with_sizes: true },
+        ));
+    }
+}
