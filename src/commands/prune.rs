@@ -151,7 +151,8 @@ fn plan_text(plan: &CleanupPlan) -> String {
     if let Some(command) = plan.command() {
         out += &format!("$ {}\n", clean(&command));
     }
-    for caution in plan.cautions() {
+    let skipped = plan.skipped.iter().map(ToString::to_string);
+    for caution in skipped.chain(plan.warnings.iter().map(ToString::to_string)) {
         out += &format!("! {}\n", clean(&caution));
     }
     format!("{out}{}\n", plan.summary())

@@ -476,11 +476,12 @@ impl Operator<'_> {
                 .stacks
                 .iter()
                 .any(|operation| !operation.follow.is_finished());
-        let busy = busy || self.cluster.operations.is_cleaning_up() || self.cluster.others.busy;
+        let is_cleaning_up = self.cluster.operations.is_cleaning_up();
+        let busy = busy || is_cleaning_up || self.cluster.others.busy;
         let failed = self.cluster.operations.failed_stack().map(str::to_owned);
         let failed = failed.or_else(|| self.cluster.others.failed_stack.clone());
         if busy || failed.is_some() {
-            self.popups.push(Popup::Quit(Quit { busy, failed_stack: failed }));
+            self.popups.push(Popup::Quit(Quit { busy, is_cleaning_up, failed_stack: failed }));
         } else {
             self.cluster.effects.push(Effect::Quit);
         }

@@ -56,9 +56,11 @@ impl CleanupPopup {
 
     fn plan_dialog(&self, plan: &CleanupPlan, cluster: &Cluster, width: u16) -> ConfirmDialog<'_> {
         let command = plan.command();
+        let dangers = plan.warnings.iter().map(|warning| (Severity::Danger, warning.to_string()));
+        let skipped = plan.skipped.iter().map(|node| (Severity::Caution, node.to_string()));
         let text = PlanText {
             summary: plan.summary(),
-            warnings: plan.cautions().into_iter().map(|text| (Severity::Caution, text)).collect(),
+            warnings: dangers.chain(skipped).collect(),
             commands: command.as_deref().into_iter().collect(),
             ..PlanText::default()
         };

@@ -26,6 +26,8 @@ use crate::{
 pub struct Quit {
     /// True if an action is in progress.
     pub busy: bool,
+    /// True if images or volumes are being removed. Unlike other actions, this stops with skep.
+    pub is_cleaning_up: bool,
     /// A stack whose deploy failed and can be rolled back.
     pub failed_stack: Option<String>,
 }
@@ -48,7 +50,10 @@ impl PopupBehavior for Quit {
 
     fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {
         let cluster = view_state.cluster;
-        let busy = "An action is in progress. Swarm will continue it unmonitored.";
+        let busy = match self.is_cleaning_up {
+            true => "A disk cleanup is in progress. It stops if you quit.",
+            false => "An action is in progress. Swarm will continue it unmonitored.",
+        };
         let failed = self.failed_stack.as_ref().map(|stack| {
             let stack = text::clean(stack);
             format!("If you quit, the failed deploy of {stack} can no longer be rolled back in one step.")

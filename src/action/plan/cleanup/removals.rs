@@ -1,6 +1,6 @@
 //! The plan that lists what to remove from each node, and what stays.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use super::keep::{KeepReason, KeepRules, MissingSpecs};
 use crate::{
@@ -73,6 +73,12 @@ pub struct SkippedNode {
     /// The node's name.
     pub host: String,
     pub reason: String,
+}
+
+impl fmt::Display for SkippedNode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} is skipped: {}", self.host, self.reason)
+    }
 }
 
 /// A risk that the user should know about before confirming.
@@ -266,13 +272,6 @@ impl CleanupPlan {
             self.reclaimable().map(|bytes| format!(" and frees about {}", format_bytes(bytes)));
         let objects = count_objects(&self.removals);
         format!("Removes {objects} from {nodes}{}.", freed.unwrap_or_default())
-    }
-
-    /// Describes the warnings and the skipped nodes. The text is not sanitized.
-    pub fn cautions(&self) -> Vec<String> {
-        let skipped =
-            self.skipped.iter().map(|node| format!("{} is skipped: {}", node.host, node.reason));
-        self.warnings.iter().map(ToString::to_string).chain(skipped).collect()
     }
 
     /// Lists what the plan removes, and what it keeps and why. The text is not sanitized.
