@@ -15,6 +15,7 @@ mod orchestrator;
 mod placement;
 mod render;
 mod sim;
+mod storage;
 mod story;
 mod streams;
 mod system_info;

@@ -165,6 +165,10 @@ pub(super) struct Sim {
     pub dirty: HashSet<String>,
     /// Container behavior by image. Images that aren't listed run indefinitely.
     pub image_behaviors: HashMap<String, ImageBehavior>,
+    /// The names of the images that have been removed from the manager's node.
+    pub removed_images: HashSet<String>,
+    /// The names of the volumes that have been removed from the manager's node.
+    pub removed_volumes: HashSet<String>,
     pub story: Vec<Scene>,
     pub story_started_at: Nanos,
     pub story_length: Nanos,
@@ -200,6 +204,8 @@ impl Sim {
             timers: BinaryHeap::new(),
             dirty: HashSet::new(),
             image_behaviors: HashMap::new(),
+            removed_images: HashSet::new(),
+            removed_volumes: HashSet::new(),
             story: Vec::new(),
             story_started_at: now,
             story_length: 0,

@@ -3,6 +3,11 @@
 pub(super) mod logs;
 pub(super) mod stats;
 
+use std::{
+    collections::BTreeSet,
+    hash::{DefaultHasher, Hash, Hasher},
+};
+
 use serde_json::{Value, json};
 
 use super::{
@@ -86,6 +91,8 @@ struct SimContainer {
     env: Vec<String>,
     labels: Value,
     ports: Vec<(u16, u16)>,
+    /// The names of the mounted volumes.
+    volumes: Vec<String>,
     memory: i64,
     created: Nanos,
     started: Nanos,
@@ -120,6 +127,8 @@ impl SimContainer {
         if command.is_empty() {
             command.push("/entrypoint.sh".into());
         }
+        let mounts = spec["Mounts"].as_array().into_iter().flatten();
+        let volumes = mounts.filter(|mount| mount["Type"] == "volume");
         let exited = task.is_terminal() && task.started > 0;
         Some(Self {
             id,
@@ -129,6 +138,10 @@ impl SimContainer {
             env: strings(&spec["Env"]),
             labels,
             ports: Vec::new(),
+            volumes: volumes
+                .filter_map(|mount| mount["Source"].as_str())
+                .map(str::to_owned)
+                .collect(),
             memory: template["Resources"]["Limits"]["MemoryBytes"].as_i64().unwrap_or(0),
             created: task.created,
             started: task.started,
@@ -150,6 +163,7 @@ impl SimContainer {
             env: container.env.iter().map(ToString::to_string).collect(),
             labels,
             ports: container.port.into_iter().collect(),
+            volumes: Vec::new(),
             memory: 0,
             created: container.started(sim),
             started: container.started(sim),
@@ -183,12 +197,16 @@ impl SimContainer {
         self.ports.iter().flat_map(bindings).collect()
     }
 
+    fn list_mounts(&self) -> Value {
+        self.volumes.iter().map(|name| json!({ "Type": "volume", "Name": name })).collect()
+    }
+
     fn summary_json(&self, now: Nanos) -> Value {
         json!({
             "Id": self.id,
             "Names": [format!("/{}", self.name)],
             "Image": self.image,
-            "ImageID": format!("sha256:{}", self.id.chars().rev().collect::<String>()),
+            "ImageID": image_id(&self.image),
             "Command": self.command.join(" "),
             "Created": self.created / SECOND,
             "Ports": self.list_ports(),
@@ -197,7 +215,7 @@ impl SimContainer {
             "Status": self.status(now),
             "HostConfig": { "NetworkMode": "bridge" },
             "NetworkSettings": { "Networks": {} },
-            "Mounts": [],
+            "Mounts": self.list_mounts(),
         })
     }
 
@@ -225,7 +243,7 @@ impl SimContainer {
                 "ExitCode": self.ended.map_or(0, |(_, code)| code), "Error": "",
                 "StartedAt": at(self.started), "FinishedAt": at(self.ended.map_or(0, |(at, _)| at)),
             },
-            "Image": format!("sha256:{}", self.id.chars().rev().collect::<String>()),
+            "Image": image_id(&self.image),
             "Name": format!("/{}", self.name),
             "RestartCount": 0,
             "Driver": "overlay2",
@@ -276,6 +294,25 @@ impl Sim {
         attributes["name"] = container.name.into();
         self.event("container", "die", &container.id, attributes);
     }
+/// Derives a stable image ID from an image's name.
+pub(super) fn image_id(name: &str) -> String {
+    let mut hasher = DefaultHasher::new();
+    let mut id = String::from("sha256:");
+    for _ in 0..4 {
+        name.hash(&mut hasher);
+        id += &format!("{:016x}", hasher.finish());
+    }
+    id
+}
+
+/// Returns the names of the images that containers use, including stopped containers.
+pub(super) fn used_images(sim: &Sim) -> BTreeSet<String> {
+    all(sim).into_iter().map(|container| container.image).collect()
+}
+
+/// Returns the names of the volumes that containers mount, including stopped containers.
+pub(super) fn used_volumes(sim: &Sim) -> BTreeSet<String> {
+    all(sim).into_iter().flat_map(|container| container.volumes).collect()
 }
 
 /// Handles `GET /containers/json`. Lists only running containers unless `include_stopped` is set.

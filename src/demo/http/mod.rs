@@ -24,7 +24,7 @@ use super::{
     objects::{ObjectKind, api, services as made},
     render,
     sim::{Sim, SimService, SimState, SimTask},
-    streams, system_info,
+    storage, streams, system_info,
 };
 
 pub(super) fn router(shared: Shared) -> Router {
@@ -93,6 +93,13 @@ async fn route(
         }
         ("GET", ["version"]) => return Ok(ok(&system_info::version(&shared.faults))),
         ("GET", ["info"]) => return Ok(ok(&system_info::info(shared))),
+        ("GET", ["images", "json"]) => return storage::list_images(&shared.sim()),
+        ("DELETE", ["images", id]) => return storage::remove_image(&mut shared.sim_mut(), id),
+        ("GET", ["volumes"]) => return storage::list_volumes(&shared.sim()),
+        ("DELETE", ["volumes", name]) => {
+            return storage::remove_volume(&mut shared.sim_mut(), name);
+        }
+        ("GET", ["system", "df"]) => return storage::disk_usage(&shared.sim()),
         _ => {}
     }
     // Container endpoints also work on workers, so handle them before the Swarm faults.
