@@ -18,7 +18,7 @@
 //! | [`triage`] | Rules that detect problems and their causes |
 //! | [`cluster`] | The in-memory model of a Swarm |
 //! | [`logs`] | The log buffer and log line parsing |
-//! | [`grant`] | Typed permissions for writes and shells |
+//! | [`grant`] | Typed permissions for writes, shells and disk cleanup |
 //! | [`text`] | Sanitizing untrusted text, and formatting durations and sizes |
 //! | [`demo`] | A simulated Swarm that serves the Engine API |
 

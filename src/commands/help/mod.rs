@@ -42,6 +42,7 @@ pub const TOPICS: &[Topic] = topics! {
     "shell" => "Running a shell or a command in a task",
     "nodes" => "Node access, host metrics and containers",
     "usage" => "CPU and memory, skep top and Prometheus",
+    "images" | "prune" => "Images, volumes and freeing disk space",
     "wall" => "The wall display and its alert hook",
     "scripting" => "Health checks, snapshots and incident reports",
     "config" => "Settings, themes and the state directory",
