@@ -6,7 +6,7 @@ use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::{Terminal, backend::TestBackend};
 use skep::{
     cluster::Timestamp,
-    commands::write_grant,
+    commands::{cleanup_grant, write_grant},
     connect::{Connector, Endpoint, NodeSettings},
     demo::Demo,
     grant::ClusterNo,
@@ -79,6 +79,7 @@ impl HeadlessUi {
                 endpoint: endpoints.first().map(ToString::to_string).unwrap_or_default(),
                 reserved: endpoints.is_empty(),
                 grant: grant.clone(),
+                cleanup: cleanup_grant(ClusterNo(index), read_only, false),
                 ..OpenCluster::default()
             });
             sessions.push(SessionConfig {

@@ -9,6 +9,7 @@
 
 mod api_version;
 mod budget;
+mod cleanup;
 mod clusters;
 mod crashes;
 mod docker_cli;

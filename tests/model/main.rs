@@ -8,6 +8,7 @@ mod cluster_fixture;
 mod blame;
 mod canary;
 mod causes;
+mod cleanup;
 mod completed_work;
 mod crash_loops;
 mod decoding;

@@ -10,7 +10,7 @@ use ratatui::{
 use skep::{
     action::plan::{Document, ReadBack},
     cluster::{Delta, Timestamp},
-    commands::{shell_grant, write_grant},
+    commands::{cleanup_grant, shell_grant, write_grant},
     grant::ClusterNo,
     session::{Command, ConnectionStatus, Event, Generation, SessionEvent, Token},
     ui::{App, Effect, Msg, OpenCluster, StartupOptions, draw},
@@ -45,6 +45,7 @@ impl Driver {
             endpoint: "unix:///test.sock".into(),
             grant: write_grant(ClusterNo(0), read_only, false),
             shell: shell_grant(ClusterNo(0), read_only, false),
+            cleanup: cleanup_grant(ClusterNo(0), read_only, false),
             ..OpenCluster::default()
         };
         Self::with_clusters(vec![open])

@@ -17,6 +17,7 @@ mod extremes;
 mod filters;
 mod hostile;
 mod huge;
+mod images;
 mod keys;
 mod layout;
 mod logs;

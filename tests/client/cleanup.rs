@@ -1,0 +1,146 @@
+//! `skep images`, `skep prune` and volume removal, against the simulated Swarm.
+
+use crossterm::event::{KeyCode, KeyModifiers};
+use serde_json::Value;
+use skep::demo::Demo;
+
+use crate::{host, live::HeadlessUi, serve, skep};
+
+/// Runs skep with `--json`, and returns its exit code and output.
+async fn run_json(demo: &Demo, args: &[&str]) -> (i32, Value) {
+    let host = host(demo);
+    let mut all = vec!["-H", host.as_str()];
+    all.extend(args);
+    all.push("--json");
+    let (code, out, err) = skep(&all).await;
+    (code, serde_json::from_str(&out).unwrap_or_else(|error| panic!("{error}: {out}{err}")))
+}
+
+/// Returns the element of `list` with the given name, or null.
+fn named(list: &Value, name: &str) -> Value {
+    list.as_array().unwrap().iter().find(|item| item["name"] == name).cloned().unwrap_or_default()
+}
+
+fn writes(demo: &Demo) -> Vec<String> {
+    demo.requests().into_iter().filter(|request| !request.starts_with("GET ")).collect()
+}
+
+/// Returns the `result` of each audit line whose `key` is `name`.
+fn audit_results(live: &HeadlessUi, key: &str, name: &str) -> Vec<Value> {
+    let audit = std::fs::read_to_string(live.dir.path().join("audit.jsonl")).unwrap();
+    let lines = audit.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    lines.filter(|line| line[key] == name).map(|line| line["result"].clone()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn images_reports_why_each_image_is_kept_and_which_nodes_are_unknown() {
+    let (demo, _dir) = serve("calm", &[]);
+    let (code, json) = run_json(&demo, &["images"]).await;
+    assert_eq!(code, 0, "{json:#}");
+    for (name, kept) in [
+        ("edge/proxy:1.27", Some("current-spec")),
+        ("restic/restic:0.17.3", Some("container")),
+        ("tools/migrate:12", Some("recent")),
+        ("debug/toolbox:dev", Some("local")),
+        ("postgres:15", None),
+    ] {
+        let image = named(&json["images"], name);
+        assert!(image.is_object(), "{name}: {json:#}");
+        assert_eq!(image["kept"].as_str(), kept, "{name}");
+    }
+    for node in json["nodes"].as_array().unwrap() {
+        let is_reachable = node["hostname"] == "mgr-1";
+        assert_eq!(node["reclaimable_bytes"].is_u64(), is_reachable, "{node}");
+        assert_eq!(node["error"].is_null(), is_reachable, "{node}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prune_removes_by_id_and_continues_after_a_conflict() {
+    let (demo, _dir) = serve("calm", &[]);
+    let (code, json) = run_json(&demo, &["prune", "--yes"]).await;
+    assert_eq!(code, 1, "{json:#}");
+    assert_eq!(named(&json["remove"], "edge/proxy:1.25")["result"], "conflict");
+    // This image is older, so its removal comes after the conflict.
+    assert_eq!(named(&json["remove"], "postgres:15")["result"], "removed");
+    assert!(!json["skipped"].as_array().unwrap().is_empty());
+    let writes = writes(&demo);
+    assert_eq!(writes.len(), json["remove"].as_array().unwrap().len());
+    for write in &writes {
+        assert!(write.starts_with("DELETE ") && write.contains("/images/sha256"), "{write}");
+    }
+    let (_, after) = run_json(&demo, &["images"]).await;
+    assert!(named(&after["images"], "postgres:15").is_null());
+    for kept in json["keep"].as_array().unwrap() {
+        assert!(named(&after["images"], kept["name"].as_str().unwrap()).is_object(), "{kept}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prune_writes_nothing_unless_it_is_allowed_and_confirmed() {
+    let (demo, _dir) = serve("calm", &[]);
+    let host = host(&demo);
+    for (flags, expected) in [
+        ("--dry-run --yes", 0),
+        ("--dry-run --read-only", 0),
+        ("--yes --read-only", 4),
+        ("--json", 1),
+        ("--yes --node nowhere", 64),
+        ("--yes --older-than soon", 64),
+        ("--yes --node mgr-2", 3),
+    ] {
+        let mut args = vec!["-H", host.as_str(), "prune"];
+        for flag in flags.split(' ') {
+            args.push(flag);
+        }
+        let (code, out, err) = skep(&args).await;
+        assert_eq!(code, expected, "{flags}: {out}{err}");
+    }
+    assert_eq!(writes(&demo), Vec::<String>::new());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prune_keeps_an_image_that_is_deployed_while_the_plan_is_open() {
+    let (demo, _dir) = serve("calm", &[]);
+    let mut pruner = HeadlessUi::start(&demo, false);
+    pruner.wait_for("shop_api").await;
+    pruner.command("images").await;
+    pruner.keys("K").await;
+    pruner.wait_for("Plan: prune images").await;
+
+    let mut deployer = HeadlessUi::start(&demo, false);
+    deployer.wait_for("shop_api").await;
+    deployer.command("update shop_api").await;
+    deployer.keys("shop/api:1.6\r").await;
+    deployer.wait_for_plans().await;
+    deployer.confirm().await;
+    deployer.keys("2").await;
+    while !deployer.app.cluster().model.store().services().any(|s| &*s.image == "shop/api:1.6") {
+        assert_eq!(deployer.applied_plans, 1, "{}", deployer.text());
+        deployer.run_for(std::time::Duration::from_millis(100)).await;
+    }
+
+    pruner.confirm().await;
+    pruner.wait_for("Incomplete: prune images").await;
+    assert_eq!(audit_results(&pruner, "image", "shop/api:1.5"), ["sent", "taken"]);
+    assert_eq!(audit_results(&pruner, "image", "edge/proxy:1.25"), ["sent", "conflict"]);
+    assert!(audit_results(&pruner, "image", "shop/api:1.6").is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn volume_is_measured_removed_by_name_and_audited() {
+    let (demo, _dir) = serve("calm", &[]);
+    let mut live = HeadlessUi::start(&demo, false);
+    live.wait_for("shop_api").await;
+    live.command("volumes shop_db_data_old").await;
+    live.wait_for("Volumes 1/").await;
+    assert!(!demo.requests().iter().any(|request| request.ends_with("/system/df")));
+    live.keys("S").await;
+    live.wait_for(" MiB  local").await;
+    live.key(KeyCode::Delete, KeyModifiers::NONE).await;
+    live.wait_for("Plan: remove volume").await;
+    live.keys("shop_db_data_old\r").await;
+    live.wait_for("Done: remove volume").await;
+    assert_eq!(writes(&demo).len(), 1);
+    assert_eq!(audit_results(&live, "volume", "shop_db_data_old"), ["sent", "taken"]);
+}

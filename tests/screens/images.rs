@@ -1,0 +1,207 @@
+//! The Images screen, the volumes on nodes, and the plans that remove them.
+
+use skep::{
+    action::plan::cleanup::{CleanupPlan, RemovalOutcome, RemovalReport},
+    cluster::{NodeId, StoredImage, StoredVolume},
+    session::{Command, Event, StorageEvent, StorageRequest, Token},
+    ui::Effect,
+};
+
+use crate::{
+    cluster_fixture::{ago, cluster},
+    driver::Driver,
+};
+
+fn driver(read_only: bool) -> Driver {
+    Driver::new(&cluster().manager("m1").node("n2").service("shop_api", 2), read_only)
+}
+
+fn node(name: &str) -> NodeId {
+    NodeId::from(format!("id-of-{name}").as_str())
+}
+
+fn image(tag: &str) -> StoredImage {
+    StoredImage {
+        id: format!("sha256:id-of-{tag}").into(),
+        tags: vec![tag.into()],
+        size: 200 << 20,
+        date: Some(ago(30 * 86_400)),
+        is_from_registry: true,
+        ..StoredImage::default()
+    }
+}
+
+fn requests(driver: &Driver) -> Vec<(Token, &StorageRequest)> {
+    let requests = driver.effects.iter().filter_map(|effect| match effect {
+        Effect::Session(_, Command::Storage(token, request)) => Some((*token, request)),
+        _ => None,
+    });
+    requests.collect()
+}
+
+/// Sends `events` in response to the latest request, and then finishes it.
+fn respond(driver: &mut Driver, events: Vec<StorageEvent>) {
+    let token = requests(driver).last().expect("a request should have been sent").0;
+    for event in events.into_iter().chain([StorageEvent::Finished]) {
+        driver.send(Event::Storage(token, Box::new(event)));
+    }
+}
+
+/// Responds with one needed and one unused image on m1, and an error for n2.
+fn respond_with_images(driver: &mut Driver) {
+    let current =
+        StoredImage { digests: vec!["shop/api@sha256:0123".into()], ..image("shop/api:1.8") };
+    let events = vec![
+        StorageEvent::Images(node("m1"), Ok(vec![current, image("shop/api:1.2")])),
+        StorageEvent::Images(node("n2"), Err("no \u{1b}[2Jroute".into())),
+    ];
+    respond(driver, events);
+}
+
+/// Responds with a volume named `old` on each of `hosts`.
+fn respond_with_volumes(driver: &mut Driver, hosts: &[&str], size: Option<u64>) {
+    let volume = StoredVolume {
+        name: "old".into(),
+        driver: "local".into(),
+        size,
+        ..StoredVolume::default()
+    };
+    let events =
+        hosts.iter().map(|host| StorageEvent::Volumes(node(host), Ok(vec![volume.clone()])));
+    respond(driver, events.collect());
+    // Lists are rebuilt at most twice a second.
+    driver.advance_secs(1);
+}
+
+fn applied(driver: &Driver) -> Option<CleanupPlan> {
+    requests(driver).into_iter().find_map(|(_, request)| match request {
+        StorageRequest::Apply(approved) => Some(approved.plan().clone()),
+        _ => None,
+    })
+}
+
+#[track_caller]
+fn assert_line(driver: &Driver, width: u16, words: &[&str]) {
+    let screen = driver.screen(width, 24);
+    let is_found = screen.lines().any(|line| words.iter().all(|word| line.contains(word)));
+    assert!(is_found, "{words:?}\n{screen}");
+}
+
+#[test]
+fn images_screen_shows_users_reclaimable_space_and_unread_nodes() {
+    let mut driver = driver(false);
+    driver.keys(":images<enter>");
+    assert_line(&driver, 80, &["Images ?"]);
+    respond_with_images(&mut driver);
+    assert_line(&driver, 80, &["shop/api:1.8", "200 MiB", "30d", "m1", "shop_api"]);
+    assert_line(&driver, 80, &["shop/api:1.2", "unused"]);
+    assert_line(&driver, 80, &["200 MiB reclaimable"]);
+    assert_line(&driver, 80, &["1 of 2 nodes", "n2", "route"]);
+    assert!(!driver.screen(80, 24).contains('\u{1b}'));
+    driver.keys("3");
+    assert_line(&driver, 200, &["m1", "200 MiB"]);
+}
+
+#[test]
+fn nodes_are_read_only_while_on_screen_and_failed_nodes_less_often() {
+    let mut driver = driver(true);
+    let wait_a_minute = |driver: &mut Driver| {
+        driver.effects.clear();
+        driver.advance_secs(61);
+        driver.send_deltas(Vec::new());
+    };
+    wait_a_minute(&mut driver);
+    assert!(requests(&driver).is_empty());
+    driver.keys(":images<enter>");
+    respond_with_images(&mut driver);
+    assert_eq!(requests(&driver).len(), 1);
+    wait_a_minute(&mut driver);
+    let sent = requests(&driver);
+    assert!(
+        matches!(sent.as_slice(), [(_, StorageRequest::Images { nodes, .. })] if *nodes == [node("m1")]),
+        "{sent:?}"
+    );
+    driver.keys("2");
+    wait_a_minute(&mut driver);
+    assert!(requests(&driver).is_empty());
+}
+
+#[test]
+fn prune_shows_its_plan_and_then_its_progress() {
+    let mut driver = driver(false);
+    driver.keys(":images<enter>K");
+    respond_with_images(&mut driver);
+    assert_line(&driver, 80, &["Plan: prune images"]);
+    assert_line(&driver, 80, &["- shop/api:1.2"]);
+    assert_line(&driver, 80, &["shop/api:1.8 on m1", "shop_api"]);
+    assert_line(&driver, 80, &["n2 is skipped"]);
+    assert!(applied(&driver).is_none());
+    driver.keys("y");
+    assert_eq!(applied(&driver).unwrap().removals.len(), 1);
+    assert_line(&driver, 80, &["▱ 0/1"]);
+    // The key shows a running prune again instead of planning another.
+    let sent = requests(&driver).len();
+    driver.keys("<esc>K");
+    assert_eq!(requests(&driver).len(), sent);
+    let outcome = RemovalOutcome::Conflict("has two names".into());
+    let report = RemovalReport { index: 0, outcome, audit_error: None };
+    respond(&mut driver, vec![StorageEvent::Removal(report)]);
+    assert_line(&driver, 80, &["▰ 1/1"]);
+    assert_line(&driver, 80, &["shop/api:1.2", "has two names"]);
+}
+
+#[test]
+fn prune_on_the_nodes_screen_covers_only_the_selected_node() {
+    let mut driver = driver(false);
+    driver.keys("3/n2<enter>K");
+    let sent = requests(&driver);
+    assert!(
+        matches!(sent.last(), Some((_, StorageRequest::Images { nodes, .. })) if *nodes == [node("n2")]),
+        "{sent:?}"
+    );
+}
+
+#[test]
+fn canceled_and_read_only_prunes_open_no_plan() {
+    for (read_only, keys) in [(false, "K<esc>"), (true, "K")] {
+        let mut driver = driver(read_only);
+        driver.keys(":images<enter>");
+        driver.keys(keys);
+        respond_with_images(&mut driver);
+        assert!(!driver.screen(80, 24).contains("Plan:"), "{keys}");
+    }
+}
+
+#[test]
+fn volumes_screen_lists_unmounted_volumes_and_measures_on_demand() {
+    let mut driver = driver(true);
+    let measures = |driver: &Driver| {
+        let sent = requests(driver);
+        sent.iter().any(|(_, r)| matches!(r, StorageRequest::Volumes { with_sizes: true, .. }))
+    };
+    driver.keys(":volumes<enter>");
+    respond_with_volumes(&mut driver, &["m1"], None);
+    assert_line(&driver, 80, &["old", "local", "m1", "?"]);
+    assert!(!measures(&driver));
+    driver.keys("S");
+    assert!(measures(&driver));
+    respond_with_volumes(&mut driver, &["m1"], Some(3 << 30));
+    // Later lists have no sizes, and n2 has never been measured.
+    respond_with_volumes(&mut driver, &["m1", "n2"], None);
+    assert_line(&driver, 80, &["old", "m1 n2", "3 GiB+"]);
+}
+
+#[test]
+fn volume_is_removed_from_one_node_after_its_name_is_typed() {
+    let mut driver = driver(false);
+    driver.keys(":volumes<enter>");
+    respond_with_volumes(&mut driver, &["m1", "n2"], None);
+    driver.keys("/old<enter><delete>");
+    respond_with_volumes(&mut driver, &["m1", "n2"], None);
+    assert_line(&driver, 80, &["remove volume old from m1"]);
+    driver.keys("y<enter>");
+    assert!(applied(&driver).is_none());
+    driver.keys("<tab>old<enter>");
+    let plan = applied(&driver).unwrap();
+    assert_eq!((plan.removals.len(), &plan.removals[0].node), (1, &node("n2")));
+}
