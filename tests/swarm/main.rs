@@ -21,6 +21,7 @@
 
 mod calm;
 mod causes;
+mod cleanup;
 mod containers;
 mod crashes;
 mod differential;

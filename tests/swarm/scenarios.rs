@@ -4,6 +4,7 @@ use std::{process::Command, time::Duration};
 
 use super::{
     calm, causes, containers, crashes, differential, drain_restarts, hostile,
+    calm, causes, cleanup, containers, differential, drain_restarts, hostile,
     lab::{Lab, wait},
     logs, node_reach, nodes, notation, objects, plans, production, proxy, quorum, reach, rollouts,
     sent, shell, stacks, triage,
@@ -198,6 +199,10 @@ pub const ALL: &[(&str, Scenario)] = &[
         containers::lists_containers_and_logs,
     ),
     ("crashes: appear at once on connected nodes", crashes::appear_at_once_on_connected_nodes),
+    (
+        "prune: keeps what a rollback needs, and the logs of crashed tasks",
+        cleanup::prune_preserves_rollbacks_and_logs,
+    ),
     ("ssh: measures the overhead", reach::measures_ssh_overhead),
     (
         "logs: shows failed tasks, jumps to errors and names lost nodes",
