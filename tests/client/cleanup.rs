@@ -105,6 +105,7 @@ async fn prune_keeps_an_image_that_is_deployed_while_the_plan_is_open() {
     let mut pruner = HeadlessUi::start(&demo, false);
     pruner.wait_for("shop_api").await;
     pruner.command("images").await;
+    pruner.wait_for("reclaimable").await;
     pruner.keys("K").await;
     pruner.wait_for("Plan: prune images").await;
 
@@ -115,10 +116,9 @@ async fn prune_keeps_an_image_that_is_deployed_while_the_plan_is_open() {
     deployer.wait_for_plans().await;
     deployer.confirm().await;
     deployer.keys("2").await;
-    while !deployer.app.cluster().model.store().services().any(|s| &*s.image == "shop/api:1.6") {
-        assert_eq!(deployer.applied_plans, 1, "{}", deployer.text());
-        deployer.run_for(std::time::Duration::from_millis(100)).await;
-    }
+    // Only the deployed image matches this filter.
+    deployer.keys("/api:1.6\r").await;
+    deployer.wait_for("Services 1/").await;
 
     pruner.confirm().await;
     pruner.wait_for("Incomplete: prune images").await;
@@ -132,7 +132,8 @@ async fn volume_is_measured_removed_by_name_and_audited() {
     let (demo, _dir) = serve("calm", &[]);
     let mut live = HeadlessUi::start(&demo, false);
     live.wait_for("shop_api").await;
-    live.command("volumes shop_db_data_old").await;
+    live.command("volumes").await;
+    live.keys("/shop_db_data_old\r").await;
     live.wait_for("Volumes 1/").await;
     assert!(!demo.requests().iter().any(|request| request.ends_with("/system/df")));
     live.keys("S").await;

@@ -69,6 +69,7 @@ pub fn prune_preserves_rollbacks_and_logs(lab: &Lab) {
         "--name crashed --restart-condition none prune/app:crash cat /last-words",
     );
     // Stopped services protect the images that the other scenarios use.
+    service(lab, "create", "--name stopped0 --replicas 0 lab/app:1.0");
     service(lab, "create", "--name stopped1 --replicas 0 lab/app:1.1");
     service(lab, "create", "--name stopped2 --replicas 0 lab/app:1.2");
     lab.wait_for_replicas("pruned", "1");
@@ -105,7 +106,7 @@ pub fn prune_preserves_rollbacks_and_logs(lab: &Lab) {
     let image = lab.inspect("pruned", "{{.Spec.TaskTemplate.ContainerSpec.Image}}");
     assert_eq!(image, "prune/app:previous");
 
-    lab.docker(1, &["service", "rm", "pruned", "crashed", "stopped1", "stopped2"]);
+    lab.docker(1, &["service", "rm", "pruned", "crashed", "stopped0", "stopped1", "stopped2"]);
     for node in NODES {
         for tag in TAGS {
             lab.try_docker(node, &["image", "rm", "--force", &format!("prune/app:{tag}")]);
