@@ -33,8 +33,7 @@ pub struct Cli {
     #[arg(long)]
     pub wall: bool,
     /// Initial view: overview, services, nodes, tasks, events, logs, problems, stacks, networks,
-    /// secrets, configs, volumes, usage, all or clusters
-    /// secrets, configs, images, volumes, all or clusters
+    /// secrets, configs, images, volumes, usage, all or clusters
     #[arg(long, value_name = "VIEW")]
     pub view: Option<String>,
     /// Use this config file instead of the one in the config directory
@@ -111,6 +110,10 @@ pub enum CliCommand {
         /// What to sort by: memory or cpu
         #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
         sort: TopOrder,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
     /// List the images on all nodes, and the space that a prune would free
     Images {
         /// Print JSON
@@ -250,6 +253,8 @@ pub enum TopOrder {
     #[default]
     Memory,
     Cpu,
+}
+
 /// The options of `skep prune`.
 #[derive(Debug, clap::Args)]
 pub struct PruneArgs {

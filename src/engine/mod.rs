@@ -32,8 +32,6 @@ pub use client::{Engine, ResponseCost};
 pub use decode_error::DecodeError;
 pub use error::{EngineError, Result};
 pub use events::{EventReader, EventStream, TaskExit, TaskExitStream};
-pub use gate::{ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_WRITES, Traffic};
-pub use events::{EventReader, EventStream};
 pub use gate::{
     ALLOWED_CLEANUP_REQUESTS, ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_WRITES, Traffic,
 };

@@ -23,8 +23,7 @@ use crate::{
     cluster::{
         Container, ContainerExit, ContainerId, CurrentSpec, Delta, Drift, Entry, Leaderless,
         NodeId, ProblemOnset, RolledBackDeploy, SampleBatch, SampleTarget, Service, ServiceId,
-        NodeId, ProblemOnset, RolledBackDeploy, Service, ServiceId, StoredImage, StoredVolume,
-        TaskId, Timestamp,
+        StoredImage, StoredVolume, TaskId, Timestamp,
     },
     connect::Transport,
     engine::{DecodedList, LogFrame},

@@ -3,8 +3,7 @@
 use std::{process::Command, time::Duration};
 
 use super::{
-    calm, causes, containers, crashes, differential, drain_restarts, hostile,
-    calm, causes, cleanup, containers, differential, drain_restarts, hostile,
+    calm, causes, cleanup, containers, crashes, differential, drain_restarts, hostile,
     lab::{Lab, wait},
     logs, node_reach, nodes, notation, objects, plans, production, proxy, quorum, reach, rollouts,
     sent, shell, stacks, triage,

@@ -294,6 +294,8 @@ impl Sim {
         attributes["name"] = container.name.into();
         self.event("container", "die", &container.id, attributes);
     }
+}
+
 /// Derives a stable image ID from an image's name.
 pub(super) fn image_id(name: &str) -> String {
     let mut hasher = DefaultHasher::new();

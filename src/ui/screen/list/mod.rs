@@ -11,13 +11,11 @@ use crate::{
     config::Slot,
     ui::{
         app::{cluster::Cluster, model::Model},
-        chrome::{draw_border, draw_empty, title, unavailable_message},
+        chrome::{draw_border, draw_empty, draw_notes, title, unavailable_message},
         screen::{
             Count, Cx, Screen,
             usage::columns::{draw_rows_with_usage, sampled_rows},
         },
-        chrome::{draw_border, draw_empty, draw_notes, draw_rows, title, unavailable_message},
-        screen::{Count, Cx, Screen},
         table::{
             Row, Sorting, Table,
             columns::{Cell, Column},
