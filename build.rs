@@ -2,6 +2,8 @@
 
 use std::{env, path::Path, process::Command};
 
+const DATE_FORMAT: &str = "+%Y-%m-%d";
+
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
     println!("cargo:rerun-if-env-changed=SOURCE_DATE_EPOCH");
@@ -32,8 +34,13 @@ fn commit() -> Option<String> {
 
 /// Returns the build date, honoring <https://reproducible-builds.org/specs/source-date-epoch>.
 fn build_date() -> Option<String> {
-    let epoch = env::var("SOURCE_DATE_EPOCH").map(|seconds| format!("--date=@{seconds}"));
-    output_of("date", &["--utc", epoch.as_deref().unwrap_or("--date=now"), "+%Y-%m-%d"])
+    let Ok(seconds) = env::var("SOURCE_DATE_EPOCH") else {
+        return output_of("date", &["-u", DATE_FORMAT]);
+    };
+    // GNU and BusyBox take a timestamp with `-d`, whereas macOS and the BSDs take it with `-r`.
+    let flag =
+        if cfg!(target_os = "linux") { format!("-d@{seconds}") } else { format!("-r{seconds}") };
+    output_of("date", &["-u", &flag, DATE_FORMAT])
 }
 
 fn output_of(program: &str, args: &[&str]) -> Option<String> {

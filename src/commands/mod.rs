@@ -48,7 +48,7 @@ pub use self::{
 use crate::{
     cli::{self, Cli, CliCommand, StackCommand},
     cluster::{Since, Timestamp},
-    config::{ConfigFile, EXAMPLE_CONFIG, default_path, state_dir},
+    config::{ConfigFile, EXAMPLE_CONFIG, default_path, shadowed_path, state_dir},
     connect::{ClusterSelection, ClusterTarget, DockerDir, Endpoint, choose, unopened_clusters},
     demo,
     session::LogQuery,
@@ -93,6 +93,10 @@ fn run_offline_command(cli: &Cli) -> Result<Option<u8>> {
 
 fn run_cluster_command(cli: Cli) -> Result<u8> {
     let file = ConfigFile::load(cli.config.as_deref()).exit_code(USAGE)?;
+    if let (None, Some(ignored), Some(used)) = (&cli.config, shadowed_path(), default_path()) {
+        let (ignored, used) = (ignored.display(), used.display());
+        print_notices(&[format!("Ignoring {ignored}, because {used} takes precedence.")]);
+    }
     let _log = log_to_file(&cli.log_level);
     crate::recorder::clean_up_stale_recordings();
     let runtime = tokio::runtime::Builder::new_multi_thread()

@@ -185,7 +185,7 @@ impl ConfigFile {
     /// Fails if the file is unreadable or invalid, or if it has sensitive settings and other users
     /// can modify it.
     pub fn load(path: Option<&Path>) -> Result<Self, ConfigError> {
-        let Some(file) = path.map(Path::to_owned).or_else(default_path) else {
+        let Some(file) = path.map(Path::to_owned).or_else(super::default_path) else {
             return Ok(Self::default());
         };
         let (text, insecure_path) = match read(&file, path.is_some()) {
@@ -280,29 +280,6 @@ pub(super) fn error_line_and_message(text: &str, error: &toml::de::Error) -> (us
     (line, error.message().replace('\n', " "))
 }
 
-fn dirs() -> Option<directories::ProjectDirs> {
-    directories::ProjectDirs::from("", "", "skep")
-}
-
-/// Returns `~/.config/skep/config.toml` or the platform's equivalent.
-pub fn default_path() -> Option<PathBuf> {
-    Some(dirs()?.config_dir().join("config.toml"))
-}
-
-/// Returns the directory for user themes, which is next to the default config file.
-pub fn themes_dir() -> Option<PathBuf> {
-    Some(dirs()?.config_dir().join("themes"))
-}
-
-/// Returns the directory that holds the log and the audit file.
-pub fn state_dir() -> PathBuf {
-    dirs()
-        .and_then(|d| {
-            d.state_dir().map(Path::to_owned).or_else(|| Some(d.data_local_dir().to_owned()))
-        })
-        .unwrap_or_else(|| std::env::temp_dir().join("skep"))
-}
-
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::PermissionsExt;
@@ -340,8 +317,7 @@ mod tests {
     fn pipe_at_default_path_is_rejected_without_blocking() {
         let dir = tempfile::tempdir().unwrap();
         let pipe = dir.path().join("config.toml");
-        let kind = rustix::fs::FileType::Fifo;
-        rustix::fs::mknodat(rustix::fs::CWD, &pipe, kind, 0o600.into(), 0).unwrap();
+        assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
         assert!(read(&pipe, false).unwrap_err().to_string().contains("pipe"));
     }
 

@@ -4,15 +4,14 @@ mod colors;
 mod file;
 mod keys;
 mod nodes;
+mod paths;
 mod theme;
 mod triage;
 
 pub use colors::{ColorDepth, ColorError, TerminalColors, badge_style, nearest_ansi256};
-pub use file::{
-    Borders, ClusterConfig, ConfigError, ConfigFile, EXAMPLE_CONFIG, RolloutConfig, default_path,
-    state_dir, themes_dir,
-};
+pub use file::{Borders, ClusterConfig, ConfigError, ConfigFile, EXAMPLE_CONFIG, RolloutConfig};
 pub use keys::{KeyConfig, KeyOverride};
 pub use nodes::{NODE_PLACEHOLDERS, NodeConfig, NodesConfig};
+pub use paths::{default_path, shadowed_path, state_dir, themes_dir};
 pub use theme::{Slot, Theme, ThemeError, Themes};
 pub use triage::TriageConfig;

@@ -1,0 +1,88 @@
+//! The default locations of the config file, the themes and the state directory.
+
+use std::path::{Path, PathBuf};
+
+use directories::{BaseDirs, ProjectDirs};
+
+const CONFIG_FILE: &str = "config.toml";
+const THEMES_DIR: &str = "themes";
+
+fn platform_dirs() -> Option<ProjectDirs> {
+    ProjectDirs::from("", "", "skep")
+}
+
+/// Returns the directories that may hold the user's settings, in order of precedence.
+///
+/// The last one is `$XDG_CONFIG_HOME/skep` or `~/.config/skep`. On macOS, it is preceded by
+/// `~/Library/Application Support/skep`.
+fn config_dirs() -> Vec<PathBuf> {
+    let xdg_home = std::env::var_os("XDG_CONFIG_HOME")
+        .map(PathBuf::from)
+        .filter(|path| path.is_absolute())
+        .or_else(|| Some(BaseDirs::new()?.home_dir().join(".config")));
+    let platform = platform_dirs().map(|dirs| dirs.config_dir().to_owned());
+    let mut dirs: Vec<_> = platform.into_iter().chain(xdg_home.map(|d| d.join("skep"))).collect();
+    dirs.dedup();
+    dirs
+}
+
+/// Returns `name` in the first directory where it exists, or else in the last directory.
+fn locate(dirs: &[PathBuf], name: &str) -> Option<PathBuf> {
+    let mut candidates = dirs.iter().map(|dir| dir.join(name));
+    candidates.clone().find(|path| path.exists()).or_else(|| candidates.next_back())
+}
+
+/// Returns an existing `name` that [`locate`] passes over in favor of a different file.
+fn shadowed(dirs: &[PathBuf], name: &str) -> Option<PathBuf> {
+    let used = locate(dirs, name)?.canonicalize().ok()?;
+    let is_other_file = |path: &PathBuf| path.canonicalize().is_ok_and(|real| real != used);
+    dirs.iter().map(|dir| dir.join(name)).find(is_other_file)
+}
+
+/// Returns the path of the config file, which is usually `~/.config/skep/config.toml`.
+pub fn default_path() -> Option<PathBuf> {
+    locate(&config_dirs(), CONFIG_FILE)
+}
+
+/// Returns a config file that is not read because [`default_path`] takes precedence.
+pub fn shadowed_path() -> Option<PathBuf> {
+    shadowed(&config_dirs(), CONFIG_FILE)
+}
+
+/// Returns the directory for user themes.
+pub fn themes_dir() -> Option<PathBuf> {
+    locate(&config_dirs(), THEMES_DIR)
+}
+
+/// Returns the directory that holds the log and the audit file.
+pub fn state_dir() -> PathBuf {
+    let in_home =
+        |dirs: ProjectDirs| Path::to_owned(dirs.state_dir().unwrap_or(dirs.data_local_dir()));
+    platform_dirs().map_or_else(|| std::env::temp_dir().join("skep"), in_home)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn config_is_found_in_either_directory_and_a_second_file_is_reported() {
+        let home = tempfile::tempdir().unwrap();
+        let dirs = ["Library", ".config"].map(|name| home.path().join(name));
+        dirs.iter().for_each(|dir| fs::create_dir(dir).unwrap());
+        let [platform, xdg] = dirs.each_ref().map(|dir| dir.join(CONFIG_FILE));
+        let found = || (locate(&dirs, CONFIG_FILE).unwrap(), shadowed(&dirs, CONFIG_FILE));
+
+        assert_eq!(found(), (xdg.clone(), None));
+        fs::write(&xdg, "").unwrap();
+        assert_eq!(found(), (xdg.clone(), None));
+        fs::write(&platform, "").unwrap();
+        assert_eq!(found(), (platform.clone(), Some(xdg.clone())));
+        fs::remove_file(&xdg).unwrap();
+        assert_eq!(found(), (platform.clone(), None));
+        std::os::unix::fs::symlink(&platform, &xdg).unwrap();
+        assert_eq!(found(), (platform, None));
+    }
+}
