@@ -246,7 +246,10 @@ async fn screens_and_state_files_are_sanitized() {
         tui.wait_for_text(SHORT_TIMEOUT, "live");
         tui.wait_for_text(SHORT_TIMEOUT, "pwned");
         let mut press = |keys: &str, expected: &str| {
-            tui.keys(keys);
+            match keys {
+                "y" => tui.confirm_plan(),
+                _ => tui.keys(keys),
+            }
             tui.wait_for_text(SHORT_TIMEOUT, expected);
         };
         press("2", " Services ");

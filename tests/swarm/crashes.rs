@@ -1,4 +1,5 @@
-//! Checks that container events reveal a crash on every node that skep is connected to.
+//! Checks that a crash is shown while skep follows the container events of several nodes. The delay
+//! is printed here, and measured in `tests/bench`.
 
 use std::time::Duration;
 
@@ -15,15 +16,12 @@ use super::{
 const NODES: [u32; 3] = [1, 3, 5];
 /// How long the Swarm must be left alone for skep's polling to slow down.
 const SETTLE_TIME: Duration = Duration::from_secs(25);
-/// The target is 0.5 s. This limit allows for a busy machine, and is still less than half of the
-/// idle polling interval.
-const MAX_DETECTION_TIME: Duration = Duration::from_secs(2);
 
 fn service_name(node: u32) -> String {
     format!("victim{node}")
 }
 
-pub fn appear_at_once_on_connected_nodes(lab: &Lab) {
+pub fn appear_on_connected_nodes(lab: &Lab) {
     for node in NODES {
         let constraint = format!("node.hostname==node{node}");
         lab.service(&service_name(node), 1, &["--constraint", &constraint]);
@@ -49,7 +47,6 @@ pub fn appear_at_once_on_connected_nodes(lab: &Lab) {
         lab.docker(node, &["kill", &container]);
         let elapsed = tui.wait_for_line(LONG_TIMEOUT, &[&service, "→ failed"]);
         println!("        crash on node{node} shown after {:.2} s", elapsed.as_secs_f64());
-        assert!(elapsed < MAX_DETECTION_TIME, "node{node}: {elapsed:?}");
     }
     tui.quit();
     ssh.assert_no_leftovers();

@@ -197,7 +197,6 @@ pub const ALL: &[(&str, Scenario)] = &[
         "node access: lists containers and logs, and marks non-Swarm containers",
         containers::lists_containers_and_logs,
     ),
-    ("crashes: appear at once on connected nodes", crashes::appear_at_once_on_connected_nodes),
     (
         "prune: keeps what a rollback needs, and the logs of crashed tasks",
         cleanup::prune_preserves_rollbacks_and_logs,
@@ -220,6 +219,7 @@ pub const ALL: &[(&str, Scenario)] = &[
 
 /// Slow scenarios, which run only with `SKEP_SWARM=full`.
 pub const SLOW: &[(&str, Scenario)] = &[
+    ("crashes: appear on connected nodes", crashes::appear_on_connected_nodes),
     (
         "stacks: sends the same requests as Docker for the Compose corpus",
         sent::sends_same_requests_as_docker,

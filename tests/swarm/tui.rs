@@ -154,6 +154,16 @@ impl Tui {
         }
     }
 
+    /// Presses `y` until the plan closes. A plan that has just changed ignores a confirmation.
+    pub fn confirm_plan(&mut self) {
+        let started_at = Instant::now();
+        while self.screen().contains("y apply") {
+            assert!(started_at.elapsed() < LONG_TIMEOUT, "still open:\n{}", self.screen());
+            self.keys("y");
+            std::thread::sleep(Duration::from_secs(1));
+        }
+    }
+
     /// Returns the number of input bytes that the program has not read yet.
     fn pending_input_len(&self) -> Option<u64> {
         let flags = OFlags::RDONLY | OFlags::NOCTTY | OFlags::CLOEXEC;

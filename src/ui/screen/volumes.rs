@@ -128,7 +128,7 @@ impl ListKind for VolumeKind {
         ),
         column(
             "SIZE",
-            (8, 12),
+            (4, 12),
             1,
             true,
             |r, _| r.size_cell(),
