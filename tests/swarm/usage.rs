@@ -68,11 +68,12 @@ pub fn lost_node_turns_stale(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
     let config_path = config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
     lab.service("pinned", 1, &["--constraint", "node.hostname==node5"]);
-    let mut tui = ssh.open(&["--config", &config_path, "-H", &lab.endpoint(1), "--view", "tasks"]);
+    let mut tui = ssh.open(&["--config", &config_path, "-H", &lab.endpoint(1), "--view", "services"]);
     tui.keys("/pinned\r");
-    tui.wait_for_line(LONG_TIMEOUT, &["pinned.1", "node5", "%"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["pinned", "1/1", "%"]);
     lab.run(&["cut", "5"]);
-    tui.wait_for_line(LONG_TIMEOUT, &["node5", "%)"]);
+    // Stale values are in parentheses.
+    tui.wait_for_line(LONG_TIMEOUT, &["pinned", "%)"]);
     lab.run(&["heal", "5"]);
     tui.quit();
     lab.reset();
