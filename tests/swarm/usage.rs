@@ -68,7 +68,8 @@ pub fn lost_node_turns_stale(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
     let config_path = config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
     lab.service("pinned", 1, &["--constraint", "node.hostname==node5"]);
-    let mut tui = ssh.open(&["--config", &config_path, "-H", &lab.endpoint(1), "--view", "services"]);
+    let mut tui =
+        ssh.open(&["--config", &config_path, "-H", &lab.endpoint(1), "--view", "services"]);
     tui.keys("/pinned\r");
     tui.wait_for_line(LONG_TIMEOUT, &["pinned", "1/1", "%"]);
     lab.run(&["cut", "5"]);

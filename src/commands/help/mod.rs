@@ -30,7 +30,7 @@ macro_rules! topics {
 /// All pages of the manual, in reading order.
 pub const TOPICS: &[Topic] = topics! {
     "getting-started" => "A tour of the demo, and your first connection",
-    "install" => "Building skep, the static binary and completions",
+    "install" => "Platforms, packages, the container image and completions",
     "connect" => "Endpoints, SSH, TLS, failover and multiple clusters",
     "views" => "The views, filters and the command palette",
     "keys" => "Key bindings and how to change them",
