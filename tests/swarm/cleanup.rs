@@ -31,14 +31,12 @@ fn has_image(lab: &Lab, node: u32, tag: &str) -> bool {
 /// Runs a `docker service` command, given as words separated by spaces, without a registry.
 fn service(lab: &Lab, verb: &str, args: &str) {
     let mut all = vec!["service", verb, "--detach", "--no-resolve-image"];
-    for arg in args.split(' ') {
-        all.push(arg);
-    }
+    all.extend(args.split(' '));
     lab.docker(1, &all);
 }
 
 fn has_crash_log(lab: &Lab) -> bool {
-    let logs = lab.try_docker(1, &["service", "logs", "crashed"]).stdout;
+    let logs = lab.try_docker(1, &["service", "logs", "crashed"]).stderr;
     String::from_utf8_lossy(&logs).contains("last-words")
 }
 

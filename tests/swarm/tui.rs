@@ -155,6 +155,7 @@ impl Tui {
     }
 
     /// Presses `y` until the plan closes. A plan that has just changed ignores a confirmation.
+    #[allow(dead_code, reason = "this file is shared with tests/client")]
     pub fn confirm_plan(&mut self) {
         let started_at = Instant::now();
         while self.screen().contains("y apply") {
