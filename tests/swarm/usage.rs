@@ -8,6 +8,7 @@ use super::{
     lab::{Lab, wait},
     node_reach::config,
     reach::Ssh,
+    triage::{remove, wait_until_healthy},
     tui::LONG_TIMEOUT,
 };
 
@@ -77,5 +78,6 @@ pub fn lost_node_turns_stale(lab: &Lab) {
     tui.wait_for_line(LONG_TIMEOUT, &["pinned", "%)"]);
     lab.run(&["heal", "5"]);
     tui.quit();
-    lab.reset();
+    remove(lab, "pinned");
+    wait_until_healthy(lab);
 }
