@@ -15,9 +15,15 @@ use crate::{
 };
 
 /// The delay before each request for an exited task. A manager normally knows the new state 40 to
-/// 120 ms after the event. After the last request, the task is left to regular polling.
-const REQUEST_DELAYS: [Duration; 3] =
-    [Duration::from_millis(150), Duration::from_millis(200), Duration::from_millis(600)];
+/// 120 ms after the event, but a busy node can take seconds to report it. After the last request,
+/// the task is left to regular polling.
+const REQUEST_DELAYS: [Duration; 5] = [
+    Duration::from_millis(150),
+    Duration::from_millis(200),
+    Duration::from_millis(600),
+    Duration::from_secs(2),
+    Duration::from_secs(5),
+];
 /// The maximum number of pending exits, which also limits the number of services in a request.
 /// Further exits are left to regular polling.
 const MAX_PENDING_EXITS: usize = 60;
