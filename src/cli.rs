@@ -255,6 +255,20 @@ pub enum TopOrder {
     Cpu,
 }
 
+/// The options of every command that applies a plan and waits for the result.
+#[derive(Debug, clap::Args)]
+pub struct ApplyArgs {
+    /// Show the plan without applying it
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Don't ask for confirmation
+    #[arg(long, short)]
+    pub yes: bool,
+    /// How long to wait for services to converge, such as 90s, 15m or 2h
+    #[arg(long, value_name = "TIME", default_value = "15m")]
+    pub timeout: String,
+}
+
 /// The options of `skep prune`.
 #[derive(Debug, clap::Args)]
 pub struct PruneArgs {

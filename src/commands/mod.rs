@@ -1,6 +1,7 @@
 //! The subcommands, one per module, and their shared code: errors, exit codes and one-shot reads of
 //! a Swarm.
 
+mod apply;
 mod check;
 mod cluster_snapshot;
 mod container_exits;

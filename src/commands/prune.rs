@@ -6,12 +6,12 @@ use anyhow::{Context, Result, anyhow, bail};
 use serde_json::{Value, json};
 
 use super::{
+    apply::prompt_for_confirmation,
     error::{FAILED, READ_ONLY, UNKNOWN, USAGE, WithExitCode},
     grants::cleanup_grant,
     images::Inventory,
     output::{print, print_notices, print_wrapped},
     read_swarms::single_cluster,
-    stack::prompt_for_confirmation,
     table::json_text,
     target,
     tui::whoami,

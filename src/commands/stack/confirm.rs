@@ -1,16 +1,12 @@
 //! Shows a stack plan and asks the user to confirm it.
 
-use std::io::{BufRead, IsTerminal, Write};
-
 use anyhow::{Context, Result, anyhow, bail};
-use rustix::termios::{QueueSelector, tcflush};
 
 use super::stack_plan_text;
 use crate::{
-    action::plan::{ApprovedStack, ConfirmMode, Confirmation, StackPlan},
-    commands::output::print_wrapped,
+    action::plan::{ApprovedStack, StackPlan},
+    commands::{apply::ask_for_confirmation, output::print_wrapped},
     grant::WriteGrant,
-    text::clean,
 };
 
 /// Command-line flags that answer prompts in advance.
@@ -55,36 +51,9 @@ pub(super) async fn confirm_plan(
     if plan.steps().is_empty() {
         return Ok(PlanDecision::NoChanges(Box::new(plan)));
     }
-    let answer = match (&plan.confirm, flags.yes) {
-        (ConfirmMode::Yes, true) => Confirmation::Yes,
-        (ConfirmMode::Type(expected), true) => Confirmation::Typed(expected.clone()),
-        (_, false) if !std::io::stdin().is_terminal() => {
-            bail!("{refusal}: stdin is not a terminal. Use --yes to skip the confirmation.");
-        }
-        (confirm, false) => prompt_for_confirmation(confirm.clone()).await?,
-    };
+    let answer = ask_for_confirmation(&plan.confirm, flags.yes, refusal).await?;
     let approved = plan
         .approve(grant, &answer)
         .map_err(|_| anyhow!("{refusal}: the plan was not confirmed"))?;
     Ok(PlanDecision::Approved(Box::new(approved)))
-}
-
-/// Prompts for confirmation on the terminal.
-pub(in crate::commands) async fn prompt_for_confirmation(
-    confirm: ConfirmMode,
-) -> Result<Confirmation> {
-    let prompt = match &confirm {
-        ConfirmMode::Yes => "Apply this plan? [y/N] ".to_owned(),
-        ConfirmMode::Type(expected) => format!("type \"{}\" to confirm: ", clean(expected)),
-    };
-    let reader = tokio::task::spawn_blocking(move || {
-        // Discard type-ahead so that it cannot answer the prompt.
-        let _ = tcflush(std::io::stdin(), QueueSelector::IFlush);
-        let mut out = std::io::stderr();
-        write!(out, "\n{prompt}").and_then(|()| out.flush())?;
-        let mut line = String::new();
-        std::io::stdin().lock().read_line(&mut line).map(|_| line)
-    });
-    let line = reader.await?.context("can't read the confirmation")?;
-    Ok(confirm.parse_answer(&line))
 }

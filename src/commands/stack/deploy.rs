@@ -9,22 +9,22 @@ use super::{
     plan, plan_without_files,
     removal::wait_for_tasks,
     request, rollback,
-    runner::{DeployOutcome, Runner, WaitOptions},
 };
 use crate::{
     action::plan::{OriginalPolicy, StackPlan},
     cli::{DeployArgs, StackFiles},
     cluster::{StackDeploy, Timestamp},
     commands::{
+        apply::{ApplyOutcome, Runner, WaitOptions, session_config},
         error::{READ_ONLY, USAGE, WithExitCode},
         output::{print_error, print_notices},
         target,
         tui::whoami,
         write_grant,
     },
-    connect::{ClusterTarget, Connector},
+    connect::ClusterTarget,
     grant::{ClusterNo, WriteGrant},
-    session::{Budget, Command, SessionConfig, StackRequest},
+    session::{Command, StackRequest},
     state::{DISK, DeployedFiles, History},
     text::parse_ago,
     ui::ExitSignals,
@@ -53,12 +53,12 @@ pub(super) async fn run(
     deployer.files = request.deployed_files(files.canary);
     let make_plan = async || plan(&cluster, &request, canary_duration, &versions).await;
     let result = deployer.apply(make_plan).await;
-    let has_failed = matches!(result, Ok(DeployOutcome::Failed) | Err(_));
-    if matches!(result, Ok(DeployOutcome::Converged)) && !deployer.original_policies.is_empty() {
+    let has_failed = matches!(result, Ok(ApplyOutcome::Failed) | Err(_));
+    if matches!(result, Ok(ApplyOutcome::Converged)) && !deployer.original_policies.is_empty() {
         return deployer.restore_policies(&files.name).await;
     }
     if !has_failed || deployer.runner.tracker.written_objects().is_empty() {
-        return result.map(DeployOutcome::code);
+        return result.map(ApplyOutcome::code);
     }
     if let Err(error) = result {
         print_error(&error);
@@ -101,7 +101,7 @@ pub(super) async fn remove(
     for name in names {
         deployer.runner = Runner::new(wait);
         match deployer.remove_stack(name).await {
-            Ok(DeployOutcome::Interrupted(code)) => return Ok(code),
+            Ok(ApplyOutcome::Interrupted(code)) => return Ok(code),
             Ok(outcome) => exit_code = exit_code.max(outcome.code()),
             Err(error) => exit_code = exit_code.max(print_error(&error)),
         }
@@ -189,20 +189,20 @@ impl<'c> Deployer<'c> {
         let cluster = self.cluster;
         self.apply(async || plan_without_files(cluster, &request).await)
             .await
-            .map(DeployOutcome::code)
+            .map(ApplyOutcome::code)
     }
 
-    async fn remove_stack(&mut self, name: &str) -> Result<DeployOutcome> {
+    async fn remove_stack(&mut self, name: &str) -> Result<ApplyOutcome> {
         let (cluster, request) = (self.cluster, StackRequest::Removal(name.into()));
         let outcome = self.apply(async || plan_without_files(cluster, &request).await).await?;
-        if outcome != DeployOutcome::Converged {
+        if outcome != ApplyOutcome::Converged {
             return Ok(outcome);
         }
         tokio::select! {
             biased;
             code = self.signals.next() => {
                 print_notices(&["the stack was removed, but some tasks may still be stopping".into()]);
-                Ok(DeployOutcome::Interrupted(code))
+                Ok(ApplyOutcome::Interrupted(code))
             }
             result = wait_for_tasks(cluster, name) => result.map(|()| outcome),
         }
@@ -213,13 +213,13 @@ impl<'c> Deployer<'c> {
     pub async fn apply(
         &mut self,
         make_plan: impl AsyncFn() -> Result<StackPlan>,
-    ) -> Result<DeployOutcome> {
+    ) -> Result<ApplyOutcome> {
         for attempt in 0..MAX_PLANS {
             if attempt > 0 {
                 print_notices(&["the remaining steps were not sent. New plan:".into()]);
             }
             let outcome = self.try_plan(make_plan()).await?;
-            if outcome != DeployOutcome::Outdated {
+            if outcome != ApplyOutcome::Outdated {
                 return Ok(outcome);
             }
         }
@@ -227,20 +227,20 @@ impl<'c> Deployer<'c> {
         print_notices(&[format!(
             "giving up after {MAX_PLANS} plans, each of which conflicted with another update"
         )]);
-        Ok(DeployOutcome::Failed)
+        Ok(ApplyOutcome::Failed)
     }
 
     async fn try_plan(
         &mut self,
         make_plan: impl Future<Output = Result<StackPlan>>,
-    ) -> Result<DeployOutcome> {
+    ) -> Result<ApplyOutcome> {
         let is_first = self.runner.tracker.written_objects().is_empty();
         let refusal = self.kind.not_applied_message(is_first);
         let decision = tokio::select! {
             biased;
             code = self.signals.next() => {
                 self.runner.report_steps();
-                return Ok(DeployOutcome::Interrupted(code));
+                return Ok(ApplyOutcome::Interrupted(code));
             }
             decision = confirm_plan(make_plan, self.flags, &refusal, &self.grant) => decision,
         };
@@ -257,14 +257,15 @@ impl<'c> Deployer<'c> {
                 self.store_unchanged_specs(&plan);
                 let unconverged = plan.unconverged();
                 if is_first && unconverged.is_empty() || self.runner.options.detach {
-                    return Ok(DeployOutcome::NoChanges);
+                    return Ok(ApplyOutcome::NoChanges);
                 }
                 // Another update or an earlier deploy already made the changes. Still wait for the
                 // services to converge.
                 ((Vec::new(), unconverged), Vec::new())
             }
         };
-        self.runner.run(self.session(), steps, commands, &mut self.signals).await
+        let config = session_config(self.cluster, Some(self.grant.clone()), self.history.clone());
+        self.runner.run(config, steps, commands, &mut self.signals).await
     }
 
     /// Records the specs that already match the Compose files as deployed, although nothing is
@@ -281,19 +282,6 @@ impl<'c> Deployer<'c> {
         };
         if let Err(error) = DISK.run(store_specs, drop) {
             tracing::error!(%error, "cannot store service specs");
-        }
-    }
-
-    fn session(&self) -> SessionConfig {
-        SessionConfig {
-            managers: self.cluster.endpoints.iter().cloned().map(Connector::new).collect(),
-            allow_multiple_swarms: false,
-            grant: Some(self.grant.clone()),
-            shell: None,
-            history: self.history.clone(),
-            user: whoami(),
-            budget: Budget::default(),
-            nodes: self.cluster.nodes.clone(),
         }
     }
 }

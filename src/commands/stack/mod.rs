@@ -6,15 +6,13 @@ mod drift;
 mod json;
 mod list;
 mod passthrough;
-mod progress;
 mod removal;
 mod rollback;
-mod runner;
 mod text;
 
 use std::time::Duration;
 
-pub(super) use self::{confirm::prompt_for_confirmation, passthrough::config};
+pub(super) use self::passthrough::config;
 pub use self::{
     drift::{drift_json, drift_text},
     json::stack_plan_json,

@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Error, Result, bail};
 
-use super::{deploy::Deployer, plan_without_files, runner::DeployOutcome};
+use super::{deploy::Deployer, plan_without_files};
 use crate::{
     action::{
         execute::find,
@@ -15,6 +15,7 @@ use crate::{
         plan::{ReadBack, StackPlan, WrittenObjects},
     },
     commands::{
+        apply::ApplyOutcome,
         error::FAILED,
         output::{print_error, print_notices},
         read_swarms::first_manager,
@@ -48,14 +49,14 @@ pub(super) async fn offer_rollback(deployer: Deployer<'_>, stack: &str) -> Resul
     let outcome = rollback.apply(async || plan(cluster, stack, &written).await).await;
     let rolled_back = rollback.runner.tracker.written_objects();
     let has_converged = match outcome {
-        Ok(DeployOutcome::Interrupted(code)) => return Ok(code),
+        Ok(ApplyOutcome::Interrupted(code)) => return Ok(code),
         // The rollback was declined or is impossible, so the result printed earlier still holds.
         Err(error) if rolled_back.is_empty() => return Err(error),
         Err(error) => {
             print_error(&error);
             false
         }
-        Ok(outcome) => matches!(outcome, DeployOutcome::Converged | DeployOutcome::NoChanges),
+        Ok(outcome) => matches!(outcome, ApplyOutcome::Converged | ApplyOutcome::NoChanges),
     };
     print_notices(&[match unrestored(cluster, written.clone(), rolled_back).await {
         Err(error) => format!("cannot verify the rollback: {error:#}"),

@@ -28,7 +28,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of applying a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum DeployOutcome {
+pub(in crate::commands) enum ApplyOutcome {
     /// There was nothing to write.
     NoChanges,
     /// All writes succeeded and all services converged.
@@ -39,11 +39,11 @@ pub(super) enum DeployOutcome {
     Outdated,
     /// A write failed, or a service did not converge.
     Failed,
-    /// A signal interrupted the deploy. Holds the exit code.
+    /// A signal interrupted the command. Holds the exit code.
     Interrupted(u8),
 }
 
-impl DeployOutcome {
+impl ApplyOutcome {
     pub fn code(self) -> u8 {
         match self {
             Self::NoChanges | Self::Converged | Self::Detached => 0,
@@ -55,7 +55,7 @@ impl DeployOutcome {
 
 /// How to wait for services after the last write.
 #[derive(Clone, Copy, Default)]
-pub(super) struct WaitOptions {
+pub(in crate::commands) struct WaitOptions {
     /// Time for all services to converge.
     pub timeout: Duration,
     /// Additional time for each task of the largest service, because a canary rollout pauses after
@@ -68,7 +68,7 @@ pub(super) struct WaitOptions {
 }
 
 /// Runs the plans of one operation. There are several if conflicts force replanning.
-pub(super) struct Runner {
+pub(in crate::commands) struct Runner {
     pub options: WaitOptions,
     /// Tracks the latest plan, along with the writes and services of the earlier ones.
     pub tracker: PlanTracker,
@@ -89,14 +89,14 @@ impl Runner {
         (steps, unconverged): (Vec<Step>, Vec<Step>),
         commands: Vec<Command>,
         signals: &mut ExitSignals,
-    ) -> Result<DeployOutcome> {
+    ) -> Result<ApplyOutcome> {
         let mut session = Session::start(config);
         tokio::select! {
             biased;
             code = signals.next() => {
                 self.report_steps();
                 print_notices(&["interrupted while connecting, so this plan was not sent".into()]);
-                return Ok(DeployOutcome::Interrupted(code));
+                return Ok(ApplyOutcome::Interrupted(code));
             }
             connected = session.connect() => connected?,
         }
@@ -108,10 +108,10 @@ impl Runner {
         commands.into_iter().for_each(|command| session.send(command));
         let outcome = tokio::select! {
             biased;
-            code = signals.next() => DeployOutcome::Interrupted(code),
+            code = signals.next() => ApplyOutcome::Interrupted(code),
             outcome = self.follow(&mut session) => outcome?,
         };
-        if matches!(outcome, DeployOutcome::Interrupted(_) | DeployOutcome::Detached) {
+        if matches!(outcome, ApplyOutcome::Interrupted(_) | ApplyOutcome::Detached) {
             self.shut_down(session, outcome).await;
         }
         Ok(outcome)
@@ -122,7 +122,7 @@ impl Runner {
         self.log.print_summary(&self.tracker);
     }
 
-    async fn follow(&mut self, session: &mut Session) -> Result<DeployOutcome> {
+    async fn follow(&mut self, session: &mut Session) -> Result<ApplyOutcome> {
         let mut writes_finished_at = None;
         loop {
             match tokio::time::timeout(POLL_INTERVAL, session.next_event()).await {
@@ -176,21 +176,21 @@ impl Runner {
 
     /// Reports and returns the result, or returns `None` if there is still something to wait for.
     /// `waited` is the time since the last write.
-    fn conclude(&self, waited: Duration) -> Option<DeployOutcome> {
+    fn conclude(&self, waited: Duration) -> Option<ApplyOutcome> {
         let tracker = &self.tracker;
         let tasks = tracker.services.iter().map(|service| service.total()).max().unwrap_or(0);
         let pauses = self.options.per_task.saturating_mul(tasks.try_into().unwrap_or(u32::MAX));
         let timeout = self.options.timeout.saturating_add(pauses);
         let message = match tracker.status() {
             PlanStatus::Stopped(stop) if stop.cause == StopCause::Outdated => {
-                return Some(DeployOutcome::Outdated);
+                return Some(ApplyOutcome::Outdated);
             }
             PlanStatus::Stopped(_) => {
                 self.report_steps();
-                return Some(DeployOutcome::Failed);
+                return Some(ApplyOutcome::Failed);
             }
-            _ if self.options.detach => return Some(DeployOutcome::Detached),
-            PlanStatus::Converged => return Some(DeployOutcome::Converged),
+            _ if self.options.detach => return Some(ApplyOutcome::Detached),
+            PlanStatus::Converged => return Some(ApplyOutcome::Converged),
             PlanStatus::Failed if !self.log.is_holding_back() => {
                 let failed: Vec<String> = tracker.unconverged().map(describe_unconverged).collect();
                 let (count, total) = (failed.len(), tracker.services.len());
@@ -206,13 +206,13 @@ impl Runner {
             _ => return None,
         };
         print_notices(&[message]);
-        Some(DeployOutcome::Failed)
+        Some(ApplyOutcome::Failed)
     }
 
     /// Stops the session, which prevents further writes. After an interruption, reports the steps
     /// that were already sent. Otherwise waits for the session to record the deploy in the history.
-    async fn shut_down(&mut self, session: Session, outcome: DeployOutcome) {
-        let is_interrupted = matches!(outcome, DeployOutcome::Interrupted(_));
+    async fn shut_down(&mut self, session: Session, outcome: ApplyOutcome) {
+        let is_interrupted = matches!(outcome, ApplyOutcome::Interrupted(_));
         let mut events = session.stop();
         let deadline = tokio::time::Instant::now() + SHUTDOWN_TIMEOUT;
         while !(is_interrupted && self.tracker.all_steps_finished())

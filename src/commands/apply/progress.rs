@@ -76,6 +76,8 @@ impl ProgressLog {
             let is_unknown = matches!(stop.cause, StopCause::Unknown { .. });
             if is_unknown { &mut unknown } else { &mut failed }.push(stop.title.clone());
             skipped = tracker.remaining_titles();
+            // Unlike a deploy, a plan for independent objects continues after a failure.
+            skipped.retain(|title| !self.applied.contains(title));
         } else {
             unknown = tracker.remaining_titles();
         }
