@@ -72,7 +72,7 @@ pub use spec::{
     AUTO_ROLLBACK_ACTION, CurrentSpec, FieldDiff, ROLLBACK_ACTION, SpecStart, SpecVersion,
     TemplateParts, align_notation, changes, detect_identical_deploy, differences,
     endpoint_fingerprint, field_label, normalize_spec, same_field, same_spec, template_fingerprint,
-    without_scale,
+    without_scale, without_temporary_changes,
 };
 pub use storage::{NodeListings, StoredImage, StoredVolume};
 pub use store::{

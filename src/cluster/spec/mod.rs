@@ -9,7 +9,9 @@ mod field;
 mod fingerprint;
 mod normalize;
 mod path;
+mod stopped;
 mod table;
+mod temporary;
 mod units;
 mod version;
 
@@ -20,6 +22,8 @@ pub use self::{
     fingerprint::{TemplateParts, endpoint_fingerprint, template_fingerprint},
     normalize::{align_notation, normalize_spec, same_field, same_spec},
     path::{child_path, field_names, items, plain_text, select, select_mut},
+    stopped::{STOPPED_CONSTRAINT, STOPPED_LABEL, is_stopped_spec, undo_stop},
+    temporary::without_temporary_changes,
     units::{ParseQuantityError, Quantity, Unit},
     version::{
         AUTO_ROLLBACK_ACTION, CurrentSpec, ROLLBACK_ACTION, SpecStart, SpecVersion,

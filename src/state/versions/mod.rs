@@ -123,7 +123,7 @@ impl SpecHistory {
         let mut changed = false;
         for entry in seen {
             let Some(file) = file(&dir, &entry.service) else { continue };
-            changed |= add(&file, entry, now)?;
+            changed |= add(&file, &entry.without_temporary_changes(), now)?;
         }
         if changed { prune(&dir, MAX_TOTAL_SIZE) } else { Ok(()) }
     }

@@ -1,7 +1,5 @@
 //! Detects drift: the changes that were made to a stack since its last deploy.
 
-use serde_json::Value;
-
 use super::{
     SpecHistorySource,
     deploys::{
@@ -16,7 +14,7 @@ use crate::{
     },
     cluster::{
         Drift, FieldDiff, IMAGE_LABEL, Service, ServiceDrift, SpecVersion, Stack, Store,
-        UnfinishedDeploy, differences, same_spec, without_scale,
+        UnfinishedDeploy, differences, same_spec, without_scale, without_temporary_changes,
     },
 };
 
@@ -114,7 +112,7 @@ fn service_drift(
     versions: &[SpecVersion],
     baseline: &SpecVersion,
 ) -> Option<ServiceDrift> {
-    let current: Value = serde_json::from_str(&service.spec).ok()?;
+    let current = without_temporary_changes(&serde_json::from_str(&service.spec).ok()?);
     let mut before = with_force_update_of(&current, &baseline.spec);
     // The canary policy is temporary, so it does not count as drift.
     if has_canary_policy(&before) || has_canary_policy(&current) {

@@ -22,7 +22,7 @@ use crate::cluster::{
     STACK_LABEL, ServiceId, SpecStart, SpecVersion, StackDeploy, Store, Timestamp,
     UnfinishedDeploy, differences,
     spec::{Difference, describe_differences},
-    without_scale,
+    without_scale, without_temporary_changes,
 };
 
 /// A freshly read service and its spec history.
@@ -151,13 +151,16 @@ impl ServiceHistory {
             version: version.cloned(),
             change,
         };
-        let mut listed = vec![with_force_update_of(current, current)];
+        let lasting = without_temporary_changes(current);
+        let mut listed = vec![lasting.clone()];
         let mut targets = Vec::new();
-        let previous =
-            self.document.previous.as_ref().map(|spec| (with_force_update_of(current, spec), spec));
+        // The engine's rollback must not bring a temporary change back.
+        let previous = self.document.previous.as_ref();
+        let previous = previous.filter(|spec| without_temporary_changes(spec) == **spec);
+        let previous = previous.map(|spec| (with_force_update_of(current, spec), spec));
         if let Some((normalized, previous)) =
             previous.filter(|(_, spec)| !differences(current, spec).is_empty())
-            && !differences(current, &normalized).is_empty()
+            && !differences(&lasting, &normalized).is_empty()
         {
             let is_previous = |entry: &&SpecVersion| differences(&entry.spec, previous).is_empty();
             targets.push(target(

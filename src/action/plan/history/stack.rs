@@ -13,6 +13,7 @@ use crate::action::plan::document::{image_of, missing_references};
 use crate::action::plan::{SkipReason, StackObject, StackWarning};
 use crate::cluster::{
     ServiceId, Stack, StackDeploy, Store, Timestamp, differences, summarize_change,
+    without_temporary_changes,
 };
 
 /// An earlier deploy of a stack.
@@ -154,7 +155,10 @@ fn past_deploy(
         };
         let spec = rollback_spec(current, deployed);
         let changes = differences(current, &spec);
-        if !changes.is_empty() {
+        // A temporary change alone is no reason to offer a rollback.
+        if !changes.is_empty()
+            && !differences(&without_temporary_changes(current), &spec).is_empty()
+        {
             past.is_policy_only &= is_same_except_policy(current, &spec);
             past.is_undone |= version.is_some_and(|version| undone[index].contains(&version));
             past.changes.push(summarize_change(stack, &service.name, &changes));
