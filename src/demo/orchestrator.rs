@@ -1,6 +1,9 @@
 //! Creates tasks, moves them through their states, restarts and removes them, as swarmkit does.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
 use serde_json::Value;
 
@@ -64,19 +67,47 @@ impl Sim {
         }
     }
 
+    /// Returns the slots that a replicated service should have, in ascending order. A scale-down
+    /// removes the slots on the nodes that have the most, and a scale-up fills the lowest gaps.
+    pub fn desired_slots(&self, id: &str) -> Vec<u64> {
+        let service = &self.services[id];
+        let desired = usize::try_from(replicas(&service.spec)).unwrap_or(usize::MAX);
+        let mut nodes: BTreeMap<u64, Option<&str>> = BTreeMap::new();
+        let tasks = service.tasks.iter().map(|number| &self.tasks[number]);
+        for task in tasks.filter(|task| task.desired != SimState::Remove) {
+            let node = nodes.entry(task.slot).or_default();
+            if task.should_run() {
+                *node = task.node.as_deref();
+            }
+        }
+        let mut slots: Vec<u64> = nodes.keys().copied().collect();
+        if slots.len() > desired {
+            let mut counts: HashMap<&str, usize> = HashMap::new();
+            let mut rank = |node| *counts.entry(node).and_modify(|n| *n += 1).or_insert(1);
+            let mut ranked: Vec<(usize, u64)> = nodes
+                .iter()
+                .map(|(slot, node)| (node.map_or(usize::MAX, &mut rank), *slot))
+                .collect();
+            ranked.sort_unstable();
+            slots = ranked.into_iter().take(desired).map(|(_, slot)| slot).collect();
+        }
+        let missing = desired - slots.len();
+        slots.extend((1..).filter(|slot| !nodes.contains_key(slot)).take(missing));
+        slots.sort_unstable();
+        slots
+    }
+
     fn reconcile_replicated(&mut self, id: &str) {
         let service = &self.services[id];
-        let desired = replicas(&service.spec);
+        let desired = self.desired_slots(id);
         // The updater creates the tasks for the slots that it is replacing.
         let busy: Vec<u64> = service.update.as_ref().map(|u| u.slots()).unwrap_or_default();
         let mut occupied = std::collections::HashSet::new();
         let mut extra = Vec::new();
         for number in &service.tasks {
             let task = &self.tasks[number];
-            if task.slot > desired {
-                if task.should_run() || task.is_terminal() {
-                    extra.push(*number);
-                }
+            if desired.binary_search(&task.slot).is_err() {
+                extra.push(*number);
             } else if task.should_run() {
                 occupied.insert(task.slot);
             }
@@ -84,7 +115,7 @@ impl Sim {
         for number in extra {
             self.stop_task(number, SimState::Remove);
         }
-        for slot in 1..=desired {
+        for slot in desired {
             if !occupied.contains(&slot) && !busy.contains(&slot) && self.may_restart(id, slot) {
                 self.create(id, slot, None, 0);
             }
@@ -347,6 +378,7 @@ impl Sim {
 
     /// Fails a task and creates a replacement that waits for the restart delay.
     pub fn fail(&mut self, number: u64, state: SimState, exit: i64, err: &str) {
+        let is_removed = self.tasks.get(&number).is_some_and(|t| t.desired == SimState::Remove);
         self.emit_exit(number, exit);
         self.set_state(
             number,
@@ -366,7 +398,7 @@ impl Sim {
         let spec = &self.services[&service].spec;
         let delay = spec["TaskTemplate"]["RestartPolicy"]["Delay"].as_i64().unwrap_or(5 * SECOND);
         let mode = mode_of(spec);
-        let needs_replacement = mode != "Replicated" || slot <= replicas(spec);
+        let needs_replacement = mode != "Replicated" || !is_removed;
         if needs_replacement
             && mode != "ReplicatedJob"
             && self.may_restart(&service, slot)

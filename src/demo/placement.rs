@@ -73,9 +73,10 @@ impl Sim {
 
     /// Returns true if the node is available and satisfies the service's constraints.
     pub fn is_eligible(&self, service: &SimService, node: &SimNode) -> bool {
-        if !node.up || node.spec["Availability"] != "active" {
-            return false;
-        }
+        node.up && node.spec["Availability"] == "active" && self.meets_constraints(service, node)
+    }
+
+    pub fn meets_constraints(&self, service: &SimService, node: &SimNode) -> bool {
         let constraints = &service.spec["TaskTemplate"]["Placement"]["Constraints"];
         constraints.as_array().into_iter().flatten().filter_map(Value::as_str).all(|c| {
             let (key, value, equal) = match c.split_once("!=") {

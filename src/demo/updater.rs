@@ -1,12 +1,12 @@
 //! Simulates rolling updates and rollbacks, including their parallelism, delay, monitoring period
 //! and failure action.
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::{
     orchestrator::{mode_of, replicas, template_text},
     render::time,
-    sim::{Nanos, SECOND, Sim, SimState},
+    sim::{Nanos, SECOND, Sim, SimService, SimState, SimTask},
     update::{SimSlot, Update},
 };
 
@@ -76,21 +76,45 @@ impl Sim {
         self.dirty.insert(id.to_owned());
     }
 
-    /// Removes slots that already run the new template from the update's queue.
+    /// Returns true if an update keeps `task`. A change of only the placement replaces a task only
+    /// if its node violates the new constraints.
+    fn is_up_to_date(&self, task: &SimTask, service: &SimService) -> bool {
+        let without_placement = |template: &str| {
+            let mut fields: Map<String, Value> = serde_json::from_str(template).ok()?;
+            fields.shift_remove("Placement");
+            Some(fields)
+        };
+        let node = task.node.as_ref().and_then(|id| self.nodes.get(id));
+        task.template == service.template
+            || node.is_some_and(|node| self.meets_constraints(service, node))
+                && without_placement(&task.template) == without_placement(&service.template)
+    }
+
+    /// Removes slots that have an up-to-date task from the update's queue, and stops their other
+    /// tasks.
     fn skip_up_to_date_slots(&mut self, id: &str) {
-        let Some(service) = self.services.get_mut(id) else { return };
-        let Some(update) = &mut service.update else { return };
-        let tasks = service.tasks.iter().filter_map(|number| self.tasks.get(number));
+        let Some(mut update) = self.services.get_mut(id).and_then(|s| s.update.take()) else {
+            return;
+        };
+        let service = &self.services[id];
+        let tasks = service.tasks.iter().filter_map(|n| Some((*n, self.tasks.get(n)?)));
         let current: Vec<_> =
-            tasks.filter(|t| t.should_run() && t.template == service.template).collect();
+            tasks.filter(|(_, t)| t.should_run() && self.is_up_to_date(t, service)).collect();
+        let mut kept = Vec::new();
         update.waiting.retain(|target| {
-            let is_up_to_date =
-                |node: &String| current.iter().any(|t| t.node.as_ref() == Some(node));
-            !match &target.node {
-                Some(node) => is_up_to_date(node),
-                None => current.iter().any(|t| t.slot == target.slot),
-            }
+            let found = current.iter().find(|(_, t)| match &target.node {
+                Some(_) => t.node == target.node,
+                None => t.slot == target.slot,
+            });
+            kept.extend(found.map(|(number, _)| (target.clone(), *number)));
+            found.is_none()
         });
+        for (target, number) in kept {
+            self.stop_old(id, &target, number);
+        }
+        if let Some(service) = self.services.get_mut(id) {
+            service.update = Some(update);
+        }
     }
 
     fn start_update(&mut self, id: &str, rollback: bool) {
@@ -101,7 +125,9 @@ impl Sim {
                 waiting.push(SimSlot { slot: 0, node: Some(node.id.clone()) });
             }
         } else {
-            waiting.extend((1..=replicas(&service.spec)).map(|slot| SimSlot { slot, node: None }));
+            waiting.extend(
+                self.desired_slots(id).into_iter().map(|slot| SimSlot { slot, node: None }),
+            );
         }
         waiting.reverse();
         let update = Update {
