@@ -102,6 +102,14 @@ pub enum CliCommand {
         #[arg(long)]
         json: bool,
     },
+    /// Drain or activate a node
+    Node {
+        /// The subcommand.
+        #[command(subcommand)]
+        command: NodeCommand,
+    },
+    /// Spread tasks evenly across the nodes, starting replacements first
+    Rebalance(RebalanceArgs),
     /// List the services, tasks, nodes or stacks that use the most memory or CPU
     Top {
         /// What to list: service, task, node or stack
@@ -267,6 +275,46 @@ pub struct ApplyArgs {
     /// How long to wait for services to converge, such as 90s, 15m or 2h
     #[arg(long, value_name = "TIME", default_value = "15m")]
     pub timeout: String,
+}
+
+/// The subcommands of `skep node`.
+#[derive(Debug, Subcommand)]
+pub enum NodeCommand {
+    /// Move all tasks off a node and wait until they have left
+    Drain {
+        /// Hostname or ID of the node
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// Start replacements before stopping tasks, or finish an interrupted graceful drain
+        #[arg(long)]
+        graceful: bool,
+        /// How the plan is applied.
+        #[command(flatten)]
+        apply: ApplyArgs,
+    },
+    /// Let a node accept tasks again, and undo an interrupted graceful drain
+    Activate {
+        /// Hostname or ID of the node
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// How the plan is applied.
+        #[command(flatten)]
+        apply: ApplyArgs,
+    },
+}
+
+/// The options of `skep rebalance`.
+#[derive(Debug, clap::Args)]
+pub struct RebalanceArgs {
+    /// Services to rebalance [default: all]
+    #[arg(value_name = "SERVICE")]
+    pub services: Vec<String>,
+    /// Undo an interrupted rebalance instead of finishing it
+    #[arg(long, conflicts_with = "services")]
+    pub undo: bool,
+    /// How the plan is applied.
+    #[command(flatten)]
+    pub apply: ApplyArgs,
 }
 
 /// The options of `skep prune`.

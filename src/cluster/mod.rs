@@ -11,6 +11,7 @@ mod clock;
 mod delta;
 mod history;
 mod ids;
+mod image_check;
 mod journal;
 mod leaderless;
 mod machine;
@@ -38,6 +39,7 @@ pub use history::{
     current_spec_failure, exited_prematurely, running_since,
 };
 pub use ids::{ConfigId, ContainerId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
+pub use image_check::ImageCheck;
 pub use journal::{
     Consequence, Disruption, DisruptionKind, Entry, EntryCategory, EntryLevel, Journal,
     NodeObservations, Observations, PastChange, ProblemOnset, Subject, consequences, failures,
@@ -59,6 +61,7 @@ pub use object::{
 };
 pub use quorum::{Quorum, VoteLoss, Voter};
 pub use relations::{Publisher, Relations};
+pub use scheduling::{Balancer, Rebalancing};
 pub use scheduling::{
     CapacityLimit, Constraint, EvictionImpact, NoRestart, NodeLossImpact, OldTasks,
     PlacementCapacity, Stall, StartFirstConflict, blocked_replacement, constraint_key_and_value,

@@ -93,7 +93,7 @@ impl Inventory {
 }
 
 /// Resolves hostnames and IDs to nodes, sorted by name. No names select all nodes.
-fn select_nodes(store: &Store, names: &[String]) -> Result<Vec<NodeId>> {
+pub(super) fn select_nodes(store: &Store, names: &[String]) -> Result<Vec<NodeId>> {
     let mut nodes: Vec<NodeId> = Vec::new();
     for name in names {
         let name = name.as_str();

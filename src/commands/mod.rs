@@ -14,6 +14,7 @@ pub mod help;
 mod images;
 mod log_in;
 mod logs;
+mod maintenance;
 mod nodes;
 mod output;
 mod prune;
@@ -177,6 +178,12 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         }
         Some(CliCommand::Top { by, sort, json }) => top::run(choice, *by, *sort, *json).await,
         Some(CliCommand::Nodes { login, json }) => nodes::run(choice, *login, *json).await,
+        Some(CliCommand::Node { command }) => {
+            maintenance::node(choice, history(&file, demo.as_ref()), command).await
+        }
+        Some(CliCommand::Rebalance(args)) => {
+            maintenance::rebalance(choice, history(&file, demo.as_ref()), args).await
+        }
         Some(CliCommand::Images { json }) => {
             images::run(choice, &history(&file, demo.as_ref()).versions, *json).await
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bollard::{Docker, models::ImageSummary, query_parameters::ListImagesOptions};
 
-use super::{client::Engine, error::Result, gate::Limits};
+use super::{client::Engine, error::Result, gate::Limits, lists::percent_encode};
 use crate::text::truncate_message;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -62,6 +62,15 @@ impl Engine {
         let mut images: Vec<Image> = summaries.into_iter().map(Image::from).collect();
         images.sort_by_key(|image| std::cmp::Reverse(image.created));
         Ok(images)
+    }
+
+    /// Has the engine look up `image` in its registry, without credentials.
+    ///
+    /// # Errors
+    /// Fails if the registry is unreachable, requires credentials or does not have the image.
+    pub async fn find_in_registry(&self, image: &str) -> Result<()> {
+        let path = format!("/distribution/{}/json", percent_encode(image));
+        self.get(&path, REQUEST_TIMEOUT, Limits::BUFFERED).await.map(drop)
     }
 
     /// Lists the images on the node, newest first, excluding the image that `container` runs.

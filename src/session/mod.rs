@@ -37,6 +37,7 @@ pub use connection::{
 };
 pub use logs::ends::read_log_tails;
 pub use logs::{LogEvent, LogLine, LogQuery, ReadLogsError, read_logs};
+pub use nodes::image_check::check_images;
 pub use nodes::storage::{NodeReads, load_retained_images, read_images};
 pub use nodes::{NodeAccess, NodeAccessError, NodeAccessStatus, NodeEngines};
 pub use probe::{ProbeError, describe_endpoint};

@@ -21,9 +21,9 @@ use crate::{
         },
     },
     cluster::{
-        Container, ContainerExit, ContainerId, CurrentSpec, Delta, Drift, Entry, Leaderless,
-        NodeId, ProblemOnset, RolledBackDeploy, SampleBatch, SampleTarget, Service, ServiceId,
-        StoredImage, StoredVolume, TaskId, Timestamp,
+        Container, ContainerExit, ContainerId, CurrentSpec, Delta, Drift, Entry, ImageCheck,
+        Leaderless, NodeId, ProblemOnset, RolledBackDeploy, SampleBatch, SampleTarget, Service,
+        ServiceId, StoredImage, StoredVolume, TaskId, Timestamp,
     },
     connect::Transport,
     engine::{DecodedList, LogFrame},
@@ -116,6 +116,8 @@ pub enum StorageRequest {
     Images { nodes: Vec<NodeId>, services: Vec<ServiceId> },
     /// Lists the volumes on `nodes`, and optionally measures them.
     Volumes { nodes: Vec<NodeId>, with_sizes: bool },
+    /// Checks that nodes have these images or can pull them.
+    CheckImages(Vec<ImageCheck>),
     /// Applies a cleanup plan.
     Apply(Box<ApprovedCleanup>),
 }
@@ -129,6 +131,8 @@ pub enum StorageEvent {
     Images(NodeId, Result<Vec<StoredImage>, String>),
     /// The volumes on a node, or the reason that they cannot be listed.
     Volumes(NodeId, Result<Vec<StoredVolume>, String>),
+    /// The results of image checks. This is the only response to their request.
+    ImagesChecked(Vec<ImageCheck>),
     /// The outcome of one removal.
     Removal(RemovalReport),
     /// There are no more responses to the request.

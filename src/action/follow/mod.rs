@@ -7,6 +7,7 @@
 mod action;
 mod canary;
 mod diagnosis;
+mod maintenance;
 mod node;
 mod phase;
 mod plan;
@@ -17,6 +18,7 @@ mod verify;
 
 pub use action::ActionTracker;
 pub use canary::{CanaryStatus, NextStep};
+pub use maintenance::{MaintenanceStatus, MaintenanceTracker};
 pub use phase::Phase;
 pub use plan::{PlanEvent, PlanStatus, PlanTracker, Stop, StopCause};
 pub use rollout::Rollout;

@@ -10,6 +10,7 @@ mod document;
 mod effects;
 mod history;
 mod image;
+pub mod maintenance;
 mod mask;
 mod operation;
 mod outcome;
@@ -38,6 +39,7 @@ pub use history::{
 };
 pub use image::{ImageError, strip_stale_digest};
 pub use mask::{mask_document, mask_env, mask_for_editing, mask_text};
+pub use operation::MaintenanceWrite;
 pub use operation::{
     Change, LabelError, Names, NodeChange, NodeChangeState, Profile, Request, RolloutRole,
     ScaleError, ScaleTo, Targets, diff_labels, format_labels, parse_labels,

@@ -1,6 +1,7 @@
 //! Models the Swarm scheduler. Predicts where tasks can be placed, and what happens to them when
 //! a node is drained or a service is updated or scaled down.
 
+mod balance;
 mod capacity;
 mod constraint;
 mod drain;
@@ -13,6 +14,7 @@ mod start_first;
 mod unfinished_update;
 mod unschedulable;
 
+pub use balance::{Balancer, Rebalancing};
 pub use capacity::{CapacityLimit, OldTasks, PlacementCapacity, placement_capacity};
 pub use constraint::Constraint;
 pub use drain::{EvictionImpact, running_elsewhere, simulate_eviction, violates_constraints};

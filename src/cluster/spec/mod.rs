@@ -7,6 +7,7 @@ mod diff;
 mod element;
 mod field;
 mod fingerprint;
+mod moving;
 mod normalize;
 mod path;
 mod stopped;
@@ -20,6 +21,7 @@ pub use self::{
     element::Element,
     field::{Case, Choice, Fallback, Field, Kind, Support, Topic, field_label},
     fingerprint::{TemplateParts, endpoint_fingerprint, template_fingerprint},
+    moving::{DRAIN_LABEL, MOVE_LABEL, MoveMarker, MoveSettings, undo_move, with_move},
     normalize::{align_notation, normalize_spec, same_field, same_spec},
     path::{child_path, field_names, items, plain_text, select, select_mut},
     stopped::{STOPPED_CONSTRAINT, STOPPED_LABEL, is_stopped_spec, undo_stop},

@@ -2,6 +2,7 @@
 //! writable, print the plan, confirm it, apply it and follow it to the end.
 
 mod confirm;
+mod maintenance;
 mod progress;
 mod runner;
 mod text;
@@ -10,6 +11,7 @@ use anyhow::{Context, Error, Result, anyhow, bail};
 
 pub(super) use self::{
     confirm::{ask_for_confirmation, prompt_for_confirmation},
+    maintenance::recovery_hint,
     runner::{ApplyOutcome, Runner, WaitOptions},
     text::plan_text,
 };

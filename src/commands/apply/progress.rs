@@ -94,7 +94,7 @@ impl ProgressLog {
     }
 
     /// Prints a line. The operation continues if printing fails, for example on a full disk.
-    fn print_line(&mut self, line: &str) {
+    pub fn print_line(&mut self, line: &str) {
         if let Err(error) = print(&format!("{}\n", clean(line)))
             && !std::mem::replace(&mut self.has_print_failed, true)
         {

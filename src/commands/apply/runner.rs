@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// The interval between checks of the tracked services while no event arrives.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long to wait for a connection to a manager.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to wait for the session's remaining events before exiting.
@@ -229,9 +229,9 @@ impl Runner {
 }
 
 /// A session with one cluster, and the state of the cluster as the session reports it.
-struct Session {
+pub(super) struct Session {
     sessions: Sessions,
-    store: Store,
+    pub store: Store,
     /// The offset of the manager's clock, in nanoseconds.
     skew: i64,
     is_connected: bool,
@@ -241,7 +241,7 @@ struct Session {
 }
 
 impl Session {
-    fn start(config: SessionConfig) -> Self {
+    pub fn start(config: SessionConfig) -> Self {
         Self {
             sessions: Sessions::start(vec![config], Vec::new()),
             store: Store::default(),
@@ -252,7 +252,7 @@ impl Session {
         }
     }
 
-    async fn connect(&mut self) -> Result<()> {
+    pub async fn connect(&mut self) -> Result<()> {
         let started_at = Instant::now();
         while !self.is_connected {
             if let Event::Connection(_, ConnectionStatus::Lost { reason, .. }) =
@@ -266,7 +266,7 @@ impl Session {
     }
 
     /// Returns the next event. The deltas of an update are moved into the store.
-    async fn next_event(&mut self) -> Result<Event> {
+    pub async fn next_event(&mut self) -> Result<Event> {
         loop {
             let event = self.sessions.events.recv().await;
             let event = event.context("the session ended unexpectedly")?;
@@ -289,20 +289,20 @@ impl Session {
     }
 
     /// Returns true if the store reflects the cluster's services.
-    fn is_current(&self) -> bool {
+    pub fn is_current(&self) -> bool {
         self.is_connected && self.has_listed_services
     }
 
     /// Returns the time by the manager's clock.
-    fn now(&self) -> Timestamp {
+    pub fn now(&self) -> Timestamp {
         now().add_nanos(self.skew)
     }
 
-    fn send(&self, command: Command) {
+    pub fn send(&self, command: Command) {
         self.sessions.send(ClusterNo(0), command);
     }
 
-    fn watch(&mut self, services: Vec<ServiceId>) {
+    pub fn watch(&mut self, services: Vec<ServiceId>) {
         if services != self.watched {
             self.watched.clone_from(&services);
             self.send(Command::Watch(services));

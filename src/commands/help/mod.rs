@@ -36,6 +36,7 @@ pub const TOPICS: &[Topic] = topics! {
     "keys" => "Key bindings and how to change them",
     "rules" => "The problems that skep detects",
     "plans" => "Scaling, updating, rolling back and draining",
+    "maintenance" | "rebalance" => "Draining and rebalancing without downtime",
     "stacks" => "Planning and deploying Compose files, and drift",
     "rollouts" => "Canary rollouts",
     "logs" => "Reading, searching and saving logs",

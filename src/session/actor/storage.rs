@@ -10,6 +10,7 @@ use crate::{
     engine::Engine,
     session::{
         cleanup::start_cleanup,
+        nodes::image_check::check_images,
         nodes::storage::{load_retained_images, read_images, read_volumes},
         outbox::{EventSender, UiClosed},
         protocol::{Event, StorageEvent, StorageRequest, Token},
@@ -47,6 +48,12 @@ impl Actor {
                         send(&out, token, StorageEvent::Volumes(node, volumes)).await?;
                     }
                     send(&out, token, StorageEvent::Finished).await
+                });
+            }
+            StorageRequest::CheckImages(checks) => {
+                let checks = check_images(self.nodes.clone(), checks);
+                tokio::spawn(async move {
+                    send(&out, token, StorageEvent::ImagesChecked(checks.await)).await
                 });
             }
             StorageRequest::Apply(approved) => match manager {

@@ -5,6 +5,7 @@
 
 pub(in crate::session) mod container_exits;
 pub(in crate::session) mod containers;
+pub(in crate::session) mod image_check;
 mod login;
 mod node_entry;
 mod registry;

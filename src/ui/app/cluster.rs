@@ -7,8 +7,11 @@ use crossterm::event::KeyEvent;
 use ratatui::style::Style;
 
 use crate::{
-    action::{follow::ActionTracker, plan::Target},
-    cluster::{EntryLevel, NodeId, ServiceId, Subject, Timestamp},
+    action::{
+        follow::{ActionTracker, Phase},
+        plan::{NodeChange, Target},
+    },
+    cluster::{Availability, EntryLevel, NodeId, ServiceId, Subject, Timestamp},
     config::Slot,
     grant::ClusterNo,
     session::{Command, DeployedFiles, Token},
@@ -217,6 +220,7 @@ impl Cluster {
         let operations = &self.operations;
         operations.follows.iter().any(|f| !f.is_adopted && !f.is_finished())
             || operations.is_cleaning_up()
+            || operations.running_maintenance().is_some()
             || operations.stacks.iter().any(|deploy| !deploy.follow.is_finished())
     }
 
@@ -234,6 +238,7 @@ impl Cluster {
     pub(in crate::ui) fn has_finished_actions(&self) -> bool {
         let operations = &self.operations;
         operations.follows.iter().any(ActionTracker::is_finished)
+            || operations.maintenance.as_ref().is_some_and(|tracker| tracker.is_finished())
             || operations.stacks.iter().any(|deploy| deploy.follow.is_finished())
     }
 
@@ -272,9 +277,14 @@ impl Cluster {
             self.discover_canary_rollouts();
         }
         let demoted = self.lost_to_demotion();
+        let activation = NodeChange::Availability(Availability::Active);
+        let mut has_activated = false;
         for follow in &mut self.operations.follows {
             if is_connected {
+                let is_activating =
+                    !follow.is_finished() && follow.step().change.node() == Some(&activation);
                 follow.update(self.model.live(), manager_now);
+                has_activated |= is_activating && follow.phase == Phase::Done;
             } else {
                 follow.on_disconnect();
                 if demoted.as_ref().is_some_and(|node| follow.target.node() == Some(node)) {
@@ -282,6 +292,10 @@ impl Cluster {
                 }
             }
         }
+        if has_activated {
+            self.offer_rebalance();
+        }
+        self.update_maintenance();
         let mut outcomes: Vec<_> = self
             .operations
             .follows
@@ -332,6 +346,9 @@ impl Cluster {
     ) {
         let in_progress = self.operations.all().filter(|f| !f.is_finished());
         services.extend(in_progress.flat_map(|follow| follow.services().cloned()));
+        if let Some(tracker) = self.operations.running_maintenance() {
+            services.extend(tracker.services(self.model.live()));
+        }
         self.model.list_containers_of(container_node.as_ref());
         let commands = [
             self.subscriptions.set_services(services),

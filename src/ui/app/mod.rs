@@ -396,6 +396,7 @@ impl App {
     pub fn mark_drawn(&mut self, now: Timestamp) {
         let confirmation = match self.layers[self.current].popups.last_mut() {
             Some(Popup::Plan(plan)) => &mut plan.prompt,
+            Some(Popup::Maintenance(maintenance)) => &mut maintenance.prompt,
             Some(Popup::Shell(shell)) => &mut shell.prompt,
             Some(Popup::Cleanup(cleanup)) => match &mut cleanup.prompt {
                 Some(confirmation) => confirmation,

@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 
 use crate::{
+    action::plan::maintenance::ApprovedMaintenance,
     action::plan::{ApprovedPlan, ApprovedShell, ApprovedStack, Change, Plan, Target},
-    cluster::{ConfigId, ServiceId, Subject, TaskId},
+    cluster::{ConfigId, NodeId, ServiceId, Subject, TaskId},
     session::StackRequest,
     ui::{
         app::{cluster::Cluster, settings::StackPlanOptions, workspace::Workspace},
@@ -124,6 +125,14 @@ impl Operate for Operator<'_> {
 
     fn apply_plan(&mut self, approved: ApprovedPlan) -> bool {
         Self::apply_plan(self, approved)
+    }
+
+    fn plan_graceful_drain(&mut self, node: NodeId) {
+        Self::plan_graceful_drain(self, node);
+    }
+
+    fn start_maintenance(&mut self, approved: ApprovedMaintenance) {
+        Self::start_maintenance(self, approved);
     }
 
     fn prompt_for_files(&mut self, stack: Option<&str>) {

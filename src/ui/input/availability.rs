@@ -76,6 +76,8 @@ impl ScreenState<'_> {
             ActionKind::Back => self.multi_cluster.active.is_some() || screens.can_go_back(),
             ActionKind::Prune => matches!(screens.focus(), View::Nodes | View::Images),
             ActionKind::MeasureVolumes => screens.view == View::Volumes,
+            ActionKind::Rebalance => matches!(screens.focus(), View::Nodes | View::Services),
+            ActionKind::Recover => !cluster.operations.unfinished.is_empty(),
             ActionKind::Zoom => screens.can_zoom(),
             ActionKind::Edit => !matches!(self.subject(), Some(Subject::Stack(_))),
             ActionKind::Shell => self.selected_task().is_some_and(|id| {

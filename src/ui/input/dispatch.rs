@@ -208,6 +208,8 @@ impl Workspace<'_> {
             ActionKind::Activate => {
                 self.operator().plan(selection, availability(Availability::Active))
             }
+            ActionKind::Rebalance => self.operator().plan_rebalance(selection),
+            ActionKind::Recover => self.operator().recover_maintenance(),
             ActionKind::PauseNode => {
                 self.operator().plan(selection, availability(Availability::Pause))
             }

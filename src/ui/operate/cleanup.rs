@@ -85,6 +85,7 @@ impl Operator<'_> {
             StorageEvent::Volumes(node, volumes) => {
                 self.cluster.model.storage.set_volumes(node, volumes);
             }
+            StorageEvent::ImagesChecked(checks) => self.handle_image_checks(token, checks),
             StorageEvent::Removal(report) => {
                 let cleanup = self.cluster.operations.cleanup.as_mut();
                 if let Some(cleanup) = cleanup.filter(|cleanup| cleanup.token == token) {

@@ -21,6 +21,8 @@
 
 pub(in crate::ui) mod cleanup;
 pub(in crate::ui) mod connected_manager;
+mod maintenance;
+mod maintenance_card;
 pub(in crate::ui) mod operations;
 pub(in crate::ui) mod outcome;
 pub(in crate::ui) mod progress;
@@ -36,10 +38,10 @@ use crate::{
         follow::{ActionTracker, Phase},
         plan::{
             ApprovedPlan, Change, Document, NodeChange, Plan, Refusal, Skipped, Target, Targets,
-            format_labels,
+            format_labels, maintenance::Direction,
         },
     },
-    cluster::{DataKind, ServiceId, Subject},
+    cluster::{Availability, DataKind, ServiceId, Subject},
     grant::WriteGrant,
     session::{Command, Token},
     ui::{
@@ -95,6 +97,13 @@ impl Operator<'_> {
 
     /// Plans `change` for the objects in `selection` that it applies to.
     pub fn plan(&mut self, selection: &[Subject], change: Change) {
+        if let Some(NodeChange::Availability(to)) = change.node() {
+            let direction =
+                if *to == Availability::Drain { Direction::Finish } else { Direction::Undo };
+            if self.recover_drain(selection, direction) {
+                return;
+            }
+        }
         if let Some(targets) = self.targets(selection, change.profile().targets) {
             self.read_and_plan(targets, change);
         }
@@ -209,6 +218,10 @@ impl Operator<'_> {
 
     /// Handles the response to a request for documents.
     pub fn handle_documents(&mut self, token: Token, result: Result<Vec<Document>, String>) {
+        if self.cluster.operations.maintenance_read.take_if(|read| *read == token).is_some() {
+            let document = result.ok().and_then(|mut documents| documents.pop());
+            return self.cluster.handle_maintenance_document(document);
+        }
         let Some(next) = self.finish_waiting(token) else { return };
         // A prompt stays open below the plan so that Esc returns to it.
         if let Some(Popup::ValuePrompt(prompt)) = self.popups.last_mut() {
@@ -229,6 +242,7 @@ impl Operator<'_> {
             }
             // These wait for other responses.
             PendingOperation::Rollback
+            | PendingOperation::GracefulDrain(_)
             | PendingOperation::Shell(_)
             | PendingOperation::Prune(_)
             | PendingOperation::RemoveVolume(..) => {}

@@ -1,13 +1,14 @@
 //! The state of actions in progress and their pending requests.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use crate::{
     action::{
-        follow::{ActionTracker, PlanTracker},
+        follow::{ActionTracker, MaintenanceTracker, PlanTracker},
+        plan::maintenance::Maintenance,
         plan::{Change, OriginalPolicy, ShellPlan, cleanup::CleanupProgress, overrides_original},
     },
-    cluster::{NodeId, Store, Timestamp},
+    cluster::{ImageCheck, NodeId, Store, Timestamp},
     session::{StackRequest, Token},
     ui::{app::settings::StackPlanOptions, operate::report::PendingReport},
 };
@@ -48,11 +49,20 @@ pub(in crate::ui) struct CleanupOperation {
     pub progress: CleanupProgress,
 }
 
+/// A check of the images that the tasks of one node need elsewhere.
+pub(in crate::ui) struct ImageCheckRequest {
+    pub token: Token,
+    pub sent_at: Timestamp,
+    pub result: Option<Vec<ImageCheck>>,
+}
+
 /// The operation to continue with once the session responds.
 #[derive(Clone, Debug)]
 pub(in crate::ui) enum PendingOperation {
     /// Plans the given change.
     Plan(Change),
+    /// Plans a graceful drain of this node.
+    GracefulDrain(NodeId),
     /// Opens the spec editor.
     Edit,
     /// Lists the specs that the service or stack can be rolled back to.
@@ -74,6 +84,15 @@ pub(in crate::ui) struct Operations {
     pub searched_revision: u64,
     /// The tracked actions on stacks.
     pub stacks: Vec<StackOperation>,
+    /// The latest graceful drain or rebalance. Only one runs at a time.
+    pub maintenance: Option<MaintenanceTracker>,
+    /// The pending request for the document that its next write changes.
+    pub maintenance_read: Option<Token>,
+    /// The graceful drains and rebalances whose labels are in the cluster.
+    pub unfinished: Vec<Maintenance>,
+    /// The revision of the nodes and services that was last searched for such labels.
+    pub unfinished_revision: u64,
+    pub image_checks: HashMap<NodeId, ImageCheckRequest>,
     /// The latest cleanup. Only one runs at a time.
     pub cleanup: Option<CleanupOperation>,
     /// The stack plan that is waiting for its recording.
@@ -90,7 +109,15 @@ pub(in crate::ui) struct Operations {
 impl Operations {
     /// Returns true if there are no actions to show.
     pub fn is_empty(&self) -> bool {
-        self.follows.is_empty() && self.stacks.is_empty()
+        self.follows.is_empty()
+            && self.stacks.is_empty()
+            && self.maintenance.is_none()
+            && self.unfinished.is_empty()
+    }
+
+    /// Returns the graceful drain or rebalance that this process is running.
+    pub fn running_maintenance(&self) -> Option<&MaintenanceTracker> {
+        self.maintenance.as_ref().filter(|tracker| !tracker.is_finished())
     }
 
     /// Returns true if images or volumes are being removed.

@@ -101,6 +101,9 @@ impl Cluster {
 impl Operator<'_> {
     /// Handles the outcome of one step of a plan.
     pub(in crate::ui) fn handle_outcome(&mut self, target: &Target, outcome: Outcome) {
+        if self.cluster.handle_maintenance_outcome(target, &outcome) {
+            return;
+        }
         let Some(index) = self.cluster.sending_index(target) else {
             return self.stack_outcome(target, outcome);
         };

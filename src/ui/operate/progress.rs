@@ -23,7 +23,7 @@ use crate::{
         app::{Effect, cluster::Cluster, settings::StackPlanOptions},
         chrome::{clear, draw_border},
         input::actions::ActionKind,
-        operate::stack_card,
+        operate::{maintenance_card, stack_card},
         popup::{Page, PageKind, Popup, Quit},
         screen::screen_state::ScreenState,
         widget::{bar::bar, text},
@@ -85,7 +85,9 @@ fn cards(
     });
     let mut cards: Vec<_> = stacks.chain(others).collect();
     cards.sort_by_key(|(is_finished, started_at, _)| (*is_finished, Reverse(*started_at)));
-    cards.into_iter().flat_map(|(.., lines)| lines).collect()
+    let mut lines = maintenance_card::lines(cluster, width, max_lines);
+    lines.extend(cards.into_iter().flat_map(|(.., lines)| lines));
+    lines
 }
 
 pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, body: Rect) {
@@ -142,6 +144,11 @@ pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, body: R
             ActionKind::RestorePolicy,
             with_stack_name(policy.unwrap_or_default(), canary),
             may_write && policy.is_some(),
+        ),
+        (
+            ActionKind::Recover,
+            "undo".to_owned(),
+            cluster.operations.running_maintenance().is_some_and(|t| t.can_be_canceled()),
         ),
         (ActionKind::Dismiss, "dismiss".to_owned(), has_finished),
     ] {
@@ -459,6 +466,7 @@ impl Operator<'_> {
             self.cluster.show_sticky_toast(message);
         }
         self.cluster.operations.follows.retain(|f| !f.is_finished());
+        self.cluster.operations.maintenance.take_if(|tracker| tracker.is_finished());
         self.cluster.operations.stacks.retain(|operation| !operation.follow.is_finished());
     }
 
@@ -477,11 +485,17 @@ impl Operator<'_> {
                 .iter()
                 .any(|operation| !operation.follow.is_finished());
         let is_cleaning_up = self.cluster.operations.is_cleaning_up();
-        let busy = busy || is_cleaning_up || self.cluster.others.busy;
+        let is_moving_tasks = self.cluster.operations.running_maintenance().is_some();
+        let busy = busy || is_moving_tasks || is_cleaning_up || self.cluster.others.busy;
         let failed = self.cluster.operations.failed_stack().map(str::to_owned);
         let failed = failed.or_else(|| self.cluster.others.failed_stack.clone());
         if busy || failed.is_some() {
-            self.popups.push(Popup::Quit(Quit { busy, is_cleaning_up, failed_stack: failed }));
+            self.popups.push(Popup::Quit(Quit {
+                busy,
+                is_cleaning_up,
+                is_moving_tasks,
+                failed_stack: failed,
+            }));
         } else {
             self.cluster.effects.push(Effect::Quit);
         }

@@ -10,8 +10,9 @@ use ratatui::{
 };
 
 use crate::{
+    action::plan::maintenance::ApprovedMaintenance,
     action::plan::{ApprovedPlan, ApprovedShell, ApprovedStack, Change, Plan, Target},
-    cluster::{ConfigId, ServiceId, Subject, TaskId},
+    cluster::{ConfigId, NodeId, ServiceId, Subject, TaskId},
     config::Slot,
     session::StackRequest,
     ui::{
@@ -84,6 +85,12 @@ pub(in crate::ui) trait Operate {
 
     /// Sends an approved plan. Returns false if nothing was sent.
     fn apply_plan(&mut self, approved: ApprovedPlan) -> bool;
+
+    /// Shows the plan for a graceful drain.
+    fn plan_graceful_drain(&mut self, node: NodeId);
+
+    /// Starts an approved graceful drain or rebalance.
+    fn start_maintenance(&mut self, approved: ApprovedMaintenance);
 
     /// Prompts for the Compose files of `stack`, or of a new stack if it is `None`.
     fn prompt_for_files(&mut self, stack: Option<&str>);

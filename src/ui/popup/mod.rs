@@ -9,6 +9,7 @@ pub(in crate::ui) mod describe;
 pub(in crate::ui) mod editor;
 pub(in crate::ui) mod help;
 pub(in crate::ui) mod line_prompt;
+pub(in crate::ui) mod maintenance;
 pub(in crate::ui) mod page;
 pub(in crate::ui) mod palette;
 pub(in crate::ui) mod plan;
@@ -31,6 +32,7 @@ pub(in crate::ui) use crate::ui::popup::copy::CopyMenu;
 pub(in crate::ui) use crate::ui::popup::editor::Editor;
 pub(in crate::ui) use crate::ui::popup::help::Help;
 pub(in crate::ui) use crate::ui::popup::line_prompt::LinePrompt;
+pub(in crate::ui) use crate::ui::popup::maintenance::MaintenancePopup;
 pub(in crate::ui) use crate::ui::popup::page::{DocumentResult, Page, PageKind};
 pub(in crate::ui) use crate::ui::popup::palette::{CompletionSources, Palette};
 pub(in crate::ui) use crate::ui::popup::plan::{PlanPopup, VersionsPopup, wrap};
@@ -51,6 +53,8 @@ pub enum Popup {
     Waiting(Waiting),
     /// A plan that is awaiting confirmation.
     Plan(PlanPopup),
+    /// The plan of a graceful drain or a rebalance.
+    Maintenance(Box<MaintenancePopup>),
     /// A list of specs that a service can be rolled back to.
     Versions(Box<VersionsPopup>),
     /// A prompt for the Compose files to deploy.
@@ -81,6 +85,7 @@ impl Popup {
     pub(in crate::ui) fn writes(&self) -> bool {
         matches!(self, Self::ValuePrompt(_) | Self::Plan(_) | Self::StackPlan(_) | Self::Editor(_))
             || matches!(self, Self::Cleanup(cleanup) if cleanup.prompt.is_some())
+            || matches!(self, Self::Maintenance(_))
     }
 
     /// Names this popup in the Esc hint of a plan that was opened from it.
@@ -100,6 +105,7 @@ impl Popup {
             Self::ValuePrompt(popup) => popup,
             Self::Waiting(popup) => popup,
             Self::Plan(popup) => popup,
+            Self::Maintenance(popup) => &**popup,
             Self::Versions(popup) => &**popup,
             Self::StackFiles(popup) => popup,
             Self::StackPlan(popup) => &**popup,
@@ -121,6 +127,7 @@ impl Popup {
             Self::ValuePrompt(popup) => popup,
             Self::Waiting(popup) => popup,
             Self::Plan(popup) => popup,
+            Self::Maintenance(popup) => &mut **popup,
             Self::Versions(popup) => &mut **popup,
             Self::StackFiles(popup) => popup,
             Self::StackPlan(popup) => &mut **popup,

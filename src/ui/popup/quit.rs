@@ -28,6 +28,8 @@ pub struct Quit {
     pub busy: bool,
     /// True if images or volumes are being removed. Unlike other actions, this stops with skep.
     pub is_cleaning_up: bool,
+    /// True if a graceful drain or a rebalance is in progress, which also stops with skep.
+    pub is_moving_tasks: bool,
     /// A stack whose deploy failed and can be rolled back.
     pub failed_stack: Option<String>,
 }
@@ -51,6 +53,9 @@ impl PopupBehavior for Quit {
     fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {
         let cluster = view_state.cluster;
         let busy = match self.is_cleaning_up {
+            _ if self.is_moving_tasks => {
+                "Tasks are being moved. If you quit, temporary changes remain until you finish or undo them in skep."
+            }
             true => "A disk cleanup is in progress. It stops if you quit.",
             false => "An action is in progress. Swarm will continue it unmonitored.",
         };

@@ -411,6 +411,7 @@ impl Workspace<'_> {
     }
 
     pub(in crate::ui) fn open_blast_radius(&mut self, id: NodeId) {
+        self.cluster.refresh_image_check(&id);
         let title = format!("What if {} fails?", self.cluster.model.store().node_label(&id));
         self.popups.push(Popup::Page(Page::new(title, PageKind::BlastRadius(id))));
     }

@@ -173,7 +173,7 @@ fn id_digits(id: &str) -> &str {
 
 /// Returns a key that is equal for references that the engine resolves to the same image. This is
 /// the digest if there is one, because the engine then ignores the tag.
-fn reference_key(reference: &str) -> String {
+pub fn reference_key(reference: &str) -> String {
     if let Some((_, digest)) = reference.split_once('@') {
         return digest.to_owned();
     }

@@ -4,6 +4,7 @@ mod keep;
 mod progress;
 mod removals;
 
+pub use self::keep::reference_key;
 pub use self::keep::{
     KeepReason, KeepRules, MissingSpecs, NeededImages, PruneOptions, RetainedImages, SwarmImage,
 };

@@ -6,6 +6,7 @@
 mod deploy;
 mod edit;
 mod force;
+mod maintenance;
 mod node;
 mod policy;
 mod profile;
@@ -18,6 +19,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+pub use maintenance::MaintenanceWrite;
+pub(super) use node::predict_drain;
 pub use node::{LabelError, NodeChange, NodeChangeState, diff_labels, format_labels, parse_labels};
 pub use profile::{Names, Profile, Request, RolloutRole, Targets};
 pub use scale::{ScaleError, ScaleTo};
@@ -56,6 +59,8 @@ pub enum Change {
     PromoteCanary(Box<Value>),
     /// Changes a node.
     Node(NodeChange),
+    /// Performs one step of a graceful drain or a rebalance.
+    Maintenance(MaintenanceWrite),
     /// Creates or updates an object as part of a stack deploy.
     Deploy(Option<Credentials>),
     /// Removes the object, either on its own or as part of a stack deploy.
@@ -121,6 +126,7 @@ impl Change {
                 Box::new(policy::SetPolicy { policy, is_promotion: true })
             }
             Self::Node(change) => Box::new(node::OnNode(change.operation())),
+            Self::Maintenance(write) => Box::new(write),
             Self::Deploy(_) => Box::new(deploy::Deploy),
             Self::Remove => Box::new(remove::Remove),
         }

@@ -32,6 +32,8 @@ pub enum ActionKind {
     Shell,
     Drain,
     Activate,
+    Rebalance,
+    Recover,
     PauseNode,
     Promote,
     Demote,

@@ -129,6 +129,22 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             ),
             "activate",
         )),
+        mutating(overridable(row(
+            ActionKind::Rebalance,
+            "rebalance",
+            &["B"],
+            "spread tasks evenly (Nodes and Services)",
+            &[Table],
+            Nothing,
+        ))),
+        mutating(overridable(row(
+            ActionKind::Recover,
+            "recover",
+            &["U"],
+            "finish or undo a graceful drain or a rebalance",
+            LIST_VIEWS,
+            Nothing,
+        ))),
         mutating(row(
             ActionKind::PauseNode,
             "pause-node",

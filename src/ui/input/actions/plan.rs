@@ -34,7 +34,7 @@ pub(super) fn actions() -> Vec<Action> {
             ActionKind::ToggleCanary,
             "careful",
             &["Tab"],
-            "toggle canary rollout (update and monitor one task first)",
+            "toggle canary rollout (one task first) or graceful drain",
             &[Plan],
             Nothing,
         ))),

@@ -21,7 +21,7 @@ use serde_json::Value;
 
 use crate::{
     action::plan::mask_text,
-    cluster::{NodeId, StatePart, Subject, Task, Timestamp},
+    cluster::{ImageCheck, NodeId, StatePart, Subject, Task, Timestamp},
     config::Slot,
     text::format_duration_exact,
     ui::{app::cluster::Cluster, chrome::unavailable_message, popup, screen::tasks, widget::text},
@@ -119,6 +119,12 @@ pub(in crate::ui) fn blast_radius_lines(
     for message in blast.describe() {
         page.field("", message);
     }
+    let request = cluster.operations.image_checks.get(id);
+    let checks = request.and_then(|request| request.result.as_deref()).unwrap_or_default();
+    for warning in checks.iter().filter_map(|check| check.warning(store)) {
+        page.styled_field("", warning, Slot::Warn);
+    }
+    page.field("", ImageCheck::summary(checks, store).unwrap_or_default());
     if !blast.services.is_empty() {
         page.heading("Affected services");
     }

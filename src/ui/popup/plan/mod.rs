@@ -17,8 +17,8 @@ pub(in crate::ui) use self::{
     versions::VersionsPopup,
 };
 use crate::{
-    action::plan::{ApprovalError, Plan},
-    cluster::DataKind,
+    action::plan::{ApprovalError, NodeChange, Plan},
+    cluster::{DataKind, NodeId},
     config::Slot,
     grant::WriteGrant,
     text::format_duration_exact,
@@ -59,6 +59,12 @@ impl PlanPopup {
         let prompt = ConfirmPrompt::new(plan.confirm.clone());
         let (scroll, recheck) = (Scroll::default(), RecheckTimer::default());
         Self { plan, prompt, scroll, notice, recheck }
+    }
+
+    /// Returns the node if the plan drains exactly one, which can also be done gracefully.
+    fn drained_node(&self) -> Option<&NodeId> {
+        let [step] = self.plan.steps.as_slice() else { return None };
+        step.target.node().filter(|_| step.change.node().is_some_and(NodeChange::evicts_all_tasks))
     }
 
     /// Replaces the plan if changes in the cluster have made it riskier. The new plan must be
@@ -102,6 +108,9 @@ impl PopupBehavior for PlanPopup {
                 return Reaction::close_and(move |host| host.operator().open_plan(plan, None));
             }
             Some(ActionKind::ToggleCanary) => {
+                if let Some(node) = self.drained_node().cloned() {
+                    return Reaction::close_and(|host| host.operator().plan_graceful_drain(node));
+                }
                 match self
                     .plan
                     .toggle_canary(cluster.settings.canary_duration, cluster.model.live())
@@ -162,13 +171,16 @@ impl PopupBehavior for PlanPopup {
         let has_canary =
             !plan.is_empty() && plan.can_toggle_canary(cluster.settings.canary_duration);
         let canary_key = canary_key(cluster, plan.watch().is_some()).filter(|_| has_canary);
+        let graceful_key = (self.drained_node())
+            .and(cluster.key_for(ActionKind::ToggleCanary, KeyContext::Plan))
+            .map(|key| (key, "graceful (start replacements first)".to_owned()));
         let dialog = ConfirmDialog {
             title: format!("Plan: {}", self.plan.title),
             width,
             lines: lines(cluster, self, width as usize - 4),
             scroll: &self.scroll,
             prompt: (!self.plan.is_empty()).then_some(&self.prompt),
-            keys: pin_key.into_iter().chain(canary_key).collect(),
+            keys: pin_key.into_iter().chain(canary_key).chain(graceful_key).collect(),
         };
         dialog.draw(below, frame, area);
     }

@@ -51,7 +51,7 @@ impl NodeOperation for SetAvailability<'_> {
 
     fn predict(&self, node: &Node, store: &Store) -> Prediction {
         if self.evicts_all_tasks() {
-            return predict_drain(node, store);
+            return predict_drain(node, Task::is_wanted, store);
         }
         let prediction = predict_constraints(node, &self.simulate(node), store);
         let summary = match self.0 {
@@ -77,7 +77,12 @@ impl NodeOperation for SetAvailability<'_> {
     }
 }
 
-fn predict_drain(node: &Node, store: &Store) -> Prediction {
+/// Predicts a drain that stops the tasks that match `stops`.
+pub(in crate::action::plan) fn predict_drain(
+    node: &Node,
+    stops: impl Fn(&Task) -> bool,
+    store: &Store,
+) -> Prediction {
     let mut risks = Vec::new();
     let can_take_tasks = |other: &Node| {
         other.id != node.id
@@ -97,7 +102,7 @@ fn predict_drain(node: &Node, store: &Store) -> Prediction {
             needed: after.needed(),
         });
     }
-    let mut prediction = predict_evictions(node, Task::is_wanted, store);
+    let mut prediction = predict_evictions(node, stops, store);
     prediction.summary = eviction_summary(&prediction.leaving, "no tasks are running on this node");
     prediction.risks.splice(0..0, risks);
     prediction

@@ -18,6 +18,7 @@ use crate::{
     },
     cluster::{Availability, Delta, Node, Role, Store, Timestamp},
 };
+pub(in crate::action::plan) use availability::predict_drain;
 pub use labels::{LabelError, diff_labels, format_labels, parse_labels};
 
 /// A change to a node.

@@ -1,0 +1,245 @@
+//! Drives a graceful drain or a rebalance, one write at a time.
+//!
+//! The caller reads the document that [`MaintenanceTracker::update`] asks for, sends the plan that
+//! results from it, and reports the outcome. The TUI and the commands differ only in how they show
+//! the status.
+
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
+
+use crate::{
+    action::plan::{
+        ApprovedPlan, Document, MaintenanceWrite, Outcome, Step, Target,
+        maintenance::{ApprovedMaintenance, Direction, Failure, Goal, Maintenance, Next},
+    },
+    cluster::{ServiceId, Store, Timestamp},
+};
+
+/// How long the Swarm may take to create and place tasks after a write.
+const REACTION_TIME: Duration = Duration::from_secs(1);
+/// The delay before a document is read again after it was unreadable or outdated.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The state of an operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MaintenanceStatus {
+    InProgress,
+    /// The approved goal was reached.
+    Done,
+    /// The operation failed and has been undone.
+    Undone(Failure),
+    /// The operation could be neither finished nor undone, so temporary changes may remain.
+    Interrupted(Failure),
+}
+
+/// The request whose response the tracker is waiting for.
+#[derive(Clone, Debug)]
+enum Pending {
+    Document,
+    Outcome(Box<Step>, MaintenanceWrite),
+}
+
+#[derive(Clone, Debug)]
+pub struct MaintenanceTracker {
+    pub status: MaintenanceStatus,
+    /// When the operation started, by the manager's clock.
+    pub started_at: Timestamp,
+    /// A phrase that describes what the operation is waiting for.
+    pub awaited: Option<String>,
+    /// The reason why the operation is being undone.
+    pub failure: Option<Failure>,
+    approved: ApprovedMaintenance,
+    goal: Goal,
+    /// The time allowed between two writes.
+    timeout: Duration,
+    pending: Option<Pending>,
+    /// The version and time of the last write to each object.
+    written: HashMap<Target, (u64, Timestamp)>,
+    /// The objects whose move or drain this tracker has started.
+    started: HashSet<Target>,
+    has_drained: bool,
+    /// When the goal's direction was set.
+    direction_since: Timestamp,
+    progressed_at: Timestamp,
+    retry_at: Timestamp,
+}
+
+impl MaintenanceTracker {
+    pub fn new(approved: ApprovedMaintenance, timeout: Duration, now: Timestamp) -> Self {
+        Self {
+            status: MaintenanceStatus::InProgress,
+            started_at: now,
+            awaited: None,
+            failure: None,
+            goal: approved.goal().clone(),
+            approved,
+            timeout,
+            pending: None,
+            written: HashMap::new(),
+            started: HashSet::new(),
+            has_drained: false,
+            direction_since: now,
+            progressed_at: now,
+            retry_at: now,
+        }
+    }
+
+    pub fn title(&self) -> &str {
+        self.approved.title()
+    }
+
+    pub fn operation(&self) -> &Maintenance {
+        &self.goal.operation
+    }
+
+    pub fn is_finished(&self) -> bool {
+        self.status != MaintenanceStatus::InProgress
+    }
+
+    /// Returns true if the operation is still heading for a drained node or an even spread.
+    pub fn can_be_canceled(&self) -> bool {
+        !self.is_finished() && self.goal.direction == Direction::Finish && !self.has_drained
+    }
+
+    /// Returns the services whose tasks must be kept up to date.
+    pub fn services(&self, store: &Store) -> Vec<ServiceId> {
+        let marked = self.goal.operation.marked_services(store).into_iter();
+        let mut services: Vec<ServiceId> = marked.map(|(service, _)| service.id.clone()).collect();
+        if self.has_drained {
+            services.extend(self.goal.evicted.iter().cloned());
+        }
+        services
+    }
+
+    /// Starts undoing the operation. Gives up if that is impossible or has already been tried.
+    pub fn fail(&mut self, failure: Failure, now: Timestamp) {
+        if self.can_be_canceled() {
+            self.goal.direction = Direction::Undo;
+            (self.failure, self.awaited) = (Some(failure), None);
+            (self.direction_since, self.progressed_at) = (now, now);
+        } else if !self.is_finished() {
+            self.status = MaintenanceStatus::Interrupted(failure);
+        }
+    }
+
+    fn next(&self, store: &Store, now: Timestamp) -> Next {
+        let is_behind = |(target, (version, _)): (&Target, &(u64, Timestamp))| {
+            stored_version(target, store).is_some_and(|stored| stored < *version)
+        };
+        let is_loaded = store.nodes_known() && store.services_known() && store.tasks_known();
+        if !is_loaded || self.written.iter().any(is_behind) {
+            return Next::Wait(self.awaited.clone().unwrap_or_else(|| "the manager".to_owned()));
+        }
+        let has_current_tasks = |service: &ServiceId| {
+            let written = self.written.get(&Target::from(service.clone()));
+            let reacted_at = written.map(|(_, at)| at.saturating_add(REACTION_TIME));
+            store.tasks_listed_at(service) >= reacted_at.max(Some(self.direction_since))
+        };
+        match self.goal.next(store, now, has_current_tasks) {
+            // Someone has reverted the first attempt.
+            Next::Write(target, write) if write.is_start() && self.started.contains(&target) => {
+                Next::Fail(Failure::Changed(store.name_of(&target.subject())))
+            }
+            next => next,
+        }
+    }
+
+    /// Updates the status. Returns an object whose document must be passed to
+    /// [`Self::handle_document`]. Call this only while connected.
+    pub fn update(&mut self, store: &Store, now: Timestamp) -> Option<Target> {
+        if self.is_finished() || self.pending.is_some() {
+            return None;
+        }
+        let is_overdue = self.progressed_at.age(now) >= self.timeout;
+        match self.next(store, now) {
+            Next::Done => {
+                self.status =
+                    self.failure.clone().map_or(MaintenanceStatus::Done, MaintenanceStatus::Undone);
+            }
+            Next::Fail(failure) => self.fail(failure, now),
+            Next::Wait(awaited) if is_overdue => self.fail(Failure::TimedOut(awaited), now),
+            Next::Wait(awaited) => self.awaited = Some(awaited),
+            Next::Write(target, _) if now >= self.retry_at => {
+                self.pending = Some(Pending::Document);
+                return Some(target);
+            }
+            Next::Write(target, _) if is_overdue => {
+                self.fail(Failure::TimedOut(store.name_of(&target.subject())), now);
+            }
+            Next::Write(..) => {}
+        }
+        None
+    }
+
+    /// Returns the plan to send, unless the document is unavailable or the state has changed.
+    pub fn handle_document(
+        &mut self,
+        document: Option<Document>,
+        store: &Store,
+        now: Timestamp,
+    ) -> Option<ApprovedPlan> {
+        self.pending.take_if(|pending| matches!(pending, Pending::Document))?;
+        self.retry_at = now.saturating_add(RETRY_DELAY);
+        let document = document.filter(|_| !self.is_finished())?;
+        let Next::Write(target, write) = self.next(store, now) else { return None };
+        // The write was derived from the store, so it is valid only for the version in the store.
+        if document.target != target || stored_version(&target, store) != Some(document.version) {
+            return None;
+        }
+        let approved = self.approved.plan_write(document, write.clone(), store);
+        let Some(step) = approved.plan().steps.first() else {
+            let reasons: Vec<_> = approved.plan().skipped.iter().map(ToString::to_string).collect();
+            self.fail(Failure::Write(reasons.join("; ")), now);
+            return None;
+        };
+        self.pending = Some(Pending::Outcome(Box::new(step.clone()), write));
+        Some(approved)
+    }
+
+    /// Returns true if a write to `target` is in flight.
+    pub fn expects(&self, target: &Target) -> bool {
+        matches!(&self.pending, Some(Pending::Outcome(step, _)) if step.target == *target)
+    }
+
+    /// Records the outcome of the write in flight, and returns its step.
+    pub fn handle_outcome(&mut self, outcome: &Outcome, now: Timestamp) -> Option<Step> {
+        let Pending::Outcome(step, write) = self.pending.take()? else { return None };
+        let describe = |reason: &str| Failure::Write(format!("{}: {reason}", step.title()));
+        match outcome {
+            Outcome::Applied { version, .. } => {
+                self.written.insert(step.target.clone(), (*version, now));
+                (self.progressed_at, self.retry_at) = (now, now);
+                self.has_drained |= write == MaintenanceWrite::DrainNode;
+                if write.is_start() {
+                    self.started.insert(step.target.clone());
+                    self.goal
+                        .moves
+                        .retain(|planned| Some(&planned.service) != step.target.service());
+                }
+            }
+            // Nothing was written. The next step is derived from the new state.
+            Outcome::Conflict(_) | Outcome::Outdated(_) => {}
+            Outcome::Rejected(reason) => self.fail(describe(reason), now),
+            // The write may still arrive, so no later write can be derived safely.
+            Outcome::Unknown(reason) => {
+                self.status = MaintenanceStatus::Interrupted(describe(reason));
+            }
+        }
+        Some(*step)
+    }
+
+    /// Restarts the timeout, because the cluster can't be observed while disconnected.
+    pub fn on_disconnect(&mut self, now: Timestamp) {
+        (self.direction_since, self.progressed_at) = (now, now);
+    }
+}
+
+fn stored_version(target: &Target, store: &Store) -> Option<u64> {
+    match target {
+        Target::Service(id) => store.service(id).map(|service| service.version),
+        Target::Node(id) => store.node(id).map(|node| node.version),
+        Target::Object(..) | Target::New(..) => None,
+    }
+}

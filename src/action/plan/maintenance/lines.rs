@@ -1,0 +1,131 @@
+//! Describes a maintenance plan, for both the TUI and the command line.
+
+use super::{Direction, Maintenance, MaintenancePlan, Obstacle, Treatment};
+use crate::{
+    action::plan::Severity,
+    cluster::{EvictionImpact, ImageCheck, Rebalancing, Store},
+    text::{name_list, pluralize},
+};
+
+/// A line in the body of a plan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MaintenanceLine {
+    Heading(&'static str),
+    Item(String),
+}
+
+impl MaintenancePlan {
+    pub fn summary(&self) -> String {
+        let moves = pluralize(self.moved_tasks(), "task moves", "tasks move");
+        match (&self.goal.operation, self.goal.direction) {
+            (_, Direction::Undo) if self.is_empty() => "There is nothing to undo.".into(),
+            (Maintenance::Drain(_), Direction::Undo) => {
+                "Restores the node and the specs. Tasks that have moved stay where they are.".into()
+            }
+            (Maintenance::Rebalance, Direction::Undo) => {
+                "Removes the extra replicas and restores the specs.".into()
+            }
+            (Maintenance::Drain(_), _) if self.is_resumed => {
+                "Waits for the remaining replacements, restores the specs and drains the node."
+                    .into()
+            }
+            (Maintenance::Drain(_), _) => {
+                format!(
+                    "Pauses the node, and drains it once the replacements run. {moves} this way."
+                )
+            }
+            (Maintenance::Rebalance, _) if self.is_empty() => {
+                "No move would spread the tasks more evenly.".into()
+            }
+            (Maintenance::Rebalance, _) if self.goal.moves.is_empty() => {
+                "Waits for the replacements and restores the specs.".into()
+            }
+            (Maintenance::Rebalance, _) => {
+                format!("{moves}. Each service is scaled up, and back down once all tasks run.")
+            }
+        }
+    }
+
+    /// Returns the warnings and notes, most severe first.
+    pub fn warnings(&self, store: &Store) -> Vec<(Severity, String)> {
+        let mut warnings: Vec<_> =
+            self.risks.iter().map(|risk| (risk.severity(), risk.to_string())).collect();
+        let images = self.images.iter().filter_map(|check| check.warning(store));
+        warnings.extend(images.map(|warning| (Severity::Caution, warning)));
+        let mut notes = Vec::new();
+        notes.extend(ImageCheck::summary(&self.images, store));
+        if self.is_resumed {
+            notes.push("Make sure that no other skep is still working on this.".to_owned());
+        }
+        if !self.goal.moves.is_empty() {
+            notes.push(
+                "If a replacement fails, skep undoes the move and keeps the old task.".into(),
+            );
+            notes.push(
+                "This replaces the target of 'docker service rollback' for the moved services. \
+                 skep's own rollback still offers their previous versions."
+                    .into(),
+            );
+        }
+        warnings.extend(notes.into_iter().map(|note| (Severity::Note, note)));
+        warnings.sort_by_key(|(severity, _)| std::cmp::Reverse(*severity));
+        warnings
+    }
+
+    /// Returns what happens to each service, and for a rebalance the tasks per node.
+    pub fn lines(&self, store: &Store) -> Vec<MaintenanceLine> {
+        let mut sections = [
+            "Stopped by the drain",
+            "Replacements start first",
+            "Already in progress",
+            "Tasks per node",
+            "Moves",
+            "Skipped",
+        ]
+        .map(|heading| (heading, Vec::new()));
+        let [evicted, start_first, resumed, nodes, moves, skipped] = &mut sections;
+        for service in &self.services {
+            let (section, text) = match &service.treatment {
+                Treatment::Evicted(obstacle, impact) => (&mut *evicted, eviction(obstacle, impact)),
+                Treatment::StartFirst(n) => (&mut *start_first, pluralize(*n, "task", "tasks")),
+                Treatment::Resumed => (&mut *resumed, "has a temporary spec".to_owned()),
+                Treatment::Rebalanced(rebalancing) => (&mut *moves, route(rebalancing, store)),
+                Treatment::Skipped(obstacle) => (&mut *skipped, obstacle.to_string()),
+            };
+            section.1.push(format!("{}: {text}", service.name));
+        }
+        for (node, before, after) in self.nodes.iter().filter(|_| !self.goal.moves.is_empty()) {
+            let change = if before == after { String::new() } else { format!(" → {after}") };
+            nodes.1.push(format!("{}: {before}{change}", store.node_label(node)));
+        }
+        let mut lines = Vec::new();
+        for (heading, items) in sections.into_iter().filter(|(_, items)| !items.is_empty()) {
+            lines.push(MaintenanceLine::Heading(heading));
+            lines.extend(items.into_iter().map(MaintenanceLine::Item));
+        }
+        lines
+    }
+}
+
+fn eviction(obstacle: &Obstacle, impact: &EvictionImpact) -> String {
+    let outcome = if impact.global {
+        "stops on this node"
+    } else if impact.has_unschedulable || impact.no_restart.is_some() {
+        "stops and is not replaced"
+    } else {
+        "stops, then restarts elsewhere"
+    };
+    format!("{outcome} ({obstacle})")
+}
+
+/// Describes the moves of a service, such as `2 tasks from node1, node2 to node3`.
+fn route(rebalancing: &Rebalancing, store: &Store) -> String {
+    let names = |gains: bool| {
+        let changes = rebalancing.changes.iter().filter(|(_, (from, to))| (to > from) == gains);
+        let mut names: Vec<&str> = changes.map(|(node, _)| store.hostname(node)).collect();
+        names.sort_unstable();
+        name_list(names)
+    };
+    let tasks = pluralize(rebalancing.moves, "task", "tasks");
+    format!("{tasks} from {} to {}", names(false), names(true))
+}

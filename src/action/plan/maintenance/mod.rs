@@ -1,0 +1,16 @@
+//! Graceful drains and rebalances, which move tasks without reducing the number of running replicas.
+//!
+//! These take several writes, and each depends on how the Swarm reacted to the one before. The user
+//! therefore approves a [`Goal`], and [`Goal::next`] derives each write from the cluster's state.
+
+mod goal;
+mod lines;
+mod obstacle;
+mod preview;
+
+pub use self::{
+    goal::{Direction, Failure, Goal, Maintenance, Next, PlannedMove},
+    lines::MaintenanceLine,
+    obstacle::Obstacle,
+    preview::{ApprovedMaintenance, MaintenanceError, MaintenancePlan, ServicePreview, Treatment},
+};

@@ -1,0 +1,277 @@
+//! Plans a graceful drain or a rebalance, and turns its approval into plans for single writes.
+
+use std::{cmp::Reverse, collections::BTreeSet};
+
+use super::{Direction, Goal, Maintenance, Obstacle, PlannedMove};
+use crate::{
+    action::plan::{
+        ApprovalError, ApprovedPlan, Change, ConfirmMode, Confirmation, Document, MaintenanceWrite,
+        Plan, Risk, operation::predict_drain,
+    },
+    cluster::{
+        Availability, Balancer, EvictionImpact, ImageCheck, Node, NodeId, Rebalancing, Service,
+        ServiceId, Store, Task, simulate_eviction,
+    },
+    grant::{ClusterNo, WriteGrant},
+};
+
+/// The reason why an operation can't be planned.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MaintenanceError {
+    #[error("the nodes, services or tasks can't be read completely")]
+    IncompleteData,
+    #[error("the node no longer exists")]
+    NodeRemoved,
+    #[error("{0} is already drained")]
+    AlreadyDrained(String),
+    #[error("{0} is down, so its tasks are not running. Use a plain drain.")]
+    NodeDown(String),
+}
+
+/// What happens to the tasks of one service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Treatment {
+    /// This many tasks leave the drained node after their replacements have started.
+    StartFirst(u64),
+    /// The drain stops the tasks as a plain drain does.
+    Evicted(Obstacle, EvictionImpact),
+    Rebalanced(Rebalancing),
+    /// The service is uneven, but is not rebalanced.
+    Skipped(Obstacle),
+    /// The service already has a temporary spec.
+    Resumed,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServicePreview {
+    pub id: ServiceId,
+    pub name: String,
+    pub treatment: Treatment,
+}
+
+impl ServicePreview {
+    fn new(service: &Service, treatment: Treatment) -> Self {
+        Self { id: service.id.clone(), name: service.name.to_string(), treatment }
+    }
+}
+
+/// A preview of a graceful drain or a rebalance, awaiting confirmation.
+#[derive(Clone, Debug)]
+pub struct MaintenancePlan {
+    cluster: ClusterNo,
+    /// The text to type if a typed confirmation is required.
+    confirm_name: String,
+    pub title: String,
+    pub goal: Goal,
+    /// True if the operation has already left labels in the cluster.
+    pub is_resumed: bool,
+    pub services: Vec<ServicePreview>,
+    /// For a rebalance, each node's number of tasks before and after.
+    pub nodes: Vec<(NodeId, u64, u64)>,
+    /// The risks of the tasks that a drain can't move gracefully, most severe first.
+    pub risks: Vec<Risk>,
+    pub images: Vec<ImageCheck>,
+    pub confirm: ConfirmMode,
+}
+
+impl MaintenancePlan {
+    /// Plans to finish or undo the moves that `operation` has already started.
+    fn new(
+        cluster: ClusterNo,
+        operation: Maintenance,
+        direction: Direction,
+        store: &Store,
+    ) -> Result<Self, MaintenanceError> {
+        let is_loaded = store.nodes_known() && store.services_known() && store.tasks_known();
+        if !is_loaded || store.unavailable().essential_names().is_some() {
+            return Err(MaintenanceError::IncompleteData);
+        }
+        let is_resumed = Maintenance::unfinished(store).contains(&operation);
+        let prefix = match direction {
+            Direction::Undo => "undo: ",
+            Direction::Finish if is_resumed => "finish: ",
+            Direction::Finish => "",
+        };
+        let marked = operation.marked_services(store).into_iter();
+        Ok(Self {
+            cluster,
+            confirm_name: match &operation {
+                Maintenance::Drain(id) => match store.node(id) {
+                    Some(node) if !store.has_duplicate_hostname(node) => node.hostname.to_string(),
+                    _ => id.short().to_owned(),
+                },
+                Maintenance::Rebalance => "rebalance".to_owned(),
+            },
+            title: format!("{prefix}{}", operation.title(store)),
+            is_resumed,
+            services: marked.map(|(s, _)| ServicePreview::new(s, Treatment::Resumed)).collect(),
+            goal: Goal { operation, direction, moves: Vec::new(), evicted: Vec::new() },
+            nodes: Vec::new(),
+            risks: Vec::new(),
+            images: Vec::new(),
+            confirm: ConfirmMode::Yes,
+        })
+    }
+
+    /// Plans to undo an unfinished operation.
+    ///
+    /// # Errors
+    /// Fails if the cluster's state is incomplete.
+    pub fn undo(
+        cluster: ClusterNo,
+        operation: Maintenance,
+        store: &Store,
+    ) -> Result<Self, MaintenanceError> {
+        Self::new(cluster, operation, Direction::Undo, store)
+    }
+
+    /// Plans a graceful drain, or the rest of an unfinished one.
+    ///
+    /// # Errors
+    /// Fails if the cluster's state is incomplete, or if the node has no tasks to move gracefully
+    /// because it is down or drained.
+    pub fn drain(cluster: ClusterNo, id: &NodeId, store: &Store) -> Result<Self, MaintenanceError> {
+        let mut plan =
+            Self::new(cluster, Maintenance::Drain(id.clone()), Direction::Finish, store)?;
+        let node = store.node(id).ok_or(MaintenanceError::NodeRemoved)?;
+        if !plan.is_resumed && node.availability == Availability::Drain {
+            return Err(MaintenanceError::AlreadyDrained(store.node_label(id)));
+        }
+        if !plan.is_resumed && !node.is_up() {
+            return Err(MaintenanceError::NodeDown(store.node_label(id)));
+        }
+        plan.add_evictions(node, store);
+        let evicted = &plan.goal.evicted;
+        let stops = |task: &Task| task.is_wanted() && evicted.contains(&task.service);
+        let prediction = predict_drain(node, stops, store);
+        if prediction.is_dangerous() {
+            plan.require_typed_confirmation();
+        }
+        plan.risks = prediction.risks;
+        plan.risks.sort_by_key(|risk| Reverse(risk.severity()));
+        Ok(plan)
+    }
+
+    fn add_evictions(&mut self, node: &Node, store: &Store) {
+        let resumed: BTreeSet<ServiceId> = self.services.iter().map(|s| s.id.clone()).collect();
+        // A move that was being canceled starts over.
+        self.goal
+            .moves
+            .extend(resumed.iter().map(|id| PlannedMove { service: id.clone(), tasks: 0 }));
+        for impact in simulate_eviction(store, node, |task| !resumed.contains(&task.service)) {
+            let Some(service) = store.service(&impact.service) else { continue };
+            let treatment = match Obstacle::to_drain(service, &impact, node, store) {
+                Some(obstacle) => {
+                    self.goal.evicted.push(service.id.clone());
+                    Treatment::Evicted(obstacle, impact)
+                }
+                None => {
+                    let tasks = impact.tasks + impact.waiting;
+                    self.goal.moves.push(PlannedMove { service: service.id.clone(), tasks });
+                    Treatment::StartFirst(tasks)
+                }
+            };
+            self.services.push(ServicePreview::new(service, treatment));
+        }
+        self.services.sort_by(|a, b| a.name.cmp(&b.name));
+    }
+
+    /// Plans to even out the services in `selection`, or all services if it is empty. An unfinished
+    /// rebalance is finished first.
+    ///
+    /// # Errors
+    /// Fails if the cluster's state is incomplete.
+    pub fn rebalance(
+        cluster: ClusterNo,
+        selection: &[ServiceId],
+        store: &Store,
+    ) -> Result<Self, MaintenanceError> {
+        let mut plan = Self::new(cluster, Maintenance::Rebalance, Direction::Finish, store)?;
+        let is_selected = |service: &&Service| {
+            (selection.is_empty() || selection.contains(&service.id))
+                && plan.services.iter().all(|resumed| resumed.id != service.id)
+        };
+        let mut services: Vec<&Service> = store.services().filter(is_selected).collect();
+        services.sort_by(|a, b| a.name.cmp(&b.name));
+        let mut balancer = Balancer::new(store);
+        let before: Vec<u64> = balancer.task_counts().map(|(_, tasks)| tasks).collect();
+        for service in services {
+            let rebalancing = balancer.plan(service);
+            let is_uneven = rebalancing.moves > 0;
+            let treatment = match Obstacle::to_rebalance(service, store) {
+                Some(obstacle) if is_uneven || !selection.is_empty() => {
+                    Treatment::Skipped(obstacle)
+                }
+                None if is_uneven => {
+                    balancer.apply(service, &rebalancing);
+                    let tasks = rebalancing.moves;
+                    plan.goal.moves.push(PlannedMove { service: service.id.clone(), tasks });
+                    Treatment::Rebalanced(rebalancing)
+                }
+                _ => continue,
+            };
+            plan.services.push(ServicePreview::new(service, treatment));
+        }
+        let counts = balancer.task_counts().zip(before);
+        plan.nodes = counts.map(|((node, after), before)| (node.clone(), before, after)).collect();
+        Ok(plan)
+    }
+
+    /// Returns true if there is nothing to write.
+    pub fn is_empty(&self) -> bool {
+        let is_new_drain = self.goal.direction == Direction::Finish
+            && matches!(self.goal.operation, Maintenance::Drain(_));
+        !is_new_drain && !self.is_resumed && self.goal.moves.is_empty()
+    }
+
+    /// Returns the number of tasks that the plan starts moving.
+    pub fn moved_tasks(&self) -> u64 {
+        self.goal.moves.iter().map(|planned| planned.tasks).sum()
+    }
+
+    pub fn require_typed_confirmation(&mut self) {
+        self.confirm = ConfirmMode::Type(self.confirm_name.clone());
+    }
+
+    /// Approves the writes that finish the operation, and those that undo it after a failure.
+    ///
+    /// # Errors
+    /// Fails if the grant is for another cluster or the confirmation is wrong.
+    pub fn approve(
+        self,
+        grant: &WriteGrant,
+        confirmation: &Confirmation,
+    ) -> Result<ApprovedMaintenance, ApprovalError> {
+        self.confirm.check(self.cluster, grant, confirmation)?;
+        Ok(ApprovedMaintenance { cluster: self.cluster, title: self.title, goal: self.goal })
+    }
+}
+
+/// A maintenance plan that the user has confirmed. Only [`MaintenancePlan::approve`] can create it.
+#[derive(Clone, Debug)]
+pub struct ApprovedMaintenance {
+    cluster: ClusterNo,
+    title: String,
+    goal: Goal,
+}
+
+impl ApprovedMaintenance {
+    pub fn title(&self) -> &str {
+        &self.title
+    }
+
+    pub fn goal(&self) -> &Goal {
+        &self.goal
+    }
+
+    /// Plans one of the operation's writes. The plan is empty if the write does not apply.
+    pub(in crate::action) fn plan_write(
+        &self,
+        document: Document,
+        write: MaintenanceWrite,
+        store: &Store,
+    ) -> ApprovedPlan {
+        let change = Change::Maintenance(write);
+        ApprovedPlan { plan: Plan::new(self.cluster, &[document], &change, store) }
+    }
+}

@@ -1,0 +1,229 @@
+//! Predicts where tasks end up if a service is scaled up and then back down.
+//!
+//! The scheduler puts each new task into the emptiest branch of the service's spread preferences,
+//! and there on the node with the fewest tasks. A scale-down ignores the preferences and removes
+//! tasks from the nodes that have the most (swarmkit `scheduler` and `orchestrator/replicated`).
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
+
+use serde_json::Value;
+
+use super::{is_eligible, supports_platform};
+use crate::cluster::{Node, NodeId, PublishMode, Resources, Service, Store, spec::items};
+
+/// The number of spread preferences that are considered.
+const MAX_PREFERENCES: usize = 8;
+
+/// The result of rebalancing one service.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rebalancing {
+    /// The number of tasks that move.
+    pub moves: u64,
+    /// The number of tasks before and after, on each node where it changes.
+    pub changes: BTreeMap<NodeId, (u64, u64)>,
+}
+
+/// What all services together use on one node.
+struct NodeLoad<'s> {
+    node: &'s Node,
+    free: Resources,
+    tasks: u64,
+    host_ports: Vec<u32>,
+}
+
+/// Rebalances services one after another, so that each sees the capacity that the others left.
+pub struct Balancer<'s> {
+    store: &'s Store,
+    loads: Vec<NodeLoad<'s>>,
+}
+
+/// One service's tasks on the nodes. Every list is indexed like [`Balancer::loads`].
+#[derive(Clone)]
+struct Spread {
+    /// The number of tasks on each node.
+    counts: Vec<u64>,
+    /// The number of tasks that each node can hold at most.
+    limits: Vec<u64>,
+    /// The highest slot on each node. A scale-down prefers to remove high slots.
+    last_slots: Vec<u64>,
+    /// The number of other services' tasks on each node, which breaks the scheduler's ties.
+    others: Vec<u64>,
+    /// For each preference, the branch that each node belongs to.
+    branches: Vec<Vec<usize>>,
+}
+
+impl Spread {
+    /// Returns the number of tasks in each branch of each preference.
+    fn branch_totals(&self) -> Vec<Vec<u64>> {
+        let total = |branches: &Vec<usize>| {
+            let mut totals = vec![0; self.counts.len()];
+            for (branch, count) in branches.iter().zip(&self.counts) {
+                totals[*branch] += count;
+            }
+            totals
+        };
+        self.branches.iter().map(total).collect()
+    }
+
+    /// Returns the task count of each branch that contains `node`, outermost first.
+    fn path(&self, totals: &[Vec<u64>], node: usize) -> Vec<u64> {
+        totals.iter().zip(&self.branches).map(|(totals, branches)| totals[branches[node]]).collect()
+    }
+
+    /// Returns a measure that is lower for a more even spread. Outer branches matter most.
+    fn imbalance(&self) -> Vec<u64> {
+        let squares = |counts: &Vec<u64>| counts.iter().map(|count| count * count).sum::<u64>();
+        self.branch_totals().iter().chain([&self.counts]).map(squares).collect()
+    }
+
+    /// Scales up by `moves` and back down. Returns `None` if the new tasks don't fit.
+    fn after(&self, moves: u64) -> Option<Self> {
+        let mut spread = self.clone();
+        let nodes = 0..self.counts.len();
+        for _ in 0..moves {
+            let totals = spread.branch_totals();
+            let with_room = nodes.clone().filter(|n| spread.counts[*n] < spread.limits[*n]);
+            let node = with_room
+                .min_by_key(|n| (spread.path(&totals, *n), spread.counts[*n], spread.others[*n]))?;
+            spread.counts[node] += 1;
+            spread.last_slots[node] = u64::MAX;
+        }
+        for _ in 0..moves {
+            // Among equally full nodes, assume the choice that is worst for the preferences.
+            let totals = spread.branch_totals();
+            let node = nodes.clone().max_by_key(|n| {
+                (spread.counts[*n], Reverse(spread.path(&totals, *n)), spread.last_slots[*n])
+            })?;
+            spread.counts[node] -= 1;
+        }
+        Some(spread)
+    }
+
+    /// Returns the number of single moves after which no further move improves the spread.
+    fn useful_moves(&self) -> u64 {
+        let (mut spread, mut moves) = (self.clone(), 0);
+        while let Some(next) = spread.after(1).filter(|next| next.imbalance() < spread.imbalance())
+        {
+            (spread, moves) = (next, moves + 1);
+        }
+        moves
+    }
+}
+
+fn host_ports(service: &Service) -> impl Iterator<Item = u32> {
+    let ports = service.ports.iter().filter(|p| p.mode == PublishMode::Host && p.published > 0);
+    ports.map(|port| port.published)
+}
+
+/// Returns the node's value for a spread descriptor such as `node.labels.zone`.
+fn spread_value<'n>(descriptor: &str, node: &'n Node) -> &'n str {
+    let find = |prefix: &str, labels: &'n [(Arc<str>, Arc<str>)]| {
+        let (head, name) = descriptor.split_at_checked(prefix.len())?;
+        let label = labels.iter().find(|(key, _)| &**key == name);
+        label.filter(|_| head.eq_ignore_ascii_case(prefix)).map(|(_, value)| &**value)
+    };
+    let value = find("node.labels.", &node.labels);
+    value.or_else(|| find("engine.labels.", &node.engine_labels)).unwrap_or_default()
+}
+
+impl<'s> Balancer<'s> {
+    pub fn new(store: &'s Store) -> Self {
+        let load = |node: &'s Node| {
+            let tasks = || store.tasks_on(&node.id).filter(|task| task.is_wanted());
+            let services = tasks().filter_map(|task| store.service(&task.service));
+            let host_ports = services.flat_map(host_ports).collect();
+            NodeLoad { node, free: store.free_on(node), tasks: tasks().count() as u64, host_ports }
+        };
+        let mut loads: Vec<NodeLoad<'s>> = store.nodes().map(load).collect();
+        loads.sort_by_key(|load| (load.node.hostname.clone(), load.node.id.clone()));
+        Self { store, loads }
+    }
+
+    /// Returns each node and its number of tasks, sorted by hostname.
+    pub fn task_counts(&self) -> impl Iterator<Item = (&NodeId, u64)> {
+        self.loads.iter().map(|load| (&load.node.id, load.tasks))
+    }
+
+    /// Returns the fewest moves that even out `service`.
+    pub fn plan(&self, service: &Service) -> Rebalancing {
+        let before = self.spread(service);
+        let moves = before.useful_moves();
+        let after = before.after(moves).filter(|after| after.imbalance() < before.imbalance());
+        let Some(after) = after else { return Rebalancing::default() };
+        let counts = before.counts.into_iter().zip(after.counts);
+        let changes = self.loads.iter().map(|load| load.node.id.clone()).zip(counts);
+        Rebalancing { moves, changes: changes.filter(|(_, (from, to))| from != to).collect() }
+    }
+
+    /// Accounts for the moves of `service` in later plans.
+    pub fn apply(&mut self, service: &Service, rebalancing: &Rebalancing) {
+        for load in &mut self.loads {
+            let Some(&(from, to)) = rebalancing.changes.get(&load.node.id) else { continue };
+            load.tasks = (load.tasks + to).saturating_sub(from);
+            for _ in from..to {
+                load.free = load.free.saturating_sub(&service.reserved);
+                load.host_ports.extend(host_ports(service));
+            }
+            for _ in to..from {
+                load.free.add(&service.reserved);
+            }
+        }
+    }
+
+    fn spread(&self, service: &Service) -> Spread {
+        let mut on_node: HashMap<&NodeId, (u64, u64)> = HashMap::new();
+        for task in self.store.tasks_of(&service.id).filter(|task| task.is_wanted()) {
+            if let Some(node) = &task.node {
+                let (count, last_slot) = on_node.entry(node).or_default();
+                (*count, *last_slot) = (*count + 1, task.slot.max(*last_slot));
+            }
+        }
+        let own = |load: &NodeLoad<'_>| on_node.get(&load.node.id).copied().unwrap_or_default();
+        let (counts, last_slots): (Vec<u64>, Vec<u64>) = self.loads.iter().map(own).unzip();
+        let loads = || self.loads.iter().zip(counts.iter().copied());
+        let limits = loads().map(|(load, count)| load.limit(service, count)).collect();
+        let others = loads().map(|(load, count)| load.tasks.saturating_sub(count)).collect();
+        Spread { counts, limits, last_slots, others, branches: self.branches(service) }
+    }
+
+    /// Numbers the branches of each preference. Each preference subdivides the one before it.
+    fn branches(&self, service: &Service) -> Vec<Vec<usize>> {
+        let spec: Value = serde_json::from_str(&service.spec).unwrap_or_default();
+        let preferences = items(&spec["TaskTemplate"]["Placement"]["Preferences"]);
+        let mut levels: Vec<Vec<usize>> = Vec::new();
+        for preference in preferences.iter().take(MAX_PREFERENCES) {
+            let descriptor = preference["Spread"]["SpreadDescriptor"].as_str().unwrap_or_default();
+            let mut numbers: HashMap<(usize, &str), usize> = HashMap::new();
+            let mut level = Vec::with_capacity(self.loads.len());
+            for (index, load) in self.loads.iter().enumerate() {
+                let parent = levels.last().map_or(0, |parents| parents[index]);
+                let branch = (parent, spread_value(descriptor, load.node));
+                level.push(*numbers.entry(branch).or_insert(index));
+            }
+            levels.push(level);
+        }
+        levels
+    }
+}
+
+impl NodeLoad<'_> {
+    /// Returns how many tasks of `service` the scheduler would let the node have, given that it has
+    /// `count`.
+    fn limit(&self, service: &Service, count: u64) -> u64 {
+        if !is_eligible(service, self.node)
+            || !supports_platform(&service.platforms, self.node)
+            || host_ports(service).any(|port| self.host_ports.contains(&port))
+        {
+            return 0;
+        }
+        let by_resource = service.reserved.amounts();
+        let by_resource = by_resource.map(|(kind, n)| count + self.free.get(&kind) / n);
+        let by_setting = Some(service.max_per_node).filter(|max| *max > 0);
+        let by_port = host_ports(service).next().map(|_| 1);
+        by_resource.chain(by_setting).chain(by_port).min().unwrap_or(u64::MAX)
+    }
+}

@@ -1,0 +1,163 @@
+//! `skep node drain`, `skep node activate` and `skep rebalance`.
+
+use anyhow::{Context, Result, anyhow, bail};
+
+use super::{
+    apply::{ApplyOutcome, NOT_APPLIED, PlanApplier, load, read_documents, recovery_hint},
+    error::{USAGE, WithExitCode},
+    images::select_nodes,
+    output::print_notices,
+    read_swarms::LoadedCluster,
+};
+use crate::{
+    action::plan::{
+        Change, NodeChange, Plan,
+        maintenance::{Maintenance, MaintenanceError, MaintenancePlan},
+    },
+    cli::{NodeCommand, RebalanceArgs},
+    cluster::{Availability, ImageCheck, NodeId, Store},
+    connect::ClusterSelection,
+    grant::ClusterNo,
+    session::{NodeEngines, check_images},
+    state::History,
+    text::pluralize,
+};
+
+pub(super) async fn node(
+    choice: ClusterSelection,
+    history: History,
+    command: &NodeCommand,
+) -> Result<u8> {
+    let (NodeCommand::Drain { name, apply, .. } | NodeCommand::Activate { name, apply }) = command;
+    let mut applier = PlanApplier::new(choice, "node", history, apply)?;
+    let loaded = tokio::select! {
+        biased;
+        code = applier.signals.next() => return Ok(code),
+        loaded = load(&applier.cluster) => loaded?,
+    };
+    let node = find_node(&loaded.store, name)?;
+    let outcome = match command {
+        NodeCommand::Drain { graceful: true, .. } => {
+            drain_gracefully(&mut applier, &loaded, node).await?
+        }
+        NodeCommand::Drain { .. } => drain(&mut applier, &loaded, node).await?,
+        NodeCommand::Activate { .. } => activate(&mut applier, &loaded.store, node).await?,
+    };
+    Ok(outcome.code())
+}
+
+/// Resolves a hostname or an ID. A removed node is found if its drain is unfinished.
+fn find_node(store: &Store, name: &str) -> Result<NodeId> {
+    let id = NodeId::from(name);
+    if is_unfinished(&id, store) {
+        return Ok(id);
+    }
+    let nodes = select_nodes(store, &[name.to_owned()]).exit_code(USAGE)?;
+    nodes.into_iter().next().with_context(|| format!("No such node: {name}"))
+}
+
+fn is_unfinished(node: &NodeId, store: &Store) -> bool {
+    Maintenance::unfinished(store).contains(&Maintenance::Drain(node.clone()))
+}
+
+/// Mentions the unfinished operations other than `current`.
+fn report_unfinished(current: &Maintenance, store: &Store) {
+    for other in Maintenance::unfinished(store).iter().filter(|other| *other != current) {
+        let hint = recovery_hint(other, store);
+        print_notices(&[format!("Unfinished: {}. {hint}", other.title(store))]);
+    }
+}
+
+fn availability(to: Availability) -> Change {
+    Change::Node(NodeChange::Availability(to))
+}
+
+async fn drain(
+    applier: &mut PlanApplier,
+    LoadedCluster { engine, store, .. }: &LoadedCluster,
+    node: NodeId,
+) -> Result<ApplyOutcome> {
+    if is_unfinished(&node, store) {
+        let hint = recovery_hint(&Maintenance::Drain(node), store);
+        bail!("{NOT_APPLIED}: a graceful drain of this node is unfinished. {hint}");
+    }
+    let documents = read_documents(engine, &[node.into()]).await?;
+    let plan = Plan::new(ClusterNo(0), &documents, &availability(Availability::Drain), store);
+    let step = plan.steps.first().cloned();
+    match (applier.apply(plan).await?, step) {
+        (ApplyOutcome::Converged, Some(step)) => applier.follow_node(&step).await,
+        (outcome, _) => Ok(outcome),
+    }
+}
+
+async fn drain_gracefully(
+    applier: &mut PlanApplier,
+    LoadedCluster { engine, store, .. }: &LoadedCluster,
+    node: NodeId,
+) -> Result<ApplyOutcome> {
+    let mut plan = match MaintenancePlan::drain(ClusterNo(0), &node, store) {
+        Err(reason @ MaintenanceError::AlreadyDrained(_)) => {
+            print_notices(&[reason.to_string()]);
+            return Ok(ApplyOutcome::NoChanges);
+        }
+        plan => plan.context(NOT_APPLIED)?,
+    };
+    report_unfinished(&plan.goal.operation, store);
+    let (engines, _) = NodeEngines::start(applier.cluster.nodes.clone());
+    engines.use_manager(engine.clone(), NodeId::from(&*store.info().manager_id));
+    plan.images = tokio::select! {
+        biased;
+        code = applier.signals.next() => return Ok(ApplyOutcome::Interrupted(code)),
+        checks = check_images(engines, ImageCheck::for_eviction(store, &node, |_| true)) => checks,
+    };
+    applier.apply_maintenance(plan, store).await
+}
+
+/// Undoes an unfinished drain of the node, and then activates the node.
+async fn activate(applier: &mut PlanApplier, store: &Store, node: NodeId) -> Result<ApplyOutcome> {
+    if is_unfinished(&node, store) {
+        let operation = Maintenance::Drain(node.clone());
+        let plan = MaintenancePlan::undo(ClusterNo(0), operation, store).context(NOT_APPLIED)?;
+        let outcome = applier.apply_maintenance(plan, store).await?;
+        if outcome != ApplyOutcome::Converged || store.node(&node).is_none() {
+            return Ok(outcome);
+        }
+    }
+    let change = availability(Availability::Active);
+    let outcome = applier.apply_change(|_| Ok(vec![node.into()]), &change).await?;
+    if outcome == ApplyOutcome::Converged
+        && let Ok(loaded) = load(&applier.cluster).await
+        && let Ok(plan) = MaintenancePlan::rebalance(ClusterNo(0), &[], &loaded.store)
+        && plan.moved_tasks() > 0
+    {
+        let tasks = pluralize(plan.moved_tasks(), "task", "tasks");
+        print_notices(&[format!(
+            "Tasks don't return by themselves. 'skep rebalance' moves {tasks}."
+        )]);
+    }
+    Ok(outcome)
+}
+
+pub(super) async fn rebalance(
+    choice: ClusterSelection,
+    history: History,
+    args: &RebalanceArgs,
+) -> Result<u8> {
+    let mut applier = PlanApplier::new(choice, "rebalance", history, &args.apply)?;
+    let store = tokio::select! {
+        biased;
+        code = applier.signals.next() => return Ok(code),
+        loaded = load(&applier.cluster) => loaded?.store,
+    };
+    let mut services = Vec::new();
+    for name in &args.services {
+        let unknown = || anyhow!("No such service: {name}.{}", store.full_name_hint(name));
+        services.push(store.resolve_service(name).ok_or_else(unknown).exit_code(USAGE)?.id.clone());
+    }
+    report_unfinished(&Maintenance::Rebalance, &store);
+    let plan = match args.undo {
+        true => MaintenancePlan::undo(ClusterNo(0), Maintenance::Rebalance, &store),
+        false => MaintenancePlan::rebalance(ClusterNo(0), &services, &store),
+    };
+    Ok(applier.apply_maintenance(plan.context(NOT_APPLIED)?, &store).await?.code())
+}

@@ -1,0 +1,237 @@
+//! Plans and runs graceful drains and rebalances, and offers to recover unfinished ones.
+
+use std::time::Duration;
+
+use super::{
+    Operator,
+    operations::{ImageCheckRequest, PendingOperation},
+};
+use crate::{
+    action::{
+        follow::MaintenanceTracker,
+        plan::{
+            Document, Target,
+            maintenance::{
+                ApprovedMaintenance, Direction, Failure, Maintenance, MaintenanceError,
+                MaintenancePlan,
+            },
+        },
+    },
+    cluster::{DataKind, ImageCheck, NodeId, Subject},
+    grant::WriteGrant,
+    session::{Command, Outcome, StorageRequest, Token},
+    text::pluralize,
+    ui::{
+        app::cluster::Cluster,
+        input::actions::{ActionKind, KeyContext},
+        popup::{MaintenancePopup, Popup},
+    },
+};
+
+/// How long a step may take before the operation is undone.
+const STEP_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+/// How long the blast radius page reuses an image check.
+const IMAGE_CHECK_MAX_AGE: Duration = Duration::from_secs(300);
+
+impl Operator<'_> {
+    /// Checks the images of the node's tasks, then shows the plan for a graceful drain.
+    pub(in crate::ui) fn plan_graceful_drain(&mut self, node: NodeId) {
+        let checks = ImageCheck::for_eviction(self.cluster.model.live(), &node, |_| true);
+        let next = PendingOperation::GracefulDrain(node.clone());
+        let token = self.wait("Checking", "the images on the other nodes".to_owned(), next);
+        self.cluster.request_image_check(token, node, checks);
+    }
+
+    pub(super) fn handle_image_checks(&mut self, token: Token, checks: Vec<ImageCheck>) {
+        let mut requests = self.cluster.operations.image_checks.values_mut();
+        if let Some(request) = requests.find(|request| request.token == token) {
+            request.result = Some(checks.clone());
+        }
+        if let Some(PendingOperation::GracefulDrain(node)) = self.finish_waiting(token) {
+            let mut plan =
+                MaintenancePlan::drain(self.cluster.no, &node, self.cluster.model.live());
+            if let Ok(plan) = &mut plan {
+                plan.images = checks;
+            }
+            self.open_maintenance_plan(plan);
+        }
+    }
+
+    /// Plans a rebalance of the selected services, or of all services if none is selected.
+    pub(in crate::ui) fn plan_rebalance(&mut self, selection: &[Subject]) {
+        let services = self.services(selection);
+        let plan =
+            MaintenancePlan::rebalance(self.cluster.no, &services, self.cluster.model.live());
+        self.open_maintenance_plan(plan);
+    }
+
+    /// Offers to undo the operation in progress, or to finish or undo an unfinished one.
+    pub(in crate::ui) fn recover_maintenance(&mut self) {
+        let operations = &self.cluster.operations;
+        let running = operations.running_maintenance().map(MaintenanceTracker::operation);
+        match running.or(operations.unfinished.first()).cloned() {
+            Some(operation) => self.plan_recovery(operation, Direction::Finish),
+            None => self.cluster.show_toast("no graceful drain or rebalance is unfinished"),
+        }
+    }
+
+    /// Offers to finish or undo the graceful drain of a selected node. Returns false if there is
+    /// none. Changing such a node's availability directly would stop tasks.
+    pub(super) fn recover_drain(&mut self, selection: &[Subject], direction: Direction) -> bool {
+        let unfinished = Maintenance::unfinished(self.cluster.model.live());
+        let selected = unfinished.into_iter().find(|operation| {
+            matches!(operation, Maintenance::Drain(id) if selection.contains(&Subject::Node(id.clone())))
+        });
+        selected.map(|operation| self.plan_recovery(operation, direction)).is_some()
+    }
+
+    fn plan_recovery(&mut self, operation: Maintenance, direction: Direction) {
+        let (cluster, store) = (self.cluster.no, self.cluster.model.live());
+        let may_finish = direction == Direction::Finish
+            && self.cluster.operations.running_maintenance().is_none();
+        let finish = may_finish.then(|| self.finish_plan(&operation)).flatten();
+        let plan = finish.map_or_else(|| MaintenancePlan::undo(cluster, operation, store), Ok);
+        self.open_maintenance_plan(plan);
+    }
+
+    fn finish_plan(&self, operation: &Maintenance) -> Option<MaintenancePlan> {
+        let (cluster, store) = (self.cluster.no, self.cluster.model.live());
+        match operation {
+            Maintenance::Drain(node) => MaintenancePlan::drain(cluster, node, store).ok(),
+            Maintenance::Rebalance => {
+                let marked = operation.marked_services(store).into_iter();
+                let services: Vec<_> = marked.map(|(service, _)| service.id.clone()).collect();
+                MaintenancePlan::rebalance(cluster, &services, store).ok()
+            }
+        }
+    }
+
+    fn open_maintenance_plan(&mut self, plan: Result<MaintenancePlan, MaintenanceError>) {
+        let mut plan = match plan {
+            Ok(plan) => plan,
+            Err(reason) => return self.cluster.show_sticky_toast(reason.to_string()),
+        };
+        let (operation, direction) = (&plan.goal.operation, plan.goal.direction);
+        let running = self.cluster.operations.running_maintenance();
+        if let Some(running) = running
+            && !(running.can_be_canceled()
+                && running.operation() == operation
+                && direction == Direction::Undo)
+        {
+            let message = format!("Wait for the current operation: {}", running.title());
+            return self.cluster.show_toast(message);
+        }
+        if plan.is_empty() && plan.services.is_empty() {
+            return self.cluster.show_toast(plan.summary());
+        }
+        let store = self.cluster.model.live();
+        let mut alternative = match direction {
+            _ if !plan.is_resumed || running.is_some() => None,
+            Direction::Finish => {
+                MaintenancePlan::undo(self.cluster.no, operation.clone(), store).ok()
+            }
+            Direction::Undo => self.finish_plan(operation),
+        };
+        if self.cluster.settings.grant.as_ref().is_some_and(WriteGrant::requires_typed_confirmation)
+        {
+            plan.require_typed_confirmation();
+            alternative.iter_mut().for_each(MaintenancePlan::require_typed_confirmation);
+        }
+        self.popups.push(Popup::Maintenance(Box::new(MaintenancePopup::new(plan, alternative))));
+    }
+
+    /// Starts an approved operation, or cancels the one in progress if the plan undoes it.
+    pub(in crate::ui) fn start_maintenance(&mut self, approved: ApprovedMaintenance) {
+        let now = self.cluster.manager_now();
+        match &mut self.cluster.operations.maintenance {
+            Some(running) if running.can_be_canceled() => running.fail(Failure::Canceled, now),
+            Some(running) if !running.is_finished() => {
+                self.cluster
+                    .show_sticky_toast("Nothing was sent: the operation can't be undone anymore.");
+            }
+            slot => *slot = Some(MaintenanceTracker::new(approved, STEP_TIMEOUT, now)),
+        }
+        self.popups.clear();
+        self.cluster.update_maintenance();
+    }
+}
+
+impl Cluster {
+    /// Advances the operation in progress, and looks for unfinished ones.
+    pub(in crate::ui) fn update_maintenance(&mut self) {
+        let (now, is_live, store) = (self.manager_now(), self.is_live(), self.model.live());
+        let operations = &mut self.operations;
+        let revision = store.revision_of_all(&[DataKind::Nodes, DataKind::Services]);
+        if std::mem::replace(&mut operations.unfinished_revision, revision) != revision {
+            operations.unfinished = Maintenance::unfinished(store);
+        }
+        let running = operations.maintenance.as_mut().filter(|tracker| !tracker.is_finished());
+        let Some(tracker) = running else { return };
+        self.dirty = true;
+        if !is_live {
+            return tracker.on_disconnect(now);
+        }
+        if let Some(target) = tracker.update(store, now) {
+            let token = self.new_token();
+            self.operations.maintenance_read = Some(token);
+            self.send_command(Command::Documents(token, vec![target]));
+        }
+        self.notify_activity(self.now());
+    }
+
+    /// Sends the next write of the operation in progress.
+    pub(super) fn handle_maintenance_document(&mut self, document: Option<Document>) {
+        let now = self.manager_now();
+        let Some(tracker) = &mut self.operations.maintenance else { return };
+        if let Some(plan) = tracker.handle_document(document, self.model.live(), now) {
+            self.send_command(Command::Apply(plan));
+        }
+    }
+
+    /// Handles the outcome of a write. Returns false if the write belongs to another operation.
+    pub(super) fn handle_maintenance_outcome(
+        &mut self,
+        target: &Target,
+        outcome: &Outcome,
+    ) -> bool {
+        let now = self.manager_now();
+        let tracker = self.operations.maintenance.as_mut().filter(|t| t.expects(target));
+        let Some(step) = tracker.and_then(|tracker| tracker.handle_outcome(outcome, now)) else {
+            return false;
+        };
+        self.record_outcome(now, &step, outcome);
+        true
+    }
+
+    /// Suggests a rebalance if it would move any task.
+    pub(in crate::ui) fn offer_rebalance(&mut self) {
+        let plan = MaintenancePlan::rebalance(self.no, &[], self.model.live());
+        if let Some(tasks @ 1..) = plan.ok().map(|plan| plan.moved_tasks())
+            && let Some(key) = self.key_for(ActionKind::Rebalance, KeyContext::Table)
+        {
+            let tasks = pluralize(tasks, "task", "tasks");
+            self.show_sticky_toast(format!(
+                "Press {key} on Nodes to rebalance ({tasks} would move)."
+            ));
+        }
+    }
+
+    /// Checks the images for the blast radius page of `node`, unless that was done recently.
+    pub(in crate::ui) fn refresh_image_check(&mut self, node: &NodeId) {
+        let earlier = self.operations.image_checks.get(node);
+        if earlier.is_some_and(|request| request.sent_at.age(self.now()) < IMAGE_CHECK_MAX_AGE) {
+            return;
+        }
+        let accessible = self.accessible_nodes(self.listed_nodes());
+        let checks =
+            ImageCheck::for_eviction(self.model.live(), node, |id| accessible.contains(id));
+        let token = self.new_token();
+        self.request_image_check(token, node.clone(), checks);
+    }
+
+    fn request_image_check(&mut self, token: Token, node: NodeId, checks: Vec<ImageCheck>) {
+        let request = ImageCheckRequest { token, sent_at: self.now(), result: None };
+        self.operations.image_checks.insert(node, request);
+        self.send_command(Command::Storage(token, StorageRequest::CheckImages(checks)));
+    }
+}

@@ -1,0 +1,86 @@
+//! The lines that graceful drains and rebalances add to the Actions panel.
+
+use ratatui::text::{Line, Span};
+
+use crate::{
+    action::follow::{MaintenanceStatus, MaintenanceTracker},
+    config::Slot,
+    ui::{
+        app::cluster::Cluster,
+        input::actions::{ActionKind, KeyContext},
+        popup::wrap,
+        widget::text,
+    },
+};
+
+/// One operation's entry in the panel.
+struct Card {
+    glyph: &'static str,
+    slot: Slot,
+    title: String,
+    status: String,
+    details: Vec<String>,
+}
+
+impl Card {
+    fn lines(self, cluster: &Cluster, width: usize, max_lines: usize) -> Vec<Line<'static>> {
+        let style = cluster.style(self.slot);
+        let title_width = width.saturating_sub(text::width(&self.status) + 3);
+        let title = text::truncate(&text::clean(&self.title), title_width).into_owned();
+        let padding = " ".repeat(title_width.saturating_sub(text::width(&title)) + 1);
+        let mut lines = vec![Line::from(vec![
+            Span::styled(format!("{} ", self.glyph), style),
+            Span::styled(title, cluster.style(Slot::Text)),
+            Span::raw(padding),
+            Span::styled(self.status, style),
+        ])];
+        for detail in self.details {
+            let wrapped = wrap(&text::clean(&detail), width.saturating_sub(2)).into_iter();
+            lines.extend(
+                wrapped.take(max_lines).map(|line| Line::styled(format!("  {line}"), style)),
+            );
+        }
+        lines
+    }
+}
+
+fn tracker_card(tracker: &MaintenanceTracker, cluster: &Cluster) -> Card {
+    let age = text::format_age(tracker.started_at.age(cluster.manager_now()));
+    let (glyph, slot, status, failure) = match (&tracker.status, tracker.failure.as_ref()) {
+        (MaintenanceStatus::InProgress, None) => ("◐", Slot::Busy, format!("moving {age}"), None),
+        (MaintenanceStatus::InProgress, cause) => ("◐", Slot::Warn, "undoing".to_owned(), cause),
+        (MaintenanceStatus::Done, _) => ("✓", Slot::Ok, "done".to_owned(), None),
+        (MaintenanceStatus::Undone(cause), _) => {
+            ("✗", Slot::Warn, "undone".to_owned(), Some(cause))
+        }
+        (MaintenanceStatus::Interrupted(cause), _) => {
+            ("✗", Slot::Critical, "interrupted".to_owned(), Some(cause))
+        }
+    };
+    let awaited = tracker.awaited.as_ref().filter(|_| !tracker.is_finished());
+    let awaited = awaited.map(|awaited| format!("waiting for {awaited}"));
+    let details = failure.map(ToString::to_string).into_iter().chain(awaited).collect();
+    Card { glyph, slot, title: tracker.title().to_owned(), status, details }
+}
+
+/// Returns the lines of this process's latest operation, and of each unfinished operation. Each
+/// detail is limited to `max_lines` lines.
+pub(super) fn lines(cluster: &Cluster, width: usize, max_lines: usize) -> Vec<Line<'static>> {
+    let operations = &cluster.operations;
+    let mut cards: Vec<Card> =
+        operations.maintenance.iter().map(|tracker| tracker_card(tracker, cluster)).collect();
+    let running = operations.running_maintenance().map(MaintenanceTracker::operation);
+    let key = cluster.key_for(ActionKind::Recover, KeyContext::Table);
+    let hint = key.filter(|_| !cluster.is_read_only());
+    let hint = hint.map_or_else(String::new, |key| format!(" Press {key} to finish or undo it."));
+    for operation in operations.unfinished.iter().filter(|other| Some(*other) != running) {
+        cards.push(Card {
+            glyph: "!",
+            slot: Slot::Warn,
+            title: operation.title(cluster.model.live()),
+            status: "unfinished".to_owned(),
+            details: vec![format!("Interrupted, or running in another skep.{hint}")],
+        });
+    }
+    cards.into_iter().flat_map(|card| card.lines(cluster, width, max_lines)).collect()
+}
