@@ -25,6 +25,7 @@ mod keyboard;
 mod live;
 mod log_driver;
 mod logs;
+mod maintenance;
 mod mock_proxy;
 mod output;
 mod proxy;

@@ -19,6 +19,7 @@ mod false_alarms;
 mod follow;
 mod golden;
 mod lossless;
+mod maintenance;
 mod malformed_documents;
 mod new_problems;
 mod nodes;

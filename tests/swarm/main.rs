@@ -30,6 +30,7 @@ mod harm;
 mod hostile;
 mod lab;
 mod logs;
+mod maintenance;
 mod node_reach;
 mod nodes;
 mod notation;

@@ -5,8 +5,8 @@ use std::{process::Command, time::Duration};
 use super::{
     calm, causes, cleanup, containers, crashes, differential, drain_restarts, hostile,
     lab::{Lab, wait},
-    logs, node_reach, nodes, notation, objects, plans, production, proxy, quorum, reach, rollouts,
-    sent, shell, stacks, triage,
+    logs, maintenance, node_reach, nodes, notation, objects, plans, production, proxy, quorum,
+    reach, rollouts, sent, shell, stacks, triage,
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
     usage, versions, writes,
 };
@@ -128,6 +128,10 @@ pub const ALL: &[(&str, Scenario)] = &[
         "drain: the restart policy decides whether a task is replaced",
         drain_restarts::restart_policy_decides_replacement,
     ),
+    (
+        "maintenance: only a plain drain loses replicas, even if skep is killed",
+        maintenance::only_a_plain_drain_loses_replicas,
+    ),
     ("nodes: reports the loss and recovery of a node", nodes::lost_node_is_reported),
     (
         "nodes: reconnects after the connected manager restarts",
@@ -219,6 +223,10 @@ pub const ALL: &[(&str, Scenario)] = &[
 
 /// Slow scenarios, which run only with `SKEP_SWARM=full`.
 pub const SLOW: &[(&str, Scenario)] = &[
+    (
+        "maintenance: an unhealthy replacement is undone and the old task keeps running",
+        maintenance::unhealthy_replacement_is_undone,
+    ),
     ("crashes: appear on connected nodes", crashes::appear_on_connected_nodes),
     (
         "stacks: sends the same requests as Docker for the Compose corpus",
