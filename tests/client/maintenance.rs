@@ -77,7 +77,7 @@ async fn second_ui_offers_to_undo_a_drain_that_the_first_abandoned() {
 
     let mut second = HeadlessUi::start(&demo, false);
     second.wait_for("unfinished").await;
-    second.keys("U").await;
+    second.keys("I").await;
     second.key(KeyCode::Tab, KeyModifiers::NONE).await;
     second.wait_for("Plan: undo").await;
     second.confirm().await;

@@ -140,7 +140,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
         mutating(overridable(row(
             ActionKind::Recover,
             "recover",
-            &["U"],
+            &["I"],
             "finish or undo a graceful drain or a rebalance",
             LIST_VIEWS,
             Nothing,
