@@ -9,7 +9,10 @@ use crate::{
     action::plan::ApprovedShell,
     grant::ClusterNo,
     session::{Command, SessionEvent, ShellHandle, ShellOutcome, ShellWarning, Token},
-    ui::terminal::user_files::FileEvent,
+    ui::terminal::{
+        external_editor::{EditRequest, EditResult},
+        user_files::FileEvent,
+    },
 };
 
 /// An event for the app to handle.
@@ -24,6 +27,8 @@ pub enum Msg {
     ShellExit(ClusterNo, ShellExit),
     /// A shell event other than its exit.
     ShellEvent(ShellWarning),
+    /// The external editor that a popup of the given cluster opened has exited.
+    Edited(ClusterNo, EditResult),
     /// The status of a file write that the user requested.
     File(FileEvent),
     /// The periodic timer fired.
@@ -52,6 +57,8 @@ pub enum Effect {
     Shell(ClusterNo, Token, Box<ApprovedShell>),
     /// Hands the terminal over to a shell until the shell exits.
     HandOver(ClusterNo, Box<ShellHandle>),
+    /// Hands the terminal over to the user's editor until the editor exits.
+    Edit(ClusterNo, EditRequest),
     /// Copies text to the terminal's clipboard.
     Copy(String),
     /// Rings the terminal bell.

@@ -189,6 +189,12 @@ impl App {
                     cluster.handle_shell_event(&event);
                 }
             }
+            Msg::Edited(index, result) => {
+                if let Some(cluster) = self.clusters.get_mut(index.0) {
+                    cluster.needs_refresh = true;
+                    self.workspace(index.0).handle_input(Input::Edited(result), now);
+                }
+            }
             Msg::File(FileEvent::Failed(failed)) => self.handle_write_failure(&failed),
             Msg::File(FileEvent::Written(message)) if message.is_empty() => {}
             Msg::File(FileEvent::Written(message)) => {

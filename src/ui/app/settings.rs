@@ -11,7 +11,7 @@ use crate::{
     grant::{CleanupGrant, ClusterNo, ShellGrant, WriteGrant},
     session::StackRequest,
     triage::Thresholds,
-    ui::{Appearance, Keymap, input::deploy_args::BaseDirs},
+    ui::{Appearance, Keymap, input::deploy_args::BaseDirs, terminal::external_editor::EditResult},
 };
 
 /// The settings of one cluster.
@@ -103,6 +103,8 @@ impl StackPlanOptions {
 pub(in crate::ui) enum Input {
     Key(KeyEvent),
     Paste(String),
+    /// The external editor has exited.
+    Edited(EditResult),
     /// A mouse event was already handled, and derived state needs to be refreshed.
     Mouse,
 }

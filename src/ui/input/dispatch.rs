@@ -44,6 +44,13 @@ impl Workspace<'_> {
                 }
             }
             Input::Paste(text) => self.paste(&text),
+            Input::Edited(result) => {
+                self.cluster.notify_activity(now);
+                if let Some(mut top) = self.popups.pop() {
+                    let reaction = top.behavior_mut().edited(result, self.view_state());
+                    self.apply_popup_reaction(top, reaction);
+                }
+            }
             Input::Mouse => self.cluster.notify_activity(now),
         }
     }

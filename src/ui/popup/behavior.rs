@@ -22,6 +22,7 @@ use crate::{
             line_editor::LineEditor,
         },
         screen::screen_state::ScreenState,
+        terminal::external_editor::{EditRequest, EditResult, EditorText},
         widget::text,
     },
 };
@@ -153,6 +154,11 @@ pub(in crate::ui) trait PopupBehavior {
         Reaction::Stay
     }
 
+    /// Handles the result of [`open_external_editor`].
+    fn edited(&mut self, _result: EditResult, _view_state: ScreenState<'_>) -> Reaction {
+        Reaction::Stay
+    }
+
     /// Returns true if the popup handles Ctrl-c itself. By default, Ctrl-c cancels the popup.
     fn handles_ctrl_c(&self) -> bool {
         false
@@ -168,6 +174,15 @@ pub(in crate::ui) trait PopupBehavior {
 /// Returns a reaction that repaints the whole screen and leaves the popup open.
 pub(in crate::ui) fn redraw() -> Reaction {
     Reaction::stay_and(|host| host.cluster_mut().effects.push(Effect::Redraw))
+}
+
+/// Returns a reaction that opens `text` in the user's editor and leaves the popup open.
+pub(in crate::ui) fn open_external_editor(file_name: String, text: String) -> Reaction {
+    Reaction::stay_and(move |host| {
+        let cluster = host.cluster_mut();
+        let request = EditRequest { file_name, text: EditorText(text) };
+        cluster.effects.push(Effect::Edit(cluster.no, request));
+    })
 }
 
 /// Returns true if `key` has no modifiers. For example, `Ctrl-y` must not confirm a prompt.

@@ -359,6 +359,22 @@ pub async fn run(
                     (dirty, urgent) = (true, true);
                     iteration_start = Instant::now();
                 }
+                Effect::Edit(cluster_index, request) => {
+                    let background =
+                        process_events_in_background(&mut app, sessions, &mut files, &clock);
+                    let handover = TerminalHandover {
+                        screen: &mut screen,
+                        keys: &mut keys,
+                        exit_signals,
+                        job_control: &mut job_control,
+                    };
+                    let Some(result) = handover.run_editor(&request, background).await? else {
+                        return Ok(ExitReason::Signal);
+                    };
+                    effects.extend(app.update(Msg::Edited(cluster_index, result), clock.now()));
+                    (dirty, urgent) = (true, true);
+                    iteration_start = Instant::now();
+                }
                 _ => {}
             }
         }
@@ -391,7 +407,7 @@ fn apply_background_effect(
     None
 }
 
-/// Keeps processing session events while a shell has the terminal.
+/// Keeps processing session events while a shell or an editor has the terminal.
 async fn process_events_in_background(
     app: &mut App,
     sessions: &mut Sessions,

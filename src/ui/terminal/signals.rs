@@ -52,6 +52,18 @@ impl ExitSignals {
         exit_code(received)
     }
 
+    /// Waits for a termination signal, but discards those of Ctrl-C and Ctrl-\. They are meant for
+    /// the child process that has the terminal.
+    pub(in crate::ui) async fn next_except_from_keyboard(&mut self) {
+        loop {
+            self.next().await;
+            if ![Some(process::Signal::INT), Some(process::Signal::QUIT)].contains(&self.last) {
+                return;
+            }
+            self.last = None;
+        }
+    }
+
     /// Returns the exit code for the last signal received, unless it requested a graceful shutdown.
     ///
     /// A nonzero exit code lets a supervisor restart a wall display.

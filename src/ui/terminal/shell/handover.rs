@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// The terminal resources that a shell borrows from the event loop.
+/// The terminal resources that a shell or an editor borrows from the event loop.
 pub(in crate::ui) struct TerminalHandover<'a> {
     pub screen: &'a mut RawTerminal,
     pub keys: &'a mut Keyboard,
