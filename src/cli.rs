@@ -208,7 +208,13 @@ pub enum CliCommand {
         #[arg(long)]
         debug: bool,
     },
-    /// Plan, deploy, list and remove stacks
+    /// Stop and start services
+    Service {
+        /// The subcommand.
+        #[command(subcommand)]
+        command: ServiceCommand,
+    },
+    /// Plan, deploy, list, stop and remove stacks
     #[command(args_override_self = true)]
     Stack {
         /// Accepted for compatibility with Docker 20.10.
@@ -340,6 +346,29 @@ pub struct PruneArgs {
     pub json: bool,
 }
 
+/// The subcommands of `skep service`.
+#[derive(Debug, Subcommand)]
+pub enum ServiceCommand {
+    /// Stop all tasks of services, and remember how to start them again
+    Stop {
+        /// Service names
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
+        /// How the plan is applied.
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+    /// Start stopped services
+    Start {
+        /// Service names
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
+        /// How the plan is applied.
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+}
+
 /// The subcommands of `skep stack`. They accept the command lines of `docker stack`.
 #[derive(Debug, Subcommand)]
 pub enum StackCommand {
@@ -413,6 +442,24 @@ pub enum StackCommand {
         /// Print JSON
         #[arg(long)]
         json: bool,
+    },
+    /// Stop the services of a stack, except for jobs and finished one-shots
+    Stop {
+        /// Stack name
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// How the plan is applied.
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+    /// Start the stopped services of a stack
+    Start {
+        /// Stack name
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// How the plan is applied.
+        #[command(flatten)]
+        options: ApplyArgs,
     },
     /// Remove stacks with their services, secrets, configs and networks (volumes are kept)
     #[command(visible_aliases = ["remove", "down"], mut_args = allow_explicit_bool)]

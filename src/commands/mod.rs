@@ -22,6 +22,7 @@ mod read_swarms;
 mod report;
 mod snapshot;
 mod stack;
+mod stop;
 mod table;
 mod target;
 mod top;
@@ -193,6 +194,9 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         Some(CliCommand::Exec { task, command, yes, debug }) => {
             let options = exec::ExecOptions { task, command, yes: *yes, debug: *debug };
             exec::run(choice, &history(&file, demo.as_ref()), &options).await
+        }
+        Some(CliCommand::Service { command }) => {
+            stop::services(choice, history(&file, demo.as_ref()), command).await
         }
         Some(CliCommand::Stack { command, .. }) => {
             let canary_watch = file.rollout.watch.max(tui::MIN_CANARY_WATCH);

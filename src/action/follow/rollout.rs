@@ -179,6 +179,9 @@ impl Rollout {
         if let Some(phase) = self.engine_verdict(service, store) {
             return phase;
         }
+        if service.is_stopped() {
+            return if self.tasks.running == 0 { Phase::Done } else { Phase::Converging };
+        }
         self.stuck = diagnosis::stuck_reason(service, store, now);
         self.note = match &self.later_write {
             _ if service.mode.is_global() && self.tasks.total == 0 => {

@@ -287,8 +287,8 @@ impl Plan {
                 .chain(adjustments.into_iter().map(Risk::FieldAdjusted))
                 .chain(volumes.into_iter().map(Risk::VolumeOptionsIgnored));
             for risk in risks {
-                // An impact that several drained nodes share is reported once, for the whole plan.
-                let is_impact = matches!(risk, Risk::Evicted { .. });
+                // An impact that several objects share is reported once, for the whole plan.
+                let is_impact = matches!(risk, Risk::Evicted { .. } | Risk::DownUntilStarted);
                 match plan.warnings.iter_mut().find(|other| is_impact && other.risk == risk) {
                     Some(other) => other.object = None,
                     None => plan.warnings.push(Warning { object: object.clone(), risk }),

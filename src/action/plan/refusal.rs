@@ -20,6 +20,12 @@ pub enum Refusal {
     NegativeReplicas { current: u64, delta: i64 },
     #[error("{0} replicas are too many")]
     TooManyReplicas(u64),
+    #[error("jobs can't be stopped, because a start would run them again")]
+    StartWouldRerunJob,
+    #[error("it has finished, and a start would run it again")]
+    StartWouldRerunTask,
+    #[error("it has 0 replicas, but skep did not stop it. Scale it instead")]
+    UnknownReplicas,
     #[error("the service does not run a container")]
     NoContainer,
     #[error("the service has no task template")]

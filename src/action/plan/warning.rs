@@ -85,6 +85,7 @@ pub enum Risk {
     VolumeOptionsIgnored(VolumeChange),
 
     AllReplicasStop,
+    DownUntilStarted,
     NextRunCanceled,
     JobScaledToZero,
     /// A replacement task may start on a node that does not have the volume's data.
@@ -289,6 +290,7 @@ impl Risk {
     pub fn severity(&self) -> Severity {
         match self {
             Self::AllReplicasStop
+            | Self::DownUntilStarted
             | Self::VolumeMayMove { .. }
             | Self::UpdateCausesOutage
             | Self::ResumesPausedUpdate { .. }
@@ -381,6 +383,7 @@ impl Risk {
             Self::FieldAdjusted(adjustment) => adjustment.to_string(),
             Self::VolumeOptionsIgnored(change) => change.to_string(),
             Self::AllReplicasStop => "The service goes down because all replicas stop.".into(),
+            Self::DownUntilStarted => "A stopped service is down until you start it.".into(),
             Self::NextRunCanceled => "The next scheduled run will not start.".into(),
             Self::JobScaledToZero => "The job will not run any tasks.".into(),
             Self::VolumeMayMove { service, volume, pin, other_copies } => {

@@ -5,7 +5,10 @@ use std::{sync::Arc, time::Duration};
 use super::{
     Resources, Task, open_enum::open_enum, stack::image_parts, volume::is_node_local_filesystem,
 };
-use crate::cluster::{ConfigId, NetworkId, SecretId, ServiceId, Timestamp, changes};
+use crate::cluster::{
+    ConfigId, NetworkId, SecretId, ServiceId, Timestamp, changes,
+    spec::{STOPPED_CONSTRAINT, STOPPED_LABEL},
+};
 
 open_enum! {
     /// The state of a rolling update or rollback.
@@ -357,6 +360,15 @@ impl Service {
     /// should never exit.
     pub fn is_server(&self) -> bool {
         !self.ports.is_empty() || self.health_check
+    }
+
+    /// Returns true if the service was stopped with skep and has not been started since.
+    pub fn is_stopped(&self) -> bool {
+        match self.mode {
+            Mode::Replicated(0) => self.labels.iter().any(|(key, _)| &**key == STOPPED_LABEL),
+            Mode::Global => self.constraints.iter().any(|entry| &**entry == STOPPED_CONSTRAINT),
+            _ => false,
+        }
     }
 
     /// Returns the first writable volume that is stored on a single node.

@@ -79,7 +79,11 @@ impl PlanApplier {
         args: &ApplyArgs,
     ) -> Result<Self> {
         print_notices(&choice.notices);
-        let cluster = single_cluster(choice.clusters, command)?;
+        Self::for_cluster(single_cluster(choice.clusters, command)?, history, args)
+    }
+
+    /// Like [`Self::new`], for a cluster that is already selected.
+    pub fn for_cluster(cluster: ClusterTarget, history: History, args: &ApplyArgs) -> Result<Self> {
         let timeout = parse_ago(&args.timeout)
             .with_context(|| format!("Invalid --timeout {}. Examples: 90s, 15m, 2h", args.timeout))
             .exit_code(USAGE)?;
@@ -122,11 +126,11 @@ impl PlanApplier {
     }
 
     /// Prints `plan`, confirms it, applies it and follows the services that it writes. An empty
-    /// plan is an error, unless its objects are already in the requested state.
+    /// plan is an error, unless one of its objects is already in the requested state.
     pub async fn apply(&mut self, mut plan: Plan) -> Result<ApplyOutcome> {
         if plan.is_empty() {
             let reasons: Vec<String> = plan.skipped.iter().map(ToString::to_string).collect();
-            if plan.skipped.iter().any(|skipped| !matches!(skipped.reason, Refusal::NoEffect(_))) {
+            if !plan.skipped.iter().any(|skipped| matches!(skipped.reason, Refusal::NoEffect(_))) {
                 bail!("{NOT_APPLIED}: {}", reasons.join("; "));
             }
             print_notices(&reasons);

@@ -150,7 +150,10 @@ fn progress_line(service: &ActionTracker) -> String {
         }
         Phase::Converging => format!("  {name}: {tasks} up to date"),
         Phase::Verifying(_) => format!("  {name}: {tasks} up to date, verifying"),
-        Phase::Done => format!("✓ {name}: converged, {tasks}"),
+        Phase::Done => match service.step().change.profile().done_label {
+            Some(label) => format!("✓ {name}: {label}"),
+            None => format!("✓ {name}: converged, {tasks}"),
+        },
         Phase::Failed(reason) | Phase::Superseded(reason) => format!("✗ {name}: {reason}"),
     };
     let detail = match service.phase {

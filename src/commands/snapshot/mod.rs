@@ -117,6 +117,9 @@ pub(super) fn service_json(store: &Store, s: &Service) -> Value {
         out["completed"] = done.into();
         out["completions"] = total.into();
     }
+    if s.is_stopped() {
+        out["stopped"] = true.into();
+    }
     if replicas.idle.done > 0 {
         out["done"] = replicas.idle.done.into();
     }

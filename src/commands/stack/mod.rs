@@ -24,10 +24,11 @@ use super::{
     error::FAILED,
     output::{print, print_notices, print_wrapped},
     read_swarms::{LoadedCluster, load_cluster, single_cluster},
+    stop,
     table::json_text,
 };
 use crate::{
-    action::plan::{NodeImages, Rotation, StackPlan},
+    action::plan::{Change, NodeImages, Rotation, StackPlan},
     cli::{StackCommand, StackFiles},
     cluster::Delta,
     connect::{ClusterSelection, ClusterTarget},
@@ -103,6 +104,12 @@ pub(super) async fn run(
         StackCommand::Rm { names, yes, detach } => {
             let flags = confirm::DeployFlags { yes: *yes, ..confirm::DeployFlags::default() };
             deploy::remove(cluster, names, flags, *detach, history).await
+        }
+        StackCommand::Stop { name, options } => {
+            stop::stack(cluster, history, name, Change::Stop, options).await
+        }
+        StackCommand::Start { name, options } => {
+            stop::stack(cluster, history, name, Change::Start, options).await
         }
         StackCommand::Config { files, skip_interpolation, .. } => {
             config(files, *skip_interpolation).await

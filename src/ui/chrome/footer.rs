@@ -39,7 +39,8 @@ impl Priority {
     fn of(action: ActionKind) -> Self {
         match action {
             ActionKind::Force | ActionKind::Palette => Self::Low,
-            ActionKind::Edit
+            ActionKind::Activate
+            | ActionKind::Edit
             | ActionKind::Shell
             | ActionKind::OpenLogs
             | ActionKind::OnlySeverity => Self::High,
@@ -77,8 +78,10 @@ pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: R
             .filter(|a| {
                 (a.footer || on_stack && a.kind == ActionKind::Remove) && state.is_available(a)
             })
-            .map(|a| {
-                (a.kind, if on_stack && a.kind == ActionKind::Update { "deploy" } else { a.label })
+            .map(|a| match a.kind {
+                ActionKind::Update if on_stack => (a.kind, "deploy"),
+                ActionKind::Activate if state.is_on_stopped() => (a.kind, "start"),
+                _ => (a.kind, a.label),
             })
             .collect(),
     };

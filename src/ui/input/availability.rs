@@ -2,10 +2,14 @@
 
 use crate::{
     action::plan::Target,
-    cluster::{Subject, TaskId},
+    cluster::{Service, Subject, TaskId},
     ui::{
         input::actions::{Action, ActionKind, KeyContext, Requirement},
-        screen::{kinds::View, screen_state::ScreenState, tasks::TaskScope},
+        screen::{
+            kinds::View,
+            screen_state::{ScreenState, services_in},
+            tasks::TaskScope,
+        },
     },
 };
 
@@ -31,6 +35,9 @@ impl ScreenState<'_> {
                 self.screens.focus() == View::Problems
                     && self.screens.problems.problem(self.cluster).is_some()
             }
+            Requirement::Node if action.kind == ActionKind::Activate && self.is_on_stopped() => {
+                true
+            }
             Requirement::Node => matches!(subject(), Some(Subject::Node(_))),
             Requirement::Removable => subject().is_some_and(|subject| match &subject {
                 Subject::Stack(name) => !name.is_empty(),
@@ -50,6 +57,13 @@ impl ScreenState<'_> {
             }
         };
         has_selection && self.meets_preconditions(action.kind)
+    }
+
+    /// Returns true if the cursor is on a stopped service, or on a stack that has one.
+    pub(in crate::ui) fn is_on_stopped(&self) -> bool {
+        let store = self.cluster.model.store();
+        let services = services_in(self.subject().as_slice(), store);
+        services.iter().filter_map(|id| store.service(id)).any(Service::is_stopped)
     }
 
     /// Returns the task that corresponds to the selected object.
@@ -78,6 +92,7 @@ impl ScreenState<'_> {
             ActionKind::MeasureVolumes => screens.view == View::Volumes,
             ActionKind::Rebalance => matches!(screens.focus(), View::Nodes | View::Services),
             ActionKind::Recover => !cluster.operations.unfinished.is_empty(),
+            ActionKind::Start => self.is_on_stopped(),
             ActionKind::Zoom => screens.can_zoom(),
             ActionKind::Edit => !matches!(self.subject(), Some(Subject::Stack(_))),
             ActionKind::Shell => self.selected_task().is_some_and(|id| {

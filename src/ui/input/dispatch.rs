@@ -18,6 +18,7 @@ use crate::{
         screen::{
             FollowUp, Handled, Screen,
             kinds::{MultiClusterView, View},
+            screen_state::services_in,
             tasks::TaskScope,
         },
     },
@@ -211,6 +212,13 @@ impl Workspace<'_> {
             ActionKind::Edit => self.operator().edit(selection),
             ActionKind::Rollback => self.operator().roll_back(selection),
             ActionKind::Force => self.operator().plan(selection, Change::Force),
+            ActionKind::Stop => self.operator().plan(selection, Change::Stop),
+            ActionKind::Start => self.operator().plan(selection, Change::Start),
+            ActionKind::Activate
+                if !services_in(selection, self.cluster.model.store()).is_empty() =>
+            {
+                self.operator().plan(selection, Change::Start);
+            }
             ActionKind::Drain => self.operator().plan(selection, availability(Availability::Drain)),
             ActionKind::Activate => {
                 self.operator().plan(selection, availability(Availability::Active))

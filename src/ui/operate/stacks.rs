@@ -80,11 +80,23 @@ impl Operator<'_> {
         let rest = rest.trim();
         let can_apply = match verb {
             "plan" => false,
-            "deploy" | "rm" => true,
+            "deploy" | "rm" | "stop" | "start" => true,
             _ => return None,
         };
         if can_apply && self.cluster.is_read_only() {
             return Some(Err("read-only: changes are disabled".into()));
+        }
+        if matches!(verb, "stop" | "start") {
+            if rest.is_empty() {
+                return Some(Err(format!("Missing stack name. Usage: stack {verb} NAME")));
+            }
+            if self.cluster.model.store().relations().stack(rest).is_none() {
+                return Some(Err(format!("No such stack: {rest}")));
+            }
+            self.popups.pop();
+            let change = if verb == "stop" { Change::Stop } else { Change::Start };
+            self.plan(&[Subject::Stack(rest.into())], change);
+            return Some(Ok(()));
         }
         if verb == "rm" {
             if rest.is_empty() {

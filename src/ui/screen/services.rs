@@ -98,6 +98,9 @@ fn replicas(service: &Service, model: &Model) -> String {
         return "?".to_owned();
     }
     let counts = model.store().service_progress(service);
+    if service.is_stopped() {
+        return if counts.running == 0 { "stopped" } else { "stopping" }.to_owned();
+    }
     let (current, whole, suffix) = match counts.job {
         Some((done, total)) => (done, total, " done"),
         None => (counts.running, counts.desired, ""),

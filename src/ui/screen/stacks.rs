@@ -28,6 +28,7 @@ pub(in crate::ui) struct StackRow {
     name: Arc<str>,
     services: Vec<ServiceId>,
     progress: StackProgress,
+    has_stopped_service: bool,
     /// The severity and message of the worst problem among the stack's services.
     worst: Option<(Severity, String)>,
     images: String,
@@ -153,6 +154,7 @@ impl ListKind for StackKind {
             0,
             true,
             |r, _| match &r.progress {
+                tasks if tasks.desired == 0 && r.has_stopped_service => Cell::dim("stopped"),
                 // The stack has only completed jobs.
                 tasks if tasks.desired == 0 && tasks.done > 0 => {
                     Cell::dim(format!("{} done", tasks.done))
@@ -239,6 +241,8 @@ impl ListKind for StackKind {
                     name: stack.name.clone(),
                     services: stack.services.clone(),
                     progress: store.progress(stack),
+                    has_stopped_service: (stack.services.iter())
+                        .any(|id| store.service(id).is_some_and(|service| service.is_stopped())),
                     worst: worst.map(|problem| (problem.severity, problem.message.clone())),
                     images: images(stack),
                     changed: services.filter_map(|s| store.spec_changed_at(s)).max(),

@@ -13,6 +13,7 @@ mod profile;
 mod remove;
 mod rollback;
 mod scale;
+mod stop;
 mod update_image;
 
 use std::time::Duration;
@@ -38,6 +39,10 @@ use crate::cluster::Store;
 pub enum Change {
     /// Sets the replica count.
     Scale(ScaleTo),
+    /// Stops all tasks, and records in the spec how to start them again.
+    Stop,
+    /// Starts a stopped service.
+    Start,
     /// Sets the image.
     Image(String),
     /// Replaces all tasks without changing their configuration.
@@ -114,6 +119,8 @@ impl Change {
     pub(super) fn operation(&self) -> Box<dyn Operation + '_> {
         match self {
             Self::Scale(to) => Box::new(*to),
+            Self::Stop => Box::new(stop::Stop),
+            Self::Start => Box::new(stop::Start),
             Self::Image(image) => Box::new(update_image::UpdateImage(image)),
             Self::Force => Box::new(force::Force),
             Self::Rollback => Box::new(rollback::Rollback),

@@ -200,6 +200,7 @@ impl StackPlan {
                 plan.blockers.push(Blocker::ConfigChanged { name: change.name.clone() });
             }
             change.warnings.extend(plan_risks::volume_options(&change, recording));
+            change.warnings.extend(plan_risks::started_service(&change));
             plan.changes.push(change);
         }
         plan.changes.sort_by_cached_key(|change| {

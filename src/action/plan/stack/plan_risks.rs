@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use super::{Recording, StackAction, StackChange, StackObject, StackPlan, StackWarning, name_of};
 use crate::{
-    action::plan::{Risk, VolumeChange},
-    cluster::{Drift, FieldDiff, ServiceDrift, Store, field_label},
+    action::plan::{Risk, VolumeChange, document::replicas},
+    cluster::{Drift, FieldDiff, ServiceDrift, Store, field_label, spec::is_stopped_spec},
 };
 
 /// Sets the warnings that apply to the whole plan.
@@ -51,6 +51,15 @@ pub(super) fn volume_options(change: &StackChange, recording: &Recording) -> Vec
     let current: Vec<&Value> = [&change.before].into_iter().chain(others).collect();
     let changes = VolumeChange::find(&change.after, &current);
     changes.into_iter().map(|change| Risk::VolumeOptionsIgnored(change).into()).collect()
+}
+
+/// Warns if `change` starts a stopped service.
+pub(super) fn started_service(change: &StackChange) -> Option<StackWarning> {
+    let runs_afterward = change.action != StackAction::Remove
+        && !is_stopped_spec(&change.after)
+        && replicas(&change.after) != Some(0);
+    (is_stopped_spec(&change.before) && runs_afterward)
+        .then_some(StackWarning::StartsStoppedService)
 }
 
 /// Warns if `change` reverts changes that were made to the service since the last deploy.

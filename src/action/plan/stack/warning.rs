@@ -53,6 +53,8 @@ pub enum StackWarning {
     ModeChange { from: &'static str, to: &'static str },
     /// The deploy reverts changes that were made since the last deploy.
     RevertsDrift { changes: Vec<String>, by: Vec<String> },
+    /// The deploy starts a stopped service.
+    StartsStoppedService,
     /// A service of the stack is missing from the Compose files.
     NotInFiles { service: String },
     /// An unchanged job does not run again.
@@ -249,6 +251,7 @@ impl fmt::Display for StackWarning {
                 write!(f, "Reverts changes since the last deploy: {}", list(changes))?;
                 if by.is_empty() { Ok(()) } else { write!(f, " ({})", list(by)) }
             }
+            Self::StartsStoppedService => f.write_str("Stopped now, and started by this plan."),
             Self::NotInFiles { service } => {
                 write!(f, "Service {service} is not in the Compose files. Use --prune to remove it.")
             }

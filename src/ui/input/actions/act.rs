@@ -29,6 +29,8 @@ pub enum ActionKind {
     Update,
     Rollback,
     Force,
+    Stop,
+    Start,
     Shell,
     Drain,
     Activate,

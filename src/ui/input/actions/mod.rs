@@ -96,6 +96,26 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             ),
             "force",
         )),
+        mutating(overridable(row(
+            ActionKind::Stop,
+            "stop",
+            &["Z"],
+            "stop the service or stack",
+            SERVICE_CONTEXTS,
+            Service,
+        ))),
+        // In a list, the key of `activate` starts a service. A key can have only one action.
+        mutating(with_context_keys(
+            row(
+                ActionKind::Start,
+                "start",
+                &[],
+                "start the stopped service or stack",
+                SERVICE_CONTEXTS,
+                Service,
+            ),
+            &[(Page, &["A"])],
+        )),
         mutating(overridable(in_footer(
             row(
                 ActionKind::Shell,
@@ -123,7 +143,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
                 ActionKind::Activate,
                 "activate",
                 &["A"],
-                "activate the node for scheduling",
+                "activate the node, or start a stopped service or stack",
                 LIST_VIEWS,
                 Node,
             ),

@@ -120,6 +120,9 @@ impl PageBuilder<'_> {
 
     /// Returns a suffix such as `, scaled 1 → 0 …` if the service is known to have been stopped.
     fn scaled_to_zero_note(&self, service: &Service) -> String {
+        if service.is_stopped() {
+            return ", stopped".into();
+        }
         let stopped = self.cluster.model.store().scaled_to_zero(service);
         stopped.map_or(String::new(), |(at, from)| {
             format!(", scaled {from} → 0 {}", self.format_time(at))
