@@ -226,8 +226,14 @@ pub enum CliCommand {
     },
     /// List Docker contexts and configured clusters with their endpoints and reachability
     Contexts,
-    /// Print the path of the config file or an example config
-    #[command(group = clap::ArgGroup::new("what").required(true))]
+    /// Create and rotate secrets
+    Secret {
+        /// The subcommand.
+        #[command(subcommand)]
+        command: ContentCommand,
+    },
+    /// Create and rotate Swarm configs, or print the path or an example of skep's config file
+    #[command(group = clap::ArgGroup::new("what").required(true), subcommand_negates_reqs = true)]
     Config {
         /// Print the path of the config file
         #[arg(long, group = "what")]
@@ -235,6 +241,9 @@ pub enum CliCommand {
         /// Print an example config that explains every setting
         #[arg(long, group = "what")]
         example: bool,
+        /// The subcommand.
+        #[command(subcommand)]
+        command: Option<ContentCommand>,
     },
     /// Read the manual
     Help {
@@ -344,6 +353,29 @@ pub struct PruneArgs {
     /// Print JSON (requires --yes or --dry-run)
     #[arg(long)]
     pub json: bool,
+}
+
+/// The subcommands of `skep secret` and `skep config`.
+#[derive(Debug, Subcommand)]
+pub enum ContentCommand {
+    /// Create one from a file or standard input
+    Create(ContentArgs),
+    /// Create the next version (NAME-HASH), and update the services that use it one at a time
+    Rotate(ContentArgs),
+}
+
+/// The arguments for creating or rotating a secret or config.
+#[derive(Debug, clap::Args)]
+pub struct ContentArgs {
+    /// Name of the secret or config
+    #[arg(value_name = "NAME")]
+    pub name: String,
+    /// File with the content, or - for standard input
+    #[arg(value_name = "FILE")]
+    pub file: PathBuf,
+    /// How the plan is applied.
+    #[command(flatten)]
+    pub options: ApplyArgs,
 }
 
 /// The subcommands of `skep service`.

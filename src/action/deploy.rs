@@ -38,7 +38,13 @@ impl Executor {
         let user = Some(self.user().into());
         let deploy = StackDeploy { at: jiff::Timestamp::now().into(), who: user };
         let plan = approved.plan();
-        let (steps, mut deployed) = (plan.steps(), plan.unchanged_services(&deploy));
+        let ((earlier_steps, steps), mut deployed) =
+            (approved.split_steps(), plan.unchanged_services(&deploy));
+        for step in &earlier_steps {
+            if let Err(error) = self.record_created_id(step, approved, &mut created_ids).await {
+                stop_reason.get_or_insert(error.to_string());
+            }
+        }
         let mut marker = match plan.is_deploy() {
             true => self.mark_deploy_started(&plan.stack, &deploy, &steps),
             false => None,

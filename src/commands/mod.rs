@@ -5,6 +5,7 @@ mod apply;
 mod check;
 mod cluster_snapshot;
 mod container_exits;
+mod content;
 mod contexts;
 mod demo_serve;
 mod error;
@@ -49,6 +50,7 @@ pub use self::{
     tui::keymap,
 };
 use crate::{
+    action::plan::ContentKind,
     cli::{self, Cli, CliCommand, StackCommand},
     cluster::{Since, Timestamp},
     config::{ConfigFile, EXAMPLE_CONFIG, default_path, shadowed_path, state_dir},
@@ -83,11 +85,15 @@ fn run_offline_command(cli: &Cli) -> Result<Option<u8>> {
             man.render(&mut page).context("can't render the man page")?;
             String::from_utf8_lossy(&page).into_owned()
         }
+        Some(CliCommand::Config { path, example, command: Some(_) }) if *path || *example => {
+            let error = anyhow!("--path and --example can't be used with a subcommand");
+            return Err(error).exit_code(USAGE);
+        }
         Some(CliCommand::Config { path: true, .. }) => {
             let path = default_path().context("no home directory")?;
             format!("{}\n", path.display())
         }
-        Some(CliCommand::Config { .. }) => EXAMPLE_CONFIG.to_owned(),
+        Some(CliCommand::Config { command: None, .. }) => EXAMPLE_CONFIG.to_owned(),
         Some(CliCommand::Help { topic }) => help::help(topic.as_deref()).unwrap_or_default(),
         _ => return Ok(None),
     };
@@ -194,6 +200,12 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         Some(CliCommand::Exec { task, command, yes, debug }) => {
             let options = exec::ExecOptions { task, command, yes: *yes, debug: *debug };
             exec::run(choice, &history(&file, demo.as_ref()), &options).await
+        }
+        Some(CliCommand::Secret { command }) => {
+            content::run(choice, history(&file, demo.as_ref()), ContentKind::Secret, command).await
+        }
+        Some(CliCommand::Config { command: Some(command), .. }) => {
+            content::run(choice, history(&file, demo.as_ref()), ContentKind::Config, command).await
         }
         Some(CliCommand::Service { command }) => {
             stop::services(choice, history(&file, demo.as_ref()), command).await

@@ -194,6 +194,16 @@ impl Engine {
         serde_json::from_slice(&body).map_err(|e| self.invalid_response(&path, &e.to_string()))
     }
 
+    /// Fetches the JSON of all objects of type `kind`.
+    ///
+    /// # Errors
+    /// Fails if the request fails or the response is invalid.
+    pub async fn list_json(&self, kind: &str) -> Result<Vec<Value>> {
+        let path = format!("/{kind}");
+        let body = self.list(&path, LIST_TIMEOUT, Limits::BUFFERED).await?.read_body().await?;
+        serde_json::from_slice(&body).map_err(|e| self.invalid_response(&path, &e.to_string()))
+    }
+
     /// Fetches the JSON of all objects of type `kind` that have `label`.
     ///
     /// # Errors

@@ -8,6 +8,7 @@ mod actor;
 mod cleanup;
 mod clock;
 mod connection;
+mod content;
 mod drift;
 mod exit_feed;
 mod jobs;
@@ -35,6 +36,7 @@ pub use connection::{
     },
     selector::{Loader, Manager, Rating, Selected, SwarmScope},
 };
+pub use content::read_content;
 pub use logs::ends::read_log_tails;
 pub use logs::{LogEvent, LogLine, LogQuery, ReadLogsError, read_logs};
 pub use nodes::image_check::check_images;

@@ -181,7 +181,7 @@ impl PlanRunner {
     /// Applies an approved deploy and reports the outcome of each step.
     pub fn deploy(&self, approved: ApprovedStack) {
         let executor = Arc::clone(&self.executor);
-        let steps = approved.plan().steps();
+        let steps = approved.steps();
         self.spawn_and_report(steps, |disconnected, on_event| async move {
             executor.deploy(&approved, disconnected, on_event).await;
         });

@@ -8,14 +8,15 @@ use crate::{
     action::{
         execute::find,
         plan::{
-            KnownObjects, NodeImages, OriginalPolicy, PastDeploy, ReadBack, Recording, Rotation,
-            StackObject, StackWarning, Step, Target, WrittenObjects, id_of,
+            ContentRequest, KnownObjects, NodeImages, OriginalPolicy, PastDeploy, ReadBack,
+            Recording, Rotation, StackObject, StackWarning, Step, Target, WrittenObjects, id_of,
         },
     },
     cluster::STACK_LABEL,
     engine::{Engine, EngineError},
     recorder::{CliError, DeployOptions, record},
     session::{
+        content::{RecordContentError, record_content},
         jobs::catch_panic,
         nodes::NodeEngines,
         outbox::EventSender,
@@ -32,6 +33,8 @@ pub enum RecordError {
     Cli(#[from] CliError),
     #[error(transparent)]
     Engine(#[from] EngineError),
+    #[error(transparent)]
+    Content(#[from] RecordContentError),
     #[error("no such stack: {0}")]
     NoSuchStack(String),
     #[error("{} can't be read: {reason}", .target.id())]
@@ -49,6 +52,8 @@ pub enum StackRequest {
     Removal(String),
     /// Undoes the writes of a deploy.
     Undo(String, WrittenObjects),
+    /// Creates or rotates one secret or config.
+    Content(ContentRequest),
     /// Recreates a service that was removed on its own.
     RecreateService(Box<Step>),
     /// Restores the services' original update policies during or after a canary rollout.
@@ -64,7 +69,7 @@ pub enum StackRequest {
 }
 
 impl StackRequest {
-    /// Returns the name of the stack.
+    /// Returns the name of the stack, or of the object if the operation concerns no stack.
     pub fn stack(&self) -> &str {
         match self {
             Self::Deploy(deploy, _) => &deploy.stack,
@@ -72,6 +77,7 @@ impl StackRequest {
                 stack
             }
             Self::PastDeploy(past) => &past.stack,
+            Self::Content(request) => &request.name,
             Self::RecreateService(step) => &step.name,
         }
     }
@@ -83,6 +89,10 @@ impl StackRequest {
             Self::Deploy(..) if is_canary => format!("deploy {stack} (canary)"),
             Self::Deploy(..) => format!("deploy {stack}"),
             Self::Removal(_) => format!("remove stack {stack}"),
+            Self::Content(request) => request.title(),
+            Self::Undo(_, written) if written.is_rotation() => {
+                format!("undo the rotation of {stack}")
+            }
             Self::Undo(..) => format!("undo deploy {stack}"),
             Self::PastDeploy(_) => format!("roll back stack {stack}"),
             Self::RecreateService(_) => format!("recreate {stack}"),
@@ -130,6 +140,7 @@ impl StackRequest {
                 Ok(recording)
             }
             Self::Removal(stack) => record_removal(engine, stack).await,
+            Self::Content(request) => Ok(record_content(engine, request).await?),
             Self::Undo(stack, written) => {
                 let found = read_all(engine, written.targets()).await?;
                 Ok(Recording::rollback(stack, written, &found))

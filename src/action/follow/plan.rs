@@ -3,6 +3,8 @@
 //! The steps are written in order, and the first failure stops the plan. The written services are
 //! followed until they all converge or fail. The TUI and `skep stack deploy` both feed this machine
 //! with outcomes and store updates, and differ only in how they show its events and its state.
+//!
+//! For a sequential plan, such as a rotation, the machine also decides when each step is sent.
 
 use std::time::Duration;
 
@@ -13,7 +15,7 @@ use super::{
     unknown_outcome::{LATE_WRITE_WINDOW, NOT_APPLIED_DETAIL},
 };
 use crate::{
-    action::plan::{Document, Outcome, StackObject, Step, Target, WrittenObjects},
+    action::plan::{ApprovedStack, Document, Outcome, StackObject, Step, Target, WrittenObjects},
     cluster::{AuditResult, Service, Store, TaskState, Timestamp, confirmed_crash_loop},
 };
 
@@ -61,6 +63,7 @@ pub struct Stop {
     /// The error message.
     pub reason: String,
     pub cause: StopCause,
+    /// The index of the step. After [`StopCause::NotConverged`], that of the first unsent step.
     index: usize,
 }
 
@@ -80,6 +83,16 @@ pub enum StopCause {
     },
     /// The write was applied, but its response was lost.
     ResponseLost,
+    /// In a sequential plan, the service was written but did not converge.
+    NotConverged,
+}
+
+/// A plan whose steps are sent one at a time.
+#[derive(Clone, Debug)]
+struct Sequence {
+    approved: ApprovedStack,
+    /// The number of steps that have been handed out for sending.
+    sent: usize,
 }
 
 /// A period during which every unfinished service has a failing task.
@@ -106,6 +119,7 @@ pub struct PlanTracker {
     /// Number of steps that have an outcome.
     finished_steps: usize,
     stop: Option<Stop>,
+    sequence: Option<Sequence>,
     written: WrittenObjects,
     /// Written services whose new version has not reached the store yet.
     awaited: Vec<Step>,
@@ -128,6 +142,7 @@ impl PlanTracker {
             steps,
             finished_steps: 0,
             stop: None,
+            sequence: None,
             written: WrittenObjects::default(),
             awaited: Vec::new(),
             awaited_since: None,
@@ -140,6 +155,51 @@ impl PlanTracker {
     pub fn waiting_for(mut self, steps: Vec<Step>) -> Self {
         self.awaited.extend(steps);
         self
+    }
+
+    /// Takes over a sequential plan. The caller sends whatever [`Self::take_due_step`] returns.
+    pub fn send_in_turn(&mut self, approved: ApprovedStack) {
+        self.sequence = Some(Sequence { approved, sent: 0 });
+    }
+
+    /// Returns the next step of a sequential plan, once every service so far has converged.
+    pub fn take_due_step(&mut self) -> Option<ApprovedStack> {
+        if !self.is_between_steps() || !self.awaited.is_empty() || self.unconverged().count() > 0 {
+            return None;
+        }
+        let sequence = self.sequence.as_mut()?;
+        sequence.sent += 1;
+        Some(sequence.approved.only_step(sequence.sent - 1))
+    }
+
+    /// Returns true if a sequential plan has steps left, and none is in flight.
+    fn is_between_steps(&self) -> bool {
+        let is_idle = |sequence: &Sequence| sequence.sent == self.finished_steps;
+        self.sequence.as_ref().is_some_and(is_idle) && !self.all_steps_finished()
+    }
+
+    /// Returns true if a step has been sent and has no outcome yet.
+    pub fn is_writing(&self) -> bool {
+        !self.all_steps_finished() && !self.is_between_steps()
+    }
+
+    /// Returns the titles of the steps that a sequential plan has not sent.
+    pub fn unsent_titles(&self) -> Vec<String> {
+        let sent = self.sequence.as_ref().map_or(self.steps.len(), |sequence| sequence.sent);
+        self.steps.iter().skip(sent).map(step_title).collect()
+    }
+
+    /// Stops a sequential plan that is waiting for a service that will not converge.
+    fn stop_sequence_on_failure(&mut self) {
+        let is_hopeless = self.stall.is_some_and(|stall| stall.is_hopeless);
+        let has_failed = |service: &&ActionTracker| {
+            is_hopeless || service.phase.failure().is_some() || service.stuck().is_some()
+        };
+        let failed = self.unconverged().find(has_failed).filter(|_| self.is_between_steps());
+        let Some(title) = failed.map(|service| service.title.clone()) else { return };
+        let reason = "the service did not converge".into();
+        let index = std::mem::replace(&mut self.finished_steps, self.steps.len());
+        self.stop = Some(Stop { title, reason, cause: StopCause::NotConverged, index });
     }
 
     /// Continues from an earlier plan of the same operation. Its services stay tracked, and an undo
@@ -193,6 +253,10 @@ impl PlanTracker {
                 (StopCause::Unknown { unchanged_since: None }, reason)
             }
         };
+        if self.sequence.is_some() {
+            // The later steps are never sent, so they get no outcome.
+            self.finished_steps = self.steps.len();
+        }
         let stop = self.stop.insert(Stop { title: step_title(&step), reason, cause, index });
         Some(PlanEvent::Stopped(stop.clone()))
     }
@@ -250,7 +314,7 @@ impl PlanTracker {
         self.track_listed_services(store, now);
         // While other services are still starting, a task may fail only because a dependency isn't
         // ready.
-        let is_progressing = !self.all_steps_finished()
+        let is_progressing = self.is_writing()
             || !self.awaited.is_empty()
             || self.unfinished().any(|service| service.failing().is_none());
         let any_unfinished = self.unfinished().next().is_some();
@@ -264,6 +328,7 @@ impl PlanTracker {
             service.update(store, now);
         }
         self.stall = if is_progressing { None } else { Some(self.extend_stall(store, now)) };
+        self.stop_sequence_on_failure();
     }
 
     /// Starts a tracker for each awaited service that the store lists in its written version.
@@ -377,7 +442,7 @@ impl PlanTracker {
 
     /// Returns true if the next step to finish writes to `target`.
     pub fn expects(&self, target: &Target) -> bool {
-        self.next_step().is_some_and(|step| step.target == *target)
+        self.is_writing() && self.next_step().is_some_and(|step| step.target == *target)
     }
 
     /// Returns true if any step, finished or not, writes to `target`.
@@ -411,7 +476,9 @@ impl PlanTracker {
     /// Returns the titles of the steps after the one that stopped the plan. If the plan has not
     /// stopped, returns the titles of the steps that have no outcome yet.
     pub fn remaining_titles(&self) -> Vec<String> {
-        let first = self.stop.as_ref().map_or(self.finished_steps, |stop| stop.index + 1);
+        let first = self.stop.as_ref().map_or(self.finished_steps, |stop| {
+            stop.index + usize::from(stop.cause != StopCause::NotConverged)
+        });
         self.steps[first..].iter().map(step_title).collect()
     }
 

@@ -54,10 +54,11 @@ pub use shortage::Shortage;
 use stack::check_ports_available;
 pub(in crate::action) use stack::written_spec;
 pub use stack::{
-    ApprovedStack, Blocker, CreatedIds, CredentialHasher, Credentials, DotEnv, ForeignNetwork,
-    KnownObjects, NodeImages, RecordedWrite, Recording, Rotation, SkipReason, StackAction,
-    StackChange, StackObject, StackPlan, StackWarning, UnsetVariables, WriteTarget, WrittenObjects,
-    id_of, ignored_key_warnings, matches_write, name_of, unused_networks,
+    ApprovedStack, Blocker, Content, ContentAction, ContentError, ContentKind, ContentRequest,
+    ContentSource, CreatedIds, CredentialHasher, Credentials, DotEnv, ForeignNetwork, KnownObjects,
+    NodeImages, RecordedWrite, Recording, Rotation, SkipReason, StackAction, StackChange,
+    StackObject, StackPlan, StackWarning, UnsetVariables, WriteTarget, WrittenObjects, id_of,
+    ignored_key_warnings, matches_write, name_of, unused_networks,
 };
 pub use target::Target;
 use target::TargetNames;

@@ -13,7 +13,7 @@ pub(super) use self::{
     confirm::{ask_for_confirmation, prompt_for_confirmation},
     maintenance::recovery_hint,
     runner::{ApplyOutcome, Runner, WaitOptions},
-    text::plan_text,
+    text::{diff_text, plan_text},
 };
 use super::{
     error::{READ_ONLY, USAGE, WithExitCode},
@@ -167,10 +167,20 @@ impl PlanApplier {
     /// Sends `command`, which applies `steps` and audits them. Then prints the progress of the
     /// written services until they have converged or failed.
     pub async fn send(&mut self, steps: Vec<Step>, command: Command) -> Result<ApplyOutcome> {
+        self.send_and_wait_for(steps, Vec::new(), command).await
+    }
+
+    /// Like [`Self::send`], but also follows the services of `unconverged`, which are not written.
+    pub async fn send_and_wait_for(
+        &mut self,
+        steps: Vec<Step>,
+        unconverged: Vec<Step>,
+        command: Command,
+    ) -> Result<ApplyOutcome> {
         let config = session_config(&self.cluster, self.grant.clone(), self.history.clone());
         self.runner = Runner::new(self.runner.options);
         let outcome =
-            self.runner.run(config, (steps, Vec::new()), vec![command], &mut self.signals).await?;
+            self.runner.run(config, (steps, unconverged), vec![command], &mut self.signals).await?;
         if outcome == ApplyOutcome::Outdated {
             self.runner.report_steps();
             print_notices(&["the plan is outdated. Run the command again.".into()]);

@@ -71,7 +71,8 @@ impl ProgressLog {
 
     /// Prints which steps were applied and which were not.
     pub fn print_summary(&self, tracker: &PlanTracker) {
-        let (mut failed, mut skipped, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut failed, mut unknown) = (Vec::new(), Vec::new());
+        let mut skipped = tracker.unsent_titles();
         if let PlanStatus::Stopped(stop) = tracker.status() {
             let is_unknown = matches!(stop.cause, StopCause::Unknown { .. });
             if is_unknown { &mut unknown } else { &mut failed }.push(stop.title.clone());
@@ -80,6 +81,7 @@ impl ProgressLog {
             skipped.retain(|title| !self.applied.contains(title));
         } else {
             unknown = tracker.remaining_titles();
+            unknown.truncate(unknown.len().saturating_sub(skipped.len()));
         }
         for (label, titles) in [
             ("applied", &self.applied),

@@ -105,7 +105,14 @@ impl Runner {
         tracker.continue_from(&self.tracker);
         tracker.on_disconnect();
         self.tracker = tracker;
-        commands.into_iter().for_each(|command| session.send(command));
+        for command in commands {
+            match command {
+                Command::Deploy(approved) if approved.plan().is_sequential() => {
+                    self.tracker.send_in_turn(*approved);
+                }
+                command => session.send(command),
+            }
+        }
         let outcome = tokio::select! {
             biased;
             code = signals.next() => ApplyOutcome::Interrupted(code),
@@ -138,8 +145,12 @@ impl Runner {
                 self.log.print_services(&self.tracker.services);
                 let services = self.tracker.services.iter().flat_map(|service| service.services());
                 session.watch(services.cloned().collect());
+                if let Some(step) = self.tracker.take_due_step() {
+                    session.send(Command::Deploy(Box::new(step)));
+                    writes_finished_at = None;
+                }
             }
-            if self.tracker.all_steps_finished() {
+            if !self.tracker.is_writing() {
                 let waited = writes_finished_at.get_or_insert_with(Instant::now).elapsed();
                 if let Some(outcome) = self.conclude(waited) {
                     return Ok(outcome);
@@ -185,6 +196,13 @@ impl Runner {
             PlanStatus::Stopped(stop) if stop.cause == StopCause::Outdated => {
                 return Some(ApplyOutcome::Outdated);
             }
+            PlanStatus::Stopped(stop)
+                if stop.cause == StopCause::NotConverged
+                    && self.log.is_holding_back()
+                    && waited < timeout =>
+            {
+                return None;
+            }
             PlanStatus::Stopped(_) => {
                 self.report_steps();
                 return Some(ApplyOutcome::Failed);
@@ -206,6 +224,9 @@ impl Runner {
             _ => return None,
         };
         print_notices(&[message]);
+        if !tracker.all_steps_finished() {
+            self.report_steps();
+        }
         Some(ApplyOutcome::Failed)
     }
 
@@ -215,7 +236,7 @@ impl Runner {
         let is_interrupted = matches!(outcome, ApplyOutcome::Interrupted(_));
         let mut events = session.stop();
         let deadline = tokio::time::Instant::now() + SHUTDOWN_TIMEOUT;
-        while !(is_interrupted && self.tracker.all_steps_finished())
+        while (!is_interrupted || self.tracker.is_writing())
             && let Ok(Some(event)) = tokio::time::timeout_at(deadline, events.recv()).await
         {
             if let SessionEvent::Cluster(_, event) = event {

@@ -36,7 +36,8 @@ pub(in crate::commands) fn plan_text(plan: &Plan) -> String {
     out
 }
 
-fn diff_text(diff: &[DiffLine]) -> String {
+/// Formats a diff as indented lines.
+pub(in crate::commands) fn diff_text(diff: &[DiffLine]) -> String {
     let line = |line: &DiffLine| {
         let sign = match line.mark {
             Mark::Same | Mark::Gap => ' ',

@@ -38,6 +38,7 @@ pub const TOPICS: &[Topic] = topics! {
     "plans" => "Scaling, updating, rolling back and draining",
     "maintenance" | "rebalance" => "Draining and rebalancing without downtime",
     "stacks" => "Planning and deploying Compose files, and drift",
+    "secrets" | "configs" => "Creating and rotating secrets and configs",
     "rollouts" => "Canary rollouts",
     "logs" => "Reading, searching and saving logs",
     "shell" => "Running a shell or a command in a task",

@@ -12,12 +12,12 @@ mod text;
 
 use std::time::Duration;
 
-pub(super) use self::passthrough::config;
 pub use self::{
     drift::{drift_json, drift_text},
     json::stack_plan_json,
     text::stack_plan_text,
 };
+pub(super) use self::{passthrough::config, text::titled_plan_text};
 use anyhow::{Error, Result};
 
 use super::{
@@ -147,7 +147,10 @@ async fn plan(
 }
 
 /// Plans a request that involves no Compose files, such as a removal.
-async fn plan_without_files(cluster: &ClusterTarget, request: &StackRequest) -> Result<StackPlan> {
+pub(super) async fn plan_without_files(
+    cluster: &ClusterTarget,
+    request: &StackRequest,
+) -> Result<StackPlan> {
     let record = async |engine: &Engine| request.record(engine).await;
     let (loaded, recording) = load_cluster(cluster, record).await.map_err(Error::msg)?;
     Ok(StackPlan::new(ClusterNo(0), &recording?, &loaded.store))

@@ -12,7 +12,12 @@ const MAX_REASONS: usize = 3;
 
 /// Formats `plan` with its blockers, warnings, changes and notes.
 pub fn stack_plan_text(plan: &StackPlan) -> String {
-    let mut out = format!("Stack {}: {}\n", clean(&plan.stack), plan.summary());
+    titled_plan_text(&format!("Stack {}", plan.stack), plan)
+}
+
+/// Like [`stack_plan_text`], but starts with `title` instead of the stack's name.
+pub(in crate::commands) fn titled_plan_text(title: &str, plan: &StackPlan) -> String {
+    let mut out = format!("{}: {}\n", clean(title), plan.summary());
     for blocker in &plan.blockers {
         out += &format!("✗ Deploy blocked: {}\n", clean(&blocker.to_string()));
     }

@@ -87,7 +87,7 @@ impl Actor {
                     let out = self.out.clone();
                     tokio::spawn(async move {
                         let reason = "this cluster is read-only";
-                        operations::reject_steps(&out, &approved.plan().steps(), reason).await
+                        operations::reject_steps(&out, &approved.steps(), reason).await
                     });
                 }
             },
@@ -233,7 +233,7 @@ impl Actor {
                         operations::reject_steps(&self.out, &approved.plan().steps, reason).await?;
                     }
                     Command::Deploy(approved) => {
-                        operations::reject_steps(&self.out, &approved.plan().steps(), reason).await?;
+                        operations::reject_steps(&self.out, &approved.steps(), reason).await?;
                     }
                     // Abandon the current connection attempt so that the next one starts immediately.
                     Command::Retry => {

@@ -313,13 +313,16 @@ impl Cluster {
             self.model.live_mut().record_action(manager_now, object, message, user);
             self.send_command(Command::RecordOutcome(Box::new(item)));
         }
+        let mut due_steps = Vec::new();
         for item in &mut self.operations.stacks {
             if is_connected {
                 item.follow.update(self.model.live(), manager_now);
+                due_steps.extend(item.follow.take_due_step());
             } else {
                 item.follow.on_disconnect();
             }
         }
+        self.send_commands(due_steps.into_iter().map(|step| Command::Deploy(Box::new(step))));
         self.operations.follows.retain(|follow| !follow.is_obsolete());
         if self.operations.all().any(|follow| follow.needs_fast_polling(manager_now)) {
             // Poll as if the user were active, so that new tasks show up immediately.

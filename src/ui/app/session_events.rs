@@ -66,11 +66,11 @@ impl Workspace<'_> {
             Event::StackRecorded(token, recorded) => {
                 self.operator().stack_recorded(token, recorded)
             }
-            Event::Directory(token, names) => {
-                if let Some(Popup::StackFiles(prompt)) = self.popups.last_mut() {
-                    prompt.complete(token, &names);
-                }
-            }
+            Event::Directory(token, names) => match self.popups.last_mut() {
+                Some(Popup::StackFiles(prompt)) => prompt.complete(token, &names),
+                Some(Popup::Content(prompt)) => prompt.complete(token, &names),
+                _ => {}
+            },
             Event::DeployedFiles(files) => self.operator().handle_deployed_files(files),
             Event::ReadBack(token, found) => self.cluster.handle_read_back(token, &found),
             Event::Raw(token, result) => self.handle_raw_document(token, result),

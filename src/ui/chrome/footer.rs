@@ -14,7 +14,10 @@ use crate::{
     config::Slot,
     ui::{
         app::cluster::Cluster,
-        input::actions::{ACTIONS, ActionKind},
+        input::{
+            actions::{ACTIONS, ActionKind},
+            availability::is_rotation,
+        },
         screen::screen_state::ScreenState,
         widget::text,
     },
@@ -80,6 +83,9 @@ pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: R
             })
             .map(|a| match a.kind {
                 ActionKind::Update if on_stack => (a.kind, "deploy"),
+                ActionKind::Update if is_rotation(a.kind, state.subject().as_ref()) => {
+                    (a.kind, "rotate")
+                }
                 ActionKind::Activate if state.is_on_stopped() => (a.kind, "start"),
                 _ => (a.kind, a.label),
             })

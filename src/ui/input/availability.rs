@@ -49,6 +49,7 @@ impl ScreenState<'_> {
             }
             Requirement::Task => self.selected_task().is_some(),
             Requirement::Object => subject().is_some(),
+            Requirement::Service if is_rotation(action.kind, subject().as_ref()) => true,
             Requirement::Service => {
                 matches!(
                     subject(),
@@ -92,6 +93,7 @@ impl ScreenState<'_> {
             ActionKind::MeasureVolumes => screens.view == View::Volumes,
             ActionKind::Rebalance => matches!(screens.focus(), View::Nodes | View::Services),
             ActionKind::Recover => !cluster.operations.unfinished.is_empty(),
+            ActionKind::Create => matches!(screens.focus(), View::Secrets | View::Configs),
             ActionKind::Start => self.is_on_stopped(),
             ActionKind::Zoom => screens.can_zoom(),
             ActionKind::Edit => !matches!(self.subject(), Some(Subject::Stack(_))),
@@ -130,4 +132,13 @@ impl ScreenState<'_> {
             _ => true,
         }
     }
+}
+
+/// Returns true if `act` rotates `subject`.
+pub(in crate::ui) fn is_rotation(act: ActionKind, subject: Option<&Subject>) -> bool {
+    matches!(
+        (act, subject),
+        (ActionKind::Update, Some(Subject::Secret(_)))
+            | (ActionKind::Update | ActionKind::Edit, Some(Subject::Config(_)))
+    )
 }

@@ -4,7 +4,7 @@
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
 use crate::{
-    action::plan::{Change, NodeChange},
+    action::plan::{Change, ContentKind, NodeChange},
     cluster::{Availability, ContainerId, NodeId, Role, Subject, Timestamp},
     session::Command,
     ui::{
@@ -205,6 +205,16 @@ impl Workspace<'_> {
             ActionKind::Palette => self.popups.push(Popup::Palette(Palette::default())),
             ActionKind::Help => self.open_help(self.view_state().context()),
             ActionKind::Scale => self.operator().prompt_for_scale(selection),
+            ActionKind::Update | ActionKind::Edit
+                if matches!(selection, [Subject::Secret(_) | Subject::Config(_), ..]) =>
+            {
+                self.operator().rotate_content(selection, act == ActionKind::Edit);
+            }
+            ActionKind::Create => match self.screens.focus() {
+                View::Secrets => self.operator().create_content(ContentKind::Secret),
+                View::Configs => self.operator().create_content(ContentKind::Config),
+                _ => self.cluster.show_toast("Open :secrets or :configs to create one."),
+            },
             ActionKind::Update if selection.is_empty() && self.screens.focus() == View::Stacks => {
                 self.operator().prompt_for_files(None);
             }

@@ -23,6 +23,7 @@ pub(in crate::ui) mod cleanup;
 pub(in crate::ui) mod connected_manager;
 mod maintenance;
 mod maintenance_card;
+pub(in crate::ui) mod content;
 pub(in crate::ui) mod operations;
 pub(in crate::ui) mod outcome;
 pub(in crate::ui) mod progress;
@@ -239,6 +240,9 @@ impl Operator<'_> {
             PendingOperation::Edit => {
                 let editor = documents.pop().map(|document| Box::new(Editor::new(document)));
                 self.popups.extend(editor.map(Popup::Editor));
+            }
+            PendingOperation::RotateConfig { opens_editor } => {
+                documents.iter().for_each(|config| self.rotate_config(config, opens_editor));
             }
             // These wait for other responses.
             PendingOperation::Rollback

@@ -31,6 +31,11 @@ impl StackOperation {
             && self.follow.undoable_objects().is_some()
     }
 
+    /// Returns true if this creates or rotates a secret or config.
+    pub fn is_rotation(&self) -> bool {
+        matches!(self.request, StackRequest::Content(_))
+    }
+
     /// Returns the original policies of the services that still have the canary policy.
     pub fn policies_to_restore(&self, store: &Store) -> Vec<OriginalPolicy> {
         let is_overridden = |original: &&OriginalPolicy| {
@@ -65,6 +70,8 @@ pub(in crate::ui) enum PendingOperation {
     GracefulDrain(NodeId),
     /// Opens the spec editor.
     Edit,
+    /// Prompts for the new content of a config, optionally in the user's editor.
+    RotateConfig { opens_editor: bool },
     /// Lists the specs that the service or stack can be rolled back to.
     Rollback,
     /// Hands the terminal to a shell.
@@ -125,6 +132,12 @@ impl Operations {
         self.cleanup.as_ref().is_some_and(|cleanup| !cleanup.progress.is_finished())
     }
 
+    /// Returns true if a rotation has services left to update, which only happens while skep runs.
+    pub fn is_rotating(&self) -> bool {
+        let has_steps_left = |operation: &StackOperation| !operation.follow.all_steps_finished();
+        self.stacks.iter().filter(|operation| operation.is_rotation()).any(has_steps_left)
+    }
+
     /// Returns all tracked services and nodes, including the services of stacks.
     pub fn all(&self) -> impl Iterator<Item = &ActionTracker> {
         self.follows
@@ -149,6 +162,7 @@ impl Operations {
     pub fn failed_stack(&self) -> Option<&str> {
         let failed = self
             .stack_to_roll_back()
+            .filter(|operation| !operation.is_rotation())
             .filter(|operation| operation.follow.has_failures_or_failing_tasks())?;
         Some(failed.request.stack())
     }

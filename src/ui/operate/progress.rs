@@ -97,7 +97,12 @@ pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, body: R
         return;
     }
     let has_finished = cluster.has_finished_actions();
-    let stack = cluster.operations.stack_to_roll_back().map(|operation| operation.request.stack());
+    let undoable = cluster.operations.stack_to_roll_back();
+    let stack = undoable.map(|operation| operation.request.stack());
+    let undo_label = match undoable.is_some_and(|operation| operation.is_rotation()) {
+        true => "undo rotation",
+        false => "roll back deploy",
+    };
     let canary = cluster.operations.canary_stack(cluster.model.live());
     let canary = canary.as_ref().map(|(operation, _)| operation.request.stack());
     // With several stacks, each key hint names the stack that it applies to.
@@ -122,7 +127,7 @@ pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, body: R
         (ActionKind::FailedLog, "log".to_owned(), cluster.most_relevant_task().is_some()),
         (
             ActionKind::FailedRollback,
-            with_stack_name("roll back deploy", stack),
+            with_stack_name(undo_label, stack),
             stack.is_some() && may_write,
         ),
         (
@@ -490,10 +495,12 @@ impl Operator<'_> {
         let failed = self.cluster.operations.failed_stack().map(str::to_owned);
         let failed = failed.or_else(|| self.cluster.others.failed_stack.clone());
         if busy || failed.is_some() {
+            let is_rotating = self.cluster.operations.is_rotating();
             self.popups.push(Popup::Quit(Quit {
                 busy,
                 is_cleaning_up,
                 is_moving_tasks,
+                is_rotating,
                 failed_stack: failed,
             }));
         } else {

@@ -83,7 +83,10 @@ pub(super) fn lines_with_limit(
         let result = match stop.cause {
             StopCause::Unknown { .. } => "result unknown: ",
             StopCause::ResponseLost => "applied, but the response was lost: ",
-            StopCause::Rejected | StopCause::Outdated | StopCause::ChangedSecret(_) => "",
+            StopCause::NotConverged
+            | StopCause::Rejected
+            | StopCause::Outdated
+            | StopCause::ChangedSecret(_) => "",
         };
         push_detail(
             &format!("{}: {result}{}", stop.title, stop.reason),

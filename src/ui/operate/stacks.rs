@@ -145,6 +145,13 @@ impl Operator<'_> {
         let pending = self.cluster.operations.stack_plan.take_if(|(t, _)| *t == token);
         let Some((_, options)) = pending else { return };
         self.close_waiting_popup(token);
+        if let Some(Popup::Content(prompt)) = self.popups.last_mut()
+            && prompt.waiting.take().is_some()
+            && let Err(reason) = &recorded
+        {
+            prompt.error = Some(reason.clone());
+            return;
+        }
         let prompt = match self.popups.last_mut() {
             Some(Popup::StackFiles(prompt)) if prompt.waiting == Some(token) => Some(prompt),
             _ => None,
@@ -286,6 +293,9 @@ impl Operator<'_> {
         let token = self.cluster.new_token();
         match self.popups.last_mut() {
             Some(Popup::StackFiles(prompt)) => prompt.waiting = Some(token),
+            Some(Popup::Content(prompt)) if options.notice.is_none() => {
+                prompt.waiting = Some(token)
+            }
             // An automatic replan must not take keyboard focus until the plan is ready.
             _ if options.notice.is_some() => {}
             _ => {
@@ -300,8 +310,10 @@ impl Operator<'_> {
     /// Requests a directory listing for path completion.
     pub(in crate::ui) fn list_dir(&mut self, dir: PathBuf) {
         let token = self.cluster.new_token();
-        if let Some(Popup::StackFiles(prompt)) = self.popups.last_mut() {
-            prompt.start_completion(token);
+        match self.popups.last_mut() {
+            Some(Popup::StackFiles(prompt)) => prompt.start_completion(token),
+            Some(Popup::Content(prompt)) => prompt.completing = Some(token),
+            _ => {}
         }
         self.cluster.send_command(Command::ListDirectory(token, dir));
     }
@@ -355,9 +367,17 @@ impl Operator<'_> {
         // Track only the most recent action on each object.
         operations.follows.retain(|follow| !targets.contains(&follow.target));
         operations.stacks.retain(|operation| operation.request.stack() != stack);
+        let first = if approved.plan().is_sequential() {
+            follow.send_in_turn(approved);
+            follow.take_due_step()
+        } else {
+            Some(approved)
+        };
         operations.stacks.push(StackOperation { follow, request, policies });
         self.popups.clear();
-        self.cluster.send_command(Command::Deploy(Box::new(approved)));
+        if let Some(first) = first {
+            self.cluster.send_command(Command::Deploy(Box::new(first)));
+        }
         true
     }
 }

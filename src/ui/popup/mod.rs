@@ -3,6 +3,7 @@
 
 pub(in crate::ui) mod behavior;
 pub(in crate::ui) mod cleanup;
+pub(in crate::ui) mod content;
 pub(in crate::ui) mod contexts;
 pub(in crate::ui) mod copy;
 pub(in crate::ui) mod describe;
@@ -27,6 +28,7 @@ use crate::ui::screen::screen_state::ScreenState;
 
 pub(in crate::ui) use crate::ui::popup::behavior::{Host, PopupBehavior, Reaction, is_ctrl_c};
 pub(in crate::ui) use crate::ui::popup::cleanup::CleanupPopup;
+pub(in crate::ui) use crate::ui::popup::content::ContentPrompt;
 pub(in crate::ui) use crate::ui::popup::contexts::Contexts;
 pub(in crate::ui) use crate::ui::popup::copy::CopyMenu;
 pub(in crate::ui) use crate::ui::popup::editor::Editor;
@@ -59,6 +61,8 @@ pub enum Popup {
     Versions(Box<VersionsPopup>),
     /// A prompt for the Compose files to deploy.
     StackFiles(StackPrompt),
+    /// A prompt for the content of a secret or config.
+    Content(Box<ContentPrompt>),
     /// A stack plan that is awaiting confirmation.
     StackPlan(Box<StackPlanPopup>),
     /// A confirmation prompt for opening a shell.
@@ -84,6 +88,7 @@ impl Popup {
     /// Returns true if the popup is preparing a change to the cluster.
     pub(in crate::ui) fn writes(&self) -> bool {
         matches!(self, Self::ValuePrompt(_) | Self::Plan(_) | Self::StackPlan(_) | Self::Editor(_))
+            || matches!(self, Self::Content(_))
             || matches!(self, Self::Cleanup(cleanup) if cleanup.prompt.is_some())
             || matches!(self, Self::Maintenance(_))
     }
@@ -92,7 +97,7 @@ impl Popup {
     pub(in crate::ui) fn back_label(&self) -> Option<&'static str> {
         match self {
             Self::ValuePrompt(_) => Some("the prompt"),
-            Self::StackFiles(_) => Some("the prompt"),
+            Self::StackFiles(_) | Self::Content(_) => Some("the prompt"),
             Self::Editor(_) => Some("the editor"),
             Self::Versions(_) => Some("the list"),
             _ => None,
@@ -108,6 +113,7 @@ impl Popup {
             Self::Maintenance(popup) => &**popup,
             Self::Versions(popup) => &**popup,
             Self::StackFiles(popup) => popup,
+            Self::Content(popup) => &**popup,
             Self::StackPlan(popup) => &**popup,
             Self::Shell(popup) => &**popup,
             Self::Cleanup(popup) => &**popup,
@@ -130,6 +136,7 @@ impl Popup {
             Self::Maintenance(popup) => &mut **popup,
             Self::Versions(popup) => &mut **popup,
             Self::StackFiles(popup) => popup,
+            Self::Content(popup) => &mut **popup,
             Self::StackPlan(popup) => &mut **popup,
             Self::Shell(popup) => &mut **popup,
             Self::Cleanup(popup) => &mut **popup,

@@ -30,6 +30,8 @@ pub struct Quit {
     pub is_cleaning_up: bool,
     /// True if a graceful drain or a rebalance is in progress, which also stops with skep.
     pub is_moving_tasks: bool,
+    /// True if a rotation has services left to update. That also stops with skep.
+    pub is_rotating: bool,
     /// A stack whose deploy failed and can be rolled back.
     pub failed_stack: Option<String>,
 }
@@ -57,6 +59,9 @@ impl PopupBehavior for Quit {
                 "Tasks are being moved. If you quit, temporary changes remain until you finish or undo them in skep."
             }
             true => "A disk cleanup is in progress. It stops if you quit.",
+            false if self.is_rotating => {
+                "A rotation is in progress. If you quit, the remaining services keep the old version."
+            }
             false => "An action is in progress. Swarm will continue it unmonitored.",
         };
         let failed = self.failed_stack.as_ref().map(|stack| {

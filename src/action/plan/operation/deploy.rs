@@ -1,17 +1,17 @@
-//! Creates or updates an object as part of a stack deploy.
+//! Creates or updates an object as part of a stack deploy or a rotation.
 
 use serde_json::Value;
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
 use crate::action::plan::{Document, Refusal};
 
-/// One write of a deploy. The stack plan builds the spec and shows one command for all writes.
-pub(super) struct Deploy;
+/// One write of a stack plan, which builds the spec and the command itself.
+pub(super) struct Deploy(pub Names);
 
 impl Operation for Deploy {
     fn profile(&self) -> Profile {
         Profile {
-            names: Names::all("deploy"),
+            names: self.0,
             targets: Targets::Objects,
             request: Request::Deploy,
             rollout: RolloutRole::NewSpec,

@@ -68,6 +68,10 @@ pub enum Change {
     Maintenance(MaintenanceWrite),
     /// Creates or updates an object as part of a stack deploy.
     Deploy(Option<Credentials>),
+    /// Creates a secret or config outside a deploy.
+    CreateContent,
+    /// Points a service at another version of a secret or config.
+    Rotate,
     /// Removes the object, either on its own or as part of a stack deploy.
     Remove,
 }
@@ -134,7 +138,11 @@ impl Change {
             }
             Self::Node(change) => Box::new(node::OnNode(change.operation())),
             Self::Maintenance(write) => Box::new(write),
-            Self::Deploy(_) => Box::new(deploy::Deploy),
+            Self::Deploy(_) => Box::new(deploy::Deploy(Names::all("deploy"))),
+            Self::CreateContent => Box::new(deploy::Deploy(Names::all("create"))),
+            Self::Rotate => {
+                Box::new(deploy::Deploy(Names { verb: "update", ..Names::all("rotate") }))
+            }
             Self::Remove => Box::new(remove::Remove),
         }
     }

@@ -2,6 +2,7 @@
 //! removes or leaves unchanged.
 
 mod blocker;
+mod content;
 mod credentials;
 mod fields;
 mod ignored_keys;
@@ -21,6 +22,9 @@ mod unset_variables;
 mod warning;
 
 pub use blocker::Blocker;
+pub use content::{
+    Content, ContentAction, ContentError, ContentKind, ContentRequest, ContentSource,
+};
 pub use credentials::CredentialHasher;
 pub use ignored_keys::{ignored_key_warnings, unused_networks};
 pub use object::StackObject;
@@ -143,6 +147,10 @@ pub struct StackPlan {
     monitor: Option<Duration>,
     /// Whether the plan counts as a deploy. This is false if it only restores update policies.
     is_deploy: bool,
+    /// Whether the plan creates or rotates one secret or config, or undoes that.
+    is_standalone: bool,
+    /// Whether each service must converge before the next write is sent.
+    is_sequential: bool,
     /// The deploy that this plan rolls back, if any.
     pub undone: Option<RolledBackDeploy>,
     /// Warnings from earlier versions of this plan, each with the name of its object.
@@ -167,7 +175,9 @@ impl StackPlan {
             command: recording.command.clone(),
             checks_secrets: false,
             monitor: recording.watch,
-            is_deploy: !recording.restores_policies,
+            is_deploy: !recording.restores_policies && !recording.is_standalone,
+            is_standalone: recording.is_standalone,
+            is_sequential: recording.is_standalone && !recording.is_rollback,
             undone: recording.undone.clone().map(|written| {
                 let stack = store.relations().stack(&recording.stack);
                 let services = stack.map(|stack| stack.services.to_vec()).unwrap_or_default();
@@ -199,6 +209,9 @@ impl StackPlan {
             if change.is_config_content_change() {
                 plan.blockers.push(Blocker::ConfigChanged { name: change.name.clone() });
             }
+            if recording.is_standalone {
+                content::describe_content(&mut change, recording);
+            }
             change.warnings.extend(plan_risks::volume_options(&change, recording));
             change.warnings.extend(plan_risks::started_service(&change));
             plan.changes.push(change);
@@ -223,9 +236,10 @@ impl StackPlan {
             replace_network_ids(&mut change.descriptions, recording, store);
             replace_network_ids(&mut change.restart_reasons, recording, store);
         }
-        if !recording.is_rollback && !recording.restores_policies {
+        if !recording.is_rollback && plan.is_deploy {
             let drift = store.drift(&recording.stack);
             for change in &mut plan.changes {
+                change.warnings.extend(plan_risks::undone_rotations(change, store));
                 let overwritten = drift.and_then(|drift| plan_risks::reverted_drift(change, drift));
                 change.warnings.extend(overwritten);
             }
@@ -233,7 +247,9 @@ impl StackPlan {
         plan_risks::add_plan_warnings(&mut plan, recording, store);
         credentials::plan_refresh(&mut plan, recording, store);
         plan.warnings.sort_by_key(|warning| Reverse(warning.severity()));
-        plan.images = images::describe_availability(&plan.changes, recording, store);
+        if !recording.is_standalone {
+            plan.images = images::describe_availability(&plan.changes, recording, store);
+        }
         if plan.changes.iter().any(|change| change.is_dangerous) {
             plan.confirm = ConfirmMode::Type(plan.stack.clone());
         }
@@ -243,6 +259,17 @@ impl StackPlan {
     /// Returns the cluster that the plan was built for.
     pub fn cluster(&self) -> ClusterNo {
         self.cluster
+    }
+
+    /// Returns true if the plan creates or rotates one secret or config, or undoes that.
+    pub fn is_standalone(&self) -> bool {
+        self.is_standalone
+    }
+
+    /// Returns true if each service must converge before the next write is sent. Such a plan is
+    /// applied through `PlanTracker::send_in_turn`.
+    pub fn is_sequential(&self) -> bool {
+        self.is_sequential
     }
 
     /// Returns true if any object changes. Refreshing registry credentials is not a change.

@@ -4,15 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::{Recording, StackAction, StackChange, StackObject, StackPlan, StackWarning, name_of};
+use super::{
+    Recording, StackAction, StackChange, StackObject, StackPlan, StackWarning, name_of,
+    rotate::{original_name, reference_fields},
+};
 use crate::{
     action::plan::{Risk, VolumeChange, document::replicas},
-    cluster::{Drift, FieldDiff, ServiceDrift, Store, field_label, spec::is_stopped_spec},
+    cluster::{
+        Drift, FieldDiff, ServiceDrift, Store, field_label,
+        spec::{is_stopped_spec, items},
+    },
 };
 
 /// Sets the warnings that apply to the whole plan.
 pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, store: &Store) {
     plan.warnings = recording.warnings.clone();
+    if recording.is_standalone {
+        return;
+    }
     if !recording.restores_policies {
         plan.warnings.extend(no_digest_warnings(plan, recording));
         plan.warnings.extend(missing_image_warning(plan, recording, store));
@@ -60,6 +69,38 @@ pub(super) fn started_service(change: &StackChange) -> Option<StackWarning> {
         && replicas(&change.after) != Some(0);
     (is_stopped_spec(&change.before) && runs_afterward)
         .then_some(StackWarning::StartsStoppedService)
+}
+
+/// Warns about each secret or config that `change` takes from a rotated version back to an earlier
+/// one. This happens if the object was rotated outside a deploy, and the files were not updated.
+pub(super) fn undone_rotations(change: &StackChange, store: &Store) -> Vec<StackWarning> {
+    let mut warnings = Vec::new();
+    for kind in [StackObject::Secret, StackObject::Config] {
+        let (list, id_key, name_key) = reference_fields(kind);
+        let created = |reference: &Value| {
+            let id = reference[id_key].as_str()?;
+            match kind {
+                StackObject::Secret => store.secret(id)?.created,
+                _ => store.config(id)?.created,
+            }
+        };
+        let planned = change.after.pointer(list).map_or(&[][..], items);
+        for old in change.before.pointer(list).into_iter().flat_map(items) {
+            let Some(new) = planned.iter().find(|new| new["File"]["Name"] == old["File"]["Name"])
+            else {
+                continue;
+            };
+            let [current, earlier] = [old, new].map(|r| r[name_key].as_str().unwrap_or_default());
+            let original = original_name(current);
+            let is_earlier = earlier == original
+                || created(new).zip(created(old)).is_some_and(|(new, old)| new < old);
+            if current != original && original_name(earlier) == original && is_earlier {
+                let (current, earlier) = (current.to_owned(), earlier.to_owned());
+                warnings.push(StackWarning::UndoesRotation { kind, current, earlier });
+            }
+        }
+    }
+    warnings
 }
 
 /// Warns if `change` reverts changes that were made to the service since the last deploy.

@@ -63,6 +63,11 @@ impl KnownObjects {
         self.objects.push((kind, object));
     }
 
+    /// Adds a list of objects that are not known yet.
+    pub fn extend(&mut self, kind: StackObject, objects: Vec<Value>) {
+        self.objects.extend(objects.into_iter().map(|object| (kind, object)));
+    }
+
     /// Returns all objects of the given kind.
     pub fn of_kind(&self, kind: StackObject) -> impl Iterator<Item = &Value> {
         self.objects
@@ -138,6 +143,9 @@ pub struct Recording {
     /// This is `None` if no deploy is undone, or if services are recreated. A recreated service has
     /// a new ID, so it was not part of the previous deploy.
     pub undone: Option<Vec<(ServiceId, u64)>>,
+    /// Whether this creates or rotates one secret or config, or undoes that. It is then no deploy,
+    /// and `stack` is the name of that object.
+    pub is_standalone: bool,
     /// Whether this only restores the original update policies, during or after a canary rollout.
     pub restores_policies: bool,
     /// How long each task is monitored, if this is a canary rollout.

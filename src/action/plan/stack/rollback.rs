@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     action::plan::{
-        Document, PastDeploy, ReadBack, Step, Target, history::with_force_update_of,
+        Change, Document, PastDeploy, ReadBack, Step, Target, history::with_force_update_of,
         references::relink_references, rollout::policy::set_policy,
     },
     cluster::{ServiceId, Store, same_spec},
@@ -79,6 +79,12 @@ impl WrittenObjects {
 
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Returns true if the writes created or rotated a secret or config outside a deploy.
+    pub fn is_rotation(&self) -> bool {
+        let mut changes = self.0.iter().map(|object| &object.last_write.change);
+        changes.any(|change| matches!(change, Change::CreateContent | Change::Rotate))
     }
 
     /// Returns true if the deploy created this service, in which case a rollback removes it.
@@ -205,7 +211,8 @@ impl Recording {
             stack: stack.to_owned(),
             command: format!("# back to what stack {} was before", shell_quote(stack)),
             is_rollback: true,
-            undone: written.services(current_objects),
+            is_standalone: written.is_rotation(),
+            undone: written.services(current_objects).filter(|_| !written.is_rotation()),
             ..Self::default()
         };
         for (object, current) in written.0.iter().zip(current_objects) {

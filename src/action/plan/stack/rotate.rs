@@ -6,6 +6,7 @@ use ring::{digest, pbkdf2};
 use serde_json::Value;
 
 use super::{Recording, StackObject, StackWarning, WriteTarget, id_of, name_of};
+use crate::cluster::spec::items;
 
 /// The maximum name length that the engine accepts.
 const MAX_NAME_LEN: usize = 64;
@@ -44,7 +45,7 @@ impl Recording {
             if write.kind == StackObject::Config
                 && current_data.is_some_and(|current_data| *current_data != write.body["Data"])
             {
-                let name = with_hash(name_of(&write.body), &hash(&write.body["Data"]));
+                let name = version_name(write.kind, name_of(&write.body), &write.body["Data"]);
                 self.rotate(index, &name, is_requested);
             }
         }
@@ -73,7 +74,7 @@ impl Recording {
                 .of_kind(write.kind)
                 .any(|other| name_of(other).starts_with(&prefix));
             if is_requested || was_rotated {
-                let name = with_hash(name, &slow_hash(name, &write.body["Data"]));
+                let name = version_name(write.kind, name, &write.body["Data"]);
                 self.rotate(index, &name, is_requested);
             }
         }
@@ -108,33 +109,70 @@ impl Recording {
         if let Some(name) = self.writes[index].body.get_mut("Name") {
             *name = new_name.into();
         }
-        self.replace_references(kind, &old, &new, new_name);
-    }
-
-    /// Replaces every reference to the config or secret with the ID `old`.
-    fn replace_references(&mut self, kind: StackObject, old: &str, new: &str, name: &str) {
-        let (list, id_key, name_key) = match kind {
-            StackObject::Secret => ("Secrets", "SecretID", "SecretName"),
-            _ => ("Configs", "ConfigID", "ConfigName"),
-        };
-        let services = self.writes.iter_mut().filter(|w| w.kind == StackObject::Service);
-        for service in services {
-            let references =
-                service.body.pointer_mut(&format!("/TaskTemplate/ContainerSpec/{list}"));
-            let references = references.and_then(Value::as_array_mut).into_iter().flatten();
-            let references = references
-                .filter(|reference| reference[id_key] == old)
-                .filter_map(Value::as_object_mut);
-            for reference in references {
-                reference.insert(id_key.into(), new.into());
-                reference.insert(name_key.into(), name.into());
-            }
-            let spec = "/TaskTemplate/ContainerSpec/Privileges/CredentialSpec/Config";
-            if let Some(config) = service.body.pointer_mut(spec).filter(|config| **config == *old) {
-                *config = new.into();
-            }
+        for service in self.writes.iter_mut().filter(|write| write.kind == StackObject::Service) {
+            replace_references_in(&mut service.body, kind, &old, (&new, new_name));
         }
     }
+}
+
+/// Returns the path of the list in which a service spec refers to secrets or configs, and the keys
+/// of each reference's ID and name.
+pub(super) fn reference_fields(kind: StackObject) -> (&'static str, &'static str, &'static str) {
+    match kind {
+        StackObject::Secret => ("/TaskTemplate/ContainerSpec/Secrets", "SecretID", "SecretName"),
+        _ => ("/TaskTemplate/ContainerSpec/Configs", "ConfigID", "ConfigName"),
+    }
+}
+
+/// Returns the distinct IDs of the secrets or configs that a service spec refers to.
+pub(super) fn referenced_ids(spec: &Value, kind: StackObject) -> Vec<&str> {
+    let (list, id_key, _) = reference_fields(kind);
+    let references = spec.pointer(list).into_iter().flat_map(items);
+    let mut ids: Vec<&str> = references.filter_map(|entry| entry[id_key].as_str()).collect();
+    ids.sort_unstable();
+    ids.dedup();
+    ids
+}
+
+/// Points every reference to the config or secret with the ID `old` at another object. The target,
+/// owner and mode of each reference stay the same.
+pub(super) fn replace_references_in(
+    spec: &mut Value,
+    kind: StackObject,
+    old: &str,
+    (new_id, new_name): (&str, &str),
+) {
+    let (list, id_key, name_key) = reference_fields(kind);
+    let references = spec.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
+    let references =
+        references.filter(|reference| reference[id_key] == old).filter_map(Value::as_object_mut);
+    for reference in references {
+        reference.insert(id_key.into(), new_id.into());
+        reference.insert(name_key.into(), new_name.into());
+    }
+    let path = "/TaskTemplate/ContainerSpec/Privileges/CredentialSpec/Config";
+    if let Some(config) = spec.pointer_mut(path).filter(|config| **config == *old) {
+        *config = new_id.into();
+    }
+}
+
+/// Returns the name of the version of the object `name` that has the base64-encoded content `data`.
+pub(super) fn version_name(kind: StackObject, name: &str, data: &Value) -> String {
+    match kind {
+        StackObject::Secret => with_hash(name, &slow_hash(name, data)),
+        _ => with_hash(name, &hash(data)),
+    }
+}
+
+/// Returns `name` without the hash that a rotation appended. A date such as `-20260131` is taken to
+/// be part of the name.
+pub(super) fn original_name(name: &str) -> &str {
+    let is_hash = |suffix: &str| {
+        let is_date = suffix.starts_with("20") && suffix.bytes().all(|b| b.is_ascii_digit());
+        let is_hex = suffix.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
+        suffix.len() == HASH_DIGITS && is_hex && !is_date
+    };
+    name.rsplit_once('-').filter(|(_, suffix)| is_hash(suffix)).map_or(name, |(stem, _)| stem)
 }
 
 fn hash(data: &Value) -> String {

@@ -1,13 +1,17 @@
 //! Turns a stack plan into writes in a safe order. Networks, secrets and configs come before the
 //! services that use them, and removals come last.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use serde_json::Value;
 
 use super::{StackAction, StackChange, StackObject, StackPlan, WriteTarget};
 use crate::{
-    action::plan::{ApprovalError, Change, ConfirmMode, Confirmation, Step, Target},
+    action::plan::{
+        ApprovalError, Change, ConfirmMode, Confirmation, Document, Step, Target,
+        command::{quote_arg, update_command},
+        mask_text,
+    },
     cluster::{CurrentSpec, StackDeploy, same_spec},
     grant::WriteGrant,
 };
@@ -15,7 +19,9 @@ use crate::{
 /// A stack plan that the user has confirmed. Only [`StackPlan::approve`] creates this type.
 #[derive(Clone, Debug)]
 pub struct ApprovedStack {
-    plan: StackPlan,
+    plan: Arc<StackPlan>,
+    /// The index of the only step to apply, if the plan is applied one step at a time.
+    only_step: Option<usize>,
 }
 
 impl StackPlan {
@@ -34,7 +40,7 @@ impl StackPlan {
         confirmation: &Confirmation,
     ) -> Result<ApprovedStack, ApprovalError> {
         self.confirm.check(self.cluster, grant, confirmation)?;
-        Ok(ApprovedStack { plan: self })
+        Ok(ApprovedStack { plan: Arc::new(self), only_step: None })
     }
 
     /// Makes the plan compare existing secrets with their files even if it writes nothing else.
@@ -57,6 +63,16 @@ impl StackPlan {
             }
         }
         steps
+    }
+
+    /// Returns the `docker` command of each write that changes something. All writes of a deploy
+    /// share one command.
+    pub fn commands(&self) -> Vec<String> {
+        let written = self.changes.iter().filter(|change| change.is_written());
+        let steps = written.flat_map(|change| self.writes(change));
+        let mut commands: Vec<String> = steps.map(|step| step.command).collect();
+        commands.dedup();
+        commands
     }
 
     /// Returns true if the plan deploys its services, rather than only restoring their policies.
@@ -155,6 +171,10 @@ impl StackPlan {
         write: Change,
         (before, after): (Value, Value),
     ) -> Step {
+        let (write, command) = match self.is_standalone {
+            true => standalone_write(change, &target, version),
+            false => (write, self.command.clone()),
+        };
         Step {
             target,
             name: change.name.clone(),
@@ -165,9 +185,33 @@ impl StackPlan {
             after,
             diff: change.diff_lines.clone(),
             task_summary: change.task_summary.clone(),
-            command: self.command.clone(),
+            command,
             evictions: Vec::new(),
         }
+    }
+}
+
+/// Returns the kind of a write that is not part of a deploy, and its `docker` command.
+fn standalone_write(change: &StackChange, target: &Target, version: u64) -> (Change, String) {
+    let (kind, name) = (change.kind.as_str(), quote_arg(&change.name));
+    match (change.action, change.kind) {
+        (StackAction::Create, _) => {
+            let labels = change.after["Labels"].as_object().into_iter().flatten();
+            let flag = |(key, value): (&String, &Value)| {
+                let label = format!("{key}={}", value.as_str().unwrap_or_default());
+                format!("--label {} ", quote_arg(&mask_text(&label)))
+            };
+            let flags: String = labels.map(flag).collect();
+            (Change::CreateContent, format!("docker {kind} create {flags}{name} FILE"))
+        }
+        (StackAction::Remove, _) => (Change::Remove, format!("docker {kind} rm {name}")),
+        (_, StackObject::Service) => {
+            let (target, spec) = (target.clone(), change.before.clone());
+            let service =
+                Document { target, name: change.name.clone(), version, spec, previous: None };
+            (Change::Rotate, update_command(&service, &change.name, &change.after))
+        }
+        _ => (Change::Rotate, format!("# check the content of {kind} {name}")),
     }
 }
 
@@ -188,6 +232,26 @@ fn existing_target(kind: StackObject, id: &str) -> Target {
 impl ApprovedStack {
     pub fn plan(&self) -> &StackPlan {
         &self.plan
+    }
+
+    /// Returns the steps to apply.
+    pub fn steps(&self) -> Vec<Step> {
+        self.split_steps().1
+    }
+
+    /// Returns the steps that were applied earlier, and the steps to apply.
+    pub(in crate::action) fn split_steps(&self) -> (Vec<Step>, Vec<Step>) {
+        let mut earlier = self.plan.steps();
+        let mut steps = earlier.split_off(self.only_step.unwrap_or(0).min(earlier.len()));
+        if self.only_step.is_some() {
+            steps.truncate(1);
+        }
+        (earlier, steps)
+    }
+
+    /// Returns the part of the approval that applies only the step at `index`.
+    pub(in crate::action) fn only_step(&self, index: usize) -> Self {
+        Self { plan: Arc::clone(&self.plan), only_step: Some(index) }
     }
 
     /// Returns the placeholder ID that the CLI was given for an object that the plan creates.

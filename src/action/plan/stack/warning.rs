@@ -46,6 +46,14 @@ pub enum StackWarning {
     ConfigChanged,
     /// A secret or config is created under a new name.
     Rotated { kind: StackObject, name: String, new_name: String },
+    /// A deploy points a service from a rotated secret or config back at an earlier version.
+    UndoesRotation { kind: StackObject, current: String, earlier: String },
+    /// A rotation skips a service, because it is unclear which of its versions to replace.
+    UsesSeveralVersions { service: String },
+    /// No service uses the rotated object.
+    NoServiceToRotate,
+    /// A rotation waits for each service to converge before it updates the next.
+    OneServiceAtATime,
 
     /// A service is removed early, because `successor` needs its port.
     RemovedForPort { successor: String, port: u64 },
@@ -156,6 +164,7 @@ impl StackWarning {
             | Self::VolumesRemain(_)
             | Self::SecretNotCompared
             | Self::Rotated { .. }
+            | Self::OneServiceAtATime
             | Self::UnchangedJob
             | Self::UnfinishedDeploy(_)
             | Self::CredentialsRefreshed { .. }
@@ -239,6 +248,19 @@ impl fmt::Display for StackWarning {
             Self::Rotated { kind, name, new_name } => {
                 write!(f, "{new_name} replaces {} {name}, which is not removed.", kind.as_str())
             }
+            Self::UndoesRotation { kind, current, earlier } => write!(
+                f,
+                "Undoes the rotation of {} {earlier}. To keep {current}, put its content in the \
+                 file that the stack reads, or use its name.",
+                kind.as_str()
+            ),
+            Self::UsesSeveralVersions { service } => {
+                write!(f, "Skips {service}, which uses several versions. Rotate one of them by name.")
+            }
+            Self::NoServiceToRotate => f.write_str("No service is updated."),
+            Self::OneServiceAtATime => f.write_str(
+                "Each service must converge before the next is updated. Keep skep running until then.",
+            ),
             Self::RemovedForPort { successor, port } => {
                 write!(f, "Port {port} is down until {successor} takes it over.")
             }

@@ -21,8 +21,8 @@ pub(super) use self::{service::check_service, stored::adjust};
 use super::StackObject;
 use crate::cluster::{StatePart, Store, spec::select};
 
-const SECRET_LIMIT: usize = 500 * 1024;
-const CONFIG_LIMIT: usize = 1000 * 1024;
+pub(super) const SECRET_LIMIT: usize = 500 * 1024;
+pub(super) const CONFIG_LIMIT: usize = 1000 * 1024;
 
 /// Networks that services can join although the Swarm does not list them.
 const PREDEFINED_NETWORKS: [&str; 3] = ["host", "bridge", "nat"];

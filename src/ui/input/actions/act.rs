@@ -27,6 +27,7 @@ pub enum ActionKind {
     Help,
     Scale,
     Update,
+    Create,
     Rollback,
     Force,
     Stop,

@@ -38,6 +38,7 @@ pub(super) fn lines(cluster: &Cluster, popup: &StackPlanPopup, width: usize) -> 
             StackRequest::Deploy(_, rotation) => *rotation == Rotation::default(),
             request => matches!(request, StackRequest::Removal(_)),
         };
+    let commands = if plan.is_standalone() { plan.commands() } else { Vec::new() };
     let rotate_key =
         cluster.key_for(ActionKind::RotateConfigs, KeyContext::Plan).filter(|_| popup.can_rotate());
     let content = PlanText {
@@ -54,11 +55,12 @@ pub(super) fn lines(cluster: &Cluster, popup: &StackPlanPopup, width: usize) -> 
                 (Blocker::ConfigChanged { .. }, Some(key)) => format!(
                     "Deploy blocked: {blocker}. Configs are immutable. Press {key} to create a new version."
                 ),
+                _ if plan.is_standalone() => format!("Blocked: {blocker}"),
                 _ => format!("Deploy blocked: {blocker}"),
             })
             .collect(),
         warnings: plan.notices(),
-        commands: has_command.then(|| plan.command()).into_iter().collect(),
+        commands: (has_command.then(|| plan.command()).into_iter()).chain(commands.iter().map(String::as_str)).collect(),
     };
     PlanSheet::layout(cluster, width, &content, |sheet| {
         ChangeList { sheet, is_expanded: popup.is_expanded }.changes(plan);

@@ -1,0 +1,275 @@
+//! Plans the creation or rotation of one secret or config, outside any deploy.
+
+use std::{fmt, path::PathBuf, time::Duration};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde_json::{Value, json};
+
+use super::{
+    KnownObjects, RecordedWrite, Recording, StackAction, StackChange, StackObject, StackWarning,
+    WriteTarget, id_of, name_of,
+    rotate::{original_name, referenced_ids, replace_references_in, version_name},
+};
+use crate::{
+    action::plan::{
+        DiffLine, mask_text, text_diff,
+        validate::{CONFIG_LIMIT, SECRET_LIMIT},
+    },
+    text::pluralize,
+};
+
+/// The ID by which services refer to the new object until it exists.
+const PLACEHOLDER_ID: &str = "new-version";
+/// How long to search for the smallest diff between two configs.
+const DIFF_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// The kinds of object that hold content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ContentKind {
+    Secret,
+    Config,
+}
+
+impl ContentKind {
+    pub fn object(self) -> StackObject {
+        match self {
+            Self::Secret => StackObject::Secret,
+            Self::Config => StackObject::Config,
+        }
+    }
+
+    /// Returns the largest content that the engine accepts, in bytes.
+    pub fn max_bytes(self) -> usize {
+        match self {
+            Self::Secret => SECRET_LIMIT - 1,
+            Self::Config => CONFIG_LIMIT - 1,
+        }
+    }
+}
+
+impl fmt::Display for ContentKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.object().as_str())
+    }
+}
+
+/// The content of a secret or config. Its `Debug` output omits the bytes.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Content(pub Vec<u8>);
+
+impl Content {
+    /// Returns the content in the spec of a config. A secret's spec has none.
+    pub fn from_spec(spec: &Value) -> Option<Self> {
+        STANDARD.decode(spec["Data"].as_str()?).ok().map(Self)
+    }
+}
+
+impl fmt::Debug for Content {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Content").finish_non_exhaustive()
+    }
+}
+
+/// The origin of new content.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ContentSource {
+    File(PathBuf),
+    /// Content that has already been read, from a pipe or an editor.
+    Inline(Content),
+}
+
+/// What to do with new content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ContentAction {
+    /// Creates an object.
+    Create,
+    /// Creates the next version of an object, and updates the services that use any version.
+    Rotate,
+}
+
+/// A request to create or rotate a secret or config.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ContentRequest {
+    pub action: ContentAction,
+    pub kind: ContentKind,
+    /// The name of the new object, or of the object to rotate.
+    pub name: String,
+    pub source: ContentSource,
+}
+
+impl ContentRequest {
+    /// Returns a title such as `rotate secret db_password`.
+    pub fn title(&self) -> String {
+        let verb = match self.action {
+            ContentAction::Create => "create",
+            ContentAction::Rotate => "rotate",
+        };
+        format!("{verb} {} {}", self.kind, self.name)
+    }
+}
+
+/// The reason why a secret or config can't be created or rotated.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ContentError {
+    #[error("the content is empty")]
+    Empty,
+    #[error("the content is too large. A {kind} holds at most {} bytes", .kind.max_bytes())]
+    TooLarge { kind: ContentKind },
+    #[error("{kind} {name} already exists. Rotate it to change its content")]
+    Exists { kind: ContentKind, name: String },
+    #[error("no such {kind}: {name}")]
+    NotFound { kind: ContentKind, name: String },
+    #[error("secret {0} gets its value from a driver, so it can't be rotated here")]
+    HasDriver(String),
+    #[error("the new version would be named {0}, but that config has different content")]
+    VersionTaken(String),
+}
+
+impl Recording {
+    /// Builds the writes for `request`. `objects` holds all objects of its kind and, for a
+    /// rotation, all services. Naming the new version of a secret is slow on purpose.
+    ///
+    /// # Errors
+    /// Fails if the content or the name is unsuitable.
+    pub fn for_content(
+        request: &ContentRequest,
+        content: &Content,
+        objects: &KnownObjects,
+    ) -> Result<Self, ContentError> {
+        let (kind, name) = (request.kind, request.name.clone());
+        if content.0.is_empty() {
+            return Err(ContentError::Empty);
+        } else if content.0.len() > kind.max_bytes() {
+            return Err(ContentError::TooLarge { kind });
+        }
+        let data = Value::from(STANDARD.encode(&content.0));
+        // The engine ignores case when it compares names.
+        let existing = objects
+            .of_kind(kind.object())
+            .find(|object| name_of(object).eq_ignore_ascii_case(&name));
+        let mut recording = Self { stack: name.clone(), is_standalone: true, ..Self::default() };
+        match (request.action, existing) {
+            (ContentAction::Create, Some(_)) => return Err(ContentError::Exists { kind, name }),
+            (ContentAction::Rotate, None) => return Err(ContentError::NotFound { kind, name }),
+            (ContentAction::Create, None) => {
+                let target = WriteTarget::New(PLACEHOLDER_ID.into());
+                recording.push(kind.object(), target, json!({ "Name": name, "Data": data }));
+            }
+            (ContentAction::Rotate, Some(old)) => {
+                recording.stack = name_of(old).to_owned();
+                recording.known_objects.insert(kind.object(), old.clone());
+                let new = recording.push_version(kind.object(), old, data, objects)?;
+                recording.push_users(kind.object(), old, &new, objects);
+            }
+        }
+        Ok(recording)
+    }
+
+    fn push(&mut self, kind: StackObject, target: WriteTarget, body: Value) {
+        self.writes.push(RecordedWrite { kind, target, body, credentials: None });
+    }
+
+    /// Adds the version of `old` that has the content `data`, and returns its ID and name. An
+    /// existing version is reused, so that a rotation that stopped halfway can be repeated.
+    fn push_version(
+        &mut self,
+        kind: StackObject,
+        old: &Value,
+        data: Value,
+        objects: &KnownObjects,
+    ) -> Result<(String, String), ContentError> {
+        if old["Spec"]["Driver"].is_object() {
+            return Err(ContentError::HasDriver(name_of(old).to_owned()));
+        }
+        let original = original_name(name_of(old));
+        let name = version_name(kind, original, &data);
+        // A deploy, too, prefers the original config if it has this content.
+        let existing = objects.by_name(kind, original).filter(|c| c["Spec"]["Data"] == data);
+        let existing = existing.or_else(|| objects.by_name(kind, &name));
+        let mut spec = existing.unwrap_or(old)["Spec"].as_object().cloned().unwrap_or_default();
+        let previous_data = spec.insert("Data".into(), data.clone());
+        let Some(existing) = existing else {
+            spec.insert("Name".into(), name.as_str().into());
+            self.push(kind, WriteTarget::New(PLACEHOLDER_ID.into()), spec.into());
+            let (old_name, new_name) = (name_of(old).to_owned(), name.clone());
+            self.warnings.push(StackWarning::Rotated { kind, name: old_name, new_name });
+            return Ok((PLACEHOLDER_ID.into(), name));
+        };
+        // The content of a secret can't be read, so the engine compares it during the first write.
+        if kind == StackObject::Config && previous_data != Some(data) {
+            return Err(ContentError::VersionTaken(name));
+        }
+        self.known_objects.insert(kind, existing.clone());
+        self.push(kind, existing_target(existing), spec.into());
+        Ok((id_of(existing).to_owned(), name_of(existing).to_owned()))
+    }
+
+    /// Adds every service that uses a version of `old`, pointed at the new version.
+    fn push_users(
+        &mut self,
+        kind: StackObject,
+        old: &Value,
+        (new_id, new_name): &(String, String),
+        objects: &KnownObjects,
+    ) {
+        let original = original_name(name_of(old));
+        let versions = objects.of_kind(kind).filter(|o| original_name(name_of(o)) == original);
+        let versions: Vec<&str> = versions.map(id_of).collect();
+        let mut users = 0;
+        for service in objects.of_kind(StackObject::Service) {
+            let mut used = referenced_ids(&service["Spec"], kind);
+            used.retain(|id| versions.contains(id));
+            let replaced = match used.as_slice() {
+                [] => continue,
+                [only] => *only,
+                // A service may use two versions on purpose, such as an old key and a new one.
+                several if several.contains(&id_of(old)) => id_of(old),
+                _ => {
+                    let service = name_of(service).to_owned();
+                    self.warnings.push(StackWarning::UsesSeveralVersions { service });
+                    continue;
+                }
+            };
+            let mut spec = service["Spec"].clone();
+            replace_references_in(&mut spec, kind, replaced, (new_id.as_str(), new_name.as_str()));
+            self.known_objects.insert(StackObject::Service, service.clone());
+            self.push(StackObject::Service, existing_target(service), spec);
+            users += 1;
+        }
+        match users {
+            0 => self.warnings.push(StackWarning::NoServiceToRotate),
+            1 => {}
+            _ => self.warnings.push(StackWarning::OneServiceAtATime),
+        }
+    }
+}
+
+fn existing_target(object: &Value) -> WriteTarget {
+    let version = object["Version"]["Index"].as_u64().unwrap_or_default();
+    WriteTarget::Existing { id: id_of(object).to_owned(), version }
+}
+
+/// Describes the content of a new secret or config without revealing a secret. A new version of a
+/// config also gets a diff.
+pub(super) fn describe_content(change: &mut StackChange, recording: &Recording) {
+    // The name of a reused secret already stands for its content.
+    change.warnings.retain(|warning| *warning != StackWarning::SecretNotCompared);
+    let content = Content::from_spec(&change.after);
+    let Some(Content(bytes)) = content.filter(|_| change.action == StackAction::Create) else {
+        return;
+    };
+    let mut description = pluralize(bytes.len(), "byte", "bytes");
+    // `echo` adds a newline, which then becomes part of a password.
+    let is_one_line = bytes.strip_suffix(b"\n").is_some_and(|line| !line.contains(&b'\n'));
+    if change.kind == StackObject::Secret && is_one_line {
+        description += ", including a trailing newline";
+    }
+    change.descriptions = vec![description];
+    let old = recording.known_objects.by_name(change.kind, &recording.stack);
+    if let Some(Content(old)) = old.and_then(|old| Content::from_spec(&old["Spec"]))
+        && let (Ok(old), Ok(new)) = (str::from_utf8(&old), str::from_utf8(&bytes))
+    {
+        let mask = |line: DiffLine| DiffLine { text: mask_text(&line.text), ..line };
+        change.diff_lines = text_diff(old, new, DIFF_TIMEOUT).into_iter().map(mask).collect();
+    }
+}

@@ -1,0 +1,58 @@
+//! Creates and rotates secrets and configs: prompts for the content, then shows the plan.
+
+use super::{Operator, operations::PendingOperation};
+use crate::{
+    action::plan::{Content, ContentKind, Document, StackObject, Target},
+    cluster::Subject,
+    session::Command,
+    ui::{
+        app::Effect,
+        popup::{ContentPrompt, Popup},
+    },
+};
+
+const SINGLE_OBJECT_HINT: &str = "Select a single secret or config. Esc clears the marks.";
+
+impl Operator<'_> {
+    /// Prompts for the name and content of a new secret or config.
+    pub(in crate::ui) fn create_content(&mut self, kind: ContentKind) {
+        self.popups.push(Popup::Content(Box::new(ContentPrompt::create(kind))));
+    }
+
+    /// Prompts for the new content of the selected secret or config. With `opens_editor`, a config
+    /// opens in the user's editor right away.
+    pub(in crate::ui) fn rotate_content(&mut self, selection: &[Subject], opens_editor: bool) {
+        match selection {
+            [Subject::Secret(_)] if opens_editor => {
+                self.cluster.show_toast("A secret can't be read or edited. Rotate it instead.");
+            }
+            [Subject::Secret(id)] => {
+                let Some(secret) = self.cluster.model.live().secret(id.as_str()) else {
+                    return self.cluster.show_toast("the secret has been removed");
+                };
+                let prompt = ContentPrompt::rotate(ContentKind::Secret, &secret.name, "");
+                self.popups.push(Popup::Content(Box::new(prompt)));
+            }
+            [Subject::Config(id)] => {
+                let next = PendingOperation::RotateConfig { opens_editor };
+                let token = self.wait("Reading", "the config".into(), next);
+                let target = Target::Object(StackObject::Config, id.to_string());
+                self.cluster.send_command(Command::Documents(token, vec![target]));
+            }
+            _ => self.cluster.show_toast(SINGLE_OBJECT_HINT),
+        }
+    }
+
+    /// Prompts for the new content of a config that has just been read.
+    pub(super) fn rotate_config(&mut self, config: &Document, opens_editor: bool) {
+        let text = Content::from_spec(&config.spec).and_then(|data| String::from_utf8(data.0).ok());
+        let current = text.as_deref().unwrap_or_default();
+        let mut prompt = ContentPrompt::rotate(ContentKind::Config, &config.name, current);
+        if opens_editor && text.is_some() {
+            self.cluster.effects.push(Effect::Edit(self.cluster.no, prompt.edit_request()));
+        } else if opens_editor {
+            prompt.error = Some("This config is not UTF-8 text. Replace it from a file.".into());
+        }
+        self.popups.push(Popup::Content(Box::new(prompt)));
+    }
+}
