@@ -125,6 +125,11 @@ impl HeadlessUi {
         }
     }
 
+    pub async fn send(&mut self, message: Msg) {
+        let effects = self.app.update(message, self.now());
+        self.run_effects(effects).await;
+    }
+
     pub async fn key(&mut self, code: KeyCode, modifiers: KeyModifiers) {
         let effects = self.app.update(Msg::Key(KeyEvent::new(code, modifiers)), self.now());
         self.run_effects(effects).await;

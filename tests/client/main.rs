@@ -31,6 +31,7 @@ mod output;
 mod proxy;
 mod reading;
 mod response_bodies;
+mod rotation;
 mod shells;
 mod signals;
 mod ssh_config;

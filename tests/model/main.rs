@@ -39,6 +39,7 @@ mod reruns;
 mod resolved_failures;
 mod restart_policy;
 mod rollbacks;
+mod rotation;
 mod rules;
 mod shells;
 mod spec_equivalence;

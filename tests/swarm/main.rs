@@ -41,6 +41,7 @@ mod proxy;
 mod quorum;
 mod reach;
 mod rollouts;
+mod rotation;
 mod scenarios;
 mod sent;
 mod shell;

@@ -6,7 +6,7 @@ use super::{
     calm, causes, cleanup, containers, crashes, differential, drain_restarts, hostile,
     lab::{Lab, wait},
     logs, maintenance, node_reach, nodes, notation, objects, plans, production, proxy, quorum,
-    reach, rollouts, sent, shell, stacks, triage,
+    reach, rollouts, rotation, sent, shell, stacks, triage,
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
     usage, versions, writes,
 };
@@ -57,6 +57,11 @@ pub const ALL: &[(&str, Scenario)] = &[
         "stacks: a name conflict blocks the deploy until it is resolved",
         sent::name_conflicts_block_deploy,
     ),
+    (
+        "secrets: a rotation updates three services, and stops at a failure",
+        rotation::rotates_secret_under_three_services,
+    ),
+    ("stacks: stop and start skip a finished one-shot", rotation::stops_and_starts_stack),
     ("stacks: stored specs match the fixtures", notation::stored_specs_match_fixtures),
     ("stacks: a deploy writes only the objects that changed", stacks::deploy_applies_only_changes),
     ("differential: generated plans match the engine", differential::plans_match_the_engine),

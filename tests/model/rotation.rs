@@ -1,0 +1,173 @@
+//! Tests for the plans that rotate a secret or config, and for the specs of stopped services.
+
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use skep::{
+    action::plan::{
+        Change, Content, ContentAction, ContentKind, ContentRequest, ContentSource, Document,
+        KnownObjects, Plan, Recording, Refusal, Rotation, StackObject, StackWarning, WriteTarget,
+        name_of,
+    },
+    cluster::{CurrentSpec, Timestamp, same_spec, without_temporary_changes},
+    grant::ClusterNo,
+    state::SpecHistory,
+};
+
+use crate::stacks::{plan, recording, sent_spec, stored, swarm, write};
+
+const SECRETS: &str = "/TaskTemplate/ContainerSpec/Secrets";
+
+fn object(spec: Value) -> Value {
+    json!({ "ID": format!("id-of-{}", name_of(&spec)), "Version": { "Index": 7 }, "Spec": spec })
+}
+
+/// Returns `spec` with a reference to each of the named secrets.
+fn with_secrets(mut spec: Value, names: &[&str]) -> Value {
+    let reference = |(index, name): (usize, &&str)| {
+        let file = json!({ "Name": format!("key{index}"), "UID": "7", "GID": "8", "Mode": 256 });
+        json!({ "SecretID": format!("id-of-{name}"), "SecretName": name, "File": file })
+    };
+    spec["TaskTemplate"]["ContainerSpec"]["Secrets"] =
+        names.iter().enumerate().map(reference).collect();
+    spec
+}
+
+/// Rotates the secret `name`, given each service with the secrets that it uses.
+fn rotate(name: &str, services: &[(&str, &[&str])]) -> Recording {
+    let mut objects = KnownObjects::default();
+    for secret in ["pw", "pw-0a1b2c3d", "pw-4e5f6a7b", "pw-20260131"] {
+        objects
+            .insert(StackObject::Secret, object(json!({ "Name": secret, "Labels": { "a": "b" } })));
+    }
+    for (service, secrets) in services {
+        let spec = with_secrets(json!({ "Name": service }), secrets);
+        objects.insert(StackObject::Service, object(spec));
+    }
+    let content = Content(b"new".into());
+    let request = ContentRequest {
+        action: ContentAction::Rotate,
+        kind: ContentKind::Secret,
+        name: name.into(),
+        source: ContentSource::Inline(content.clone()),
+    };
+    Recording::for_content(&request, &content, &objects).unwrap()
+}
+
+#[test]
+fn rotation_names_the_version_as_a_deploy_does() {
+    let existing = WriteTarget::Existing { id: "id-of-pw".into(), version: 7 };
+    let secret = write(StackObject::Secret, existing, json!({ "Name": "pw", "Data": "bmV3" }));
+    let mut deploy = Recording { writes: vec![secret], ..Recording::default() };
+    deploy.apply_rotation(&Rotation { configs: false, secrets: vec!["pw".into()] });
+    let new = &rotate("pw-0a1b2c3d", &[]).writes[0].body;
+    assert_eq!((&new["Name"], &new["Labels"]["a"]), (&deploy.writes[0].body["Name"], &json!("b")));
+}
+
+#[test]
+fn rotation_replaces_one_version_per_service_and_keeps_its_file() {
+    let rotation = rotate(
+        "pw",
+        &[
+            ("earlier", &["pw-0a1b2c3d"]),
+            ("both", &["pw", "pw-0a1b2c3d"]),
+            ("unclear", &["pw-0a1b2c3d", "pw-4e5f6a7b"]),
+            ("dated", &["pw-20260131"]),
+        ],
+    );
+    let [secret, earlier, both] = rotation.writes.as_slice() else { panic!("{rotation:?}") };
+    let before = with_secrets(json!({}), &["pw", "pw-0a1b2c3d"]);
+    let before = before.pointer(SECRETS).unwrap();
+    for service in [earlier, both] {
+        let first = &service.body.pointer(SECRETS).unwrap()[0];
+        assert_eq!(
+            (&first["SecretName"], &first["File"]),
+            (&secret.body["Name"], &before[0]["File"])
+        );
+    }
+    assert_eq!(both.body.pointer(SECRETS).unwrap()[1], before[1]);
+    let skipped = StackWarning::UsesSeveralVersions { service: "unclear".into() };
+    assert!(rotation.warnings.contains(&skipped));
+}
+
+#[test]
+fn deploy_warns_only_if_it_undoes_a_rotation() {
+    let warns = |current: &str, planned: &str| {
+        let deploy =
+            recording(with_secrets(sent_spec(), &[planned]), with_secrets(stored(), &[current]));
+        let is_undo =
+            |warning: &StackWarning| matches!(warning, StackWarning::UndoesRotation { .. });
+        plan(&deploy).changes[0].warnings.iter().any(is_undo)
+    };
+    assert!(warns("pw-0a1b2c3d", "pw"));
+    assert!(!warns("pw", "pw-0a1b2c3d"));
+    assert!(!warns("pw-0a1b2c3d", "pw-0a1b2c3d"));
+    assert!(!warns("pw-0a1b2c3d", "other"));
+}
+
+fn document(spec: Value) -> Document {
+    Document::from_service(&object(spec)).unwrap()
+}
+
+fn with_mode(mode: Value) -> Value {
+    let mut spec = stored();
+    spec["Mode"] = mode;
+    spec
+}
+
+#[test]
+fn start_restores_the_spec_from_before_the_stop() {
+    for spec in [stored(), with_mode(json!({ "Global": {} }))] {
+        let stopped = Change::Stop.apply(&document(spec.clone())).unwrap();
+        assert!(!same_spec(&stopped, &spec));
+        assert_eq!(without_temporary_changes(&stopped), spec);
+        assert_eq!(Change::Start.apply(&document(stopped)), Ok(spec));
+    }
+}
+
+#[test]
+fn service_that_was_scaled_up_after_a_stop_keeps_its_replicas() {
+    let mut spec = Change::Stop.apply(&document(stored())).unwrap();
+    spec["Mode"]["Replicated"]["Replicas"] = 5.into();
+    assert_eq!(without_temporary_changes(&spec), with_mode(spec["Mode"].clone()));
+    assert!(matches!(Change::Start.apply(&document(spec)), Err(Refusal::NoEffect(_))));
+}
+
+#[test]
+fn stop_skips_jobs() {
+    for mode in [json!({ "ReplicatedJob": {} }), json!({ "GlobalJob": {} })] {
+        let job = [document(with_mode(mode))];
+        let plan = Plan::new(ClusterNo(0), &job, &Change::Stop, &swarm().store());
+        assert_eq!(plan.skipped[0].reason, Refusal::StartWouldRerunJob);
+    }
+}
+
+#[test]
+fn deploy_warns_that_it_starts_a_stopped_service() {
+    let warns = |current: Value| {
+        let plan = plan(&recording(sent_spec(), current));
+        plan.changes[0].warnings.contains(&StackWarning::StartsStoppedService)
+    };
+    assert!(warns(Change::Stop.apply(&document(stored())).unwrap()));
+    assert!(!warns(with_mode(json!({ "Replicated": { "Replicas": 0 } }))));
+}
+
+#[test]
+fn stop_and_start_leave_the_history_unchanged() {
+    let dir = tempfile::tempdir().unwrap();
+    let history = SpecHistory::new(Some(dir.path().join("versions")));
+    let add = |record: CurrentSpec| {
+        history.add("swarm", &[record], Timestamp::from_secs(60)).unwrap();
+        history.load("swarm", &"web".into()).unwrap()
+    };
+    let original = add(CurrentSpec::new("web".into(), 1, &stored()));
+    let (running, stopped) = (stored(), Change::Stop.apply(&document(stored())).unwrap());
+    for (version, previous, spec) in [(2, &running, &stopped), (3, &stopped, &running)] {
+        let record = CurrentSpec {
+            previous: Some(Arc::from(previous.to_string())),
+            applied_by: Some(("tester".into(), "stop".into())),
+            ..CurrentSpec::new("web".into(), version, spec)
+        };
+        assert_eq!(add(record), original);
+    }
+}
