@@ -102,9 +102,11 @@ async fn read(file: PathBuf, kind: ContentKind) -> Result<Content> {
 /// Formats the plan, followed by the diff of a config and by the equivalent commands.
 fn plan_text(title: &str, plan: &StackPlan) -> String {
     let mut text = titled_plan_text(&format!("Plan to {title}"), plan);
-    for change in plan.changes.iter().filter(|change| change.kind == StackObject::Config) {
-        text += &diff_text(&change.diff_lines);
+    let configs = plan.changes.iter().filter(|change| change.kind == StackObject::Config);
+    for config in configs.filter(|config| !config.diff_lines.is_empty()) {
+        text += &format!("\nChanges to the content:\n{}", diff_text(&config.diff_lines));
     }
+    text.push('\n');
     for command in plan.commands() {
         text += &format!("$ {}\n", clean(&command));
     }

@@ -21,9 +21,9 @@ mod output;
 mod prune;
 mod read_swarms;
 mod report;
+mod service;
 mod snapshot;
 mod stack;
-mod stop;
 mod table;
 mod target;
 mod top;
@@ -208,7 +208,7 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
             content::run(choice, history(&file, demo.as_ref()), ContentKind::Config, command).await
         }
         Some(CliCommand::Service { command }) => {
-            stop::services(choice, history(&file, demo.as_ref()), command).await
+            service::run(choice, history(&file, demo.as_ref()), command).await
         }
         Some(CliCommand::Stack { command, .. }) => {
             let canary_watch = file.rollout.watch.max(tui::MIN_CANARY_WATCH);

@@ -113,7 +113,7 @@ async fn stopped_services_raise_no_alarm_and_another_user_can_start_them() {
         let (_, text) = run(&demo, dir.path(), "snapshot --json", b"").await;
         let json: Value = serde_json::from_str(&text).unwrap();
         ["mon_agent", "shop_web"].map(|name| {
-            let mut all = json["services"].as_array().unwrap().iter();
+            let mut all = json["clusters"][0]["services"].as_array().unwrap().iter();
             let service = all.find(|service| service["name"] == name).unwrap();
             (service["running"].as_u64().unwrap(), service["stopped"] == true)
         })

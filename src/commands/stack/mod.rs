@@ -8,6 +8,7 @@ mod list;
 mod passthrough;
 mod removal;
 mod rollback;
+mod stop;
 mod text;
 
 use std::time::Duration;
@@ -24,7 +25,6 @@ use super::{
     error::FAILED,
     output::{print, print_notices, print_wrapped},
     read_swarms::{LoadedCluster, load_cluster, single_cluster},
-    stop,
     table::json_text,
 };
 use crate::{
@@ -106,10 +106,10 @@ pub(super) async fn run(
             deploy::remove(cluster, names, flags, *detach, history).await
         }
         StackCommand::Stop { name, options } => {
-            stop::stack(cluster, history, name, Change::Stop, options).await
+            stop::run(cluster, history, name, Change::Stop, options).await
         }
         StackCommand::Start { name, options } => {
-            stop::stack(cluster, history, name, Change::Start, options).await
+            stop::run(cluster, history, name, Change::Start, options).await
         }
         StackCommand::Config { files, skip_interpolation, .. } => {
             config(files, *skip_interpolation).await

@@ -2,7 +2,7 @@
 
 use crate::{
     action::plan::Target,
-    cluster::{Service, Subject, TaskId},
+    cluster::{Service, Store, Subject, TaskId},
     ui::{
         input::actions::{Action, ActionKind, KeyContext, Requirement},
         screen::{
@@ -62,9 +62,7 @@ impl ScreenState<'_> {
 
     /// Returns true if the cursor is on a stopped service, or on a stack that has one.
     pub(in crate::ui) fn is_on_stopped(&self) -> bool {
-        let store = self.cluster.model.store();
-        let services = services_in(self.subject().as_slice(), store);
-        services.iter().filter_map(|id| store.service(id)).any(Service::is_stopped)
+        has_stopped_service(self.subject().as_slice(), self.cluster.model.store())
     }
 
     /// Returns the task that corresponds to the selected object.
@@ -132,6 +130,11 @@ impl ScreenState<'_> {
             _ => true,
         }
     }
+}
+
+/// Returns true if `selection` includes a stopped service, directly or through its stack.
+pub(in crate::ui) fn has_stopped_service(selection: &[Subject], store: &Store) -> bool {
+    services_in(selection, store).iter().filter_map(|id| store.service(id)).any(Service::is_stopped)
 }
 
 /// Returns true if `act` rotates `subject`.

@@ -13,12 +13,14 @@ use crate::{
             settings::{Input, Request},
             workspace::Workspace,
         },
-        input::actions::{self, ActionKind, KeyContext, Requirement},
+        input::{
+            actions::{self, ActionKind, KeyContext, Requirement},
+            availability::has_stopped_service,
+        },
         popup::{LinePrompt, Palette, Popup, Reaction, is_ctrl_c},
         screen::{
             FollowUp, Handled, Screen,
             kinds::{MultiClusterView, View},
-            screen_state::services_in,
             tasks::TaskScope,
         },
     },
@@ -224,10 +226,13 @@ impl Workspace<'_> {
             ActionKind::Force => self.operator().plan(selection, Change::Force),
             ActionKind::Stop => self.operator().plan(selection, Change::Stop),
             ActionKind::Start => self.operator().plan(selection, Change::Start),
-            ActionKind::Activate
-                if !services_in(selection, self.cluster.model.store()).is_empty() =>
-            {
+            ActionKind::Activate if has_stopped_service(selection, self.cluster.model.store()) => {
                 self.operator().plan(selection, Change::Start);
+            }
+            ActionKind::Activate
+                if matches!(selection, [Subject::Service(_) | Subject::Stack(_), ..]) =>
+            {
+                self.cluster.show_toast("no stopped service or node is selected");
             }
             ActionKind::Drain => self.operator().plan(selection, availability(Availability::Drain)),
             ActionKind::Activate => {

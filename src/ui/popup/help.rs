@@ -11,7 +11,10 @@ use crate::{
     config::Slot,
     ui::{
         chrome::popup,
-        input::actions::{ACTIONS, Action, ActionKind, KeyContext, LIST_VIEWS, Requirement},
+        input::{
+            actions::{ACTIONS, Action, ActionKind, KeyContext, LIST_VIEWS, Requirement},
+            availability::is_rotation,
+        },
         popup::{
             behavior::{PopupBehavior, Reaction, redraw, title},
             plan::wrap,
@@ -96,9 +99,12 @@ fn lines(view_state: ScreenState<'_>, context: KeyContext, width: usize) -> Vec<
             let keys =
                 format!("{:>14}  ", cluster.settings.keymap.keys_or_command(action, context));
             let max_width = width.saturating_sub(text::width(&keys) + 3);
-            for (row, description) in
-                wrap(action.description_in(context), max_width).into_iter().enumerate()
-            {
+            let description = match is_rotation(action.kind, view_state.subject().as_ref()) {
+                true if action.kind == ActionKind::Edit => "edit the content, then rotate to it",
+                true => "rotate to new content",
+                false => action.description_in(context),
+            };
+            for (row, description) in wrap(description, max_width).into_iter().enumerate() {
                 let keys = if row == 0 { keys.clone() } else { " ".repeat(text::width(&keys)) };
                 lines.push(Line::from(vec![
                     Span::styled(keys, cluster.style(Slot::Key)),

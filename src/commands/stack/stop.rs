@@ -1,0 +1,30 @@
+//! `skep stack stop` and `skep stack start`.
+
+use anyhow::{Context, Result};
+
+use crate::{
+    action::plan::{Change, Target},
+    cli::ApplyArgs,
+    cluster::Store,
+    commands::apply::PlanApplier,
+    connect::ClusterTarget,
+    state::History,
+};
+
+/// Applies `change` to every service of the named stack, and returns the exit code.
+pub(super) async fn run(
+    cluster: ClusterTarget,
+    history: History,
+    name: &str,
+    change: Change,
+    options: &ApplyArgs,
+) -> Result<u8> {
+    let find_targets = |store: &Store| -> Result<Vec<Target>> {
+        // The empty name stands for the services that belong to no stack.
+        let stack = store.relations().stack(name).filter(|_| !name.is_empty());
+        let stack = stack.with_context(|| format!("no such stack: {name}"))?;
+        Ok(stack.services.iter().cloned().map(Target::from).collect())
+    };
+    let mut applier = PlanApplier::for_cluster(cluster, history, options)?;
+    Ok(applier.apply_change(find_targets, &change).await?.code())
+}
