@@ -139,6 +139,10 @@ impl Operate for Operator<'_> {
         Self::prompt_for_files(self, stack);
     }
 
+    fn rotate_content(&mut self, selection: &[Subject], opens_editor: bool) {
+        Self::rotate_content(self, selection, opens_editor);
+    }
+
     fn plan_stack(&mut self, options: StackPlanOptions) {
         Self::plan_stack(self, options);
     }

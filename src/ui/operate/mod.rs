@@ -21,9 +21,9 @@
 
 pub(in crate::ui) mod cleanup;
 pub(in crate::ui) mod connected_manager;
+pub(in crate::ui) mod content;
 mod maintenance;
 mod maintenance_card;
-pub(in crate::ui) mod content;
 pub(in crate::ui) mod operations;
 pub(in crate::ui) mod outcome;
 pub(in crate::ui) mod progress;

@@ -96,6 +96,9 @@ pub(in crate::ui) trait Operate {
     /// Prompts for the Compose files of `stack`, or of a new stack if it is `None`.
     fn prompt_for_files(&mut self, stack: Option<&str>);
 
+    /// Prompts for the new content of the selected secret or config.
+    fn rotate_content(&mut self, selection: &[Subject], opens_editor: bool);
+
     /// Records the inputs of a stack plan, then shows the plan.
     fn plan_stack(&mut self, options: StackPlanOptions);
 

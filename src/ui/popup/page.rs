@@ -15,7 +15,10 @@ use crate::{
     ui::{
         app::cluster::Cluster,
         chrome::{clear, draw_border, footer::draw_toast},
-        input::actions::{ActionKind, KeyContext, Requirement},
+        input::{
+            actions::{ActionKind, KeyContext, Requirement},
+            availability::is_rotation,
+        },
         popup::{
             behavior::{PopupBehavior, Reaction, redraw, title},
             describe::{
@@ -144,6 +147,15 @@ impl PopupBehavior for Page {
                         host.operator().prompt_for_files(Some(&name))
                     });
                 }
+            }
+            act if is_rotation(act, self.subject().as_ref()) => {
+                if cluster.is_read_only() {
+                    return toast("read-only: changes are disabled");
+                }
+                let subject = self.subject();
+                return Reaction::close_and(move |host| {
+                    host.operator().rotate_content(subject.as_slice(), act == ActionKind::Edit);
+                });
             }
             act if self.scroll.navigate(act) => {}
             // Service actions apply to the service that the page describes.
