@@ -1,6 +1,6 @@
 //! Command-line arguments. Doc comments on the arguments are their `--help` text.
 
-use std::{ffi::OsString, path::PathBuf};
+use std::{ffi::OsString, net::SocketAddr, path::PathBuf};
 
 use clap::{
     Arg, ArgAction, CommandFactory, Parser, Subcommand,
@@ -78,6 +78,8 @@ pub enum CliCommand {
         #[arg(long, value_name = "RULE")]
         ignore: Vec<String>,
     },
+    /// Serve Prometheus metrics and send notifications until stopped
+    Monitor(MonitorArgs),
     /// Generate a Markdown incident report with problems, evidence, changes and a timeline
     Report {
         /// Start of the reported period, as an RFC 3339 timestamp or a duration (90s, 15m, 2h)
@@ -258,6 +260,17 @@ pub enum CliCommand {
     },
     /// Print the man page
     Man,
+}
+
+/// The options of `skep monitor`.
+#[derive(Debug, clap::Args)]
+pub struct MonitorArgs {
+    /// IP address and port for /metrics and /healthz [default: 127.0.0.1:9675]
+    #[arg(long, value_name = "ADDRESS")]
+    pub listen: Option<SocketAddr>,
+    /// Send a sample message to each notification target and exit
+    #[arg(long, conflicts_with = "listen")]
+    pub test: bool,
 }
 
 /// The kind of object that `skep top` lists.

@@ -7,6 +7,8 @@
 //! |---|---|
 //! | [`cli`], [`commands`] | The command line and its subcommands |
 //! | [`ui`] | Views, popups, key bindings and the terminal |
+//! | [`monitor`] | The headless monitor: its loop, metrics and HTTP server |
+//! | [`notify`] | Deciding on notifications and delivering them |
 //! | [`watcher`] | The store, problems and connection status of one cluster, without a UI |
 //! | [`session`] | One actor per cluster: failover, watching, logs, node access and writes |
 //! | [`action`] | Planning, applying and following changes |
@@ -32,6 +34,8 @@ pub mod demo;
 pub mod engine;
 pub mod grant;
 pub mod logs;
+pub mod monitor;
+pub mod notify;
 pub mod recorder;
 pub mod session;
 pub mod state;

@@ -16,6 +16,7 @@ mod images;
 mod log_in;
 mod logs;
 mod maintenance;
+mod monitor;
 mod nodes;
 mod output;
 mod prune;
@@ -166,6 +167,13 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
     match &cli.command {
         Some(CliCommand::Check { json, only, ignore }) => {
             check::run(choice, thresholds, *json, only, ignore).await
+        }
+        Some(CliCommand::Monitor(args)) => {
+            // The path of the demo's socket is different in every run.
+            if let (Some(_), [cluster]) = (&demo, choice.clusters.as_mut_slice()) {
+                cluster.name = Some("demo".to_owned());
+            }
+            monitor::run(choice, &file, history(&file, demo.as_ref()), settings.budget, args).await
         }
         Some(CliCommand::Logs { services, since, tail, grep, follow, json, timestamps }) => {
             let query = LogQuery {

@@ -66,7 +66,7 @@ pub(super) struct UiSettings<'w> {
     theme: Option<&'w str>,
     depth: ColorDepth,
     low_bandwidth: bool,
-    budget: Budget,
+    pub(super) budget: Budget,
 }
 
 /// Resolves and validates the UI settings. This also runs for commands without a UI, so that a

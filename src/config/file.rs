@@ -11,7 +11,12 @@ use std::{
 
 use serde::Deserialize;
 
-use super::{keys::KeyConfig, nodes::NodesConfig, triage::TriageConfig};
+use super::{
+    keys::KeyConfig,
+    monitor::{MonitorConfig, NotifyConfig},
+    nodes::NodesConfig,
+    triage::TriageConfig,
+};
 use crate::text::shell_quote;
 
 /// The contents of the config file. Command-line flags override these settings.
@@ -43,6 +48,9 @@ pub struct ConfigFile {
     pub prometheus: Option<String>,
     pub rollout: RolloutConfig,
     pub wall: WallConfig,
+    pub monitor: MonitorConfig,
+    /// The receivers of the monitor's notifications.
+    pub notify: Vec<NotifyConfig>,
     pub history: HistoryConfig,
     /// Draws only ASCII characters.
     pub ascii: bool,
@@ -215,6 +223,8 @@ impl ConfigFile {
     fn sensitive_setting(&self) -> Option<&'static str> {
         if !self.wall.on_critical.is_empty() {
             Some("on_critical")
+        } else if !self.notify.is_empty() {
+            Some("[[notify]]")
         } else if self.nodes.is_set() || self.clusters.iter().any(|cluster| cluster.nodes.is_set())
         {
             Some("configuring node access")

@@ -3,6 +3,7 @@
 mod colors;
 mod file;
 mod keys;
+mod monitor;
 mod nodes;
 mod paths;
 mod theme;
@@ -11,6 +12,10 @@ mod triage;
 pub use colors::{ColorDepth, ColorError, TerminalColors, badge_style, nearest_ansi256};
 pub use file::{Borders, ClusterConfig, ConfigError, ConfigFile, EXAMPLE_CONFIG, RolloutConfig};
 pub use keys::{KeyConfig, KeyOverride};
+pub use monitor::{
+    AlertFilter, AlertSeverity, CONNECTION_RULE, Destination, MonitorConfig, NotifyConfig,
+    SecretUrl, TargetKind,
+};
 pub use nodes::{NODE_PLACEHOLDERS, NodeConfig, NodesConfig};
 pub use paths::{default_path, shadowed_path, state_dir, themes_dir};
 pub use theme::{Slot, Theme, ThemeError, Themes};

@@ -1,5 +1,6 @@
 //! skep's persistent state. All files and directories are private to the user, regardless of umask.
 
+mod alerts;
 mod audit_entries;
 mod deployed_files;
 mod disk;

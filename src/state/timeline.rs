@@ -115,9 +115,7 @@ impl History {
                     .map(|file_lines| file_lines.filter_map(|line| format::read(&line)).collect());
                 entries.append(&mut loaded.unwrap_or_record::<Vec<Entry>>(result));
             }
-            let file =
-                loaded.unwrap_or_record(read_text(&dir.join(MUTED_FILE), MAX_LIST_FILE_SIZE));
-            loaded.muted = format::read_all(&file);
+            loaded.muted = loaded.unwrap_or_record(self.muted(swarm));
             let file =
                 loaded.unwrap_or_record(read_text(&dir.join(ONSETS_FILE), MAX_LIST_FILE_SIZE));
             loaded.onsets = format::read_all(&file);
@@ -191,6 +189,15 @@ impl History {
             append_lines_within(&file, &text, MAX_HOUR_FILE_SIZE)?;
         }
         Ok(())
+    }
+
+    /// Returns the acknowledged and muted problems.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read.
+    pub fn muted(&self, swarm: &str) -> io::Result<Vec<SuppressedProblem>> {
+        let Some(dir) = self.dir(swarm) else { return Ok(Vec::new()) };
+        Ok(format::read_all(&read_text(&dir.join(MUTED_FILE), MAX_LIST_FILE_SIZE)?))
     }
 
     /// Stores the acknowledged and muted problems.

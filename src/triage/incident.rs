@@ -121,7 +121,7 @@ fn rows<'e>(entries: impl Iterator<Item = &'e Entry>) -> Vec<TimelineRow<'e>> {
 }
 
 /// Returns the report's label for a remedy, where the UI would show a key binding.
-fn remedy_label(remedy: Remedy) -> &'static str {
+pub fn remedy_label(remedy: Remedy) -> &'static str {
     match remedy {
         Remedy::Logs => "view logs",
         Remedy::Rollback => "roll back",

@@ -35,6 +35,11 @@ const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
         ],
     ),
     ("watcher", &["cluster", "triage", "session", "text"]),
+    ("notify", &["cluster", "triage", "config", "logs", "session", "watcher", "text"]),
+    (
+        "monitor",
+        &["cluster", "triage", "config", "grant", "state", "session", "watcher", "notify", "text"],
+    ),
     (
         "ui",
         &[
@@ -47,12 +52,13 @@ const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
             "grant",
             "session",
             "watcher",
+            "notify::hook",
             "text",
         ],
     ),
 ];
 
-/// The only session types that the UI and the watcher may import: those of the protocol.
+/// The only session types that the layers above it may import: those of the protocol.
 const SESSION_PROTOCOL_TYPES: &[&str] = &[
     "Command",
     "Event",
@@ -250,7 +256,7 @@ fn layers_import_only_allowed_modules() {
             if !allowed {
                 violations.push(format!("{name} imports {}", path.join("::")));
             }
-            if matches!(*layer, "ui" | "watcher")
+            if matches!(*layer, "ui" | "watcher" | "notify" | "monitor")
                 && head == "session"
                 && !SESSION_PROTOCOL_TYPES.contains(&path[1].as_str())
             {

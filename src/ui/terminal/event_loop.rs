@@ -16,12 +16,12 @@ use ratatui::layout::Rect;
 
 use crate::{
     cluster::Timestamp,
+    notify::hook,
     session::{Command, Sessions, ShellIo},
     ui::{
         app::{App, Effect, Msg},
         draw,
         terminal::{
-            hook,
             keyboard::Keyboard,
             performance::{Performance, resident_memory},
             shell::{handover::TerminalHandover, terminal_size},
@@ -389,7 +389,7 @@ fn apply_background_effect(
     files: &mut UserFiles,
 ) -> Option<Effect> {
     match effect {
-        Effect::Run { command, env } => hook::run(&command, env),
+        Effect::Run { command, env } => hook::spawn(command, env),
         Effect::Write { path, text, create_new: create, success_message } => {
             if let Err(failed) = files.write(path, text, create, success_message) {
                 app.handle_write_failure(&failed);

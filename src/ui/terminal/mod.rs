@@ -5,7 +5,6 @@ mod abort;
 pub(in crate::ui) mod ascii;
 pub(in crate::ui) mod event_loop;
 pub(in crate::ui) mod external_editor;
-pub(in crate::ui) mod hook;
 pub(in crate::ui) mod keyboard;
 pub(in crate::ui) mod performance;
 pub mod shell;

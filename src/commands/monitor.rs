@@ -1,0 +1,110 @@
+//! `skep monitor`: serves metrics and sends notifications until it is stopped.
+
+use anyhow::{Context, Result, anyhow, bail};
+use futures_util::future::join_all;
+use tokio::net::TcpListener;
+
+use super::{
+    error::{FAILED, USAGE, WithExitCode},
+    output::{print, print_notices},
+    read_swarms::now,
+    tui::whoami,
+};
+use crate::{
+    cli::MonitorArgs,
+    config::ConfigFile,
+    connect::{ClusterSelection, ClusterTarget, Connector},
+    monitor::{Monitor, MonitorOptions, NamedTarget},
+    notify::{Message, Notice, Policy, Target},
+    session::{Budget, SessionConfig, Sessions},
+    state::History,
+    text::clean,
+    ui::ExitSignals,
+};
+
+pub(super) async fn run(
+    choice: ClusterSelection,
+    file: &ConfigFile,
+    history: History,
+    budget: Budget,
+    args: &MonitorArgs,
+) -> Result<u8> {
+    print_notices(&choice.notices);
+    let clusters: Vec<String> = choice.clusters.iter().map(cluster_name).collect();
+    let targets = load_targets(file, &clusters).exit_code(USAGE)?;
+    if args.test {
+        return send_samples(targets, clusters.first().cloned().unwrap_or_default()).await;
+    }
+    let mut signals = ExitSignals::new()?;
+    let address = args.listen.unwrap_or(file.monitor.listen);
+    let listener = TcpListener::bind(address).await;
+    let listener = listener.with_context(|| format!("can't listen on {address}"))?;
+    print_notices(&[format!("serving metrics at http://{}/metrics", listener.local_addr()?)]);
+    if targets.is_empty() {
+        print_notices(&["no [[notify]] target is configured. See 'skep help monitor'.".into()]);
+    }
+    let session = |cluster: ClusterTarget| SessionConfig {
+        managers: cluster.endpoints.into_iter().map(Connector::new).collect(),
+        // Alerts are stored under the cluster's name, and an unexpected second Swarm has none.
+        allow_multiple_swarms: false,
+        grant: None,
+        shell: None,
+        history: history.clone(),
+        user: whoami(),
+        budget,
+        nodes: cluster.nodes,
+    };
+    let sessions = Sessions::start(choice.clusters.into_iter().map(session).collect(), Vec::new());
+    let monitor = Monitor::new(MonitorOptions {
+        clusters,
+        targets,
+        config: file.monitor.clone(),
+        thresholds: file.triage.thresholds(),
+        history,
+        log: |line| print_notices(&[line]),
+    });
+    monitor.run(sessions, listener, signals.next()).await;
+    Ok(signals.failure_exit_code().unwrap_or(0))
+}
+
+/// Returns the configured name of a cluster, or else its first endpoint.
+fn cluster_name(cluster: &ClusterTarget) -> String {
+    let endpoint = || cluster.endpoints.first().map(ToString::to_string);
+    cluster.name.clone().or_else(endpoint).unwrap_or_default()
+}
+
+fn load_targets(file: &ConfigFile, watched: &[String]) -> Result<Vec<NamedTarget>> {
+    let is_known =
+        |name: &String| watched.contains(name) || file.clusters.iter().any(|c| c.name == *name);
+    let mut targets: Vec<NamedTarget> = Vec::new();
+    for config in &file.notify {
+        let name = config.name.clone();
+        if targets.iter().any(|target| target.name == name) {
+            bail!("two [[notify]] targets are named '{name}'. Give each a unique name.");
+        }
+        if let Some(unknown) = config.filter.clusters.iter().find(|name| !is_known(name)) {
+            bail!("target {name}: no such cluster: {unknown}. Watching: {}", watched.join(", "));
+        }
+        let target = Target::load(config).with_context(|| format!("target {name}"))?;
+        targets.push(NamedTarget { name, policy: Policy::new(config, &file.monitor), target });
+    }
+    Ok(targets)
+}
+
+/// Sends one sample message to each target, regardless of its filters, and prints the results.
+async fn send_samples(targets: Vec<NamedTarget>, cluster: String) -> Result<u8> {
+    if targets.is_empty() {
+        let error = anyhow!("no [[notify]] target is configured. See 'skep help monitor'.");
+        return Err(error).exit_code(USAGE);
+    }
+    let message = Message { cluster, notices: vec![Notice::sample(now())], sent_at: now() };
+    let results = join_all(targets.iter().map(|t| t.target.clone().send(message.clone()))).await;
+    for (target, result) in targets.iter().zip(&results) {
+        let line = match result {
+            Ok(()) => format!("{}: sent", target.name),
+            Err(error) => format!("{}: failed: {error}", target.name),
+        };
+        print(&format!("{}\n", clean(&line)))?;
+    }
+    Ok(if results.iter().all(Result::is_ok) { 0 } else { FAILED })
+}

@@ -1,0 +1,66 @@
+//! The series of nodes and quorum.
+
+use std::collections::BTreeMap;
+
+use super::exposition::{Exposition, Family, labels};
+use crate::cluster::{DataKind, Node, NodeId, Store};
+
+#[derive(Debug, Default)]
+pub(super) struct NodeMetrics {
+    /// The revision of the node list that the other fields were computed from.
+    revision: Option<u64>,
+    /// The labels of each node.
+    nodes: Vec<(NodeId, String)>,
+    /// The number of nodes for each set of state labels.
+    by_state: BTreeMap<String, usize>,
+}
+
+fn node_labels(node: &Node) -> String {
+    labels(&[("node", &*node.hostname), ("node_id", node.id.as_str())])
+}
+
+impl NodeMetrics {
+    pub fn refresh(&mut self, store: &Store) {
+        let revision = Some(store.revision_of(DataKind::Nodes));
+        if std::mem::replace(&mut self.revision, revision) == revision {
+            return;
+        }
+        self.nodes = store.nodes().map(|node| (node.id.clone(), node_labels(node))).collect();
+        self.by_state.clear();
+        for node in store.nodes() {
+            let state = labels(&[
+                ("role", node.role.as_str()),
+                ("availability", node.availability.as_str()),
+                ("status", node.state.as_str()),
+            ]);
+            *self.by_state.entry(state).or_default() += 1;
+        }
+    }
+
+    pub fn write(&self, out: &mut Exposition, cluster: &str, store: &Store) {
+        for (state, count) in &self.by_state {
+            out.add(Family::NodesByState, &[cluster, state], count);
+        }
+        let quorum = store.quorum();
+        if quorum.total() > 0 {
+            let spare = quorum.reachable() as f64 - quorum.needed() as f64;
+            out.add(Family::QuorumSpare, &[cluster], spare);
+        }
+        for (id, labels) in &self.nodes {
+            let Some(node) = store.node(id) else { continue };
+            if node.manager.is_some() {
+                let is_reachable = u8::from(quorum.has_active_vote(id));
+                out.add(Family::ManagerReachable, &[cluster, labels], is_reachable);
+            }
+            let tally = store.node_tally(id);
+            for (family, reserved, capacity) in [
+                (Family::ReservedCpu, tally.nano_cpus, node.nano_cpus),
+                (Family::ReservedMemory, tally.memory, node.memory),
+            ] {
+                if store.tasks_known() && capacity > 0 {
+                    out.add(family, &[cluster, labels], reserved as f64 / capacity as f64);
+                }
+            }
+        }
+    }
+}

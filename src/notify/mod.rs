@@ -1,0 +1,22 @@
+//! Turns problems into notifications and delivers them.
+//!
+//! Deciding what to send is pure. An [`Observation`] lists a cluster's current conditions, an
+//! [`AlertTracker`] decides which of them open or resolve an alert, and an [`Outbox`] batches the
+//! resulting notices and schedules retries. Only [`Target`] and [`hook`] perform I/O.
+
+mod alert;
+pub mod hook;
+mod log_excerpts;
+mod observation;
+mod outbox;
+mod payload;
+mod target;
+mod tracker;
+
+pub use alert::{Alert, Notice};
+pub use log_excerpts::LogExcerpts;
+pub use observation::{Condition, Observation, is_muted, stack_of};
+pub use outbox::{DeliveryError, DeliveryOutcome, MAX_QUEUED_NOTICES, Outbox};
+pub use payload::Message;
+pub use target::{Target, TargetError};
+pub use tracker::{AlertTracker, Policy};

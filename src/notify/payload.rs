@@ -1,0 +1,209 @@
+//! Formats a message for each kind of receiver.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::alert::Notice;
+use crate::{
+    cluster::Timestamp,
+    config::AlertSeverity,
+    text::{clean, format_duration, pluralize, truncate_end, truncate_middle},
+};
+
+/// The number of alerts that the text of a message describes.
+const MAX_DESCRIBED: usize = 5;
+const MAX_TITLE_CHARS: usize = 200;
+/// Slack splits a message at 4,000 characters, and ntfy turns more than 4,096 bytes into a file.
+const MAX_BODY_BYTES: usize = 2_800;
+/// How long Alertmanager keeps an open alert that is not sent again.
+const ALERTMANAGER_EXPIRY: Duration = Duration::from_secs(5 * 60);
+
+/// One message to a target. Its notices are all open or all resolved.
+#[derive(Clone, Debug)]
+pub struct Message {
+    pub cluster: String,
+    pub notices: Vec<Notice>,
+    pub sent_at: Timestamp,
+}
+
+impl Message {
+    fn is_open(&self) -> bool {
+        self.notices.iter().any(Notice::is_open)
+    }
+
+    fn status(&self) -> &'static str {
+        if self.is_open() { "open" } else { "resolved" }
+    }
+
+    /// Returns the first of the most severe notices.
+    fn worst(&self) -> Option<&Notice> {
+        self.notices.iter().rev().max_by_key(|notice| notice.alert.severity)
+    }
+
+    fn severity(&self) -> AlertSeverity {
+        self.worst().map(|notice| notice.alert.severity).unwrap_or_default()
+    }
+
+    fn label(&self) -> &'static str {
+        match (self.is_open(), self.severity()) {
+            (false, _) => "Resolved",
+            (true, AlertSeverity::Warning) => "Warning",
+            (true, AlertSeverity::Critical) => "Critical",
+        }
+    }
+
+    fn subject(&self) -> String {
+        let summary = match self.notices.as_slice() {
+            [only] => only.alert.message.clone(),
+            all => pluralize(all.len(), "problem", "problems"),
+        };
+        truncate_end(&format!("[{}] {summary}", clean(&self.cluster)), MAX_TITLE_CHARS)
+    }
+
+    /// Returns a one-line summary, such as `Critical: [prod] node w1 is down`.
+    pub fn title(&self) -> String {
+        format!("{}: {}", self.label(), self.subject())
+    }
+
+    /// Returns the details as plain text.
+    pub fn body(&self) -> String {
+        let mut worst_first: Vec<&Notice> = self.notices.iter().collect();
+        worst_first.sort_by_key(|notice| std::cmp::Reverse(notice.alert.severity));
+        let described = worst_first.into_iter().take(MAX_DESCRIBED);
+        let mut paragraphs: Vec<String> = described.map(describe).collect();
+        if self.notices.len() > MAX_DESCRIBED {
+            paragraphs.push(format!("And {} more.", self.notices.len() - MAX_DESCRIBED));
+        }
+        truncate_middle(&paragraphs.join("\n\n"), MAX_BODY_BYTES).into_owned()
+    }
+
+    /// Returns the document that a generic webhook or a command receives.
+    pub fn webhook_json(&self) -> Value {
+        let alerts: Vec<Value> = self.notices.iter().map(notice_json).collect();
+        json!({
+            "status": self.status(),
+            "cluster": self.cluster,
+            "severity": self.severity().as_str(),
+            "title": self.title(),
+            "alerts": alerts,
+        })
+    }
+
+    /// Returns the document for a Slack-compatible webhook. Text from the cluster appears only
+    /// inside code spans, where no receiver interprets markup.
+    pub fn slack_json(&self) -> Value {
+        let (subject, body) = (escape_slack(&self.subject()), escape_slack(&self.body()));
+        let body = truncate_middle(&body, MAX_BODY_BYTES);
+        json!({
+            "text": format!("*{}* `{subject}`\n```\n{body}\n```", self.label()),
+            "link_names": false,
+            "unfurl_links": false,
+            "unfurl_media": false,
+        })
+    }
+
+    /// Returns the query parameters of an ntfy message.
+    pub fn ntfy_parameters(&self) -> [(&'static str, String); 3] {
+        let (priority, tag) = match (self.is_open(), self.severity()) {
+            (false, _) => ("low", "white_check_mark"),
+            (true, AlertSeverity::Warning) => ("default", "warning"),
+            (true, AlertSeverity::Critical) => ("high", "rotating_light"),
+        };
+        [("title", self.title()), ("priority", priority.into()), ("tags", tag.into())]
+    }
+
+    /// Returns the document for Alertmanager's `POST /api/v2/alerts`.
+    pub fn alertmanager_json(&self) -> Value {
+        let to_alert = |notice: &Notice| {
+            let alert = &notice.alert;
+            let expires_at = self.sent_at.saturating_add(ALERTMANAGER_EXPIRY);
+            let ends_at = notice.resolved_at.unwrap_or(expires_at).max(notice.opened_at);
+            json!({
+                "labels": {
+                    "alertname": alert.rule,
+                    "severity": alert.severity.as_str(),
+                    "cluster": self.cluster,
+                    "object": alert.object,
+                    "stack": alert.stack.as_deref().unwrap_or_default(),
+                    "key": alert.key,
+                },
+                "annotations": { "summary": alert.message, "description": describe(notice) },
+                "startsAt": notice.opened_at.to_string(),
+                "endsAt": ends_at.to_string(),
+            })
+        };
+        self.notices.iter().map(to_alert).collect()
+    }
+
+    /// Returns the environment of a command. It extends the variables of the wall's hook.
+    pub fn environment(&self) -> Vec<(&'static str, String)> {
+        let Some(Notice { alert, .. }) = self.worst() else { return Vec::new() };
+        vec![
+            ("SKEP_STATUS", self.status().to_owned()),
+            ("SKEP_SEVERITY", alert.severity.as_str().to_owned()),
+            ("SKEP_COUNT", self.notices.len().to_string()),
+            ("SKEP_CLUSTER", clean(&self.cluster).into_owned()),
+            ("SKEP_RULE", alert.rule.clone()),
+            ("SKEP_OBJECT", alert.object.clone()),
+            ("SKEP_MESSAGE", alert.message.clone()),
+        ]
+    }
+}
+
+/// Describes one notice in a few lines of plain text.
+fn describe(notice: &Notice) -> String {
+    let alert = &notice.alert;
+    let mut lines = vec![alert.message.clone()];
+    if let Some(at) = notice.resolved_at {
+        let duration = format_duration(notice.opened_at.age(at));
+        lines.push(format!("Resolved at {}, {duration} after the alert.", at.format_date_time()));
+        return lines.join("\n");
+    }
+    if !alert.explanation.is_empty() {
+        lines.push(alert.explanation.clone());
+    }
+    if let Some((at, change)) = &alert.preceding_change {
+        lines.push(format!("Changed before: {change} ({})", at.format_date_time()));
+    }
+    lines.extend(alert.related.iter().map(|message| format!("Related: {message}")));
+    lines.extend(alert.next_steps.iter().map(|step| format!("Next step: {step}")));
+    if notice.is_flapping {
+        lines.push("This problem keeps returning. It stays open until it is stable.".to_owned());
+    }
+    lines.extend(alert.logs.iter().map(|line| format!("Log: {line}")));
+    lines.join("\n")
+}
+
+fn notice_json(notice: &Notice) -> Value {
+    let alert = &notice.alert;
+    let before = alert.preceding_change.as_ref();
+    json!({
+        "key": alert.key,
+        "rule": alert.rule,
+        "severity": alert.severity.as_str(),
+        "object": alert.object,
+        "stack": alert.stack,
+        "message": alert.message,
+        "cause": alert.cause,
+        "why": alert.explanation,
+        "before": before.map(|(at, change)| json!({ "at": at.to_string(), "change": change })),
+        "next_steps": alert.next_steps,
+        "related": alert.related,
+        "logs": alert.logs,
+        "flapping": notice.is_flapping,
+        "since_at_latest": alert.since.map(|at| at.to_string()),
+        "opened_at": notice.opened_at.to_string(),
+        "resolved_at": notice.resolved_at.map(|at| at.to_string()),
+    })
+}
+
+/// Prevents text from closing its code span, forming a link or mentioning anyone. The zero-width
+/// space is for receivers that look for mentions even inside code.
+fn escape_slack(text: &str) -> String {
+    text.replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
+        .replace('`', "'")
+        .replace('@', "@\u{200b}")
+}
