@@ -14,9 +14,14 @@ mod driver;
 #[allow(dead_code, reason = "shared with the client tests")]
 mod live;
 
+#[path = "../swarm/monitor_process.rs"]
+#[allow(dead_code, reason = "shared with the client tests")]
+mod monitor_process;
+
 mod clusters;
 mod cost;
 mod crashes;
+mod monitor;
 mod process;
 mod scale;
 mod soak;
@@ -375,6 +380,9 @@ fn main() {
     if is_selected("largest") {
         scale::largest();
     }
+    if is_selected("monitor") {
+        monitor::largest();
+    }
     if is_selected("quiet") {
         cost::quiet();
     }
@@ -392,6 +400,7 @@ fn main() {
         ("crashes-real", crashes::real),
         ("usage-real", usage::engine_cpu),
         ("pending", cost::pending),
+        ("monitor-soak", monitor::soak),
         ("hour", cost::hour),
         ("soak", soak::soak),
     ] {

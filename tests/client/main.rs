@@ -27,6 +27,10 @@ mod log_driver;
 mod logs;
 mod maintenance;
 mod mock_proxy;
+mod monitor;
+#[path = "../swarm/monitor_process.rs"]
+#[allow(dead_code, reason = "the benchmarks use the other helpers")]
+mod monitor_process;
 mod output;
 mod proxy;
 mod reading;

@@ -5,6 +5,7 @@
 #[path = "../fixtures/cluster.rs"]
 mod cluster_fixture;
 
+mod alerts;
 mod blame;
 mod canary;
 mod causes;
@@ -21,6 +22,7 @@ mod golden;
 mod lossless;
 mod maintenance;
 mod malformed_documents;
+mod metrics;
 mod new_problems;
 mod nodes;
 mod object_rules;

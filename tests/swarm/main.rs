@@ -31,6 +31,9 @@ mod hostile;
 mod lab;
 mod logs;
 mod maintenance;
+mod monitor;
+#[allow(dead_code, reason = "the client tests use the other helpers")]
+mod monitor_process;
 mod node_reach;
 mod nodes;
 mod notation;

@@ -5,8 +5,8 @@ use std::{process::Command, time::Duration};
 use super::{
     calm, causes, cleanup, containers, crashes, differential, drain_restarts, hostile,
     lab::{Lab, wait},
-    logs, maintenance, node_reach, nodes, notation, objects, plans, production, proxy, quorum,
-    reach, rollouts, rotation, sent, shell, stacks, triage,
+    logs, maintenance, monitor, node_reach, nodes, notation, objects, plans, production, proxy,
+    quorum, reach, rollouts, rotation, sent, shell, stacks, triage,
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
     usage, versions, writes,
 };
@@ -116,6 +116,7 @@ pub const ALL: &[(&str, Scenario)] = &[
         "production: routine operations raise no alarms",
         production::routine_operations_raise_no_alarms,
     ),
+    ("monitor: a crash loop opens and resolves one alert", monitor::crash_loop_is_one_alert),
     ("triage: the timeline is recorded and survives a restart", triage::records_timeline),
     (
         "triage: reports the impact of lost, partitioned and drained nodes",
@@ -233,6 +234,10 @@ pub const SLOW: &[(&str, Scenario)] = &[
         maintenance::unhealthy_replacement_is_undone,
     ),
     ("crashes: appear on connected nodes", crashes::appear_on_connected_nodes),
+    (
+        "monitor: a lost worker and a lost leader are one alert each",
+        monitor::lost_node_is_one_alert,
+    ),
     (
         "stacks: sends the same requests as Docker for the Compose corpus",
         sent::sends_same_requests_as_docker,

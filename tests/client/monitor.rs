@@ -1,0 +1,219 @@
+//! Runs `skep monitor` against the simulated Swarm, with receivers, Prometheus and Alertmanager on
+//! loopback.
+
+use std::{
+    fs,
+    net::TcpListener,
+    path::Path,
+    process::{Command, Stdio},
+};
+
+use serde_json::Value;
+use skep::demo::{Demo, Faults, Options};
+
+use crate::{
+    host,
+    monitor_process::{MonitorProcess, Receiver, http_get, wait_for},
+    serve,
+};
+
+const NO_DELAYS: &str = "[monitor]\nopen_after = '0s'\nresolve_after = '2s'\n";
+/// The service whose update fails in the demo's story.
+const BROKEN: &str = "shop_api";
+const SECRET: &str = "s3cr3t-token";
+
+fn target(kind: &str, name: &str, url: &str) -> String {
+    format!("[[notify]]\ntype = '{kind}'\nname = '{name}'\nurl = '{url}'\n")
+}
+
+/// Replaces a simulated Swarm with a healthy one on the same socket.
+fn heal(demo: Demo) -> Demo {
+    let socket = demo.socket().to_owned();
+    drop(demo);
+    let options =
+        Options { scenario: "calm".into(), size: None, seed: 7, faults: Faults::default() };
+    Demo::start(&socket, options).unwrap()
+}
+
+fn free_address() -> String {
+    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+}
+
+/// Runs `skep monitor --test` and returns its exit code and output.
+fn send_samples(dir: &Path, config: &str) -> (Option<i32>, String) {
+    let hosts = [format!("unix://{}/none.sock", dir.display())];
+    let output = MonitorProcess::command(dir, &hosts, config).arg("--test").output().unwrap();
+    (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+#[test]
+fn sample_message_reaches_each_kind_of_target() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name);
+    let receiver = Receiver::start(&[]);
+    let kinds = ["webhook", "slack", "alertmanager"];
+    let mut config =
+        kinds.map(|kind| target(kind, kind, &format!("{}/{kind}", receiver.url))).concat();
+    fs::write(path("url"), format!("{}/ntfy\n", receiver.url)).unwrap();
+    fs::write(path("token"), format!("{SECRET}\n")).unwrap();
+    let (url, token, out) = (path("url"), path("token"), path("out"));
+    config += &format!("[[notify]]\ntype = 'ntfy'\nurl_file = {url:?}\ntoken_file = {token:?}\n");
+    let script = r#"cat > "$0.$SKEP_STATUS.$SKEP_RULE""#;
+    config += &format!("[[notify]]\ntype = 'command'\ncommand = ['sh', '-c', '{script}', {out:?}]");
+    let (code, output) = send_samples(dir.path(), &config);
+    assert_eq!(code, Some(0), "{output}");
+
+    let request = |start: &str| receiver.requests().into_iter().find(|r| r.head.starts_with(start));
+    let json = |start: &str| serde_json::from_str::<Value>(&request(start).unwrap().body).unwrap();
+    assert_eq!(json("POST /webhook ")["alerts"][0]["rule"], "test");
+    assert!(json("POST /slack ")["text"].is_string());
+    assert_eq!(json("POST /alertmanager/api/v2/alerts ")[0]["labels"]["alertname"], "test");
+    assert!(request("POST /ntfy?title=").unwrap().head.contains(&format!("Bearer {SECRET}\r\n")));
+    let input: Value = serde_json::from_slice(&fs::read(path("out.open.test")).unwrap()).unwrap();
+    assert_eq!(input, json("POST /webhook "));
+}
+
+#[test]
+fn failures_and_invalid_targets_never_reveal_the_url() {
+    let dir = tempfile::tempdir().unwrap();
+    let url = format!("{}/{SECRET}", Receiver::start(&["404 Not Found"]).url);
+    let valid = target("slack", "a", &url);
+    for (config, expected) in [
+        (valid.clone(), 1),
+        (target("slack", "a", &format!("http://ops:{SECRET}@{}/{SECRET}", free_address())), 1),
+        ("[[notify]]\ntype = 'command'\ncommand = ['false']".to_owned(), 1),
+        (String::new(), 64),
+        (target("slack", "a", SECRET), 64),
+        (target("command", "a", &url), 64),
+        (target("pager", "a", &url), 64),
+        (valid.repeat(2), 64),
+        (valid.replace("url =", "url_file ="), 64),
+        (format!("{valid}url_file = 'both'"), 64),
+        (format!("{valid}rules = ['no-such-rule']"), 64),
+        (format!("{valid}clusters = ['no-such-cluster']"), 64),
+    ] {
+        let (code, output) = send_samples(dir.path(), &config);
+        assert!(code == Some(expected) && !output.contains(SECRET), "{config}: {code:?} {output}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn alert_is_sent_once_despite_a_busy_receiver_a_hung_receiver_and_a_restart() {
+    let (demo, dir) = serve("story", &[]);
+    let receiver = Receiver::start(&["429 Too Many Requests\r\nRetry-After: 1"]);
+    let hung = TcpListener::bind("127.0.0.1:0").unwrap();
+    let config = [
+        NO_DELAYS,
+        &target("slack", "hung", &format!("http://{}/{SECRET}", hung.local_addr().unwrap())),
+        &target("webhook", "busy", &format!("{}/{SECRET}", receiver.url)),
+        "logs = true",
+    ];
+    let (config, hosts) = (config.concat(), [host(&demo)]);
+    let monitor = MonitorProcess::start(dir.path(), &hosts, &config);
+    let opened = receiver.wait_for_alert("open", BROKEN);
+    assert!(
+        opened["before"]["change"].is_string() && opened["next_steps"][0].is_string(),
+        "{opened}"
+    );
+    assert!(opened["logs"][0].is_string(), "{opened}");
+    let mut logged = monitor.log() + &monitor.get("/metrics").1;
+    assert_eq!(monitor.stop(), Some(0));
+
+    let monitor = MonitorProcess::start(dir.path(), &hosts, &config);
+    wait_for("the restarted monitor to find the problem", || {
+        monitor.get("/metrics").1.contains(&format!("object=\"{BROKEN}\"")).then_some(())
+    });
+    assert!(demo.requests().iter().all(|request| request.starts_with("GET")));
+    let _demo = heal(demo);
+    assert_eq!(receiver.wait_for_alert("resolved", BROKEN)["opened_at"], opened["opened_at"]);
+    assert_eq!(receiver.alerts("open").iter().filter(|alert| alert["object"] == BROKEN).count(), 1);
+    for dir in ["skep", "skep/alerts"].map(|name| dir.path().join(name)) {
+        let files = fs::read_dir(dir).unwrap().flatten();
+        logged.extend(files.filter_map(|file| fs::read_to_string(file.path()).ok()));
+    }
+    assert!(!logged.contains(SECRET));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn monitor_waits_for_its_swarm_and_scrapes_cause_no_requests() {
+    const SCRAPES: usize = 100;
+    let (demo, dir) = serve("calm", &[]);
+    let link = dir.path().join("later.sock");
+    let hosts = [format!("unix://{}", link.display())];
+    let monitor = MonitorProcess::start(dir.path(), &hosts, "");
+    assert_eq!(monitor.get("/healthz").0, 503);
+    assert!(!monitor.get("/metrics").1.contains("swarm_service_"));
+    std::os::unix::fs::symlink(demo.socket(), link).unwrap();
+    monitor.wait_until_healthy();
+    let before = demo.requests().len();
+    for _ in 0..SCRAPES {
+        assert!(monitor.get("/metrics").1.contains("swarm_service_running_replicas{"));
+    }
+    // Regular polling continues meanwhile.
+    assert!(demo.requests().len() - before < SCRAPES);
+    assert!(!demo.requests().iter().any(|request| request.ends_with("/stats")));
+}
+
+fn start_server(dir: &Path, program: &str, address: &str, args: &str) -> tokio::process::Child {
+    let mut command = tokio::process::Command::new(program);
+    command.args(args.split(' ')).arg(format!("--web.listen-address={address}"));
+    command.current_dir(dir).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap()
+}
+
+fn get_json(url: &str) -> Option<Value> {
+    serde_json::from_str(&http_get(url)?.1).ok()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prometheus_scrapes_the_monitor_and_alertmanager_follows_an_alert() {
+    for program in ["prometheus", "promtool", "prometheus-alertmanager"] {
+        if Command::new(program).arg("--version").output().is_err() {
+            assert!(std::env::var_os("SKEP_SWARM").is_none(), "{program} is not installed");
+            return eprintln!("skipped: {program} is not installed");
+        }
+    }
+    let (demo, dir) = serve("story", &[]);
+    let (dir, examples) = (dir.path(), Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/monitor"));
+    let (alertmanager, prometheus) = (free_address(), free_address());
+    fs::write(dir.join("am.yml"), "{route: {receiver: none}, receivers: [{name: none}]}").unwrap();
+    let args = "--config.file=am.yml --storage.path=am --cluster.listen-address=";
+    let _alertmanager = start_server(dir, "prometheus-alertmanager", &alertmanager, args);
+    let notify = target("alertmanager", "am", &format!("http://{alertmanager}"));
+    let config = format!("{NO_DELAYS}usage = true\n{notify}");
+    let monitor = MonitorProcess::start(dir, &[host(&demo)], &config);
+    let rules = examples.join("alerts.yml");
+    let job = format!("{{job_name: skep, static_configs: [{{targets: ['{}']}}]}}", monitor.address);
+    let config = format!(
+        "{{global: {{scrape_interval: 2s}}, rule_files: [{rules:?}], scrape_configs: [{job}]}}"
+    );
+    fs::write(dir.join("prometheus.yml"), config).unwrap();
+    let args = "--config.file=prometheus.yml --storage.tsdb.path=data";
+    let _prometheus = start_server(dir, "prometheus", &prometheus, args);
+
+    let is_firing = || {
+        let alerts = get_json(&format!("http://{alertmanager}/api/v2/alerts"))?;
+        Some(alerts.as_array()?.iter().any(|alert| alert["labels"]["object"] == BROKEN))
+    };
+    wait_for("the alert to open", || is_firing().filter(|is_firing| *is_firing));
+    let query = |expression: &str| {
+        let expression = expression.replace("$cluster", &host(&demo));
+        let encoded =
+            percent_encoding::utf8_percent_encode(&expression, percent_encoding::NON_ALPHANUMERIC);
+        get_json(&format!("http://{prometheus}/api/v1/query?query={encoded}"))
+    };
+    let dashboard = fs::read(examples.join("dashboard.json")).unwrap();
+    let dashboard: Value = serde_json::from_slice(&dashboard).unwrap();
+    for panel in dashboard["panels"].as_array().unwrap() {
+        let expression = panel["targets"][0]["expr"].as_str().unwrap();
+        wait_for(expression, || query(expression).filter(|r| r["data"]["result"][0].is_object()));
+    }
+
+    fs::write(dir.join("metrics"), monitor.get("/metrics").1).unwrap();
+    for args in [&["check", "metrics"][..], &["check", "rules", rules.to_str().unwrap()]] {
+        let metrics = fs::File::open(dir.join("metrics")).unwrap();
+        let output = Command::new("promtool").args(args).stdin(metrics).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+    let _demo = heal(demo);
+    wait_for("the alert to resolve", || is_firing().filter(|is_firing| !is_firing));
+}
