@@ -1,0 +1,45 @@
+# Runs skep monitor on a manager. See docs/monitor.md.
+version: "3.8"
+
+services:
+  monitor:
+    image: ${SKEP_IMAGE:-skep}
+    command: ["--config", "/skep.toml", "monitor", "--listen", "0.0.0.0:9675"]
+    read_only: true
+    configs:
+      - source: config
+        target: /skep.toml
+    secrets:
+      - notify_url
+    volumes:
+      - /var/run/docker.sock:/var/run/docker.sock
+      # The image has no CA certificates of its own. On Fedora and RHEL, the
+      # source is /etc/pki/tls/certs/ca-bundle.crt.
+      - /etc/ssl/certs/ca-certificates.crt:/etc/ssl/certs/ca-certificates.crt:ro
+      - state:/home
+    networks:
+      - metrics
+    deploy:
+      replicas: 1
+      placement:
+        constraints:
+          - node.role == manager
+      resources:
+        limits:
+          memory: 512M
+
+configs:
+  config:
+    file: skep.toml
+
+secrets:
+  notify_url:
+    external: true
+
+networks:
+  # Attach Prometheus to this network, and scrape skep_monitor:9675.
+  metrics:
+    attachable: true
+
+volumes:
+  state:
