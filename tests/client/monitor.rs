@@ -9,12 +9,12 @@ use std::{
 };
 
 use serde_json::Value;
-use skep::demo::{Demo, Faults, Options};
+use skep::demo::Demo;
 
 use crate::{
     host,
     monitor_process::{MonitorProcess, Receiver, http_get, wait_for},
-    serve,
+    serve, skep,
 };
 
 const NO_DELAYS: &str = "[monitor]\nopen_after = '0s'\nresolve_after = '2s'\n";
@@ -26,13 +26,10 @@ fn target(kind: &str, name: &str, url: &str) -> String {
     format!("[[notify]]\ntype = '{kind}'\nname = '{name}'\nurl = '{url}'\n")
 }
 
-/// Replaces a simulated Swarm with a healthy one on the same socket.
-fn heal(demo: Demo) -> Demo {
-    let socket = demo.socket().to_owned();
-    drop(demo);
-    let options =
-        Options { scenario: "calm".into(), size: None, seed: 7, faults: Faults::default() };
-    Demo::start(&socket, options).unwrap()
+/// Ends the problems of the demo's story by removing their stack.
+async fn remove_stack(demo: &Demo) {
+    let (code, _, err) = skep(&["-H", &host(demo), "stack", "rm", "shop", "--yes", "-d"]).await;
+    assert_eq!(code, 0, "{err}");
 }
 
 fn free_address() -> String {
@@ -124,7 +121,7 @@ async fn alert_is_sent_once_despite_a_busy_receiver_a_hung_receiver_and_a_restar
         monitor.get("/metrics").1.contains(&format!("object=\"{BROKEN}\"")).then_some(())
     });
     assert!(demo.requests().iter().all(|request| request.starts_with("GET")));
-    let _demo = heal(demo);
+    remove_stack(&demo).await;
     assert_eq!(receiver.wait_for_alert("resolved", BROKEN)["opened_at"], opened["opened_at"]);
     assert_eq!(receiver.alerts("open").iter().filter(|alert| alert["object"] == BROKEN).count(), 1);
     for dir in ["skep", "skep/alerts"].map(|name| dir.path().join(name)) {
@@ -214,6 +211,6 @@ async fn prometheus_scrapes_the_monitor_and_alertmanager_follows_an_alert() {
         let output = Command::new("promtool").args(args).stdin(metrics).output().unwrap();
         assert!(output.status.success(), "{output:?}");
     }
-    let _demo = heal(demo);
+    remove_stack(&demo).await;
     wait_for("the alert to resolve", || is_firing().filter(|is_firing| !is_firing));
 }
