@@ -20,7 +20,7 @@ pub use app::{
 };
 pub use input::{
     actions,
-    keymap::{GLOBAL, KeyOverride, Keymap, KeymapError, PRESETS},
+    keymap::{GLOBAL, KeyOverride, Keymap, KeymapError},
 };
 pub use screen::{kinds::View, wall::WallSettings};
 pub use terminal::{

@@ -26,7 +26,7 @@ use crate::{
             toast::{Toast, Toasts},
             trend::Trend,
         },
-        input::actions::{ActionKind, KeyContext},
+        input::actions::{ActionKind, KeyContext, action},
         operate::operations::Operations,
         terminal::performance::Performance,
     },
@@ -393,6 +393,17 @@ impl Cluster {
     /// Returns the key to display for an action in `context`, if one is bound.
     pub(in crate::ui) fn key_for(&self, act: ActionKind, context: KeyContext) -> Option<String> {
         self.settings.keymap.first_key(act, context)
+    }
+
+    /// Returns what a message should tell the user to press for an action: its key in `context`, or
+    /// its palette command if it has none.
+    pub(in crate::ui) fn key_hint_in(&self, act: ActionKind, context: KeyContext) -> String {
+        self.key_for(act, context).unwrap_or_else(|| format!(":{}", action(act).id))
+    }
+
+    /// Like [`Self::key_hint_in`], for a key that is pressed in a table.
+    pub(in crate::ui) fn key_hint(&self, act: ActionKind) -> String {
+        self.key_hint_in(act, KeyContext::Table)
     }
 
     /// Returns the theme's style for `slot`.

@@ -95,7 +95,7 @@ pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: R
         offered.insert(0, (ActionKind::Bottom, "follow"));
     }
     let hint = if cluster.settings.show_help_hint { " all keys: " } else { " help " };
-    let keymap = &cluster.settings.keymap;
+    let keymap = state.keymap();
     let context = state.context();
     let help = keymap.first_key(ActionKind::Help, context).unwrap_or_default();
     let hint_width = if help.is_empty() { 0 } else { hint.len() + text::width(&help) + 1 };

@@ -12,7 +12,12 @@ use crate::{
     cluster::{StatePart, describe_clock_skew},
     config::Slot,
     session::{Reachability, Transport},
-    ui::{app::cluster::Cluster, screen::problems::format, widget::text},
+    ui::{
+        app::cluster::Cluster,
+        input::actions::ActionKind,
+        screen::{kinds::View, problems::format},
+        widget::text,
+    },
     watcher::ConnectionState,
 };
 
@@ -390,11 +395,8 @@ fn problem_line(cluster: &Cluster, available: usize) -> Line<'static> {
     };
     let short_width = text::width(&text::clean(&format::short_message(worst, usize::MAX)));
     let message_width = text::width(&text::clean(&worst.message)).min(short_width);
-    let tails = [
-        (&*since, &*more, "  press 7 "),
-        (&*since, &*others, "  press 7 "),
-        ("", &*others, "  press 7 "),
-    ];
+    let hint = format!("  press {} ", cluster.key_hint(ActionKind::GoTo(View::Problems)));
+    let tails = [(&*since, &*more, &*hint), (&*since, &*others, &*hint), ("", &*others, &*hint)];
     let tail = tails.iter().find(|tail| message_width <= available(tail)).unwrap_or(&tails[2]);
     let (available, (since, more, key)) = (available(tail), *tail);
     let message = format::fit_message(worst, available);

@@ -87,6 +87,8 @@ impl ScreenState<'_> {
             ActionKind::GoTo(view) => screens.view != view,
             ActionKind::NextCluster | ActionKind::PreviousCluster => cluster.others.names.len() > 1,
             ActionKind::Back => self.multi_cluster.active.is_some() || screens.can_go_back(),
+            ActionKind::LastView => self.multi_cluster.active.is_some() || screens.last.is_some(),
+            ActionKind::PreviousLog => !matches!(self.subject(), Some(Subject::Stack(_))),
             ActionKind::Prune => matches!(screens.focus(), View::Nodes | View::Images),
             ActionKind::MeasureVolumes => screens.view == View::Volumes,
             ActionKind::Rebalance => matches!(screens.focus(), View::Nodes | View::Services),

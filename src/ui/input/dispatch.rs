@@ -91,7 +91,7 @@ impl Workspace<'_> {
     fn handle_screen_key(&mut self, key: &KeyEvent, dismissed: bool) {
         let ctrl_c =
             key.code == KeyCode::Char('c') && key.modifiers.contains(KeyModifiers::CONTROL);
-        match self.cluster.settings.keymap.lookup(self.view_state().context(), key) {
+        match self.view_state().keymap().lookup(self.view_state().context(), key) {
             // Esc dismissed a toast, so it should not also navigate back.
             Some(action) if dismissed && action.kind == ActionKind::Back => {}
             Some(action) => self.act(action.kind),
@@ -196,10 +196,11 @@ impl Workspace<'_> {
                 self.screens.logs.load_older_if_requested(self.cluster);
             }
             ActionKind::Enter => self.drill_down(),
-            ActionKind::Back if self.multi_cluster.active.is_some() => {
+            ActionKind::Back | ActionKind::LastView if self.multi_cluster.active.is_some() => {
                 self.multi_cluster.active = None
             }
             ActionKind::Back => self.screens.go_back(self.cluster),
+            ActionKind::LastView => self.screens.go_to_last_view(self.cluster),
             ActionKind::Filter => {
                 let prompt = LinePrompt::filter(self.filter_text());
                 self.popups.push(Popup::Line(prompt));
@@ -264,6 +265,7 @@ impl Workspace<'_> {
                 self.operator().confirm_shell_for(under_cursor);
             }
             ActionKind::OpenLogs => self.open_logs(),
+            ActionKind::PreviousLog => self.open_previous_log(),
             ActionKind::OpenMoreLogs => self.open_stack_logs_for_selection(),
             ActionKind::Containers => match self.selected_node_and_container() {
                 Some((node, container)) => self.open_containers_of(node, container),
@@ -290,7 +292,10 @@ impl Workspace<'_> {
             ActionKind::PreviousCluster => self.cluster.requests.push(Request::Cycle(-1)),
             ActionKind::Pause => self.toggle_pause(),
             ActionKind::History if !self.screens.visible().contains(&View::Tasks) => {
-                self.cluster.show_toast("Task history is available in the Tasks view. Press 4.");
+                let key = self.cluster.key_hint(ActionKind::GoTo(View::Tasks));
+                self.cluster.show_toast(format!(
+                    "Task history is available in the Tasks view. Press {key}."
+                ));
             }
             ActionKind::History => self.screens.tasks.toggle_history(),
             ActionKind::FailedLog => self.open_failed_task_log(),
@@ -309,10 +314,14 @@ impl Workspace<'_> {
             ActionKind::Stats => self.open_stats(),
             ActionKind::Contexts => self.open_contexts(),
             ActionKind::WidenRange | ActionKind::NarrowRange => {
-                self.cluster.show_toast("The time range applies to the Events view. Press 5.");
+                let key = self.cluster.key_hint(ActionKind::GoTo(View::Events));
+                self.cluster
+                    .show_toast(format!("The time range applies to the Events view. Press {key}."));
             }
             ActionKind::Acknowledge | ActionKind::Mute => {
-                self.cluster.show_toast("No problem selected. Press 7 to list problems.");
+                let key = self.cluster.key_hint(ActionKind::GoTo(View::Problems));
+                self.cluster
+                    .show_toast(format!("No problem selected. Press {key} to list problems."));
             }
             // The palette can run these from any view. They apply to the open log, if any.
             ActionKind::Highlight

@@ -4,13 +4,14 @@ use std::collections::HashMap;
 
 use crossterm::event::KeyEvent;
 
-use crate::ui::input::{
-    actions::{ACTIONS, Action, ActionKind, KeyContext, VIEWS, action, canonical_id},
-    chord::Chord,
+use crate::{
+    cluster::Subject,
+    ui::input::{
+        actions::{ACTIONS, Action, ActionKind, KeyContext, VIEWS, action, canonical_id},
+        chord::Chord,
+        presets::{PRESETS, Preset},
+    },
 };
-
-/// The names of the built-in keymaps.
-pub const PRESETS: [&str; 1] = ["default"];
 
 /// The config section that applies to every context. `[keys.global]` is equivalent to `[keys]`.
 pub const GLOBAL: &str = "global";
@@ -37,7 +38,7 @@ pub struct KeymapError {
 /// The priority of a binding. When two bindings share a key, the higher priority wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Priority {
-    /// A default added after 0.1.0, which must not break an older config file.
+    /// A key of a preset, or a default added after 0.1.0, which must not break an older config file.
     Overridable,
     /// An original default or a user override. A conflict between two of these is an error.
     Normal,
@@ -78,29 +79,42 @@ impl Binding {
 pub struct Keymap {
     bindings: Vec<Binding>,
     actions_by_key: HashMap<(KeyContext, Chord), ActionKind>,
+    /// See [`Preset::task_shell_key`].
+    task_shell_key: Option<Chord>,
+    /// The keymap that applies while a task or container is selected, if it differs.
+    on_tasks: Option<Box<Self>>,
 }
 
 impl Default for Keymap {
     fn default() -> Self {
         let all =
             ACTIONS.iter().flat_map(|a| a.contexts.iter().map(|c| Binding::default_for(a, *c)));
-        let mut map = Self { bindings: all.collect(), actions_by_key: HashMap::new() };
-        map.rebuild_index();
-        map
+        Self::from_bindings(all.collect())
     }
 }
 
 impl Keymap {
+    fn from_bindings(bindings: Vec<Binding>) -> Self {
+        let mut map =
+            Self { bindings, actions_by_key: HashMap::new(), task_shell_key: None, on_tasks: None };
+        map.rebuild_index();
+        map
+    }
+
     /// Builds a keymap from a preset and overrides. An override replaces all of an action's keys.
     ///
     /// # Errors
     /// Fails on the first unknown preset, action, context or key, or on a conflicting binding.
     pub fn new(preset: Option<&str>, changes: &[KeyOverride<'_>]) -> Result<Self, KeymapError> {
-        if let Some(name) = preset.filter(|name| !PRESETS.contains(name)) {
-            let message = format!("unknown preset '{name}' (available: {})", PRESETS.join(", "));
-            return Err(KeymapError { change: None, message });
-        }
         let mut map = Self::default();
+        if let Some(name) = preset {
+            let Some(preset) = PRESETS.iter().find(|preset| preset.name == name) else {
+                let names: Vec<&str> = PRESETS.iter().map(|preset| preset.name).collect();
+                let message = format!("unknown preset '{name}' (available: {})", names.join(", "));
+                return Err(KeymapError { change: None, message });
+            };
+            map.apply_preset(preset);
+        }
         // Apply context-specific overrides last so that they take precedence over global ones.
         let is_context_specific =
             |change: &KeyOverride<'_>| change.context.is_some_and(|c| c != GLOBAL);
@@ -116,6 +130,44 @@ impl Keymap {
         map.check_exit_keys(changes)?;
         map.rebuild_index();
         Ok(map)
+    }
+
+    fn apply_preset(&mut self, preset: &Preset) {
+        for (act, contexts, keys) in preset.bindings {
+            let keys: Vec<Chord> = keys.iter().filter_map(|key| Chord::parse(key)).collect();
+            let is_affected = |binding: &&mut Binding| {
+                contexts.contains(&binding.context)
+                    && action(*act).contexts.contains(&binding.context)
+            };
+            for binding in self.bindings.iter_mut().filter(is_affected) {
+                if binding.act == *act {
+                    binding.keys = keys.iter().map(|key| (*key, Priority::Overridable)).collect();
+                } else {
+                    binding.keys.retain(|(key, _)| !keys.contains(key));
+                }
+            }
+        }
+        self.task_shell_key = preset.task_shell_key.and_then(Chord::parse);
+    }
+
+    /// Frees `key` in `context` for a plugin. Like any of the user's bindings, a plugin takes
+    /// precedence only over overridable keys.
+    ///
+    /// # Errors
+    /// Returns the action that keeps the key.
+    pub(in crate::ui) fn release(
+        &mut self,
+        key: Chord,
+        context: KeyContext,
+    ) -> Result<(), ActionKind> {
+        let owner = self.bindings.iter_mut().find(|b| b.context == context && b.has(key));
+        let Some(owner) = owner else { return Ok(()) };
+        owner.keys.retain(|binding| *binding != (key, Priority::Overridable));
+        if owner.has(key) {
+            return Err(owner.act);
+        }
+        self.rebuild_index();
+        Ok(())
     }
 
     fn apply_override(&mut self, index: usize, change: &KeyOverride<'_>) -> Result<(), String> {
@@ -226,6 +278,34 @@ impl Keymap {
             b.keys.iter().map(move |(key, _)| ((context, *key), act)).collect::<Vec<_>>()
         };
         self.actions_by_key = self.bindings.iter().flat_map(keys).collect();
+        self.on_tasks = self.task_shell_key.map(|key| Box::new(self.with_shell_key(key)));
+    }
+
+    /// Returns a keymap in which `key` opens a shell instead of scaling, unless the user has rebound
+    /// one of those actions.
+    fn with_shell_key(&self, key: Chord) -> Self {
+        let mut bindings = self.bindings.clone();
+        for context in [KeyContext::Table, KeyContext::Page] {
+            let find = |act: ActionKind| {
+                let is_match = |b: &Binding| b.act == act && b.context == context;
+                self.bindings.iter().position(|b| is_match(b) && b.change.is_none())
+            };
+            if let (Some(scale), Some(shell)) = (find(ActionKind::Scale), find(ActionKind::Shell))
+                && bindings[scale].has(key)
+            {
+                bindings[scale].keys.retain(|(other, _)| *other != key);
+                bindings[shell].keys.insert(0, (key, Priority::Overridable));
+            }
+        }
+        Self::from_bindings(bindings)
+    }
+
+    /// Returns the keymap that applies while `subject` is selected.
+    pub(in crate::ui) fn for_subject(&self, subject: Option<&Subject>) -> &Self {
+        match (subject, &self.on_tasks) {
+            (Some(Subject::Task(..) | Subject::Container(..)), Some(on_tasks)) => on_tasks,
+            _ => self,
+        }
     }
 
     /// Parses a key name such as `Ctrl-x` into the event that the terminal would send.
@@ -490,7 +570,7 @@ mod tests {
         let error = Keymap::new(Some("vim"), &[]).unwrap_err();
         assert_eq!(
             (error.change, &*error.message),
-            (None, "unknown preset 'vim' (available: default)")
+            (None, "unknown preset 'vim' (available: default, k9s)")
         );
     }
 }

@@ -9,5 +9,6 @@ pub(in crate::ui) mod dispatch;
 pub(in crate::ui) mod keymap;
 pub(in crate::ui) mod line_editor;
 pub(in crate::ui) mod mouse;
+mod presets;
 pub(in crate::ui) mod search;
 pub(in crate::ui) mod synonyms;

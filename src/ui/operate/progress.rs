@@ -465,8 +465,9 @@ impl Operator<'_> {
 
     pub(in crate::ui) fn dismiss(&mut self) {
         if let Some(stack) = self.cluster.operations.failed_stack() {
+            let key = self.cluster.key_hint(ActionKind::Rollback);
             let message = format!(
-                "Dismissed the failed deploy of {stack}. To roll back, press r on the stack."
+                "Dismissed the failed deploy of {stack}. To roll back, press {key} on the stack."
             );
             self.cluster.show_sticky_toast(message);
         }

@@ -96,8 +96,7 @@ fn lines(view_state: ScreenState<'_>, context: KeyContext, width: usize) -> Vec<
         }
         lines.push(Line::styled(title, cluster.style(Slot::Title)));
         for action in actions {
-            let keys =
-                format!("{:>14}  ", cluster.settings.keymap.keys_or_command(action, context));
+            let keys = format!("{:>14}  ", view_state.keymap().keys_or_command(action, context));
             let max_width = width.saturating_sub(text::width(&keys) + 3);
             let description = match is_rotation(action.kind, view_state.subject().as_ref()) {
                 true if action.kind == ActionKind::Edit => "edit the content, then rotate to it",

@@ -100,7 +100,8 @@ impl Page {
 impl PopupBehavior for Page {
     fn key(&mut self, key: &KeyEvent, view_state: ScreenState<'_>) -> Reaction {
         let cluster = view_state.cluster;
-        let Some(action) = cluster.settings.keymap.lookup(KeyContext::Page, key) else {
+        let keymap = cluster.settings.keymap.for_subject(self.subject().as_ref());
+        let Some(action) = keymap.lookup(KeyContext::Page, key) else {
             let key = *key;
             return Reaction::stay_and(move |host| {
                 host.cluster_mut().show_unbound_key_hint(&key, KeyContext::Page);
@@ -198,7 +199,8 @@ impl PopupBehavior for Page {
                         .and_then(|id| store.task(&id))
                         .is_some_and(|task| store.is_running(task))
                 {
-                    keys.push((cluster.key_for(ActionKind::Shell, KeyContext::Page), "shell"));
+                    let keymap = cluster.settings.keymap.for_subject(Some(subject));
+                    keys.push((keymap.first_key(ActionKind::Shell, KeyContext::Page), "shell"));
                 }
                 if matches!(subject, Subject::Service(_)) && !cluster.is_read_only() {
                     keys.push((cluster.key_for(ActionKind::Edit, KeyContext::Page), "edit"));

@@ -99,7 +99,7 @@ impl<'a> CompletionSources<'a> {
             now: cluster.now(),
             clusters: &cluster.others.names,
             themes: &settings.appearance.themes,
-            keymap: &settings.keymap,
+            keymap: view_state.keymap(),
             recent: &cluster.popup_memory.commands,
             context: view_state.context(),
         }

@@ -136,12 +136,27 @@ impl Screens {
             if self.back.len() > MAX_HISTORY {
                 self.back.remove(0);
             }
-            self.view = view;
+            self.switch_to(view);
         }
         self.get_mut(view).on_open(false, cluster);
         self.reset_overview_scope();
         self.overview.zoomed = false;
         self.tasks.invalidate();
+    }
+
+    fn switch_to(&mut self, view: View) {
+        if view != self.view {
+            self.last = Some((self.view, self.tasks.scope.clone()));
+            self.view = view;
+        }
+    }
+
+    /// Switches to the view that was shown before this one. Doing so twice returns here.
+    pub fn go_to_last_view(&mut self, cluster: &Cluster) {
+        if let Some((view, scope)) = self.last.take() {
+            self.go(view, cluster);
+            self.tasks.scope = scope;
+        }
     }
 
     /// Clears the Services screen's scope on the Overview, which always shows all services.
@@ -163,7 +178,7 @@ impl Screens {
         if self.overview.zoomed {
             self.overview.zoomed = false;
         } else if let Some((view, scope)) = self.back.pop() {
-            self.view = view;
+            self.switch_to(view);
             self.tasks.scope = scope;
             self.tasks.invalidate();
             self.get_mut(view).on_open(true, cluster);
@@ -171,7 +186,7 @@ impl Screens {
         } else if self.has_any_marks() {
             self.clear_marks();
         } else {
-            self.view = View::Overview;
+            self.switch_to(View::Overview);
             self.reset_overview_scope();
         }
     }

@@ -6,6 +6,7 @@ use crate::{
     text::clean,
     ui::{
         app::workspace::Workspace,
+        input::actions::ActionKind,
         popup::{
             Popup,
             copy::CopyMenu,
@@ -258,7 +259,8 @@ impl Workspace<'_> {
     pub(in crate::ui) fn open_yaml_for(&mut self, subject: &Subject) {
         let token = self.cluster.new_token();
         let Some(command) = inspect_command(subject, token) else {
-            let message = format!("a {} has no YAML; press d to describe it", subject.kind());
+            let key = self.cluster.key_hint(ActionKind::Describe);
+            let message = format!("a {} has no YAML; press {key} to describe it", subject.kind());
             return self.cluster.show_toast(message);
         };
         let title = format!("{} · YAML", self.subject_title(subject));
@@ -353,7 +355,10 @@ impl Workspace<'_> {
         };
         match node {
             Some(id) => self.open_blast_radius(id),
-            None => self.cluster.show_toast("no node is selected; press 3 to list nodes"),
+            None => {
+                let key = self.cluster.key_hint(ActionKind::GoTo(View::Nodes));
+                self.cluster.show_toast(format!("no node is selected; press {key} to list nodes"));
+            }
         }
     }
 

@@ -14,6 +14,8 @@ macro_rules! screens {
             pub view: View,
             /// The navigation history that Esc goes back through.
             pub back: Vec<(View, TaskScope)>,
+            /// The view that was shown before the current one.
+            pub last: Option<(View, TaskScope)>,
             pub overview: Overview,
             $($(#[$attr])* pub $module: crate::ui::screen::$module::$view,)*
         }
@@ -24,6 +26,7 @@ macro_rules! screens {
                 Self {
                     view,
                     back: Vec::new(),
+                    last: None,
                     overview: Overview::default(),
                     $($(#[$attr])* $module: crate::ui::screen::$module::$view::default(),)*
                 }

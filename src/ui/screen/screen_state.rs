@@ -4,7 +4,7 @@ use crate::{
     cluster::{ServiceId, Store, Subject},
     ui::{
         app::cluster::Cluster,
-        input::actions::KeyContext,
+        input::{actions::KeyContext, keymap::Keymap},
         screen::{
             Screen,
             registry::{MultiClusterScreens, Screens},
@@ -36,6 +36,11 @@ impl<'a> ScreenState<'a> {
     /// Returns the key context of the focused screen.
     pub fn context(&self) -> KeyContext {
         self.screen().context()
+    }
+
+    /// Returns the key bindings that apply to the object under the cursor.
+    pub fn keymap(&self) -> &'a Keymap {
+        self.cluster.settings.keymap.for_subject(self.subject().as_ref())
     }
 
     /// Returns the object under the cursor.

@@ -235,6 +235,14 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             VIEWS,
             Object,
         ),
+        row(
+            ActionKind::PreviousLog,
+            "previous-log",
+            &[],
+            "view the log of the previous task",
+            VIEWS,
+            Service,
+        ),
         in_footer(
             row(
                 ActionKind::Describe,
@@ -329,6 +337,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             ),
             &[Plan, Editor, Prompt],
         ),
+        row(ActionKind::LastView, "last-view", &[], "switch to the last view", SCREENS, Nothing),
         in_footer(
             row(
                 ActionKind::Filter,

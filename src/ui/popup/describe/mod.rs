@@ -24,7 +24,14 @@ use crate::{
     cluster::{ImageCheck, NodeId, StatePart, Subject, Task, Timestamp},
     config::Slot,
     text::format_duration_exact,
-    ui::{app::cluster::Cluster, chrome::unavailable_message, popup, screen::tasks, widget::text},
+    ui::{
+        app::cluster::Cluster,
+        chrome::unavailable_message,
+        input::actions::{ActionKind, KeyContext},
+        popup,
+        screen::tasks,
+        widget::text,
+    },
 };
 
 /// Builds the describe page for `subject`. `fetched` is the fetched object, or `None` while it is
@@ -45,7 +52,10 @@ pub(in crate::ui) fn lines(
             Some(service) if service.is_unreadable => {
                 page.field("name", &service.name);
                 page.field("id", id.as_str());
-                page.note("The spec could not be parsed. Press y to view the raw YAML.");
+                let key = page.key(ActionKind::Yaml);
+                page.note(&format!(
+                    "The spec could not be parsed. Press {key} to view the raw YAML."
+                ));
             }
             Some(service) => page.service(id, service),
             None => page.note("This service no longer exists."),
@@ -167,6 +177,11 @@ struct PageBuilder<'a> {
 }
 
 impl PageBuilder<'_> {
+    /// Returns the key to mention for an action on this page.
+    fn key(&self, act: ActionKind) -> String {
+        self.cluster.key_hint_in(act, KeyContext::Page)
+    }
+
     fn note(&mut self, message: &str) {
         for line in text::wrap_words(message, self.width.max(20)) {
             self.lines.push(Line::styled(line.to_owned(), self.cluster.style(Slot::Dim)));

@@ -13,6 +13,7 @@ use crate::{
     text::{format_bytes, pluralize},
     ui::{
         chrome::unavailable_message,
+        input::actions::ActionKind,
         popup::describe::{PageBuilder, json_str},
         screen::{
             networks::{addresses, flags},
@@ -175,7 +176,10 @@ impl PageBuilder<'_> {
         }
         self.heading("Content");
         if !self.reveal {
-            return self.note("Hidden because it may contain passwords. Press x to show it.");
+            let key = self.key(ActionKind::Reveal);
+            return self.note(&format!(
+                "Hidden because it may contain passwords. Press {key} to show it."
+            ));
         }
         let data = json_str(&self.document["Spec"]["Data"]);
         let Ok(data) = base64::engine::general_purpose::STANDARD.decode(data) else {
@@ -192,8 +196,9 @@ impl PageBuilder<'_> {
         }
         if lines > MAX_CONTENT_LINES {
             self.note(&format!(
-                "and {} more lines (press y to view all)",
-                lines - MAX_CONTENT_LINES
+                "and {} more lines (press {} to view all)",
+                lines - MAX_CONTENT_LINES,
+                self.key(ActionKind::Yaml)
             ));
         }
     }

@@ -15,6 +15,7 @@ use crate::{
     text::{format_bytes, format_duration_exact, pluralize},
     ui::{
         chrome::unavailable_message,
+        input::actions::ActionKind,
         popup::describe::{PageBuilder, join_strings, json_duration, json_str},
         screen::services,
         widget::text,
@@ -441,7 +442,8 @@ impl PageBuilder<'_> {
             return;
         }
         let changed_fields = changes(&before.to_string(), &after.to_string());
-        self.heading("Changes since the previous spec (r to roll back)");
+        let key = self.key(ActionKind::Rollback);
+        self.heading(&format!("Changes since the previous spec ({key} to roll back)"));
         if changed_fields.is_empty() {
             self.field("", "no changes");
         }
@@ -458,8 +460,9 @@ impl PageBuilder<'_> {
         }
         if lines.len() > MAX_DIFF_LINES {
             self.note(&format!(
-                "and {} more lines (press y to view all)",
-                lines.len() - MAX_DIFF_LINES
+                "and {} more lines (press {} to view all)",
+                lines.len() - MAX_DIFF_LINES,
+                self.key(ActionKind::Yaml)
             ));
         }
     }

@@ -8,8 +8,8 @@ use crate::{
     config::Slot,
     text::pluralize,
     ui::{
-        app::cluster::Cluster, chrome::unavailable_message, popup::describe::PageBuilder,
-        table::order::natural_cmp, widget::text,
+        app::cluster::Cluster, chrome::unavailable_message, input::actions::ActionKind,
+        popup::describe::PageBuilder, table::order::natural_cmp, widget::text,
     },
 };
 
@@ -75,13 +75,18 @@ impl PageBuilder<'_> {
         let unknown_count = nodes.iter().filter(|node| model.versions(node)[1].is_none()).count();
         if unknown_count > 0 {
             self.lines.push(Line::default());
+            let key = self.cluster.key_hint(ActionKind::Describe);
             let hint = match self.cluster.settings.has_node_access {
                 true => {
-                    "skep is querying up to 50 reachable nodes. Press d on a node to see why it is unreachable."
+                    format!(
+                        "skep is querying up to 50 reachable nodes. Press {key} on a node to see why it is unreachable."
+                    )
                 }
                 false => {
-                    "Press d on a node to connect to it, or configure [nodes] in the config file to query \
+                    format!(
+                        "Press {key} on a node to connect to it, or configure [nodes] in the config file to query \
                      all nodes. See 'skep help nodes'."
+                    )
                 }
             };
             self.note(&format!(

@@ -1,10 +1,11 @@
 //! Palette commands for logs, and actions that open the logs of several services.
 
 use crate::{
-    cluster::{ServiceId, Subject, Timestamp},
+    cluster::{ServiceId, Subject, Task, Timestamp},
     text::parse_ago,
     ui::{
         app::{Effect, workspace::Workspace},
+        input::actions::ActionKind,
         screen::{
             kinds::View,
             logs::{LogSource, TimestampFormat},
@@ -35,8 +36,39 @@ impl Workspace<'_> {
         };
         match service.and_then(|s| s.stack.clone()) {
             Some(stack) => drop(self.open_stack_logs(&stack)),
-            None => self.cluster.show_toast("not part of a stack; press l to show its own logs"),
+            None => {
+                let key = self.cluster.key_hint(ActionKind::OpenLogs);
+                self.cluster
+                    .show_toast(format!("not part of a stack; press {key} to show its own logs"));
+            }
         }
+    }
+
+    /// Opens the log of the task that the selected task replaced. For a service, this is the task
+    /// that ended most recently.
+    pub(in crate::ui) fn open_previous_log(&mut self) {
+        let store = self.cluster.model.store();
+        let has_log = |task: &&Task| task.state.is_terminal() && task.container.is_some();
+        let previous = match self.view_state().subject() {
+            Some(Subject::Service(id)) => {
+                store.tasks_of(&id).filter(has_log).max_by_key(|task| task.since)
+            }
+            Some(Subject::Task(id, service)) => store.task(&id).and_then(|current| {
+                let is_earlier = |task: &&Task| {
+                    task.slot_key() == current.slot_key() && task.created < current.created
+                };
+                let earlier = store.tasks_of(&service).filter(has_log).filter(is_earlier);
+                earlier.max_by_key(|task| task.created)
+            }),
+            _ => return self.cluster.show_toast("Select a task or a service first."),
+        };
+        let Some(task) = previous else {
+            return self.cluster.show_toast("The manager has no earlier task with a log.");
+        };
+        let title = format!("{} ({}, {})", store.task_name(task), task.id.short(), task.state);
+        let source = LogSource::Tasks(vec![task.id.clone()]);
+        self.follow_log(source, title);
+        self.screens.go(View::Logs, self.cluster);
     }
 
     pub(in crate::ui) fn open_problem_logs(&mut self) {

@@ -23,6 +23,7 @@ use crate::{
     ui::{
         app::cluster::Cluster,
         chrome::{draw_border, paused_badge},
+        input::actions::ActionKind,
         screen::{
             Cx,
             logs::{LogPane, LogSource, TimestampFormat, pane::time_of},
@@ -43,8 +44,11 @@ pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'
         let name = if cx.is_full_size { " Logs " } else { " Events │ Logs " };
         let head = Row::styled(name, cluster.style(Slot::Title));
         let inner = draw_border(cluster, frame, area, head, focused);
-        let message = "select a service, task or node and press l, or L for a whole stack";
-        return draw_message(cluster, frame, inner, message);
+        let [one, stack] =
+            [ActionKind::OpenLogs, ActionKind::OpenMoreLogs].map(|act| cluster.key_hint(act));
+        let message =
+            format!("select a service, task or node and press {one}, or {stack} for a whole stack");
+        return draw_message(cluster, frame, inner, &message);
     };
     let inner = draw_border(cluster, frame, area, title_line(cluster, log), focused);
     let errors = read_errors(cluster, log);

@@ -30,11 +30,16 @@ pub struct Logs {
     pub log: Option<LogPane>,
 }
 
+fn show_no_log_hint(cluster: &mut Cluster) {
+    let key = cluster.key_hint(ActionKind::OpenLogs);
+    cluster.show_toast(format!("no log is open: select a service, task or node and press {key}"));
+}
+
 impl Logs {
     /// Returns the open log. If there is none, shows a hint on how to open one.
     fn require_log(&mut self, cluster: &mut Cluster) -> Option<&mut LogPane> {
         if self.log.is_none() {
-            cluster.show_toast("no log is open: select a service, task or node and press l");
+            show_no_log_hint(cluster);
         }
         self.log.as_mut()
     }
@@ -127,7 +132,7 @@ impl Screen for Logs {
     fn handle_action(&mut self, act: ActionKind, cluster: &mut Cluster) -> Handled {
         match act {
             ActionKind::Filter if self.log.is_none() => {
-                cluster.show_toast("no log is open: select a service, task or node and press l");
+                show_no_log_hint(cluster);
             }
             ActionKind::Enter => self.toggle_expanded(cluster),
             ActionKind::Mark => self.toggle_selection(cluster),
@@ -289,7 +294,8 @@ impl Logs {
             log.toggle_follow();
         }
         log.anchor = log.cursor;
-        cluster.show_toast("selection started; move the cursor, then press c to copy");
+        let key = cluster.key_hint_in(ActionKind::Copy, KeyContext::Log);
+        cluster.show_toast(format!("selection started; move the cursor, then press {key} to copy"));
     }
 
     fn copy_lines(&mut self, cluster: &mut Cluster) {

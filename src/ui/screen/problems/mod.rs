@@ -182,6 +182,7 @@ impl Problems {
 
     /// Cycles the selected problem through muted for 1 hour, muted for 8 hours, and unmuted.
     fn mute(&mut self, cluster: &mut Cluster) {
+        let key = cluster.key_hint_in(ActionKind::Mute, KeyContext::Problems);
         self.update_suppression(cluster, |problem, now| match problem.suppression {
             Some(Quiet::Muted(until)) if until > now.add_nanos(HOUR) => {
                 (None, "no longer muted".into())
@@ -191,7 +192,7 @@ impl Problems {
             }
             _ => (
                 Some(Quiet::Muted(now.add_nanos(HOUR))),
-                "muted for 1 hour; press m again for 8 hours".into(),
+                format!("muted for 1 hour; press {key} again for 8 hours"),
             ),
         });
     }
@@ -202,7 +203,9 @@ impl Problems {
         next_state: impl Fn(&Problem, Timestamp) -> (Option<Quiet>, String),
     ) {
         let Some(problem) = self.problem(cluster).cloned() else {
-            return cluster.show_toast("no problem is selected; press 7 to list problems");
+            let key = cluster.key_hint(ActionKind::GoTo(View::Problems));
+            return cluster
+                .show_toast(format!("no problem is selected; press {key} to list problems"));
         };
         if problem.resolved_at.is_some() {
             return cluster.show_toast("this problem is already resolved");
