@@ -5,7 +5,7 @@ use std::{io, path::PathBuf};
 use serde_json::{Value, json};
 
 use super::plan::{
-    ShellPlan, Step, Target,
+    PluginPlan, ShellPlan, Step, Target,
     cleanup::{Removal, StoredObject},
 };
 use crate::cluster::AuditResult;
@@ -24,7 +24,7 @@ pub struct Audit {
     user: String,
 }
 
-/// The result of a shell session, as recorded in the audit log.
+/// The result of a shell session or a plugin, as recorded in the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShellRecord {
     /// How the session ended.
@@ -130,6 +130,43 @@ impl Audit {
         if let Some(image) = &shell.debug_image {
             line["debug_image"] = image.as_str().into();
         }
+        self.append_with_end(line, now, end)
+    }
+
+    /// Appends a line for a plugin, in the same way as [`Self::record_shell`].
+    ///
+    /// # Errors
+    /// See [`Self::record`].
+    pub fn record_plugin(
+        &self,
+        plugin: &PluginPlan,
+        started_at: &str,
+        end: Option<&ShellRecord>,
+    ) -> io::Result<()> {
+        let now = jiff::Timestamp::now().to_string();
+        // A field such as `service` would make readers take the line for a write to that object.
+        let line = json!({
+            "format": FORMAT,
+            "at": now,
+            "who": self.user,
+            "cluster": plugin.swarm,
+            "action": "plugin",
+            "plugin": plugin.name,
+            "command": plugin.display_command(),
+            "target_kind": plugin.target.as_ref().map(|(kind, _)| kind),
+            "target": plugin.target.as_ref().map(|(_, name)| name),
+            "began": started_at,
+            "result": AuditResult::Sent.stored_name(),
+        });
+        self.append_with_end(line, now, end)
+    }
+
+    fn append_with_end(
+        &self,
+        mut line: Value,
+        now: String,
+        end: Option<&ShellRecord>,
+    ) -> io::Result<()> {
         if let Some(end) = end {
             line["ended"] = now.into();
             line["result"] = end.result.stored_name().into();

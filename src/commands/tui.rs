@@ -24,8 +24,8 @@ use crate::{
     grant::ClusterNo,
     session::{Budget, SessionConfig, Sessions},
     ui::{
-        self, App, Appearance, AvailableCluster, ExitReason, KeyOverride, Keymap, OpenCluster,
-        StartupOptions, TerminalOptions, View,
+        self, App, Appearance, AvailableCluster, Customization, ExitReason, KeyOverride, Keymap,
+        OpenCluster, StartupOptions, TerminalOptions, View,
     },
 };
 
@@ -61,6 +61,7 @@ pub fn keymap(config: &KeyConfig) -> Result<Keymap, (usize, String)> {
 /// UI settings from the command line and the config file.
 pub(super) struct UiSettings<'w> {
     keymap: Keymap,
+    customization: Customization,
     view: View,
     show_clusters: bool,
     theme: Option<&'w str>,
@@ -75,10 +76,13 @@ pub(super) struct UiSettings<'w> {
 /// # Errors
 /// Fails if a setting is invalid.
 pub(super) fn ui_settings<'w>(cli: &'w Cli, file: &'w ConfigFile) -> Result<UiSettings<'w>> {
-    let keymap = keymap(&file.keys)
+    let mut keymap = keymap(&file.keys)
         .map_err(|(line, reason)| {
             anyhow!("config {}, line {line}: keys: {reason}", config_name(cli))
         })
+        .exit_code(USAGE)?;
+    let customization = ui::customize(file, &mut keymap)
+        .map_err(|(line, reason)| anyhow!("config {}, line {line}: {reason}", config_name(cli)))
         .exit_code(USAGE)?;
     let view_name = cli.view.as_deref().or(file.view.as_deref()).unwrap_or("overview");
     let show_clusters = view_name.eq_ignore_ascii_case("clusters");
@@ -103,7 +107,16 @@ pub(super) fn ui_settings<'w>(cli: &'w Cli, file: &'w ConfigFile) -> Result<UiSe
         return Err(error).exit_code(USAGE);
     }
     let budget = Budget::new(percent / 100.0, low_bandwidth);
-    Ok(UiSettings { keymap, view, show_clusters, theme, depth, low_bandwidth, budget })
+    Ok(UiSettings {
+        keymap,
+        customization,
+        view,
+        show_clusters,
+        theme,
+        depth,
+        low_bandwidth,
+        budget,
+    })
 }
 
 /// Runs the UI on the chosen clusters until the user quits.
@@ -114,8 +127,16 @@ pub(super) async fn run(
     demo: Option<&demo::Demo>,
     settings: UiSettings<'_>,
 ) -> Result<u8> {
-    let UiSettings { keymap, view, show_clusters, theme: wanted, depth, low_bandwidth, budget } =
-        settings;
+    let UiSettings {
+        keymap,
+        customization,
+        view,
+        show_clusters,
+        theme: wanted,
+        depth,
+        low_bandwidth,
+        budget,
+    } = settings;
     let load_themes = |dark| Themes::load(themes_dir().as_deref(), TerminalColors { depth, dark });
     let on_terminal = ui::is_terminal();
     // Invalid settings have been reported by now, since they can be fixed without a terminal.
@@ -242,6 +263,7 @@ pub(super) async fn run(
     let opening = StartupOptions {
         appearance: Appearance { theme, themes: Arc::new(themes), ascii, borders: file.borders },
         keymap: Arc::new(keymap),
+        customization: Arc::new(customization),
         wall: ui::WallSettings {
             open_at_startup: cli.wall,
             page_interval: file.wall.turn.max(MIN_WALL_PAGE_TIME),

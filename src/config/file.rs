@@ -4,6 +4,7 @@
 //! silently leave write access enabled.
 
 use std::{
+    collections::BTreeMap,
     io::Read,
     os::unix::fs::{FileTypeExt, MetadataExt},
     path::{Path, PathBuf},
@@ -12,9 +13,11 @@ use std::{
 use serde::Deserialize;
 
 use super::{
+    Located,
     keys::KeyConfig,
     monitor::{MonitorConfig, NotifyConfig},
     nodes::NodesConfig,
+    plugins::PluginConfig,
     triage::TriageConfig,
 };
 use crate::text::shell_quote;
@@ -41,6 +44,12 @@ pub struct ConfigFile {
     pub triage: TriageConfig,
     /// Custom key bindings.
     pub keys: KeyConfig,
+    #[serde(rename = "plugin")]
+    pub plugins: Vec<PluginConfig>,
+    /// The user's own names for palette commands.
+    pub aliases: BTreeMap<String, Located<String>>,
+    /// The columns to show, by view name.
+    pub columns: BTreeMap<String, Located<Vec<Located<String>>>>,
     /// Node access settings for all clusters.
     pub nodes: NodesConfig,
     /// The Prometheus server for clusters that don't set their own.
@@ -225,6 +234,8 @@ impl ConfigFile {
             Some("on_critical")
         } else if !self.notify.is_empty() {
             Some("[[notify]]")
+        } else if !self.plugins.is_empty() {
+            Some("defining a plugin")
         } else if self.nodes.is_set() || self.clusters.iter().any(|cluster| cluster.nodes.is_set())
         {
             Some("configuring node access")
@@ -240,7 +251,25 @@ impl ConfigFile {
     pub fn parse(text: &str) -> Result<Self, (usize, String)> {
         let mut file: Self = toml::from_str(text).map_err(|e| error_line_and_message(text, &e))?;
         file.keys.resolve_line_numbers(|offset| line_at(text, offset));
+        file.resolve_line_numbers(text);
         Ok(file)
+    }
+
+    /// Converts the byte offset in each [`Located`] value to a line number.
+    fn resolve_line_numbers(&mut self, text: &str) {
+        let newlines: Vec<usize> = text.match_indices('\n').map(|(offset, _)| offset).collect();
+        let resolve = |position: &mut usize| {
+            *position = newlines.partition_point(|offset| *offset < *position) + 1;
+        };
+        for plugin in &mut self.plugins {
+            let values = [&mut plugin.name].into_iter().chain(&mut plugin.key);
+            values.chain(&mut plugin.views).for_each(|value| resolve(&mut value.line));
+        }
+        self.aliases.values_mut().for_each(|command| resolve(&mut command.line));
+        for columns in self.columns.values_mut() {
+            resolve(&mut columns.line);
+            columns.value.iter_mut().for_each(|column| resolve(&mut column.line));
+        }
     }
 }
 

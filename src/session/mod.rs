@@ -17,6 +17,7 @@ mod logs;
 mod nodes;
 mod operations;
 mod outbox;
+mod plugins;
 mod probe;
 mod protocol;
 mod registrar;
@@ -42,6 +43,7 @@ pub use logs::{LogEvent, LogLine, LogQuery, ReadLogsError, read_logs};
 pub use nodes::image_check::check_images;
 pub use nodes::storage::{NodeReads, load_retained_images, read_images};
 pub use nodes::{NodeAccess, NodeAccessError, NodeAccessStatus, NodeEngines};
+pub use plugins::{PluginOutcome, PluginProcess, PluginReport};
 pub use probe::{ProbeError, describe_endpoint};
 pub use protocol::{
     Command, ConnectionStatus, Event, FollowedLog, Generation, LogSourceId, ManagerStatus, RawKind,

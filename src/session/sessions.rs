@@ -7,10 +7,12 @@ use std::{
 
 use tokio::sync::mpsc;
 
+use crate::action::plan::ApprovedPlugin;
 use crate::grant::ClusterNo;
 use crate::session::{
     actor::{Actor, SessionConfig},
     outbox::EventSender,
+    plugins::{PluginLauncher, PluginProcess},
     probe::describe_endpoint,
     protocol::{Command, ConnectionStatus, Event, SessionEvent},
     registrar::Registrar,
@@ -26,6 +28,7 @@ pub struct Sessions {
     out: mpsc::Sender<SessionEvent>,
     registrar: Registrar,
     shells: OpenShells,
+    plugins: PluginLauncher,
     /// Number of sessions that were started with managers, as opposed to spares.
     initial_count: usize,
     /// Events from all sessions. A full channel blocks the sessions, which slows their reads from
@@ -56,6 +59,7 @@ impl Sessions {
             out,
             registrar,
             shells,
+            plugins: PluginLauncher::default(),
             initial_count: 0,
             events,
             shell_warnings,
@@ -78,6 +82,7 @@ impl Sessions {
     fn actor(&mut self, cluster_no: ClusterNo, config: SessionConfig) -> Actor {
         let (sender, inbox) = mpsc::channel(64);
         self.commands.insert(cluster_no, sender);
+        self.plugins.add_cluster(cluster_no, &config);
         let out = EventSender::new(cluster_no, self.out.clone());
         Actor::new(config, out, inbox, self.registrar.clone(), self.shells.clone())
     }
@@ -85,6 +90,11 @@ impl Sessions {
     /// Stops the sessions. The cleanup of their shells continues in the background.
     pub fn shutdown(self) -> (OpenShells, mpsc::UnboundedReceiver<ShellWarning>) {
         (self.shells, self.shell_warnings)
+    }
+
+    /// Prepares the process of a plugin without starting it.
+    pub fn plugin_process(&self, approved: &ApprovedPlugin) -> PluginProcess {
+        self.plugins.prepare(approved)
     }
 
     /// Starts a deferred session.

@@ -6,6 +6,7 @@
 
 mod app;
 mod chrome;
+mod customize;
 mod input;
 mod operate;
 mod popup;
@@ -16,8 +17,10 @@ pub mod widget;
 
 pub use app::{
     App, Appearance, AvailableCluster, Effect, Msg, OpenCluster, StartupOptions, cluster::Cluster,
-    draw::draw, message::ShellExit, model::Model,
+    draw::draw, message::PluginRun, message::ShellExit, model::Model,
+    startup_options::Customization,
 };
+pub use customize::customize;
 pub use input::{
     actions,
     keymap::{GLOBAL, KeyOverride, Keymap, KeymapError},

@@ -16,6 +16,7 @@ mod operation;
 mod outcome;
 mod outdated;
 mod pin;
+mod plugin;
 mod rebase;
 mod references;
 mod refusal;
@@ -45,6 +46,7 @@ pub use operation::{
     ScaleError, ScaleTo, Targets, diff_labels, format_labels, parse_labels,
 };
 pub use outcome::Outcome;
+pub use plugin::{ApprovedPlugin, PluginPlan, PluginRefusal};
 use rebase::rebase;
 pub use refusal::{NoPreviousSpec, Refusal, Skipped};
 pub use rollout::policy::{has_canary_policy, is_canary, overrides_original, update_policy};

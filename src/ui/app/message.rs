@@ -4,11 +4,14 @@ use std::path::PathBuf;
 
 use crossterm::event::{KeyEvent, MouseEvent};
 use ratatui::layout::Rect;
+use tokio::sync::oneshot;
 
 use crate::{
-    action::plan::ApprovedShell,
+    action::plan::{ApprovedPlugin, ApprovedShell},
     grant::ClusterNo,
-    session::{Command, SessionEvent, ShellHandle, ShellOutcome, ShellWarning, Token},
+    session::{
+        Command, PluginReport, SessionEvent, ShellHandle, ShellOutcome, ShellWarning, Token,
+    },
     ui::terminal::{
         external_editor::{EditRequest, EditResult},
         user_files::FileEvent,
@@ -23,6 +26,8 @@ pub enum Msg {
     /// A mouse event and the screen area at the time of the event.
     Mouse(MouseEvent, Rect),
     Session(SessionEvent),
+    /// A plugin has ended. The token identifies the page that waits for its output.
+    Plugin(Box<PluginReport>, Option<Token>),
     /// A shell in the given cluster has exited.
     ShellExit(ClusterNo, ShellExit),
     /// A shell event other than its exit.
@@ -44,6 +49,18 @@ pub struct ShellExit {
     pub end: ShellOutcome,
 }
 
+/// How the event loop runs a plugin.
+#[derive(Debug)]
+pub enum PluginRun {
+    Foreground,
+    Background,
+    /// Captures the output for the page that has `token`. `closed` completes when that page closes.
+    Pager {
+        token: Token,
+        closed: oneshot::Receiver<()>,
+    },
+}
+
 /// A side effect for the event loop to perform.
 #[derive(Debug)]
 pub enum Effect {
@@ -53,6 +70,8 @@ pub enum Effect {
     Open(ClusterNo),
     /// Probes the endpoint of a cluster that is not open.
     Probe(ClusterNo),
+    /// Runs a plugin.
+    Plugin(Box<ApprovedPlugin>, PluginRun),
     /// Starts a shell sized to fit the terminal.
     Shell(ClusterNo, Token, Box<ApprovedShell>),
     /// Hands the terminal over to a shell until the shell exits.

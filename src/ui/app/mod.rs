@@ -6,6 +6,7 @@ pub(in crate::ui) mod containers;
 pub(in crate::ui) mod draw;
 pub(in crate::ui) mod message;
 pub(in crate::ui) mod model;
+mod plugins;
 pub(in crate::ui) mod popups;
 mod sampling;
 pub(in crate::ui) mod session_events;
@@ -73,7 +74,10 @@ pub struct App {
 impl App {
     /// Creates the UI in its initial state, before any session events have arrived.
     pub fn new(options: StartupOptions, open_clusters: Vec<OpenCluster>, now: Timestamp) -> Self {
-        let layers = open_clusters.iter().map(|_| Layers::new(options.view)).collect();
+        let layers = open_clusters
+            .iter()
+            .map(|_| Layers::new(options.view, &options.customization))
+            .collect();
         let clusters: Vec<Cluster> = open_clusters
             .into_iter()
             .enumerate()
@@ -89,6 +93,7 @@ impl App {
                     cleanup: config.cleanup,
                     appearance: options.appearance.clone(),
                     keymap: Arc::clone(&options.keymap),
+                    customization: Arc::clone(&options.customization),
                     show_help_hint: options.help_marker.is_some(),
                     log_keys: options.log_keys.clone(),
                     thresholds: options.thresholds.clone(),
@@ -182,6 +187,11 @@ impl App {
             Msg::ShellExit(index, exit) => {
                 if let Some(cluster) = self.clusters.get_mut(index.0) {
                     cluster.handle_shell_exit(exit);
+                }
+            }
+            Msg::Plugin(report, token) => {
+                if report.plan.cluster.0 < self.clusters.len() {
+                    self.workspace(report.plan.cluster.0).handle_plugin_report(&report, token);
                 }
             }
             Msg::ShellEvent(event) => {
@@ -403,6 +413,7 @@ impl App {
         let confirmation = match self.layers[self.current].popups.last_mut() {
             Some(Popup::Plan(plan)) => &mut plan.prompt,
             Some(Popup::Maintenance(maintenance)) => &mut maintenance.prompt,
+            Some(Popup::Plugin(plugin)) => &mut plugin.prompt,
             Some(Popup::Shell(shell)) => &mut shell.prompt,
             Some(Popup::Cleanup(cleanup)) => match &mut cleanup.prompt {
                 Some(confirmation) => confirmation,

@@ -4,8 +4,11 @@ use std::path::PathBuf;
 
 use crate::{
     action::plan::maintenance::ApprovedMaintenance,
-    action::plan::{ApprovedPlan, ApprovedShell, ApprovedStack, Change, Plan, Target},
+    action::plan::{
+        ApprovedPlan, ApprovedPlugin, ApprovedShell, ApprovedStack, Change, Plan, Target,
+    },
     cluster::{ConfigId, NodeId, ServiceId, Subject, TaskId},
+    config::PluginMode,
     session::StackRequest,
     ui::{
         app::{cluster::Cluster, settings::StackPlanOptions, workspace::Workspace},
@@ -83,6 +86,10 @@ impl Host for Workspace<'_> {
                 }
             }
         }
+    }
+
+    fn start_plugin(&mut self, approved: ApprovedPlugin, mode: PluginMode) {
+        self.launch_plugin(approved, mode);
     }
 
     fn set_filter(&mut self, text: &str) {

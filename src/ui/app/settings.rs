@@ -11,7 +11,10 @@ use crate::{
     grant::{CleanupGrant, ClusterNo, ShellGrant, WriteGrant},
     session::StackRequest,
     triage::Thresholds,
-    ui::{Appearance, Keymap, input::deploy_args::BaseDirs, terminal::external_editor::EditResult},
+    ui::{
+        Appearance, Customization, Keymap, input::deploy_args::BaseDirs,
+        terminal::external_editor::EditResult,
+    },
 };
 
 /// The settings of one cluster.
@@ -33,6 +36,7 @@ pub struct Settings {
     pub cleanup: Option<CleanupGrant>,
     pub appearance: Appearance,
     pub keymap: Arc<Keymap>,
+    pub customization: Arc<Customization>,
     /// The fields to show from JSON log lines. If empty, all fields are shown.
     pub log_keys: Vec<String>,
     /// Whether the footer shows the help hint. Cleared once help has been opened.

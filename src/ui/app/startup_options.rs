@@ -9,8 +9,9 @@ use crate::{
     grant::{CleanupGrant, ClusterNo, ShellGrant, WriteGrant},
     triage::Thresholds,
     ui::{
-        input::keymap::Keymap,
+        input::{aliases::Aliases, keymap::Keymap, plugin::Plugin},
         screen::{kinds::View, wall::WallSettings},
+        table::layout::ColumnLayout,
     },
 };
 
@@ -18,6 +19,7 @@ use crate::{
 pub struct StartupOptions {
     pub appearance: Appearance,
     pub keymap: Arc<Keymap>,
+    pub customization: Arc<Customization>,
     /// Marker file to create when help is first opened. The footer shows a hint until then.
     pub help_marker: Option<PathBuf>,
     pub wall: WallSettings,
@@ -48,6 +50,7 @@ impl Default for StartupOptions {
         Self {
             appearance: Appearance::default(),
             keymap: Arc::default(),
+            customization: Arc::default(),
             help_marker: None,
             wall: WallSettings::default(),
             view: View::Overview,
@@ -62,6 +65,14 @@ impl Default for StartupOptions {
             available_clusters: Vec::new(),
         }
     }
+}
+
+/// The plugins, aliases and columns from the config file.
+#[derive(Debug, Default)]
+pub struct Customization {
+    pub(in crate::ui) plugins: Vec<Plugin>,
+    pub(in crate::ui) aliases: Aliases,
+    pub(in crate::ui) columns: Vec<(View, ColumnLayout)>,
 }
 
 /// Theme and rendering options.

@@ -4,7 +4,7 @@ use crate::{
     cluster::{Node, NodeId, Subject},
     session::Command,
     ui::{
-        app::{cluster::Cluster, settings::Request},
+        app::{cluster::Cluster, settings::Request, startup_options::Customization},
         input::actions::KeyContext,
         operate::Operator,
         popup::{Contexts, Help, Page, PageKind, Popup},
@@ -30,8 +30,14 @@ pub(in crate::ui) struct Layers {
 
 impl Layers {
     /// Creates layers that show `view`, with no popups.
-    pub fn new(view: View) -> Self {
-        Self { screens: Screens::new(view), popups: Vec::new() }
+    pub fn new(view: View, customization: &Customization) -> Self {
+        let mut screens = Screens::new(view);
+        for (view, layout) in &customization.columns {
+            if let Some(rows) = screens.get_mut(*view).rows_mut() {
+                rows.set_layout(layout.clone());
+            }
+        }
+        Self { screens, popups: Vec::new() }
     }
 
     /// Returns true if a log filter is still being applied.

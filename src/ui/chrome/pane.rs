@@ -102,7 +102,8 @@ pub(in crate::ui) fn draw_rows_with_staleness<'a, T: Row, R: 'a>(
 ) {
     let (window, selected) = table.window(inner.height.saturating_sub(1) as usize);
     table.set_first_line(inner.y + 1);
-    let objects: Vec<&R> = window.iter().filter_map(object).collect();
+    let (rows, objects): (Vec<&T>, Vec<&R>) =
+        window.iter().filter_map(|row| Some((row, object(row)?))).unzip();
     let view = TableView {
         columns,
         rows: &objects,
@@ -114,7 +115,16 @@ pub(in crate::ui) fn draw_rows_with_staleness<'a, T: Row, R: 'a>(
         focused,
         stale,
     };
-    view.draw(inner, frame.buffer_mut(), &cluster.settings.appearance.theme);
+    let theme = &cluster.settings.appearance.theme;
+    let Some((layout, sorted)) = table.layout() else {
+        return view.draw(inner, frame.buffer_mut(), theme);
+    };
+    let label = |index: usize, key: &str| {
+        let value = rows[index].label(key, cluster.model.store());
+        text::clean(value.unwrap_or_default()).into_owned()
+    };
+    let view = TableView { sort: sorted.map(|position| (position, table.reverse)), ..view };
+    view.draw_layout(layout, label, (inner, frame.buffer_mut()), theme);
 }
 
 /// Draws one line for each note at the bottom of `area`, and returns the area above them.

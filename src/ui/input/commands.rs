@@ -23,7 +23,8 @@ const REACH_USAGE: &str = "Usage: reach FROM TO";
 impl Workspace<'_> {
     /// Runs a palette command.
     pub(in crate::ui) fn run_command(&mut self, command: &str) -> Result<(), String> {
-        let command = synonyms::expand(command.trim());
+        let command = self.cluster.settings.customization.aliases.expand(command.trim());
+        let command = synonyms::expand(&command);
         let (verb, name) = match command.split_once(' ') {
             Some((verb, name)) => (verb, Some(name.trim())),
             None => (command.as_str(), None),
@@ -43,6 +44,9 @@ impl Workspace<'_> {
             self.cluster.requests.push(Request::Theme(theme));
             self.popups.pop();
             return Ok(());
+        }
+        if verb == "plugin" {
+            return self.plugin_command(name.ok_or("Usage: plugin NAME")?);
         }
         if verb == "cluster" {
             let name = name.unwrap_or("");

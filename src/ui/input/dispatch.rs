@@ -16,6 +16,7 @@ use crate::{
         input::{
             actions::{self, ActionKind, KeyContext, Requirement},
             availability::has_stopped_service,
+            chord::Chord,
         },
         popup::{LinePrompt, Palette, Popup, Reaction, is_ctrl_c},
         screen::{
@@ -97,6 +98,11 @@ impl Workspace<'_> {
             Some(action) => self.act(action.kind),
             None if ctrl_c => self.act(ActionKind::Quit),
             None => {
+                let chord = Some(Chord::from_event(key));
+                let plugin = self.view_state().plugins().find(|p| p.key == chord).cloned();
+                if let Some(plugin) = plugin {
+                    return self.request_plugin(&plugin);
+                }
                 if self.view_state().context() == KeyContext::Log {
                     match key.code {
                         KeyCode::Left => self.screens.logs.scroll_horizontally(-PAN_COLUMNS),

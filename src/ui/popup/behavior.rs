@@ -11,9 +11,11 @@ use ratatui::{
 
 use crate::{
     action::plan::maintenance::ApprovedMaintenance,
-    action::plan::{ApprovedPlan, ApprovedShell, ApprovedStack, Change, Plan, Target},
+    action::plan::{
+        ApprovedPlan, ApprovedPlugin, ApprovedShell, ApprovedStack, Change, Plan, Target,
+    },
     cluster::{ConfigId, NodeId, ServiceId, Subject, TaskId},
-    config::Slot,
+    config::{PluginMode, Slot},
     session::StackRequest,
     ui::{
         app::{Effect, cluster::Cluster, settings::StackPlanOptions},
@@ -49,6 +51,9 @@ pub(in crate::ui) trait Host {
 
     /// Previews the effect of the highlighted palette command.
     fn preview(&mut self);
+
+    /// Starts an approved plugin.
+    fn start_plugin(&mut self, approved: ApprovedPlugin, mode: PluginMode);
 
     /// Sets the filter of the focused list.
     fn set_filter(&mut self, text: &str);

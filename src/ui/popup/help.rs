@@ -90,20 +90,39 @@ fn lines(view_state: ScreenState<'_>, context: KeyContext, width: usize) -> Vec<
     let available = || ACTIONS.iter().filter(|a| view_state.is_available_in(a, context));
     let local: Vec<_> = available().filter(|a| !is_global(a)).collect();
     let global: Vec<_> = available().filter(is_global).collect();
-    for (title, actions) in [("This view", local), ("Global", global)] {
-        if actions.is_empty() {
-            continue;
-        }
-        lines.push(Line::styled(title, cluster.style(Slot::Title)));
-        for action in actions {
-            let keys = format!("{:>14}  ", view_state.keymap().keys_or_command(action, context));
-            let max_width = width.saturating_sub(text::width(&keys) + 3);
+    let keymap = view_state.keymap();
+    let entries = |actions: Vec<&Action>| -> Vec<(String, String)> {
+        let entry = |action: &Action| {
             let description = match is_rotation(action.kind, view_state.subject().as_ref()) {
                 true if action.kind == ActionKind::Edit => "edit the content, then rotate to it",
                 true => "rotate to new content",
                 false => action.description_in(context),
             };
-            for (row, description) in wrap(description, max_width).into_iter().enumerate() {
+            (keymap.keys_or_command(action, context), description.to_owned())
+        };
+        actions.into_iter().map(entry).collect()
+    };
+    // Plugins don't work on a page.
+    let plugins =
+        view_state.enabled_plugins().filter(|_| context != KeyContext::Page).map(|plugin| {
+            let key =
+                plugin.key.map_or_else(|| format!(":{}", plugin.command()), |key| key.to_string());
+            (key, text::clean(plugin.description()).into_owned())
+        });
+    let sections: [(&str, Vec<(String, String)>); 3] = [
+        ("Plugins", plugins.collect()),
+        ("This view", entries(local)),
+        ("Global", entries(global)),
+    ];
+    for (title, entries) in sections {
+        if entries.is_empty() {
+            continue;
+        }
+        lines.push(Line::styled(title, cluster.style(Slot::Title)));
+        for (keys, description) in entries {
+            let keys = format!("{keys:>14}  ");
+            let max_width = width.saturating_sub(text::width(&keys) + 3);
+            for (row, description) in wrap(&description, max_width).into_iter().enumerate() {
                 let keys = if row == 0 { keys.clone() } else { " ".repeat(text::width(&keys)) };
                 lines.push(Line::from(vec![
                     Span::styled(keys, cluster.style(Slot::Key)),

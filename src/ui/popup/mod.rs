@@ -14,6 +14,8 @@ pub(in crate::ui) mod maintenance;
 pub(in crate::ui) mod page;
 pub(in crate::ui) mod palette;
 pub(in crate::ui) mod plan;
+pub(in crate::ui) mod plugin;
+pub(in crate::ui) mod plugin_output;
 pub(in crate::ui) mod quit;
 pub(in crate::ui) mod scroll;
 pub(in crate::ui) mod shell;
@@ -38,6 +40,7 @@ pub(in crate::ui) use crate::ui::popup::maintenance::MaintenancePopup;
 pub(in crate::ui) use crate::ui::popup::page::{DocumentResult, Page, PageKind};
 pub(in crate::ui) use crate::ui::popup::palette::{CompletionSources, Palette};
 pub(in crate::ui) use crate::ui::popup::plan::{PlanPopup, VersionsPopup, wrap};
+pub(in crate::ui) use crate::ui::popup::plugin::PluginPopup;
 pub(in crate::ui) use crate::ui::popup::quit::Quit;
 pub(in crate::ui) use crate::ui::popup::shell::ShellPopup;
 pub(in crate::ui) use crate::ui::popup::stack::{StackPlanPopup, StackPrompt};
@@ -76,6 +79,8 @@ pub enum Popup {
     /// The list of key bindings.
     Help(Help),
     Palette(Palette),
+    /// A confirmation prompt for running a plugin.
+    Plugin(Box<PluginPopup>),
     /// A menu for copying an object's name or ID.
     Copy(CopyMenu),
     /// The list of contexts and clusters that can be opened.
@@ -121,6 +126,7 @@ impl Popup {
             Self::Page(popup) => popup,
             Self::Help(popup) => popup,
             Self::Palette(popup) => popup,
+            Self::Plugin(popup) => &**popup,
             Self::Copy(popup) => popup,
             Self::Contexts(popup) => popup,
             Self::Quit(popup) => popup,
@@ -144,6 +150,7 @@ impl Popup {
             Self::Page(popup) => popup,
             Self::Help(popup) => popup,
             Self::Palette(popup) => popup,
+            Self::Plugin(popup) => &mut **popup,
             Self::Copy(popup) => popup,
             Self::Contexts(popup) => popup,
             Self::Quit(popup) => popup,

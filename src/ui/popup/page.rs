@@ -25,6 +25,7 @@ use crate::{
                 self,
                 compare::{self, Comparison},
             },
+            plugin_output::PluginOutput,
             scroll::{Scroll, draw_scrolled, scroll_keys},
             stats,
         },
@@ -52,6 +53,8 @@ pub enum PageKind {
     Live(fn(&Cluster, usize) -> Vec<Line<'static>>),
     /// A comparison of software versions across nodes.
     Versions,
+    /// The output of a plugin.
+    Plugin(PluginOutput),
     /// skep's API usage and performance.
     Stats,
     /// An object's API representation, shown as YAML.
@@ -88,6 +91,7 @@ impl Page {
             PageKind::Describe { subject, .. } => Some(subject.clone()),
             PageKind::BlastRadius(id) => Some(Subject::Node(id.clone())),
             PageKind::Yaml { .. }
+            | PageKind::Plugin(_)
             | PageKind::Stats
             | PageKind::Live(_)
             | PageKind::Versions
@@ -232,6 +236,7 @@ impl PopupBehavior for Page {
             }
             PageKind::Versions => describe::versions::lines(cluster, body.width as usize),
             PageKind::Live(lines) => lines(cluster, body.width as usize),
+            PageKind::Plugin(output) => output.lines(cluster, body.width as usize),
             PageKind::Stats => stats::lines(view_state),
             PageKind::Yaml { value: None, .. } => {
                 vec![Line::styled("loading…", cluster.style(Slot::Dim))]

@@ -16,8 +16,10 @@ use crate::{
         chrome::popup,
         input::{
             actions::{ACTIONS, Action, ActionKind, KeyContext},
+            aliases::Aliases,
             keymap::Keymap,
             line_editor::LineEditor,
+            plugin::Plugin,
             search::{FuzzyMatcher, SearchResult, find},
             synonyms,
         },
@@ -85,6 +87,8 @@ pub struct CompletionSources<'a> {
     clusters: &'a [String],
     themes: &'a Themes,
     keymap: &'a Keymap,
+    aliases: &'a Aliases,
+    plugins: Vec<&'a Plugin>,
     recent: &'a [String],
     context: KeyContext,
 }
@@ -100,6 +104,8 @@ impl<'a> CompletionSources<'a> {
             clusters: &cluster.others.names,
             themes: &settings.appearance.themes,
             keymap: view_state.keymap(),
+            aliases: &settings.customization.aliases,
+            plugins: view_state.enabled_plugins().collect(),
             recent: &cluster.popup_memory.commands,
             context: view_state.context(),
         }
@@ -163,8 +169,38 @@ impl Palette {
 
     /// Returns the suggestions for the current input, best match first.
     pub fn suggestions(&self, sources: &CompletionSources<'_>) -> Vec<Suggestion> {
-        let &CompletionSources { store, clusters, themes, keymap, recent, context, .. } = sources;
         let literal = self.input.text().trim_start();
+        let alias = |(name, command): (&String, &String)| {
+            suggestion(name.clone(), &format!("alias for {command}"), "")
+        };
+        let mut aliases: Vec<Suggestion> =
+            sources.aliases.completions(literal).map(alias).collect();
+        // A complete alias runs as it is written. Completing its command could pick another object.
+        if sources.aliases.0.contains_key(literal) {
+            return aliases;
+        }
+        let line = sources.aliases.expand(literal);
+        let name = line.strip_prefix("plugin ").unwrap_or(&line);
+        let is_match = |p: &&&Plugin| p.name().starts_with(name) || p.command().starts_with(&line);
+        let plugins = sources.plugins.iter().filter(is_match).map(|plugin| {
+            let key = plugin.key.map(|key| key.to_string()).unwrap_or_default();
+            suggestion(plugin.command(), plugin.description(), &key)
+        });
+        aliases.extend(plugins);
+        // The user's commands rank below those that start with the input, and above the rest.
+        let mut results = self.builtin_suggestions(&line, sources);
+        let position = results.iter().take_while(|s| s.command.starts_with(&line)).count();
+        let position = if line.contains(' ') { results.len() } else { position };
+        results.splice(position..position, aliases);
+        results
+    }
+
+    fn builtin_suggestions(
+        &self,
+        literal: &str,
+        sources: &CompletionSources<'_>,
+    ) -> Vec<Suggestion> {
+        let &CompletionSources { store, clusters, themes, keymap, recent, context, .. } = sources;
         let expanded = synonyms::expand(literal);
         let typed = expanded.as_str();
         let (verb, rest) = match typed.split_once(' ') {

@@ -11,6 +11,7 @@ use crate::{
         table::{
             Row,
             columns::{Cell, Column, Key},
+            layout::label_value,
             order::natural_cmp,
         },
         widget::text,
@@ -30,6 +31,12 @@ impl Row for NetworkRow {
     type Id = NetworkId;
     fn id(&self) -> NetworkId {
         self.network.id.clone()
+    }
+
+    const HAS_LABELS: bool = true;
+
+    fn label<'a>(&'a self, key: &str, _: &'a Store) -> Option<&'a str> {
+        label_value(&self.network.labels, key)
     }
 }
 

@@ -401,7 +401,7 @@ impl Screen for Nodes {
         let matching: Vec<_> = nodes.filter(is_match).collect();
         let key = COLUMNS[table.sort].key;
         let sorted = sort(&matching, table.reverse, |_| false, |n| key(n, model));
-        let rows = sorted.into_iter().map(|n| n.id.clone()).collect();
+        let rows = table.sorted_by_label(sorted.into_iter().map(|n| n.id.clone()).collect(), store);
         table.set_rows(rows, store.nodes().len(), model.cache_key(SOURCE_KINDS), cx.cluster.now());
         table.jump_to_match(|id| store.node(id).map(|node| &*node.hostname));
     }

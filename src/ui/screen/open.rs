@@ -25,7 +25,7 @@ use crate::{
 const RELOAD_INTERVAL: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// Returns the ID of an object. Volumes and stacks have no ID.
-fn id_of(subject: &Subject) -> Option<String> {
+pub(in crate::ui) fn id_of(subject: &Subject) -> Option<String> {
     Some(match subject {
         Subject::Service(id) => id.to_string(),
         Subject::Node(id) => id.to_string(),

@@ -4,7 +4,7 @@ use crate::{
     cluster::{ServiceId, Store, Subject},
     ui::{
         app::cluster::Cluster,
-        input::{actions::KeyContext, keymap::Keymap},
+        input::{actions::KeyContext, keymap::Keymap, plugin::Plugin},
         screen::{
             Screen,
             registry::{MultiClusterScreens, Screens},
@@ -41,6 +41,19 @@ impl<'a> ScreenState<'a> {
     /// Returns the key bindings that apply to the object under the cursor.
     pub fn keymap(&self) -> &'a Keymap {
         self.cluster.settings.keymap.for_subject(self.subject().as_ref())
+    }
+
+    /// Returns the plugins that apply to the focused screen.
+    pub fn plugins(&self) -> impl Iterator<Item = &'a Plugin> + use<'a> {
+        let view = self.multi_cluster.active.is_none().then(|| self.screens.focus());
+        let all = self.cluster.settings.customization.plugins.iter();
+        all.filter(move |plugin| view.is_some_and(|view| plugin.views.contains(&view)))
+    }
+
+    /// Like [`Self::plugins`], but without those that read-only mode disables.
+    pub fn enabled_plugins(&self) -> impl Iterator<Item = &'a Plugin> + use<'a> {
+        let is_read_only = self.cluster.is_read_only();
+        self.plugins().filter(move |plugin| plugin.config.safe || !is_read_only)
     }
 
     /// Returns the object under the cursor.

@@ -435,7 +435,7 @@ impl Screen for Services {
         let matching: Vec<_> = services.filter(is_match).collect();
         let key = COLUMNS[table.sort].key;
         let sorted = sort(&matching, table.reverse, |_| false, |s| key(s, model));
-        let rows = sorted.into_iter().map(|s| s.id.clone()).collect();
+        let rows = table.sorted_by_label(sorted.into_iter().map(|s| s.id.clone()).collect(), store);
         table.marked.retain(|id| store.service(id).is_some());
         let total = scope.as_ref().map_or(store.services().len(), HashSet::len);
         table.set_rows(rows, total, model.cache_key(SOURCE_KINDS), cx.cluster.now());

@@ -7,7 +7,7 @@ use ratatui::{buffer::Buffer, layout::Rect, style::Style};
 use crate::{
     cluster::Timestamp,
     config::{Slot, Theme},
-    ui::{app::model::Model, widget::text},
+    ui::{app::model::Model, table::layout::ChosenColumn, widget::text},
 };
 
 /// The text and style of a table cell.
@@ -131,24 +131,96 @@ const LONG_TEXT_WIDTH: usize = 24;
 /// The width at which truncated names are usually still distinguishable.
 const READABLE_NAME_WIDTH: usize = 20;
 
+/// The range of widths of a column that shows a label.
+const LABEL_WIDTHS: (usize, usize) = (8, 40);
+
 impl<R> TableView<'_, R> {
     /// Draws the header and the rows.
     pub fn draw(&self, area: Rect, buf: &mut Buffer, theme: &Theme) {
+        let columns = self.columns.iter().map(ColumnShape::of).collect();
+        let cells = self.rows.iter().map(|row| {
+            self.columns.iter().map(|column| (column.cell)(row, self.context)).collect()
+        });
+        self.grid(columns).draw(cells.collect(), area, buf, theme);
+    }
+
+    /// Draws the columns in `layout`, which `self.sort` must refer to. Columns that don't fit are
+    /// dropped from the right. `label` returns the value of a label for the row at an index.
+    pub fn draw_layout(
+        &self,
+        layout: &[ChosenColumn],
+        label: impl Fn(usize, &str) -> String,
+        (area, buf): (Rect, &mut Buffer),
+        theme: &Theme,
+    ) {
+        let mut columns = Vec::new();
+        for (position, chosen) in layout.iter().enumerate() {
+            let mut shape = match chosen {
+                ChosenColumn::Builtin(index) => ColumnShape::of(&self.columns[*index]),
+                ChosenColumn::Label { title, .. } => {
+                    let (min, max) = LABEL_WIDTHS;
+                    ColumnShape { title, min, max, drop_priority: 0, align_right: false }
+                }
+            };
+            if shape.drop_priority != HIDDEN {
+                // The status column and the one after it are never dropped.
+                shape.drop_priority = u8::try_from(position).unwrap_or(HIDDEN).saturating_sub(1);
+            }
+            columns.push(shape);
+        }
+        let cells = self.rows.iter().enumerate().map(|(row_index, row)| {
+            let cell = |chosen: &ChosenColumn| match chosen {
+                ChosenColumn::Builtin(index) => (self.columns[*index].cell)(row, self.context),
+                ChosenColumn::Label { key, .. } => Cell::text(label(row_index, key)),
+            };
+            layout.iter().map(cell).collect()
+        });
+        self.grid(columns).draw(cells.collect(), area, buf, theme);
+    }
+
+    fn grid<'g>(&'g self, columns: Vec<ColumnShape<'g>>) -> Grid<'g> {
+        let &Self { selected, marked, sort, focused, stale, .. } = self;
+        Grid { columns, selected, marked, sort, focused, stale }
+    }
+}
+
+const HIDDEN: u8 = Column::<()>::HIDDEN;
+
+/// The parts of a [`Column`] that don't depend on the type of the rows.
+struct ColumnShape<'t> {
+    title: &'t str,
+    min: usize,
+    max: usize,
+    drop_priority: u8,
+    align_right: bool,
+}
+
+impl ColumnShape<'_> {
+    fn of<R>(column: &Column<R>) -> Self {
+        let &Column { title, min, max, drop_priority, align_right, .. } = column;
+        Self { title, min, max, drop_priority, align_right }
+    }
+}
+
+/// Lays out and draws cells. The fields have the same meaning as in [`TableView`].
+struct Grid<'t> {
+    columns: Vec<ColumnShape<'t>>,
+    selected: Option<usize>,
+    marked: &'t dyn Fn(usize) -> bool,
+    sort: Option<(usize, bool)>,
+    focused: bool,
+    stale: bool,
+}
+
+impl Grid<'_> {
+    fn draw(&self, mut cells: Vec<Vec<Cell<'_>>>, area: Rect, buf: &mut Buffer, theme: &Theme) {
         if area.is_empty() {
             return;
         }
         let area = area.intersection(buf.area);
-        let mut cells: Vec<Vec<Cell<'_>>> = self
-            .rows
-            .iter()
-            .map(|row| {
-                let cell = |c: &Column<R>| {
-                    let cell = (c.cell)(row, self.context);
-                    Cell { text: Cow::Owned(text::clean(&cell.text).into_owned()), ..cell }
-                };
-                self.columns.iter().map(cell).collect()
-            })
-            .collect();
+        for cell in cells.iter_mut().flatten() {
+            cell.text = Cow::Owned(text::clean(&cell.text).into_owned());
+        }
         let widths = self.widths(&cells, area.width as usize);
         for (i, width) in widths.iter().enumerate() {
             let has_names = cells.iter().any(|row| row[i].name);
@@ -224,7 +296,7 @@ impl<R> TableView<'_, R> {
             buf.set_stringn(line.x, line.y, "›", 1, theme.style(Slot::Focus));
         }
         let mut x = line.x + 1;
-        for ((cell, width), column) in cells.iter().zip(widths).zip(self.columns) {
+        for ((cell, width), column) in cells.iter().zip(widths).zip(&self.columns) {
             let Some(width) = *width else { continue };
             let slot = match (self.stale, marked) {
                 (true, _) => Slot::Dim,
@@ -266,7 +338,7 @@ impl<R> TableView<'_, R> {
             .collect();
         let is_sorted = |i: usize| self.sort.is_some_and(|sorted| sorted.0 == i);
         let mut visible: Vec<bool> = (0..self.columns.len())
-            .map(|i| self.columns[i].drop_priority != Column::<R>::HIDDEN || is_sorted(i))
+            .map(|i| self.columns[i].drop_priority != HIDDEN || is_sorted(i))
             .collect();
         let total = |visible: &[bool], widths: &[usize]| -> usize {
             let used: usize =

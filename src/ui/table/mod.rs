@@ -3,14 +3,19 @@
 pub mod columns;
 pub(in crate::ui) mod filter;
 pub(in crate::ui) mod hidden;
+pub(in crate::ui) mod layout;
 pub(in crate::ui) mod order;
 pub(in crate::ui) mod rows;
 
 use std::{cell::Cell, collections::HashSet, hash::Hash};
 
 use crate::{
-    cluster::{NodeId, ServiceId, Timestamp},
-    ui::table::filter::Filter,
+    cluster::{NodeId, ServiceId, Store, Timestamp},
+    ui::table::{
+        columns::Key,
+        filter::Filter,
+        layout::{ChosenColumn, ColumnLayout, label_value},
+    },
 };
 
 /// A table row with a stable identity.
@@ -18,6 +23,19 @@ pub trait Row: Clone {
     type Id: Clone + Eq + Hash + std::fmt::Debug;
     /// Returns the ID that identifies this row across rebuilds.
     fn id(&self) -> Self::Id;
+
+    /// Whether the rows have labels that a column can show.
+    const HAS_LABELS: bool = false;
+
+    /// Returns the value of a label of the row's object.
+    fn label<'a>(&'a self, _key: &str, _store: &'a Store) -> Option<&'a str> {
+        None
+    }
+
+    /// Returns true if the row must stay directly below the row before it.
+    fn is_nested(&self) -> bool {
+        false
+    }
 }
 
 impl Row for ServiceId {
@@ -25,12 +43,25 @@ impl Row for ServiceId {
     fn id(&self) -> Self {
         self.clone()
     }
+
+    const HAS_LABELS: bool = true;
+
+    fn label<'a>(&'a self, key: &str, store: &'a Store) -> Option<&'a str> {
+        label_value(&store.service(self)?.labels, key)
+    }
 }
 
 impl Row for NodeId {
     type Id = Self;
     fn id(&self) -> Self {
         self.clone()
+    }
+
+    const HAS_LABELS: bool = true;
+
+    fn label<'a>(&'a self, key: &str, store: &'a Store) -> Option<&'a str> {
+        let node = store.node(self)?;
+        label_value(&node.labels, key).or_else(|| label_value(&node.engine_labels, key))
     }
 }
 
@@ -57,6 +88,10 @@ pub struct Table<R: Row> {
     line: Cell<u16>,
     /// The index of the sort column.
     pub sort: usize,
+    /// The columns that the user has chosen, if any.
+    layout: Option<ColumnLayout>,
+    /// The position in `layout` of the label column to sort by. It takes precedence over `sort`.
+    label_sort: Option<usize>,
     /// Whether the sort order is reversed.
     pub reverse: bool,
     pub filter: Filter,
@@ -102,6 +137,8 @@ impl<R: Row> Default for Table<R> {
             page: Cell::new(10),
             line: Cell::new(0),
             sort: 0,
+            layout: None,
+            label_sort: None,
             reverse: false,
             filter: Filter::default(),
             marked: HashSet::new(),
@@ -282,6 +319,34 @@ impl<R: Row> Table<R> {
         if marked.is_empty() { self.current().map(Row::id).into_iter().collect() } else { marked }
     }
 
+    /// Returns the columns that the user has chosen, and the position of the sort column among them.
+    pub fn layout(&self) -> Option<(&[ChosenColumn], Option<usize>)> {
+        let layout = self.layout.as_deref()?;
+        let builtin = || layout.iter().position(|c| *c == ChosenColumn::Builtin(self.sort));
+        Some((layout, self.label_sort.or_else(builtin)))
+    }
+
+    /// Returns false if the user has left out the table's own column at `index`.
+    pub fn has_column(&self, index: usize) -> bool {
+        self.layout.as_ref().is_none_or(|layout| layout.contains(&ChosenColumn::Builtin(index)))
+    }
+
+    /// Returns the key and the title of the label column that the table is sorted by.
+    pub fn sort_label(&self) -> Option<(&str, &str)> {
+        match self.layout.as_ref()?.get(self.label_sort?)? {
+            ChosenColumn::Label { key, title } => Some((key.as_str(), title.as_str())),
+            ChosenColumn::Builtin(_) => None,
+        }
+    }
+
+    /// Sorts `rows` again if the sort column shows a label.
+    pub fn sorted_by_label(&self, rows: Vec<R>, store: &Store) -> Vec<R> {
+        let Some((key, _)) = self.sort_label() else { return rows };
+        order::sort(&rows, self.reverse, R::is_nested, |row| {
+            Key::text(row.label(key, store).unwrap_or_default())
+        })
+    }
+
     /// Returns the sort column and whether the order is reversed, or `None` if the order is fixed.
     pub fn sort_column(&self) -> Option<(usize, bool)> {
         matches!(self.sorting, Sorting::By(_)).then_some((self.sort, self.reverse))
@@ -297,12 +362,21 @@ impl<R: Row> Table<R> {
         if reverse {
             self.reverse = !self.reverse;
         } else {
-            self.sort = (self.sort + 1) % titles.len().max(1);
+            let next = self.layout().map(|(layout, sorted)| {
+                let position = sorted.map_or(0, |position| (position + 1) % layout.len());
+                (position, layout[position].clone())
+            });
+            (self.sort, self.label_sort) = match next {
+                None => ((self.sort + 1) % titles.len().max(1), None),
+                Some((_, ChosenColumn::Builtin(index))) => (index, None),
+                Some((position, ChosenColumn::Label { .. })) => (self.sort, Some(position)),
+            };
             self.reverse = false;
         }
         self.built_version = None;
         let suffix = if self.reverse { ", reversed" } else { "" };
-        let column = match titles.get(self.sort) {
+        let label = self.sort_label().map(|(_, title)| title);
+        let column = match label.or(titles.get(self.sort).copied()) {
             Some(title) if !title.is_empty() => title.to_lowercase(),
             _ => "health".to_owned(),
         };

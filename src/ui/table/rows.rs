@@ -2,7 +2,10 @@
 
 use crate::ui::{
     input::actions::ActionKind,
-    table::{Row, Table},
+    table::{
+        Row, Sorting, Table,
+        layout::{ColumnChoices, ColumnLayout},
+    },
 };
 
 /// A view that responds to the navigation keys.
@@ -49,6 +52,14 @@ pub(in crate::ui) trait Rows: Navigable {
 
     /// Returns true if the user can sort the list by column.
     fn can_be_sorted(&self) -> bool;
+
+    /// Returns the columns that the user can choose from, or `None` if the columns are fixed.
+    fn column_choices(&self) -> Option<ColumnChoices> {
+        None
+    }
+
+    /// Shows the given columns instead of the default ones.
+    fn set_layout(&mut self, _layout: ColumnLayout) {}
 
     /// Returns true if the user can mark rows.
     fn can_be_marked(&self) -> bool;
@@ -98,6 +109,15 @@ impl<R: Row> Rows for Table<R> {
 
     fn can_be_sorted(&self) -> bool {
         self.sort_column().is_some()
+    }
+
+    fn column_choices(&self) -> Option<ColumnChoices> {
+        let Sorting::By(titles) = self.sorting else { return None };
+        Some(ColumnChoices { titles: titles(), has_labels: R::HAS_LABELS })
+    }
+
+    fn set_layout(&mut self, layout: ColumnLayout) {
+        self.layout = Some(layout);
     }
 
     fn can_be_marked(&self) -> bool {

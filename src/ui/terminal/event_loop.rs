@@ -13,13 +13,14 @@ use std::{
 
 use crossterm::event::{Event as TermEvent, KeyCode, KeyEventKind, KeyModifiers};
 use ratatui::layout::Rect;
+use tokio::task::JoinSet;
 
 use crate::{
     cluster::Timestamp,
     notify::hook,
     session::{Command, Sessions, ShellIo},
     ui::{
-        app::{App, Effect, Msg},
+        app::{App, Effect, Msg, message::PluginRun},
         draw,
         terminal::{
             keyboard::Keyboard,
@@ -188,6 +189,7 @@ pub async fn run(
     let mut screen = RawTerminal::acquire(mouse)?;
     let mut keys = Keyboard::new()?;
     let mut files = UserFiles::new();
+    let mut plugins: JoinSet<Msg> = JoinSet::new();
     let mut tick = tokio::time::interval(TICK_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     let mut pacer = FramePacer::new(low_bandwidth);
@@ -280,6 +282,10 @@ pub async fn run(
                 iteration_start = Instant::now();
                 app.update(Msg::File(update), clock.now())
             }
+            Some(Ok(report)) = plugins.join_next() => {
+                iteration_start = Instant::now();
+                app.update(report, clock.now())
+            }
             Some(update) = sessions.shell_warnings.recv() => {
                 iteration_start = Instant::now();
                 app.update(Msg::ShellEvent(update), clock.now())
@@ -342,6 +348,36 @@ pub async fn run(
                 Effect::Redraw => {
                     screen.clear()?;
                     (dirty, urgent) = (true, true);
+                }
+                Effect::Plugin(approved, run) => {
+                    let process = sessions.plugin_process(&approved);
+                    match run {
+                        PluginRun::Background => drop(plugins.spawn(async move {
+                            Msg::Plugin(Box::new(process.run_in_background().await), None)
+                        })),
+                        PluginRun::Pager { token, closed } => drop(plugins.spawn(async move {
+                            Msg::Plugin(Box::new(process.capture_output(closed).await), Some(token))
+                        })),
+                        PluginRun::Foreground => {
+                            let background = process_events_in_background(
+                                &mut app, sessions, &mut files, &clock,
+                            );
+                            let handover = TerminalHandover {
+                                screen: &mut screen,
+                                keys: &mut keys,
+                                exit_signals,
+                                job_control: &mut job_control,
+                            };
+                            let Some(report) = handover.run_plugin(process, background).await?
+                            else {
+                                return Ok(ExitReason::Signal);
+                            };
+                            let report = Msg::Plugin(Box::new(report), None);
+                            effects.extend(app.update(report, clock.now()));
+                            (dirty, urgent) = (true, true);
+                            iteration_start = Instant::now();
+                        }
+                    }
                 }
                 Effect::HandOver(cluster_index, connection) => {
                     let background =

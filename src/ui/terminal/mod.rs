@@ -7,6 +7,7 @@ pub(in crate::ui) mod event_loop;
 pub(in crate::ui) mod external_editor;
 pub(in crate::ui) mod keyboard;
 pub(in crate::ui) mod performance;
+mod plugin;
 pub mod shell;
 pub mod signals;
 pub(in crate::ui) mod ssh_backlog;

@@ -117,7 +117,7 @@ impl<K: ListKind> Screen for List<K> {
         let matching: Vec<&K::Row> = all_rows.iter().filter(is_match).collect();
         let key = K::COLUMNS[table.sort].key;
         let sorted = sort(&matching, table.reverse, |_| false, |row| key(row, model));
-        let rows = sorted.into_iter().cloned().collect();
+        let rows = table.sorted_by_label(sorted.into_iter().cloned().collect(), model.store());
         table.set_rows(rows, all_rows.len(), version, now);
         self.last_build = Some((version, now));
     }

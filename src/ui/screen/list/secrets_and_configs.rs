@@ -15,6 +15,7 @@ use crate::{
         table::{
             Row,
             columns::{Cell, Column, Key},
+            layout::label_value,
             order::natural_cmp,
         },
         widget::text::format_bytes,
@@ -43,6 +44,12 @@ impl Row for SecretOrConfig {
     type Id = Subject;
     fn id(&self) -> Subject {
         self.subject.clone()
+    }
+
+    const HAS_LABELS: bool = true;
+
+    fn label<'a>(&'a self, key: &str, _: &'a Store) -> Option<&'a str> {
+        label_value(&self.labels, key)
     }
 }
 

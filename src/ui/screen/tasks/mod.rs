@@ -83,6 +83,16 @@ impl Row for TaskRow {
     fn id(&self) -> TaskRef {
         self.task
     }
+
+    const HAS_LABELS: bool = true;
+
+    fn label<'a>(&'a self, key: &str, store: &'a Store) -> Option<&'a str> {
+        store.task_at(self.task)?.service.label(key, store)
+    }
+
+    fn is_nested(&self) -> bool {
+        self.nested
+    }
 }
 
 fn task_for_row<'a>(row: &TaskRow, model: &'a Model) -> Option<&'a Task> {
@@ -338,7 +348,9 @@ impl Screen for Tasks {
         {
             return;
         }
-        let is_default_order = self.table.sort == NAME_COLUMN && !self.table.reverse;
+        let is_default_order = self.table.sort == NAME_COLUMN
+            && !self.table.reverse
+            && self.table.sort_label().is_none();
         // During the initial load, each batch contains tasks from many services.
         self.table.needs_full_rebuild =
             !is_default_order || !self.table.filter.is_empty() || !model.store().tasks_known();
@@ -359,6 +371,7 @@ impl Screen for Tasks {
         } else {
             sort(&rows, table.reverse, |row| row.nested, |row| key(row, model))
         };
+        let rows = table.sorted_by_label(rows, store);
         let total = match &scope {
             TaskScope::All => store.task_count(),
             TaskScope::Service(id) => store.tally(id).all as usize,

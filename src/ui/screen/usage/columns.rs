@@ -104,13 +104,15 @@ fn is_usage_column<R>(column: &Column<R>) -> bool {
 }
 
 fn is_sorted_by_usage<T: Row, R>(table: &Table<T>, columns: &[Column<R>]) -> bool {
-    columns.get(table.sort).is_some_and(is_usage_column)
+    table.sort_label().is_none() && columns.get(table.sort).is_some_and(is_usage_column)
 }
 
 /// Returns true if the table shows usage. A pane of the Overview has no room for it, and leaving it
 /// out means that an idle skep sends no stats requests.
 fn shows_usage<T: Row, R>(cx: Cx<'_>, table: &Table<T>, columns: &[Column<R>]) -> bool {
-    columns.iter().any(is_usage_column) && (cx.is_full_size || is_sorted_by_usage(table, columns))
+    let has_usage =
+        columns.iter().enumerate().any(|(i, c)| is_usage_column(c) && table.has_column(i));
+    (has_usage && cx.is_full_size) || is_sorted_by_usage(table, columns)
 }
 
 /// Returns the rows to sample: the visible ones, followed by all others if the table is sorted by

@@ -1,0 +1,86 @@
+//! Plans for running one of the user's plugins.
+
+use super::{ApprovalError, ConfirmMode, Confirmation, mask_text};
+use crate::{
+    grant::{ClusterNo, WriteGrant},
+    text::shell_quote,
+};
+
+/// A local program to run, with all of its placeholders filled in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PluginPlan {
+    pub cluster: ClusterNo,
+    /// The ID of the Swarm, for the audit file.
+    pub swarm: String,
+    /// The manager that the program's `DOCKER_HOST` points to.
+    pub endpoint: String,
+    /// The plugin's name.
+    pub name: String,
+    /// The kind and the name of the selected object, if there is one.
+    pub target: Option<(&'static str, String)>,
+    /// The program and its arguments.
+    pub command: Vec<String>,
+    /// True if the user has declared that the program changes nothing.
+    pub is_safe: bool,
+    /// True if the plugin asks for confirmation on every cluster.
+    pub always_confirms: bool,
+}
+
+/// A plugin that may run. Only [`PluginPlan::approve`] can create one.
+#[derive(Clone, Debug)]
+pub struct ApprovedPlugin {
+    plan: PluginPlan,
+}
+
+impl ApprovedPlugin {
+    pub fn plan(&self) -> &PluginPlan {
+        &self.plan
+    }
+}
+
+/// The reason that a plugin may not run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PluginRefusal {
+    #[error("read-only mode allows only plugins that are marked safe")]
+    ReadOnly,
+    #[error(transparent)]
+    NotApproved(#[from] ApprovalError),
+}
+
+impl PluginPlan {
+    /// Returns the confirmation that the plugin requires, if any. On a production cluster, a plugin
+    /// that is not marked safe requires a typed name, like any other write.
+    pub fn confirm_mode(&self, grant: Option<&WriteGrant>) -> Option<ConfirmMode> {
+        if !self.is_safe && grant.is_some_and(WriteGrant::requires_typed_confirmation) {
+            let name = self.target.as_ref().map_or(&self.name, |(_, name)| name);
+            return Some(ConfirmMode::Type(name.clone()));
+        }
+        self.always_confirms.then_some(ConfirmMode::Yes)
+    }
+
+    /// Approves the plan.
+    ///
+    /// # Errors
+    /// Fails if the plugin needs a grant or a confirmation that is missing.
+    pub fn approve(
+        self,
+        grant: Option<&WriteGrant>,
+        confirmation: Option<&Confirmation>,
+    ) -> Result<ApprovedPlugin, PluginRefusal> {
+        let mode = self.confirm_mode(grant);
+        let confirmation = match mode {
+            Some(_) => confirmation.ok_or(ApprovalError::NotConfirmed)?,
+            None => &Confirmation::Yes,
+        };
+        if !self.is_safe {
+            let grant = grant.ok_or(PluginRefusal::ReadOnly)?;
+            mode.unwrap_or(ConfirmMode::Yes).check(self.cluster, grant, confirmation)?;
+        }
+        Ok(ApprovedPlugin { plan: self })
+    }
+
+    /// Formats the command for display and for the audit file, with secrets masked.
+    pub fn display_command(&self) -> String {
+        mask_text(&self.command.iter().map(|word| shell_quote(word)).collect::<Vec<_>>().join(" "))
+    }
+}

@@ -1,0 +1,85 @@
+//! Hands the terminal over to a plugin that runs in the foreground.
+
+use std::{
+    io::{self, Write},
+    time::Duration,
+};
+
+use crossterm::event::Event;
+use tokio::sync::oneshot;
+
+use super::{
+    shell::handover::TerminalHandover,
+    signals::{JobControl, JobSignal, can_be_resumed},
+};
+use crate::session::{PluginOutcome, PluginProcess, PluginReport};
+
+/// How long Ctrl-C is still ignored after the program exits. The signal that ended the program
+/// reaches skep too, and skep may notice the exit first.
+const INTERRUPT_GRACE: Duration = Duration::from_millis(50);
+
+impl TerminalHandover<'_> {
+    /// Gives the terminal to the plugin until it exits. Returns `None` if skep received a
+    /// termination signal.
+    ///
+    /// `background` is polled concurrently to keep processing session events. It must never
+    /// complete.
+    ///
+    /// # Errors
+    /// Fails on a terminal I/O error.
+    pub async fn run_plugin(
+        self,
+        process: PluginProcess,
+        background: impl Future<Output = ()>,
+    ) -> io::Result<Option<PluginReport>> {
+        let Self { screen, keys, exit_signals, job_control } = self;
+        keys.release();
+        screen.restore()?;
+        let (stop, stopped) = oneshot::channel::<()>();
+        let run = process.run_in_foreground(stopped);
+        tokio::pin!(run, background);
+        let report = loop {
+            tokio::select! {
+                biased;
+                () = exit_signals.next_except_from_keyboard() => break None,
+                report = &mut run => break Some(report),
+                // The shell regains the terminal only if skep is suspended along with the program.
+                job = job_control.next() => {
+                    if job == JobSignal::Stop && can_be_resumed() {
+                        job_control.stop().await?;
+                    }
+                }
+                () = &mut background => {}
+            }
+        };
+        drop(stop);
+        let Some(report) = report else {
+            run.await;
+            return Ok(None);
+        };
+        // The UI would cover the program's error message at once.
+        let has_failed = matches!(
+            report.outcome,
+            PluginOutcome::Exited(status) if status.code().is_some_and(|code| code != 0)
+        );
+        if has_failed {
+            let mut out = io::stdout();
+            writeln!(out, "skep: {} {}. Press Enter to return.", report.plan.name, report.outcome)?;
+            out.flush()?;
+        }
+        let acknowledged = async {
+            tokio::time::sleep(INTERRUPT_GRACE).await;
+            while has_failed && matches!(keys.next().await, Ok(Some(Event::Resize(..)))) {}
+        };
+        tokio::select! {
+            biased;
+            () = exit_signals.next_except_from_keyboard() => return Ok(None),
+            () = acknowledged => {}
+            () = &mut background => {}
+        }
+        keys.release();
+        *job_control = JobControl::new()?;
+        screen.reacquire()?;
+        Ok(Some(report))
+    }
+}
