@@ -110,6 +110,13 @@ impl Workspace<'_> {
                         _ => {}
                     }
                 }
+                if self.screens.view == View::Map && self.multi_cluster.active.is_none() {
+                    match key.code {
+                        KeyCode::Left => self.screens.map.step_sideways(-1),
+                        KeyCode::Right => self.screens.map.step_sideways(1),
+                        _ => {}
+                    }
+                }
                 let context = self.view_state().context();
                 self.cluster.show_unbound_key_hint(key, context);
             }

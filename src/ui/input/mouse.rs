@@ -74,7 +74,7 @@ impl MouseState {
                 self.dragged_edge = edge;
                 let hit = edge.is_none()
                     && workspace.focus_pane_at(area, x, y)
-                    && workspace.screens.focused_mut().click(y);
+                    && workspace.screens.focused_mut().click_at((x, y).into());
                 if hit {
                     if is_double_click {
                         workspace.act(ActionKind::Enter);

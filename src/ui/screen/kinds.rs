@@ -23,6 +23,7 @@ macro_rules! kinds {
             Volumes: volumes, "Volumes", ["vol", "volume"], [];
             Containers: containers, "Containers", ["co", "container"], [];
             Usage: usage, "Usage", [], [];
+            Map: map, "Map", [], ["M"];
             All: all, "All kinds", ["kinds"], ["0"];
             #[cfg(test)]
             Fixture: fixture, "Fixture", ["fx"], ["F12"];

@@ -12,6 +12,7 @@ pub(in crate::ui) mod images;
 pub(in crate::ui) mod kinds;
 pub(in crate::ui) mod list;
 pub(in crate::ui) mod logs;
+pub(in crate::ui) mod map;
 pub(in crate::ui) mod navigate;
 pub(in crate::ui) mod networks;
 pub(in crate::ui) mod nodes;
@@ -28,7 +29,10 @@ pub(in crate::ui) mod usage;
 pub(in crate::ui) mod volumes;
 pub(in crate::ui) mod wall;
 
-use ratatui::{Frame, layout::Rect};
+use ratatui::{
+    Frame,
+    layout::{Position, Rect},
+};
 
 use crate::{
     cluster::{ServiceId, Subject},
@@ -228,6 +232,11 @@ pub(in crate::ui) trait Screen {
 
     /// Called when the screen is shown. `_again` is true if the user returned to it with Esc.
     fn on_open(&mut self, _again: bool, _cluster: &Cluster) {}
+
+    /// Moves the cursor to the object at a screen position. Returns false if there is none.
+    fn click_at(&mut self, position: Position) -> bool {
+        self.click(position.y)
+    }
 
     /// Moves the cursor to the row at terminal line `line`. Returns false if there is no row there.
     fn click(&mut self, line: u16) -> bool {

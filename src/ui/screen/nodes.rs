@@ -50,7 +50,7 @@ fn role(node: &Node) -> &str {
 }
 
 /// The searchable fields, as listed when a filter matches nothing.
-const SEARCH_FIELDS: &str =
+pub(in crate::ui) const SEARCH_FIELDS: &str =
     "name, ID, role, status, availability, address, engine, system, message, labels";
 
 /// Returns the strings that a filter is matched against.

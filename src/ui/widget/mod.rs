@@ -2,6 +2,7 @@
 
 pub mod bar;
 pub mod big_text;
+pub mod caption;
 pub mod diff;
 pub mod image;
 pub mod sparkline;

@@ -19,15 +19,17 @@ use crate::{
         screen::{
             Cx,
             problems::format,
-            wall::{Wall, WallPage, failures, findings, lists, metrics, usage},
+            wall::{Wall, WallPage, failures, findings, lists, map, metrics, usage},
         },
-        widget::{big_text, text},
+        widget::{big_text, caption, text},
     },
     watcher::ConnectionState,
 };
 
 /// Maximum number of pages shown as dots. Beyond this, the footer shows a page number instead.
-const MAX_PAGE_DOTS: usize = 13;
+const MAX_PAGE_DOTS: usize = 15;
+/// The rows that the LOST page reserves for normal text and the footer.
+const LOST_DETAIL_ROWS: u16 = 8;
 
 /// Returns the wall's area, shifted slightly to prevent burn-in, or `None` if it is too small.
 fn rect(wall: &Wall, now: Timestamp, area: Rect) -> Option<Rect> {
@@ -54,6 +56,7 @@ pub(in crate::ui) fn draw(wall: &Wall, cx: Cx<'_>, frame: &mut Frame<'_>, area: 
         | WallPage::Problems(no)
         | WallPage::Services(no)
         | WallPage::Nodes(no)
+        | WallPage::Map(no)
         | WallPage::Usage(no)
         | WallPage::Failures(no) => {
             cx.open_clusters().find(|open| open.no == no).unwrap_or(cx.cluster)
@@ -72,6 +75,7 @@ pub(in crate::ui) fn draw(wall: &Wall, cx: Cx<'_>, frame: &mut Frame<'_>, area: 
         WallPage::Problems(_) => findings::draw(cluster, frame, body),
         WallPage::Services(_) => lists::draw_services(cluster, frame, body),
         WallPage::Nodes(_) => lists::draw_nodes(cluster, frame, body),
+        WallPage::Map(_) => map::draw(cluster, frame, body),
         WallPage::Usage(_) => usage::draw(cluster, frame, body),
         WallPage::Failures(_) => failures::draw(cluster, frame, body),
         WallPage::Disconnected(_) => {}
@@ -95,6 +99,7 @@ fn draw_header(wall: &Wall, cx: Cx<'_>, cluster: &Cluster, frame: &mut Frame<'_>
         WallPage::Problems(_) => "Problems",
         WallPage::Services(_) => "Services",
         WallPage::Nodes(_) => "Nodes: tasks running",
+        WallPage::Map(_) => "Map",
         WallPage::Usage(_) => "Usage by service",
         WallPage::Failures(_) => "Failures, last hour",
     };
@@ -220,8 +225,8 @@ fn draw_disconnected(
     };
     let full_area = frame.area();
     frame.buffer_mut().set_style(full_area, style);
-    let mut y = area.y + area.height / 6;
-    if matches!(cluster.connection().state, ConnectionState::Lost { .. }) {
+    let mut y = area.y + area.height / 12;
+    if let ConnectionState::Lost { endpoint, .. } = &cluster.connection().state {
         let scale = big_text::scale("LOST", area.width, area.height / 3);
         let (width, height) = big_text::size("LOST", scale);
         let place = Rect {
@@ -231,7 +236,17 @@ fn draw_disconnected(
             height: height.min(area.height),
         };
         big_text::draw("LOST", scale, place, frame.buffer_mut(), style);
-        y += height + 2;
+        y += height + 1;
+        let rows = area.bottom().saturating_sub(y + LOST_DETAIL_ROWS);
+        let max_lines = if cluster.settings.appearance.ascii { 0 } else { rows / caption::HEIGHT };
+        // The endpoint would use up the room for the cause, and is shown below anyway.
+        let cause = reason.strip_prefix(&format!("{endpoint}: ")).unwrap_or(&reason);
+        for line in caption::wrap(cause, area.width, 1, max_lines.into()) {
+            let place = Rect { y, height: caption::HEIGHT, ..area };
+            caption::draw_centered(&line, 1, place, frame.buffer_mut(), style);
+            y += caption::HEIGHT;
+        }
+        y += 1;
     }
     let mut lines = vec![cluster.settings.name.clone()];
     lines.extend(text::wrap_words(&reason, area.width as usize - 4).map(str::to_owned));
@@ -266,17 +281,28 @@ fn draw_disconnected(
     }
 }
 
-/// Draws a centered message for a page that has nothing to report.
+/// Draws a centered message for a page that has nothing to report, below an optional large
+/// `headline`.
 pub(in crate::ui) fn draw_all_clear(
     cluster: &Cluster,
     frame: &mut Frame<'_>,
     area: Rect,
+    headline: Option<&str>,
     message: &str,
 ) {
     let x = area.x + area.width.saturating_sub(text::width(message) as u16) / 2;
     let place = Rect { x, y: area.y + area.height / 2, width: area.right() - x, height: 1 };
     let style = cluster.style(Slot::Ok).add_modifier(Modifier::BOLD);
     frame.render_widget(Line::styled(message, style), place);
+    let Some(headline) = headline.filter(|_| !cluster.settings.appearance.ascii) else { return };
+    let fits = |scale: &u16| {
+        scale * caption::HEIGHT < area.height / 2 && caption::fits(headline, area.width, *scale)
+    };
+    if let Some(scale) = (1..=4).rev().find(fits) {
+        let height = scale * caption::HEIGHT;
+        let above = Rect { y: place.y - height - 1, height, ..area };
+        caption::draw_centered(headline, scale, above, frame.buffer_mut(), style);
+    }
 }
 
 pub(in crate::ui) fn draw_lines(frame: &mut Frame<'_>, area: Rect, lines: Vec<Line<'_>>) {

@@ -23,7 +23,13 @@ pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) 
     let counts = trend::failures(store.journal(), cluster.model.now, trend::MINUTES);
     let sum: u64 = counts.iter().sum();
     if sum == 0 {
-        return draw_all_clear(cluster, frame, area, "✓ no task failed in the last hour");
+        return draw_all_clear(
+            cluster,
+            frame,
+            area,
+            Some("no failures"),
+            "✓ no task failed in the last hour",
+        );
     }
     let [chart, axis, list] =
         Layout::vertical([Constraint::Percentage(50), Constraint::Length(2), Constraint::Min(3)])

@@ -8,18 +8,25 @@ use crate::{
     ui::{
         app::cluster::Cluster,
         screen::{problems::format, wall::draw::draw_all_clear},
-        widget::{big_text, text},
+        widget::{big_text, caption, text},
     },
 };
 
 /// A page taller than this also shows the cause of each problem.
 const CAUSE_MIN_HEIGHT: u16 = 20;
 
+/// The maximum number of lines of a reason in large letters.
+const MAX_REASON_LINES: u16 = 2;
+/// The number of problems that must stay on the page when others make way for large letters.
+const MIN_SHOWN: usize = 2;
+
 /// The rendered lines of one problem.
 struct ProblemBlock {
     name: String,
     /// Whether the name is drawn in large letters.
     large: bool,
+    /// The lines of the reason, which is drawn in large letters below the name.
+    reason: Vec<String>,
     lines: Vec<Line<'static>>,
 }
 
@@ -62,12 +69,13 @@ impl ProblemBlock {
             let content = format!("        {}", text::truncate(&cause, width.saturating_sub(8)));
             lines.push(Line::styled(content, cluster.style(Slot::Dim)));
         }
-        Self { name, large: false, lines }
+        Self { name, large: false, reason: Vec::new(), lines }
     }
 
     /// Returns the block's height, including the blank row below it.
     fn height(&self) -> u16 {
-        self.lines.len() as u16 + 1 + if self.large { big_text::NAME_HEIGHT } else { 0 }
+        let name = if self.large { big_text::NAME_HEIGHT } else { 0 };
+        name + self.reason.len() as u16 * caption::HEIGHT + self.lines.len() as u16 + 1
     }
 }
 
@@ -81,27 +89,27 @@ pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) 
             (true, None) => "✓ no problems".to_owned(),
             (true, Some(parts)) => format!("✓ no problems in the available data; {parts} unknown"),
         };
-        return draw_all_clear(cluster, frame, area, &content);
+        let is_complete = store.is_loaded() && store.unavailable().essential_names().is_none();
+        return draw_all_clear(
+            cluster,
+            frame,
+            area,
+            is_complete.then_some("no problems"),
+            &content,
+        );
     }
     let mut blocks: Vec<ProblemBlock> =
         problems.iter().map(|p| ProblemBlock::new(cluster, p, area)).collect();
     let total = cluster.active_problems().count();
-    let (mut shown, mut free) = count_fitting(&blocks, area.height + 1);
+    if !cluster.settings.appearance.ascii {
+        enlarge(&mut blocks, &problems, total, area);
+    }
+    let mut shown = count_fitting(&blocks, area.height + 1);
     if shown < total {
         // Reserve the blank row after the last block for the number of omitted problems.
-        (shown, free) = count_fitting(&blocks, area.height);
+        shown = count_fitting(&blocks, area.height);
     }
     blocks.truncate(shown);
-    // Enlarge the first names only if that doesn't push another problem off the page.
-    for block in blocks.iter_mut().take_while(|_| shown == total) {
-        block.large = !cluster.settings.appearance.ascii && big_text::can_render_name(&block.name);
-        let Some(remaining) = free.checked_sub(if block.large { big_text::NAME_HEIGHT } else { 0 })
-        else {
-            block.large = false;
-            break;
-        };
-        free = remaining;
-    }
     let mut large = blocks.iter().filter(|block| block.large);
     let wide = large.all(|block| big_text::fits_at_full_width(&block.name, area.width));
     let mut y = area.y;
@@ -111,6 +119,11 @@ pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) 
             let rect = Rect { y, height: big_text::NAME_HEIGHT, ..area }.intersection(area);
             big_text::name(&block.name, wide, rect, frame.buffer_mut(), style);
             y += big_text::NAME_HEIGHT;
+        }
+        for line in &block.reason {
+            let rect = Rect { y, height: caption::HEIGHT, ..area }.intersection(area);
+            caption::draw(line, 1, rect, frame.buffer_mut(), cluster.style(Slot::Text));
+            y += caption::HEIGHT;
         }
         for line in &block.lines {
             frame.render_widget(line, Rect { y, height: 1, ..area }.intersection(area));
@@ -125,13 +138,49 @@ pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) 
     }
 }
 
-/// Returns the number of blocks that fit in `free` rows, and the number of rows left over.
-fn count_fitting(blocks: &[ProblemBlock], mut free: u16) -> (usize, u16) {
+/// Gives problems a large name and reason, worst first. Only the worst problem may push others off
+/// the page to do so.
+fn enlarge(blocks: &mut [ProblemBlock], problems: &[&Problem], total: usize, area: Rect) {
+    let free_rows = |blocks: &[ProblemBlock], count: usize| {
+        let used: usize = blocks.iter().take(count).map(|block| usize::from(block.height())).sum();
+        (usize::from(area.height) + usize::from(count >= total)).saturating_sub(used) as u16
+    };
+    for reason_lines in 1..=MAX_REASON_LINES {
+        for (index, problem) in problems.iter().enumerate() {
+            let is_first_step = index == 0 && reason_lines == 1;
+            let free = free_rows(blocks, if is_first_step { MIN_SHOWN } else { total });
+            let block = &mut blocks[index];
+            let name_rows = if block.large { 0 } else { big_text::NAME_HEIGHT };
+            if free < name_rows || !big_text::can_render_name(&block.name) {
+                break;
+            }
+            block.large = true;
+            if free >= name_rows + caption::HEIGHT {
+                let lines = block.reason.len() + 1;
+                block.reason = caption::wrap(&reason(problem), area.width, 1, lines);
+            }
+        }
+    }
+}
+
+/// Returns what a problem's summary says after the name of its object, such as `down`.
+fn reason(problem: &Problem) -> String {
+    let after_name = problem.message.split_once(&*problem.object).map(|(_, rest)| rest);
+    let summary = match problem.brief.as_str() {
+        "" => after_name.unwrap_or(&problem.message),
+        brief => brief,
+    };
+    let summary =
+        ["'s ", " is ", ": "].iter().find_map(|p| summary.strip_prefix(p)).unwrap_or(summary);
+    text::clean(summary).into_owned()
+}
+
+/// Returns the number of blocks that fit in `free` rows.
+fn count_fitting(blocks: &[ProblemBlock], mut free: u16) -> usize {
     let has_room = |block: &&ProblemBlock| {
         let remaining = free.checked_sub(block.height());
         free = remaining.unwrap_or(free);
         remaining.is_some()
     };
-    let shown = blocks.iter().take_while(has_room).count();
-    (shown, free)
+    blocks.iter().take_while(has_room).count()
 }

@@ -22,10 +22,10 @@ use crate::{
             services,
             wall::{
                 draw::{draw_lines, pad},
-                metrics::{self, Tile},
+                tiles::{Tile, TileLayout},
             },
         },
-        widget::{bar::bar, big_text, text},
+        widget::{bar::bar, big_text, caption, text},
     },
     watcher::ConnectionState,
 };
@@ -79,17 +79,25 @@ fn draw_large_tiles(
     tiles: &[Tile],
     (unhealthy, total): (usize, usize),
 ) -> (usize, Rect) {
-    if tiles.len() == total && metrics::tiles_fit(tiles, area) {
-        metrics::tiles(cluster, frame, area, tiles);
-        return (tiles.len(), Rect { height: 0, ..area });
-    }
-    // When space is short, only unhealthy items get a tile.
     let upper = Rect { height: area.height / 2, ..area };
-    let tile_count =
-        (1..=unhealthy.min(tiles.len())).rev().find(|n| metrics::tiles_fit(&tiles[..*n], upper));
-    let Some(tile_count) = tile_count else { return (0, area) };
-    metrics::tiles(cluster, frame, upper, &tiles[..tile_count]);
-    (tile_count, Rect { y: upper.bottom() + 1, height: area.height - upper.height - 1, ..area })
+    let lower = Rect { y: upper.bottom() + 1, height: area.height - upper.height - 1, ..area };
+    // When space is short, only unhealthy items get a tile.
+    let some = (1..=unhealthy.min(tiles.len())).rev().map(|count| (count, upper, lower));
+    let all = (tiles.len() == total).then_some((total, area, Rect { height: 0, ..area }));
+    // A legible name for what is wrong matters more than a tile for everything.
+    for large_captions in [true, false] {
+        for (count, place, rest) in all.into_iter().chain(some.clone()) {
+            let layout = match large_captions {
+                true => TileLayout::with_large_captions(cluster, &tiles[..count], place),
+                false => Some(TileLayout::with_small_captions(&tiles[..count], place)),
+            };
+            if let Some(layout) = layout.filter(TileLayout::is_large) {
+                layout.draw(cluster, frame);
+                return (count, rest);
+            }
+        }
+    }
+    (0, area)
 }
 
 /// Draws a centered message that explains why the page is empty.
@@ -136,7 +144,12 @@ pub(in crate::ui) fn draw_services(cluster: &Cluster, frame: &mut Frame<'_>, are
         } else if let Some(idle_label) = idle_label {
             lines.push(Line::styled(idle_label, cluster.style(Slot::Dim)));
         }
-        Tile { value: format!("{current}/{total}"), slot, lines }
+        Tile {
+            value: format!("{current}/{total}"),
+            slot,
+            caption: text::clean(&service.name).into_owned(),
+            lines,
+        }
     };
     let unhealthy =
         sorted.iter().filter(|(health, _)| *health != services::Health::Healthy).count();
@@ -227,7 +240,7 @@ pub(in crate::ui) fn draw_nodes(cluster: &Cluster, frame: &mut Frame<'_>, area: 
             Line::from(vec![Span::styled("cpu ", dim), cpu, Span::styled(" memory ", dim), memory]),
         ];
         let slot = if slot == Slot::Text { Slot::Dim } else { slot };
-        Tile { value: running(node), slot, lines }
+        Tile { value: running(node), slot, caption: name, lines }
     };
     let unhealthy = sorted.iter().filter(|n| !is_healthy(n)).count();
     let tiles: Vec<Tile> = sorted.iter().take(MAX_TILES).map(tile).collect();
@@ -257,7 +270,7 @@ pub(in crate::ui) fn draw_nodes(cluster: &Cluster, frame: &mut Frame<'_>, area: 
 /// Draws one block per cluster, worst first.
 pub(in crate::ui) fn draw_clusters(mut open: Vec<&Cluster>, frame: &mut Frame<'_>, area: Rect) {
     open.sort_by_cached_key(|cluster| cluster.watcher().health());
-    let height = (area.height / open.len().max(1) as u16).clamp(1, 9);
+    let height = (area.height / open.len().max(1) as u16).clamp(1, 11);
     for (index, cluster) in open.iter().enumerate() {
         let y = area.y + index as u16 * height;
         let rect = Rect { y, height, ..area }.intersection(area);
@@ -335,5 +348,12 @@ fn draw_cluster(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         ),
     ];
     let area = Rect { y: area.y + banner_height, height: area.height - banner_height, ..area };
-    draw_lines(frame, area, lines);
+    if banner_height == 0 || area.height < caption::HEIGHT + 2 {
+        return draw_lines(frame, area, lines);
+    }
+    for line in caption::wrap(&status, area.width, 1, 1) {
+        caption::draw(&line, 1, area, frame.buffer_mut(), cluster.style(slot));
+    }
+    let (y, height) = (area.y + caption::HEIGHT, area.height - caption::HEIGHT);
+    draw_lines(frame, Rect { y, height, ..area }, lines);
 }

@@ -5,8 +5,10 @@ pub(in crate::ui) mod draw;
 pub(in crate::ui) mod failures;
 pub(in crate::ui) mod findings;
 pub(in crate::ui) mod lists;
+mod map;
 pub(in crate::ui) mod metrics;
 pub(in crate::ui) mod settings;
+mod tiles;
 mod usage;
 
 pub use settings::WallSettings;
@@ -42,6 +44,8 @@ pub(in crate::ui) enum WallPage {
     Problems(ClusterNo),
     Services(ClusterNo),
     Nodes(ClusterNo),
+    /// The tasks on each node.
+    Map(ClusterNo),
     /// The services that use the most memory and CPU.
     Usage(ClusterNo),
     /// Task failures in the last hour.
@@ -105,6 +109,7 @@ impl Wall {
             }
             pages.extend([WallPage::Metrics(no), WallPage::Problems(no), WallPage::Services(no)]);
             pages.extend([WallPage::Nodes(no), WallPage::Failures(no), WallPage::Usage(no)]);
+            pages.push(WallPage::Map(no));
         }
         pages
     }

@@ -1,0 +1,217 @@
+//! Draws the nodes of the map, for both the Map screen and the wall.
+
+use ratatui::{
+    Frame,
+    layout::Rect,
+    style::{Modifier, Style},
+    text::{Line, Span},
+};
+
+use super::{
+    census::{CellState, NodeCensus},
+    grid::Grid,
+};
+use crate::{
+    cluster::{Availability, Node, NodeState, StatePart},
+    config::Slot,
+    ui::{
+        app::cluster::Cluster,
+        chrome::{draw_border, unavailable_message},
+        screen::nodes,
+        widget::{caption, text},
+    },
+};
+
+/// The columns and rows that a cell can take up, including its gaps, from largest to smallest.
+const CELL_PITCHES: [(u16, u16); 4] = [(6, 3), (3, 2), (2, 1), (1, 1)];
+/// The narrowest line that has room for a node's name.
+const MIN_NAMED_LINE_WIDTH: u16 = 16;
+/// The columns of a box's title that the border, the glyph and the task count take up.
+const TITLE_OVERHEAD: u16 = 10;
+
+/// One page of the map.
+pub(in crate::ui) struct MapView<'a> {
+    pub cluster: &'a Cluster,
+    pub grid: Grid,
+    /// All nodes, so that cells have the same scale on every page.
+    pub nodes: &'a [NodeCensus],
+    /// The index of the first node on the page.
+    pub first: usize,
+    pub selected: Option<usize>,
+    pub is_marked: &'a dyn Fn(&NodeCensus) -> bool,
+    /// Whether to draw names in large letters if the boxes have room for them.
+    pub large_names: bool,
+}
+
+/// Returns the reason that the tasks can't be drawn, if there is one.
+pub(in crate::ui) fn missing_data(cluster: &Cluster) -> Option<String> {
+    let store = cluster.model.store();
+    let unavailable = |part| unavailable_message(cluster, part);
+    unavailable(StatePart::Nodes)
+        .or_else(|| unavailable(StatePart::Tasks))
+        .or_else(|| (!store.nodes_known() || !store.tasks_known()).then(|| "loading tasks…".into()))
+}
+
+/// Returns a node's state or availability if the node can't take tasks.
+pub(in crate::ui) fn condition(node: &Node) -> Option<&str> {
+    match (&node.state, &node.availability) {
+        (NodeState::Ready, Availability::Active) => None,
+        (NodeState::Ready, availability) => Some(availability.as_str()),
+        (state, _) => Some(state.as_str()),
+    }
+}
+
+impl MapView<'_> {
+    /// Draws the page and returns its legend.
+    pub fn draw(&self, frame: &mut Frame<'_>) -> Line<'static> {
+        let store = self.cluster.model.store();
+        let page = self.nodes.iter().enumerate().skip(self.first).take(self.grid.capacity());
+        let page: Vec<(usize, &NodeCensus, &Node)> = page
+            .filter_map(|(index, census)| Some((index, census, store.node(&census.id)?)))
+            .collect();
+        let names: Vec<_> = page.iter().map(|(.., node)| text::clean(&node.hostname)).collect();
+        let names: Vec<&str> = names.iter().map(|name| &**name).collect();
+        let (width, height) = self.grid.node_size();
+        let has_room = self.large_names && height >= 2 * caption::HEIGHT + 2;
+        let large_names = has_room.then(|| caption::fit_names(&names, width - 4, 1)).flatten();
+        let longest = names.iter().map(|name| text::width(name)).max().unwrap_or(0);
+        let name_width = match self.grid.has_boxes {
+            true => usize::from(width - TITLE_OVERHEAD),
+            false if width >= MIN_NAMED_LINE_WIDTH => longest.min(usize::from(width / 2)),
+            false => 0,
+        };
+        let names = text::shorten_names(&names, name_width.max(1));
+        let mut cell_areas = Vec::new();
+        for (position, (index, census, node)) in page.iter().enumerate() {
+            let area = self.grid.node_area(index - self.first);
+            let mut heading = self.heading(*index, node);
+            let name = &names[position];
+            let style = self.cluster.style(nodes::state_color(node));
+            let mut cells = if self.grid.has_boxes {
+                heading.push_span(Span::styled(format!(" {name} "), style));
+                let status = condition(node).map_or_else(
+                    || census.count(CellState::Running).to_string(),
+                    |condition| text::clean(condition).into_owned(),
+                );
+                heading
+                    .push_span(Span::styled(format!("{status} "), self.cluster.style(Slot::Dim)));
+                let is_selected = self.selected == Some(*index);
+                let inner = draw_border(self.cluster, frame, area, heading, is_selected);
+                Rect { x: inner.x + 1, width: inner.width.saturating_sub(1), ..inner }
+            } else {
+                if name_width > 0 {
+                    let padding = name_width.saturating_sub(text::width(name)) + 1;
+                    heading.push_span(Span::styled(format!("{name}{:padding$}", ""), style));
+                }
+                let indent = heading.width() as u16;
+                if self.selected == Some(*index) {
+                    frame.buffer_mut().set_style(area, self.cluster.style(Slot::Selected));
+                }
+                frame.render_widget(heading, area);
+                Rect { x: area.x + indent, width: area.width.saturating_sub(indent), ..area }
+            };
+            if let Some(large_names) = &large_names {
+                caption::draw(&large_names[position], 1, cells, frame.buffer_mut(), style);
+                let offset = caption::HEIGHT + u16::from(cells.height > 2 * caption::HEIGHT);
+                cells = Rect { y: cells.y + offset, height: cells.height - offset, ..cells };
+            }
+            cell_areas.push((*census, cells));
+        }
+        let (pitch, tasks_per_cell) =
+            self.scale(cell_areas.first().map_or(Rect::ZERO, |(_, area)| *area));
+        for (census, area) in cell_areas {
+            self.draw_cells(census.cells(tasks_per_cell), pitch, area, frame);
+        }
+        self.legend(tasks_per_cell)
+    }
+
+    /// Returns the cursor or mark, followed by the node's status glyph.
+    fn heading(&self, index: usize, node: &Node) -> Line<'static> {
+        let (marker, slot) = match ((self.is_marked)(&self.nodes[index]), self.selected) {
+            (true, _) => ("▌", Slot::Marked),
+            (_, Some(selected)) if selected == index => ("›", Slot::Focus),
+            _ => (" ", Slot::Text),
+        };
+        let glyph = nodes::glyph(node);
+        Line::from(vec![
+            Span::styled(marker, self.cluster.style(slot)),
+            Span::styled(glyph.text, self.cluster.style(glyph.slot)),
+        ])
+    }
+
+    /// Returns the cell pitch and the number of tasks per cell with which every node fits in `area`.
+    fn scale(&self, area: Rect) -> ((u16, u16), usize) {
+        let capacity = |pitch| {
+            let (columns, rows) = cell_grid(pitch, area);
+            usize::from(columns) * usize::from(rows)
+        };
+        let busiest = self.nodes.iter().map(NodeCensus::total).max().unwrap_or(0).max(1);
+        if let Some(pitch) = CELL_PITCHES.into_iter().find(|pitch| capacity(*pitch) >= busiest) {
+            return (pitch, 1);
+        }
+        let capacity = capacity((1, 1)).max(1);
+        let fits = |scale: &usize| self.nodes.iter().all(|n| n.cells(*scale).count() <= capacity);
+        // Each state rounds up separately, which can take more room than the total suggests.
+        let smallest = busiest.div_ceil(capacity);
+        let larger = std::iter::successors(Some(smallest), |scale| Some(scale + scale.div_ceil(8)));
+        ((1, 1), larger.take_while(|scale| *scale <= 2 * smallest).find(fits).unwrap_or(smallest))
+    }
+
+    fn draw_cells(
+        &self,
+        cells: impl Iterator<Item = CellState>,
+        (pitch_x, pitch_y): (u16, u16),
+        area: Rect,
+        frame: &mut Frame<'_>,
+    ) {
+        let (columns, rows) = cell_grid((pitch_x, pitch_y), area);
+        let positions = (0..rows).flat_map(|row| (0..columns).map(move |column| (column, row)));
+        let height = (pitch_y - 1).max(1);
+        let width = if pitch_y > 1 { 2 * height } else { 1 };
+        for (state, (column, row)) in cells.zip(positions) {
+            let (glyph, slot, _) = state.appearance();
+            let style = self.style(slot);
+            let (symbol, style) = match (width, state) {
+                (1, _) => (glyph, style),
+                (_, CellState::Running) => ("█", style),
+                _ => (glyph, style.add_modifier(Modifier::REVERSED)),
+            };
+            let cell =
+                Rect { x: area.x + column * pitch_x, y: area.y + row * pitch_y, width, height };
+            for position in cell.intersection(area).intersection(frame.area()).positions() {
+                frame.buffer_mut()[position].set_symbol(symbol).set_style(style);
+            }
+        }
+    }
+
+    /// Returns the style for a cell, which is dimmed if the data is stale.
+    fn style(&self, slot: Slot) -> Style {
+        self.cluster.style(if self.cluster.watcher().is_stale() { Slot::Dim } else { slot })
+    }
+
+    fn legend(&self, tasks_per_cell: usize) -> Line<'static> {
+        let mut line = Line::default();
+        for state in CellState::ALL.into_iter().rev() {
+            let count: usize = self.nodes.iter().map(|node| node.count(state)).sum();
+            let (glyph, slot, name) = state.appearance();
+            if count > 0 || state == CellState::Running {
+                line.push_span(Span::styled(format!(" {glyph} {count} {name} "), self.style(slot)));
+            }
+        }
+        let dim = self.cluster.style(Slot::Dim);
+        if tasks_per_cell > 1 {
+            line.push_span(Span::styled(format!(" 1 cell = {tasks_per_cell} tasks "), dim));
+        }
+        let pages = self.nodes.len().div_ceil(self.grid.capacity());
+        if pages > 1 {
+            let page = self.first / self.grid.capacity() + 1;
+            line.push_span(Span::styled(format!(" page {page}/{pages} "), dim));
+        }
+        line
+    }
+}
+
+/// Returns how many columns and rows of cells fit in `area`. The last row needs no gap below it.
+fn cell_grid((pitch_x, pitch_y): (u16, u16), area: Rect) -> (u16, u16) {
+    (area.width / pitch_x, (area.height + u16::from(pitch_y > 1)) / pitch_y)
+}

@@ -1,0 +1,36 @@
+//! The wall's map page, which shows the tasks on each node.
+
+use ratatui::{Frame, layout::Rect, text::Line};
+
+use crate::{
+    config::Slot,
+    ui::{
+        app::cluster::Cluster,
+        screen::map::{
+            census::take_census,
+            draw::{MapView, missing_data},
+            grid::Grid,
+        },
+    },
+};
+
+/// Draws as many nodes as fit, worst first.
+pub(super) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+    if let Some(reason) = missing_data(cluster) {
+        let line = Line::styled(reason, cluster.style(Slot::Warn)).centered();
+        return frame.render_widget(line, Rect { y: area.y + area.height / 2, height: 1, ..area });
+    }
+    let nodes = take_census(&cluster.model, |_| true);
+    let view = MapView {
+        cluster,
+        grid: Grid::new(nodes.len(), area),
+        nodes: &nodes,
+        first: 0,
+        selected: None,
+        is_marked: &|_| false,
+        large_names: !cluster.settings.appearance.ascii,
+    };
+    let legend = view.draw(frame);
+    // The legend takes the blank row above the wall's footer.
+    frame.render_widget(legend, Rect { y: area.bottom(), height: 1, ..area });
+}
