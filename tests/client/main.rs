@@ -17,6 +17,7 @@ mod docker_flags;
 mod exec_engine;
 mod failover;
 mod faults;
+mod habits;
 #[path = "../swarm/harm.rs"]
 mod harm;
 mod hostile;

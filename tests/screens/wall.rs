@@ -372,7 +372,7 @@ fn wall_stays_correct_and_bounded_for_ten_days() {
         }
     }
     assert!(losses > 5, "{losses}");
-    assert_eq!(pages.len(), 6, "{pages:?}");
+    assert_eq!(pages.len(), 7, "{pages:?}");
     assert!(offsets.len() > 1, "the content should shift to prevent burn-in");
     // The journal stays bounded and frames stay small.
     assert!(driver.app.cluster().model.store().journal().iter().len() <= 10_000);

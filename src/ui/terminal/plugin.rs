@@ -6,6 +6,7 @@ use std::{
 };
 
 use crossterm::event::Event;
+use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use tokio::sync::oneshot;
 
 use super::{
@@ -35,6 +36,7 @@ impl TerminalHandover<'_> {
         let Self { screen, keys, exit_signals, job_control } = self;
         keys.release();
         screen.restore()?;
+        let settings = tcgetattr(io::stdin())?;
         let (stop, stopped) = oneshot::channel::<()>();
         let run = process.run_in_foreground(stopped);
         tokio::pin!(run, background);
@@ -53,10 +55,12 @@ impl TerminalHandover<'_> {
             }
         };
         drop(stop);
-        let Some(report) = report else {
+        if report.is_none() {
             run.await;
-            return Ok(None);
-        };
+        }
+        // A program that crashed may have left echo or line editing turned off.
+        let _ = tcsetattr(io::stdin(), OptionalActions::Now, &settings);
+        let Some(report) = report else { return Ok(None) };
         // The UI would cover the program's error message at once.
         let has_failed = matches!(
             report.outcome,
