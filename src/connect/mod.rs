@@ -6,6 +6,7 @@
 
 mod connector;
 mod context;
+mod credentials;
 mod endpoint;
 mod node_endpoint;
 mod selection;
@@ -18,6 +19,7 @@ mod transport;
 
 pub use connector::{Connector, Stream};
 pub use context::{ContextError, DockerContext, DockerDir};
+pub use credentials::{CredentialError, CredentialStore, RegistryAuth, registry_of};
 pub use endpoint::{Endpoint, EndpointError, SshTarget};
 pub use node_endpoint::{NodeAddress, NodeRoute, NodeSettings, RouteError, node_route};
 pub use selection::{ClusterSelection, ClusterTarget, UnopenedCluster, choose, unopened_clusters};
