@@ -126,6 +126,9 @@ pub enum CliCommand {
     },
     /// List the images on all nodes, and the space that a prune would free
     Images {
+        /// Check which services run an older image than their tag names
+        #[arg(long)]
+        outdated: bool,
         /// Print JSON
         #[arg(long)]
         json: bool,

@@ -5,7 +5,7 @@ use std::{io, path::PathBuf};
 use serde_json::{Value, json};
 
 use super::plan::{
-    PluginPlan, ShellPlan, Step, Target,
+    PluginPlan, ShellPlan, Step, SwarmChange, Target,
     cleanup::{Removal, StoredObject},
 };
 use crate::cluster::AuditResult;
@@ -208,6 +208,34 @@ impl Audit {
             line["image_id"] = image.id.to_string().into();
         }
         self.append(&line)
+    }
+
+    /// Appends a line for a change to the Swarm itself. It contains no token or key.
+    ///
+    /// # Errors
+    /// See [`Self::record`].
+    pub fn record_swarm_change(
+        &self,
+        cluster: &str,
+        change: &SwarmChange,
+        result: AuditResult,
+        detail: &str,
+    ) -> io::Result<()> {
+        let (action, field, value) = match change {
+            SwarmChange::RotateToken { role, .. } => ("rotate join token", "role", role.as_str()),
+            SwarmChange::Unlock { endpoint, .. } => ("unlock", "endpoint", endpoint.as_str()),
+        };
+        self.append(&json!({
+            "format": FORMAT,
+            "at": jiff::Timestamp::now().to_string(),
+            "who": self.user,
+            "cluster": cluster,
+            "action": action,
+            "command": change.command(),
+            field: value,
+            "result": result.stored_name(),
+            "detail": detail,
+        }))
     }
 
     fn append(&self, line: &Value) -> io::Result<()> {

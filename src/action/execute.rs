@@ -293,11 +293,14 @@ impl Executor {
 
     async fn write(&self, step: &Step, version: u64) -> Result<Vec<String>, EngineError> {
         let (engine, after) = (&self.engine, &step.after);
-        let credentials = step.change.credentials();
+        let credentials = step.credentials();
         let sent = match (&step.target, step.change.profile().request) {
             (Target::New(kind, _), _) => {
                 return retry_while_port_in_use(|| engine.create(kind.path(), after, credentials))
                     .await;
+            }
+            (Target::Service(id), Request::Update) if credentials.is_some() => {
+                return engine.deploy_service(id, version, after, credentials).await;
             }
             (Target::Service(id), Request::Update) => {
                 return engine.update_service(id, version, after, false).await;

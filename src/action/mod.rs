@@ -11,3 +11,4 @@ pub mod follow;
 mod interrupted;
 pub mod plan;
 mod port_retry;
+pub mod swarm;

@@ -17,12 +17,14 @@ mod leaderless;
 mod machine;
 mod object;
 mod quorum;
+mod registry;
 mod relations;
 mod scheduling;
 mod secret_detection;
 pub mod spec;
 mod storage;
 mod store;
+mod swarm;
 mod time;
 mod unavailable;
 mod usage;
@@ -60,6 +62,7 @@ pub use object::{
     summarize_change,
 };
 pub use quorum::{Quorum, VoteLoss, Voter};
+pub use registry::{Manifest, RegistryError};
 pub use relations::{Publisher, Relations};
 pub use scheduling::{Balancer, Rebalancing};
 pub use scheduling::{
@@ -77,10 +80,11 @@ pub use spec::{
     endpoint_fingerprint, field_label, normalize_spec, same_field, same_spec, template_fingerprint,
     without_scale, without_temporary_changes,
 };
-pub use storage::{NodeListings, StoredImage, StoredVolume};
+pub use storage::{ImageInUse, NodeListings, StoredImage, StoredVolume};
 pub use store::{
     DataKind, DirtySet, ServiceProgress, StackProgress, Store, SwarmHealth, Tally, TaskRef,
 };
+pub use swarm::{InvalidUnlockKey, JoinRole, JoinTokens, SwarmSettings, UnlockKey};
 pub use time::{Since, Timestamp, describe_clock_skew};
 pub use unavailable::{StatePart, UnavailableParts};
 pub use usage::{

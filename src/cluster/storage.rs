@@ -52,6 +52,14 @@ impl StoredImage {
     }
 }
 
+/// An image on one node, with the containers that were created from it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ImageInUse {
+    pub image: StoredImage,
+    /// The IDs of the containers. It is empty for an unused image.
+    pub containers: Vec<Arc<str>>,
+}
+
 fn short_digest(digest: &str) -> &str {
     let digits = digest.strip_prefix("sha256:").unwrap_or(digest);
     digits.get(..12).unwrap_or(digits)

@@ -18,6 +18,7 @@ mod logs;
 mod maintenance;
 mod monitor;
 mod nodes;
+mod outdated;
 mod output;
 mod prune;
 mod read_swarms;
@@ -55,7 +56,10 @@ use crate::{
     cli::{self, Cli, CliCommand, StackCommand},
     cluster::{Since, Timestamp},
     config::{ConfigFile, EXAMPLE_CONFIG, default_path, shadowed_path, state_dir},
-    connect::{ClusterSelection, ClusterTarget, DockerDir, Endpoint, choose, unopened_clusters},
+    connect::{
+        ClusterSelection, ClusterTarget, CredentialStore, DockerDir, Endpoint, choose,
+        unopened_clusters,
+    },
     demo,
     session::LogQuery,
     state::{self, History, SpecHistory},
@@ -199,7 +203,10 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         Some(CliCommand::Rebalance(args)) => {
             maintenance::rebalance(choice, history(&file, demo.as_ref()), args).await
         }
-        Some(CliCommand::Images { json }) => {
+        Some(CliCommand::Images { outdated: true, json }) => {
+            outdated::run(choice, &credential_store(demo.as_ref()), *json).await
+        }
+        Some(CliCommand::Images { outdated: false, json }) => {
             images::run(choice, &history(&file, demo.as_ref()).versions, *json).await
         }
         Some(CliCommand::Prune(args)) => {
@@ -244,6 +251,14 @@ fn parse_tail<T: std::str::FromStr>(text: &str) -> Result<Option<T>> {
     }
     let invalid = |_| anyhow!("invalid --tail value '{text}'. Use a number or 'all'.");
     text.parse().map(Some).map_err(invalid).exit_code(USAGE)
+}
+
+/// Returns the user's registry credentials. A demo never reads them.
+fn credential_store(demo: Option<&demo::Demo>) -> CredentialStore {
+    match demo {
+        Some(_) => CredentialStore::default(),
+        None => CredentialStore::find(|name| std::env::var(name).ok()),
+    }
 }
 
 /// Returns the locations of the persistent history. A demo's history is temporary, because its

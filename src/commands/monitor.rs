@@ -13,7 +13,7 @@ use super::{
 use crate::{
     cli::MonitorArgs,
     config::ConfigFile,
-    connect::{ClusterSelection, ClusterTarget, Connector},
+    connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore},
     monitor::{Monitor, MonitorOptions, NamedTarget},
     notify::{Message, Notice, Policy, Target},
     session::{Budget, SessionConfig, Sessions},
@@ -44,6 +44,7 @@ pub(super) async fn run(
         print_notices(&["no [[notify]] target is configured. See 'skep help monitor'.".into()]);
     }
     let session = |cluster: ClusterTarget| SessionConfig {
+        credentials: CredentialStore::default(),
         managers: cluster.endpoints.into_iter().map(Connector::new).collect(),
         // Alerts are stored under the cluster's name, and an unexpected second Swarm has none.
         allow_multiple_swarms: false,

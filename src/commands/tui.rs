@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use anyhow::{Context, Error, Result, anyhow, bail};
 
 use super::{
-    cleanup_grant,
+    cleanup_grant, credential_store,
     error::{FAILED, USAGE, WithExitCode},
     exec::terminate_shells,
     history,
@@ -167,6 +167,7 @@ pub(super) async fn run(
             user: whoami(),
             budget,
             nodes: cluster.nodes.clone(),
+            credentials: credential_store(demo),
         };
         let open = OpenCluster {
             endpoint: cluster.endpoints[0].to_string(),

@@ -13,11 +13,13 @@ mod http;
 mod objects;
 mod orchestrator;
 mod placement;
+mod registry;
 mod render;
 mod sim;
 mod storage;
 mod story;
 mod streams;
+mod swarm;
 mod system_info;
 mod update;
 mod updater;
@@ -93,6 +95,10 @@ impl Shared {
 
     fn sim_mut(&self) -> RwLockWriteGuard<'_, Sim> {
         self.sim.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_locked(&self) -> bool {
+        self.faults.locked && !self.sim().swarm.is_unlocked
     }
 
     fn record_request(&self, line: String) {

@@ -137,12 +137,30 @@ pub(super) enum ImageBehavior {
     Exit(Nanos, i64),
 }
 
+/// The changes that have been made to the Swarm itself.
+#[derive(Default)]
+pub(super) struct SimSwarm {
+    /// The spec of the latest update.
+    pub spec: Option<Value>,
+    pub updates: u64,
+    pub worker_rotations: u64,
+    pub manager_rotations: u64,
+    pub is_unlocked: bool,
+}
+
+impl SimSwarm {
+    pub fn version(&self) -> u64 {
+        10 + self.updates
+    }
+}
+
 /// A scripted change and its time offset from the start of the story.
 pub(super) type Scene = (Nanos, fn(&mut Sim));
 
 pub(super) struct Sim {
     pub now: Nanos,
     pub cluster_id: String,
+    pub swarm: SimSwarm,
     pub created: Nanos,
     pub rng: fastrand::Rng,
     pub index: u64,
@@ -185,6 +203,7 @@ impl Sim {
         let mut sim = Self {
             now,
             cluster_id: String::new(),
+            swarm: SimSwarm::default(),
             created: now - 90 * 86_400 * SECOND,
             rng: fastrand::Rng::with_seed(seed),
             index: 10,

@@ -7,6 +7,7 @@ use super::{
     http::response::{API_VERSION, NO_LEADER},
     render,
     sim::Sim,
+    swarm::join_tokens,
 };
 
 const API_MIN: &str = "1.24";
@@ -37,6 +38,7 @@ pub(super) fn version(faults: &Faults) -> Value {
 }
 
 pub(super) fn info(shared: &Shared) -> Value {
+    let is_locked = shared.is_locked();
     let sim = shared.sim();
     let local_node = sim.nodes.values().find(|n| n.leader);
     let managers: Vec<Value> = sim
@@ -46,7 +48,7 @@ pub(super) fn info(shared: &Shared) -> Value {
         .map(|n| json!({ "NodeID": n.id, "Addr": format!("{}:2377", n.addr) }))
         .collect();
     let faults = &shared.faults;
-    let state = if faults.locked {
+    let state = if is_locked {
         "locked"
     } else if faults.expired {
         "error"
@@ -55,7 +57,7 @@ pub(super) fn info(shared: &Shared) -> Value {
     } else {
         "active"
     };
-    let is_manager = !(faults.worker || faults.no_swarm || faults.locked || faults.expired);
+    let is_manager = !(faults.worker || faults.no_swarm || is_locked || faults.expired);
     let mut cluster = swarm(&sim);
     if faults.wrong_cluster {
         cluster["ID"] = format!("{:025}", sim.now % 1_000_000_007).into();
@@ -92,23 +94,39 @@ pub(super) fn info(shared: &Shared) -> Value {
     })
 }
 
-pub(super) fn swarm(sim: &Sim) -> Value {
+/// Returns the response to `GET /swarm`, which adds the join tokens to what `/info` reports.
+pub(super) fn swarm_with_tokens(sim: &Sim) -> Value {
+    let mut swarm = swarm(sim);
+    if let Some(fields) = swarm.as_object_mut() {
+        fields.insert("JoinTokens".into(), join_tokens(sim));
+    }
+    swarm
+}
+
+fn swarm(sim: &Sim) -> Value {
     json!({
         "ID": sim.cluster_id,
-        "Version": { "Index": 10 },
+        "Version": { "Index": sim.swarm.version() },
         "CreatedAt": render::time(sim.created),
         "UpdatedAt": render::time(sim.created),
-        "Spec": {
-            "Name": "default",
-            "Labels": {},
-            "Orchestration": { "TaskHistoryRetentionLimit": 5 },
-            "Raft": { "SnapshotInterval": 10000, "KeepOldSnapshots": 0,
-                "LogEntriesForSlowFollowers": 500, "ElectionTick": 10, "HeartbeatTick": 1 },
-            "Dispatcher": { "HeartbeatPeriod": 5_000_000_000_i64 },
-            "CAConfig": { "NodeCertExpiry": 7_776_000_000_000_000_i64 },
-            "TaskDefaults": {},
-            "EncryptionConfig": { "AutoLockManagers": false },
-        },
+        "Spec": sim.swarm.spec.clone().unwrap_or_else(default_spec),
         "RootRotationInProgress": false,
+        "DefaultAddrPool": ["10.0.0.0/8"],
+        "SubnetSize": 24,
+        "DataPathPort": 4789,
+    })
+}
+
+fn default_spec() -> Value {
+    json!({
+        "Name": "default",
+        "Labels": {},
+        "Orchestration": { "TaskHistoryRetentionLimit": 5 },
+        "Raft": { "SnapshotInterval": 10000, "KeepOldSnapshots": 0,
+            "LogEntriesForSlowFollowers": 500, "ElectionTick": 10, "HeartbeatTick": 1 },
+        "Dispatcher": { "HeartbeatPeriod": 5_000_000_000_i64 },
+        "CAConfig": { "NodeCertExpiry": 7_776_000_000_000_000_i64 },
+        "TaskDefaults": {},
+        "EncryptionConfig": { "AutoLockManagers": false },
     })
 }

@@ -65,7 +65,9 @@ pub enum EngineError {
     #[error("{endpoint}: this node is a worker and can't see the Swarm. Connect to a manager: {}", managers_line(.managers, .suggested_endpoints))]
     Worker { endpoint: String, managers: Vec<String>, suggested_endpoints: Vec<String> },
     /// The Swarm is autolocked.
-    #[error("{endpoint}: the Swarm is locked. Run 'docker swarm unlock' on that node ({message})")]
+    #[error(
+        "{endpoint}: the Swarm is locked. Unlock it with :swarm in skep, or run 'docker swarm unlock' on that node ({message})"
+    )]
     Locked { endpoint: String, message: String },
     /// The node's Swarm certificates have expired.
     #[error(

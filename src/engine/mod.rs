@@ -9,6 +9,7 @@
 mod attachments;
 mod client;
 mod decode_error;
+mod distribution;
 mod error;
 mod events;
 mod gate;
@@ -23,6 +24,7 @@ mod probe;
 mod relay;
 mod shell;
 mod stacks;
+mod swarm;
 mod transport_error;
 mod typed;
 mod wire;

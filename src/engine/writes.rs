@@ -40,8 +40,8 @@ impl Engine {
         Ok(parse_warnings(&self.post(&path, body, WRITE_TIMEOUT).await?))
     }
 
-    /// Updates a service as part of a deploy. If `credentials` is `None`, the service keeps its
-    /// existing registry credentials.
+    /// Updates a service and its registry credentials. If `credentials` is `None`, the service
+    /// keeps its existing ones.
     ///
     /// # Errors
     /// See [`Engine::update_service`].

@@ -21,6 +21,7 @@ mod plugins;
 mod probe;
 mod protocol;
 mod registrar;
+mod registry;
 mod sampler;
 mod sessions;
 mod shell;
@@ -49,6 +50,7 @@ pub use protocol::{
     Command, ConnectionStatus, Event, FollowedLog, Generation, LogSourceId, ManagerStatus, RawKind,
     Reachability, SessionEvent, StorageEvent, StorageRequest, Token,
 };
+pub use registry::read_image_facts;
 pub use sampler::SampleSources;
 pub use sessions::Sessions;
 pub use shell::{

@@ -15,15 +15,16 @@ use crate::{
         execute::Outcome,
         follow::ResolvedOutcome,
         plan::{
-            ApprovedPlan, ApprovedShell, ApprovedStack, Document, PastDeploy, ReadBack, Recording,
-            ServiceHistory, Target,
+            ApprovedPlan, ApprovedShell, ApprovedStack, ApprovedSwarmChange, Document, ImageFacts,
+            ImageQuery, PastDeploy, ReadBack, Recording, ResolvedImage, ServiceHistory,
+            SwarmReport, Target,
             cleanup::{ApprovedCleanup, RemovalReport, RetainedImages},
         },
     },
     cluster::{
         Container, ContainerExit, ContainerId, CurrentSpec, Delta, Drift, Entry, ImageCheck,
         Leaderless, NodeId, ProblemOnset, RolledBackDeploy, SampleBatch, SampleTarget, Service,
-        ServiceId, StoredImage, StoredVolume, TaskId, Timestamp,
+        ServiceId, StoredImage, StoredVolume, SwarmSettings, TaskId, Timestamp,
     },
     connect::Transport,
     engine::{DecodedList, LogFrame},
@@ -146,6 +147,14 @@ pub enum Command {
     Watch(Vec<ServiceId>),
     /// Fetches these documents for planning.
     Documents(Token, Vec<Target>),
+    /// Looks up the manifest of an image and the login for its registry.
+    ResolveImage(Token, String),
+    /// Reads what tags point to, and which images the containers on nodes run.
+    CheckTags(Token, ImageQuery),
+    /// Reads the settings of the Swarm itself.
+    ReadSwarm,
+    /// Rotates a join token or unlocks a manager.
+    ChangeSwarm(Box<ApprovedSwarmChange>),
     /// Fetches a service and its earlier specs for planning.
     Versions(Token, ServiceId),
     /// Lists the past deploys to which the stacks of these services can be rolled back.
@@ -279,6 +288,8 @@ pub enum Reachability {
     },
     /// The manager is currently unusable.
     Unreachable { reason: String },
+    /// The manager has restarted and needs the Swarm's unlock key.
+    Locked { reason: String },
     /// The endpoint responds, but its node is a worker.
     Worker {
         /// The error message, which lists the managers that the worker knows.
@@ -323,6 +334,14 @@ pub enum Event {
     Usage(Box<Usage>),
     /// The requested documents.
     Documents(Token, Result<Vec<Document>, String>),
+    /// The response to [`Command::ResolveImage`].
+    ImageResolved(Token, Box<ResolvedImage>),
+    /// The response to [`Command::CheckTags`].
+    TagsChecked(Token, Result<Box<ImageFacts>, String>),
+    /// The settings of the Swarm itself.
+    Swarm(Result<Box<SwarmSettings>, String>),
+    /// The result of [`Command::ChangeSwarm`].
+    SwarmChanged(Box<SwarmReport>),
     /// A service and its earlier specs.
     Versions(Token, Result<Box<ServiceHistory>, String>),
     /// The deploys to which a stack can be rolled back, newest first.

@@ -14,7 +14,7 @@ use crate::session::{
     outbox::EventSender,
     plugins::{PluginLauncher, PluginProcess},
     probe::describe_endpoint,
-    protocol::{Command, ConnectionStatus, Event, SessionEvent},
+    protocol::{Command, ConnectionStatus, Event, Reachability, SessionEvent},
     registrar::Registrar,
     shell::{OpenShells, ShellWarning},
 };
@@ -162,6 +162,11 @@ impl Sessions {
                     reported.insert(*cluster_no);
                     any_usable = true;
                 }
+                // A locked manager can be unlocked from the UI.
+                SessionEvent::Cluster(_, Event::Managers(managers)) => {
+                    let mut states = managers.iter().map(|manager| &manager.reachability);
+                    any_usable |= states.any(|state| matches!(state, Reachability::Locked { .. }));
+                }
                 SessionEvent::Merged { from, .. } => drop(reported.insert(*from)),
                 SessionEvent::Cluster(..)
                 | SessionEvent::Opened { .. }
@@ -270,6 +275,7 @@ mod tests {
             crate::connect::Connector::new(endpoint)
         };
         SessionConfig {
+            credentials: Default::default(),
             managers: endpoints.iter().map(connector).collect(),
             allow_multiple_swarms: false,
             grant: None,

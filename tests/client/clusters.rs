@@ -67,6 +67,7 @@ async fn merging_a_read_only_endpoint_blocks_writes() {
     let (first, dir) = serve("calm", &[]);
     let (second, _b) = serve("calm", &[]);
     let config = |index, demo: &Demo, read_only| SessionConfig {
+        credentials: Default::default(),
         managers: vec![Connector::new(Endpoint::Unix(demo.socket().to_owned()))],
         shell: None,
         allow_multiple_swarms: false,
@@ -390,6 +391,7 @@ async fn logs_resume_after_failover_and_start_after_reconnect() {
 async fn manual_retry_skips_the_backoff() {
     let dir = tempfile::tempdir().unwrap();
     let config = SessionConfig {
+        credentials: Default::default(),
         managers: vec![Connector::new(Endpoint::Unix(dir.path().join("none.sock")))],
         shell: None,
         allow_multiple_swarms: false,

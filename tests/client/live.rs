@@ -83,6 +83,7 @@ impl HeadlessUi {
                 ..OpenCluster::default()
             });
             sessions.push(SessionConfig {
+                credentials: Default::default(),
                 budget,
                 nodes: NodeSettings::default(),
                 managers: endpoints.into_iter().map(Connector::new).collect(),
@@ -119,7 +120,10 @@ impl HeadlessUi {
         for effect in effects {
             if let Effect::Session(index, command) = effect {
                 self.applied_plans += usize::from(matches!(command, Command::Apply(_)));
-                self.pending_reads += usize::from(matches!(command, Command::Documents(..)));
+                self.pending_reads += usize::from(matches!(
+                    command,
+                    Command::Documents(..) | Command::ResolveImage(..)
+                ));
                 self.sessions.send(index, command);
             }
         }
@@ -159,13 +163,16 @@ impl HeadlessUi {
     }
 
     async fn handle_event(&mut self, event: SessionEvent) {
-        let is_documents = matches!(event, SessionEvent::Cluster(_, Event::Documents(..)));
-        self.pending_reads -= usize::from(is_documents);
+        let is_read = matches!(
+            event,
+            SessionEvent::Cluster(_, Event::Documents(..) | Event::ImageResolved(..))
+        );
+        self.pending_reads -= usize::from(is_read);
         let effects = self.app.update(Msg::Session(event), self.now());
         self.run_effects(effects).await;
     }
 
-    /// Processes session events until every pending plan has received its documents.
+    /// Processes session events until every pending plan has received its documents and image.
     pub async fn wait_for_plans(&mut self) {
         while self.pending_reads > 0 {
             let event = tokio::time::timeout(LONG_TIMEOUT, self.sessions.events.recv()).await;

@@ -121,6 +121,7 @@ fn a_program_that_aborts() {
             Options { scenario: "calm".into(), size: None, seed: 7, faults: Faults::default() };
         let demo = Demo::start(&PathBuf::from(socket), options).unwrap();
         let config = SessionConfig {
+            credentials: Default::default(),
             budget: Budget::default(),
             nodes: NodeSettings::default(),
             managers: vec![Connector::new(Endpoint::Unix(demo.socket().to_owned()))],

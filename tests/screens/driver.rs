@@ -8,8 +8,8 @@ use ratatui::{
     Terminal, TerminalOptions, Viewport, backend::TestBackend, buffer::Buffer, layout::Rect,
 };
 use skep::{
-    action::plan::{Document, ReadBack},
-    cluster::{Delta, Timestamp},
+    action::plan::{Document, ReadBack, ResolvedImage},
+    cluster::{Delta, RegistryError, Timestamp},
     commands::{cleanup_grant, shell_grant, write_grant},
     grant::ClusterNo,
     session::{Command, ConnectionStatus, Event, Generation, SessionEvent, Token},
@@ -23,10 +23,17 @@ pub fn is_write(effect: &Effect) -> bool {
     matches!(effect, Effect::Session(_, Command::Apply { .. }))
 }
 
+fn resolve_request(effect: &Effect) -> Option<(Token, String)> {
+    let Effect::Session(_, Command::ResolveImage(token, image)) = effect else { return None };
+    Some((*token, image.clone()))
+}
+
 pub struct Driver {
     pub app: App,
     pub now: Timestamp,
     pub effects: Vec<Effect>,
+    /// True if the test resolves images itself. Otherwise, every registry is unreachable.
+    pub has_registry: bool,
 }
 
 impl Driver {
@@ -59,7 +66,12 @@ impl Driver {
     /// Like `with`, but takes custom startup options.
     pub fn with_options(options: StartupOptions, open_clusters: Vec<OpenCluster>) -> Self {
         let options = StartupOptions { user: "tester".into(), ..options };
-        Self { app: App::new(options, open_clusters, NOW), now: NOW, effects: Vec::new() }
+        Self {
+            app: App::new(options, open_clusters, NOW),
+            now: NOW,
+            effects: Vec::new(),
+            has_registry: false,
+        }
     }
 
     pub fn connect(&mut self, skew: i64) {
@@ -90,8 +102,23 @@ impl Driver {
     }
 
     pub fn send_session_event(&mut self, event: SessionEvent) {
-        let effects = self.app.update(Msg::Session(event), self.now);
+        self.update(Msg::Session(event));
+    }
+
+    fn update(&mut self, message: Msg) {
+        let effects = self.app.update(message, self.now);
+        let request = effects.iter().find_map(resolve_request);
         self.effects.extend(effects);
+        if let Some((token, image)) = request.filter(|_| !self.has_registry) {
+            let manifest = Err(RegistryError::Unreachable("no such host".into()));
+            let resolved = ResolvedImage { image, manifest, login: Ok(None) };
+            self.send(Event::ImageResolved(token, Box::new(resolved)));
+        }
+    }
+
+    /// Returns the most recent request to resolve an image.
+    pub fn resolve_request(&self) -> Option<(Token, String)> {
+        self.effects.iter().rev().find_map(resolve_request)
     }
 
     pub fn send_deltas(&mut self, deltas: Vec<Delta>) {
@@ -107,8 +134,7 @@ impl Driver {
 
     /// Presses a key without advancing the clock or marking the screen as drawn.
     pub fn press(&mut self, key: KeyEvent) {
-        let effects = self.app.update(Msg::Key(key), self.now);
-        self.effects.extend(effects);
+        self.update(Msg::Key(key));
     }
 
     /// Types `keys`. Special keys go in angle brackets: `<enter> <esc> <tab> <c-x> <down>`.

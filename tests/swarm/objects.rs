@@ -272,6 +272,7 @@ impl HeadlessSession {
         let grant = write_grant(ClusterNo(0), true, false);
         let audit = crate::state_home().join("objects.jsonl");
         let config = SessionConfig {
+            credentials: Default::default(),
             budget: Budget::default(),
             nodes: NodeSettings::default(),
             managers: vec![connector(lab, node)],

@@ -1,4 +1,4 @@
-//! Validates image references and detects digests left over from another tag.
+//! Parses, compares and validates image references.
 
 /// The reason why an image reference is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -40,6 +40,29 @@ impl<'i> ImageReference<'i> {
             Some(index) => Self { name: &rest[..index], tag: Some(&rest[index + 1..]), digest },
             None => Self { name: rest, tag: None, digest },
         }
+    }
+}
+
+/// Returns the registry that serves `image`, such as `registry:5000` or `docker.io`.
+pub fn registry_name(image: &str) -> &str {
+    match image.split_once('/') {
+        Some((first, _)) if is_registry(first) && first != "index.docker.io" => first,
+        _ => "docker.io",
+    }
+}
+
+/// Returns the name and tag of `image`, or `None` if it is empty or has only a digest.
+pub(super) fn tagged_name(image: &str) -> Option<String> {
+    let ImageReference { name, tag, digest } = ImageReference::parse(image);
+    let tag = tag.or(digest.is_none().then_some("latest")).filter(|_| !name.is_empty())?;
+    Some(format!("{name}:{tag}"))
+}
+
+/// Pins `image` to `digest`, unless it already has a digest.
+pub(super) fn with_digest(image: &str, digest: &str) -> String {
+    match tagged_name(image).filter(|_| !image.contains('@')) {
+        Some(tagged) => format!("{tagged}@{digest}"),
+        None => image.to_owned(),
     }
 }
 

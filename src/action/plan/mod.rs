@@ -20,11 +20,15 @@ mod plugin;
 mod rebase;
 mod references;
 mod refusal;
+mod resolve;
+mod resolved_image;
 mod rollout;
 mod schema;
 mod shell;
 mod shortage;
 mod stack;
+mod swarm;
+mod tag_check;
 mod target;
 mod validate;
 mod volume_options;
@@ -38,7 +42,7 @@ pub use history::{
     PastDeploy, PastService, RollbackTarget, ServiceHistory, SpecHistorySource, detect_drift,
     past_deploys,
 };
-pub use image::{ImageError, strip_stale_digest};
+pub use image::{ImageError, registry_name, strip_stale_digest};
 pub use mask::{mask_document, mask_env, mask_for_editing, mask_text};
 pub use operation::MaintenanceWrite;
 pub use operation::{
@@ -49,6 +53,7 @@ pub use outcome::Outcome;
 pub use plugin::{ApprovedPlugin, PluginPlan, PluginRefusal};
 use rebase::rebase;
 pub use refusal::{NoPreviousSpec, Refusal, Skipped};
+pub use resolved_image::ResolvedImage;
 pub use rollout::policy::{has_canary_policy, is_canary, overrides_original, update_policy};
 pub use rollout::{CanaryError, OriginalPolicy};
 pub use shell::{ApprovedShell, ShellPlan, ShellRefusal};
@@ -61,6 +66,10 @@ pub use stack::{
     NodeImages, RecordedWrite, Recording, Rotation, SkipReason, StackAction, StackChange,
     StackObject, StackPlan, StackWarning, UnsetVariables, WriteTarget, WrittenObjects, id_of,
     ignored_key_warnings, matches_write, name_of, unused_networks,
+};
+pub use swarm::{ApprovedSwarmChange, SwarmChange, SwarmReport, TokenRotation};
+pub use tag_check::{
+    CheckGap, ImageFacts, ImageQuery, ImageStatus, TagCheck, summarize_tag_checks,
 };
 pub use target::Target;
 use target::TargetNames;
@@ -119,7 +128,7 @@ impl Step {
     pub fn rebased_change(&self, current: &Document) -> Change {
         let Some(edited) = self.change.edited_spec() else { return self.change.clone() };
         let rebased = Change::Spec(Box::new(rebase(&self.before, edited, &current.spec)));
-        rebased.with_canary(self.change.split_canary().1)
+        rebased.with_modifiers_of(&self.change)
     }
 
     /// Returns a short description of the step, such as `scale web 3 → 5`.
@@ -320,6 +329,9 @@ impl Plan {
             }
         }
         plan.warnings.extend(quorum_risk.map(Warning::from));
+        if let Some(resolved) = change.resolved_image().filter(|_| !plan.is_empty()) {
+            plan.warnings.splice(0..0, resolved.risks().into_iter().map(Warning::from));
+        }
         if let Some(lists) = store.unavailable().essential_names() {
             plan.warnings.insert(0, Risk::IncompleteData { lists }.into());
         }

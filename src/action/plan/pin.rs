@@ -16,13 +16,13 @@ impl Plan {
     pub fn pinned_change(&self) -> Option<Change> {
         const PATH: [&str; 3] = ["TaskTemplate", "Placement", "Constraints"];
         let pin = self.pin_constraint()?;
-        let (change, canary) = self.steps.first()?.change.split_canary();
+        let planned = &self.steps.first()?.change;
         // Start from the change itself, so that a canary policy is not made permanent.
-        let mut spec = change.apply(self.documents.first()?).ok()?;
+        let mut spec = planned.split_canary().0.apply(self.documents.first()?).ok()?;
         let current = PATH.iter().fold(&spec, |part, field| &part[field]);
         let mut constraints = current.as_array().cloned().unwrap_or_default();
         constraints.push(pin.into());
         set_field(&mut spec, &PATH, constraints).ok()?;
-        Some(Change::Spec(Box::new(spec)).with_canary(canary))
+        Some(Change::Spec(Box::new(spec)).with_modifiers_of(planned))
     }
 }

@@ -9,9 +9,9 @@ use std::{
     time::Duration,
 };
 
-use super::{Adjustment, Shortage, VolumeChange};
+use super::{Adjustment, Shortage, VolumeChange, command::quote_arg};
 use crate::{
-    cluster::{NoRestart, NodeState, StartFirstConflict, UpdateState},
+    cluster::{NoRestart, NodeState, RegistryError, StartFirstConflict, UpdateState},
     text::{format_duration_exact, name_list, pluralize},
 };
 
@@ -168,6 +168,21 @@ pub enum Risk {
     ImageNotPinned {
         image: String,
     },
+    /// The registry did not return the image's manifest.
+    ImageUnresolved {
+        registry: String,
+        error: RegistryError,
+        /// True if the user supplied a digest.
+        is_pinned: bool,
+    },
+    LoginUnreadable {
+        registry: String,
+        reason: String,
+    },
+    /// The user's registry credentials are sent with the write.
+    LoginStored {
+        registry: String,
+    },
     ImageNotRunning {
         image: String,
     },
@@ -322,6 +337,8 @@ impl Risk {
             | Self::OneShotRerun { .. }
             | Self::ScheduledRunStartsEarly { .. }
             | Self::EarlyExitFailsUpdate { .. }
+            | Self::ImageUnresolved { .. }
+            | Self::LoginUnreadable { .. }
             | Self::ImageNotRunning { .. }
             | Self::RollbackUndoesRollback { .. }
             | Self::RollbackTargetWasFailing { .. }
@@ -341,6 +358,7 @@ impl Risk {
             | Self::RollbackTargetReplaced
             | Self::OldDigestDropped { .. }
             | Self::ImageNotPinned { .. }
+            | Self::LoginStored { .. }
             | Self::DeployRecreatesService { .. }
             | Self::UndoEndsWithSession
             | Self::VolumesRemain { .. }
@@ -494,6 +512,22 @@ impl Risk {
             }
             Self::ImageNotPinned { image } => {
                 format!("{image} has no digest, so nodes may run different images.")
+            }
+            Self::ImageUnresolved { registry, error, is_pinned } => {
+                let consequence = if *is_pinned { "unverified" } else { "unpinned" };
+                let hint = match error {
+                    RegistryError::LoginRequired | RegistryError::LoginRejected => {
+                        format!(" Run `docker login {}`.", quote_arg(registry))
+                    }
+                    _ => String::new(),
+                };
+                format!("The image from {registry} stays {consequence}: {error}.{hint}")
+            }
+            Self::LoginUnreadable { registry, reason } => {
+                format!("Your login for {registry} is not sent: {reason}")
+            }
+            Self::LoginStored { registry } => {
+                format!("The service stores your login for {registry}, so that nodes can pull.")
             }
             Self::ImageNotRunning { image } => {
                 format!("No task runs {image}. New tasks fail if nodes can't pull it.")

@@ -30,7 +30,7 @@ use crate::{
     },
     cli::ApplyArgs,
     cluster::Store,
-    connect::{ClusterSelection, ClusterTarget, Connector},
+    connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore},
     engine::Engine,
     grant::{ClusterNo, WriteGrant},
     session::{Budget, Command, SessionConfig},
@@ -211,6 +211,7 @@ pub(super) fn session_config(
     history: History,
 ) -> SessionConfig {
     SessionConfig {
+        credentials: CredentialStore::default(),
         managers: cluster.endpoints.iter().cloned().map(Connector::new).collect(),
         allow_multiple_swarms: false,
         grant,

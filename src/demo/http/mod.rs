@@ -22,9 +22,9 @@ use super::{
     filters::Filters,
     hostile,
     objects::{ObjectKind, api, services as made},
-    render,
+    registry, render,
     sim::{Sim, SimService, SimState, SimTask},
-    storage, streams, system_info,
+    storage, streams, swarm, system_info,
 };
 
 pub(super) fn router(shared: Shared) -> Router {
@@ -93,6 +93,10 @@ async fn route(
         }
         ("GET", ["version"]) => return Ok(ok(&system_info::version(&shared.faults))),
         ("GET", ["info"]) => return Ok(ok(&system_info::info(shared))),
+        ("POST", ["swarm", "unlock"]) => {
+            let is_locked = shared.is_locked();
+            return swarm::unlock(&mut shared.sim_mut(), is_locked, body);
+        }
         ("GET", ["images", "json"]) => return storage::list_images(&shared.sim()),
         ("DELETE", ["images", id]) => return storage::remove_image(&mut shared.sim_mut(), id),
         ("GET", ["volumes"]) => return storage::list_volumes(&shared.sim()),
@@ -116,7 +120,12 @@ async fn route(
         return route_objects(shared, kind, method, rest, query, body).await;
     }
     match (method.as_str(), path) {
-        ("GET", ["swarm"]) => Ok(ok(&system_info::swarm(&shared.sim()))),
+        ("GET", ["swarm"]) => Ok(ok(&system_info::swarm_with_tokens(&shared.sim()))),
+        ("POST", ["swarm", "update"]) => {
+            let mut sim = shared.sim_mut();
+            check_version(query, sim.swarm.version(), shared.faults.conflict)?;
+            swarm::update(&mut sim, query, body)
+        }
         ("GET", ["events"]) => streams::events(shared, query),
         ("GET", ["nodes"]) => list(shared, query, nodes).await,
         ("GET", ["nodes", id]) => node(&shared.sim(), id),
@@ -154,10 +163,7 @@ async fn route(
             let id = find_task(&shared.sim(), id)?.id.clone();
             Ok(streams::log_stream(shared, vec![id], query))
         }
-        ("GET", ["distribution", .., "json"]) => Err(api_error(
-            500,
-            "Get \"https://registry-1.docker.io/v2/\": dial tcp: lookup registry-1.docker.io: no such host",
-        )),
+        ("GET", ["distribution", name @ .., "json"]) => registry::inspect(name),
         _ => Err(api_error(404, "page not found")),
     }
 }
@@ -200,7 +206,7 @@ fn check_swarm_faults(shared: &Shared) -> Result<(), ApiError> {
              state. Please run this command on a manager node or promote the current node to a manager.",
         ));
     }
-    if faults.locked {
+    if shared.is_locked() {
         return Err(api_error(503, LOCKED));
     }
     if faults.expired {

@@ -67,6 +67,8 @@ pub const ALLOWED_WRITES: &[(Method, &str)] = &[
     (Method::POST, "/services/{id}/update"),
     (Method::POST, "/nodes/{id}/update"),
     (Method::DELETE, "/nodes/{id}"),
+    (Method::POST, "/swarm/update"),
+    (Method::POST, "/swarm/unlock"),
     (Method::POST, "/networks/create"),
     (Method::POST, "/secrets/create"),
     (Method::POST, "/configs/create"),

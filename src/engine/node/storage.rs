@@ -16,7 +16,7 @@ use bollard::{
 use serde::Deserialize;
 
 use crate::{
-    cluster::{StoredImage, StoredVolume, Timestamp},
+    cluster::{ImageInUse, StoredImage, StoredVolume, Timestamp},
     engine::{
         client::Engine,
         error::{EngineError, Result},
@@ -53,6 +53,26 @@ impl Engine {
             images.push(image);
         }
         Ok(images)
+    }
+
+    /// Lists the images on this node, with the IDs of the containers that use each.
+    ///
+    /// # Errors
+    /// Fails if a request fails or a response is invalid.
+    pub async fn images_in_use(&self) -> Result<Vec<ImageInUse>> {
+        let mut users: HashMap<String, Vec<Arc<str>>> = HashMap::new();
+        for container in self.container_summaries().await? {
+            let ids = users.entry(container.image_id.unwrap_or_default()).or_default();
+            ids.extend(container.id.map(Arc::from));
+        }
+        let list =
+            |docker: Docker| async move { docker.list_images(None::<ListImagesOptions>).await };
+        let summaries = self.call(LIST_TIMEOUT, Limits::BUFFERED, list).await?;
+        let in_use = |summary: &ImageSummary| ImageInUse {
+            image: stored_image(summary),
+            containers: users.remove(&summary.id).unwrap_or_default(),
+        };
+        Ok(summaries.iter().map(in_use).collect())
     }
 
     /// Returns when an image was last pulled or tagged, or `None` if the engine doesn't know.

@@ -99,7 +99,9 @@ impl ClusterMetrics {
             let is_up = match manager.reachability {
                 Reachability::Untried => continue,
                 Reachability::InUse { .. } | Reachability::Ready { .. } => true,
-                Reachability::Unreachable { .. } | Reachability::Worker { .. } => false,
+                Reachability::Unreachable { .. }
+                | Reachability::Locked { .. }
+                | Reachability::Worker { .. } => false,
             };
             let endpoint = labels(&[("endpoint", manager.endpoint.as_str())]);
             out.add(Family::EndpointUp, &[cluster, &endpoint], u8::from(is_up));

@@ -1,6 +1,6 @@
 //! Handles commands from the UI, both while connected and, as far as possible, while disconnected.
 
-use super::Actor;
+use super::{Actor, registry::unresolved};
 use crate::{
     action::{audit::Audit, follow::ResolvedOutcome, plan::ReadBack},
     cluster::NodeId,
@@ -57,6 +57,10 @@ impl Actor {
             Command::Documents(token, ids) => {
                 operations::fetch_documents(engine, &self.out, token, ids)
             }
+            Command::ResolveImage(token, image) => self.resolve_image(token, image, engine),
+            Command::CheckTags(token, query) => self.check_tags(token, query, engine),
+            Command::ReadSwarm => self.read_swarm(engine),
+            Command::ChangeSwarm(approved) => self.change_swarm(*approved, Some(engine)),
             Command::Versions(token, service) => {
                 operations::versions(engine, &self.out, token, service, self.spec_history());
             }
@@ -209,6 +213,12 @@ impl Actor {
                     Command::Documents(token, _) => {
                         self.out.send(Event::Documents(token, Err(reason.to_owned()))).await?;
                     }
+                    Command::ResolveImage(token, image) => self.out.send(unresolved(token, image, reason)).await?,
+                    Command::CheckTags(token, _) => {
+                        self.out.send(Event::TagsChecked(token, Err(reason.to_owned()))).await?;
+                    }
+                    Command::ReadSwarm => self.out.send(Event::Swarm(Err(reason.to_owned()))).await?,
+                    Command::ChangeSwarm(approved) => self.change_swarm(*approved, None),
                     Command::Versions(token, _) => {
                         self.out.send(Event::Versions(token, Err(reason.to_owned()))).await?;
                     }

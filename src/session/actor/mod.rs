@@ -2,7 +2,9 @@
 //! connection is lost, then fails over to another manager or retries after a backoff.
 
 mod commands;
+mod registry;
 mod storage;
+mod swarm;
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +13,7 @@ use tokio::{sync::mpsc, task::JoinSet};
 use crate::{
     action::{audit::Audit, execute::Executor},
     cluster::{Leaderless, NodeId, ServiceId},
-    connect::{Connector, NodeSettings, SshPrompts},
+    connect::{Connector, CredentialStore, NodeSettings, SshPrompts},
     engine::{Engine, EngineError, Probe, TaskExit},
     grant::{ClusterNo, ShellGrant, WriteGrant},
     session::{
@@ -72,6 +74,8 @@ pub struct SessionConfig {
     pub budget: Budget,
     /// Settings for node access.
     pub nodes: NodeSettings,
+    /// The user's registry credentials.
+    pub credentials: CredentialStore,
 }
 
 pub(super) struct Actor {

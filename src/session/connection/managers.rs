@@ -180,11 +180,16 @@ impl Managers {
         }
     }
 
-    /// Marks a manager as unusable because of `error`, which may show that it is now a worker.
+    /// Marks a manager as unusable because of `error`, which may show that it is locked or a worker.
     pub fn record_error(&mut self, index: usize, error: &EngineError) {
         self.mark_failed(index, error.to_string());
-        if let (EngineError::Worker { .. }, Some(manager)) = (error, self.managers.get_mut(index)) {
-            manager.status = Reachability::Worker { reason: error.to_string() };
+        let status = match error {
+            EngineError::Worker { .. } => Reachability::Worker { reason: error.to_string() },
+            EngineError::Locked { .. } => Reachability::Locked { reason: error.to_string() },
+            _ => return,
+        };
+        if let Some(manager) = self.managers.get_mut(index) {
+            manager.status = status;
         }
     }
 

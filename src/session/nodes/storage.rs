@@ -7,7 +7,7 @@ use tokio::{sync::Semaphore, task::JoinSet};
 use super::NodeEngines;
 use crate::{
     action::plan::cleanup::RetainedImages,
-    cluster::{NodeId, ServiceId, StoredImage, StoredVolume},
+    cluster::{ImageInUse, NodeId, ServiceId, StoredImage, StoredVolume},
     engine::{Engine, EngineError},
     session::jobs::catch_panic,
     state::SpecHistory,
@@ -23,6 +23,14 @@ pub type NodeReads<T> = JoinSet<(NodeId, Result<Vec<T>, String>)>;
 /// Starts listing the images on `nodes`.
 pub fn read_images(engines: &NodeEngines, nodes: Vec<NodeId>) -> NodeReads<StoredImage> {
     read_each(engines, nodes, |engine: Engine| async move { engine.stored_images().await })
+}
+
+/// Starts listing the images on `nodes`, with the containers that use each.
+pub(in crate::session) fn read_images_in_use(
+    engines: &NodeEngines,
+    nodes: Vec<NodeId>,
+) -> NodeReads<ImageInUse> {
+    read_each(engines, nodes, |engine: Engine| async move { engine.images_in_use().await })
 }
 
 /// Starts listing the volumes on `nodes`, and measuring them if `with_sizes` is set.

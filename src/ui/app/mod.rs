@@ -419,6 +419,10 @@ impl App {
                 Some(confirmation) => confirmation,
                 None => return,
             },
+            Some(Popup::Swarm(swarm)) => match swarm.prompt_mut() {
+                Some(confirmation) => confirmation,
+                None => return,
+            },
             Some(Popup::StackPlan(stack)) => match &mut stack.prompt {
                 Some(confirmation) => confirmation,
                 None => return,

@@ -27,6 +27,7 @@ impl Workspace<'_> {
                 self.cluster.operations.reading_back = None;
                 self.cluster.operations.read_back_at = None;
                 self.cluster.read_back();
+                self.operator().reload_swarm();
             }
             Some(Notification::SwarmChanged) => self.forget_swarm(),
             Some(Notification::Unhandled(event)) => self.handle_response(event),
@@ -61,6 +62,12 @@ impl Workspace<'_> {
                 self.cluster.model.set_containers(&node, containers);
             }
             Event::Documents(token, result) => self.operator().handle_documents(token, result),
+            Event::ImageResolved(token, image) => {
+                self.operator().handle_resolved_image(token, *image)
+            }
+            Event::TagsChecked(token, facts) => self.operator().handle_image_facts(token, facts),
+            Event::Swarm(settings) => self.operator().handle_swarm(settings),
+            Event::SwarmChanged(report) => self.operator().handle_swarm_report(*report),
             Event::Versions(token, read) => self.operator().handle_spec_history(token, read),
             Event::PastDeploys(token, read) => self.operator().handle_past_deploys(token, read),
             Event::StackRecorded(token, recorded) => {

@@ -324,6 +324,8 @@ impl Workspace<'_> {
             }
             ActionKind::Wall => self.multi_cluster.toggle(MultiClusterView::Wall, self.cluster),
             ActionKind::Versions => self.open_versions(),
+            ActionKind::Outdated => self.operator().check_tags(),
+            ActionKind::Swarm => self.operator().open_swarm(),
             ActionKind::Stats => self.open_stats(),
             ActionKind::Contexts => self.open_contexts(),
             ActionKind::WidenRange | ActionKind::NarrowRange => {

@@ -21,6 +21,8 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("uncordon", "activate"),
     ("undrain", "activate"),
     ("deploy", "stack deploy"),
+    ("unlock", "swarm"),
+    ("join-token", "swarm"),
     ("search", "filter"),
     ("grep", "filter"),
     ("color", "theme"),

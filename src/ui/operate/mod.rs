@@ -27,11 +27,13 @@ mod maintenance_card;
 pub(in crate::ui) mod operations;
 pub(in crate::ui) mod outcome;
 pub(in crate::ui) mod progress;
+pub(in crate::ui) mod registry;
 pub(in crate::ui) mod report;
 pub(in crate::ui) mod rollback;
 pub(in crate::ui) mod shell;
 pub(in crate::ui) mod stack_card;
 pub(in crate::ui) mod stacks;
+pub(in crate::ui) mod swarm;
 
 use self::operations::PendingOperation;
 use crate::{
@@ -247,14 +249,19 @@ impl Operator<'_> {
             // These wait for other responses.
             PendingOperation::Rollback
             | PendingOperation::GracefulDrain(_)
+            | PendingOperation::ResolveImage(..)
+            | PendingOperation::CheckTags
             | PendingOperation::Shell(_)
             | PendingOperation::Prune(_)
             | PendingOperation::RemoveVolume(..) => {}
         }
     }
 
-    /// Shows a plan for confirmation, or explains why it is empty.
+    /// Shows a plan for confirmation, or explains why it is empty. A new image is resolved first.
     pub fn open_plan(&mut self, mut plan: Plan, notice: Option<String>) {
+        if let Some(image) = plan.unresolved_image().map(str::to_owned) {
+            return self.resolve_image(image, plan, notice);
+        }
         if self.cluster.settings.grant.as_ref().is_some_and(WriteGrant::requires_typed_confirmation)
         {
             plan.require_typed_confirmation();

@@ -6,7 +6,9 @@ use crate::{
     action::{
         follow::{ActionTracker, MaintenanceTracker, PlanTracker},
         plan::maintenance::Maintenance,
-        plan::{Change, OriginalPolicy, ShellPlan, cleanup::CleanupProgress, overrides_original},
+        plan::{
+            Change, OriginalPolicy, Plan, ShellPlan, cleanup::CleanupProgress, overrides_original,
+        },
     },
     cluster::{ImageCheck, NodeId, Store, Timestamp},
     session::{StackRequest, Token},
@@ -68,6 +70,10 @@ pub(in crate::ui) enum PendingOperation {
     Plan(Change),
     /// Plans a graceful drain of this node.
     GracefulDrain(NodeId),
+    /// Shows the plan, with the given notice, once its image has been resolved.
+    ResolveImage(Box<Plan>, Option<String>),
+    /// Lists the services whose images are outdated.
+    CheckTags,
     /// Opens the spec editor.
     Edit,
     /// Prompts for the new content of a config, optionally in the user's editor.

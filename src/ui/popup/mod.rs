@@ -9,6 +9,7 @@ pub(in crate::ui) mod copy;
 pub(in crate::ui) mod describe;
 pub(in crate::ui) mod editor;
 pub(in crate::ui) mod help;
+pub(in crate::ui) mod image_updates;
 pub(in crate::ui) mod line_prompt;
 pub(in crate::ui) mod maintenance;
 pub(in crate::ui) mod page;
@@ -21,6 +22,7 @@ pub(in crate::ui) mod scroll;
 pub(in crate::ui) mod shell;
 pub(in crate::ui) mod stack;
 pub(in crate::ui) mod stats;
+pub(in crate::ui) mod swarm;
 pub(in crate::ui) mod value_prompt;
 pub(in crate::ui) mod waiting;
 
@@ -35,6 +37,7 @@ pub(in crate::ui) use crate::ui::popup::contexts::Contexts;
 pub(in crate::ui) use crate::ui::popup::copy::CopyMenu;
 pub(in crate::ui) use crate::ui::popup::editor::Editor;
 pub(in crate::ui) use crate::ui::popup::help::Help;
+pub(in crate::ui) use crate::ui::popup::image_updates::ImageUpdates;
 pub(in crate::ui) use crate::ui::popup::line_prompt::LinePrompt;
 pub(in crate::ui) use crate::ui::popup::maintenance::MaintenancePopup;
 pub(in crate::ui) use crate::ui::popup::page::{DocumentResult, Page, PageKind};
@@ -44,6 +47,7 @@ pub(in crate::ui) use crate::ui::popup::plugin::PluginPopup;
 pub(in crate::ui) use crate::ui::popup::quit::Quit;
 pub(in crate::ui) use crate::ui::popup::shell::ShellPopup;
 pub(in crate::ui) use crate::ui::popup::stack::{StackPlanPopup, StackPrompt};
+pub(in crate::ui) use crate::ui::popup::swarm::SwarmPopup;
 pub(in crate::ui) use crate::ui::popup::value_prompt::{PromptKind, ValuePrompt};
 pub(in crate::ui) use crate::ui::popup::waiting::Waiting;
 
@@ -85,6 +89,10 @@ pub enum Popup {
     Copy(CopyMenu),
     /// The list of contexts and clusters that can be opened.
     Contexts(Contexts),
+    /// The services whose tags point to newer images.
+    ImageUpdates(ImageUpdates),
+    /// The settings and join tokens of the Swarm.
+    Swarm(Box<SwarmPopup>),
     /// A confirmation prompt for quitting with unfinished work.
     Quit(Quit),
 }
@@ -94,6 +102,7 @@ impl Popup {
     pub(in crate::ui) fn writes(&self) -> bool {
         matches!(self, Self::ValuePrompt(_) | Self::Plan(_) | Self::StackPlan(_) | Self::Editor(_))
             || matches!(self, Self::Content(_))
+            || matches!(self, Self::Swarm(swarm) if swarm.has_dialog())
             || matches!(self, Self::Cleanup(cleanup) if cleanup.prompt.is_some())
             || matches!(self, Self::Maintenance(_))
     }
@@ -104,7 +113,7 @@ impl Popup {
             Self::ValuePrompt(_) => Some("the prompt"),
             Self::StackFiles(_) | Self::Content(_) => Some("the prompt"),
             Self::Editor(_) => Some("the editor"),
-            Self::Versions(_) => Some("the list"),
+            Self::Versions(_) | Self::ImageUpdates(_) => Some("the list"),
             _ => None,
         }
     }
@@ -129,6 +138,8 @@ impl Popup {
             Self::Plugin(popup) => &**popup,
             Self::Copy(popup) => popup,
             Self::Contexts(popup) => popup,
+            Self::ImageUpdates(popup) => popup,
+            Self::Swarm(popup) => &**popup,
             Self::Quit(popup) => popup,
         }
     }
@@ -153,6 +164,8 @@ impl Popup {
             Self::Plugin(popup) => &mut **popup,
             Self::Copy(popup) => popup,
             Self::Contexts(popup) => popup,
+            Self::ImageUpdates(popup) => popup,
+            Self::Swarm(popup) => &mut **popup,
             Self::Quit(popup) => popup,
         }
     }

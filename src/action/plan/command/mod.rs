@@ -49,8 +49,8 @@ pub(super) fn update_command(document: &Document, name: &str, after: &Value) -> 
     format!("docker service update {resolve_flag}{args} {quoted_name}{comment}")
 }
 
-/// Returns `--no-resolve-image` unless the image has a digest. skep writes an image as typed,
-/// whereas the Docker CLI would pin it to the registry's digest.
+/// Returns `--no-resolve-image` unless the image has a digest. skep writes an image that it
+/// could not resolve as typed, whereas the Docker CLI would try the registry again.
 pub(super) fn resolve_image_flag(image: &str) -> &'static str {
     if image.contains('@') { "" } else { "--no-resolve-image " }
 }

@@ -11,7 +11,7 @@ use crate::{
         document::image_of,
         rollout::policy::{canary_risks, is_canary},
     },
-    cluster::{Service, Store, UpdateState, task_predating_previous_spec},
+    cluster::{Service, Store, Task, UpdateState, task_predating_previous_spec},
 };
 
 /// The length of `sha256:` plus the 12 digits that Docker shows of a digest.
@@ -33,6 +33,7 @@ pub(super) fn collect(
     }
     risks.extend(dropped_digest(update));
     risks.extend(unpinned_image(update, service, store));
+    risks.extend(service.and_then(|service| pinned_image_failure(update, service, store)));
     if update.is_rollback() {
         risks.extend(
             service.into_iter().flat_map(|service| rollback_target(update, service, store)),
@@ -92,6 +93,22 @@ fn unpinned_image(update: SpecUpdate<'_>, service: Option<&Service>, store: &Sto
         });
     }
     risks
+}
+
+/// Returns a warning if the user chose a pinned image that the service has failed to run before.
+fn pinned_image_failure(update: SpecUpdate<'_>, service: &Service, store: &Store) -> Option<Risk> {
+    let image = new_image(update).filter(|_| update.typed_image.is_some())?;
+    let (tag, _) = image.split_once('@')?;
+    // A task without a container could not pull the image, which says nothing about its content.
+    let used_image = |task: &&Task| {
+        task.container.is_some() && (*task.spec.image == *image || *task.spec.image == *tag)
+    };
+    if store.tasks().filter(used_image).any(|task| store.is_running(task)) {
+        return None;
+    }
+    let last = store.tasks_of(&service.id).filter(used_image).max_by_key(|task| task.created)?;
+    let risk = || Risk::ImageFailedBefore { image: tag.into(), error: error_of(last) };
+    last.state.is_failure().then(risk)
 }
 
 /// Returns the reasons to doubt that the previous spec works.

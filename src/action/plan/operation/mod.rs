@@ -27,7 +27,7 @@ pub use profile::{Names, Profile, Request, RolloutRole, Targets};
 pub use scale::{ScaleError, ScaleTo};
 
 use super::{
-    Adjustment, Credentials, Document, Refusal, Step, Target,
+    Adjustment, Credentials, Document, Refusal, ResolvedImage, Step, Target,
     command::update_command,
     effects::{Prediction, SpecUpdate, predict_update},
     rollout::policy::{canary_policy, set_policy, update_policy},
@@ -58,6 +58,9 @@ pub enum Change {
     Undo(Box<Value>, Box<Value>),
     /// Applies the inner change as a canary rollout, monitoring each task for the given duration.
     Canary(Box<Self>, Duration),
+    /// Applies the inner change with the digest, platforms and login of its new image. A canary
+    /// wraps this variant, never the reverse.
+    Resolved(Box<Self>, Box<ResolvedImage>),
     /// Sets the update policy. Null selects the engine's default.
     Policy(Box<Value>),
     /// Promotes a canary rollout by setting the update policy for the remaining tasks.
@@ -119,7 +122,8 @@ pub(super) trait Operation {
 }
 
 impl Change {
-    /// Returns the operation that implements this change. A canary only modifies its operation.
+    /// Returns the operation that implements this change. A canary or a resolved image only
+    /// modifies its operation.
     pub(super) fn operation(&self) -> Box<dyn Operation + '_> {
         match self {
             Self::Scale(to) => Box::new(*to),
@@ -131,7 +135,7 @@ impl Change {
             Self::Spec(edited) => Box::new(edit::Edit(edited)),
             Self::Restore(earlier) => Box::new(rollback::Restore(earlier)),
             Self::Undo(written, before) => Box::new(rollback::Undo { written, before }),
-            Self::Canary(change, _) => change.operation(),
+            Self::Canary(change, _) | Self::Resolved(change, _) => change.operation(),
             Self::Policy(policy) => Box::new(policy::SetPolicy { policy, is_promotion: false }),
             Self::PromoteCanary(policy) => {
                 Box::new(policy::SetPolicy { policy, is_promotion: true })
@@ -157,6 +161,9 @@ impl Change {
     /// Fails if the change does not apply to this object or would have no effect.
     pub fn apply(&self, document: &Document) -> Result<Value, Refusal> {
         let mut spec = self.operation().apply(document)?;
+        if let Some(resolved) = self.resolved_image() {
+            resolved.pin(&document.spec, &mut spec)?;
+        }
         if let Some(monitor) = self.split_canary().1 {
             let policy = canary_policy(update_policy(&spec), monitor);
             set_policy(&mut spec, &policy);
@@ -180,10 +187,14 @@ impl Change {
 
     /// Returns the equivalent `docker` command.
     pub(super) fn command(&self, document: &Document, name: &str, after: &Value) -> String {
-        match self.is_canary() {
+        let build = |after: &Value| match self.is_canary() {
             // The operation's own command would omit the update policy.
             true => update_command(document, name, after),
             false => self.operation().command(document, name, after),
+        };
+        match self.resolved_image() {
+            Some(resolved) => resolved.command(&document.spec, after, build),
+            None => build(after),
         }
     }
 
@@ -251,6 +262,29 @@ impl Change {
         }
     }
 
+    /// Returns the registry's response for the image that this change sets.
+    pub fn resolved_image(&self) -> Option<&ResolvedImage> {
+        let Self::Resolved(_, resolved) = self.split_canary().0 else { return None };
+        Some(resolved)
+    }
+
+    /// Returns the change without its canary rollout and its resolved image.
+    pub fn unmodified(&self) -> &Self {
+        match self {
+            Self::Canary(change, _) | Self::Resolved(change, _) => change.unmodified(),
+            _ => self,
+        }
+    }
+
+    /// Returns this change with the canary rollout and the resolved image of `other`.
+    pub(super) fn with_modifiers_of(self, other: &Self) -> Self {
+        let change = match other.resolved_image() {
+            Some(resolved) => Self::Resolved(Box::new(self), Box::new(resolved.clone())),
+            None => self,
+        };
+        change.with_canary(other.split_canary().1)
+    }
+
     /// Returns the change to a node, if this is one.
     pub fn node(&self) -> Option<&NodeChange> {
         let Self::Node(change) = self else { return None };
@@ -259,13 +293,13 @@ impl Change {
 
     /// Returns the spec that the user edited, if this change writes one.
     pub fn edited_spec(&self) -> Option<&Value> {
-        let Self::Spec(edited) = self.split_canary().0 else { return None };
+        let Self::Spec(edited) = self.unmodified() else { return None };
         Some(edited)
     }
 
     /// Returns the complete spec that this change writes, if it does not derive one.
     pub fn replacement_spec(&self) -> Option<&Value> {
-        let (Self::Spec(spec) | Self::Restore(spec)) = self.split_canary().0 else { return None };
+        let (Self::Spec(spec) | Self::Restore(spec)) = self.unmodified() else { return None };
         Some(spec)
     }
 

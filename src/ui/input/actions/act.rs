@@ -50,6 +50,8 @@ pub enum ActionKind {
     PreviousLog,
     Containers,
     Versions,
+    Outdated,
+    Swarm,
     Describe,
     Yaml,
     Compare,

@@ -540,6 +540,22 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             Nothing,
         ))),
         overridable(row(
+            ActionKind::Outdated,
+            "outdated",
+            &["U"],
+            "check the registries for newer images",
+            LIST_VIEWS,
+            Nothing,
+        )),
+        row(
+            ActionKind::Swarm,
+            "swarm",
+            &[],
+            "show Swarm settings and join tokens, or unlock a manager",
+            SCREENS,
+            Nothing,
+        ),
+        overridable(row(
             ActionKind::MeasureVolumes,
             "volume-sizes",
             &["S"],

@@ -167,6 +167,9 @@ pub(super) fn manager_rows(cluster: &Cluster) -> Vec<ManagerRow> {
                 Reachability::Ready { round_trip } => {
                     ("ready", Slot::Text, format_elapsed(*round_trip), String::new())
                 }
+                Reachability::Locked { reason } => {
+                    ("locked", Slot::Critical, String::new(), reason.clone())
+                }
                 Reachability::Unreachable { reason } | Reachability::Worker { reason } => {
                     ("unavailable", Slot::Critical, String::new(), reason.clone())
                 }

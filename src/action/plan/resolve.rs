@@ -1,0 +1,44 @@
+//! Connects a plan to the registry's response for its image.
+//!
+//! Planning performs no I/O, so a plan that sets an image is built twice. The first plan names the
+//! image to resolve, and the second includes the result.
+
+use super::{Change, Plan, ResolvedImage, RolloutRole, Step, Target, document::image_of};
+use crate::cluster::Store;
+
+impl Step {
+    /// Returns the registry credentials to send, or `None` if the service keeps its stored ones.
+    pub fn credentials(&self) -> Option<&str> {
+        match self.change.resolved_image() {
+            Some(resolved) => resolved.credentials(&self.before),
+            None => self.change.credentials(),
+        }
+    }
+
+    /// Returns the image that this step introduces. A rollback restores its image exactly.
+    fn new_image(&self) -> Option<&str> {
+        let is_new = matches!(self.target, Target::New(..));
+        let is_update = self.change.profile().rollout == RolloutRole::NewSpec;
+        image_of(&self.after)
+            .filter(|image| is_new || is_update && image_of(&self.before) != Some(*image))
+    }
+}
+
+impl Plan {
+    /// Returns the image that must be resolved before the plan is shown.
+    pub fn unresolved_image(&self) -> Option<&str> {
+        let unresolved = self.steps.iter().filter(|step| step.change.resolved_image().is_none());
+        unresolved.filter_map(Step::new_image).next()
+    }
+
+    /// Plans the same change again with the result of resolving [`Plan::unresolved_image`].
+    #[must_use]
+    pub fn with_resolved_image(self, resolved: ResolvedImage, store: &Store) -> Self {
+        let Some((documents, change)) = self.inputs() else { return self };
+        let (inner, canary) = change.split_canary();
+        let change = Change::Resolved(Box::new(inner.clone()), Box::new(resolved));
+        let mut plan = Self::new(self.cluster, documents, &change.with_canary(canary), store);
+        plan.skipped.splice(0..0, self.skipped);
+        plan
+    }
+}

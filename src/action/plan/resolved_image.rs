@@ -1,0 +1,118 @@
+//! Applies a registry's response to a spec, as `docker service update --with-registry-auth` does.
+
+use serde_json::{Map, Value};
+
+use super::{
+    Credentials, Refusal, Risk,
+    document::{image_of, set_field},
+    image::{registry_name, with_digest},
+};
+use crate::cluster::{Manifest, Platform, RegistryError};
+
+const IMAGE_PATH: [&str; 3] = ["TaskTemplate", "ContainerSpec", "Image"];
+const PLATFORMS_PATH: [&str; 3] = ["TaskTemplate", "Placement", "Platforms"];
+/// The encoding of `{}`, which replaces a service's stored credentials with none.
+const NO_CREDENTIALS: &str = "e30=";
+
+/// What the registry and the user's Docker configuration have for an image.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ResolvedImage {
+    /// The reference that was resolved.
+    pub image: String,
+    pub manifest: Result<Manifest, RegistryError>,
+    /// The user's login for the registry, or the reason why it can't be read.
+    pub login: Result<Option<Credentials>, String>,
+}
+
+impl ResolvedImage {
+    /// Pins the image in the spec `after`, and restricts it to the image's platforms.
+    pub(super) fn pin(&self, before: &Value, after: &mut Value) -> Result<(), Refusal> {
+        let Ok(manifest) = &self.manifest else { return Ok(()) };
+        if image_of(after) != Some(self.image.as_str()) {
+            return Ok(());
+        }
+        let pinned = with_digest(&self.image, &manifest.digest);
+        set_field(after, &IMAGE_PATH, pinned.as_str())?;
+        if *after == *before {
+            let message = format!("already runs the latest {}", self.image);
+            return Err(Refusal::NoEffect(message));
+        }
+        let is_edited = image_of(before).is_some() && platforms(before) != platforms(after);
+        if image_of(before) != Some(pinned.as_str()) && !is_edited && !manifest.platforms.is_empty()
+        {
+            let list: Vec<Value> = manifest.platforms.iter().map(platform_json).collect();
+            set_field(after, &PLATFORMS_PATH, list)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the login to store in the service. A login that the registry rejected must not
+    /// replace one that may work.
+    fn usable_login(&self) -> Option<&Credentials> {
+        let login = self.login.as_ref().ok()?.as_ref();
+        login.filter(|_| self.manifest != Err(RegistryError::LoginRejected))
+    }
+
+    /// Returns the credentials to send to a service with the spec `before`, or `None` if it keeps
+    /// its stored ones.
+    pub(super) fn credentials(&self, before: &Value) -> Option<&str> {
+        // Nodes would otherwise offer the old registry's credentials to the new one.
+        let changes_registry =
+            image_of(before).is_some_and(|old| registry_name(old) != registry_name(&self.image));
+        let login = self.usable_login().map(|login| login.0.as_str());
+        login.or(changes_registry.then_some(NO_CREDENTIALS))
+    }
+
+    /// Returns the equivalent command for a write from `before` to `after`. `build` returns the
+    /// command for a given new spec.
+    pub(super) fn command(
+        &self,
+        before: &Value,
+        after: &Value,
+        build: impl FnOnce(&Value) -> String,
+    ) -> String {
+        // The Docker CLI derives the platforms from the image, so they need no flag.
+        let mut after = after.clone();
+        let resolved: Vec<Value> =
+            self.manifest.iter().flat_map(|m| &m.platforms).map(platform_json).collect();
+        if platforms(&after).as_array() == Some(&resolved) {
+            let _ = set_field(&mut after, &PLATFORMS_PATH, platforms(before).clone());
+        }
+        let command = build(&after);
+        let with_auth =
+            ["docker service update", "docker service create"].iter().find_map(|verb| {
+                Some(format!("{verb} --with-registry-auth{}", command.strip_prefix(verb)?))
+            });
+        with_auth.filter(|_| self.credentials(before).is_some()).unwrap_or(command)
+    }
+
+    pub(super) fn risks(&self) -> Vec<Risk> {
+        let registry = || registry_name(&self.image).to_owned();
+        let mut risks = Vec::new();
+        if let Err(error) = &self.manifest {
+            let is_pinned = self.image.contains('@');
+            let error = error.clone();
+            risks.push(Risk::ImageUnresolved { registry: registry(), error, is_pinned });
+        }
+        if let Err(reason) = &self.login {
+            risks.push(Risk::LoginUnreadable { registry: registry(), reason: reason.clone() });
+        }
+        if self.usable_login().is_some() {
+            risks.push(Risk::LoginStored { registry: registry() });
+        }
+        risks
+    }
+}
+
+fn platforms(spec: &Value) -> &Value {
+    PLATFORMS_PATH.iter().fold(spec, |part, field| &part[field])
+}
+
+/// Formats a platform as the engine stores it. The architecture `arm` is left out, as the Docker
+/// CLI does, because nodes report a variant such as `armv7l` and would never match.
+fn platform_json(platform: &Platform) -> Value {
+    let arch = if platform.arch.eq_ignore_ascii_case("arm") { "" } else { &*platform.arch };
+    let fields = [("Architecture", arch), ("OS", &*platform.os)].into_iter();
+    let fields = fields.filter(|(_, value)| !value.is_empty());
+    fields.map(|(name, value)| (name.to_owned(), value.into())).collect::<Map<_, _>>().into()
+}

@@ -1,0 +1,48 @@
+//! The registry that the simulated engine queries for `/distribution`.
+
+use serde_json::json;
+
+use super::{
+    containers::image_id,
+    http::response::{ApiResult, api_error, ok},
+};
+
+/// The tags of each repository.
+const REPOSITORIES: [(&str, &[&str]); 7] = [
+    ("shop/web", &["2.0", "2.2", "2.3", "2.4"]),
+    ("shop/api", &["1.8", "1.9", "1.10"]),
+    ("shop/worker", &["3.1"]),
+    ("postgres", &["15", "16"]),
+    ("edge/proxy", &["1.25", "1.27"]),
+    ("mon/agent", &["0.9"]),
+    ("tools/backup", &["5"]),
+];
+/// The images that were pushed again after the nodes pulled them.
+const REBUILT: [&str; 2] = ["edge/proxy:1.27", "mon/agent:0.9"];
+
+/// Handles `GET /distribution/{name}/json`. Other repositories are in an unreachable registry.
+pub(super) fn inspect(segments: &[&str]) -> ApiResult {
+    let encoded = segments.join("/");
+    let reference = percent_encoding::percent_decode_str(&encoded).decode_utf8_lossy();
+    let name = reference.split('@').next().unwrap_or_default();
+    let name = name.trim_start_matches("docker.io/").trim_start_matches("library/");
+    let (repository, tag) = name.rsplit_once(':').unwrap_or((name, "latest"));
+    let Some((_, tags)) = REPOSITORIES.iter().find(|(known, _)| *known == repository) else {
+        return Err(api_error(
+            500,
+            "Get \"https://registry-1.docker.io/v2/\": dial tcp: lookup registry-1.docker.io: no such host",
+        ));
+    };
+    if !tags.contains(&tag) {
+        return Err(api_error(404, "manifest unknown: manifest unknown"));
+    }
+    let build = if REBUILT.contains(&name) { "second manifest" } else { "manifest" };
+    Ok(ok(&json!({
+        "Descriptor": {
+            "mediaType": "application/vnd.docker.distribution.manifest.v2+json",
+            "digest": image_id(&format!("{build} of {name}")),
+            "size": 527,
+        },
+        "Platforms": [{ "architecture": "amd64", "os": "linux" }],
+    })))
+}

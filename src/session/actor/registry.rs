@@ -1,0 +1,47 @@
+//! Handles the UI's requests that need a registry.
+
+use super::Actor;
+use crate::{
+    action::plan::{ImageQuery, ResolvedImage},
+    cluster::RegistryError,
+    engine::Engine,
+    session::{
+        jobs::catch_panic,
+        protocol::{Event, Token},
+        registry::{read_image_facts, resolve_image},
+    },
+};
+
+impl Actor {
+    /// Resolves `image` in the background.
+    pub(super) fn resolve_image(&self, token: Token, image: String, engine: &Engine) {
+        let (engine, out) = (engine.clone(), self.out.clone());
+        let credentials = self.config.credentials.clone();
+        tokio::spawn(async move {
+            let resolve = resolve_image(&engine, &credentials, image.clone());
+            let event = match catch_panic(&engine.endpoint().to_string(), resolve).await {
+                Ok(resolved) => Event::ImageResolved(token, Box::new(resolved)),
+                Err(error) => unresolved(token, image, &error.to_string()),
+            };
+            out.send(event).await
+        });
+    }
+
+    /// Reads the facts for an image check in the background.
+    pub(super) fn check_tags(&self, token: Token, query: ImageQuery, engine: &Engine) {
+        let (engine, nodes, out) = (engine.clone(), self.nodes.clone(), self.out.clone());
+        let credentials = self.config.credentials.clone();
+        tokio::spawn(async move {
+            let read = read_image_facts(&engine, &nodes, &credentials, query);
+            let facts = catch_panic(&engine.endpoint().to_string(), read).await;
+            let facts = facts.map(Box::new).map_err(|error| error.to_string());
+            out.send(Event::TagsChecked(token, facts)).await
+        });
+    }
+}
+
+/// Returns the response for an image that no manager could be asked about.
+pub(super) fn unresolved(token: Token, image: String, reason: &str) -> Event {
+    let manifest = Err(RegistryError::Failed(reason.to_owned()));
+    Event::ImageResolved(token, Box::new(ResolvedImage { image, manifest, login: Ok(None) }))
+}

@@ -1,0 +1,88 @@
+//! Handles the UI's requests to read and change the Swarm itself.
+
+use super::Actor;
+use crate::{
+    action::{
+        audit::Audit,
+        plan::{ApprovedSwarmChange, Outcome, SwarmChange, SwarmReport},
+        swarm::{apply, read_settings},
+    },
+    engine::{Engine, EngineError},
+    session::{clock::wall_clock, jobs::catch_panic, protocol::Event},
+};
+
+impl Actor {
+    /// Reads the Swarm's settings in the background. A read-only UI never receives the join tokens.
+    pub(super) fn read_swarm(&self, engine: &Engine) {
+        let (engine, out) = (engine.clone(), self.out.clone());
+        let is_read_only = self.config.grant.is_none();
+        tokio::spawn(async move {
+            let read = catch_panic(&engine.endpoint().to_string(), read_settings(&engine)).await;
+            let mut settings = read.and_then(|read| read).map_err(|error| error.brief());
+            if is_read_only && let Ok(settings) = &mut settings {
+                settings.join_tokens = None;
+            }
+            out.send(Event::Swarm(settings.map(Box::new))).await
+        });
+    }
+
+    /// Applies a change in the background. `manager` is `None` while disconnected.
+    pub(super) fn change_swarm(&self, approved: ApprovedSwarmChange, manager: Option<&Engine>) {
+        let engine = self.engine_for(&approved, manager);
+        let audit = Audit::new(self.config.history.audit.clone(), self.config.user.clone());
+        let (swarm, out) = (self.swarm.clone(), self.out.clone());
+        tokio::spawn(async move {
+            let change = approved.change().clone();
+            let result = match engine {
+                Ok(engine) => {
+                    let endpoint = engine.endpoint().to_string();
+                    let cluster = swarm.unwrap_or_else(|| endpoint.clone());
+                    let sent = catch_panic(&endpoint, send(&approved, engine, &audit, &cluster));
+                    sent.await.unwrap_or_else(|error| Err(Outcome::Unknown(error.to_string())))
+                }
+                Err(reason) => Err(Outcome::Rejected(reason.to_owned())),
+            };
+            let report =
+                result.unwrap_or_else(|outcome| SwarmReport { change, outcome, audit_error: None });
+            out.send(Event::SwarmChanged(Box::new(report))).await
+        });
+    }
+
+    /// Returns the engine that the change is sent to, or the reason why it can't be sent.
+    fn engine_for(
+        &self,
+        approved: &ApprovedSwarmChange,
+        manager: Option<&Engine>,
+    ) -> Result<Engine, &'static str> {
+        // Another configured cluster may have turned out to be the same Swarm and read-only.
+        let grant = self.config.grant.as_ref().ok_or("this cluster is read-only")?;
+        if grant.cluster() != approved.grant().cluster() {
+            return Err("the plan is for a different cluster");
+        }
+        match approved.change() {
+            SwarmChange::RotateToken { .. } => manager.cloned().ok_or("no manager is connected"),
+            SwarmChange::Unlock { endpoint, .. } => (self.managers.candidates(None).into_iter())
+                .map(|(_, engine)| engine)
+                .find(|engine| engine.endpoint().to_string() == *endpoint)
+                .ok_or("the manager belongs to another cluster"),
+        }
+    }
+}
+
+/// Sends the change. Returns an error if nothing was sent.
+async fn send(
+    approved: &ApprovedSwarmChange,
+    mut engine: Engine,
+    audit: &Audit,
+    cluster: &str,
+) -> Result<SwarmReport, Outcome> {
+    // The probe also negotiates the API version, which no connection has done for a locked manager.
+    if let SwarmChange::Unlock { .. } = approved.change() {
+        match engine.probe(wall_clock).await {
+            Err(EngineError::Locked { .. }) => {}
+            Err(error) => return Err(Outcome::Rejected(error.brief())),
+            Ok(_) => return Err(Outcome::Outdated("the manager is not locked".into())),
+        }
+    }
+    Ok(apply(approved, &engine, audit, cluster).await)
+}

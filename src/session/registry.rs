@@ -1,0 +1,104 @@
+//! Resolves image tags through a manager, with the user's stored credentials.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use tokio::sync::Semaphore;
+
+use super::nodes::{NodeEngines, storage::read_images_in_use};
+use crate::{
+    action::plan::{Credentials, ImageFacts, ImageQuery, ResolvedImage},
+    cluster::{Manifest, RegistryError},
+    connect::{CredentialError, CredentialStore, RegistryAuth, registry_of},
+    engine::Engine,
+};
+
+/// The number of registries that a check queries at a time.
+const MAX_CONCURRENT_REGISTRIES: usize = 4;
+/// The number of requests that a check sends to one registry at a time.
+const BATCH_SIZE: usize = 4;
+
+/// Looks up the manifest of `image` and the login for its registry.
+pub(super) async fn resolve_image(
+    engine: &Engine,
+    credentials: &CredentialStore,
+    image: String,
+) -> ResolvedImage {
+    let login = credentials.lookup(&image).await;
+    let manifest = engine.manifest(&image, header(&login)).await;
+    let login = login.map(|login| login.map(|auth| Credentials(auth.header().to_owned())));
+    ResolvedImage { image, manifest, login: login.map_err(|error| error.to_string()) }
+}
+
+fn header(login: &Result<Option<RegistryAuth>, CredentialError>) -> Option<&str> {
+    Some(login.as_ref().ok()?.as_ref()?.header())
+}
+
+/// Reads the manifest of each tag, and the images that the nodes' containers run.
+pub async fn read_image_facts(
+    engine: &Engine,
+    nodes: &NodeEngines,
+    credentials: &CredentialStore,
+    query: ImageQuery,
+) -> ImageFacts {
+    let mut node_reads = read_images_in_use(nodes, query.nodes);
+    let mut by_registry: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for tag in query.tags {
+        by_registry.entry(registry_of(&tag).to_owned()).or_default().push(tag);
+    }
+    let permits = Semaphore::new(MAX_CONCURRENT_REGISTRIES);
+    let mut reads = Vec::new();
+    for tags in by_registry.into_values() {
+        reads.push(read_registry(engine, credentials, &permits, tags));
+    }
+    let mut facts = ImageFacts::default();
+    for registry in join_all(reads).await {
+        facts.manifests.extend(registry.manifests);
+        facts.login_errors.extend(registry.login_errors);
+    }
+    facts.login_errors.sort();
+    facts.login_errors.dedup();
+    while let Some(read) = node_reads.join_next().await {
+        facts.nodes.extend(read.ok());
+    }
+    facts
+}
+
+/// Resolves tags that all belong to one registry. If the registry is down or limits the rate, the
+/// remaining tags get the same error without a request.
+async fn read_registry(
+    engine: &Engine,
+    credentials: &CredentialStore,
+    permits: &Semaphore,
+    tags: Vec<String>,
+) -> ImageFacts {
+    let _permit = permits.acquire().await;
+    let mut facts = ImageFacts::default();
+    let Some(first) = tags.first() else { return facts };
+    let login = credentials.lookup(first).await;
+    facts.login_errors.extend(login.as_ref().err().map(ToString::to_string));
+    let mut outage: Option<RegistryError> = None;
+    for batch in tags.chunks(BATCH_SIZE) {
+        let results = match &outage {
+            Some(error) => vec![Err(error.clone()); batch.len()],
+            None => {
+                let mut requests = Vec::new();
+                for tag in batch {
+                    requests.push(engine.manifest(tag, header(&login)));
+                }
+                join_all(requests).await
+            }
+        };
+        outage = shared_outage(&results);
+        facts.manifests.extend(batch.iter().cloned().zip(results));
+    }
+    facts
+}
+
+/// Returns an error if all results show that the whole registry is unusable.
+fn shared_outage(results: &[Result<Manifest, RegistryError>]) -> Option<RegistryError> {
+    let is_outage = |result: &Result<Manifest, RegistryError>| {
+        result.as_ref().is_err_and(RegistryError::affects_whole_registry)
+    };
+    results.first()?.clone().err().filter(|_| results.iter().all(is_outage))
+}

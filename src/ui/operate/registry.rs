@@ -1,0 +1,56 @@
+//! Resolves the image of a plan before it is shown, and checks the services for newer images.
+
+use super::{Operator, operations::PendingOperation};
+use crate::{
+    action::plan::{ImageFacts, ImageQuery, Plan, ResolvedImage, TagCheck, registry_name},
+    session::{Command, Token},
+    text::pluralize,
+    ui::popup::{ImageUpdates, Popup},
+};
+
+impl Operator<'_> {
+    /// Requests the digest of `image`, and then shows `plan` with the result.
+    pub(super) fn resolve_image(&mut self, image: String, plan: Plan, notice: Option<String>) {
+        let description = format!("the image in {}", registry_name(&image));
+        let next = PendingOperation::ResolveImage(Box::new(plan), notice);
+        let token = self.wait("Resolving", description, next);
+        self.cluster.send_command(Command::ResolveImage(token, image));
+    }
+
+    pub(in crate::ui) fn handle_resolved_image(&mut self, token: Token, resolved: ResolvedImage) {
+        if let Some(PendingOperation::ResolveImage(plan, notice)) = self.finish_waiting(token) {
+            let plan = plan.with_resolved_image(resolved, self.cluster.model.live());
+            self.open_plan(plan, notice);
+        }
+    }
+
+    /// Checks which services run an older image than their tag names.
+    pub(in crate::ui) fn check_tags(&mut self) {
+        if !self.cluster.model.live().services_known() {
+            return self.cluster.show_toast("The services have not been read.");
+        }
+        let mut query = ImageQuery::new(self.cluster.model.live());
+        query.nodes = self.cluster.accessible_nodes(query.nodes);
+        let description = format!("{} for updates", pluralize(query.tags.len(), "tag", "tags"));
+        let token = self.wait("Checking", description, PendingOperation::CheckTags);
+        self.cluster.send_command(Command::CheckTags(token, query));
+    }
+
+    pub(in crate::ui) fn handle_image_facts(
+        &mut self,
+        token: Token,
+        facts: Result<Box<ImageFacts>, String>,
+    ) {
+        let Some(PendingOperation::CheckTags) = self.finish_waiting(token) else { return };
+        match facts {
+            Ok(facts) => {
+                let checks = TagCheck::all(self.cluster.model.live(), &facts);
+                self.popups.push(Popup::ImageUpdates(ImageUpdates::new(checks)));
+                if let Some(error) = facts.login_errors.first() {
+                    self.cluster.show_sticky_toast(format!("Can't read your login: {error}"));
+                }
+            }
+            Err(reason) => self.cluster.show_sticky_toast(reason),
+        }
+    }
+}

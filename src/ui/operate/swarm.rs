@@ -1,0 +1,67 @@
+//! Opens the Swarm page, keeps it current and reports the results of its changes.
+
+use super::Operator;
+use crate::{
+    action::plan::{Outcome, SwarmChange, SwarmReport},
+    cluster::SwarmSettings,
+    session::Command,
+    ui::popup::{Popup, SwarmPopup},
+};
+
+impl Operator<'_> {
+    pub(in crate::ui) fn open_swarm(&mut self) {
+        self.popups.push(Popup::Swarm(Box::default()));
+        self.reload_swarm();
+    }
+
+    fn swarm_popup(&mut self) -> Option<&mut SwarmPopup> {
+        self.popups.iter_mut().find_map(|popup| match popup {
+            Popup::Swarm(swarm) => Some(&mut **swarm),
+            _ => None,
+        })
+    }
+
+    /// Reads the Swarm's settings again if its page is open.
+    pub(in crate::ui) fn reload_swarm(&mut self) {
+        if self.swarm_popup().is_some() {
+            self.cluster.send_command(Command::ReadSwarm);
+        }
+    }
+
+    pub(in crate::ui) fn handle_swarm(&mut self, settings: Result<Box<SwarmSettings>, String>) {
+        if let Some(popup) = self.swarm_popup() {
+            popup.settings = Some(settings);
+        }
+    }
+
+    pub(in crate::ui) fn handle_swarm_report(&mut self, report: SwarmReport) {
+        let SwarmReport { change, outcome, audit_error } = report;
+        let is_applied = matches!(outcome, Outcome::Applied { .. });
+        let title = change.title();
+        let message = match (outcome, &change) {
+            (Outcome::Applied { .. }, SwarmChange::RotateToken { role, .. }) => {
+                format!("Rotated the {} join token.", role.as_str())
+            }
+            (Outcome::Applied { warnings, .. }, SwarmChange::Unlock { endpoint, .. }) => {
+                self.cluster.send_command(Command::Retry);
+                format!("Unlocked {endpoint}. {}", warnings.join(" "))
+            }
+            (Outcome::Rejected(reason) | Outcome::Outdated(reason), _) => {
+                format!("Can't {title}: {reason}")
+            }
+            (Outcome::Conflict(_), _) => format!("Can't {title}: the Swarm has changed"),
+            (Outcome::Unknown(reason), _) => {
+                format!("The request to {title} has an unknown result: {reason}")
+            }
+        };
+        match self.swarm_popup() {
+            Some(popup) => popup.show_result(message, is_applied),
+            None if is_applied => self.cluster.show_toast(message),
+            None => self.cluster.show_sticky_toast(message),
+        }
+        if let Some(error) = audit_error {
+            self.cluster.show_warning(format!("not recorded in the audit log: {error}"));
+        }
+        self.reload_swarm();
+    }
+}

@@ -1,0 +1,210 @@
+//! The Swarm page: its settings and join commands, and the dialogs that rotate a join token and
+//! unlock a manager.
+
+mod page;
+mod rotate;
+mod unlock;
+
+use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use ratatui::{Frame, layout::Rect};
+
+use self::{
+    page::{PageContent, join_command},
+    rotate::RotateDialog,
+    unlock::{UnlockDialog, locked_managers},
+};
+use crate::{
+    action::plan::{ApprovedSwarmChange, SwarmChange},
+    cluster::{JoinRole, SwarmSettings},
+    config::Slot,
+    session::Command,
+    ui::{
+        app::{Effect, cluster::Cluster},
+        input::actions::{ActionKind, KeyContext},
+        popup::{
+            behavior::{PopupBehavior, Reaction, redraw},
+            plan::{ConfirmDialog, ConfirmPrompt},
+            scroll::Scroll,
+        },
+        screen::screen_state::ScreenState,
+        table::rows::Navigable,
+    },
+};
+
+const MAX_WIDTH: u16 = 140;
+
+/// The state of the Swarm page.
+#[derive(Debug, Default)]
+pub struct SwarmPopup {
+    /// The settings or the reason why they can't be read, or `None` while they are loading.
+    pub settings: Option<Result<Box<SwarmSettings>, String>>,
+    is_revealed: bool,
+    /// The progress or the result of the latest change.
+    status: Option<(String, Slot)>,
+    dialog: Option<Dialog>,
+    scroll: Scroll,
+}
+
+/// A dialog that replaces the page.
+#[derive(Debug)]
+enum Dialog {
+    Rotate(RotateDialog),
+    Unlock(UnlockDialog),
+}
+
+impl SwarmPopup {
+    /// Returns the confirmation prompt of the open plan.
+    pub fn prompt_mut(&mut self) -> Option<&mut ConfirmPrompt> {
+        let Some(Dialog::Rotate(dialog)) = &mut self.dialog else { return None };
+        Some(&mut dialog.prompt)
+    }
+
+    /// Returns true if a change is being prepared.
+    pub fn has_dialog(&self) -> bool {
+        self.dialog.is_some()
+    }
+
+    pub fn show_result(&mut self, message: String, is_applied: bool) {
+        self.status = Some((message, if is_applied { Slot::Ok } else { Slot::Critical }));
+        self.scroll = Scroll::default();
+    }
+
+    fn loaded(&self) -> Option<&SwarmSettings> {
+        self.settings.as_ref()?.as_deref().ok()
+    }
+
+    fn page_key(&mut self, key: &KeyEvent, cluster: &Cluster) -> Reaction {
+        let is_plain = key.modifiers.difference(KeyModifiers::SHIFT).is_empty();
+        match (key.code, &cluster.settings.grant) {
+            _ if !is_plain => {}
+            (KeyCode::Char('w' | 'm' | 'W' | 'M' | 'u'), None) => {
+                return toast("read-only: join tokens are hidden and changes are disabled".into());
+            }
+            (KeyCode::Char('w'), _) => return self.copy(JoinRole::Worker, cluster),
+            (KeyCode::Char('m'), _) => return self.copy(JoinRole::Manager, cluster),
+            (KeyCode::Char(letter @ ('W' | 'M')), Some(grant)) => {
+                let role = if letter == 'W' { JoinRole::Worker } else { JoinRole::Manager };
+                let id = self.loaded().map(|settings| settings.id.clone());
+                self.dialog = id.map(|id| Dialog::Rotate(RotateDialog::new(grant, id, role)));
+                return Reaction::Stay;
+            }
+            (KeyCode::Char('u'), _) => {
+                let Some(manager) = locked_managers(cluster).next() else {
+                    return toast(
+                        "No known endpoint is locked. Pass a locked manager to -H.".into(),
+                    );
+                };
+                self.dialog = Some(Dialog::Unlock(UnlockDialog::new(manager)));
+                return Reaction::Stay;
+            }
+            _ => {}
+        }
+        match cluster.settings.keymap.lookup(KeyContext::Page, key).map(|action| action.kind) {
+            Some(ActionKind::Back) => return Reaction::Cancel,
+            Some(ActionKind::Redraw) => return redraw(),
+            Some(ActionKind::Reveal) => self.is_revealed = !self.is_revealed,
+            Some(act) => _ = self.scroll.navigate(act),
+            None => {}
+        }
+        Reaction::Stay
+    }
+
+    fn copy(&self, role: JoinRole, cluster: &Cluster) -> Reaction {
+        let token = self.loaded().and_then(|settings| settings.join_token(role));
+        let Some(command) = token.map(|token| join_command(token, cluster)) else {
+            return toast("The join tokens have not been read.".into());
+        };
+        Reaction::stay_and(move |host| {
+            host.cluster_mut().show_toast(format!("copied the {} join command", role.as_str()));
+            host.cluster_mut().effects.push(Effect::Copy(command));
+        })
+    }
+
+    fn send(&mut self, approved: ApprovedSwarmChange) -> Reaction {
+        let progress = match approved.change() {
+            SwarmChange::RotateToken { .. } => {
+                // The old token must not be copied while it is being replaced.
+                self.settings = None;
+                "Rotating the token…"
+            }
+            SwarmChange::Unlock { .. } => "Unlocking…",
+        };
+        self.status = Some((progress.to_owned(), Slot::Busy));
+        self.dialog = None;
+        let command = Command::ChangeSwarm(Box::new(approved));
+        Reaction::stay_and(move |host| host.cluster_mut().send_command(command))
+    }
+
+    fn hints(&self, cluster: &Cluster) -> Vec<(String, String)> {
+        let mut hints = Vec::new();
+        let mut add = |key: &str, label: &str| hints.push((key.to_owned(), label.to_owned()));
+        if cluster.is_read_only() {
+            return Vec::new();
+        }
+        if locked_managers(cluster).next().is_some() {
+            add("u", "unlock");
+        }
+        if self.loaded().is_some_and(|settings| settings.join_tokens.is_some()) {
+            if let Some(key) = cluster.key_for(ActionKind::Reveal, KeyContext::Page) {
+                add(&key, if self.is_revealed { "hide" } else { "reveal" });
+            }
+            add("w m", "copy worker, manager");
+            add("W M", "rotate");
+        }
+        hints
+    }
+}
+
+fn toast(message: String) -> Reaction {
+    Reaction::stay_and(move |host| host.cluster_mut().show_toast(message))
+}
+
+impl PopupBehavior for SwarmPopup {
+    fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
+        let cluster = below.cluster;
+        let approved = match &mut self.dialog {
+            None => return self.page_key(key, cluster),
+            Some(_) if key.code == KeyCode::Esc => {
+                self.dialog = None;
+                None
+            }
+            Some(Dialog::Rotate(dialog)) => dialog.key(key, cluster),
+            Some(Dialog::Unlock(dialog)) => dialog.key(key, cluster),
+        };
+        approved.map_or(Reaction::Stay, |approved| self.send(approved))
+    }
+
+    fn paste(&mut self, text: &str) -> Reaction {
+        match &mut self.dialog {
+            Some(Dialog::Rotate(dialog)) => _ = dialog.prompt.input.insert(text),
+            Some(Dialog::Unlock(dialog)) => dialog.paste(text),
+            None => {}
+        }
+        Reaction::Stay
+    }
+
+    fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
+        let (cluster, width) = (below.cluster, (area.width - 4).min(MAX_WIDTH));
+        let dialog = match &self.dialog {
+            Some(Dialog::Rotate(dialog)) => dialog.content(cluster, width.min(80)),
+            Some(Dialog::Unlock(dialog)) => dialog.content(cluster, width.min(80)),
+            None => {
+                let page = PageContent {
+                    settings: self.settings.as_ref(),
+                    status: self.status.as_ref(),
+                    locked: locked_managers(cluster).map(|m| m.endpoint.as_str()).collect(),
+                    is_revealed: self.is_revealed,
+                };
+                ConfirmDialog {
+                    title: "Swarm".into(),
+                    width,
+                    lines: page.lines(cluster, usize::from(width) - 4),
+                    scroll: &self.scroll,
+                    prompt: None,
+                    keys: self.hints(cluster),
+                }
+            }
+        };
+        dialog.draw(below, frame, area);
+    }
+}

@@ -1,0 +1,103 @@
+//! The plan for unlocking a manager, with a prompt that does not echo the key.
+
+use std::fmt;
+
+use crossterm::event::{KeyCode, KeyEvent};
+
+use crate::{
+    action::plan::{ApprovedSwarmChange, Severity, SwarmChange},
+    cluster::{InvalidUnlockKey, UnlockKey},
+    config::Slot,
+    session::{ManagerStatus, Reachability},
+    text::pluralize,
+    ui::{
+        app::cluster::Cluster,
+        input::line_editor::LineEditor,
+        popup::{
+            plan::{ConfirmDialog, PlanSheet, PlanText},
+            scroll::Scroll,
+        },
+    },
+};
+
+/// Returns the configured managers that are waiting for the unlock key.
+pub(super) fn locked_managers(cluster: &Cluster) -> impl Iterator<Item = &ManagerStatus> {
+    let managers = cluster.connection().managers.iter();
+    managers.filter(|manager| matches!(manager.reachability, Reachability::Locked { .. }))
+}
+
+pub(super) struct UnlockDialog {
+    manager: ManagerStatus,
+    input: LineEditor,
+    error: Option<InvalidUnlockKey>,
+    scroll: Scroll,
+}
+
+impl fmt::Debug for UnlockDialog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("UnlockDialog").field("manager", &self.manager).finish_non_exhaustive()
+    }
+}
+
+impl UnlockDialog {
+    pub fn new(manager: &ManagerStatus) -> Self {
+        let (input, scroll) = (LineEditor::default(), Scroll::default());
+        Self { manager: manager.clone(), input, error: None, scroll }
+    }
+
+    /// Handles a key, and returns the change if the key submits a well-formed unlock key.
+    pub fn key(&mut self, key: &KeyEvent, cluster: &Cluster) -> Option<ApprovedSwarmChange> {
+        self.error = None;
+        match key.code {
+            KeyCode::Tab => {
+                let later = locked_managers(cluster)
+                    .skip_while(|manager| manager.endpoint != self.manager.endpoint);
+                let next = later.skip(1).chain(locked_managers(cluster)).next()?.clone();
+                self.manager = next;
+            }
+            // Invalid input is discarded, because nobody can correct text that they can't see.
+            KeyCode::Enter => match UnlockKey::parse(std::mem::take(&mut self.input).text()) {
+                Ok(key) => {
+                    let (grant, endpoint) =
+                        (cluster.settings.grant.as_ref()?, self.manager.endpoint.clone());
+                    return Some(ApprovedSwarmChange::unlock(grant, endpoint, key));
+                }
+                Err(error) => self.error = Some(error),
+            },
+            _ => _ = self.input.handle_key(key),
+        }
+        None
+    }
+
+    pub fn paste(&mut self, text: &str) {
+        self.error = None;
+        self.input.insert(text);
+    }
+
+    pub fn content(&self, cluster: &Cluster, width: u16) -> ConfirmDialog<'_> {
+        let exposed = "The key can be intercepted, because this connection is not secure.";
+        let exposed = (!self.manager.transport.is_secure()).then(|| exposed.to_owned());
+        let text = PlanText {
+            summary: format!("→ The manager at {} rejoins the Swarm.", self.manager.endpoint),
+            warnings: exposed.into_iter().map(|text| (Severity::Danger, text)).collect(),
+            commands: vec![SwarmChange::UNLOCK_COMMAND],
+            ..PlanText::default()
+        };
+        let lines = PlanSheet::layout(cluster, usize::from(width) - 4, &text, |sheet| {
+            let entered = match self.input.text().chars().count() {
+                0 => "type or paste it; it is not shown".to_owned(),
+                count => format!("{} entered", pluralize(count, "character", "characters")),
+            };
+            sheet.paragraph(0, &format!("Unlock key: ({entered})"), Slot::Title);
+            if let Some(error) = self.error {
+                sheet.paragraph(0, &error.to_string(), Slot::Critical);
+            }
+        });
+        let mut keys = vec![("Enter".to_owned(), "unlock".to_owned())];
+        if locked_managers(cluster).count() > 1 {
+            keys.push(("Tab".to_owned(), "next locked manager".to_owned()));
+        }
+        let title = "Plan: unlock a manager".to_owned();
+        ConfirmDialog { title, width, lines, scroll: &self.scroll, prompt: None, keys }
+    }
+}
