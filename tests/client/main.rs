@@ -35,6 +35,7 @@ mod monitor_process;
 mod output;
 mod proxy;
 mod reading;
+mod registries;
 mod response_bodies;
 mod rotation;
 mod shells;
@@ -43,6 +44,7 @@ mod ssh_config;
 mod stack_command_line;
 mod stacks;
 mod swapped_swarm;
+mod swarm;
 #[path = "../swarm/tui.rs"]
 #[allow(dead_code, reason = "the tests against a real Swarm use the other helpers")]
 mod tui;
@@ -90,6 +92,8 @@ pub async fn run(program: &str, args: &[&str]) -> (i32, String, String) {
         .args(args)
         .env("XDG_STATE_HOME", &state)
         .env("XDG_CONFIG_HOME", &state)
+        .env("DOCKER_CONFIG", state.join("docker"))
+        .env_remove("DOCKER_AUTH_CONFIG")
         .env_remove("DOCKER_HOST")
         .output()
         .await

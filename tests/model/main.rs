@@ -32,6 +32,7 @@ mod placement_changes;
 mod plans;
 mod predictions;
 mod quorum;
+mod registries;
 mod registry_auth;
 mod released_state;
 mod remedies;

@@ -197,6 +197,13 @@ impl Lab {
         String::from_utf8_lossy(&child.stdout).trim().to_owned()
     }
 
+    /// Runs a shell script in the node's file system. Returns true if it succeeds.
+    pub fn run_on_node(&self, node: u32, script: &str) -> bool {
+        let mut command = Command::new("nsenter");
+        command.args(["--target", &self.init_pid(node), "--mount", "--pid", "sh", "-c", script]);
+        command.status().is_ok_and(|status| status.success())
+    }
+
     /// Returns a closure that kills all of the node's processes. It is faster than the lab script.
     pub fn power_off(&self, node: u32) -> impl FnOnce() {
         let init = self.init_pid(node);

@@ -72,7 +72,7 @@ impl Ssh {
         self.dir.join(name)
     }
 
-    fn env(&self) -> Vec<(String, String)> {
+    pub fn env(&self) -> Vec<(String, String)> {
         let path = std::env::var("PATH").unwrap_or_default();
         vec![
             ("PATH".into(), format!("{}:{path}", self.dir.display())),
@@ -117,10 +117,12 @@ impl Drop for Ssh {
     }
 }
 
-fn skep_with_env(args: &[&str], env: &[(String, String)]) -> (i32, String) {
+pub fn skep_with_env(args: &[&str], env: &[(String, String)]) -> (i32, String) {
     let out = Command::new(env!("CARGO_BIN_EXE_skep"))
         .env("XDG_STATE_HOME", crate::state_home())
         .env("XDG_CONFIG_HOME", crate::state_home())
+        .env("DOCKER_CONFIG", crate::state_home().join("docker"))
+        .env_remove("DOCKER_AUTH_CONFIG")
         .envs(env.iter().cloned())
         .args(args)
         .stdin(Stdio::null())

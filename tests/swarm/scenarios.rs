@@ -211,6 +211,11 @@ pub const ALL: &[(&str, Scenario)] = &[
         "prune: keeps what a rollback needs, and the logs of crashed tasks",
         cleanup::prune_preserves_rollbacks_and_logs,
     ),
+    ("registry: pins and updates a private image", super::registry::updates_private_image),
+    (
+        "swarm page: rotates a token and unlocks a manager",
+        super::swarm_page::rotates_token_and_unlocks,
+    ),
     ("ssh: measures the overhead", reach::measures_ssh_overhead),
     (
         "logs: shows failed tasks, jumps to errors and names lost nodes",
@@ -260,6 +265,8 @@ pub fn skep(args: &[&str]) -> (i32, String) {
     let out = Command::new(env!("CARGO_BIN_EXE_skep"))
         .env("XDG_STATE_HOME", crate::state_home())
         .env("XDG_CONFIG_HOME", crate::state_home())
+        .env("DOCKER_CONFIG", crate::state_home().join("docker"))
+        .env_remove("DOCKER_AUTH_CONFIG")
         .args(args)
         .output()
         .expect("failed to run skep");

@@ -69,6 +69,8 @@ impl Tui {
         command.env("TERM", "xterm-256color");
         command.env("XDG_STATE_HOME", crate::state_home());
         command.env("XDG_CONFIG_HOME", crate::state_home());
+        command.env("DOCKER_CONFIG", crate::state_home().join("docker"));
+        command.env_remove("DOCKER_AUTH_CONFIG");
         command.env_remove("DOCKER_HOST");
         command.env_remove("NO_COLOR");
         for (name, value) in env {

@@ -1,0 +1,103 @@
+//! Resolving an image before its plan is shown, and the list of image updates.
+
+use serde_json::json;
+use skep::{
+    action::plan::{Credentials, Document, ImageFacts, ResolvedImage},
+    cluster::{Manifest, Platform, RegistryError},
+    session::{Command, Event},
+    ui::Effect,
+};
+
+use crate::{
+    cluster_fixture::cluster,
+    driver::{Driver, is_write},
+};
+
+fn driver(read_only: bool) -> Driver {
+    let mut swarm = cluster().manager("m1").service("shop_api", 2).service("shop_db", 1);
+    swarm.last().image = "reg.test/db:16@sha256:0123".into();
+    let mut driver = Driver::new(&swarm, read_only);
+    driver.has_registry = true;
+    driver
+}
+
+fn document() -> Document {
+    let template = json!({ "ContainerSpec": { "Image": "shop/api:1.8@sha256:0123" } });
+    Document::from_service(&json!({
+        "ID": "id-of-shop_api", "Version": { "Index": 7 },
+        "Spec": { "Name": "shop_api", "TaskTemplate": template,
+            "Mode": { "Replicated": { "Replicas": 2 } } },
+    }))
+    .unwrap()
+}
+
+fn manifest() -> Manifest {
+    let platform = |arch: &str| Platform { os: "linux".into(), arch: arch.into() };
+    let digest = format!("sha256:{}", "ab".repeat(32)).into();
+    Manifest { digest, platforms: ["amd64", "arm64"].map(platform).into() }
+}
+
+fn resolve(driver: &mut Driver) {
+    let (token, image) = driver.resolve_request().expect("the image should have been requested");
+    let login = Ok(Some(Credentials("login".into())));
+    let resolved = ResolvedImage { image, manifest: Ok(manifest()), login };
+    driver.send(Event::ImageResolved(token, Box::new(resolved)));
+}
+
+fn check_tags(driver: &mut Driver) {
+    driver.keys("2U");
+    let request = driver.effects.iter().find_map(|effect| match effect {
+        Effect::Session(_, Command::CheckTags(token, query)) => Some((*token, query.clone())),
+        _ => None,
+    });
+    let (token, query) = request.expect("the check should have been requested");
+    let results = [Err(RegistryError::LoginRequired), Ok(manifest())];
+    let manifests = query.tags.into_iter().zip(results).collect();
+    let facts = ImageFacts { manifests, ..ImageFacts::default() };
+    driver.send(Event::TagsChecked(token, Ok(Box::new(facts))));
+}
+
+#[test]
+fn plan_appears_once_the_image_is_resolved() {
+    let mut driver = driver(false);
+    driver.keys("2/shop_api<enter>ushop/api:1.9<enter>");
+    driver.respond_with_documents(vec![document()]);
+    driver.keys("y");
+    assert!(!driver.effects.iter().any(is_write), "an unresolved plan can't be confirmed");
+    resolve(&mut driver);
+    insta::assert_snapshot!(driver.screen(80, 24));
+    driver.keys("y");
+    assert!(driver.effects.iter().any(is_write));
+}
+
+#[test]
+fn canceling_the_wait_discards_the_plan() {
+    let mut driver = driver(false);
+    driver.keys("2/shop_api<enter>ushop/api:1.9<enter>");
+    driver.respond_with_documents(vec![document()]);
+    driver.keys("<esc>");
+    resolve(&mut driver);
+    assert!(!driver.screen(80, 24).contains("Plan:"));
+}
+
+#[test]
+fn outdated_service_is_updated_from_the_list() {
+    let mut driver = driver(false);
+    check_tags(&mut driver);
+    insta::assert_snapshot!(driver.screen(80, 24));
+    driver.keys("<enter>");
+    driver.respond_with_documents(vec![document()]);
+    let (_, image) = driver.resolve_request().unwrap();
+    assert_eq!(image, format!("shop/api:1.8@{}", manifest().digest));
+    resolve(&mut driver);
+    driver.keys("y");
+    assert!(driver.effects.iter().any(is_write));
+}
+
+#[test]
+fn read_only_mode_checks_but_offers_no_update() {
+    let mut driver = driver(true);
+    check_tags(&mut driver);
+    driver.keys("<enter>");
+    assert!(driver.screen(80, 24).contains("outdated") && driver.documents_request().is_none());
+}

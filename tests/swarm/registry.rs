@@ -1,0 +1,196 @@
+//! Updates a private image from a registry that requires TLS and a password.
+
+use std::{
+    fs,
+    net::TcpStream,
+    path::PathBuf,
+    process::{Child, Command, Stdio},
+};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde_json::{Value, json};
+
+use super::{
+    lab::{Lab, wait},
+    node_reach::config,
+    reach::{Ssh, skep_with_env},
+    tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
+};
+
+/// One node for each engine version.
+const NODES: [u32; 3] = [1, 2, 3];
+const LOGIN: &str = "lab:lab-password";
+/// The bcrypt hash of [`LOGIN`].
+const HTPASSWD: &str = "lab:$2b$04$VZe.SLWy98C22NKugRKCaOohUkMmg6ZRM2VF0iQzFf1FEdFDCG9C.\n";
+
+/// A registry that listens only on the lab's bridge, and that [`NODES`] trust.
+struct Registry<'l> {
+    lab: &'l Lab,
+    address: String,
+    dir: tempfile::TempDir,
+    process: Child,
+}
+
+impl<'l> Registry<'l> {
+    fn start(lab: &'l Lab) -> Self {
+        let (host, dir) = (lab.address(254), tempfile::tempdir().unwrap());
+        let address = format!("{host}:5443");
+        let write = |name: &str, text: &str| {
+            fs::write(dir.path().join(name), text).unwrap();
+            dir.path().join(name).display().to_string()
+        };
+        let tls = rcgen::generate_simple_self_signed([host]).unwrap();
+        let certificate = write("ca.crt", &tls.cert.pem());
+        let key = write("key.pem", &tls.signing_key.serialize_pem());
+        let settings = json!({
+            "version": "0.1",
+            "storage": { "filesystem": { "rootdirectory": dir.path().join("data") } },
+            "http": { "addr": address, "tls": { "certificate": certificate, "key": key } },
+            "auth": { "htpasswd": { "realm": "lab", "path": write("htpasswd", HTPASSWD) } },
+        });
+        let logins = json!({ "auths": { &address: { "auth": STANDARD.encode(LOGIN) } } });
+        write("config.json", &logins.to_string());
+        let process = Command::new("docker-registry")
+            .args(["serve", &write("registry.yml", &settings.to_string())])
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .expect("failed to start docker-registry");
+        let registry = Self { lab, address, dir, process };
+        // The mount is private to the node, so the host doesn't trust the certificate.
+        let trusted = format!("/etc/docker/certs.d/{}", registry.address);
+        let script = format!(
+            "mkdir -p /etc/docker && mount -t tmpfs none /etc/docker && mkdir -p {trusted} && cp {certificate} {trusted}"
+        );
+        for node in NODES {
+            assert!(lab.run_on_node(node, &script), "node{node} should trust the registry");
+        }
+        wait(SHORT_TIMEOUT, "the registry listens", || {
+            TcpStream::connect(&registry.address).is_ok()
+        });
+        registry
+    }
+
+    /// Returns the Docker config file that holds the login.
+    fn login_file(&self) -> PathBuf {
+        self.dir.path().join("config.json")
+    }
+
+    /// Pushes a new build as `image`, and leaves no copy on the node. Returns its digest.
+    fn push(&self, image: &str, build: &str) -> String {
+        import(self.lab, image, build);
+        let config = self.dir.path().display().to_string();
+        let output = self.lab.docker(1, &["--config", &config, "push", image]);
+        self.lab.docker(1, &["image", "rm", image]);
+        output.split_whitespace().rfind(|word| word.starts_with("sha256:")).unwrap().to_owned()
+    }
+}
+
+impl Drop for Registry<'_> {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+        for node in NODES {
+            self.lab.run_on_node(node, "umount /etc/docker");
+        }
+    }
+}
+
+/// Creates an image on the first node, and returns its ID.
+fn import(lab: &Lab, image: &str, build: &str) -> String {
+    let archive = lab.path("img.tar").display().to_string();
+    lab.docker(1, &["import", "--change", &format!("ENV BUILD={build}"), &archive, image])
+}
+
+fn create(lab: &Lab, name: &str, flags: &str, image: &str) {
+    let line = format!(
+        "service create --detach --no-resolve-image --name {name} --stop-grace-period 1s \
+         --update-parallelism 0 --update-monitor 1s {flags} {image} sleep 100000"
+    );
+    lab.docker(1, &line.split_whitespace().collect::<Vec<_>>());
+}
+
+/// Waits until every one of [`NODES`] runs a task with `image`.
+fn wait_for_tasks(lab: &Lab, image: &str) {
+    let format = "{{.Image}} {{.CurrentState}}";
+    wait(LONG_TIMEOUT, "the nodes run the private image", || {
+        let tasks = lab.docker(1, &["service", "ps", "--no-trunc", "--format", format, "private"]);
+        tasks.matches(&format!("{image} Running")).count() == NODES.len()
+    });
+}
+
+pub fn updates_private_image(lab: &Lab) {
+    let registry = Registry::start(lab);
+    let image = format!("{}/team/app:1", registry.address);
+    let first = registry.push(&image, "first");
+    create(lab, "private", "--mode global --constraint node.role==manager", "lab/app:1.0");
+    let old_build = import(lab, "rebuilt/app:1", "old");
+    create(lab, "rebuilt", "--constraint node.hostname==node1", "rebuilt/app:1");
+    lab.wait_for_replicas("private", "3");
+    lab.wait_for_replicas("rebuilt", "1");
+
+    let ssh = Ssh::new(&[lab]);
+    let (config, endpoint) = (config(&ssh, lab, "ssh = \"root@{addr}\"", &[]), lab.endpoint(1));
+    let args = ["--config", config.as_str(), "-H", endpoint.as_str()];
+    let docker_home = tempfile::tempdir().unwrap();
+    let mut env = ssh.env();
+    env.push(("DOCKER_CONFIG".into(), docker_home.path().display().to_string()));
+    let mut tui = Tui::start_with_env(80, 24, &args, &env);
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
+    tui.select_service("private");
+    tui.keys("u");
+    tui.wait_for_text(SHORT_TIMEOUT, "image:");
+    tui.keys(&format!("\x15{image}\r"));
+    tui.wait_for_text(LONG_TIMEOUT, "requires a login");
+    tui.keys("\x1b");
+    fs::copy(registry.login_file(), docker_home.path().join("config.json")).unwrap();
+    tui.keys("\r");
+    tui.wait_for_text(LONG_TIMEOUT, "--with-registry-auth");
+    tui.keys("y");
+    wait_for_tasks(lab, &format!("{image}@{first}"));
+    let platforms = lab.inspect("private", "{{json .Spec.TaskTemplate.Placement.Platforms}}");
+    assert!(platforms.contains("linux"), "{platforms}");
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "private"]);
+
+    let second = registry.push(&image, "second");
+    import(lab, "rebuilt/app:1", "new");
+    let (code, text) =
+        skep_with_env(&[&args[..], &["images", "--outdated", "--json"]].concat(), &env);
+    assert_eq!(code, 0, "{text}");
+    // Messages on stderr follow the JSON.
+    let json: Value =
+        serde_json::Deserializer::from_str(&text).into_iter().next().unwrap().unwrap();
+    let service =
+        |name: &str| json["services"].as_array().unwrap().iter().find(|s| s["name"] == name);
+    assert_eq!(service("private").unwrap()["status"], "outdated", "{text}");
+    assert_eq!(service("private").unwrap()["latest_digest"], second, "{text}");
+    assert_eq!(service("rebuilt").unwrap()["stale_tasks"], json!(["rebuilt.1"]), "{text}");
+    // The nodes have no route out of the lab, so Docker Hub is unreachable.
+    let error = service("web").unwrap()["error"].as_str().unwrap();
+    assert!(error.contains("the registry is unreachable"), "{text}");
+
+    tui.keys("U");
+    tui.wait_for_line(LONG_TIMEOUT, &["›", "private", "outdated"]);
+    tui.keys("\r");
+    tui.wait_for_text(LONG_TIMEOUT, "Plan: update image of private");
+    tui.keys("y");
+    wait_for_tasks(lab, &format!("{image}@{second}"));
+    tui.quit();
+    let audit = fs::read_to_string(crate::state_home().join("skep/audit.jsonl")).unwrap();
+    assert!(audit.contains(&second) && !audit.contains("lab-password"));
+
+    lab.docker(1, &["service", "rm", "private", "rebuilt"]);
+    let remove = |node: u32, name: &str| {
+        wait(LONG_TIMEOUT, "the image is removed", || {
+            lab.try_docker(node, &["image", "rm", name]);
+            !lab.try_docker(node, &["image", "inspect", name]).status.success()
+        });
+    };
+    for node in NODES {
+        remove(node, &format!("{image}@{first}"));
+        remove(node, &format!("{image}@{second}"));
+    }
+    remove(1, &old_build);
+    remove(1, "rebuilt/app:1");
+    ssh.assert_no_leftovers();
+}
