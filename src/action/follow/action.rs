@@ -1,5 +1,7 @@
 //! Tracks one write to one object.
 
+use std::time::Duration;
+
 use super::{
     Phase, ResolvedOutcome, Rollout,
     canary::{CanaryUndo, step_of_running_canary},
@@ -7,9 +9,14 @@ use super::{
     unknown_outcome::{NOT_APPLIED_DETAIL, Resolution},
 };
 use crate::{
-    action::plan::{Change, Document, NodeChange, ReadBack, Step, Target, overrides_original},
+    action::plan::{
+        Change, Document, NodeChange, ReadBack, StackObject, Step, Target, overrides_original,
+    },
     cluster::{AuditResult, Service, ServiceId, Store, TaskId, Timestamp},
 };
+
+/// How long to wait for a written service to appear in the store. It normally appears much sooner.
+pub(super) const LISTING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Tracks the progress of one action on one object.
 #[derive(Clone, Debug)]
@@ -109,6 +116,9 @@ impl ActionTracker {
             self.resolve(AuditResult::NotApplied, NOT_APPLIED_DETAIL.into(), None);
         }
         let Some(version) = self.written_version else { return };
+        if !self.find_created_service(version, store, now) {
+            return;
+        }
         let service = self.target.service().and_then(|id| store.service(id));
         let node = self.target.node().and_then(|id| store.node(id));
         match &mut self.progress {
@@ -129,6 +139,17 @@ impl ActionTracker {
             Progress::Removal if service.is_none() && node.is_none() => self.phase = Phase::Done,
             Progress::Removal => {}
         }
+    }
+
+    /// Retargets the creation of a service once the store lists the service, whose ID was not known
+    /// in advance. Returns false while it is worth waiting for that.
+    fn find_created_service(&mut self, version: u64, store: &Store, now: Timestamp) -> bool {
+        let Target::New(StackObject::Service, name) = &self.target else { return true };
+        match store.service_by_name(name).filter(|service| service.version >= version) {
+            Some(service) => self.target = Target::Service(service.id.clone()),
+            None => return self.started_at.age(now) >= LISTING_TIMEOUT,
+        }
+        true
     }
 
     /// Restarts the verification period, because tasks can't be observed while disconnected.
@@ -318,9 +339,11 @@ impl ActionTracker {
     }
 
     /// Returns true if a rollback would undo the action, which is not the case once it has been
-    /// rolled back or overwritten.
+    /// rolled back or overwritten, or if it created the service.
     pub fn can_be_undone(&self) -> bool {
-        !self.is_undone() && !self.rollout().is_some_and(Rollout::is_overwritten)
+        !matches!(self.step.target, Target::New(..))
+            && !self.is_undone()
+            && !self.rollout().is_some_and(Rollout::is_overwritten)
     }
 
     /// Returns the change that undoes a canary rollout while preserving unrelated later changes.

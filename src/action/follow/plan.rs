@@ -11,7 +11,9 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::{
-    ActionTracker, Phase, ResolvedOutcome, is_intact,
+    ActionTracker, Phase, ResolvedOutcome,
+    action::LISTING_TIMEOUT,
+    is_intact,
     unknown_outcome::{LATE_WRITE_WINDOW, NOT_APPLIED_DETAIL},
 };
 use crate::{
@@ -19,8 +21,6 @@ use crate::{
     cluster::{AuditResult, Service, Store, TaskState, Timestamp, confirmed_crash_loop},
 };
 
-/// How long to wait for a written service to appear in the store. It normally appears much sooner.
-const LISTING_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a task may stay pending, with nothing else in progress, before the plan fails.
 const PENDING_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a service may crash-loop, with nothing else in progress, before the plan fails.

@@ -73,6 +73,12 @@ impl Readings {
     ) -> Option<Resolution<'r>> {
         let found = match found {
             ReadBack::Found(document) => document,
+            // The object has not been created yet, but the write may still arrive.
+            ReadBack::NotFound if matches!(step.target, Target::New(..)) => {
+                self.unchanged_since.get_or_insert(now);
+                self.next_at = Some(now.saturating_add(POLL_INTERVAL));
+                return None;
+            }
             ReadBack::NotFound => return Some(Resolution::Removed),
             ReadBack::Unreadable(_) => {
                 self.consecutive_errors += 1;

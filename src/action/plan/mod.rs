@@ -7,7 +7,9 @@ pub mod cleanup;
 mod command;
 mod diff;
 mod document;
+mod editable;
 mod effects;
+mod form;
 mod history;
 mod image;
 pub mod maintenance;
@@ -37,7 +39,9 @@ mod yaml;
 
 pub use diff::{DiffLine, Mark, specs as diff_specs, texts as text_diff};
 pub use document::{Document, DocumentError, ReadBack};
+pub use editable::{from_editable, locate_refusal, to_editable};
 pub(in crate::action) use effects::placement::explain_shortage;
+pub use form::{Draft, FORM_SECTIONS, FormRow, FormSection, InputError, Setting};
 pub use history::{
     PastDeploy, PastService, RollbackTarget, ServiceHistory, SpecHistorySource, detect_drift,
     past_deploys,

@@ -9,7 +9,13 @@ pub(super) fn rebase(before: &Value, edited: &Value, current: &Value) -> Value {
     rebase_field(Field::root(), before, edited, current)
 }
 
-fn rebase_field(field: &Field, before: &Value, edited: &Value, current: &Value) -> Value {
+/// Like [`rebase`], for the values of one field.
+pub(super) fn rebase_field(
+    field: &Field,
+    before: &Value,
+    edited: &Value,
+    current: &Value,
+) -> Value {
     match (before, edited, current) {
         _ if before == edited || edited == current => current.clone(),
         _ if before == current => edited.clone(),

@@ -37,6 +37,8 @@ pub enum Refusal {
     MissingReferences(Vec<String>),
     #[error("no such {kind}: {name}")]
     NoSuchObject { kind: &'static str, name: String },
+    #[error("a service with this name already exists")]
+    ServiceExists,
     /// Holds each port with the name of the service that publishes it.
     #[error("{}", describe_ports(.0))]
     PortsInUse(Vec<(String, String)>),

@@ -83,6 +83,11 @@ pub enum Risk {
     FieldAdjusted(Adjustment),
     /// New driver options do not apply to a volume that already exists.
     VolumeOptionsIgnored(VolumeChange),
+    /// A new service can write to a volume that `service` mounts.
+    VolumeShared {
+        volume: String,
+        service: String,
+    },
 
     AllReplicasStop,
     DownUntilStarted,
@@ -323,6 +328,7 @@ impl Risk {
 
             Self::IncompleteData { .. }
             | Self::VolumeOptionsIgnored(_)
+            | Self::VolumeShared { .. }
             | Self::PortsNotApplied { .. }
             | Self::NextRunCanceled
             | Self::JobScaledToZero
@@ -400,6 +406,11 @@ impl Risk {
             }
             Self::FieldAdjusted(adjustment) => adjustment.to_string(),
             Self::VolumeOptionsIgnored(change) => change.to_string(),
+            Self::VolumeShared { volume, service } => {
+                format!(
+                    "This service can change the data of {service}. Both mount the volume {volume}."
+                )
+            }
             Self::AllReplicasStop => "The service goes down because all replicas stop.".into(),
             Self::DownUntilStarted => "A stopped service is down until you start it.".into(),
             Self::NextRunCanceled => "The next scheduled run will not start.".into(),

@@ -34,29 +34,50 @@ pub fn to_yaml(value: &Value) -> String {
         .unwrap_or_else(|e| format!("# can't be shown as YAML: {e}\n"))
 }
 
-/// Parses and validates an edited spec. Masked values and the exact formatting of unchanged
-/// numbers are restored from `original`.
+/// Parses and validates an edited spec that uses the engine's numbers and IDs. Masked values and
+/// the exact formatting of unchanged numbers are restored from `original`.
 ///
 /// # Errors
 /// Fails on invalid YAML, a schema violation or an unknown placeholder.
 pub fn from_yaml(text: &str, original: &Value) -> Result<Value, EditError> {
+    let mut spec = parse_yaml(text)?;
+    unmask(text, &mut spec, original)?;
+    check_schema(text, &mut spec, original)?;
+    Ok(spec)
+}
+
+/// Parses text that must hold a map of fields.
+pub(super) fn parse_yaml(text: &str) -> Result<Value, EditError> {
     let parsed: Yaml = serde_norway::from_str(text).map_err(|e| EditError {
         line: e.location().map_or(1, |location| line_at(text, location.index())),
         message: strip_position(&e.to_string()),
     })?;
-    let mut spec =
-        yaml_to_json(parsed).map_err(|e| EditError { line: 1, message: e.to_string() })?;
+    let spec = yaml_to_json(parsed).map_err(|e| EditError { line: 1, message: e.to_string() })?;
     if !spec.is_object() {
         return Err(EditError { line: 1, message: "the spec must be a map of fields".into() });
     }
-    schema::check(&spec, original)
-        .map_err(|(path, e)| EditError { line: find_line(text, &path), message: e.to_string() })?;
-    mask::unmask_edited(&mut spec, original).map_err(|error| EditError {
+    Ok(spec)
+}
+
+/// Restores the masked values in `spec`, which was parsed from `text`.
+pub(super) fn unmask(text: &str, spec: &mut Value, original: &Value) -> Result<(), EditError> {
+    mask::unmask_edited(spec, original).map_err(|error| EditError {
         line: text.lines().position(|l| l.contains(&error.0)).map_or(1, |i| i + 1),
         message: error.to_string(),
-    })?;
-    restore_number_formatting(&mut spec, original);
-    Ok(spec)
+    })
+}
+
+/// Checks the changed fields of `spec`, which was parsed from `text`, and restores the formatting
+/// of its unchanged numbers.
+pub(super) fn check_schema(
+    text: &str,
+    spec: &mut Value,
+    original: &Value,
+) -> Result<(), EditError> {
+    schema::check(spec, original)
+        .map_err(|(path, e)| EditError { line: find_line(text, &path), message: e.to_string() })?;
+    restore_number_formatting(spec, original);
+    Ok(())
 }
 
 /// Converts a byte offset to a line number as an editor counts lines. The parser's own line numbers
@@ -67,7 +88,7 @@ fn line_at(text: &str, byte: usize) -> usize {
 
 /// Returns the 1-based line number of `path` in block-style YAML. Falls back to the nearest parent
 /// if the field is written in another style.
-fn find_line(text: &str, path: &[PathSegment]) -> usize {
+pub(super) fn find_line(text: &str, path: &[PathSegment]) -> usize {
     let lines: Vec<&str> = text.lines().collect();
     let indent = |l: &str| l.len() - l.trim_start().len();
     let (mut from, mut found) = (0, 1);

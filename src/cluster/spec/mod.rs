@@ -5,6 +5,7 @@
 
 mod diff;
 mod element;
+mod element_syntax;
 mod field;
 mod fingerprint;
 mod moving;
@@ -19,6 +20,7 @@ mod version;
 pub use self::{
     diff::{Difference, FieldDiff, changes, describe_differences, differences},
     element::Element,
+    element_syntax::{ParseElementError, split_assignment},
     field::{Case, Choice, Fallback, Field, Kind, Support, Topic, field_label},
     fingerprint::{TemplateParts, endpoint_fingerprint, template_fingerprint},
     moving::{DRAIN_LABEL, MOVE_LABEL, MoveMarker, MoveSettings, undo_move, with_move},

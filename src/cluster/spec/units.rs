@@ -83,6 +83,11 @@ fn scale_decimal(number: &str, factor: u64) -> Option<u64> {
 }
 
 impl Quantity {
+    /// Formats the quantity for editing. Unlike [`Self::docker_notation`], this prefers `5m` to `300s`.
+    pub fn input_notation(self) -> String {
+        if self.unit == Unit::Nanoseconds { self.to_string() } else { self.docker_notation() }
+    }
+
     /// Formats the quantity as the Docker CLI accepts it, such as `128M`, `0.5` or `30s`.
     pub fn docker_notation(self) -> String {
         let amount = self.amount;

@@ -38,6 +38,7 @@ pub const TOPICS: &[Topic] = topics! {
     "plugins" => "Running your own commands on the selection",
     "rules" => "The problems that skep detects",
     "plans" => "Scaling, updating, rolling back and draining",
+    "editing" => "Changing a service's settings, and creating a service",
     "maintenance" | "rebalance" => "Draining and rebalancing without downtime",
     "stacks" => "Planning and deploying Compose files, and drift",
     "secrets" | "configs" => "Creating and rotating secrets and configs",

@@ -2,16 +2,22 @@
 
 use std::path::PathBuf;
 
+use serde_json::Value;
+
 use crate::{
     action::plan::maintenance::ApprovedMaintenance,
     action::plan::{
-        ApprovedPlan, ApprovedPlugin, ApprovedShell, ApprovedStack, Change, Plan, Target,
+        ApprovedPlan, ApprovedPlugin, ApprovedShell, ApprovedStack, Change, Document, Plan, Target,
     },
     cluster::{ConfigId, NodeId, ServiceId, Subject, TaskId},
     config::PluginMode,
     session::StackRequest,
     ui::{
-        app::{cluster::Cluster, settings::StackPlanOptions, workspace::Workspace},
+        app::{
+            cluster::Cluster,
+            settings::{FormPurpose, StackPlanOptions},
+            workspace::Workspace,
+        },
         input::actions::{ActionKind, KeyContext},
         operate::Operator,
         popup::{CompletionSources, Host, Popup, behavior::Operate},
@@ -120,6 +126,18 @@ impl Host for Workspace<'_> {
 impl Operate for Operator<'_> {
     fn edit(&mut self, selection: &[Subject]) {
         Self::edit(self, selection);
+    }
+
+    fn resume_in_editor(&mut self, document: Document, spec: Value) {
+        Self::resume_in_editor(self, document, spec);
+    }
+
+    fn read_for_form(&mut self, service: ServiceId, purpose: FormPurpose) {
+        Self::read_for_form(self, service, purpose);
+    }
+
+    fn open_empty_form(&mut self) {
+        Self::open_empty_form(self);
     }
 
     fn read_and_plan(&mut self, targets: Vec<Target>, change: Change) {

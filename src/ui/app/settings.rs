@@ -102,6 +102,15 @@ impl StackPlanOptions {
     }
 }
 
+/// What the service form does with the service that it is opened on.
+#[derive(Clone, Debug)]
+pub(in crate::ui) enum FormPurpose {
+    /// Updates the service. `typed_image` is the text of the image prompt, if the user changed it.
+    Edit { typed_image: Option<String> },
+    /// Creates a copy of the service.
+    Copy,
+}
+
 /// User input for the selected cluster.
 #[derive(Debug)]
 pub(in crate::ui) enum Input {

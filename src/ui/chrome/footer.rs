@@ -41,7 +41,7 @@ enum Priority {
 impl Priority {
     fn of(action: ActionKind) -> Self {
         match action {
-            ActionKind::Force | ActionKind::Palette => Self::Low,
+            ActionKind::Create | ActionKind::Force | ActionKind::Palette => Self::Low,
             ActionKind::Activate
             | ActionKind::Edit
             | ActionKind::Shell

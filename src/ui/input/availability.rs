@@ -93,7 +93,9 @@ impl ScreenState<'_> {
             ActionKind::MeasureVolumes => screens.view == View::Volumes,
             ActionKind::Rebalance => matches!(screens.focus(), View::Nodes | View::Services),
             ActionKind::Recover => !cluster.operations.unfinished.is_empty(),
-            ActionKind::Create => matches!(screens.focus(), View::Secrets | View::Configs),
+            ActionKind::Create => {
+                matches!(screens.focus(), View::Services | View::Secrets | View::Configs)
+            }
             ActionKind::Start => self.is_on_stopped(),
             ActionKind::Zoom => screens.can_zoom(),
             ActionKind::Edit => !matches!(self.subject(), Some(Subject::Stack(_))),

@@ -227,9 +227,10 @@ impl Workspace<'_> {
                 self.operator().rotate_content(selection, act == ActionKind::Edit);
             }
             ActionKind::Create => match self.screens.focus() {
+                View::Services => self.operator().create_service(selection),
                 View::Secrets => self.operator().create_content(ContentKind::Secret),
                 View::Configs => self.operator().create_content(ContentKind::Config),
-                _ => self.cluster.show_toast("Open :secrets or :configs to create one."),
+                _ => self.cluster.show_toast("Open :services, :secrets or :configs to create one."),
             },
             ActionKind::Update if selection.is_empty() && self.screens.focus() == View::Stacks => {
                 self.operator().prompt_for_files(None);
@@ -355,6 +356,7 @@ impl Workspace<'_> {
             // Popups handle these themselves.
             ActionKind::Reveal
             | ActionKind::ShowPlan
+            | ActionKind::ExternalEditor
             | ActionKind::ToggleCanary
             | ActionKind::RotateConfigs
             | ActionKind::PinToNode

@@ -22,6 +22,7 @@
 pub(in crate::ui) mod cleanup;
 pub(in crate::ui) mod connected_manager;
 pub(in crate::ui) mod content;
+mod form;
 mod maintenance;
 mod maintenance_card;
 pub(in crate::ui) mod operations;
@@ -240,11 +241,17 @@ impl Operator<'_> {
                 self.open_plan(plan, None);
             }
             PendingOperation::Edit => {
-                let editor = documents.pop().map(|document| Box::new(Editor::new(document)));
+                let store = self.cluster.model.live();
+                let editor = documents.pop().map(|document| Box::new(Editor::new(document, store)));
                 self.popups.extend(editor.map(Popup::Editor));
             }
             PendingOperation::RotateConfig { opens_editor } => {
                 documents.iter().for_each(|config| self.rotate_config(config, opens_editor));
+            }
+            PendingOperation::Form(purpose) => {
+                if let Some(document) = documents.pop() {
+                    self.open_form(document, purpose);
+                }
             }
             // These wait for other responses.
             PendingOperation::Rollback
@@ -271,6 +278,7 @@ impl Operator<'_> {
             match self.popups.last_mut() {
                 Some(Popup::ValuePrompt(prompt)) => prompt.error = Some(reason),
                 Some(Popup::Editor(editor)) => editor.show_error(reason),
+                Some(Popup::Form(form)) => form.error = Some(reason),
                 _ => self.cluster.show_toast(reason),
             }
             return;

@@ -12,7 +12,10 @@ use crate::{
     },
     cluster::{ImageCheck, NodeId, Store, Timestamp},
     session::{StackRequest, Token},
-    ui::{app::settings::StackPlanOptions, operate::report::PendingReport},
+    ui::{
+        app::settings::{FormPurpose, StackPlanOptions},
+        operate::report::PendingReport,
+    },
 };
 
 /// A deploy, removal or rollback of a stack, with the request that it was planned from.
@@ -76,6 +79,8 @@ pub(in crate::ui) enum PendingOperation {
     CheckTags,
     /// Opens the spec editor.
     Edit,
+    /// Opens the service form.
+    Form(FormPurpose),
     /// Prompts for the new content of a config, optionally in the user's editor.
     RotateConfig { opens_editor: bool },
     /// Lists the specs that the service or stack can be rolled back to.

@@ -9,10 +9,7 @@ use crate::{
     cluster::Timestamp,
     session::{Command, Outcome, Token},
     text::truncate_message,
-    ui::{
-        app::cluster::Cluster,
-        popup::{Editor, Popup},
-    },
+    ui::app::cluster::Cluster,
     watcher::ConnectionState,
 };
 
@@ -144,8 +141,7 @@ impl Operator<'_> {
                     // Reopen the editor below the plan so that the user does not have to retype
                     // the edit.
                     if let Some(edited) = change.edited_spec().filter(|_| !change.is_canary()) {
-                        let editor = Editor::resume(*document, edited.clone());
-                        self.popups.push(Popup::Editor(Box::new(editor)));
+                        self.resume_in_editor(*document, edited.clone());
                     }
                     self.open_plan(plan, Some(notice));
                 }

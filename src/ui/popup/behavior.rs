@@ -8,17 +8,22 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use serde_json::Value;
 
 use crate::{
     action::plan::maintenance::ApprovedMaintenance,
     action::plan::{
-        ApprovedPlan, ApprovedPlugin, ApprovedShell, ApprovedStack, Change, Plan, Target,
+        ApprovedPlan, ApprovedPlugin, ApprovedShell, ApprovedStack, Change, Document, Plan, Target,
     },
     cluster::{ConfigId, NodeId, ServiceId, Subject, TaskId},
     config::{PluginMode, Slot},
     session::StackRequest,
     ui::{
-        app::{Effect, cluster::Cluster, settings::StackPlanOptions},
+        app::{
+            Effect,
+            cluster::Cluster,
+            settings::{FormPurpose, StackPlanOptions},
+        },
         input::{
             actions::{ActionKind, KeyContext},
             line_editor::LineEditor,
@@ -82,6 +87,15 @@ pub(in crate::ui) trait Host {
 pub(in crate::ui) trait Operate {
     /// Opens the editor on the spec of the selected service.
     fn edit(&mut self, selection: &[Subject]);
+
+    /// Opens the editor on `spec`, which is an unfinished edit of `document`.
+    fn resume_in_editor(&mut self, document: Document, spec: Value);
+
+    /// Fetches the current spec of `service`, then opens the form on it.
+    fn read_for_form(&mut self, service: ServiceId, purpose: FormPurpose);
+
+    /// Opens the form for a new service.
+    fn open_empty_form(&mut self);
 
     /// Fetches the current specs of `targets`, then shows the plan for `change`.
     fn read_and_plan(&mut self, targets: Vec<Target>, change: Change);
@@ -221,6 +235,17 @@ pub(in crate::ui) fn is_ctrl_c(key: &KeyEvent) -> bool {
 
 pub(in crate::ui) fn title(cluster: &Cluster, label: &str) -> Line<'static> {
     Line::styled(format!(" {} ", text::clean(label)), cluster.style(Slot::Title))
+}
+
+/// Returns a line that lists keys, each followed by its label.
+pub(in crate::ui) fn key_hints(cluster: &Cluster, keys: &[(&str, &str)]) -> Line<'static> {
+    let spans = keys.iter().flat_map(|(key, label)| {
+        [
+            Span::styled(format!(" {key} "), cluster.style(Slot::Key)),
+            Span::styled(format!("{label} "), cluster.style(Slot::Dim)),
+        ]
+    });
+    spans.collect()
 }
 
 pub(in crate::ui) fn input_spans(

@@ -3,22 +3,23 @@
 use std::cell::RefCell;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use ratatui::{
-    Frame,
-    layout::Rect,
-    text::{Line, Span},
-};
+use ratatui::{Frame, layout::Rect, text::Line};
 use serde_json::Value;
 use tui_textarea::{CursorMove, DataCursor, TextArea};
 
 use crate::{
-    action::plan::{Change, Document, EditError, Plan, from_yaml, mask_for_editing, to_yaml},
+    action::plan::{Change, Document, EditError, from_editable, locate_refusal, to_editable},
+    cluster::Store,
     config::Slot,
     ui::{
         chrome::{clear, draw_border},
         input::actions::{ActionKind, KeyContext},
-        popup::behavior::{PopupBehavior, Reaction, is_ctrl_c, is_unmodified, title},
+        popup::behavior::{
+            PopupBehavior, Reaction, is_ctrl_c, is_unmodified, key_hints, open_external_editor,
+            title,
+        },
         screen::screen_state::ScreenState,
+        terminal::external_editor::EditResult,
         widget::text,
     },
 };
@@ -34,17 +35,15 @@ pub struct Editor {
     pub original: String,
     /// The text area. Drawing mutates it to record the viewport size, which paging depends on.
     pub area: RefCell<TextArea<'static>>,
-    /// The parse or validation error to display.
-    pub error: Option<EditError>,
+    /// The error to display.
+    pub error: Option<String>,
     /// True while the user is being asked whether to discard unsaved changes.
     pub confirming_discard: bool,
 }
 
 impl Editor {
-    pub(in crate::ui) fn new(document: Document) -> Self {
-        let mut masked = document.spec.clone();
-        mask_for_editing(&mut masked);
-        let original = to_yaml(&masked);
+    pub(in crate::ui) fn new(document: Document, store: &Store) -> Self {
+        let original = to_editable(&document.spec, store);
         let mut area = tui_textarea::TextArea::from(original.lines());
         area.set_tab_length(2);
         let unmasked_spec = document.spec.clone();
@@ -52,15 +51,15 @@ impl Editor {
         Self { document, unmasked_spec, original, area, error: None, confirming_discard: false }
     }
 
-    /// Reopens an edit on top of a newer `document` after someone else changed the service.
-    pub(in crate::ui) fn resume(document: Document, edited: Value) -> Self {
-        let draft = Self::new(Document { spec: edited, ..document.clone() });
-        Self { area: draft.area, unmasked_spec: draft.unmasked_spec, ..Self::new(document) }
+    /// Continues an edit of `document` that comes from the form or from a conflicting write.
+    pub(in crate::ui) fn resume(document: Document, edited: Value, store: &Store) -> Self {
+        let draft = Self::new(Document { spec: edited, ..document.clone() }, store);
+        Self { area: draft.area, unmasked_spec: draft.unmasked_spec, ..Self::new(document, store) }
     }
 
-    /// Shows the reason that no plan could be created as an error on line 1.
+    /// Shows the reason that no plan could be created.
     pub(in crate::ui) fn show_error(&mut self, message: String) {
-        self.error = Some(EditError { line: 1, message });
+        self.error = Some(message);
     }
 
     /// Inserts a newline and carries over the indentation, which is significant in YAML.
@@ -81,14 +80,24 @@ impl Editor {
         !self.original.lines().eq(self.area.borrow().lines().iter().map(String::as_str))
     }
 
+    fn text(&self) -> String {
+        self.area.borrow().lines().join("\n") + "\n"
+    }
+
+    /// Returns the edited spec if it can be planned.
+    fn checked_spec(&self, store: &Store) -> Result<Value, EditError> {
+        let text = self.text();
+        let spec = from_editable(&text, &self.unmasked_spec, store)?;
+        locate_refusal(&text, &spec, &self.document, store).map_or(Ok(spec), Err)
+    }
+
     /// Parses the text and opens the resulting plan, or jumps to the first error.
-    fn show_plan(&mut self) -> Reaction {
-        let text = self.area.get_mut().lines().join("\n") + "\n";
-        match from_yaml(&text, &self.unmasked_spec) {
+    fn show_plan(&mut self, store: &Store) -> Reaction {
+        match self.checked_spec(store) {
             Err(error) => {
-                let line = error.line.saturating_sub(1) as u16;
+                let line = u16::try_from(error.line.saturating_sub(1)).unwrap_or(u16::MAX);
                 self.area.get_mut().move_cursor(CursorMove::Jump(line, 0));
-                self.error = Some(error);
+                self.error = Some(error.to_string());
                 Reaction::Stay
             }
             Ok(spec) => {
@@ -96,8 +105,7 @@ impl Editor {
                 let document = self.document.clone();
                 let change = Change::Spec(Box::new(spec));
                 Reaction::stay_and(move |host| {
-                    let cluster = host.cluster_mut();
-                    let plan = Plan::new(cluster.no, &[document], &change, cluster.model.live());
+                    let plan = host.cluster_mut().plan(&[document], &change);
                     host.operator().open_plan(plan, None);
                 })
             }
@@ -143,7 +151,10 @@ impl PopupBehavior for Editor {
             KeyCode::Esc if self.is_changed() => self.confirming_discard = true,
             KeyCode::Esc => return Reaction::Cancel,
             _ if is_ctrl_c(key) => self.confirming_discard = self.is_changed(),
-            _ if act == Some(ActionKind::ShowPlan) => return self.show_plan(),
+            _ if act == Some(ActionKind::ShowPlan) => return self.show_plan(cluster.model.live()),
+            _ if act == Some(ActionKind::ExternalEditor) => {
+                return open_external_editor(format!("{}.yaml", self.document.name), self.text());
+            }
             KeyCode::Enter => {
                 self.error = None;
                 self.insert_indented_newline();
@@ -162,6 +173,22 @@ impl PopupBehavior for Editor {
 
     fn paste(&mut self, text: &str) -> Reaction {
         self.area.get_mut().insert_str(text.replace("\r\n", "\n").replace('\r', "\n"));
+        Reaction::Stay
+    }
+
+    /// Takes over the text from the external editor, and shows its plan if it has changed.
+    fn edited(&mut self, result: EditResult, view_state: ScreenState<'_>) -> Reaction {
+        match result {
+            Err(error) => self.error = Some(error.to_string()),
+            Ok(edited) if edited.0.lines().eq(self.text().lines()) => {}
+            Ok(edited) => {
+                let area = self.area.get_mut();
+                area.select_all();
+                area.insert_str(Vec::from_iter(edited.0.lines()).join("\n"));
+                area.move_cursor(CursorMove::Jump(0, 0));
+                return self.show_plan(view_state.cluster.model.live());
+            }
+        }
         Reaction::Stay
     }
 
@@ -188,24 +215,18 @@ impl PopupBehavior for Editor {
                 cluster.style(Slot::Banner),
             )
         } else if let Some(error) = &self.error {
-            let message = text::clean(&error.to_string()).into_owned();
+            let message = text::clean(error);
             Line::styled(format!(" ✗ {message}"), cluster.style(Slot::Critical))
         } else {
-            let plan =
-                cluster.key_for(ActionKind::ShowPlan, KeyContext::Editor).unwrap_or_default();
-            let mut line = Line::from(vec![
-                Span::styled(format!(" {plan} "), cluster.style(Slot::Key)),
-                Span::styled("show plan  ", cluster.style(Slot::Dim)),
-                Span::styled("Ctrl-u ", cluster.style(Slot::Key)),
-                Span::styled("undo  ", cluster.style(Slot::Dim)),
-                Span::styled("Esc ", cluster.style(Slot::Key)),
-                Span::styled("close  ", cluster.style(Slot::Dim)),
-                Span::styled("masked values stay unchanged", cluster.style(Slot::Dim)),
-            ]);
-            let page = [("  PgUp PgDn ", Slot::Key), ("page", Slot::Dim)];
-            let page = page.map(|(message, slot)| Span::styled(message, cluster.style(slot)));
-            if line.width() + page.iter().map(Span::width).sum::<usize>() <= footer.width.into() {
-                line.extend(page);
+            let [plan, external] = [ActionKind::ShowPlan, ActionKind::ExternalEditor]
+                .map(|action| cluster.key_for(action, KeyContext::Editor));
+            let mut keys = Vec::from_iter(plan.as_deref().map(|key| (key, "show plan")));
+            keys.extend(external.as_deref().map(|key| (key, "$EDITOR")));
+            keys.extend([("Ctrl-u", "undo"), ("Esc", "close"), ("<hidden>", "is kept")]);
+            let mut line = key_hints(cluster, &keys);
+            let page = key_hints(cluster, &[("PgUp PgDn", "page")]);
+            if line.width() + page.width() <= footer.width.into() {
+                line.extend(page.spans);
             }
             line
         };

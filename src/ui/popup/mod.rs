@@ -8,10 +8,12 @@ pub(in crate::ui) mod contexts;
 pub(in crate::ui) mod copy;
 pub(in crate::ui) mod describe;
 pub(in crate::ui) mod editor;
+pub(in crate::ui) mod form;
 pub(in crate::ui) mod help;
 pub(in crate::ui) mod image_updates;
 pub(in crate::ui) mod line_prompt;
 pub(in crate::ui) mod maintenance;
+pub(in crate::ui) mod new_service;
 pub(in crate::ui) mod page;
 pub(in crate::ui) mod palette;
 pub(in crate::ui) mod plan;
@@ -36,10 +38,12 @@ pub(in crate::ui) use crate::ui::popup::content::ContentPrompt;
 pub(in crate::ui) use crate::ui::popup::contexts::Contexts;
 pub(in crate::ui) use crate::ui::popup::copy::CopyMenu;
 pub(in crate::ui) use crate::ui::popup::editor::Editor;
+pub(in crate::ui) use crate::ui::popup::form::ServiceForm;
 pub(in crate::ui) use crate::ui::popup::help::Help;
 pub(in crate::ui) use crate::ui::popup::image_updates::ImageUpdates;
 pub(in crate::ui) use crate::ui::popup::line_prompt::LinePrompt;
 pub(in crate::ui) use crate::ui::popup::maintenance::MaintenancePopup;
+pub(in crate::ui) use crate::ui::popup::new_service::NewServiceMenu;
 pub(in crate::ui) use crate::ui::popup::page::{DocumentResult, Page, PageKind};
 pub(in crate::ui) use crate::ui::popup::palette::{CompletionSources, Palette};
 pub(in crate::ui) use crate::ui::popup::plan::{PlanPopup, VersionsPopup, wrap};
@@ -78,6 +82,10 @@ pub enum Popup {
     Cleanup(Box<CleanupPopup>),
     /// The service spec editor.
     Editor(Box<Editor>),
+    /// The form for an existing or new service.
+    Form(Box<ServiceForm>),
+    /// A choice between an empty service and a copy.
+    NewService(NewServiceMenu),
     /// A scrollable, read-only page.
     Page(Page),
     /// The list of key bindings.
@@ -103,6 +111,7 @@ impl Popup {
         matches!(self, Self::ValuePrompt(_) | Self::Plan(_) | Self::StackPlan(_) | Self::Editor(_))
             || matches!(self, Self::Content(_))
             || matches!(self, Self::Swarm(swarm) if swarm.has_dialog())
+            || matches!(self, Self::Form(_) | Self::NewService(_))
             || matches!(self, Self::Cleanup(cleanup) if cleanup.prompt.is_some())
             || matches!(self, Self::Maintenance(_))
     }
@@ -113,6 +122,7 @@ impl Popup {
             Self::ValuePrompt(_) => Some("the prompt"),
             Self::StackFiles(_) | Self::Content(_) => Some("the prompt"),
             Self::Editor(_) => Some("the editor"),
+            Self::Form(_) => Some("the form"),
             Self::Versions(_) | Self::ImageUpdates(_) => Some("the list"),
             _ => None,
         }
@@ -132,6 +142,8 @@ impl Popup {
             Self::Shell(popup) => &**popup,
             Self::Cleanup(popup) => &**popup,
             Self::Editor(popup) => &**popup,
+            Self::Form(popup) => &**popup,
+            Self::NewService(popup) => popup,
             Self::Page(popup) => popup,
             Self::Help(popup) => popup,
             Self::Palette(popup) => popup,
@@ -158,6 +170,8 @@ impl Popup {
             Self::Shell(popup) => &mut **popup,
             Self::Cleanup(popup) => &mut **popup,
             Self::Editor(popup) => &mut **popup,
+            Self::Form(popup) => &mut **popup,
+            Self::NewService(popup) => popup,
             Self::Page(popup) => popup,
             Self::Help(popup) => popup,
             Self::Palette(popup) => popup,

@@ -17,14 +17,14 @@ use crate::{
     config::Slot,
     session::Token,
     ui::{
-        app::cluster::Cluster,
+        app::{cluster::Cluster, settings::FormPurpose},
         chrome::popup,
         input::{
             actions::{ActionKind, KeyContext},
             line_editor::LineEditor,
         },
         popup::{
-            behavior::{Host, PopupBehavior, Reaction, draw_lines, input_spans, title},
+            behavior::{Host, PopupBehavior, Reaction, draw_lines, input_spans, key_hints, title},
             plan::wrap,
         },
         screen::screen_state::ScreenState,
@@ -120,6 +120,20 @@ impl PopupBehavior for ValuePrompt {
                 }
                 self.error = Some("You can edit only one service at a time.".into());
             }
+            KeyCode::Tab | KeyCode::Down
+                if self.kind == PromptKind::Image && self.pending_request.is_none() =>
+            {
+                if let [Target::Service(service)] = self.targets.as_slice() {
+                    let (service, text) = (service.clone(), self.input.text().trim());
+                    let is_typed = !text.is_empty() && text != self.initial_value;
+                    let purpose =
+                        FormPurpose::Edit { typed_image: is_typed.then(|| text.to_owned()) };
+                    return Reaction::stay_and(|host| {
+                        host.operator().read_for_form(service, purpose)
+                    });
+                }
+                self.error = Some("You can edit only one service at a time.".into());
+            }
             KeyCode::Enter
                 if self.pending_request.is_none()
                     && self.is_prefill_outdated(cluster.model.live()) =>
@@ -199,13 +213,13 @@ impl PopupBehavior for ValuePrompt {
                 let hint = " the digest belongs to the old tag and will be dropped";
                 Line::styled(hint, cluster.style(Slot::Warn))
             }
-            (_, PromptKind::Image) => match cluster.key_for(ActionKind::Edit, KeyContext::Prompt) {
-                Some(key) => Line::from(vec![
-                    Span::styled(format!(" {key} "), cluster.style(Slot::Key)),
-                    Span::styled("edit the full spec as YAML", cluster.style(Slot::Dim)),
-                ]),
-                None => Line::default(),
-            },
+            (_, PromptKind::Image) if self.targets.len() > 1 => Line::default(),
+            (_, PromptKind::Image) => {
+                let edit_key = cluster.key_for(ActionKind::Edit, KeyContext::Prompt);
+                let mut keys = vec![("Tab", "variables, ports, limits and more")];
+                keys.extend(edit_key.as_deref().map(|key| (key, "edit as YAML")));
+                key_hints(cluster, &keys)
+            }
         };
         let keys = Line::from(vec![
             Span::styled(" Enter ", cluster.style(Slot::Key)),

@@ -1,7 +1,9 @@
 //! Builds the `docker` command that is equivalent to a plan.
 
+mod create;
 mod quote;
 
+pub(super) use create::create_command;
 pub(super) use quote::quote_arg;
 use serde_json::Value;
 
@@ -24,8 +26,7 @@ pub(super) fn update_command(document: &Document, name: &str, after: &Value) -> 
     let (before, quoted_name) = (&document.spec, quote_arg(name));
     let mut flags = Flags { secrets: collect_secrets(before, after), ..Flags::default() };
     flags.add_field("", Field::root(), before, after);
-    // The paths go into a shell comment, so a newline must not end the comment early.
-    let unsupported = clean(&flags.unsupported.join(", ")).into_owned();
+    let unsupported = flags.unsupported_paths();
     if flags.args.is_empty() && !unsupported.is_empty() {
         return format!("# docker has no flag for: {unsupported}");
     }
@@ -34,16 +35,7 @@ pub(super) fn update_command(document: &Document, name: &str, after: &Value) -> 
         flags.args.push("--force".into());
     }
     let args = flags.args.join(" ");
-    let mut notes = Vec::new();
-    // Docker would use a placeholder literally.
-    if args.contains(SECRET_PLACEHOLDER) {
-        notes.push(format!("write the values in place of {SECRET_PLACEHOLDER}"));
-    }
-    if !unsupported.is_empty() {
-        notes.push(format!("and, with no flag: {unsupported}"));
-    }
-    let comment =
-        if notes.is_empty() { String::new() } else { format!("   # {}", notes.join("; ")) };
+    let comment = flags.comment();
     let new_image = image_of(after).filter(|image| image_of(before) != Some(*image));
     let resolve_flag = new_image.map_or("", resolve_image_flag);
     format!("docker service update {resolve_flag}{args} {quoted_name}{comment}")
@@ -63,10 +55,32 @@ struct Flags {
     unsupported: Vec<String>,
     /// Values to mask wherever they appear.
     secrets: Vec<String>,
+    /// True for `docker service create`, which has `--env` in place of `--env-add`, and so on.
+    is_for_create: bool,
 }
 
 impl Flags {
+    fn unsupported_paths(&self) -> String {
+        // The paths go into a shell comment, so a newline must not end the comment early.
+        clean(&self.unsupported.join(", ")).into_owned()
+    }
+
+    /// Returns a trailing comment about what the flags leave out, or an empty string.
+    fn comment(&self) -> String {
+        let mut notes = Vec::new();
+        // Docker would use a placeholder literally.
+        if self.args.iter().any(|arg| arg.contains(SECRET_PLACEHOLDER)) {
+            notes.push(format!("write the values in place of {SECRET_PLACEHOLDER}"));
+        }
+        if !self.unsupported.is_empty() {
+            notes.push(format!("and, with no flag: {}", self.unsupported_paths()));
+        }
+        if notes.is_empty() { String::new() } else { format!("   # {}", notes.join("; ")) }
+    }
+
     fn add(&mut self, flag: &str, value: &str) {
+        let is_renamed = self.is_for_create && flag != "cap-add";
+        let flag = flag.strip_suffix("-add").filter(|_| is_renamed).unwrap_or(flag);
         self.args.push(format!("--{flag} {}", quote_arg(&mask_known(value, &self.secrets))));
     }
 

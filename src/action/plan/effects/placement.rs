@@ -2,7 +2,11 @@
 
 use serde_json::Value;
 
-use super::{SpecUpdate, reruns::count_outdated_in_unfinished_update, scaling::running};
+use super::{
+    SpecUpdate,
+    reruns::count_outdated_in_unfinished_update,
+    scaling::{running, scale_up_summary},
+};
 use crate::{
     action::plan::{Risk, document::replicas, shortage::shortages},
     cluster::{
@@ -28,7 +32,8 @@ pub(super) struct PlacementOutcome {
 
 /// How placement affects a service that will be created.
 pub(in crate::action::plan) struct NewPlacement {
-    pub room: PlacementCapacity,
+    /// Describes the tasks that start.
+    pub summary: String,
     /// The number of tasks for which the scheduler finds no node.
     pub unplaced: u64,
     pub risks: Vec<Risk>,
@@ -138,7 +143,13 @@ pub(in crate::action::plan) fn predict_new_service(
     let new = with_placement_of(&new, spec);
     let room = placement_capacity(&new, OldTasks::StopFirst, removed, store);
     let risks = shortages(&room, &new).map(Risk::Unschedulable).collect();
-    NewPlacement { unplaced: unplaced(&room, &new), room, risks }
+    let summary = match new.mode {
+        Mode::Replicated(replicas) => scale_up_summary(0, replicas, room.tasks),
+        _ if room.tasks == 0 => "no task starts".into(),
+        Mode::ReplicatedJob { total, .. } => pluralize(total, "task starts", "tasks start"),
+        _ => "a task starts on each eligible node".into(),
+    };
+    NewPlacement { unplaced: unplaced(&room, &new), summary, risks }
 }
 
 /// Returns the room for the service's tasks under the new spec.

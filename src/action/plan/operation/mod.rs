@@ -3,6 +3,7 @@
 //!
 //! Code outside this module asks a change for its [`Profile`] and does not match on its variants.
 
+mod create;
 mod deploy;
 mod edit;
 mod force;
@@ -51,6 +52,8 @@ pub enum Change {
     Rollback,
     /// Replaces the spec with an edited copy.
     Spec(Box<Value>),
+    /// Creates a service with this spec.
+    Create(Box<Value>),
     /// Replaces the spec with an earlier version.
     Restore(Box<Value>),
     /// Reverts one write and preserves any changes made since. Holds the spec that was written and
@@ -133,6 +136,7 @@ impl Change {
             Self::Force => Box::new(force::Force),
             Self::Rollback => Box::new(rollback::Rollback),
             Self::Spec(edited) => Box::new(edit::Edit(edited)),
+            Self::Create(spec) => Box::new(create::Create(spec)),
             Self::Restore(earlier) => Box::new(rollback::Restore(earlier)),
             Self::Undo(written, before) => Box::new(rollback::Undo { written, before }),
             Self::Canary(change, _) | Self::Resolved(change, _) => change.operation(),

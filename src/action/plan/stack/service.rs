@@ -14,7 +14,6 @@ use crate::{
             self,
             placement::{NewPlacement, predict_new_service},
             reruns::count_outdated_in_unfinished_update,
-            scaling::scale_up_summary,
         },
         rollout::{policy::update_policy, with_canary_policy},
     },
@@ -232,20 +231,9 @@ fn predict_start(
         _ => None,
     });
     let spec = &change.after;
-    let NewPlacement { room, unplaced, risks } =
+    let NewPlacement { summary, unplaced, risks } =
         predict_new_service(spec, id, &removed_services.collect::<Vec<_>>(), store);
     change.unplaced = Some(unplaced);
     change.warnings.extend(risks.into_iter().map(StackWarning::from));
-    let mode = &spec["Mode"];
-    match mode_of(spec) {
-        "replicated" => {
-            scale_up_summary(0, mode["Replicated"]["Replicas"].as_u64().unwrap_or(1), room.tasks)
-        }
-        _ if room.tasks == 0 => "no task starts".into(),
-        "replicated-job" => {
-            let total = mode["ReplicatedJob"]["TotalCompletions"].as_u64().unwrap_or(1);
-            pluralize(total, "task starts", "tasks start")
-        }
-        _ => "a task starts on each eligible node".into(),
-    }
+    summary
 }

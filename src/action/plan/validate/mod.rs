@@ -25,7 +25,7 @@ pub(super) const SECRET_LIMIT: usize = 500 * 1024;
 pub(super) const CONFIG_LIMIT: usize = 1000 * 1024;
 
 /// Networks that services can join although the Swarm does not list them.
-const PREDEFINED_NETWORKS: [&str; 3] = ["host", "bridge", "nat"];
+pub(super) const PREDEFINED_NETWORKS: [&str; 3] = ["host", "bridge", "nat"];
 
 /// Checks the spec of a new object, or of an update from `current`, which is null otherwise.
 pub(super) fn check_object(
@@ -95,7 +95,7 @@ pub(super) fn is_local_network(network: &Value) -> bool {
     }
 }
 
-fn check_name(kind: StackObject, name: &str) -> Option<Rejection> {
+pub(super) fn check_name(kind: StackObject, name: &str) -> Option<Rejection> {
     let (max, punctuation) = match kind {
         StackObject::Service | StackObject::Network => (63, "-_"),
         StackObject::Secret | StackObject::Config => (64, "-_."),

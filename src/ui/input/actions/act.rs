@@ -92,6 +92,7 @@ pub enum ActionKind {
     Redraw,
     Reveal,
     ShowPlan,
+    ExternalEditor,
     ToggleCanary,
     RotateConfigs,
     PinToNode,

@@ -1,4 +1,4 @@
-//! Actions for reviewing a plan, including the one that opens a plan from the editor.
+//! Actions for reviewing a plan, including those of the editor that leads to one.
 
 use super::{
     Action, ActionKind, KeyContext, Requirement,
@@ -59,6 +59,14 @@ pub(super) fn actions() -> Vec<Action> {
             "show-plan",
             &["Ctrl-s"],
             "show the plan",
+            &[Editor],
+            Nothing,
+        ))),
+        mutating(overridable(row(
+            ActionKind::ExternalEditor,
+            "external-editor",
+            &["Ctrl-o"],
+            "continue in $VISUAL or $EDITOR",
             &[Editor],
             Nothing,
         ))),

@@ -1,0 +1,72 @@
+//! Finds the line that makes an edited spec unacceptable.
+//!
+//! Validation looks at the spec as a whole and reports no location. The responsible edit is
+//! therefore found by undoing one edit at a time until the refusal goes away.
+
+use serde_json::Value;
+
+use crate::{
+    action::plan::{
+        Change, Document, Refusal, checked_spec,
+        schema::PathSegment,
+        yaml::{EditError, find_line},
+    },
+    cluster::{
+        Store,
+        spec::{field_names, items},
+    },
+};
+
+/// The maximum number of edits to try in one section or list. Each attempt validates a whole spec.
+const MAX_ATTEMPTS: usize = 100;
+
+/// Returns the reason why the service can't be given `spec`, if any, with the responsible line of
+/// `text`, from which the spec was parsed.
+pub fn locate_refusal(
+    text: &str,
+    spec: &Value,
+    document: &Document,
+    store: &Store,
+) -> Option<EditError> {
+    let refusal_of = |spec: Value| -> Option<Refusal> {
+        checked_spec(&Change::Spec(Box::new(spec)), document, &[], store).err()
+    };
+    let refusal = refusal_of(spec.clone())?;
+    let mut path = Vec::new();
+    let (mut edited, mut original) = (spec, &document.spec);
+    while let Some(segment) = edits(edited, original).into_iter().take(MAX_ATTEMPTS).find(|edit| {
+        let mut trial = spec.clone();
+        undo(&mut trial, &path, edit, original);
+        refusal_of(trial).as_ref() != Some(&refusal)
+    }) {
+        path.push(segment.clone());
+        let PathSegment::Key(key) = segment else { break };
+        (edited, original) = (&edited[&key], &original[&key]);
+    }
+    Some(EditError { line: find_line(text, &path), message: refusal.to_string() })
+}
+
+/// Returns the fields that differ, or the list elements that are new.
+fn edits(edited: &Value, original: &Value) -> Vec<PathSegment> {
+    let keys = field_names(original, edited).into_iter().filter(|key| edited[key] != original[key]);
+    let new = items(edited).iter().enumerate().filter(|(_, item)| !items(original).contains(item));
+    let keys = keys.map(|key| PathSegment::Key(key.to_owned()));
+    keys.chain(new.map(|(index, _)| PathSegment::Index(index))).collect()
+}
+
+/// Undoes `edit` in the section or list at `path`, whose earlier value is `original`.
+fn undo(spec: &mut Value, path: &[PathSegment], edit: &PathSegment, original: &Value) {
+    let parent = path.iter().try_fold(spec, |value, segment| match segment {
+        PathSegment::Key(key) => value.get_mut(key),
+        PathSegment::Index(index) => value.get_mut(index),
+    });
+    match (parent, edit) {
+        (Some(Value::Object(map)), PathSegment::Key(key)) => {
+            map.insert(key.clone(), original[key].clone());
+        }
+        (Some(Value::Array(items)), PathSegment::Index(index)) => {
+            items.remove(*index);
+        }
+        _ => {}
+    }
+}
