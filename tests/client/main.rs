@@ -15,6 +15,7 @@ mod crashes;
 mod docker_cli;
 mod docker_flags;
 mod exec_engine;
+mod external_editor;
 mod failover;
 mod faults;
 mod habits;

@@ -16,6 +16,7 @@ mod events;
 mod extremes;
 mod filters;
 mod habits;
+mod form;
 mod hostile;
 mod huge;
 mod images;

@@ -26,6 +26,7 @@ mod containers;
 mod crashes;
 mod differential;
 mod drain_restarts;
+mod form;
 mod harm;
 mod hostile;
 mod lab;

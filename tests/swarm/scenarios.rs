@@ -3,7 +3,7 @@
 use std::{process::Command, time::Duration};
 
 use super::{
-    calm, causes, cleanup, containers, crashes, differential, drain_restarts, hostile,
+    calm, causes, cleanup, containers, crashes, differential, drain_restarts, form, hostile,
     lab::{Lab, wait},
     logs, maintenance, monitor, node_reach, nodes, notation, objects, plans, production, proxy,
     quorum, reach, rollouts, rotation, sent, shell, stacks, triage,
@@ -27,6 +27,7 @@ pub const ALL: &[(&str, Scenario)] = &[
     ("service: forces an update", writes::forces_update),
     ("service: edits a spec and reports the line of an error", writes::edits_spec),
     ("service: updates every field in a single edit", writes::edits_every_field),
+    ("service: the form creates, updates and copies a service", form::creates_and_updates),
     ("service: a conflict shows a new plan and writes nothing", writes::replans_after_conflict),
     (
         "service: follows jobs and global services, and rejects unsupported scaling",
