@@ -11,7 +11,7 @@ use super::{
 fn apply(tui: &mut Tui, title: &str) {
     tui.keys("\x13");
     tui.wait_for_text(SHORT_TIMEOUT, &format!("Plan: {title}"));
-    tui.keys("y");
+    tui.confirm_plan();
     tui.wait_for_line(LONG_TIMEOUT, &["✓", title, "converged"]);
     tui.keys("x");
 }
