@@ -135,6 +135,12 @@ pub enum CliCommand {
     },
     /// Remove images that no service, rollback or container needs from the nodes
     Prune(PruneArgs),
+    /// Diagnose overlay networks
+    Network {
+        /// The subcommand.
+        #[command(subcommand)]
+        command: NetworkCommand,
+    },
     /// Serve the simulated Swarm to any Docker client
     DemoServe {
         /// Unix socket to listen on
@@ -231,6 +237,13 @@ pub enum CliCommand {
     },
     /// List Docker contexts and configured clusters with their endpoints and reachability
     Contexts,
+    /// Check the setup and the connections, and print a report that is safe to share (exit 0 no
+    /// failures, 1 failures)
+    Doctor {
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
     /// Create and rotate secrets
     Secret {
         /// The subcommand.
@@ -346,6 +359,31 @@ pub struct RebalanceArgs {
     /// How the plan is applied.
     #[command(flatten)]
     pub apply: ApplyArgs,
+}
+
+/// The subcommands of `skep network`.
+#[derive(Debug, Subcommand)]
+pub enum NetworkCommand {
+    /// Compare each node's view of the overlay networks with the manager's tasks (exit 0 healthy,
+    /// 2 unhealthy, 3 unknown)
+    Check(NetworkCheckArgs),
+}
+
+/// The options of `skep network check`.
+#[derive(Debug, clap::Args)]
+pub struct NetworkCheckArgs {
+    /// Network name or ID [default: all overlay networks]
+    #[arg(value_name = "NAME")]
+    pub name: Option<String>,
+    /// Also test DNS, virtual IPs and small and large packets from inside a task on each node
+    #[arg(long)]
+    pub probe: bool,
+    /// Don't ask for confirmation before probing
+    #[arg(long, short)]
+    pub yes: bool,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// The options of `skep prune`.

@@ -1,10 +1,10 @@
 //! Updates that can be applied to the store.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use super::{
-    Config, ContainerExit, Drift, Leaderless, Machine, Network, Node, NodeId, SampleBatch, Secret,
-    Service, ServiceId, StatePart, Task, TaskId, Timestamp,
+    Config, ContainerExit, Drift, Leaderless, Machine, Network, NetworkId, Node, NodeId,
+    SampleBatch, Secret, Service, ServiceId, StatePart, Task, TaskId, Timestamp,
 };
 
 /// Identifies one task list request. Later requests have larger IDs.
@@ -89,6 +89,10 @@ pub enum Delta {
     Networks(Vec<Network>),
     /// A network that is missing from the list and was fetched by ID because a service uses it.
     UnlistedNetwork(Network),
+    /// The peers of an overlay network, according to the connected manager.
+    Peers(NetworkId, Vec<IpAddr>),
+    /// A node has responded to the manager after the peers were read.
+    NodeResponded(NodeId),
     /// The complete secret list.
     Secrets(Vec<Secret>),
     /// The complete config list.

@@ -16,6 +16,7 @@ mod journal;
 mod leaderless;
 mod machine;
 mod object;
+mod overlay;
 mod quorum;
 mod registry;
 mod relations;
@@ -61,6 +62,10 @@ pub use object::{
     UpdateConfig, UpdateState, UpdateStatus, Volume, format_resource, rotation_base_name,
     summarize_change,
 };
+pub use overlay::{
+    NetworkView, PingResult, ProbeOutput, ProbeRun, ProbeTargets, ServiceEntry, ServiceTarget,
+    TaskTarget, VipResult, peer_networks,
+};
 pub use quorum::{Quorum, VoteLoss, Voter};
 pub use registry::{Manifest, RegistryError};
 pub use relations::{Publisher, Relations};
@@ -82,7 +87,8 @@ pub use spec::{
 };
 pub use storage::{ImageInUse, NodeListings, StoredImage, StoredVolume};
 pub use store::{
-    DataKind, DirtySet, ServiceProgress, StackProgress, Store, SwarmHealth, Tally, TaskRef,
+    Absence, DataKind, DirtySet, PeerList, ServiceProgress, StackProgress, Store, SwarmHealth,
+    Tally, TaskRef,
 };
 pub use swarm::{InvalidUnlockKey, JoinRole, JoinTokens, SwarmSettings, UnlockKey};
 pub use time::{Since, Timestamp, describe_clock_skew};

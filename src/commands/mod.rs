@@ -8,6 +8,7 @@ mod container_exits;
 mod content;
 mod contexts;
 mod demo_serve;
+mod doctor;
 mod error;
 mod exec;
 mod grants;
@@ -17,6 +18,7 @@ mod log_in;
 mod logs;
 mod maintenance;
 mod monitor;
+mod network;
 mod nodes;
 mod outdated;
 mod output;
@@ -53,7 +55,7 @@ pub use self::{
 };
 use crate::{
     action::plan::ContentKind,
-    cli::{self, Cli, CliCommand, StackCommand},
+    cli::{self, Cli, CliCommand, NetworkCommand, StackCommand},
     cluster::{Since, Timestamp},
     config::{ConfigFile, EXAMPLE_CONFIG, default_path, shadowed_path, state_dir},
     connect::{
@@ -106,8 +108,15 @@ fn run_offline_command(cli: &Cli) -> Result<Option<u8>> {
 }
 
 fn run_cluster_command(cli: Cli) -> Result<u8> {
-    let file = ConfigFile::load(cli.config.as_deref()).exit_code(USAGE)?;
-    if let (None, Some(ignored), Some(used)) = (&cli.config, shadowed_path(), default_path()) {
+    // `skep doctor` reports an invalid config file as one of its results, and prints no paths.
+    let is_doctor = matches!(cli.command, Some(CliCommand::Doctor { .. }));
+    let file = match ConfigFile::load(cli.config.as_deref()) {
+        Err(error) if !is_doctor => return Err(error).exit_code(USAGE),
+        file => file,
+    };
+    if let (None, Some(ignored), Some(used)) = (&cli.config, shadowed_path(), default_path())
+        && !is_doctor
+    {
         let (ignored, used) = (ignored.display(), used.display());
         print_notices(&[format!("Ignoring {ignored}, because {used} takes precedence.")]);
     }
@@ -118,7 +127,10 @@ fn run_cluster_command(cli: Cli) -> Result<u8> {
         .enable_all()
         .build()
         .context("can't start the async runtime")?;
-    let code = runtime.block_on(dispatch(cli, file));
+    let code = match cli.command {
+        Some(CliCommand::Doctor { json }) => runtime.block_on(doctor::run(&cli, file, json)),
+        _ => runtime.block_on(dispatch(cli, file?)),
+    };
     // Don't wait for streams that are blocked on an unresponsive engine.
     runtime.shutdown_timeout(Duration::from_millis(200));
     if state::DISK.is_stalled() {
@@ -211,6 +223,9 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         }
         Some(CliCommand::Prune(args)) => {
             prune::run(choice, history(&file, demo.as_ref()), args).await
+        }
+        Some(CliCommand::Network { command: NetworkCommand::Check(args) }) => {
+            network::run(choice, &history(&file, demo.as_ref()), args).await
         }
         Some(CliCommand::Exec { task, command, yes, debug }) => {
             let options = exec::ExecOptions { task, command, yes: *yes, debug: *debug };

@@ -18,7 +18,7 @@ use crate::{
     engine::{Engine, Probe},
     session::{
         Event, FullState, Manager, ManagerError, NoUsableManager, ProbeOnly, Selected, SwarmScope,
-        leaderless, select_manager, select_managers,
+        add_peer_lists, leaderless, select_manager, select_managers,
     },
     state::History,
     triage::Thresholds,
@@ -173,6 +173,8 @@ async fn read_cluster(
                 at.add_nanos(-i64::try_from(MAX_ELECTION_TIME.as_nanos()).unwrap_or_default());
             let status = Leaderless { since, ..leaderless.clone().unwrap_or(fallback) };
             store.apply(Delta::Leaderless(status), at);
+        } else {
+            add_peer_lists(&mut store, &manager.engine, at).await;
         }
         let (endpoint, skew) = (manager.engine.endpoint().clone(), manager.probe.skew);
         let mut watcher =

@@ -19,7 +19,7 @@ use crate::{
         ColorDepth, ConfigFile, KeyConfig, TerminalColors, Themes, badge_style, default_path,
         state_dir, themes_dir,
     },
-    connect::{ClusterSelection, ClusterTarget, Connector, UnopenedCluster},
+    connect::{ClusterSelection, ClusterTarget, Connector, Endpoint, UnopenedCluster},
     demo,
     grant::ClusterNo,
     session::{Budget, SessionConfig, Sessions},
@@ -146,6 +146,8 @@ pub(super) async fn run(
         );
     }
     let ascii = cli.ascii || file.ascii || !ui::is_utf8(|name| std::env::var(name).ok());
+    let mut endpoints = choice.clusters.iter().flat_map(|cluster| &cluster.endpoints);
+    let is_local_only = endpoints.all(|endpoint| matches!(endpoint, Endpoint::Unix(_)));
     let mut notices = choice.notices;
     let mut open_clusters = Vec::new();
     let mut sessions = Vec::new();
@@ -255,6 +257,10 @@ pub(super) async fn run(
     let themes = load_themes(dark.ok().flatten());
     if let Err(errors) = first {
         print_notices(&errors);
+        if is_local_only {
+            let hint = "to manage a Swarm on other machines, run 'skep -H ssh://user@manager'";
+            print_notices(&[hint.into()]);
+        }
         print_notices(&["to try skep without a Swarm, run 'skep --demo'".into()]);
         return Ok(FAILED);
     }

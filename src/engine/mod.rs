@@ -19,6 +19,7 @@ mod lists;
 mod logs;
 mod networks;
 mod node;
+mod overlay;
 mod parallel_task_reader;
 mod probe;
 mod relay;

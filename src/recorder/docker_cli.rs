@@ -213,11 +213,11 @@ impl CliError {
     }
 }
 
-/// Checks that a supported version of the Docker CLI is installed.
+/// Returns the version of the installed Docker CLI, such as `28.2.2`.
 ///
 /// # Errors
 /// Fails if the CLI is missing or too old.
-pub(super) async fn check_version() -> Result<(), CliError> {
+pub async fn docker_cli_version() -> Result<String, CliError> {
     let mut command = Command::new("docker");
     command.arg("--version").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
     command.process_group(0).kill_on_drop(true);
@@ -235,15 +235,15 @@ pub(super) async fn check_version() -> Result<(), CliError> {
     };
     let version = String::from_utf8_lossy(&output.stdout);
     // Example output: `Docker version 28.2.2, build e6534b4`
-    let major = version.split_whitespace().find_map(|word| {
-        let number = word.split('.').next()?;
-        number.parse::<u64>().ok().filter(|_| word.contains('.'))
+    let parsed = version.split_whitespace().find_map(|word| {
+        let (major, _) = word.split_once('.')?;
+        Some((major.parse::<u64>().ok()?, word.trim_end_matches(',').to_owned()))
     });
     let version = clean(truncate_message(version.trim()).as_ref()).into_owned();
-    match major {
+    match parsed {
         None => Err(CliError::Missing(format!("unrecognized version ({version})"))),
-        Some(major) if major < MIN_MAJOR_VERSION => Err(CliError::TooOld(version)),
-        Some(_) => Ok(()),
+        Some((major, _)) if major < MIN_MAJOR_VERSION => Err(CliError::TooOld(version)),
+        Some((_, number)) => Ok(number),
     }
 }
 

@@ -21,12 +21,11 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 pub use cleanup::clean_up_stale_recordings;
-pub use docker_cli::{CliError, DeployOptions};
+pub use docker_cli::{CliError, DeployOptions, docker_cli_version};
 pub use input::BufferedInputs;
 pub use query::{QueryOutput, query};
 
 use self::{
-    docker_cli::check_version,
     input::display_name,
     pending_removal::{foreign_networks, wait_for_pending_removal},
     socket::RecordingSocket,
@@ -50,7 +49,7 @@ pub async fn record(engine: &Engine, deploy: &DeployOptions) -> Result<Recording
     let (mut recorded, mut detach) = (record_once(engine, deploy, variables, true).await, true);
     if recorded.as_ref().is_err_and(CliError::is_detach_unsupported) {
         // Check the version only when needed, because it takes half as long as a small deploy.
-        check_version().await?;
+        docker_cli_version().await?;
         detach = false;
         recorded = record_once(engine, deploy, variables, detach).await;
     }

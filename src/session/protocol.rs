@@ -15,22 +15,22 @@ use crate::{
         execute::Outcome,
         follow::ResolvedOutcome,
         plan::{
-            ApprovedPlan, ApprovedShell, ApprovedStack, ApprovedSwarmChange, Document, ImageFacts,
-            ImageQuery, PastDeploy, ReadBack, Recording, ResolvedImage, ServiceHistory,
-            SwarmReport, Target,
+            ApprovedPlan, ApprovedProbes, ApprovedShell, ApprovedStack, ApprovedSwarmChange,
+            Document, ImageFacts, ImageQuery, PastDeploy, ReadBack, Recording, ResolvedImage,
+            ServiceHistory, SwarmReport, Target,
             cleanup::{ApprovedCleanup, RemovalReport, RetainedImages},
         },
     },
     cluster::{
         Container, ContainerExit, ContainerId, CurrentSpec, Delta, Drift, Entry, ImageCheck,
-        Leaderless, NodeId, ProblemOnset, RolledBackDeploy, SampleBatch, SampleTarget, Service,
-        ServiceId, StoredImage, StoredVolume, SwarmSettings, TaskId, Timestamp,
+        Leaderless, NetworkId, NodeId, ProblemOnset, RolledBackDeploy, SampleBatch, SampleTarget,
+        Service, ServiceId, StoredImage, StoredVolume, SwarmSettings, TaskId, Timestamp,
     },
     connect::Transport,
     engine::{DecodedList, LogFrame},
     grant::ClusterNo,
     state::DeployedFiles,
-    triage::SuppressedProblem,
+    triage::{SuppressedProblem, network_check::NetworkReport},
 };
 
 /// The sequence number of a connection. Messages from older connections are discarded.
@@ -185,6 +185,8 @@ pub enum Command {
     StoreUndoneDeploy(RolledBackDeploy),
     /// Lists or removes images or volumes on nodes.
     Storage(Token, StorageRequest),
+    /// Checks an overlay network, after running the approved probes if there are any.
+    CheckNetwork(Token, NetworkId, Option<Box<ApprovedProbes>>),
     /// Starts an approved shell.
     Shell(Token, Box<ApprovedShell>, ShellIo),
     /// Replaces the set of followed logs. The token identifies the log view.
@@ -360,6 +362,8 @@ pub enum Event {
     Raw(Token, Result<Box<Value>, String>),
     /// A response to a request for images, volumes or their removal.
     Storage(Token, Box<StorageEvent>),
+    /// The result of a network check.
+    NetworkChecked(Token, Result<Box<NetworkReport>, String>),
     /// The result of starting a shell.
     Shell(Token, Box<Result<ShellHandle, ShellError>>),
     /// Messages about shells that an earlier skep process left behind and that may still be

@@ -13,6 +13,7 @@ mod detection;
 mod error_class;
 mod grouping;
 pub mod incident;
+pub mod network_check;
 mod onset;
 mod preceding_change;
 mod rule;

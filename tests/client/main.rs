@@ -14,6 +14,7 @@ mod clusters;
 mod crashes;
 mod docker_cli;
 mod docker_flags;
+mod doctor;
 mod exec_engine;
 mod external_editor;
 mod failover;
@@ -33,6 +34,7 @@ mod monitor;
 #[path = "../swarm/monitor_process.rs"]
 #[allow(dead_code, reason = "the benchmarks use the other helpers")]
 mod monitor_process;
+mod network_check;
 mod output;
 mod proxy;
 mod reading;

@@ -4,6 +4,8 @@
 
 #[path = "../fixtures/cluster.rs"]
 mod cluster_fixture;
+#[path = "../fixtures/overlay.rs"]
+mod overlay_fixture;
 
 mod alerts;
 mod blame;
@@ -29,6 +31,7 @@ mod new_problems;
 mod nodes;
 mod object_rules;
 mod objects;
+mod overlay;
 mod pending_tasks;
 mod placement_changes;
 mod plans;

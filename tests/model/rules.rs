@@ -15,6 +15,8 @@ use skep::{
 
 use crate::{
     cluster_fixture::{Cluster, NOW, ago, cluster, drift, unfinished},
+    overlay,
+    overlay_fixture::overlay_cluster,
     usage,
 };
 
@@ -258,6 +260,7 @@ fn cases() -> Vec<(&'static str, Scenario, &'static str)> {
         ("secret-gone", with(healthy_cluster(), |c| c.absent.push((StatePart::Secrets, "id-of-db_password"))).into(), "web refers to secret db_password, which does not exist"),
         ("config-gone", with(healthy_cluster(), |c| { c.last().configs = ["a", "b"].map(|n| Reference { id: n.into(), name: n.into() }).into(); c.absent.extend([(StatePart::Configs, "a"), (StatePart::Configs, "b")]); }).into(), "web refers to configs a, b, which do not exist"),
         ("network-gone", with(healthy_cluster(), |c| c.absent.push((StatePart::Networks, "id-of-back"))).into(), "web refers to network id-of-back, which does not exist"),
+        ("peer-missing", overlay_cluster().into(), "n3 is cut off from the overlay networks: port 7946"),
         ("network-full", with(healthy_cluster().network("back", "10.9.0.0/28"), fill_back_network).into(), "network back: 9 of 10 addresses are in use (10.9.0.0/28)"),
         ("port-twice", with(healthy_cluster().port(8080).service("api", 4), |c| publish_port(c, PublishMode::Host)).into(), "port 8080/tcp is published by api, web"),
         ("stack-versions", with(healthy_cluster().service("shop_web", 2).service("shop_api", 2), |c| c.last().image = "shop/api:1.9".into()).into(), "stack shop runs multiple versions of shop/api: 1.8 (shop_web) and 1.9 (shop_api)"),
@@ -286,6 +289,9 @@ fn every_rule_fires_in_its_scenario() {
     for (rule, scenario, expected) in cases() {
         let mut store = scenario.store();
         usage::add_samples_for(rule, &mut store);
+        if rule == "peer-missing" {
+            overlay::lose_peer(&mut store);
+        }
         if rule == "address-exhaustion" {
             tiny_network(&mut store);
         }

@@ -4,6 +4,8 @@
 
 #[path = "../fixtures/cluster.rs"]
 mod cluster_fixture;
+#[path = "../fixtures/overlay.rs"]
+mod overlay_fixture;
 
 mod appearance;
 mod columns;
@@ -15,8 +17,8 @@ mod driver;
 mod events;
 mod extremes;
 mod filters;
-mod habits;
 mod form;
+mod habits;
 mod hostile;
 mod huge;
 mod images;
@@ -25,6 +27,7 @@ mod layout;
 mod logs;
 mod map;
 mod mouse;
+mod network_check;
 mod new_problems;
 mod node_reach;
 mod objects;

@@ -64,6 +64,14 @@ impl Lab {
         }
     }
 
+    /// Runs a command, given as words separated by spaces, in the node's network namespace. Returns
+    /// true if it succeeds.
+    pub fn run_in_network(&self, node: u32, command: &str) -> bool {
+        let netns = format!("--net=/run/netns/{}n{node}", self.bridge);
+        let status = Command::new("nsenter").arg(netns).args(command.split(' ')).status();
+        status.is_ok_and(|status| status.success())
+    }
+
     /// Starts a lab and assigns `engines` to its nodes round-robin. Unpacked engines are shared
     /// with `parent`.
     fn launch(engines: &str, parent: Option<&Self>, [managers, workers]: [u32; 2]) -> Self {

@@ -35,6 +35,7 @@ mod maintenance;
 mod monitor;
 #[allow(dead_code, reason = "the client tests use the other helpers")]
 mod monitor_process;
+mod networks;
 mod node_reach;
 mod nodes;
 mod notation;

@@ -5,8 +5,8 @@ use std::{process::Command, time::Duration};
 use super::{
     calm, causes, cleanup, containers, crashes, differential, drain_restarts, form, hostile,
     lab::{Lab, wait},
-    logs, maintenance, monitor, node_reach, nodes, notation, objects, plans, production, proxy,
-    quorum, reach, rollouts, rotation, sent, shell, stacks, triage,
+    logs, maintenance, monitor, networks, node_reach, nodes, notation, objects, plans, production,
+    proxy, quorum, reach, rollouts, rotation, sent, shell, stacks, triage,
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
     usage, versions, writes,
 };
@@ -126,6 +126,10 @@ pub const ALL: &[(&str, Scenario)] = &[
     ("objects: every kind matches docker inspect", objects::match_docker_inspect),
     ("objects: cannot be removed while in use", objects::cannot_be_removed_while_in_use),
     ("objects: a full network is reported with an exact count", objects::full_network_is_reported),
+    (
+        "networks: a probe finds a blocked data port and a low MTU",
+        networks::probe_finds_a_blocked_data_port_and_a_low_mtu,
+    ),
     ("objects: external changes appear within a second", objects::changes_appear_within_a_second),
     (
         "nodes: drain, label, promote, demote and remove apply as planned",
@@ -243,6 +247,10 @@ pub const SLOW: &[(&str, Scenario)] = &[
     (
         "monitor: a lost worker and a lost leader are one alert each",
         monitor::lost_node_is_one_alert,
+    ),
+    (
+        "networks: a blocked gossip port is reported, but a lost node is not",
+        networks::blocked_gossip_port_is_reported_but_a_lost_node_is_not,
     ),
     (
         "stacks: sends the same requests as Docker for the Compose corpus",

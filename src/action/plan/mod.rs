@@ -19,6 +19,7 @@ mod outcome;
 mod outdated;
 mod pin;
 mod plugin;
+mod probe;
 mod rebase;
 mod references;
 mod refusal;
@@ -55,6 +56,7 @@ pub use operation::{
 };
 pub use outcome::Outcome;
 pub use plugin::{ApprovedPlugin, PluginPlan, PluginRefusal};
+pub use probe::{ApprovedProbes, PlannedProbe, ProbePlan, TooManyProbes};
 use rebase::rebase;
 pub use refusal::{NoPreviousSpec, Refusal, Skipped};
 pub use resolved_image::ResolvedImage;

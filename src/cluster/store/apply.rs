@@ -23,6 +23,8 @@ impl Store {
             Delta::Services(services) => self.replace_services(services, at),
             Delta::Networks(networks) => self.replace_networks(networks),
             Delta::UnlistedNetwork(network) => self.add_unlisted_network(network),
+            Delta::Peers(network, peers) => self.record_peers(network, &peers, at),
+            Delta::NodeResponded(node) => self.confirm_absences(&node),
             Delta::Secrets(secrets) => self.replace_secrets(secrets),
             Delta::Configs(configs) => self.replace_configs(configs),
             Delta::Absent(part, id) => self.mark_absent(part, id, at),
@@ -154,6 +156,7 @@ impl Store {
 
     fn set_cluster_info(&mut self, mut info: ClusterInfo, at: Timestamp) {
         self.unavailable = UnavailableParts::default();
+        self.forget_peers();
         if info.id.is_empty() {
             // This connection does not report the cluster ID, so assume that it is the same Swarm.
             info.id = self.info.id.clone();

@@ -5,6 +5,7 @@ mod availability;
 mod counts;
 mod nodes;
 mod objects;
+mod peers;
 mod revisions;
 mod services;
 mod task_slab;
@@ -26,6 +27,7 @@ use super::{
 
 pub use counts::{ServiceProgress, SwarmHealth, Tally};
 pub use objects::StackProgress;
+pub use peers::{Absence, PeerList};
 pub use revisions::DataKind;
 pub use task_slab::TaskRef;
 
@@ -56,6 +58,7 @@ pub struct Store {
     pub(super) networks: HashMap<NetworkId, Network>,
     /// Networks that services use but that are missing from the network list.
     pub(super) unlisted: HashMap<NetworkId, Network>,
+    peer_lists: HashMap<NetworkId, PeerList>,
     pub(super) secrets: HashMap<SecretId, Secret>,
     pub(super) configs: HashMap<ConfigId, Config>,
     /// Which of the network, secret and config lists have been received.

@@ -480,6 +480,9 @@ async fn route_objects(
 ) -> ApiResult {
     match (method.as_str(), path) {
         ("GET", []) => list(shared, query, move |sim, filters| api::list(sim, kind, filters)).await,
+        ("GET", [id]) if kind == ObjectKind::Network => {
+            api::inspect_network(&shared.sim(), id, query.is_set("verbose"))
+        }
         ("GET", [id]) => api::inspect(&shared.sim(), kind, id),
         ("POST", ["create"]) => api::create(&mut shared.sim_mut(), kind, body),
         ("POST", [id, "update"]) => {

@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use serde_json::{Value, json};
 
-use super::{ObjectKind, id_of, is_predefined, labels_of, name_of, text};
+use super::{ObjectKind, id_of, is_predefined, labels_of, name_of, overlay, text};
 use crate::demo::{
     filters::Filters,
     http::response::{ApiError, ApiResult, api_error, build_response, ok},
@@ -43,7 +43,13 @@ fn find<'s>(sim: &'s Sim, kind: ObjectKind, name_or_id: &str) -> Result<&'s Valu
         .ok_or_else(|| api_error(404, format!("{} {name_or_id} not found", kind.as_str())))
 }
 
-/// Handles `GET /secrets/{id}` and its equivalents for configs and networks.
+/// Handles `GET /networks/{id}`.
+pub(in crate::demo) fn inspect_network(sim: &Sim, name_or_id: &str, verbose: bool) -> ApiResult {
+    let network = find(sim, ObjectKind::Network, name_or_id)?;
+    Ok(ok(&overlay::inspect(sim, network, verbose)))
+}
+
+/// Handles `GET /secrets/{id}` and its equivalent for configs.
 pub(in crate::demo) fn inspect(sim: &Sim, kind: ObjectKind, name_or_id: &str) -> ApiResult {
     find(sim, kind, name_or_id).map(ok)
 }

@@ -3,6 +3,7 @@
 
 pub(super) mod api;
 mod create;
+mod overlay;
 pub(super) mod pool;
 pub(super) mod services;
 

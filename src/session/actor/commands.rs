@@ -109,6 +109,9 @@ impl Actor {
             Command::Storage(token, request) => {
                 self.handle_storage_request(token, request, Some(engine))
             }
+            Command::CheckNetwork(token, network, probes) => {
+                self.check_network(token, (network, probes), engine, starter);
+            }
             Command::Shell(token, approved, means) => {
                 let starter = starter.filter(|_| self.config.shell.is_some()).cloned();
                 let out = self.out.clone();
@@ -235,6 +238,9 @@ impl Actor {
                         self.out.send(Event::Raw(token, Err(reason.to_owned()))).await?;
                     }
                     Command::Storage(token, request) => self.handle_storage_request(token, request, None),
+                    Command::CheckNetwork(token, ..) => {
+                        self.out.send(Event::NetworkChecked(token, Err(reason.to_owned()))).await?;
+                    }
                     Command::Shell(token, ..) => {
                         let error = ShellError::Unreachable(reason.to_owned());
                         self.out.send(Event::Shell(token, Box::new(Err(error)))).await?;

@@ -2,6 +2,7 @@
 //! connection is lost, then fails over to another manager or retries after a backoff.
 
 mod commands;
+mod network;
 mod registry;
 mod storage;
 mod swarm;

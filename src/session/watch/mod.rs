@@ -22,6 +22,7 @@ pub(super) mod lists;
 mod new_specs;
 pub(super) mod objects;
 mod pacing;
+mod peers;
 mod pending_exits;
 pub(super) mod references;
 pub(super) mod refusals;
@@ -53,7 +54,10 @@ use crate::session::{
     watch::usage::{Meter, RequestKind, Usage},
 };
 use crate::{
-    cluster::{CurrentSpec, Delta, ListId, ListScope, Node, NodeId, Service, ServiceId, StatePart},
+    cluster::{
+        CurrentSpec, Delta, ListId, ListScope, NetworkId, Node, NodeId, Service, ServiceId,
+        StatePart,
+    },
     engine::{DecodedList, Engine, EngineError, Probe, ResponseCost, ServiceReader, TaskExit},
 };
 
@@ -79,6 +83,8 @@ enum Payload {
     Tasks(ListId, TaskListSummary),
     /// Networks, secrets or configs.
     Objects(Box<FetchedObjects>),
+    /// The peer lists that could be read.
+    Peers(Vec<Delta>),
 }
 
 /// A manager that was unresponsive for longer than this may have been waiting for a leader
@@ -118,6 +124,8 @@ pub(in crate::session) struct Watch {
     changed_services: ChangedServices,
     pending_exits: PendingExits,
     references: References,
+    /// The networks whose peers are polled.
+    peer_networks: Vec<NetworkId>,
     new_specs: NewSpecs,
     jobs: Jobs<Finished>,
     reader: Option<ServiceReader>,
@@ -175,6 +183,7 @@ impl Watch {
             changed_services: ChangedServices::default(),
             pending_exits: PendingExits::default(),
             references: References::default(),
+            peer_networks: Vec::new(),
             new_specs: NewSpecs::default(),
             jobs: Jobs::new(endpoint),
             reader: None,
@@ -379,11 +388,12 @@ impl Watch {
     /// safe.
     pub async fn next(&mut self) -> WatchEvent {
         self.send_due();
-        // A large sweep is slow, and the optional lists (networks, secrets, configs) may be late.
-        // All other requests should complete within milliseconds.
+        // A large sweep is slow, and the optional lists (networks, secrets, configs, peers) may be
+        // late. All other requests should complete within milliseconds.
         let has_pending_request = RequestKind::ALL
             .iter()
-            .filter(|kind| **kind != RequestKind::Sweep && kind.object_part().is_none())
+            .filter(|kind| !matches!(kind, RequestKind::Sweep | RequestKind::Peers))
+            .filter(|kind| kind.object_part().is_none())
             .any(|kind| self.pacers[*kind as usize].is_in_flight());
         if (has_pending_request || self.heartbeat.is_pending()) && self.unanswered_since.is_none() {
             self.unanswered_since = Some(Instant::now());

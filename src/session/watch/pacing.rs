@@ -40,10 +40,12 @@ const SWEEP: PollSchedule = schedule(10_000, 120_000, 900, 0.2);
 /// catches lost events, and an idle cluster is effectively never polled. A list is fetched within
 /// two seconds of an event, no matter how expensive it is.
 const OBJECTS: PollSchedule = schedule(60_000, 86_400_000, 2, 0.1);
+/// No event reports a lost peer, so this small request is repeated even while the cluster is idle.
+const PEERS: PollSchedule = schedule(45_000, 45_000, 120, 0.05);
 
 /// The schedule for each request kind, in the order of [`RequestKind::ALL`].
 pub(super) const SCHEDULES: [PollSchedule; RequestKind::ALL.len()] =
-    [PULSE, CHANGED, NODES, IN_VIEW, HOT, EXITED, SWEEP, OBJECTS, OBJECTS, OBJECTS];
+    [PULSE, CHANGED, NODES, IN_VIEW, HOT, EXITED, SWEEP, OBJECTS, OBJECTS, OBJECTS, PEERS];
 
 /// How long visible tasks are polled at the fast rate after a key press.
 const USER_ACTIVE_WINDOW: Duration = Duration::from_secs(30);

@@ -39,6 +39,7 @@ impl Refusals {
             RequestKind::Networks | RequestKind::Secrets | RequestKind::Configs => {
                 kind.object_part()
             }
+            RequestKind::Peers => Some(StatePart::Networks),
             RequestKind::Pulse | RequestKind::Changed => None,
         }
     }

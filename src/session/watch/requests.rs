@@ -81,6 +81,7 @@ impl Watch {
                 self.request_objects(kind, now);
             }
         }
+        self.request_peers(now);
     }
 
     /// Defers rejected lists until their retry time.

@@ -117,7 +117,11 @@ impl Watch {
         if let Some((_, scope)) = pending.filter(|_| response.result.is_err()) {
             self.failed_task_scope = scope;
         }
-        if response.result.is_ok() && self.refusals.record_success(kind) {
+        // The response to a peer request says nothing about the network list.
+        if response.result.is_ok()
+            && kind != RequestKind::Peers
+            && self.refusals.record_success(kind)
+        {
             tracing::info!(?kind, "list request recovered");
         }
         match response.result {
@@ -163,8 +167,12 @@ impl Watch {
             }
             Ok(Payload::Objects(fetched)) => {
                 let deltas = fetched.into_deltas(&mut self.references);
+                self.update_peer_networks(&deltas);
                 self.delta_sender.send(deltas).await;
             }
+            // An empty update would count as a sign of life from the manager.
+            Ok(Payload::Peers(deltas)) if deltas.is_empty() => {}
+            Ok(Payload::Peers(deltas)) => self.delta_sender.send(deltas).await,
             Err(error) => {
                 self.meter.failures += 1;
                 if let Some(part) = kind.object_part() {

@@ -25,10 +25,12 @@ pub(in crate::session) enum RequestKind {
     Networks,
     Secrets,
     Configs,
+    /// The peers of the ingress network.
+    Peers,
 }
 
 impl RequestKind {
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Pulse,
         Self::Changed,
         Self::Nodes,
@@ -39,6 +41,7 @@ impl RequestKind {
         Self::Networks,
         Self::Secrets,
         Self::Configs,
+        Self::Peers,
     ];
 
     /// The kinds that are refreshed on events and rarely polled otherwise.
@@ -71,6 +74,7 @@ impl RequestKind {
             Self::Networks => "networks",
             Self::Secrets => "secrets",
             Self::Configs => "configs",
+            Self::Peers => "network peers",
         }
     }
 }

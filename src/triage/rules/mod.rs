@@ -9,6 +9,7 @@ pub mod jobs;
 pub mod managers;
 pub mod nodes;
 pub mod objects;
+pub mod overlay;
 pub mod placement;
 pub mod placement_diagnosis;
 pub mod quorum;
@@ -50,6 +51,7 @@ rules! {
     "update-stuck", Update, Warning, Symptom, 62, Service(update::stuck), "an update is stuck because its new task has an error or can't be scheduled, for example next to the old task with start-first";
     "disk-full", Node, Warning, Standalone, 61, Node(nodes::disk_full), "tasks are failing because their node is out of disk space";
     "service-below", Shortage, Warning, Symptom, 60, Service(service::below), "a service has fewer running tasks than desired";
+    "peer-missing", Node, Warning, Standalone, 58, Shared(overlay::peer_missing), "a node runs tasks on overlay networks but is missing from their peers, usually because port 7946 is blocked";
     "global-missing", Tasks, Warning, Symptom, 55, Service(service::global_missing), "a global service has no task on an eligible node";
     "job-failed", Job, Warning, Symptom, 50, Service(jobs::failed), "a job has failing tasks or no attempts left";
     "crash-loop", Exit, Warning, Symptom, 50, Service(exits::crash_loop), "tasks fail repeatedly, even if one is running at every check; shows the rate, exit codes and whether the errors match";

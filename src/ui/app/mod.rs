@@ -415,6 +415,10 @@ impl App {
             Some(Popup::Maintenance(maintenance)) => &mut maintenance.prompt,
             Some(Popup::Plugin(plugin)) => &mut plugin.prompt,
             Some(Popup::Shell(shell)) => &mut shell.prompt,
+            Some(Popup::NetworkCheck(check)) => match &mut check.review {
+                Some((_, confirmation)) => confirmation,
+                None => return,
+            },
             Some(Popup::Cleanup(cleanup)) => match &mut cleanup.prompt {
                 Some(confirmation) => confirmation,
                 None => return,

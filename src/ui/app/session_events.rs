@@ -82,6 +82,9 @@ impl Workspace<'_> {
             Event::ReadBack(token, found) => self.cluster.handle_read_back(token, &found),
             Event::Raw(token, result) => self.handle_raw_document(token, result),
             Event::Storage(token, event) => self.operator().handle_storage_event(token, *event),
+            Event::NetworkChecked(token, report) => {
+                self.operator().handle_network_report(token, report);
+            }
             Event::Shell(token, started) => self.operator().handle_shell_start(token, *started),
             Event::OrphanedShells(messages) | Event::InterruptedWrites(messages) => {
                 for message in messages {

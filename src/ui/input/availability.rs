@@ -104,6 +104,7 @@ impl ScreenState<'_> {
                 store.task(&id).is_some_and(|task| store.is_running(task))
             }),
             ActionKind::Compare => matches!(self.subject(), Some(Subject::Config(_))),
+            ActionKind::CheckNetwork => matches!(self.subject(), Some(Subject::Network(_))),
             ActionKind::Yaml => self.subject().is_some_and(|subject| subject.is_inspectable()),
             ActionKind::Mark => rows.is_some_and(|rows| rows.can_be_marked()),
             ActionKind::Sort | ActionKind::Reverse => rows.is_some_and(|rows| rows.can_be_sorted()),

@@ -288,6 +288,10 @@ impl Workspace<'_> {
             ActionKind::Describe => self.describe(),
             ActionKind::Yaml => self.open_yaml(),
             ActionKind::Compare => self.compare(),
+            ActionKind::CheckNetwork => {
+                let under_cursor = self.view_state().subject();
+                self.operator().check_network(under_cursor);
+            }
             ActionKind::Mark => match self.screen_mut().rows_mut() {
                 Some(rows) if rows.can_be_marked() => rows.mark(),
                 _ => {
@@ -359,6 +363,7 @@ impl Workspace<'_> {
             | ActionKind::ExternalEditor
             | ActionKind::ToggleCanary
             | ActionKind::RotateConfigs
+            | ActionKind::ProbeNetwork
             | ActionKind::PinToNode
             | ActionKind::Apply
             | ActionKind::ToggleDiff => {}

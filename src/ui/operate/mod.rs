@@ -25,6 +25,7 @@ pub(in crate::ui) mod content;
 mod form;
 mod maintenance;
 mod maintenance_card;
+pub(in crate::ui) mod network_check;
 pub(in crate::ui) mod operations;
 pub(in crate::ui) mod outcome;
 pub(in crate::ui) mod progress;

@@ -13,6 +13,7 @@ pub(in crate::ui) mod help;
 pub(in crate::ui) mod image_updates;
 pub(in crate::ui) mod line_prompt;
 pub(in crate::ui) mod maintenance;
+pub(in crate::ui) mod network_check;
 pub(in crate::ui) mod new_service;
 pub(in crate::ui) mod page;
 pub(in crate::ui) mod palette;
@@ -43,6 +44,7 @@ pub(in crate::ui) use crate::ui::popup::help::Help;
 pub(in crate::ui) use crate::ui::popup::image_updates::ImageUpdates;
 pub(in crate::ui) use crate::ui::popup::line_prompt::LinePrompt;
 pub(in crate::ui) use crate::ui::popup::maintenance::MaintenancePopup;
+pub(in crate::ui) use crate::ui::popup::network_check::NetworkCheckPopup;
 pub(in crate::ui) use crate::ui::popup::new_service::NewServiceMenu;
 pub(in crate::ui) use crate::ui::popup::page::{DocumentResult, Page, PageKind};
 pub(in crate::ui) use crate::ui::popup::palette::{CompletionSources, Palette};
@@ -78,6 +80,8 @@ pub enum Popup {
     StackPlan(Box<StackPlanPopup>),
     /// A confirmation prompt for opening a shell.
     Shell(Box<ShellPopup>),
+    /// The result of a network check, or the plan for a probe.
+    NetworkCheck(Box<NetworkCheckPopup>),
     /// A plan for removing images or a volume, or its progress.
     Cleanup(Box<CleanupPopup>),
     /// The service spec editor.
@@ -140,6 +144,7 @@ impl Popup {
             Self::Content(popup) => &**popup,
             Self::StackPlan(popup) => &**popup,
             Self::Shell(popup) => &**popup,
+            Self::NetworkCheck(popup) => &**popup,
             Self::Cleanup(popup) => &**popup,
             Self::Editor(popup) => &**popup,
             Self::Form(popup) => &**popup,
@@ -168,6 +173,7 @@ impl Popup {
             Self::Content(popup) => &mut **popup,
             Self::StackPlan(popup) => &mut **popup,
             Self::Shell(popup) => &mut **popup,
+            Self::NetworkCheck(popup) => &mut **popup,
             Self::Cleanup(popup) => &mut **popup,
             Self::Editor(popup) => &mut **popup,
             Self::Form(popup) => &mut **popup,

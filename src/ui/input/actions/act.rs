@@ -55,6 +55,8 @@ pub enum ActionKind {
     Describe,
     Yaml,
     Compare,
+    CheckNetwork,
+    ProbeNetwork,
     Mark,
     Sort,
     Reverse,

@@ -306,6 +306,17 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             )),
             "compare",
         ),
+        in_footer(
+            overridable(row(
+                ActionKind::CheckNetwork,
+                "check-network",
+                &["v"],
+                "check the overlay network on all its nodes",
+                &[Table],
+                Object,
+            )),
+            "check",
+        ),
         row(
             ActionKind::Mark,
             "mark",

@@ -47,6 +47,14 @@ pub(super) fn actions() -> Vec<Action> {
             Nothing,
         ))),
         mutating(overridable(row(
+            ActionKind::ProbeNetwork,
+            "probe",
+            &["p"],
+            "in a network check, probe from inside the tasks",
+            &[Plan],
+            Nothing,
+        ))),
+        mutating(overridable(row(
             ActionKind::PinToNode,
             "pin",
             &["Ctrl-p"],

@@ -1,0 +1,159 @@
+//! Plans for probing overlay networks from inside their tasks.
+//!
+//! A probe is a fixed script that runs like any other shell command, so it needs the shell grant and
+//! is audited and cleaned up in the same way.
+
+use std::sync::Arc;
+
+use super::{ApprovalError, ApprovedShell, ConfirmMode, Confirmation, ShellPlan};
+use crate::{
+    cluster::{Network, NodeId, ProbeTargets, Store, Task, TaskId},
+    grant::{ClusterNo, ShellGrant},
+    text::{name_list, pluralize},
+};
+
+const SCRIPT: &str = include_str!("script.sh");
+/// The maximum number of probes in a plan. There is one for each node of each network.
+const MAX_PROBES: usize = 256;
+/// The word that confirms a probe on a production cluster.
+const CONFIRMATION_WORD: &str = "probe";
+
+/// The probes of one or more networks, awaiting confirmation.
+#[derive(Clone, Debug)]
+pub struct ProbePlan {
+    cluster: ClusterNo,
+    pub probes: Vec<PlannedProbe>,
+    /// One sentence for each network, which says what runs where.
+    pub descriptions: Vec<String>,
+    pub confirm: ConfirmMode,
+}
+
+/// The probe of one network from one node.
+#[derive(Clone, Debug)]
+pub struct PlannedProbe {
+    pub targets: Arc<ProbeTargets>,
+    pub node: NodeId,
+    /// The task that the probe runs in.
+    pub source: TaskId,
+    /// The command, or the reason that the task can't run commands.
+    pub shell: Result<ShellPlan, String>,
+}
+
+/// The plan would have too many probes.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Too many probes: skep runs at most {MAX_PROBES}, one for each node of each network.")]
+pub struct TooManyProbes;
+
+/// A probe plan that the user has confirmed. Only [`ProbePlan::approve`] can create one.
+#[derive(Clone, Debug)]
+pub struct ApprovedProbes {
+    plan: ProbePlan,
+    grant: ShellGrant,
+    confirmation: Confirmation,
+}
+
+impl ProbePlan {
+    /// The side effects to show before the probes run.
+    pub const WARNINGS: [&'static str; 2] = [
+        "Each probe pings the network's tasks, resolves its service names, and opens a TCP connection to each service that publishes a port.",
+        "If a task has no sh or ping, a debug container from an image on its node runs the probe as root and is then removed. No image is pulled.",
+    ];
+
+    /// Plans one probe on each node that runs a task of each network.
+    ///
+    /// # Errors
+    /// Fails if that takes too many probes.
+    pub fn new(
+        grant: &ShellGrant,
+        networks: &[&Network],
+        store: &Store,
+    ) -> Result<Self, TooManyProbes> {
+        let confirm = match grant.requires_typed_confirmation() {
+            true => ConfirmMode::Type(CONFIRMATION_WORD.into()),
+            false => ConfirmMode::Yes,
+        };
+        let (mut probes, mut descriptions) = (Vec::new(), Vec::new());
+        for network in networks {
+            let sources = sources(store, network);
+            if sources.is_empty() {
+                continue;
+            }
+            if probes.len() + sources.len() > MAX_PROBES {
+                return Err(TooManyProbes);
+            }
+            let targets = Arc::new(ProbeTargets::new(store, network));
+            let mut command: Vec<String> = ["sh", "-c", SCRIPT, "probe"].map(str::to_owned).into();
+            command.extend(targets.arguments());
+            let names: Vec<String> =
+                sources.iter().map(|(_, task)| store.task_name(task)).collect();
+            descriptions.push(format!(
+                "{}: test {} from inside {}.",
+                network.name,
+                pluralize(targets.tasks.len(), "task", "tasks"),
+                name_list(names.iter().map(String::as_str)),
+            ));
+            for (node, task) in sources {
+                let mut shell = ShellPlan::new(grant, task, command.clone(), store);
+                if let Ok(shell) = &mut shell {
+                    shell.confirm = confirm.clone();
+                }
+                probes.push(PlannedProbe {
+                    targets: Arc::clone(&targets),
+                    node: node.clone(),
+                    source: task.id.clone(),
+                    shell: shell.map_err(|refusal| refusal.to_string()),
+                });
+            }
+        }
+        Ok(Self { cluster: grant.cluster(), probes, descriptions, confirm })
+    }
+
+    pub fn summary(&self) -> String {
+        let probes = pluralize(self.probes.len(), "probe", "probes");
+        format!("Run {probes}, one on each node of a network. No service is changed.")
+    }
+
+    /// Approves the plan for execution.
+    ///
+    /// # Errors
+    /// Fails if the grant is for another cluster or the confirmation is wrong.
+    pub fn approve(
+        self,
+        grant: &ShellGrant,
+        confirmation: &Confirmation,
+    ) -> Result<ApprovedProbes, ApprovalError> {
+        self.confirm.check(self.cluster, grant, confirmation)?;
+        Ok(ApprovedProbes { plan: self, grant: grant.clone(), confirmation: confirmation.clone() })
+    }
+}
+
+/// Returns the oldest task on each node, which is the least likely to stop during the probe.
+fn sources<'s>(store: &'s Store, network: &'s Network) -> Vec<(&'s NodeId, &'s Task)> {
+    let tasks = store.serving_tasks(&network.id);
+    let mut sources: Vec<(&NodeId, &Task)> =
+        tasks.filter_map(|task| Some((task.node.as_ref()?, task))).collect();
+    sources.sort_by_key(|&(node, task)| (store.hostname(node), node, task.since, &task.id));
+    sources.dedup_by_key(|(node, _)| *node);
+    sources
+}
+
+impl ApprovedProbes {
+    pub fn probes(&self) -> &[PlannedProbe] {
+        &self.plan.probes
+    }
+
+    /// Returns the command of the probe at `index`. If `debug_image` is set, the command runs in a
+    /// debug container.
+    ///
+    /// # Errors
+    /// Returns the reason that the probe can't run.
+    pub fn shell(
+        &self,
+        index: usize,
+        debug_image: Option<String>,
+    ) -> Result<ApprovedShell, String> {
+        let mut shell = self.plan.probes.get(index).ok_or("not part of the plan")?.shell.clone()?;
+        shell.debug_image = debug_image;
+        shell.approve(&self.grant, &self.confirmation).map_err(|error| error.to_string())
+    }
+}

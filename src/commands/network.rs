@@ -1,0 +1,208 @@
+//! `skep network check`: diagnoses overlay networks.
+
+use std::time::Duration;
+
+use anyhow::{Context, Error, Result, anyhow, bail};
+use serde_json::{Value, json};
+
+use super::{
+    apply::ask_for_confirmation,
+    error::{READ_ONLY, UNKNOWN, USAGE, WithExitCode},
+    exec::terminate_shells,
+    grants::shell_grant,
+    output::{print, print_notices, print_wrapped},
+    read_swarms::{load_cluster, now, single_cluster},
+    table::json_text,
+    target,
+    tui::whoami,
+};
+use crate::{
+    action::{
+        audit::Audit,
+        plan::{ApprovedProbes, ProbePlan},
+    },
+    cli::NetworkCheckArgs,
+    cluster::{Network, NetworkId, NodeId, ProbeRun, Store},
+    connect::{ClusterSelection, SshPrompts},
+    engine::Engine,
+    grant::{ClusterNo, ShellGrant},
+    session::{NodeEngines, OpenShells, ShellStarter, check_networks, missing_lists, run_probes},
+    state::History,
+    triage::network_check::{LineStyle, NetworkReport, NetworkResult, NetworkStatus},
+    ui::ExitSignals,
+};
+
+/// The exit code if a network has an issue.
+const UNHEALTHY: u8 = 2;
+/// How long to wait for probe containers to be removed.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(16);
+/// The number of columns that a matrix may use.
+const MATRIX_WIDTH: usize = 78;
+
+/// Checks the networks and returns the status of the worst one as the exit code.
+pub(super) async fn run(
+    choice: ClusterSelection,
+    history: &History,
+    args: &NetworkCheckArgs,
+) -> Result<u8> {
+    print_notices(&choice.notices);
+    let cluster = single_cluster(choice.clusters, "network check")?;
+    let grant = shell_grant(ClusterNo(0), cluster.read_only, cluster.production);
+    if args.probe && grant.is_none() {
+        let error = anyhow!("read-only: probes run commands in containers. Omit --probe.");
+        return Err(error).exit_code(READ_ONLY);
+    }
+    let loaded = load_cluster(&cluster, async |_: &Engine| ()).await;
+    let (loaded, ()) = loaded.map_err(Error::msg).exit_code(UNKNOWN)?;
+    let store = &loaded.store;
+    if let Some(missing) = missing_lists(store) {
+        return Err(anyhow!(missing)).exit_code(UNKNOWN);
+    }
+    let networks = select_networks(store, args.name.as_deref()).exit_code(USAGE)?;
+    // The loaded engine has an overall timeout, which a prompt or a slow probe would use up.
+    let mut manager = Engine::new(loaded.engine.connector().clone());
+    manager.probe(now).await.exit_code(UNKNOWN)?;
+    let (engines, _) = NodeEngines::start(cluster.nodes.clone());
+    engines.use_manager(manager.clone(), NodeId::from(&*store.info().manager_id));
+
+    let mut runs = None;
+    if let Some(grant) = grant.filter(|_| args.probe) {
+        target::announce(&cluster);
+        let plan = ProbePlan::new(&grant, &networks, store).exit_code(USAGE)?;
+        let approved = confirm(plan, &grant, args).await?;
+        let (open_shells, warnings) = OpenShells::new();
+        let id = &store.info().id;
+        let starter = ShellStarter {
+            grant,
+            audit: Audit::new(history.audit.clone(), whoami()),
+            records: history.shells(),
+            open_shells: open_shells.clone(),
+            swarm: if id.is_empty() { manager.endpoint().to_string() } else { id.to_string() },
+            nodes: engines.clone(),
+            debug_image: cluster.nodes.config.debug_image.clone(),
+            ssh_prompts: SshPrompts::Never,
+        };
+        let mut signals = ExitSignals::new()?;
+        let finished = tokio::select! {
+            biased;
+            code = signals.next() => Err(code),
+            finished = probe(&starter, &approved) => Ok(finished),
+        };
+        terminate_shells(open_shells, warnings, CLEANUP_TIMEOUT).await;
+        match finished {
+            Ok(finished) => runs = Some(finished),
+            Err(code) => return Ok(code),
+        }
+    }
+    let ids: Vec<NetworkId> = networks.iter().map(|network| network.id.clone()).collect();
+    let mut signals = ExitSignals::new()?;
+    let report = tokio::select! {
+        code = signals.next() => return Ok(code),
+        report = check_networks(manager, &engines, &ids, runs) => report.exit_code(UNKNOWN)?,
+    };
+    match args.json {
+        true => print(&json_text(&to_json(&report))),
+        false => print_wrapped(&to_text(&report)),
+    }
+    .exit_code(UNKNOWN)?;
+    Ok(match report.status() {
+        NetworkStatus::Healthy => 0,
+        NetworkStatus::Unhealthy => UNHEALTHY,
+        NetworkStatus::Unknown => UNKNOWN,
+    })
+}
+
+/// Returns the overlay network with this name or ID, or all of them if there is no name.
+fn select_networks<'s>(store: &'s Store, name: Option<&str>) -> Result<Vec<&'s Network>> {
+    let Some(name) = name else { return Ok(store.overlay_networks()) };
+    let is_named = |n: &&Network| [&*n.name, n.id.as_str(), n.id.short()].contains(&name);
+    match store.networks().find(is_named) {
+        Some(network) if network.is_overlay() => Ok(vec![network]),
+        Some(network) => bail!("{name} is a {} network, not an overlay network.", network.driver),
+        None => bail!("No such overlay network: {name}"),
+    }
+}
+
+/// Shows the plan on stderr, and asks for confirmation unless `--yes` was given.
+async fn confirm(
+    plan: ProbePlan,
+    grant: &ShellGrant,
+    args: &NetworkCheckArgs,
+) -> Result<ApprovedProbes> {
+    let needs_prompt = !args.yes && !plan.probes.is_empty();
+    print_notices(&[plan.summary()]);
+    if needs_prompt {
+        print_notices(&plan.descriptions);
+        print_notices(&ProbePlan::WARNINGS.map(str::to_owned));
+    }
+    let answer = ask_for_confirmation(&plan.confirm, !needs_prompt, "nothing was probed").await?;
+    plan.approve(grant, &answer).ok().context("nothing was probed: the plan was not confirmed")
+}
+
+/// Runs the probes, and meanwhile removes any that an earlier run left behind.
+async fn probe(starter: &ShellStarter, approved: &ApprovedProbes) -> Vec<ProbeRun> {
+    let (warnings, runs) = tokio::join!(starter.clean_up(), run_probes(starter, approved));
+    print_notices(&warnings);
+    runs
+}
+
+fn to_text(report: &NetworkReport) -> String {
+    let mut out = String::new();
+    for (style, text) in report.lines(MATRIX_WIDTH) {
+        let indent = match style {
+            LineStyle::Heading(_) => "",
+            LineStyle::Hint => "    ",
+            LineStyle::Issue | LineStyle::Matrix | LineStyle::Note => "  ",
+        };
+        out += format!("{indent}{text}").trim_end();
+        out.push('\n');
+    }
+    if report.networks.is_empty() {
+        out += "The Swarm has no overlay networks.\n";
+    } else if !report.is_probed {
+        out += "No packets were sent. To test port 4789, the MTU and DNS, add --probe.\n";
+    }
+    out
+}
+
+/// Returns the report as JSON. Fields may be added but never renamed.
+fn to_json(report: &NetworkReport) -> Value {
+    let unreadable = report.unreadable.iter();
+    let unreadable: Vec<Value> =
+        unreadable.map(|(node, error)| json!({ "node": node, "error": error })).collect();
+    json!({
+        "status": report.status().id(),
+        "probed": report.is_probed,
+        "networks": report.networks.iter().map(network_json).collect::<Vec<_>>(),
+        "unreadable": unreadable,
+    })
+}
+
+fn network_json(network: &NetworkResult) -> Value {
+    let mut paths = Vec::new();
+    for (from, states) in network.nodes.iter().zip(&network.paths) {
+        for (to, state) in network.nodes.iter().zip(states).filter(|(to, _)| *to != from) {
+            paths.push(json!({ "from": from, "to": to, "state": state.id() }));
+        }
+    }
+    let mut issues = Vec::new();
+    for issue in &network.issues {
+        issues.push(json!({
+            "kind": issue.kind.id(),
+            "node": issue.node,
+            "message": issue.message,
+            "hint": issue.kind.hint(),
+        }));
+    }
+    json!({
+        "id": network.id.as_str(),
+        "name": network.name,
+        "status": network.status.id(),
+        "tasks": network.tasks,
+        "nodes": network.nodes,
+        "nodes_read": network.nodes_read,
+        "issues": issues,
+        "paths": paths,
+        "not_tested": network.untested,
+    })
+}

@@ -1,0 +1,67 @@
+//! The issues that a network check reports, with their likely causes.
+
+/// The kinds of issue, with causes before their possible symptoms.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum IssueKind {
+    /// Nodes don't list each other as peers.
+    GossipBlocked,
+    /// Nodes are peers, but no packets pass between their tasks.
+    DataPathBlocked,
+    /// Only small packets pass.
+    Mtu,
+    /// A node has an entry for a task that has stopped.
+    StaleEntry,
+    /// A node has no entry for a running task.
+    MissingEntry,
+    /// A service's name resolves to the wrong addresses.
+    StaleDns,
+    /// A task doesn't reply, although others on its node do.
+    TaskUnreachable,
+    /// A virtual IP rejects connections that the service's tasks accept.
+    VirtualIp,
+}
+
+impl IssueKind {
+    /// Returns the value in JSON output.
+    pub fn id(self) -> &'static str {
+        match self {
+            Self::GossipBlocked => "gossip-blocked",
+            Self::DataPathBlocked => "data-path-blocked",
+            Self::Mtu => "mtu",
+            Self::StaleEntry => "stale-entry",
+            Self::MissingEntry => "missing-entry",
+            Self::StaleDns => "stale-dns",
+            Self::TaskUnreachable => "task-unreachable",
+            Self::VirtualIp => "virtual-ip",
+        }
+    }
+
+    /// Returns the likely cause and the fix.
+    pub fn hint(self) -> &'static str {
+        match self {
+            Self::GossipBlocked => {
+                "Port 7946 is probably blocked. Open TCP and UDP port 7946 and UDP port 4789 between the nodes. A node that has just come back may need a minute to rejoin."
+            }
+            Self::DataPathBlocked => {
+                "UDP port 4789 (or the Swarm's --data-path-port) is probably blocked. Open it between the nodes. An encrypted network also needs IP protocol 50 (ESP)."
+            }
+            Self::Mtu => {
+                "The MTU between the nodes is lower than the network expects. Raise it, or recreate the network with --opt com.docker.network.driver.mtu=N."
+            }
+            Self::StaleEntry | Self::MissingEntry | Self::StaleDns | Self::VirtualIp => {
+                "The node's service discovery is out of date. Drain and activate the node, or restart its engine."
+            }
+            Self::TaskUnreachable => {
+                "The node may have an outdated route to the task. Replace the task with docker service update --force."
+            }
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NetworkIssue {
+    pub kind: IssueKind,
+    /// The name of the node that most likely needs attention.
+    pub node: String,
+    pub message: String,
+}

@@ -1,0 +1,88 @@
+//! The rule for nodes that are cut off from the overlay networks.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use crate::{
+    cluster::{Absence, Node, NodeId, NodeState, PeerList, Subject, Task},
+    text::{name_list, pluralize},
+    triage::{Context, Onset, Remedy, rule::Finding},
+};
+
+/// How long a node gets to rejoin the gossip cluster after it becomes ready. It usually takes a few
+/// seconds, but a failed attempt is repeated only once a minute.
+const JOIN_TIME: Duration = Duration::from_secs(60);
+/// How long a peer list supports a finding if it can't be read again.
+const PEER_LIST_VALIDITY: Duration = Duration::from_secs(300);
+
+/// Reports nodes that run tasks on overlay networks but are missing from the manager's peer lists.
+///
+/// If the manager has lost all of several peers, the manager itself is reported.
+pub fn peer_missing(cx: &Context<'_>) -> Vec<Finding> {
+    let store = cx.store;
+    let Some(manager) = store.node(&NodeId::from(&*store.info().manager_id)) else {
+        return Vec::new();
+    };
+    let mut findings: BTreeMap<&NodeId, Finding> = BTreeMap::new();
+    let mut lists: Vec<_> = store.peer_lists().collect();
+    lists.sort_by_key(|(id, _)| *id);
+    for (id, list) in lists {
+        let Some(network) = store.network(id.as_str()) else { continue };
+        if list.absent.is_empty()
+            || !has_had_time_to_join(cx, manager, list)
+            || !cx.is_recent(list.read_at, PEER_LIST_VALIDITY)
+        {
+            continue;
+        }
+        let mut absent: Vec<(&Node, &Absence)> = list
+            .absent
+            .iter()
+            .filter_map(|(id, absence)| Some((store.node(id)?, absence)))
+            .collect();
+        absent.retain(|(node, absence)| {
+            absence.is_confirmed
+                && has_had_time_to_join(cx, node, list)
+                && !overlay_tasks(cx, node).is_empty()
+        });
+        absent.sort_by_key(|(node, _)| &node.hostname);
+        let is_manager_cut_off = list.is_alone && list.absent.len() > 1;
+        let missing = name_list(absent.iter().map(|(node, _)| &*node.hostname));
+        for (node, absence) in absent {
+            let node = if is_manager_cut_off { manager } else { node };
+            let (network, manager) = (&network.name, &manager.hostname);
+            let fact = format!("the peers of {network} on {manager} don't include {missing}");
+            findings.entry(&node.id).or_insert_with(|| cut_off(cx, node, absence, fact));
+        }
+    }
+    findings.into_values().collect()
+}
+
+fn has_had_time_to_join(cx: &Context<'_>, node: &Node, list: &PeerList) -> bool {
+    node.state == NodeState::Ready
+        && cx.state_since(node).is_none_or(|since| since.age(list.read_at) >= JOIN_TIME)
+}
+
+fn overlay_tasks<'a>(cx: &Context<'a>, node: &Node) -> Vec<&'a Task> {
+    let store = cx.store;
+    let is_on_overlay = |task: &Task| {
+        let mut networks =
+            task.attachments.iter().filter_map(|a| store.network(a.network.as_str()));
+        networks.any(|network| network.is_overlay())
+    };
+    store.tasks_on(&node.id).filter(|task| store.is_serving(task) && is_on_overlay(task)).collect()
+}
+
+fn cut_off(cx: &Context<'_>, node: &Node, absence: &Absence, fact: String) -> Finding {
+    let name = &node.hostname;
+    let message = format!("{name} is cut off from the overlay networks: port 7946 may be blocked");
+    let details = match overlay_tasks(cx, node).len() {
+        0 => String::new(),
+        count => format!("; {} affected", pluralize(count, "task", "tasks")),
+    };
+    Finding::warning(message, Onset::By(absence.since))
+        .details(&details)
+        .about(Subject::Node(node.id.clone()))
+        .explanation("The node responds to the manager but takes no part in gossip, so its tasks and those on other nodes can't find each other. Overlay networks need TCP and UDP port 7946 and UDP port 4789 between all nodes.")
+        .fact(absence.since, fact)
+        .remedy(Remedy::Describe, "open these ports in the node's firewall, then run skep network check --probe")
+        .remedy(Remedy::Drain, "move its tasks to other nodes until the ports are open")
+}

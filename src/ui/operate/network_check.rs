@@ -1,0 +1,35 @@
+//! Starts a network check and shows its result.
+
+use super::Operator;
+use crate::{
+    cluster::Subject,
+    session::Token,
+    triage::network_check::NetworkReport,
+    ui::popup::{NetworkCheckPopup, Popup},
+};
+
+impl Operator<'_> {
+    /// Checks the network that `subject` stands for.
+    pub(in crate::ui) fn check_network(&mut self, subject: Option<Subject>) {
+        let Some(Subject::Network(id)) = subject else {
+            return self.cluster.show_toast("Select a network first. :networks lists them.");
+        };
+        let network = self.cluster.model.live().network(id.as_str());
+        let Some(network) = network.filter(|network| network.is_overlay()).cloned() else {
+            return self.cluster.show_toast("Only overlay networks can be checked.");
+        };
+        let popup = NetworkCheckPopup::start(self.cluster, &network);
+        self.popups.push(Popup::NetworkCheck(Box::new(popup)));
+    }
+
+    /// Shows the result of a check, unless the user has closed its popup.
+    pub(in crate::ui) fn handle_network_report(
+        &mut self,
+        token: Token,
+        result: Result<Box<NetworkReport>, String>,
+    ) {
+        if let Some(Popup::NetworkCheck(popup)) = self.popups.last_mut() {
+            popup.accept(token, result);
+        }
+    }
+}

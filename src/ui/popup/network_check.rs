@@ -1,0 +1,209 @@
+//! The popup that shows the result of a network check, and confirms a probe.
+
+use crossterm::event::KeyEvent;
+use ratatui::{Frame, layout::Rect, text::Line};
+
+use crate::{
+    action::plan::{ApprovalError, ApprovedProbes, ProbePlan, Severity},
+    cluster::{Network, NetworkId},
+    config::Slot,
+    session::{Command, Token},
+    triage::network_check::{LineStyle, NetworkReport, NetworkStatus},
+    ui::{
+        app::cluster::Cluster,
+        input::actions::{ActionKind, KeyContext},
+        popup::{
+            behavior::{PopupBehavior, Reaction, redraw},
+            plan::{ConfirmDialog, ConfirmError, ConfirmPrompt, PlanSheet, PlanText},
+            scroll::Scroll,
+        },
+        screen::screen_state::ScreenState,
+        table::rows::Navigable,
+    },
+};
+
+const MAX_WIDTH: u16 = 100;
+
+/// Shows the check of one network.
+#[derive(Debug)]
+pub struct NetworkCheckPopup {
+    network: NetworkId,
+    name: String,
+    /// Identifies the popup's requests. Only one is pending at a time.
+    token: Token,
+    /// The result, or `None` while a request is pending.
+    result: Option<Result<Box<NetworkReport>, String>>,
+    is_probing: bool,
+    /// The probe that is awaiting confirmation.
+    pub review: Option<(ProbePlan, ConfirmPrompt)>,
+    scroll: Scroll,
+}
+
+impl NetworkCheckPopup {
+    /// Requests a check that only reads.
+    pub(in crate::ui) fn start(cluster: &mut Cluster, network: &Network) -> Self {
+        let token = cluster.new_token();
+        cluster.send_command(Command::CheckNetwork(token, network.id.clone(), None));
+        Self {
+            network: network.id.clone(),
+            name: network.name.to_string(),
+            token,
+            result: None,
+            is_probing: false,
+            review: None,
+            scroll: Scroll::default(),
+        }
+    }
+
+    /// Shows `result` if it belongs to this popup.
+    pub(in crate::ui) fn accept(
+        &mut self,
+        token: Token,
+        result: Result<Box<NetworkReport>, String>,
+    ) {
+        if token == self.token {
+            self.result = Some(result);
+        }
+    }
+
+    fn plan_probe(&mut self, cluster: &Cluster) -> Result<(), String> {
+        let grant = cluster.settings.shell.as_ref();
+        let grant = grant.ok_or("read-only: running commands in containers is disabled")?;
+        let store = cluster.model.live();
+        let network =
+            store.network(self.network.as_str()).ok_or("This network no longer exists.")?;
+        let plan = ProbePlan::new(grant, &[network], store).map_err(|error| error.to_string())?;
+        if plan.probes.is_empty() {
+            return Err("A probe needs a running task on this network.".into());
+        }
+        let prompt = ConfirmPrompt { verb: "probe", ..ConfirmPrompt::new(plan.confirm.clone()) };
+        (self.review, self.scroll) = (Some((plan, prompt)), Scroll::default());
+        Ok(())
+    }
+
+    fn start_probe(&mut self, approved: ApprovedProbes) -> Reaction {
+        (self.review, self.result, self.is_probing) = (None, None, true);
+        self.scroll = Scroll::default();
+        let command =
+            Command::CheckNetwork(self.token, self.network.clone(), Some(approved.into()));
+        Reaction::stay_and(move |host| host.cluster_mut().send_command(command))
+    }
+
+    fn plan_lines(plan: &ProbePlan, cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
+        let warnings = ProbePlan::WARNINGS.map(|warning| (Severity::Note, warning.to_owned()));
+        let text =
+            PlanText { summary: plan.summary(), warnings: warnings.into(), ..PlanText::default() };
+        PlanSheet::layout(cluster, width, &text, |sheet| {
+            for description in &plan.descriptions {
+                sheet.paragraph(0, description, Slot::Text);
+            }
+        })
+    }
+
+    fn result_lines(&self, cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
+        let mut sheet = PlanSheet { cluster, width, lines: Vec::new() };
+        match &self.result {
+            None if self.is_probing => sheet.paragraph(0, "Probing from each node…", Slot::Busy),
+            None => sheet.paragraph(0, "Reading each node's view of the network…", Slot::Busy),
+            Some(Err(reason)) => sheet.paragraph(0, reason, Slot::Critical),
+            Some(Ok(report)) if report.networks.is_empty() => {
+                sheet.paragraph(0, "This network no longer exists.", Slot::Warn);
+            }
+            Some(Ok(report)) => {
+                for (style, text) in report.lines(width) {
+                    add_line(&mut sheet, style, text);
+                }
+                if !report.is_probed {
+                    let note = "No packets were sent. A probe tests port 4789, the MTU and DNS.";
+                    sheet.paragraph(0, note, Slot::Dim);
+                }
+            }
+        }
+        sheet.lines
+    }
+}
+
+fn add_line(sheet: &mut PlanSheet<'_>, style: LineStyle, text: String) {
+    let (indent, slot) = match style {
+        LineStyle::Matrix => {
+            return sheet.lines.push(Line::styled(text, sheet.cluster.style(Slot::Text)));
+        }
+        LineStyle::Heading(NetworkStatus::Healthy) => (0, Slot::Ok),
+        LineStyle::Heading(NetworkStatus::Unknown) => (0, Slot::Warn),
+        LineStyle::Heading(NetworkStatus::Unhealthy) => (0, Slot::Critical),
+        LineStyle::Issue => (0, Slot::Warn),
+        LineStyle::Hint => (2, Slot::Text),
+        LineStyle::Note => (0, Slot::Dim),
+    };
+    sheet.paragraph(indent, &text, slot);
+}
+
+impl PopupBehavior for NetworkCheckPopup {
+    fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
+        let cluster = below.cluster;
+        let act = match &self.review {
+            Some((_, prompt)) => prompt.action_for(key, cluster),
+            None => cluster.settings.keymap.lookup(KeyContext::Plan, key).map(|action| action.kind),
+        };
+        match (act, self.review.is_some()) {
+            (Some(ActionKind::Redraw), _) => return redraw(),
+            (Some(ActionKind::Back), false) => return Reaction::Cancel,
+            (Some(ActionKind::Back), true) => self.review = None,
+            (Some(ActionKind::ProbeNetwork), false) if self.result.is_some() => {
+                if let Err(reason) = self.plan_probe(cluster) {
+                    return Reaction::stay_and(move |host| host.cluster_mut().show_toast(reason));
+                }
+                return Reaction::Stay;
+            }
+            (Some(act), false) => {
+                self.scroll.navigate(act);
+            }
+            _ => {}
+        }
+        let Some((plan, prompt)) = &mut self.review else { return Reaction::Stay };
+        let confirmation = prompt.key(key, act, cluster, &mut self.scroll);
+        let (Some(confirmation), Some(grant)) = (confirmation, &cluster.settings.shell) else {
+            return Reaction::Stay;
+        };
+        match plan.clone().approve(grant, &confirmation) {
+            Ok(approved) => self.start_probe(approved),
+            Err(ApprovalError::NotConfirmed) => {
+                prompt.error = Some(ConfirmError::Mismatch);
+                Reaction::Stay
+            }
+            Err(reason @ ApprovalError::WrongCluster) => {
+                let message = format!("nothing was probed: {reason}");
+                Reaction::stay_and(move |host| host.cluster_mut().show_warning(message))
+            }
+        }
+    }
+
+    fn paste(&mut self, text: &str) -> Reaction {
+        if let Some((_, prompt)) = &mut self.review {
+            prompt.input.insert(text);
+        }
+        Reaction::Stay
+    }
+
+    fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
+        let cluster = below.cluster;
+        let width = (area.width - 4).min(MAX_WIDTH);
+        let text_width = usize::from(width) - 4;
+        let (title, lines) = match &self.review {
+            Some((plan, _)) => ("Plan: probe", Self::plan_lines(plan, cluster, text_width)),
+            None => ("Network check:", self.result_lines(cluster, text_width)),
+        };
+        let can_probe = self.review.is_none() && self.result.is_some() && !cluster.is_read_only();
+        let probe_key = cluster.key_for(ActionKind::ProbeNetwork, KeyContext::Plan);
+        let keys = probe_key.filter(|_| can_probe).map(|key| (key, "probe".to_owned()));
+        let dialog = ConfirmDialog {
+            title: format!("{title} {}", self.name),
+            width,
+            lines,
+            scroll: &self.scroll,
+            prompt: self.review.as_ref().map(|(_, prompt)| prompt),
+            keys: keys.into_iter().collect(),
+        };
+        dialog.draw(below, frame, area);
+    }
+}

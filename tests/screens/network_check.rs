@@ -1,0 +1,57 @@
+//! The network check and the confirmation of a probe.
+
+use skep::{
+    session::{Command, Event, Token},
+    triage::network_check::Survey,
+    ui::Effect,
+};
+
+use crate::{
+    driver::Driver,
+    overlay_fixture::{HOSTS, back, node, overlay_cluster, view},
+};
+
+/// Returns the token of each request, and whether it includes probes.
+fn requests(driver: &Driver) -> Vec<(Token, bool)> {
+    let requests = driver.effects.iter().filter_map(|effect| match effect {
+        Effect::Session(_, Command::CheckNetwork(token, _, probes)) => {
+            Some((*token, probes.is_some()))
+        }
+        _ => None,
+    });
+    requests.collect()
+}
+
+/// Checks a network from which n3 is cut off.
+fn checked(read_only: bool) -> Driver {
+    let c = overlay_cluster();
+    let mut driver = Driver::new(&c, read_only);
+    driver.keys(":networks<enter>v");
+    let [(token, false)] = requests(&driver)[..] else { panic!("{:?}", requests(&driver)) };
+    let views = [view(&c, &[1, 2]), view(&c, &[1, 2]), view(&c, &[3])];
+    let views = HOSTS.iter().zip(views).map(|(host, view)| (node(host), Ok(vec![(back(), view)])));
+    let store = c.store();
+    let survey = Survey::new(&store, &[back()], views.collect());
+    let report = survey.report(&survey.discrepancies(), None);
+    driver.send(Event::NetworkChecked(token, Ok(Box::new(report))));
+    driver
+}
+
+#[test]
+fn probe_starts_only_after_its_plan_is_confirmed() {
+    let mut driver = checked(false);
+    insta::assert_snapshot!("network_check", driver.screen(80, 24));
+    driver.keys("yp");
+    insta::assert_snapshot!("network_probe_plan", driver.screen(80, 24));
+    driver.keys("<esc>y");
+    assert_eq!(requests(&driver).len(), 1);
+    driver.keys("py");
+    assert!(matches!(requests(&driver)[..], [_, (_, true)]));
+}
+
+#[test]
+fn read_only_mode_can_check_but_not_probe() {
+    let mut driver = checked(true);
+    driver.keys("py");
+    assert_eq!(requests(&driver).len(), 1);
+}

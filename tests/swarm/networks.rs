@@ -1,0 +1,135 @@
+//! Breaks an overlay network in several ways, and checks that skep names the node and the cause.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::{
+    lab::{Lab, wait},
+    node_reach::config,
+    reach::Ssh,
+};
+
+/// Long enough for a node to rejoin, which it attempts once a minute.
+const TIMEOUT: Duration = Duration::from_secs(150);
+const NETWORK: &str = "probed";
+
+/// A service with one task on each node of its own network. Dropping it removes both.
+struct Overlay<'l> {
+    lab: &'l Lab,
+    ssh: Ssh,
+    config: String,
+}
+
+impl<'l> Overlay<'l> {
+    fn create(lab: &'l Lab) -> Self {
+        let ssh = Ssh::new(&[lab]);
+        let config = config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
+        lab.docker(1, &["network", "create", "--driver", "overlay", NETWORK]);
+        let overlay = Self { lab, ssh, config };
+        lab.service("spread", 5, &["--network", NETWORK, "--replicas-max-per-node", "1"]);
+        overlay
+    }
+
+    /// Runs skep with `--json`, and returns its exit code and output.
+    fn skep(&self, args: &[&str]) -> (i32, Value) {
+        let endpoint = self.lab.endpoint(1);
+        let global = ["--config", self.config.as_str(), "-H", endpoint.as_str()];
+        let (code, text) = self.ssh.skep(&[&global, args, &["--json"]].concat());
+        // Messages on stderr follow the JSON.
+        let json = serde_json::Deserializer::from_str(&text).into_iter::<Value>().next();
+        (code, json.and_then(Result::ok).unwrap_or_else(|| panic!("{text}")))
+    }
+
+    /// Returns the exit code of a network check, followed by each issue's kind and node.
+    fn diagnosis(&self, flags: &[&str]) -> String {
+        let (code, json) = self.skep(&[&["network", "check", NETWORK], flags].concat());
+        let issues = json["networks"][0]["issues"].as_array().unwrap().iter();
+        let issues = issues.map(|issue| format!(" {} {}", issue["kind"], issue["node"]));
+        format!("{code}{}", issues.collect::<String>().replace('"', ""))
+    }
+
+    fn probe(&self) -> String {
+        self.diagnosis(&["--probe", "--yes"])
+    }
+
+    fn cut_off_nodes(&self) -> Vec<Value> {
+        let (_, json) = self.skep(&["check", "--only", "peer-missing"]);
+        json["problems"].as_array().unwrap().iter().map(|p| p["object"].clone()).collect()
+    }
+}
+
+impl Drop for Overlay<'_> {
+    fn drop(&mut self) {
+        self.lab.try_docker(1, &["service", "rm", "spread"]);
+        // The network is in use until the tasks have stopped.
+        for _ in 0..60 {
+            if self.lab.try_docker(1, &["network", "rm", NETWORK]).status.success() {
+                return;
+            }
+            std::thread::sleep(Duration::from_millis(500));
+        }
+    }
+}
+
+/// A change to a node's network that is undone on drop.
+struct Fault<'l> {
+    lab: &'l Lab,
+    node: u32,
+    undo: String,
+}
+
+impl<'l> Fault<'l> {
+    fn inject(lab: &'l Lab, node: u32, command: &str, undo: String) -> Self {
+        assert!(lab.run_in_network(node, command), "{command}");
+        Self { lab, node, undo }
+    }
+
+    fn block_port(lab: &'l Lab, node: u32, protocol: &str, port: u16) -> Self {
+        let rule = format!("INPUT -p {protocol} --dport {port} -j DROP");
+        Self::inject(lab, node, &format!("iptables -I {rule}"), format!("iptables -D {rule}"))
+    }
+}
+
+impl Drop for Fault<'_> {
+    fn drop(&mut self) {
+        self.lab.run_in_network(self.node, &self.undo);
+    }
+}
+
+pub fn probe_finds_a_blocked_data_port_and_a_low_mtu(lab: &Lab) {
+    let overlay = Overlay::create(lab);
+    wait(TIMEOUT, "all nodes have joined the network", || overlay.diagnosis(&[]) == "0");
+    assert_eq!(overlay.probe(), "0");
+    assert_eq!(overlay.cut_off_nodes(), Vec::<Value>::new());
+    {
+        let undo = "ip link set eth0 mtu 1500".to_owned();
+        let _fault = Fault::inject(lab, 5, "ip link set eth0 mtu 1490", undo);
+        assert_eq!(overlay.probe(), "2 mtu node5");
+    }
+    let _fault = Fault::block_port(lab, 4, "udp", 4789);
+    assert_eq!(overlay.probe(), "2 data-path-blocked node4");
+}
+
+pub fn blocked_gossip_port_is_reported_but_a_lost_node_is_not(lab: &Lab) {
+    let overlay = Overlay::create(lab);
+    {
+        let _faults = ["tcp", "udp"].map(|protocol| Fault::block_port(lab, 4, protocol, 7946));
+        wait(TIMEOUT, "check reports node4", || overlay.cut_off_nodes() == ["node4"]);
+        wait(TIMEOUT, "the network check blames node4", || {
+            overlay.diagnosis(&[]) == "2 gossip-blocked node4"
+        });
+    }
+    wait(TIMEOUT, "node4 has rejoined", || overlay.diagnosis(&[]) == "0");
+    let wait_quietly_for = |state: &str| {
+        wait(TIMEOUT, &format!("node5 is {state}"), || {
+            assert_eq!(overlay.cut_off_nodes(), Vec::<Value>::new());
+            lab.docker(1, &["node", "inspect", "node5", "--format", "{{.Status.State}}"]) == state
+        });
+    };
+    lab.run(&["cut", "5"]);
+    wait_quietly_for("down");
+    lab.run(&["heal", "5"]);
+    wait_quietly_for("ready");
+    wait(TIMEOUT, "node5 has rejoined", || overlay.skep(&["network", "check"]).0 == 0);
+}
