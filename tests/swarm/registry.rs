@@ -141,11 +141,11 @@ pub fn updates_private_image(lab: &Lab) {
     tui.keys("u");
     tui.wait_for_text(SHORT_TIMEOUT, "image:");
     tui.keys(&format!("\x15{image}\r"));
-    tui.wait_for_text(LONG_TIMEOUT, "requires a login");
+    tui.wait_for_text(LONG_TIMEOUT, "docker login");
     tui.keys("\x1b");
     fs::copy(registry.login_file(), docker_home.path().join("config.json")).unwrap();
     tui.keys("\r");
-    tui.wait_for_text(LONG_TIMEOUT, "--with-registry-auth");
+    tui.wait_for_text(LONG_TIMEOUT, "stores your login");
     tui.keys("y");
     wait_for_tasks(lab, &format!("{image}@{first}"));
     let platforms = lab.inspect("private", "{{json .Spec.TaskTemplate.Placement.Platforms}}");

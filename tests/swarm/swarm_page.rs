@@ -1,7 +1,7 @@
 //! Rotates a join token and unlocks a manager of an autolocked Swarm.
 
 use super::{
-    lab::Lab,
+    lab::{Lab, wait},
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
@@ -41,7 +41,9 @@ pub fn rotates_token_and_unlocks(parent: &Lab) {
     tui.wait_for_text(LONG_TIMEOUT, "Can't unlock");
     tui.keys(&format!("u{key}\r"));
     tui.wait_for_line(LONG_TIMEOUT, &["Autolock", "on"]);
-    assert_eq!(lab.docker(1, &["info", "--format", "{{.Swarm.LocalNodeState}}"]), "active");
+    wait(LONG_TIMEOUT, "the manager is active", || {
+        lab.docker(1, &["info", "--format", "{{.Swarm.LocalNodeState}}"]) == "active"
+    });
     let audit = std::fs::read_to_string(crate::state_home().join("skep/audit.jsonl")).unwrap();
     let output = String::from_utf8_lossy(&tui.raw()).into_owned();
     assert!(!audit.contains("SWM") && !output.contains("SWM"), "a key or token was exposed");
