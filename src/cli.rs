@@ -218,6 +218,46 @@ pub enum CliCommand {
         /// without a shell)
         #[arg(long)]
         debug: bool,
+        /// Treat TASK as a service, and run the command in all of its running tasks
+        #[arg(long, short, requires = "command", conflicts_with = "debug")]
+        all: bool,
+        /// Show the plan without running the command (requires --all)
+        #[arg(long, requires = "all")]
+        dry_run: bool,
+    },
+    /// Run a command once with a service's image, environment, secrets and networks (exits with
+    /// the command's code)
+    Run {
+        /// Service name or ID prefix
+        #[arg(value_name = "SERVICE")]
+        service: String,
+        /// Command and its arguments
+        #[arg(last = true, required = true, value_name = "COMMAND")]
+        command: Vec<String>,
+        /// Run the command directly instead of passing it to the entrypoint
+        #[arg(long)]
+        no_entrypoint: bool,
+        /// How the plan is confirmed.
+        #[command(flatten)]
+        confirm: ConfirmArgs,
+    },
+    /// Copy a file or a directory to or from a task's container
+    Cp {
+        /// TASK:PATH or a local path (end a directory with /. to copy only its contents)
+        #[arg(value_name = "SOURCE")]
+        source: String,
+        /// A local path or TASK:PATH
+        #[arg(value_name = "DESTINATION")]
+        destination: String,
+        /// How the plan is confirmed.
+        #[command(flatten)]
+        confirm: ConfirmArgs,
+    },
+    /// Restart a single task
+    Task {
+        /// The subcommand.
+        #[command(subcommand)]
+        command: TaskCommand,
     },
     /// Stop and start services
     Service {
@@ -287,6 +327,31 @@ pub struct MonitorArgs {
     /// Send a sample message to each notification target and exit
     #[arg(long, conflicts_with = "listen")]
     pub test: bool,
+}
+
+/// The subcommands of `skep task`.
+#[derive(Debug, Subcommand)]
+pub enum TaskCommand {
+    /// Stop a task's container and wait until Swarm has replaced the task
+    Restart {
+        /// Task name (such as web.2), task ID or container ID
+        #[arg(value_name = "TASK")]
+        task: String,
+        /// How the plan is confirmed.
+        #[command(flatten)]
+        confirm: ConfirmArgs,
+    },
+}
+
+/// The options that determine whether the plan of an operation on tasks is applied.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub struct ConfirmArgs {
+    /// Show the plan without applying it
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Don't ask for confirmation
+    #[arg(long, short)]
+    pub yes: bool,
 }
 
 /// The kind of object that `skep top` lists.

@@ -35,6 +35,16 @@ pub struct ShellRecord {
     pub detail: String,
 }
 
+/// The fields that all audit lines of one operation on tasks share.
+#[derive(Clone, Debug)]
+pub struct TaskRecord {
+    pub action: &'static str,
+    /// The equivalent `docker` command.
+    pub command: String,
+    /// Further fields, such as those that identify the target.
+    pub fields: Vec<(&'static str, Value)>,
+}
+
 impl Audit {
     /// Creates an audit log that appends to `path`. `user` is the person who runs skep.
     pub fn new(path: PathBuf, user: String) -> Self {
@@ -172,6 +182,35 @@ impl Audit {
             line["result"] = end.result.stored_name().into();
             line["exit"] = end.exit.into();
             line["detail"] = end.detail.as_str().into();
+        }
+        self.append(&line)
+    }
+
+    /// Appends a line for a task restart, a file copy or a step of a one-off command.
+    ///
+    /// # Errors
+    /// See [`Self::record`].
+    pub fn record_task(
+        &self,
+        cluster: &str,
+        record: &TaskRecord,
+        result: AuditResult,
+        detail: &str,
+    ) -> io::Result<()> {
+        let mut line = json!({
+            "format": FORMAT,
+            "at": jiff::Timestamp::now().to_string(),
+            "who": self.user,
+            "cluster": cluster,
+            "action": record.action,
+            "command": record.command,
+            "result": result.stored_name(),
+            "detail": detail,
+        });
+        if let Some(object) = line.as_object_mut() {
+            object.extend(
+                record.fields.iter().map(|(key, value)| ((*key).to_owned(), value.clone())),
+            );
         }
         self.append(&line)
     }

@@ -55,10 +55,10 @@ pub use machine::{Disk, Machine, Pressures};
 pub use object::{
     Attachment, Availability, Config, Container, ContainerExit, ContainerHealth, ContainerPort,
     ContainerState, Drift, EndpointMode, EngineTaskCounts, FailureAction, HealthCheck, IMAGE_LABEL,
-    ImageUse, Manager, Membership, Mode, Mount, Network, Node, NodeState, Platform, Port,
-    PublishMode, Reachability, Reference, Resource, Resources, RestartCondition, RestartPolicy,
-    Role, RolledBackDeploy, STACK_LABEL, Secret, Service, ServiceDrift, SlotKey, Stack,
-    StackDeploy, Subnet, Task, TaskHealthCheck, TaskSpec, TaskState, UnfinishedDeploy,
+    ImageUse, Manager, Membership, Mode, Mount, Network, Node, NodeState, ONE_OFF_LABEL, Platform,
+    Port, PublishMode, Reachability, Reference, Resource, Resources, RestartCondition,
+    RestartPolicy, Role, RolledBackDeploy, STACK_LABEL, Secret, Service, ServiceDrift, SlotKey,
+    Stack, StackDeploy, Subnet, Task, TaskHealthCheck, TaskSpec, TaskState, UnfinishedDeploy,
     UpdateConfig, UpdateState, UpdateStatus, Volume, format_resource, rotation_base_name,
     summarize_change,
 };
@@ -73,10 +73,10 @@ pub use scheduling::{Balancer, Rebalancing};
 pub use scheduling::{
     CapacityLimit, Constraint, EvictionImpact, NoRestart, NodeLossImpact, OldTasks,
     PlacementCapacity, Stall, StartFirstConflict, blocked_replacement, constraint_key_and_value,
-    earlier_volume_users, is_eligible, may_run, placement_capacity, running_elsewhere,
-    services_at_risk, services_at_risk_on, simulate_eviction, stalled_update, start_first_conflict,
-    stopped_by_scaling, supports_platform, task_predating_previous_spec, unmet_constraint,
-    unschedulable_task, violates_constraints, worst_node_loss,
+    earlier_volume_users, is_eligible, may_run, no_restart_after_exit, placement_capacity,
+    running_elsewhere, services_at_risk, services_at_risk_on, simulate_eviction, stalled_update,
+    start_first_conflict, stopped_by_scaling, supports_platform, task_predating_previous_spec,
+    unmet_constraint, unschedulable_task, violates_constraints, worst_node_loss,
 };
 pub use secret_detection::{SECRET_PLACEHOLDER, looks_secret};
 pub use spec::{

@@ -30,6 +30,7 @@ mod snapshot;
 mod stack;
 mod table;
 mod target;
+mod task;
 mod top;
 mod tui;
 
@@ -44,7 +45,6 @@ pub use self::{
     check::{CheckError, Verdict, check},
     cluster_snapshot::ClusterSnapshot,
     contexts::{ContextRow, contexts_text},
-    exec::find_task,
     grants::{cleanup_grant, shell_grant, write_grant},
     logs::LogPrinter,
     nodes::{NodeRow, node_json, nodes_text},
@@ -53,9 +53,10 @@ pub use self::{
     stack::{drift_json, drift_text, stack_plan_json, stack_plan_text},
     tui::keymap,
 };
+pub use crate::action::plan::task::find_task;
 use crate::{
-    action::plan::ContentKind,
-    cli::{self, Cli, CliCommand, NetworkCommand, StackCommand},
+    action::plan::{ContentKind, task::TaskRequest},
+    cli::{self, Cli, CliCommand, ConfirmArgs, NetworkCommand, StackCommand, TaskCommand},
     cluster::{Since, Timestamp},
     config::{ConfigFile, EXAMPLE_CONFIG, default_path, shadowed_path, state_dir},
     connect::{
@@ -180,6 +181,10 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         cluster.read_only |= cli.read_only || cli.wall || file.read_only;
     }
     let thresholds = file.triage.thresholds();
+    let run_task = |choice: ClusterSelection, request: TaskRequest, confirm: ConfirmArgs| {
+        let demo = demo.as_ref();
+        task::run(choice, history(&file, demo), credential_store(demo), request, confirm)
+    };
     match &cli.command {
         Some(CliCommand::Check { json, only, ignore }) => {
             check::run(choice, thresholds, *json, only, ignore).await
@@ -227,7 +232,26 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         Some(CliCommand::Network { command: NetworkCommand::Check(args) }) => {
             network::run(choice, &history(&file, demo.as_ref()), args).await
         }
-        Some(CliCommand::Exec { task, command, yes, debug }) => {
+        Some(CliCommand::Task { command: TaskCommand::Restart { task, confirm } }) => {
+            let request = TaskRequest::Restart { task: task.clone() };
+            run_task(choice, request, *confirm).await
+        }
+        Some(CliCommand::Run { service, command, no_entrypoint, confirm }) => {
+            let (service, command) = (service.clone(), command.clone());
+            let request = TaskRequest::Run { service, command, no_entrypoint: *no_entrypoint };
+            run_task(choice, request, *confirm).await
+        }
+        Some(CliCommand::Cp { source, destination, confirm }) => {
+            let (source, destination) = (source.clone(), destination.clone());
+            let request = TaskRequest::Copy { source, destination };
+            run_task(choice, request, *confirm).await
+        }
+        Some(CliCommand::Exec { task, command, yes, all: true, dry_run, .. }) => {
+            let request = TaskRequest::ExecAll { service: task.clone(), command: command.clone() };
+            let confirm = ConfirmArgs { dry_run: *dry_run, yes: *yes };
+            run_task(choice, request, confirm).await
+        }
+        Some(CliCommand::Exec { task, command, yes, debug, .. }) => {
             let options = exec::ExecOptions { task, command, yes: *yes, debug: *debug };
             exec::run(choice, &history(&file, demo.as_ref()), &options).await
         }

@@ -177,6 +177,9 @@ impl Sim {
 
     fn may_restart(&self, id: &str, slot: u64) -> bool {
         let service = &self.services[id];
+        if service.tasks.first().is_some_and(|n| self.one_off_command(&self.tasks[n]).is_some()) {
+            return false;
+        }
         let policy = &service.spec["TaskTemplate"]["RestartPolicy"];
         let attempts = service.attempts.get(&slot).copied().unwrap_or(0);
         let max = policy["MaxAttempts"].as_u64().unwrap_or(0);
@@ -337,6 +340,9 @@ impl Sim {
     }
 
     fn image_behavior(&self, number: u64) -> ImageBehavior {
+        if let Some(command) = self.one_off_command(&self.tasks[&number]) {
+            return ImageBehavior::Exit(SECOND, i64::from(command == ["false"]));
+        }
         let image = self.tasks[&number].image.split('@').next().unwrap_or("");
         if let Some(behavior) = self.image_behaviors.get(image) {
             return behavior.clone();

@@ -154,6 +154,9 @@ impl SimSwarm {
     }
 }
 
+/// The files of a container by absolute path. A directory has no data.
+pub(super) type Files = BTreeMap<std::path::PathBuf, Option<Vec<u8>>>;
+
 /// A scripted change and its time offset from the start of the story.
 pub(super) type Scene = (Nanos, fn(&mut Sim));
 
@@ -187,6 +190,8 @@ pub(super) struct Sim {
     pub removed_images: HashSet<String>,
     /// The names of the volumes that have been removed from the manager's node.
     pub removed_volumes: HashSet<String>,
+    /// The files of the containers that have been copied to or from, by container ID.
+    pub files: HashMap<String, Files>,
     pub story: Vec<Scene>,
     pub story_started_at: Nanos,
     pub story_length: Nanos,
@@ -225,6 +230,7 @@ impl Sim {
             image_behaviors: HashMap::new(),
             removed_images: HashSet::new(),
             removed_volumes: HashSet::new(),
+            files: HashMap::new(),
             story: Vec::new(),
             story_started_at: now,
             story_length: 0,
@@ -333,6 +339,22 @@ impl Sim {
     /// Returns true if the task is on the leader, which is the node that serves the API.
     pub fn is_local(&self, task: &SimTask) -> bool {
         task.node.as_ref().and_then(|id| self.nodes.get(id)).is_some_and(|node| node.leader)
+    }
+
+    /// Returns the number of the task on the leader that has this container.
+    pub fn local_task_with_container(&self, container: &str) -> Option<u64> {
+        let has_container = |task: &SimTask| task.container.as_deref() == Some(container);
+        let found = self.tasks.iter().find(|(_, task)| has_container(task) && self.is_local(task));
+        found.map(|(number, _)| *number)
+    }
+
+    /// Returns the command of a task that `skep run` has started.
+    pub fn one_off_command(&self, task: &SimTask) -> Option<Vec<&str>> {
+        let spec = &self.services.get(&task.service)?.spec;
+        spec["Labels"].get("skep.run")?;
+        let container = &spec["TaskTemplate"]["ContainerSpec"];
+        let words = container["Args"].as_array().or(container["Command"].as_array())?;
+        Some(words.iter().filter_map(Value::as_str).collect())
     }
 
     /// Finds a service by ID, name or unique ID prefix.

@@ -42,7 +42,7 @@ pub use images::Image;
 pub use json_array::DecodeErrors;
 pub use lists::{FILTERED_TASKS_TIMEOUT, TaskList};
 pub use logs::{LogDecodeError, LogFrame, LogReader, LogRequest, LogStream, Output};
-pub use node::{ContainerCounters, NodeInfo};
+pub use node::{ArchiveStream, ContainerCounters, NodeInfo};
 pub use probe::Probe;
 pub use relay::RelayedResponse;
 pub use shell::{

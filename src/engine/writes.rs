@@ -100,6 +100,16 @@ impl Engine {
         self.delete(&format!("/{kind}/{}", percent_encode(id)), WRITE_TIMEOUT).await
     }
 
+    /// Stops a container on this node, and kills it if it is still running after `grace`.
+    ///
+    /// # Errors
+    /// Fails with status 304 if the container has already stopped. See also [`Engine::create`].
+    pub async fn stop_container(&self, container: &str, grace: Duration) -> Result<()> {
+        let seconds = grace.as_millis().div_ceil(1_000);
+        let path = format!("/containers/{}/stop?t={seconds}", percent_encode(container));
+        self.post(&path, Bytes::new(), grace.saturating_add(WRITE_TIMEOUT)).await.map(drop)
+    }
+
     /// Updates a node's availability, role and labels.
     ///
     /// # Errors

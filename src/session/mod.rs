@@ -27,6 +27,7 @@ mod sampler;
 mod sessions;
 mod shell;
 mod stacks;
+mod tasks;
 mod watch;
 
 pub use actor::SessionConfig;
@@ -60,6 +61,7 @@ pub use shell::{
     ShellStarter, ShellWarning, ShellWarningKind,
 };
 pub use stacks::{StackRequest, with_sent_credentials};
+pub use tasks::{OutputLine, TaskEvent, TaskHandle, TaskJob, TaskOutcome, TaskServices, unpack};
 pub use watch::budget::Budget;
 pub use watch::usage::{RequestStats, Usage};
 

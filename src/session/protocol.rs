@@ -8,6 +8,7 @@ use crate::session::{
     nodes::{NodeAccessError, NodeAccessStatus},
     shell::{ShellError, ShellHandle, ShellIo},
     stacks::StackRequest,
+    tasks::{TaskJob, TaskOutcome},
     watch::usage::Usage,
 };
 use crate::{
@@ -19,6 +20,7 @@ use crate::{
             Document, ImageFacts, ImageQuery, PastDeploy, ReadBack, Recording, ResolvedImage,
             ServiceHistory, SwarmReport, Target,
             cleanup::{ApprovedCleanup, RemovalReport, RetainedImages},
+            task::ApprovedTaskPlan,
         },
     },
     cluster::{
@@ -189,6 +191,8 @@ pub enum Command {
     CheckNetwork(Token, NetworkId, Option<Box<ApprovedProbes>>),
     /// Starts an approved shell.
     Shell(Token, Box<ApprovedShell>, ShellIo),
+    /// Restarts a task, or prepares a command or a copy.
+    Task(Box<ApprovedTaskPlan>),
     /// Replaces the set of followed logs. The token identifies the log view.
     Logs(Token, Vec<FollowedLog>),
     /// Loads older log lines, given each log's oldest loaded timestamp and its loaded line count.
@@ -366,6 +370,12 @@ pub enum Event {
     NetworkChecked(Token, Result<Box<NetworkReport>, String>),
     /// The result of starting a shell.
     Shell(Token, Box<Result<ShellHandle, ShellError>>),
+    /// A command or a copy that starts once it has the terminal.
+    TaskReady(Box<TaskJob>),
+    /// A problem during the restart of a task.
+    TaskWarning(String),
+    /// The result of a restart, or the reason that a task plan can't start.
+    TaskFinished(TaskOutcome),
     /// Messages about shells that an earlier skep process left behind and that may still be
     /// running.
     OrphanedShells(Vec<String>),

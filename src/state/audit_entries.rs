@@ -39,7 +39,7 @@ pub(super) fn unresolved_writes(lines: impl Iterator<Item = Value>) -> Vec<Value
     };
     let writes = latest_per_write(lines)
         .into_iter()
-        .filter(|line| line["action"] != "shell" && !is_cleanup(line));
+        .filter(|line| !is_in_container(line) && !is_cleanup(line));
     writes
         .rev()
         .filter(|line| is_last(line) && is_pending(line) && line["read_back"] != true)
@@ -50,6 +50,12 @@ pub(super) fn unresolved_writes(lines: impl Iterator<Item = Value>) -> Vec<Value
 /// but doesn't change the node's spec.
 fn is_cleanup(line: &Value) -> bool {
     line["image_id"].is_string() || line["volume"].is_string()
+}
+
+/// Returns true if `line` records a shell, a copy or a restart. Such a line names the node of a
+/// task's container, but doesn't change the node's spec.
+fn is_in_container(line: &Value) -> bool {
+    line["action"] == "shell" || line["task_id"].is_string()
 }
 
 fn is_pending(line: &Value) -> bool {
@@ -86,7 +92,7 @@ fn action(line: &Value) -> Option<Entry> {
     let text = |key: &str| line[key].as_str().unwrap_or_default();
     let at = Timestamp::parse(text("at"))?;
     let user = text("who");
-    if text("action") == "shell" {
+    if is_in_container(line) {
         return Some(shell_entry(line, Timestamp::parse(text("began")).unwrap_or(at)));
     }
     let (kind, subject) = object(line)?;
@@ -121,14 +127,15 @@ fn action(line: &Value) -> Option<Entry> {
     })
 }
 
-/// Converts the audit line of a shell or exec command into a timeline entry. A shell does not
-/// change the cluster by itself, but it may explain a later change.
+/// Converts the audit line of an action on a task's container into a timeline entry. Such an action
+/// changes no spec, but it may explain a later change.
 fn shell_entry(line: &Value, at: Timestamp) -> Entry {
     let text = |key: &str| line[key].as_str().unwrap_or_default();
     let (node, command, user) = (text("node"), text("command"), text("who"));
     let outcome = match (line["exit"].as_i64(), AuditResult::of_line(line)) {
         (Some(code), _) => format!(" (exit {code})"),
         (None, Some(AuditResult::Sent)) => " (result unknown)".into(),
+        (None, Some(AuditResult::Applied)) => String::new(),
         (None, _) => result_suffix(line),
     };
     let subject = Subject::Task(text("task_id").into(), text("service_id").into());
@@ -138,7 +145,7 @@ fn shell_entry(line: &Value, at: Timestamp) -> Entry {
         at,
         kind: "action".into(),
         name: text("task").into(),
-        text: format!("shell on {node}{outcome}: {command}").into(),
+        text: format!("{} on {node}{outcome}: {command}", text("action")).into(),
         subject,
         gravity: EntryLevel::Note,
         meaning: EntryCategory::Other,

@@ -261,8 +261,9 @@ impl Triage {
         let mut findings: RuleFindings = Vec::new();
         match &subject {
             Subject::Service(id) => {
-                if let Some(service) =
-                    store.service(id).filter(|s| !s.is_unreadable && !s.is_stopped())
+                if let Some(service) = store
+                    .service(id)
+                    .filter(|s| !s.is_unreadable && !s.is_stopped() && !s.is_one_off())
                 {
                     let service = ServiceContext::new(&context, service);
                     for (at, rule) in enabled_rules() {

@@ -32,6 +32,7 @@ pub use terminal::{
     external_editor::{EditRequest, EditResult, EditorError, EditorText},
     shell::{RawModeGuard, relay_io, shell_io_options},
     signals::{ExitSignals, foreground},
+    task_relay::relay_task,
     tty::{is_dark, is_terminal},
     user_files,
 };

@@ -48,6 +48,7 @@ mod stack_command_line;
 mod stacks;
 mod swapped_swarm;
 mod swarm;
+mod tasks;
 #[path = "../swarm/tui.rs"]
 #[allow(dead_code, reason = "the tests against a real Swarm use the other helpers")]
 mod tui;

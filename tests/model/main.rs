@@ -56,6 +56,7 @@ mod stack_blockers;
 mod stack_rollouts;
 mod stacks;
 mod store;
+mod tasks;
 mod triage;
 mod unreadable_services;
 mod updates;

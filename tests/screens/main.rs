@@ -42,6 +42,7 @@ mod spec_rollback;
 mod stacks;
 mod swarm;
 mod synonyms;
+mod tasks;
 mod triage;
 mod usage;
 mod views;

@@ -53,6 +53,7 @@ mod sent;
 mod shell;
 mod stacks;
 mod swarm_page;
+mod tasks;
 mod triage;
 mod tui;
 mod usage;

@@ -6,7 +6,7 @@ use super::{
     calm, causes, cleanup, containers, crashes, differential, drain_restarts, form, hostile,
     lab::{Lab, wait},
     logs, maintenance, monitor, networks, node_reach, nodes, notation, objects, plans, production,
-    proxy, quorum, reach, rollouts, rotation, sent, shell, stacks, triage,
+    proxy, quorum, reach, rollouts, rotation, sent, shell, stacks, tasks, triage,
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
     usage, versions, writes,
 };
@@ -93,6 +93,11 @@ pub const ALL: &[(&str, Scenario)] = &[
     ("shell: reaches another node over SSH and handles network loss", shell::shell_on_remote_node),
     ("shell: the TUI releases and restores the terminal", shell::shell_from_tui),
     ("shell: starts a debug container if the image has no shell", shell::starts_debug_container),
+    (
+        "run: executes once, returns the exit code and cleans up",
+        tasks::run_executes_once_and_cleans_up,
+    ),
+    ("tasks: restart, exec --all and cp work on each engine", tasks::restart_exec_all_and_copy),
     // This must run before any scenario updates the nodes. An exit code of 137 around the time of a
     // node update is attributed to an engine restart.
     ("causes: reports the correct cause when several are plausible", causes::reports_correct_cause),

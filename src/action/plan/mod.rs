@@ -33,6 +33,7 @@ mod stack;
 mod swarm;
 mod tag_check;
 mod target;
+pub mod task;
 mod validate;
 mod volume_options;
 mod warning;
@@ -62,7 +63,7 @@ pub use refusal::{NoPreviousSpec, Refusal, Skipped};
 pub use resolved_image::ResolvedImage;
 pub use rollout::policy::{has_canary_policy, is_canary, overrides_original, update_policy};
 pub use rollout::{CanaryError, OriginalPolicy};
-pub use shell::{ApprovedShell, ShellPlan, ShellRefusal};
+pub use shell::{ApprovedShell, ShellPlan, ShellRefusal, TaskContainer};
 pub use shortage::Shortage;
 use stack::check_ports_available;
 pub(in crate::action) use stack::written_spec;
@@ -89,7 +90,7 @@ use std::{cmp::Reverse, collections::HashSet};
 use serde_json::Value;
 
 use crate::{
-    cluster::{EvictionImpact, Store, same_spec},
+    cluster::{EvictionImpact, Service, Store, same_spec},
     grant::{ClusterNo, Grant, WriteGrant},
 };
 
@@ -248,6 +249,10 @@ fn checked_spec(
     batch: &[Document],
     store: &Store,
 ) -> Result<(Value, Vec<Adjustment>), Refusal> {
+    let service = document.target.service().and_then(|id| store.service(id));
+    if service.is_some_and(Service::is_one_off) && !change.is_removal() {
+        return Err(Refusal::OneOff);
+    }
     let operation = change.operation();
     operation.check(document, store)?;
     let mut after = change.apply(document)?;

@@ -28,6 +28,8 @@ pub enum Refusal {
     UnknownReplicas,
     #[error("the service does not run a container")]
     NoContainer,
+    #[error("the service runs a one-off command, and an update could run it again")]
+    OneOff,
     #[error("the service has no task template")]
     NoTaskTemplate,
     #[error("no previous spec to roll back to: {0}")]

@@ -13,6 +13,45 @@ use crate::{
 const DEFAULT_SHELL: [&str; 3] =
     ["sh", "-c", "command -v bash >/dev/null 2>&1 && exec bash; exec sh"];
 
+/// The container of a running task.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TaskContainer {
+    pub task: TaskId,
+    pub service: ServiceId,
+    /// The task's name, such as `web.2`.
+    pub name: String,
+    pub node: NodeId,
+    /// The node's name.
+    pub host: String,
+    /// The container's ID.
+    pub id: Arc<str>,
+}
+
+impl TaskContainer {
+    pub(super) fn locate(task: &Task, store: &Store) -> Result<Self, ShellRefusal> {
+        let name = store.task_name(task);
+        if !store.is_running(task) {
+            let node = task.node.as_ref().and_then(|id| store.node(id));
+            return Err(match node.filter(|node| !node.is_up()) {
+                Some(node) => {
+                    ShellRefusal::NodeDown { task: name, node: node.hostname.to_string() }
+                }
+                None => ShellRefusal::NotRunning { task: name, state: task.state.clone() },
+            });
+        }
+        let (Some(container), Some(node)) = (task.container.clone(), task.node.clone()) else {
+            return Err(ShellRefusal::NoContainer { task: name });
+        };
+        let (service, host) = (task.service.clone(), store.node_label(&node));
+        Ok(Self { task: task.id.clone(), service, name, node, host, id: container })
+    }
+
+    /// Returns the container ID, truncated as Docker prints it.
+    pub fn short_id(&self) -> &str {
+        short_id(&self.id)
+    }
+}
+
 /// A command to run in a task's container, awaiting confirmation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShellPlan {
@@ -51,10 +90,10 @@ pub enum ShellRefusal {
     Windows { task: String, node: String, container: String },
 }
 
-/// A shell plan that the user has confirmed. Only [`ShellPlan::approve`] can create one.
+/// A shell plan that the user has confirmed, by itself or as part of a task plan.
 #[derive(Clone, Debug)]
 pub struct ApprovedShell {
-    plan: ShellPlan,
+    pub(super) plan: ShellPlan,
 }
 
 impl ApprovedShell {
@@ -74,40 +113,38 @@ impl ShellPlan {
         command: Vec<String>,
         store: &Store,
     ) -> Result<Self, ShellRefusal> {
-        let name = store.task_name(task);
-        if !store.is_running(task) {
-            let node = task.node.as_ref().and_then(|id| store.node(id));
-            return Err(match node.filter(|node| !node.is_up()) {
-                Some(node) => {
-                    ShellRefusal::NodeDown { task: name, node: node.hostname.to_string() }
-                }
-                None => ShellRefusal::NotRunning { task: name, state: task.state.clone() },
-            });
+        let mut plan = Self::for_task(grant.cluster(), task, command, store)?;
+        if grant.requires_typed_confirmation() {
+            plan.confirm = ConfirmMode::Type(plan.name.clone());
         }
-        let (Some(container), Some(node)) = (task.container.clone(), task.node.clone()) else {
-            return Err(ShellRefusal::NoContainer { task: name });
-        };
+        Ok(plan)
+    }
+
+    /// Like [`Self::new`], for a plan that is confirmed as part of another one.
+    pub(super) fn for_task(
+        cluster: ClusterNo,
+        task: &Task,
+        command: Vec<String>,
+        store: &Store,
+    ) -> Result<Self, ShellRefusal> {
+        let TaskContainer { task, service, name, node, host, id } =
+            TaskContainer::locate(task, store)?;
         if store.node(&node).is_some_and(|node| &*node.os == "windows") {
-            let (node, container) = (store.node_label(&node), short_id(&container).to_owned());
-            return Err(ShellRefusal::Windows { task: name, node, container });
+            let container = short_id(&id).to_owned();
+            return Err(ShellRefusal::Windows { task: name, node: host, container });
         }
-        let confirm = if grant.requires_typed_confirmation() {
-            ConfirmMode::Type(name.clone())
-        } else {
-            ConfirmMode::Yes
-        };
         Ok(Self {
-            cluster: grant.cluster(),
-            task: task.id.clone(),
-            service: task.service.clone(),
-            host: store.node_label(&node),
+            cluster,
+            task,
+            service,
             name,
             node,
-            container,
+            host,
+            container: id,
             command,
             debug_image: None,
             has_fallback_images: false,
-            confirm,
+            confirm: ConfirmMode::Yes,
         })
     }
 

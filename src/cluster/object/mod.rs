@@ -25,9 +25,9 @@ pub use resources::{Resource, Resources, format_resource};
 pub use rotation::rotation_base_name;
 pub use secret::Secret;
 pub use service::{
-    EndpointMode, EngineTaskCounts, FailureAction, HealthCheck, Mode, Mount, Platform, Port,
-    PublishMode, Reference, RestartCondition, RestartPolicy, Service, UpdateConfig, UpdateState,
-    UpdateStatus,
+    EndpointMode, EngineTaskCounts, FailureAction, HealthCheck, Mode, Mount, ONE_OFF_LABEL,
+    Platform, Port, PublishMode, Reference, RestartCondition, RestartPolicy, Service, UpdateConfig,
+    UpdateState, UpdateStatus,
 };
 pub use stack::{IMAGE_LABEL, ImageUse, STACK_LABEL, Stack};
 pub use task::{Attachment, ContainerExit, SlotKey, Task, TaskHealthCheck, TaskSpec, TaskState};

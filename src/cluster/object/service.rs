@@ -35,6 +35,10 @@ open_enum! {
     PublishMode { Ingress = "ingress", Host = "host" }
 }
 
+/// The label of a temporary service that runs a one-off command. Its value is the name of the
+/// service that was copied.
+pub const ONE_OFF_LABEL: &str = "skep.run";
+
 /// The scheduling mode of a service, including its task count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mode {
@@ -369,6 +373,17 @@ impl Service {
             Mode::Global => self.constraints.iter().any(|entry| &**entry == STOPPED_CONSTRAINT),
             _ => false,
         }
+    }
+
+    /// Returns true for the temporary service of a one-off command.
+    pub fn is_one_off(&self) -> bool {
+        self.one_off_source().is_some()
+    }
+
+    /// Returns the name of the service that this one was copied from to run a one-off command.
+    pub fn one_off_source(&self) -> Option<&str> {
+        let (_, source) = self.labels.iter().find(|(key, _)| &**key == ONE_OFF_LABEL)?;
+        (self.restart.condition == RestartCondition::None).then_some(&**source)
     }
 
     /// Returns the first writable volume that is stored on a single node.

@@ -23,7 +23,7 @@ pub use placement::{
     constraint_key_and_value, is_eligible, may_run, supports_platform, unmet_constraint,
 };
 pub use redundancy::{NodeLossImpact, services_at_risk, services_at_risk_on, worst_node_loss};
-pub use restart::{NoRestart, no_restart};
+pub use restart::{NoRestart, no_restart, no_restart_after_exit};
 pub use scale_down::stopped_by_scaling;
 pub use start_first::{
     Stall, StartFirstConflict, blocked_replacement, stalled_update, start_first_conflict,

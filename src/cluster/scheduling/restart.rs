@@ -28,10 +28,15 @@ impl std::fmt::Display for NoRestart {
 /// The engine does not expose its restart counter, so this counts the slot's task history. It
 /// undercounts if `max_attempts` exceeds the Swarm's task history limit.
 pub fn no_restart(task: &Task, service: &Service, store: &Store) -> Option<NoRestart> {
-    let policy = &task.spec.restart;
     if service.mode.is_job() || service.mode.is_global() {
         return None;
     }
+    no_restart_after_exit(task, service, store)
+}
+
+/// Returns the reason why `task` would get no replacement if its container failed now.
+pub fn no_restart_after_exit(task: &Task, service: &Service, store: &Store) -> Option<NoRestart> {
+    let policy = &task.spec.restart;
     if policy.condition == RestartCondition::None {
         return Some(NoRestart::Disabled);
     }

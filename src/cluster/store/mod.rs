@@ -412,6 +412,8 @@ impl Store {
         let global = if self.tasks_known { global_slots } else { counts.desired };
         let running = if self.tasks_known { tally.running } else { counts.running };
         let (desired, job) = match service.mode {
+            // A one-off command's task is never missing. Whoever runs the command gets its result.
+            Mode::Replicated(_) if service.is_one_off() => (running, None),
             Mode::Replicated(n) => (n, None),
             Mode::Global | Mode::Other(_) => (global, None),
             Mode::ReplicatedJob { concurrent, total } => {

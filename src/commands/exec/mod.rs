@@ -1,6 +1,5 @@
 //! `skep exec`: runs a shell or a command in a task's container.
 
-mod find;
 mod shell_cleanup;
 
 use std::{
@@ -11,7 +10,6 @@ use std::{
 use anyhow::{Context, Error, Result, anyhow, bail};
 use tokio::sync::mpsc;
 
-pub use self::find::find_task;
 use self::shell_cleanup::print_shell_events;
 pub(super) use self::shell_cleanup::terminate_shells;
 use super::{
@@ -25,10 +23,11 @@ use super::{
 use crate::{
     action::{
         audit::Audit,
-        plan::{ConfirmMode, Confirmation, ShellPlan},
+        plan::{ConfirmMode, Confirmation, ShellPlan, task::find_task},
     },
     cluster::NodeId,
     connect::{ClusterSelection, ClusterTarget, SshPrompts},
+    engine::{Engine, Probe},
     grant::{ClusterNo, ShellGrant},
     session::{
         NodeEngines, OpenShells, ShellError, ShellHandle, ShellIo, ShellOutcome, ShellStarter,
@@ -80,6 +79,32 @@ pub(super) async fn run(
     code
 }
 
+/// Sets up node access through the manager `engine`, and returns a starter that uses it.
+pub(super) fn shell_starter(
+    cluster: &ClusterTarget,
+    engine: Engine,
+    probe: &Probe,
+    grant: ShellGrant,
+    history: &History,
+    open_shells: OpenShells,
+) -> ShellStarter {
+    let id = &probe.info.id;
+    let swarm = if id.is_empty() { engine.endpoint().to_string() } else { id.to_string() };
+    let (nodes, _) = NodeEngines::start(cluster.nodes.clone());
+    nodes.use_manager(engine, NodeId::from(&*probe.info.manager_id));
+    let is_terminal = std::io::stdin().is_terminal();
+    ShellStarter {
+        audit: Audit::new(history.audit.clone(), whoami()),
+        records: history.shells(),
+        open_shells,
+        swarm,
+        nodes,
+        debug_image: cluster.nodes.config.debug_image.clone(),
+        ssh_prompts: if is_terminal { SshPrompts::Terminal } else { SshPrompts::Never },
+        grant,
+    }
+}
+
 async fn exec_in_cluster(
     cluster: ClusterTarget,
     grant: ShellGrant,
@@ -89,21 +114,7 @@ async fn exec_in_cluster(
 ) -> Result<u8> {
     let (LoadedCluster { engine, probe, store, .. }, ()) =
         load_cluster(&cluster, async |_| ()).await.map_err(Error::msg).exit_code(UNREACHABLE)?;
-    let id = &probe.info.id;
-    let swarm = if id.is_empty() { engine.endpoint().to_string() } else { id.to_string() };
-    let (nodes, _) = NodeEngines::start(cluster.nodes.clone());
-    nodes.use_manager(engine, NodeId::from(&*probe.info.manager_id));
-    let is_terminal = std::io::stdin().is_terminal();
-    let starter = ShellStarter {
-        audit: Audit::new(history.audit.clone(), whoami()),
-        records: history.shells(),
-        open_shells,
-        swarm,
-        nodes,
-        debug_image: cluster.nodes.config.debug_image.clone(),
-        ssh_prompts: if is_terminal { SshPrompts::Terminal } else { SshPrompts::Never },
-        grant,
-    };
+    let starter = shell_starter(&cluster, engine, &probe, grant, history, open_shells);
     // In the background, terminate any commands that an earlier run left behind.
     let cleaner = starter.clone();
     let cleanup = tokio::spawn(async move { cleaner.clean_up().await });

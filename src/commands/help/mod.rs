@@ -46,6 +46,7 @@ pub const TOPICS: &[Topic] = topics! {
     "rollouts" => "Canary rollouts",
     "logs" => "Reading, searching and saving logs",
     "shell" => "Running a shell or a command in a task",
+    "tasks" | "run" | "cp" => "Restarting a task, one-off commands and copying files",
     "nodes" => "Node access, host metrics and containers",
     "networks" => "Diagnosing overlay networks",
     "usage" => "CPU and memory, skep top and Prometheus",

@@ -79,23 +79,31 @@ pub(in crate::demo) struct LogSource {
     ended: Option<Nanos>,
     /// The labels prepended to each line when the request sets `details`.
     details: String,
+    /// The command line, if the container runs a one-off command.
+    command: Option<String>,
 }
 
 impl LogSource {
     /// Finds a log source by task ID, or by container ID for a standalone container.
     pub fn find(sim: &Sim, id: &str) -> Option<Self> {
         if let Some((image, started, ended)) = find_standalone(sim, id) {
-            return Some(Self { image: image.into(), started, ended, details: String::new() });
+            return Some(Self {
+                image: image.into(),
+                started,
+                ended,
+                details: String::new(),
+                command: None,
+            });
         }
         // Logs are unavailable while the node is down.
         let is_reachable = |task: &&SimTask| {
             let node = task.node.as_ref().and_then(|id| sim.nodes.get(id));
             node.is_none_or(|node| node.up)
         };
-        sim.find_task(id).filter(is_reachable).map(Self::from_task)
+        sim.find_task(id).filter(is_reachable).map(|task| Self::from_task(sim, task))
     }
 
-    fn from_task(task: &SimTask) -> Self {
+    fn from_task(sim: &Sim, task: &SimTask) -> Self {
         let details = format!(
             "com.docker.swarm.node.id={},com.docker.swarm.service.id={},com.docker.swarm.task.id={} ",
             task.node.as_deref().unwrap_or(""),
@@ -103,7 +111,8 @@ impl LogSource {
             task.id
         );
         let ended = task.is_terminal().then_some(task.since);
-        Self { image: task.image.clone(), started: task.started, ended, details }
+        let command = sim.one_off_command(task).map(|words| words.join(" "));
+        Self { image: task.image.clone(), started: task.started, ended, details, command }
     }
 
     /// Returns true if the container has exited.
@@ -122,6 +131,11 @@ pub(in crate::demo) fn lines(
     let started = source.started;
     if started == 0 {
         return Vec::new();
+    }
+    if let Some(command) = &source.command {
+        let text = format!("simulated output of: {command}");
+        let line = ContainerLine { at: started, stderr: false, text };
+        return if started >= since { vec![line] } else { Vec::new() };
     }
     let script = log_script(&source.image);
     let exited = source.has_exited();

@@ -1,5 +1,6 @@
 //! The containers on the manager's node: those of its tasks, plus three standalone containers.
 
+pub(super) mod files;
 pub(super) mod logs;
 pub(super) mod stats;
 
@@ -8,12 +9,13 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher},
 };
 
+use axum::http::StatusCode;
 use serde_json::{Value, json};
 
 use super::{
-    http::response::{ApiResult, api_error, ok},
+    http::response::{ApiResult, api_error, build_response, ok},
     render,
-    sim::{Nanos, SECOND, Sim, SimTask},
+    sim::{Nanos, SECOND, Sim, SimState, SimTask},
     story::DAY,
 };
 
@@ -341,6 +343,17 @@ pub(super) fn inspect(sim: &Sim, name_or_id: &str) -> ApiResult {
         Some(container) => Ok(ok(&container.inspect_json())),
         None => Err(api_error(404, format!("No such container: {name_or_id}"))),
     }
+}
+
+/// Handles `POST /containers/{id}/stop` for a task's container, which SIGTERM ends at once.
+pub(super) fn stop(sim: &mut Sim, container: &str) -> ApiResult {
+    let number = sim.local_task_with_container(container);
+    let number = number.ok_or_else(|| api_error(404, format!("No such container: {container}")))?;
+    if sim.tasks[&number].is_terminal() {
+        return Ok(build_response(StatusCode::NOT_MODIFIED, ""));
+    }
+    sim.fail(number, SimState::Failed, 143, "task: non-zero exit (143)");
+    Ok(build_response(StatusCode::NO_CONTENT, ""))
 }
 
 /// Returns the ID of a container's log source: the task ID, or the container ID if it has no task.

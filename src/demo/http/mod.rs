@@ -108,7 +108,7 @@ async fn route(
     }
     // Container endpoints also work on workers, so handle them before the Swarm faults.
     if let ["containers", rest @ ..] = path {
-        return route_containers(shared, method, rest, query).await;
+        return route_containers(shared, method, rest, query, body).await;
     }
     check_swarm_faults(shared)?;
     if matches!(path, ["nodes" | "services" | "tasks"]) {
@@ -174,7 +174,9 @@ async fn route_containers(
     method: &Method,
     path: &[&str],
     query: &Query,
+    body: &Bytes,
 ) -> ApiResult {
+    let file = query.get("path").unwrap_or_default();
     match (method.as_str(), path) {
         ("GET", ["json"]) => {
             let include_stopped = query.is_set("all");
@@ -187,6 +189,9 @@ async fn route_containers(
             Ok(streams::log_stream(shared, vec![writer], query))
         }
         ("GET", [id, "stats"]) => containers::stats::stats(&shared.sim(), id),
+        ("GET", [id, "archive"]) => containers::files::read(&mut shared.sim_mut(), id, file),
+        ("PUT", [id, "archive"]) => containers::files::write(&mut shared.sim_mut(), id, file, body),
+        ("POST", [id, "stop"]) => containers::stop(&mut shared.sim_mut(), id),
         ("POST", [_, "exec"]) => {
             Err(api_error(501, "demo containers are simulated and cannot run commands"))
         }

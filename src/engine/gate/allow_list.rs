@@ -9,7 +9,7 @@ pub(super) enum Access {
     ReadOnly,
     /// Also allows the requests in [`ALLOWED_WRITES`], which update, deploy and remove Swarm objects.
     ReadWrite,
-    /// Also allows exec sessions and debug containers, but no other writes.
+    /// Also allows exec sessions, file copies and debug containers, but no other writes.
     Shell,
     /// Also allows removing images and volumes, but no other writes.
     Cleanup,
@@ -79,6 +79,7 @@ pub const ALLOWED_WRITES: &[(Method, &str)] = &[
     (Method::DELETE, "/secrets/{id}"),
     (Method::DELETE, "/configs/{id}"),
     (Method::DELETE, "/networks/{id}"),
+    (Method::POST, "/containers/{id}/stop"),
 ];
 
 /// The additional requests that a shell grant allows.
@@ -88,6 +89,8 @@ pub const ALLOWED_SHELL_REQUESTS: &[(Method, &str)] = &[
     (Method::POST, "/exec/{id}/resize"),
     (Method::GET, "/exec/{id}/json"),
     (Method::GET, "/containers/{id}/top"),
+    (Method::GET, "/containers/{id}/archive"),
+    (Method::PUT, "/containers/{id}/archive"),
     (Method::POST, "/containers/create"),
     (Method::POST, "/containers/{id}/attach"),
     (Method::POST, "/containers/{id}/start"),

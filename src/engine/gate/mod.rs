@@ -16,8 +16,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
-use hyper::{Method, Request, Response, StatusCode, body::Incoming, upgrade::Upgraded};
+use http_body_util::{BodyExt, Full, StreamBody};
+use hyper::{
+    Method, Request, Response, StatusCode,
+    body::{Frame, Incoming},
+    upgrade::Upgraded,
+};
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 
 pub use self::allow_list::{
@@ -332,6 +336,38 @@ impl Gate {
             request: limited.request_label,
             message,
         })
+    }
+
+    /// Sends a PUT request whose body is the tar archive that arrives on `chunks`. An upload takes
+    /// arbitrarily long, so the caller must detect a stall.
+    pub async fn put_archive(
+        &self,
+        path: &str,
+        mut chunks: tokio::sync::mpsc::Receiver<std::io::Result<Bytes>>,
+    ) -> Result<()> {
+        let path = format!("/v{}{path}", self.api);
+        if !is_allowed(self.access, &Method::PUT, &path) {
+            return Err(EngineError::ReadOnly { method: Method::PUT.to_string(), path });
+        }
+        let request_label = format!("PUT /{}", bare_path(&path));
+        let frames = futures_util::stream::poll_fn(move |context| {
+            chunks.poll_recv(context).map_ok(Frame::data)
+        });
+        let request = Request::put(format!("http://docker{path}"))
+            .header("Content-Type", "application/x-tar")
+            .body(StreamBody::new(frames))
+            .map_err(|e| {
+                let message = format!("cannot build a request for {path}: {e}");
+                EngineError::Api { request: request_label.clone(), status: 0, message }
+            })?;
+        // The shared client accepts only bodies that are in memory.
+        let http = Client::builder(TokioExecutor::new()).build(self.connector.clone());
+        self.counters.requests.fetch_add(1, Ordering::Relaxed);
+        let pending = http.request(request);
+        drop(http);
+        let response = pending.await.map_err(|error| transport_error(&self.connector, &error))?;
+        let response = self.wrap_response(response, request_label, Limits::ERROR_BODY);
+        response.error_for_status().await.map(drop)
     }
 
     /// Shortens the timeouts of a read-only gate to fit its overall deadline.

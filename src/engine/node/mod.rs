@@ -1,6 +1,7 @@
 //! Requests to an individual node's engine, whether worker or manager: identity, health, and host
 //! metrics.
 
+mod archive;
 mod containers;
 mod host_metrics;
 mod stats;
@@ -10,7 +11,7 @@ use std::{sync::Arc, time::Duration};
 
 use serde::Deserialize;
 
-pub use self::stats::ContainerCounters;
+pub use self::{archive::ArchiveStream, stats::ContainerCounters};
 use super::{
     client::Engine, error::Result, gate::Limits, lists::percent_encode, probe::PROBE_TIMEOUT,
     wire::decode_nodes,

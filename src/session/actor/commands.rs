@@ -13,6 +13,7 @@ use crate::{
         protocol::{Command, Event},
         shell::{ShellError, ShellStarter},
         stacks::list_dir,
+        tasks::TaskOutcome,
         watch::Watch,
     },
     state::Record,
@@ -112,6 +113,7 @@ impl Actor {
             Command::CheckNetwork(token, network, probes) => {
                 self.check_network(token, (network, probes), engine, starter);
             }
+            Command::Task(approved) => self.handle_task_plan(*approved, engine, starter),
             Command::Shell(token, approved, means) => {
                 let starter = starter.filter(|_| self.config.shell.is_some()).cloned();
                 let out = self.out.clone();
@@ -240,6 +242,10 @@ impl Actor {
                     Command::Storage(token, request) => self.handle_storage_request(token, request, None),
                     Command::CheckNetwork(token, ..) => {
                         self.out.send(Event::NetworkChecked(token, Err(reason.to_owned()))).await?;
+                    }
+                    Command::Task(_) => {
+                        let outcome = TaskOutcome::NotStarted(format!("nothing was started: {reason}"));
+                        self.out.send(Event::TaskFinished(outcome)).await?;
                     }
                     Command::Shell(token, ..) => {
                         let error = ShellError::Unreachable(reason.to_owned());

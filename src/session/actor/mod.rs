@@ -6,6 +6,7 @@ mod network;
 mod registry;
 mod storage;
 mod swarm;
+mod tasks;
 
 use std::time::{Duration, Instant};
 

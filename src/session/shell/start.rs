@@ -10,7 +10,7 @@ use super::{
     run::{ExecTarget, RunningCommand},
     start_error::{describe_start_error, from_engine_error, is_missing_executable},
 };
-use crate::cluster::AuditResult;
+use crate::cluster::{AuditResult, NodeId};
 use crate::{
     action::{
         audit::{Audit, ShellRecord},
@@ -168,20 +168,29 @@ impl ShellStarter {
 
     /// Returns the engine of the task's node, with exec requests enabled.
     async fn engine(&self, shell: &ShellPlan) -> Result<Engine, ShellError> {
-        let mut result = self.nodes.engine(&shell.node).await;
+        let engine = self.node_engine(&shell.node, &shell.name, &shell.host).await?;
+        Ok(engine.for_shell(&self.grant))
+    }
+
+    /// Returns the read-only engine of `node`, which is named `host` and runs the task `name`.
+    pub(in crate::session) async fn node_engine(
+        &self,
+        node: &NodeId,
+        name: &str,
+        host: &str,
+    ) -> Result<Engine, ShellError> {
+        let mut result = self.nodes.engine(node).await;
         if self.ssh_prompts == SshPrompts::Terminal
             && result.as_ref().is_err_and(|error| error.needs_prompt)
         {
-            result = self.nodes.engine_with_prompts(&shell.node, SshPrompts::Terminal).await;
+            result = self.nodes.engine_with_prompts(node, SshPrompts::Terminal).await;
         }
-        let engine = result.map_err(|shell_error| {
-            let (name, host) = (&shell.name, &shell.host);
+        result.map_err(|shell_error| {
             ShellError::Unreachable(format!(
                 "{name} runs on {host}, which can't be reached: {}; {}",
                 shell_error.reason, shell_error.hint
             ))
-        })?;
-        Ok(engine.for_shell(&self.grant))
+        })
     }
 
     /// Persists a record of a command before it starts. `exec` is `None` for a debug container.

@@ -10,7 +10,8 @@ use crate::{
     action::plan::{ApprovedPlugin, ApprovedShell},
     grant::ClusterNo,
     session::{
-        Command, PluginReport, SessionEvent, ShellHandle, ShellOutcome, ShellWarning, Token,
+        Command, PluginReport, SessionEvent, ShellHandle, ShellOutcome, ShellWarning, TaskJob,
+        Token,
     },
     ui::terminal::{
         external_editor::{EditRequest, EditResult},
@@ -78,6 +79,8 @@ pub enum Effect {
     HandOver(ClusterNo, Box<ShellHandle>),
     /// Hands the terminal over to the user's editor until the editor exits.
     Edit(ClusterNo, EditRequest),
+    /// Hands the terminal over to a command or a copy until it ends.
+    RunTask(ClusterNo, Box<TaskJob>),
     /// Copies text to the terminal's clipboard.
     Copy(String),
     /// Rings the terminal bell.

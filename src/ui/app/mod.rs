@@ -419,6 +419,7 @@ impl App {
                 Some((_, confirmation)) => confirmation,
                 None => return,
             },
+            Some(Popup::TaskPlan(task)) => &mut task.prompt,
             Some(Popup::Cleanup(cleanup)) => match &mut cleanup.prompt {
                 Some(confirmation) => confirmation,
                 None => return,

@@ -8,6 +8,7 @@ use crate::{
     action::plan::maintenance::ApprovedMaintenance,
     action::plan::{
         ApprovedPlan, ApprovedPlugin, ApprovedShell, ApprovedStack, Change, Document, Plan, Target,
+        task::{ApprovedTaskPlan, TaskPlan},
     },
     cluster::{ConfigId, NodeId, ServiceId, Subject, TaskId},
     config::PluginMode,
@@ -182,6 +183,14 @@ impl Operate for Operator<'_> {
 
     fn apply_stack_plan(&mut self, approved: ApprovedStack, request: StackRequest) -> bool {
         Self::apply_stack_plan(self, approved, request)
+    }
+
+    fn open_task_plan(&mut self, plan: TaskPlan) {
+        Self::open_task_plan(self, plan);
+    }
+
+    fn start_task(&mut self, approved: ApprovedTaskPlan) {
+        Self::start_task(self, approved);
     }
 
     fn confirm_shell(&mut self, task: &TaskId) {

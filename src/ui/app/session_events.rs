@@ -86,6 +86,11 @@ impl Workspace<'_> {
                 self.operator().handle_network_report(token, report);
             }
             Event::Shell(token, started) => self.operator().handle_shell_start(token, *started),
+            Event::TaskReady(job) => {
+                self.cluster.effects.push(Effect::RunTask(self.cluster.no, job))
+            }
+            Event::TaskWarning(message) => self.cluster.show_warning(message),
+            Event::TaskFinished(outcome) => self.cluster.handle_task_outcome(&outcome),
             Event::OrphanedShells(messages) | Event::InterruptedWrites(messages) => {
                 for message in messages {
                     self.cluster.show_warning(message);

@@ -99,10 +99,12 @@ impl ScreenState<'_> {
             ActionKind::Start => self.is_on_stopped(),
             ActionKind::Zoom => screens.can_zoom(),
             ActionKind::Edit => !matches!(self.subject(), Some(Subject::Stack(_))),
-            ActionKind::Shell => self.selected_task().is_some_and(|id| {
-                let store = cluster.model.live();
-                store.task(&id).is_some_and(|task| store.is_running(task))
-            }),
+            ActionKind::Shell | ActionKind::RestartTask | ActionKind::CopyFiles => {
+                self.selected_task().is_some_and(|id| {
+                    let store = cluster.model.live();
+                    store.task(&id).is_some_and(|task| store.is_running(task))
+                })
+            }
             ActionKind::Compare => matches!(self.subject(), Some(Subject::Config(_))),
             ActionKind::CheckNetwork => matches!(self.subject(), Some(Subject::Network(_))),
             ActionKind::Yaml => self.subject().is_some_and(|subject| subject.is_inspectable()),

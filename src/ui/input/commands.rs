@@ -95,6 +95,9 @@ impl Workspace<'_> {
             self.act(act);
             return Ok(());
         };
+        if let Some(result) = self.operator().task_command(verb, name) {
+            return result;
+        }
         if let Some(result) = self.node_command(verb, name) {
             result?;
             return Ok(());

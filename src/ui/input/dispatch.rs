@@ -18,7 +18,7 @@ use crate::{
             availability::has_stopped_service,
             chord::Chord,
         },
-        popup::{LinePrompt, Palette, Popup, Reaction, is_ctrl_c},
+        popup::{LinePrompt, Palette, Popup, Reaction, is_ctrl_c, task::TaskPromptKind},
         screen::{
             FollowUp, Handled, Screen,
             kinds::{MultiClusterView, View},
@@ -278,6 +278,14 @@ impl Workspace<'_> {
                 let under_cursor = self.view_state().subject();
                 self.operator().confirm_shell_for(under_cursor);
             }
+            ActionKind::RestartTask => self.operator().restart_task(selection),
+            ActionKind::RunOnce => {
+                self.operator().prompt_for_command(selection, TaskPromptKind::Run)
+            }
+            ActionKind::ExecAll => {
+                self.operator().prompt_for_command(selection, TaskPromptKind::ExecAll)
+            }
+            ActionKind::CopyFiles => self.operator().prompt_for_copy(selection),
             ActionKind::OpenLogs => self.open_logs(),
             ActionKind::PreviousLog => self.open_previous_log(),
             ActionKind::OpenMoreLogs => self.open_stack_logs_for_selection(),

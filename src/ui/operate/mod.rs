@@ -36,6 +36,7 @@ pub(in crate::ui) mod shell;
 pub(in crate::ui) mod stack_card;
 pub(in crate::ui) mod stacks;
 pub(in crate::ui) mod swarm;
+pub(in crate::ui) mod task;
 
 use self::operations::PendingOperation;
 use crate::{

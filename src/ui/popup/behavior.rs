@@ -14,6 +14,7 @@ use crate::{
     action::plan::maintenance::ApprovedMaintenance,
     action::plan::{
         ApprovedPlan, ApprovedPlugin, ApprovedShell, ApprovedStack, Change, Document, Plan, Target,
+        task::{ApprovedTaskPlan, TaskPlan},
     },
     cluster::{ConfigId, NodeId, ServiceId, Subject, TaskId},
     config::{PluginMode, Slot},
@@ -129,6 +130,12 @@ pub(in crate::ui) trait Operate {
 
     /// Sends an approved stack plan. Returns false if nothing was sent.
     fn apply_stack_plan(&mut self, approved: ApprovedStack, request: StackRequest) -> bool;
+
+    /// Shows a task plan for confirmation.
+    fn open_task_plan(&mut self, plan: TaskPlan);
+
+    /// Starts an approved task plan.
+    fn start_task(&mut self, approved: ApprovedTaskPlan);
 
     /// Asks for confirmation before opening a shell in a task's container.
     fn confirm_shell(&mut self, task: &TaskId);

@@ -26,6 +26,7 @@ pub(in crate::ui) mod shell;
 pub(in crate::ui) mod stack;
 pub(in crate::ui) mod stats;
 pub(in crate::ui) mod swarm;
+pub(in crate::ui) mod task;
 pub(in crate::ui) mod value_prompt;
 pub(in crate::ui) mod waiting;
 
@@ -82,6 +83,10 @@ pub enum Popup {
     Shell(Box<ShellPopup>),
     /// The result of a network check, or the plan for a probe.
     NetworkCheck(Box<NetworkCheckPopup>),
+    /// A prompt for a command or for the paths of a copy.
+    TaskPrompt(task::TaskPrompt),
+    /// A task plan that is awaiting confirmation.
+    TaskPlan(Box<task::TaskPlanPopup>),
     /// A plan for removing images or a volume, or its progress.
     Cleanup(Box<CleanupPopup>),
     /// The service spec editor.
@@ -116,6 +121,7 @@ impl Popup {
             || matches!(self, Self::Content(_))
             || matches!(self, Self::Swarm(swarm) if swarm.has_dialog())
             || matches!(self, Self::Form(_) | Self::NewService(_))
+            || matches!(self, Self::TaskPrompt(_) | Self::TaskPlan(_))
             || matches!(self, Self::Cleanup(cleanup) if cleanup.prompt.is_some())
             || matches!(self, Self::Maintenance(_))
     }
@@ -124,7 +130,7 @@ impl Popup {
     pub(in crate::ui) fn back_label(&self) -> Option<&'static str> {
         match self {
             Self::ValuePrompt(_) => Some("the prompt"),
-            Self::StackFiles(_) | Self::Content(_) => Some("the prompt"),
+            Self::StackFiles(_) | Self::Content(_) | Self::TaskPrompt(_) => Some("the prompt"),
             Self::Editor(_) => Some("the editor"),
             Self::Form(_) => Some("the form"),
             Self::Versions(_) | Self::ImageUpdates(_) => Some("the list"),
@@ -145,6 +151,8 @@ impl Popup {
             Self::StackPlan(popup) => &**popup,
             Self::Shell(popup) => &**popup,
             Self::NetworkCheck(popup) => &**popup,
+            Self::TaskPrompt(popup) => popup,
+            Self::TaskPlan(popup) => &**popup,
             Self::Cleanup(popup) => &**popup,
             Self::Editor(popup) => &**popup,
             Self::Form(popup) => &**popup,
@@ -174,6 +182,8 @@ impl Popup {
             Self::StackPlan(popup) => &mut **popup,
             Self::Shell(popup) => &mut **popup,
             Self::NetworkCheck(popup) => &mut **popup,
+            Self::TaskPrompt(popup) => popup,
+            Self::TaskPlan(popup) => &mut **popup,
             Self::Cleanup(popup) => &mut **popup,
             Self::Editor(popup) => &mut **popup,
             Self::Form(popup) => &mut **popup,

@@ -125,7 +125,7 @@ pub struct Suggestion {
 }
 
 /// Commands that take a service name, with their descriptions.
-const SERVICE_COMMANDS: [(&str, &str); 12] = [
+const SERVICE_COMMANDS: [(&str, &str); 14] = [
     ("tasks", "list a service's tasks"),
     ("logs", "view a service's logs"),
     ("describe", "describe a service"),
@@ -136,6 +136,8 @@ const SERVICE_COMMANDS: [(&str, &str); 12] = [
     ("force", "replace a service's tasks"),
     ("remove", "remove a service"),
     ("shell", "open a shell in a service's only task"),
+    ("run", "run a command once"),
+    ("exec-all", "run a command in all tasks"),
     ("yaml", "view a service as YAML"),
     ("reach", "check service connectivity"),
 ];

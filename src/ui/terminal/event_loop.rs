@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use crate::{
     cluster::Timestamp,
     notify::hook,
-    session::{Command, Sessions, ShellIo},
+    session::{Command, Event, SessionEvent, Sessions, ShellIo},
     ui::{
         app::{App, Effect, Msg, message::PluginRun},
         draw,
@@ -378,6 +378,23 @@ pub async fn run(
                             iteration_start = Instant::now();
                         }
                     }
+                }
+                Effect::RunTask(cluster_index, job) => {
+                    let background =
+                        process_events_in_background(&mut app, sessions, &mut files, &clock);
+                    let handover = TerminalHandover {
+                        screen: &mut screen,
+                        keys: &mut keys,
+                        exit_signals,
+                        job_control: &mut job_control,
+                    };
+                    let Some(outcome) = handover.run_task(*job, background).await? else {
+                        return Ok(ExitReason::Signal);
+                    };
+                    let event = SessionEvent::Cluster(cluster_index, Event::TaskFinished(outcome));
+                    effects.extend(app.update(Msg::Session(event), clock.now()));
+                    (dirty, urgent) = (true, true);
+                    iteration_start = Instant::now();
                 }
                 Effect::HandOver(cluster_index, connection) => {
                     let background =

@@ -12,6 +12,8 @@ pub mod shell;
 pub mod signals;
 pub(in crate::ui) mod ssh_backlog;
 mod stdin_reader;
+mod task_handover;
+pub(in crate::ui) mod task_relay;
 pub(in crate::ui) mod tty;
 pub mod user_files;
 pub(in crate::ui) mod writer;

@@ -138,6 +138,38 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             ),
             "shell",
         ))),
+        mutating(overridable(row(
+            ActionKind::RestartTask,
+            "restart-task",
+            &["Ctrl-k"],
+            "restart a single task",
+            LIST_VIEWS,
+            Task,
+        ))),
+        mutating(overridable(row(
+            ActionKind::RunOnce,
+            "run",
+            &[],
+            "run a command once in a copy of the service",
+            LIST_VIEWS,
+            Service,
+        ))),
+        mutating(overridable(row(
+            ActionKind::ExecAll,
+            "exec-all",
+            &[],
+            "run a command in all tasks of the service",
+            LIST_VIEWS,
+            Service,
+        ))),
+        mutating(overridable(row(
+            ActionKind::CopyFiles,
+            "cp",
+            &[],
+            "copy files to or from a task",
+            LIST_VIEWS,
+            Task,
+        ))),
         mutating(in_footer(
             row(
                 ActionKind::Drain,

@@ -1,4 +1,4 @@
-//! Resolves the task argument of `skep exec`.
+//! Resolves the name or ID of a task that the user typed.
 
 use crate::cluster::{Store, Task, TaskState};
 

@@ -1,0 +1,89 @@
+//! Plans a copy between the local file system and a task's container.
+
+use super::{
+    find::find_task,
+    operation::{CopyDirection, FileCopy, RemotePath, TaskOperation},
+    preview::{TaskPlan, container_details},
+    warning::{TaskRefusal, TaskWarning},
+};
+use crate::{
+    action::plan::{ConfirmMode, shell::TaskContainer},
+    cluster::Store,
+    grant::ClusterNo,
+    text::{shell_quote, truncate_message},
+};
+
+/// The maximum length of a path in bytes, as on Linux.
+const MAX_PATH_LEN: usize = 4096;
+
+/// Splits `TASK:PATH`. An argument whose first colon follows a slash is a local path.
+fn split_remote(argument: &str) -> Option<(&str, &str)> {
+    let (task, path) = argument.split_once(':')?;
+    (!task.is_empty() && !task.contains('/') && !task.starts_with('.')).then_some((task, path))
+}
+
+pub(super) fn plan(
+    cluster: ClusterNo,
+    source: &str,
+    destination: &str,
+    store: &Store,
+) -> Result<TaskPlan, TaskRefusal> {
+    let (direction, (task, remote), local) = match (split_remote(source), split_remote(destination))
+    {
+        (Some(remote), None) => (CopyDirection::FromTask, remote, destination),
+        (None, Some(remote)) => (CopyDirection::ToTask, remote, source),
+        _ => return Err(TaskRefusal::NeedsOneRemotePath),
+    };
+    let invalid = |path: &str, reason| {
+        Err(TaskRefusal::InvalidPath { path: truncate_message(path).into_owned(), reason })
+    };
+    for path in [remote, local] {
+        match path {
+            "" => return invalid(path, "it is empty"),
+            "-" => return invalid(path, "use 'skep exec TASK -- tar' to stream an archive"),
+            _ if path.len() > MAX_PATH_LEN => return invalid(path, "it exceeds 4096 bytes"),
+            _ => {}
+        }
+    }
+    let remote_path = RemotePath::new(remote);
+    if direction == CopyDirection::FromTask && remote_path.split().is_none() {
+        return invalid(remote, "name a file or a directory below the root");
+    }
+    let container = TaskContainer::locate(find_task(store, task)?, store)?;
+    let name = container.name.clone();
+    let in_container = shell_quote(&format!("{}:{remote}", container.short_id()));
+    let (title, arguments, (from, to), warnings) = match direction {
+        CopyDirection::FromTask => (
+            format!("copy from {name}"),
+            format!("{in_container} {}", shell_quote(local)),
+            (remote, local),
+            Vec::new(),
+        ),
+        CopyDirection::ToTask => (
+            format!("copy to {name}"),
+            format!("{} {in_container}", shell_quote(local)),
+            (local, remote),
+            vec![TaskWarning::CopyIsTemporary],
+        ),
+    };
+    let mut details = vec![("from", source.to_owned()), ("to", destination.to_owned())];
+    details.extend(container_details(&container));
+    Ok(TaskPlan {
+        cluster,
+        confirm_name: name,
+        title,
+        summary: "Existing files with the same names are overwritten.".into(),
+        details,
+        warnings,
+        command: format!("docker cp --follow-link {arguments}"),
+        confirm: ConfirmMode::Yes,
+        operation: TaskOperation::Copy(FileCopy {
+            container,
+            direction,
+            remote: remote_path,
+            local: local.into(),
+            is_contents_only: from == "." || from.ends_with("/."),
+            needs_directory: to.ends_with('/') || to.ends_with("/."),
+        }),
+    })
+}

@@ -1,0 +1,160 @@
+//! Plans for operations on tasks: a restart, a one-off command, a command in every replica and a
+//! file copy. None of them edits a spec, so they have no steps and no diff.
+
+mod copy;
+mod find;
+mod one_off;
+mod operation;
+mod preview;
+mod restart;
+mod warning;
+
+use std::cmp::Reverse;
+
+use self::preview::display_command;
+pub use self::{
+    find::{FindTaskError, find_task},
+    operation::{CopyDirection, FileCopy, OneOff, RemotePath, TaskOperation, TaskRestart},
+    preview::TaskPlan,
+    warning::{TaskRefusal, TaskWarning},
+};
+use super::{ApprovalError, ApprovedShell, ConfirmMode, Confirmation, Severity, ShellPlan};
+use crate::{
+    cluster::{Service, Store, Task, Timestamp},
+    grant::{ClusterNo, Grant},
+    text::{name_list, pluralize},
+};
+
+/// An operation as the user requested it, before any name has been resolved.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TaskRequest {
+    Restart { task: String },
+    Run { service: String, command: Vec<String>, no_entrypoint: bool },
+    ExecAll { service: String, command: Vec<String> },
+    Copy { source: String, destination: String },
+}
+
+/// A task plan that the user has confirmed. Only [`TaskPlan::approve`] can create one, and it can't
+/// be cloned, so one confirmation runs the operation once.
+#[derive(Debug)]
+pub struct ApprovedTaskPlan {
+    plan: TaskPlan,
+}
+
+impl ApprovedTaskPlan {
+    pub fn plan(&self) -> &TaskPlan {
+        &self.plan
+    }
+
+    /// Returns the commands that the plan runs in existing containers.
+    pub fn shells(&self) -> Vec<ApprovedShell> {
+        let TaskOperation::ExecAll(shells) = &self.plan.operation else { return Vec::new() };
+        shells.iter().map(|shell| ApprovedShell { plan: shell.clone() }).collect()
+    }
+}
+
+impl TaskPlan {
+    /// Plans `request`. `now` makes the name of a temporary service unique.
+    ///
+    /// # Errors
+    /// Fails if the request is invalid, or if its target does not exist or is unsuitable.
+    pub fn new(
+        cluster: ClusterNo,
+        request: &TaskRequest,
+        store: &Store,
+        now: Timestamp,
+    ) -> Result<Self, TaskRefusal> {
+        let mut plan = match request {
+            TaskRequest::Restart { task } => restart::plan(cluster, find_task(store, task)?, store),
+            TaskRequest::Run { service, command, no_entrypoint } => {
+                let service = find_service(store, service)?;
+                one_off::plan(cluster, service, check_command(command)?, *no_entrypoint, store, now)
+            }
+            TaskRequest::ExecAll { service, command } => plan_exec_all(
+                cluster,
+                find_service(store, service)?,
+                check_command(command)?,
+                store,
+            ),
+            TaskRequest::Copy { source, destination } => {
+                copy::plan(cluster, source, destination, store)
+            }
+        }?;
+        plan.warnings.sort_by_key(|warning| Reverse(warning.severity()));
+        if plan.warnings.iter().any(|warning| warning.severity() == Severity::Danger) {
+            plan.require_typed_confirmation();
+        }
+        Ok(plan)
+    }
+
+    /// Returns the cluster that the plan was built for.
+    pub fn cluster(&self) -> ClusterNo {
+        self.cluster
+    }
+
+    /// Requires a typed confirmation. Dangerous plans already require one.
+    pub fn require_typed_confirmation(&mut self) {
+        self.confirm = ConfirmMode::Type(self.confirm_name.clone());
+    }
+
+    /// Approves the plan for execution.
+    ///
+    /// # Errors
+    /// Fails if the grant is for another cluster or the confirmation is wrong.
+    pub fn approve<K>(
+        self,
+        grant: &Grant<K>,
+        confirmation: &Confirmation,
+    ) -> Result<ApprovedTaskPlan, ApprovalError> {
+        self.confirm.check(self.cluster, grant, confirmation)?;
+        Ok(ApprovedTaskPlan { plan: self })
+    }
+}
+
+fn find_service<'s>(store: &'s Store, query: &str) -> Result<&'s Service, TaskRefusal> {
+    store.resolve_service(query).ok_or_else(|| TaskRefusal::NoSuchService {
+        query: query.to_owned(),
+        hint: store.full_name_hint(query),
+    })
+}
+
+fn check_command(command: &[String]) -> Result<&[String], TaskRefusal> {
+    match command.first() {
+        Some(program) if !program.is_empty() => Ok(command),
+        _ => Err(TaskRefusal::NoCommand),
+    }
+}
+
+fn plan_exec_all(
+    cluster: ClusterNo,
+    service: &Service,
+    command: &[String],
+    store: &Store,
+) -> Result<TaskPlan, TaskRefusal> {
+    let is_current = |task: &&Task| task.is_wanted() || store.is_running(task);
+    let mut tasks: Vec<&Task> = store.tasks_of(&service.id).filter(is_current).collect();
+    tasks.sort_by_cached_key(|task| (task.slot, store.task_name(task)));
+    let (mut shells, mut warnings) = (Vec::new(), Vec::new());
+    for task in tasks {
+        match ShellPlan::for_task(cluster, task, command.to_vec(), store) {
+            Ok(shell) => shells.push(shell),
+            Err(reason) => warnings.push(TaskWarning::Skipped(reason)),
+        }
+    }
+    if shells.is_empty() {
+        return Err(TaskRefusal::NoRunningTasks { service: service.name.to_string() });
+    }
+    let command = display_command(command);
+    let tasks = name_list(shells.iter().map(|shell| shell.name.as_str()));
+    Ok(TaskPlan {
+        cluster,
+        confirm_name: service.name.to_string(),
+        title: format!("exec in all tasks of {}", service.name),
+        summary: format!("The command runs in {}.", pluralize(shells.len(), "task", "tasks")),
+        command: format!("docker exec CONTAINER {command}"),
+        details: vec![("command", command), ("tasks", tasks)],
+        warnings,
+        confirm: ConfirmMode::Yes,
+        operation: TaskOperation::ExecAll(shells),
+    })
+}

@@ -1,0 +1,93 @@
+//! What each operation on tasks does, once its targets have been resolved.
+
+use std::{path::PathBuf, time::Duration};
+
+use serde_json::Value;
+
+use crate::{
+    action::plan::shell::{ShellPlan, TaskContainer},
+    cluster::ServiceId,
+};
+
+/// An operation whose targets have been resolved.
+#[derive(Clone, Debug)]
+pub enum TaskOperation {
+    Restart(TaskRestart),
+    Run(OneOff),
+    ExecAll(Vec<ShellPlan>),
+    Copy(FileCopy),
+}
+
+/// The restart of one task.
+#[derive(Clone, Debug)]
+pub struct TaskRestart {
+    pub container: TaskContainer,
+    /// The task's slot number, which is 0 for a global service.
+    pub slot: u64,
+    /// The time that the container gets to stop before it is killed.
+    pub stop_grace: Duration,
+    /// The time that the restart policy waits before it starts the new task.
+    pub delay: Duration,
+}
+
+/// A command that runs once in a temporary service.
+#[derive(Clone, Debug)]
+pub struct OneOff {
+    /// The name of the temporary service.
+    pub name: String,
+    /// The spec of the temporary service.
+    pub spec: Value,
+    pub image: String,
+    /// The service that was copied.
+    pub source: ServiceId,
+    /// The task template of `source` when the plan was built.
+    pub source_template: Value,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyDirection {
+    FromTask,
+    ToTask,
+}
+
+/// A copy of a file or a directory.
+#[derive(Clone, Debug)]
+pub struct FileCopy {
+    pub container: TaskContainer,
+    pub direction: CopyDirection,
+    pub remote: RemotePath,
+    pub local: PathBuf,
+    /// True if the source ends in `/.`, which selects a directory's contents.
+    pub is_contents_only: bool,
+    /// True if the destination ends in a slash, so that it can't name a file.
+    pub needs_directory: bool,
+}
+
+/// An absolute path in a container, without `.` or `..`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RemotePath(String);
+
+impl RemotePath {
+    /// Normalizes `path`. A relative path starts at the container's root, as in `docker cp`.
+    pub fn new(path: &str) -> Self {
+        let mut parts = Vec::new();
+        for part in path.split('/') {
+            match part {
+                "" | "." => {}
+                ".." => drop(parts.pop()),
+                name => parts.push(name),
+            }
+        }
+        Self(format!("/{}", parts.join("/")))
+    }
+
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// Returns the parent directory and the last component, or `None` for the root.
+    pub fn split(&self) -> Option<(Self, &str)> {
+        let (parent, name) = self.0.rsplit_once('/')?;
+        (!name.is_empty()).then(|| (Self::new(parent), name))
+    }
+}

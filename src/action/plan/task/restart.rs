@@ -1,0 +1,67 @@
+//! Plans the restart of one task. Swarm has no API for that, so skep stops the task's container and
+//! relies on the restart policy to replace the task.
+
+use super::{
+    operation::{TaskOperation, TaskRestart},
+    preview::{TaskPlan, container_details},
+    warning::{TaskRefusal, TaskWarning},
+};
+use crate::{
+    action::plan::{ConfirmMode, shell::TaskContainer},
+    cluster::{RestartCondition, Store, Task, is_eligible, no_restart_after_exit},
+    grant::ClusterNo,
+    text::{format_duration, shell_quote},
+};
+
+pub(super) fn plan(
+    cluster: ClusterNo,
+    task: &Task,
+    store: &Store,
+) -> Result<TaskPlan, TaskRefusal> {
+    let container = TaskContainer::locate(task, store)?;
+    let name = container.name.clone();
+    let service = store.service(&task.service).filter(|service| !service.is_unreadable);
+    let service =
+        service.ok_or_else(|| TaskRefusal::UnusableSpec { service: task.service.to_string() })?;
+    if service.mode.is_job() || service.is_one_off() {
+        return Err(TaskRefusal::RunsToCompletion { task: name });
+    }
+    if !task.is_wanted() {
+        return Err(TaskRefusal::AlreadyStopping { task: name });
+    }
+    if let Some(reason) = no_restart_after_exit(task, service, store) {
+        let service = shell_quote(&service.name);
+        return Err(TaskRefusal::NoReplacement { task: name, service, reason });
+    }
+    let (policy, stop_grace) = (&task.spec.restart, task.spec.stop_grace);
+    let may_move = !service.mode.is_global()
+        && store.nodes().any(|node| node.id != container.node && is_eligible(service, node));
+    let volume = service.local_volume().filter(|_| may_move);
+    let warnings = [
+        (policy.condition == RestartCondition::OnFailure).then_some(TaskWarning::CleanExitIsFinal),
+        volume.map(|mount| TaskWarning::MayLeaveVolume(mount.source.to_string())),
+        (store.tally(&service.id).running == 1).then_some(TaskWarning::OnlyTask),
+        (!store.is_up_to_date(task, service)).then_some(TaskWarning::SpecDiffers),
+        (policy.max_attempts > 0).then_some(TaskWarning::UsesAttempt(policy.max_attempts)),
+    ];
+    Ok(TaskPlan {
+        cluster,
+        title: format!("restart {name}"),
+        summary: format!(
+            "The container gets {} to stop. Swarm starts a new task {} later.",
+            format_duration(stop_grace),
+            format_duration(policy.delay)
+        ),
+        confirm_name: name,
+        details: container_details(&container),
+        warnings: warnings.into_iter().flatten().collect(),
+        command: format!("docker stop {}", shell_quote(container.short_id())),
+        confirm: ConfirmMode::Yes,
+        operation: TaskOperation::Restart(TaskRestart {
+            container,
+            slot: task.slot,
+            stop_grace,
+            delay: policy.delay,
+        }),
+    })
+}

@@ -1,0 +1,121 @@
+//! The warnings of a task plan, and the reasons why an operation on tasks can't be planned.
+
+use std::fmt;
+
+use super::find::FindTaskError;
+use crate::{
+    action::plan::{Severity, ShellRefusal},
+    cluster::NoRestart,
+};
+
+/// The reason why an operation on tasks can't be planned.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TaskRefusal {
+    #[error(transparent)]
+    Lookup(#[from] FindTaskError),
+    #[error(transparent)]
+    Unavailable(#[from] ShellRefusal),
+    #[error("no such service: {query}.{hint}")]
+    NoSuchService { query: String, hint: String },
+    #[error("{service} has no running task that can run a command")]
+    NoRunningTasks { service: String },
+    #[error("{service} does not run a container, or its spec can't be read")]
+    UnusableSpec { service: String },
+    #[error("no command was given")]
+    NoCommand,
+    #[error(
+        "{task} would not come back, because {reason}. To replace all of the service's tasks, use \
+         a force update: docker service update --force {service}"
+    )]
+    NoReplacement { task: String, service: String, reason: NoRestart },
+    #[error("{task} runs to completion, so stopping it would abort or repeat its work")]
+    RunsToCompletion { task: String },
+    #[error("{task} is already stopping")]
+    AlreadyStopping { task: String },
+    #[error("exactly one of the two paths must be in a task, as in web.1:/etc/hosts")]
+    NeedsOneRemotePath,
+    #[error("invalid path '{path}': {reason}")]
+    InvalidPath { path: String, reason: &'static str },
+}
+
+impl TaskRefusal {
+    /// Returns true if the request is malformed, whatever the state of the cluster.
+    pub fn is_usage_error(&self) -> bool {
+        matches!(self, Self::NoCommand | Self::NeedsOneRemotePath | Self::InvalidPath { .. })
+    }
+}
+
+/// A risk of an operation on tasks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TaskWarning {
+    /// The restart condition is `on-failure`.
+    CleanExitIsFinal,
+    /// No other task of the service is running.
+    OnlyTask,
+    /// The restart counts against this `max_attempts`.
+    UsesAttempt(u64),
+    /// The task is older than the service's spec.
+    SpecDiffers,
+    /// The task uses this local volume, and another node is eligible.
+    MayLeaveVolume(String),
+    /// The one-off task mounts this volume while a running task uses it.
+    SharesVolume(String),
+    /// The temporary service of an earlier run still exists.
+    EarlierRun { name: String, is_running: bool },
+    /// The command does not run in one of the service's tasks.
+    Skipped(ShellRefusal),
+    /// Files outside of volumes are lost when the task is replaced.
+    CopyIsTemporary,
+}
+
+impl TaskWarning {
+    pub fn severity(&self) -> Severity {
+        match self {
+            Self::CleanExitIsFinal
+            | Self::MayLeaveVolume(_)
+            | Self::EarlierRun { is_running: true, .. } => Severity::Danger,
+            Self::OnlyTask
+            | Self::SpecDiffers
+            | Self::SharesVolume(_)
+            | Self::EarlierRun { is_running: false, .. }
+            | Self::Skipped(_) => Severity::Caution,
+            Self::UsesAttempt(_) | Self::CopyIsTemporary => Severity::Note,
+        }
+    }
+}
+
+impl fmt::Display for TaskWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::CleanExitIsFinal => f.write_str(
+                "The task won't come back if it exits with code 0, because the restart condition \
+                 is on-failure. A force update always replaces it.",
+            ),
+            Self::OnlyTask => f.write_str("The service is down until the new task is running."),
+            Self::UsesAttempt(max) => {
+                write!(f, "The restart counts toward max_attempts ({max}).")
+            }
+            Self::SpecDiffers => {
+                f.write_str("This task has an older spec. The new task uses the current one.")
+            }
+            Self::MayLeaveVolume(volume) => write!(
+                f,
+                "The new task may start on another node, where the local volume {volume} is empty."
+            ),
+            Self::SharesVolume(volume) => {
+                write!(f, "The command shares the volume {volume} with a running task.")
+            }
+            Self::EarlierRun { name, is_running: true } => {
+                write!(f, "An earlier command is still running as {name}.")
+            }
+            Self::EarlierRun { name, is_running: false } => write!(
+                f,
+                "An earlier command left the service {name} behind. Check its log, then remove it."
+            ),
+            Self::Skipped(reason) => write!(f, "Skipped: {reason}"),
+            Self::CopyIsTemporary => {
+                f.write_str("Files outside of volumes are lost when the task is replaced.")
+            }
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! `skep task restart`, `skep run`, `skep exec --all` and `skep cp`.
+
+use std::{io::Write, time::Duration};
+
+use anyhow::{Context, Error, Result, anyhow};
+
+use super::{
+    apply::ask_for_confirmation,
+    error::{FAILED, NOT_STARTED, READ_ONLY, UNREACHABLE, USAGE, WithExitCode},
+    exec::{EXIT_BROKEN_PIPE, shell_starter, terminate_shells},
+    output::{print_notices, print_wrapped},
+    read_swarms::{LoadedCluster, load_cluster, now, single_cluster},
+    shell_grant, target, write_grant,
+};
+use crate::{
+    action::plan::task::{CopyDirection, TaskOperation, TaskPlan, TaskRequest},
+    cli::ConfirmArgs,
+    cluster::Store,
+    connect::{ClusterSelection, CredentialStore},
+    grant::ClusterNo,
+    session::{OpenShells, TaskJob, TaskOutcome, TaskServices},
+    state::History,
+    text::clean,
+    ui::{ExitSignals, relay_task},
+};
+
+/// How long to wait on exit for processes in containers to be terminated.
+const TERMINATE_TIMEOUT: Duration = Duration::from_secs(16);
+
+/// The exit codes for skep's own failures. A command that passes on another program's exit code
+/// needs codes that such programs rarely use.
+#[derive(Clone, Copy)]
+struct FailureCodes {
+    not_started: u8,
+    unknown: u8,
+}
+
+/// Plans `request`, and runs it after confirmation.
+pub(super) async fn run(
+    choice: ClusterSelection,
+    history: History,
+    credentials: CredentialStore,
+    request: TaskRequest,
+    args: ConfirmArgs,
+) -> Result<u8> {
+    let own = FailureCodes { not_started: FAILED, unknown: FAILED };
+    let passed_on = FailureCodes { not_started: NOT_STARTED, unknown: UNREACHABLE };
+    let (name, codes) = match &request {
+        TaskRequest::Restart { .. } => ("task restart", own),
+        TaskRequest::Copy { .. } => ("cp", own),
+        TaskRequest::Run { .. } => ("run", passed_on),
+        TaskRequest::ExecAll { .. } => ("exec", passed_on),
+    };
+    print_notices(&choice.notices);
+    let cluster = single_cluster(choice.clusters, name)?;
+    let grants = write_grant(ClusterNo(0), cluster.read_only, cluster.production)
+        .zip(shell_grant(ClusterNo(0), cluster.read_only, cluster.production))
+        .filter(|_| !args.dry_run);
+    if grants.is_none() && !args.dry_run {
+        let error = anyhow!("'skep {name}' is disabled in read-only mode");
+        return Err(error).exit_code(READ_ONLY);
+    }
+    let loaded = load_cluster(&cluster, async |_| ()).await;
+    let (LoadedCluster { engine, probe, store, .. }, ()) =
+        loaded.map_err(Error::msg).exit_code(codes.unknown)?;
+    let mut plan = plan(&request, &store, codes)?;
+    let Some((grant, shell_grant)) = grants else {
+        return print_wrapped(&plan_text(&plan)).map(|()| 0);
+    };
+
+    if grant.requires_typed_confirmation() {
+        plan.require_typed_confirmation();
+    }
+    let needs_review = grant.requires_typed_confirmation() || !is_routine(&plan);
+    if needs_review {
+        target::announce(&cluster);
+        // Standard output belongs to the command.
+        write!(std::io::stderr(), "{}", plan_text(&plan)).exit_code(codes.not_started)?;
+    } else {
+        target::warn_about_ignored_variables(&cluster);
+        print_notices(&plan.warnings.iter().map(ToString::to_string).collect::<Vec<_>>());
+    }
+    let answer =
+        ask_for_confirmation(&plan.confirm, args.yes || !needs_review, "nothing was started").await;
+    let approved = plan
+        .approve(&grant, &answer.exit_code(codes.not_started)?)
+        .ok()
+        .context("nothing was started: the plan was not confirmed")
+        .exit_code(codes.not_started)?;
+
+    let (open_shells, shell_warnings) = OpenShells::new();
+    let shells =
+        shell_starter(&cluster, engine.clone(), &probe, shell_grant, &history, open_shells.clone());
+    let job = TaskJob::new(TaskServices { manager: engine, grant, shells, credentials }, approved);
+    let (mut signals, mut signal_code) = (ExitSignals::new()?, None);
+    let interrupted = async || signal_code = Some(signals.next().await);
+    let (outcome, write_error) = relay_task(job, interrupted).await;
+    terminate_shells(open_shells, shell_warnings, TERMINATE_TIMEOUT).await;
+    let write_error = write_error.filter(|error| error.kind() != std::io::ErrorKind::BrokenPipe);
+    match (outcome, write_error) {
+        (TaskOutcome::Done(message), _) => {
+            print_notices(&[message]);
+            Ok(0)
+        }
+        (TaskOutcome::NotStarted(reason), _) => Err(anyhow!(reason)).exit_code(codes.not_started),
+        (TaskOutcome::Unknown(reason), _) => Err(anyhow!(reason)).exit_code(codes.unknown),
+        (TaskOutcome::Failed(reason), _) => Err(anyhow!(reason)),
+        (TaskOutcome::Exited(code), Some(error)) => {
+            print_notices(&[format!("exit code {code}, but the output was lost: {error}")]);
+            Ok(code.max(FAILED))
+        }
+        (TaskOutcome::Exited(code), None) => Ok(code),
+        (TaskOutcome::Canceled, Some(error)) => Err(error).context("can't write the output"),
+        (TaskOutcome::Canceled, None) => Ok(signal_code.unwrap_or(EXIT_BROKEN_PIPE)),
+    }
+}
+
+fn plan(request: &TaskRequest, store: &Store, codes: FailureCodes) -> Result<TaskPlan> {
+    // Without all services and tasks, the plan would miss targets and warnings.
+    if let Some(missing) = store.unavailable().essential_summary() {
+        return Err(anyhow!("can't make a plan: {missing}")).exit_code(codes.unknown);
+    }
+    TaskPlan::new(ClusterNo(0), request, store, now()).or_else(|refusal| {
+        let code = if refusal.is_usage_error() { USAGE } else { codes.not_started };
+        Err(refusal).exit_code(code)
+    })
+}
+
+/// Returns true for the operations that, like `skep exec`, need confirmation only in production.
+fn is_routine(plan: &TaskPlan) -> bool {
+    match &plan.operation {
+        TaskOperation::ExecAll(_) => true,
+        TaskOperation::Copy(copy) => copy.direction == CopyDirection::FromTask,
+        TaskOperation::Restart(_) | TaskOperation::Run(_) => false,
+    }
+}
+
+fn plan_text(plan: &TaskPlan) -> String {
+    let details = plan.details.iter().map(|(label, value)| format!("  {label:<11}{value}"));
+    let warnings = plan.warnings.iter().map(|warning| format!("! {warning}"));
+    let lines = [format!("Plan: {}", plan.title), plan.summary.clone()].into_iter();
+    let lines = lines.chain(details).chain(warnings).chain([format!("$ {}", plan.command)]);
+    lines.map(|line| format!("{}\n", clean(&line))).collect()
+}

@@ -1,0 +1,103 @@
+//! A small in-memory file system for each task's container, served as tar archives.
+
+use std::{
+    collections::BTreeMap,
+    io::{self, Read},
+    path::{Path, PathBuf},
+};
+
+use axum::http::{HeaderValue, StatusCode};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde_json::json;
+use tar::{Archive, Builder, EntryType, Header};
+
+use crate::demo::{
+    http::response::{ApiError, ApiResult, api_error, build_response},
+    sim::{Files, Sim},
+};
+
+/// The directory bit of Go's `fs.FileMode`.
+const MODE_DIR: u32 = 1 << 31;
+
+/// Returns the files of a container, which are created on first use.
+fn files_of<'s>(sim: &'s mut Sim, container: &str) -> Result<&'s mut Files, ApiError> {
+    let number = sim.local_task_with_container(container);
+    number.ok_or_else(|| api_error(404, format!("No such container: {container}")))?;
+    Ok(sim.files.entry(container.to_owned()).or_insert_with(|| {
+        let hostname = format!("{}\n", container.get(..12).unwrap_or(container));
+        let files = [
+            ("/", None),
+            ("/etc", None),
+            ("/etc/hostname", Some(hostname.into_bytes())),
+            ("/etc/hosts", Some(b"127.0.0.1\tlocalhost\n".to_vec())),
+            ("/tmp", None),
+        ];
+        files.into_iter().map(|(path, data)| (path.into(), data)).collect::<BTreeMap<_, _>>()
+    }))
+}
+
+fn not_found(path: &str, container: &str) -> ApiError {
+    api_error(404, format!("Could not find the file {path} in container {container}"))
+}
+
+/// Handles `GET /containers/{id}/archive`.
+pub(in crate::demo) fn read(sim: &mut Sim, container: &str, path: &str) -> ApiResult {
+    let files = files_of(sim, container)?;
+    let stat = match files.get(Path::new(path)).ok_or_else(|| not_found(path, container))? {
+        Some(data) => json!({ "size": data.len(), "mode": 0o644, "linkTarget": "" }),
+        None => json!({ "size": 4096, "mode": MODE_DIR | 0o755, "linkTarget": "" }),
+    };
+    let archive =
+        pack(files, Path::new(path)).map_err(|error| api_error(500, error.to_string()))?;
+    let mut response = build_response(StatusCode::OK, archive);
+    if let Ok(stat) = HeaderValue::from_str(&STANDARD.encode(stat.to_string())) {
+        response.headers_mut().insert("x-docker-container-path-stat", stat);
+    }
+    Ok(response)
+}
+
+fn pack(files: &Files, root: &Path) -> io::Result<Vec<u8>> {
+    let mut builder = Builder::new(Vec::new());
+    for (path, data) in files.iter().filter(|(path, _)| path.starts_with(root)) {
+        let name = path.strip_prefix(root.parent().unwrap_or(root)).unwrap_or(path);
+        if name.as_os_str().is_empty() {
+            continue;
+        }
+        let mut header = Header::new_gnu();
+        let (kind, mode) = if data.is_some() {
+            (EntryType::Regular, 0o644)
+        } else {
+            (EntryType::Directory, 0o755)
+        };
+        let data = data.as_deref().unwrap_or_default();
+        header.set_entry_type(kind);
+        header.set_mode(mode);
+        header.set_size(data.len() as u64);
+        builder.append_data(&mut header, name, data)?;
+    }
+    builder.into_inner()
+}
+
+/// Handles `PUT /containers/{id}/archive`.
+pub(in crate::demo) fn write(sim: &mut Sim, container: &str, path: &str, body: &[u8]) -> ApiResult {
+    let files = files_of(sim, container)?;
+    if files.get(Path::new(path)).ok_or_else(|| not_found(path, container))?.is_some() {
+        return Err(api_error(400, "extraction point is not a directory"));
+    }
+    if body.is_empty() {
+        return Err(api_error(400, "the simulated Swarm accepts archives of up to 64 MiB"));
+    }
+    unpack(files, Path::new(path), body).map_err(|error| api_error(500, error.to_string()))?;
+    Ok(build_response(StatusCode::OK, ""))
+}
+
+fn unpack(files: &mut Files, directory: &Path, body: &[u8]) -> io::Result<()> {
+    for entry in Archive::new(body).entries()? {
+        let mut entry = entry?;
+        let path: PathBuf = directory.join(entry.path()?).components().collect();
+        let mut data = Vec::new();
+        entry.read_to_end(&mut data)?;
+        files.insert(path, (!entry.header().entry_type().is_dir()).then_some(data));
+    }
+    Ok(())
+}

@@ -1,0 +1,234 @@
+//! Copies files between the local file system and a task's container.
+
+mod pack;
+pub mod unpack;
+
+use std::{
+    io,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, anyhow, bail};
+use tokio::{sync::mpsc, task::spawn_blocking};
+
+use self::{
+    pack::Manifest,
+    unpack::{ChunkReader, Staging},
+};
+use super::job::{JobContext, TaskOutcome};
+use crate::{
+    action::plan::task::{CopyDirection, FileCopy, RemotePath},
+    cluster::AuditResult,
+    engine::{ArchiveStream, Engine, EngineError},
+    text::{format_bytes, pluralize},
+};
+
+/// The number of chunks that are buffered between the disk and the network.
+const CHANNEL_CAPACITY: usize = 8;
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a transfer may make no progress.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The result of a finished transfer.
+struct Copied {
+    bytes: u64,
+    /// The number of devices, sockets and pipes that were left out.
+    skipped: usize,
+}
+
+pub(super) async fn run(context: &JobContext, copy: &FileCopy) -> TaskOutcome {
+    let engine = match context.node_engine(&copy.container).await {
+        Ok(engine) => engine.for_shell(&context.services.shells.grant),
+        Err(outcome) => return outcome,
+    };
+    let record = context.container_record("copy", &copy.container);
+    context.audit(&record, AuditResult::Sent, "").await;
+    let (preposition, result) = match copy.direction {
+        CopyDirection::FromTask => ("from", download(context, &engine, copy).await),
+        CopyDirection::ToTask => ("to", upload(context, &engine, copy).await),
+    };
+    match result {
+        Ok(Copied { bytes, skipped }) => {
+            context.audit(&record, AuditResult::Applied, "").await;
+            if skipped > 0 {
+                let files = pluralize(skipped, "special file", "special files");
+                context.warn(format!("skipped {files}, such as devices and sockets")).await;
+            }
+            let name = &copy.container.name;
+            TaskOutcome::Done(format!("copied {} {preposition} {name}", format_bytes(bytes)))
+        }
+        Err(error) => {
+            let is_partial = error.downcast_ref::<PartialUpload>().is_some();
+            let result = if is_partial { AuditResult::Unknown } else { AuditResult::Rejected };
+            let reason = format!("{error:#}");
+            context.audit(&record, result, &reason).await;
+            if error.downcast_ref::<Interrupted>().is_none() {
+                return TaskOutcome::Failed(reason);
+            }
+            if is_partial {
+                context.warn(PartialUpload.to_string()).await;
+            }
+            TaskOutcome::Canceled
+        }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("interrupted")]
+struct Interrupted;
+
+#[derive(Debug, thiserror::Error)]
+#[error("the container may have incomplete files")]
+struct PartialUpload;
+
+/// Opens `path`, following it if it is a symbolic link. Returns the path that was opened.
+async fn open(
+    engine: &Engine,
+    copy: &FileCopy,
+) -> Result<(RemotePath, ArchiveStream), EngineError> {
+    let archive = engine.read_archive(&copy.container.id, copy.remote.as_str()).await?;
+    if archive.stat.link_target.is_empty() {
+        return Ok((copy.remote.clone(), archive));
+    }
+    let target = RemotePath::new(&archive.stat.link_target);
+    drop(archive);
+    let archive = engine.read_archive(&copy.container.id, target.as_str()).await?;
+    Ok((target, archive))
+}
+
+async fn download(context: &JobContext, engine: &Engine, copy: &FileCopy) -> Result<Copied> {
+    let opened = context.unless_canceled(open(engine, copy)).await.ok_or(Interrupted)?;
+    let (source, mut archive) = opened?;
+    let ((_, name), (_, root)) =
+        copy.remote.split().zip(source.split()).context("can't copy a container's root")?;
+    let is_directory = archive.stat.is_directory();
+    if copy.is_contents_only && !is_directory {
+        bail!("{} is not a directory", source.as_str());
+    }
+    let target = local_target(copy, name, is_directory)?;
+    let staging = Staging::new(&target)
+        .with_context(|| format!("can't write to {}", copy.local.display()))?;
+
+    let (chunks, receiver) = mpsc::channel(CHANNEL_CAPACITY);
+    let root = root.to_owned();
+    let unpacking = spawn_blocking(move || staging.unpack(ChunkReader::new(receiver), &root));
+    let (counter, total) = (AtomicU64::new(0), (!is_directory).then_some(archive.stat.size));
+    let received = &counter;
+    let transfer = async move {
+        while let Some(chunk) = archive.next().await? {
+            received.fetch_add(chunk.len() as u64, Ordering::Relaxed);
+            if chunks.send(chunk).await.is_err() {
+                break;
+            }
+        }
+        Ok::<(), EngineError>(())
+    };
+    let transferred = monitor(context, transfer, received, total).await;
+    // Wait even after a failure, so that the staging directory is removed before skep exits.
+    let unpacked = unpacking.await?;
+    transferred??;
+    let unpacked = unpacked.context("nothing was copied")?;
+    let copied = Copied { bytes: unpacked.bytes, skipped: unpacked.skipped };
+    spawn_blocking(move || unpacked.install()).await?.context("the copy is incomplete")?;
+    Ok(copied)
+}
+
+/// Returns the local path that the downloaded file or directory `name` will have.
+fn local_target(copy: &FileCopy, name: &str, is_directory: bool) -> Result<PathBuf> {
+    let shown = copy.local.display();
+    // Links in the path that the user gave are followed. Links below it never are.
+    match copy.local.canonicalize() {
+        Ok(path) if path.is_dir() && copy.is_contents_only => Ok(path),
+        Ok(path) if path.is_dir() => Ok(path.join(name)),
+        Ok(path) if path.is_file() && !is_directory => Ok(path),
+        Ok(_) if is_directory => bail!("can't copy a directory onto the file {shown}"),
+        Ok(_) => bail!("{shown} is not a regular file"),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => bail!("{shown}: {error}"),
+        Err(_) if copy.local.is_symlink() => bail!("{shown} is not a regular file"),
+        Err(_) if copy.needs_directory && !is_directory => bail!("no such directory: {shown}"),
+        Err(_) => Ok(std::path::absolute(&copy.local)?.components().collect()),
+    }
+}
+
+async fn upload(context: &JobContext, engine: &Engine, copy: &FileCopy) -> Result<Copied> {
+    let prepared = context.unless_canceled(prepare_upload(engine, copy)).await;
+    let (manifest, directory, root) = prepared.ok_or(Interrupted)??;
+    let copied = Copied { bytes: manifest.bytes, skipped: manifest.skipped };
+
+    let (chunks, receiver) = mpsc::channel(CHANNEL_CAPACITY);
+    let sent = Arc::new(AtomicU64::new(0));
+    let counter = Arc::clone(&sent);
+    let packing = spawn_blocking(move || manifest.pack(&root, &chunks, &counter));
+    let transfer = engine.write_archive(&copy.container.id, directory.as_str(), receiver);
+    let transferred = monitor(context, transfer, &sent, Some(copied.bytes)).await;
+    match (transferred.context(PartialUpload)?, packing.await?) {
+        // A broken pipe only means that the request has ended.
+        (_, Err(error)) if error.kind() != io::ErrorKind::BrokenPipe => {
+            Err(error).context(PartialUpload)
+        }
+        (Err(error), _) if error.is_outcome_unknown() => Err(error).context(PartialUpload),
+        (Err(error), _) => Err(error.into()),
+        (Ok(()), packed) => packed.map(|()| copied).context(PartialUpload),
+    }
+}
+
+/// Lists the local files. Returns them with the remote directory to extract them into, and the name
+/// that the source gets there. That name is empty if only a directory's contents are copied.
+async fn prepare_upload(
+    engine: &Engine,
+    copy: &FileCopy,
+) -> Result<(Manifest, RemotePath, PathBuf)> {
+    let source = copy.local.clone();
+    let manifest = spawn_blocking(move || Manifest::read(&source)).await??;
+    let (path, is_directory) = match open(engine, copy).await {
+        Ok((path, archive)) => (path, Some(archive.stat.is_directory())),
+        Err(error @ EngineError::NotFound { .. }) if !error.is_container_not_found() => {
+            (copy.remote.clone(), None)
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let shown = path.as_str();
+    match is_directory {
+        Some(true) => {
+            let name = copy.local.file_name().filter(|_| !copy.is_contents_only);
+            return Ok((manifest, path, name.map(PathBuf::from).unwrap_or_default()));
+        }
+        Some(false) if manifest.is_directory => {
+            bail!("can't copy a directory onto the file {shown}");
+        }
+        _ if copy.needs_directory && !manifest.is_directory => bail!("no such directory: {shown}"),
+        _ => {}
+    }
+    let (parent, name) = path.split().context("the container has no root directory")?;
+    Ok((manifest, parent, name.into()))
+}
+
+/// Awaits `transfer` and reports `counter` as its progress. Fails if the transfer stalls or the
+/// operation is canceled.
+async fn monitor<T>(
+    context: &JobContext,
+    transfer: impl Future<Output = T>,
+    counter: &AtomicU64,
+    total: Option<u64>,
+) -> Result<T> {
+    let stall = async {
+        let (mut last, mut advanced_at) = (0, Instant::now());
+        while advanced_at.elapsed() < STALL_TIMEOUT {
+            tokio::time::sleep(PROGRESS_INTERVAL).await;
+            let done = counter.load(Ordering::Relaxed);
+            if std::mem::replace(&mut last, done) != done {
+                advanced_at = Instant::now();
+                context.report_progress(done, total);
+            }
+        }
+    };
+    tokio::select! {
+        output = context.unless_canceled(transfer) => Ok(output.ok_or(Interrupted)?),
+        () = stall => Err(anyhow!("the transfer has stalled")),
+    }
+}

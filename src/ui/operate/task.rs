@@ -1,0 +1,110 @@
+//! Restarts a task, runs commands and copies files: prompts, plans, and reports the result.
+
+use super::Operator;
+use crate::{
+    action::plan::task::{ApprovedTaskPlan, TaskOperation, TaskPlan, TaskRequest},
+    cluster::{Subject, TaskId},
+    session::{Command, TaskOutcome},
+    text::shell_quote,
+    ui::{
+        app::cluster::Cluster,
+        popup::{
+            Popup,
+            task::{TaskPlanPopup, TaskPrompt, TaskPromptKind, plan_task},
+        },
+    },
+};
+
+impl Operator<'_> {
+    /// Returns the task that the only selected object stands for.
+    fn selected_task(&self, selection: &[Subject]) -> Option<TaskId> {
+        let [subject] = selection else { return None };
+        self.cluster.model.task_of(subject)
+    }
+
+    /// Plans the restart of the selected task.
+    pub(in crate::ui) fn restart_task(&mut self, selection: &[Subject]) {
+        let Some(task) = self.selected_task(selection) else {
+            return self.cluster.show_toast(
+                "Select a single task to restart. Enter on a service lists its tasks.",
+            );
+        };
+        match plan_task(self.cluster, &TaskRequest::Restart { task: task.to_string() }) {
+            Ok(plan) => self.open_task_plan(plan),
+            Err(reason) => self.cluster.show_sticky_toast(reason),
+        }
+    }
+
+    /// Prompts for a command for the selected service. `kind` receives the service's name.
+    pub(in crate::ui) fn prompt_for_command(
+        &mut self,
+        selection: &[Subject],
+        kind: fn(String) -> TaskPromptKind,
+    ) {
+        let services = self.services(selection);
+        let [service] = services.as_slice() else {
+            return self.cluster.show_toast("Select a single service to run a command.");
+        };
+        let kind = kind(self.cluster.service_name(service));
+        self.popups.push(Popup::TaskPrompt(TaskPrompt::new(kind, "")));
+    }
+
+    /// Prompts for the paths of a copy, starting with the selected task as the source.
+    pub(in crate::ui) fn prompt_for_copy(&mut self, selection: &[Subject]) {
+        let store = self.cluster.model.live();
+        let task = self.selected_task(selection).and_then(|id| store.task(&id));
+        let source = task.map(|task| format!("{}:/", shell_quote(&store.task_name(task))));
+        let prompt = TaskPrompt::new(TaskPromptKind::Copy, &source.unwrap_or_default());
+        self.popups.push(Popup::TaskPrompt(prompt));
+    }
+
+    /// Handles a palette command that has all of its arguments, such as `run web -- migrate`.
+    /// Returns `None` for any other command.
+    pub(in crate::ui) fn task_command(
+        &mut self,
+        verb: &str,
+        arguments: &str,
+    ) -> Option<Result<(), String>> {
+        let home = self.cluster.settings.home.as_deref();
+        let request = match (verb, arguments.split_once(' ')) {
+            ("restart-task", _) => Ok(TaskRequest::Restart { task: arguments.to_owned() }),
+            ("run", Some((service, rest))) => TaskPromptKind::Run(service.into()).parse(rest, home),
+            ("exec-all", Some((service, rest))) => {
+                TaskPromptKind::ExecAll(service.into()).parse(rest, home)
+            }
+            ("cp", _) => TaskPromptKind::Copy.parse(arguments, home),
+            _ => return None,
+        };
+        let planned = request.and_then(|request| plan_task(self.cluster, &request));
+        Some(planned.map(|plan| {
+            self.popups.pop();
+            self.open_task_plan(plan);
+        }))
+    }
+
+    pub(in crate::ui) fn open_task_plan(&mut self, plan: TaskPlan) {
+        self.popups.push(Popup::TaskPlan(Box::new(TaskPlanPopup::new(plan))));
+    }
+
+    pub(in crate::ui) fn start_task(&mut self, approved: ApprovedTaskPlan) {
+        self.popups.clear();
+        if let TaskOperation::Restart(restart) = &approved.plan().operation {
+            self.cluster.show_toast(format!("Restarting {}…", restart.container.name));
+        }
+        self.cluster.send_command(Command::Task(Box::new(approved)));
+    }
+}
+
+impl Cluster {
+    /// Reports how an operation on tasks ended.
+    pub(in crate::ui) fn handle_task_outcome(&mut self, outcome: &TaskOutcome) {
+        match outcome {
+            TaskOutcome::Done(_) | TaskOutcome::Exited(_) | TaskOutcome::Canceled => {
+                self.show_toast(outcome.to_string());
+            }
+            TaskOutcome::NotStarted(_) | TaskOutcome::Failed(_) | TaskOutcome::Unknown(_) => {
+                self.show_warning(outcome.to_string());
+            }
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! `skep task restart`, `skep run` and `skep cp`, against the simulated Swarm.
+
+use std::fs;
+
+use serde_json::Value;
+use skep::demo::Demo;
+
+use crate::{
+    host,
+    mock_proxy::{MockProxy, ProxyAction},
+    serve, skep,
+    tui::{LONG_TIMEOUT, Tui},
+};
+
+async fn skep_at(host: &str, line: &str) -> (i32, String, String) {
+    skep(&["-H", host].into_iter().chain(line.split(' ')).collect::<Vec<_>>()).await
+}
+
+/// Returns the last path segment of each write, or `delete`.
+fn writes(demo: &Demo) -> Vec<String> {
+    let writes = demo.requests().into_iter().filter(|request| !request.starts_with("GET "));
+    let shorten = |request: String| match request.starts_with("DELETE ") {
+        true => "delete".to_owned(),
+        false => request.rsplit('/').next().unwrap().to_owned(),
+    };
+    writes.map(shorten).collect()
+}
+
+/// Returns the ID of a running task on the manager, which is the only node with an engine.
+async fn local_task(demo: &Demo) -> String {
+    let body = MockProxy::new(demo.socket()).get_body("/containers/json").await;
+    let containers: Vec<Value> = serde_json::from_str(&body).unwrap();
+    let mut ids =
+        containers.iter().filter_map(|c| c["Labels"]["com.docker.swarm.task.id"].as_str());
+    ids.next().unwrap().to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_prints_the_output_once_and_removes_its_service() {
+    let (demo, _dir) = serve("calm", &[]);
+    let (code, out, err) = skep_at(&host(&demo), "run shop_api --yes -- false").await;
+    assert_eq!((code, out.lines().count()), (1, 1), "{out}{err}");
+    assert_eq!(writes(&demo), ["create", "delete"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_does_not_repeat_a_request_whose_response_was_lost() {
+    let (demo, _dir) = serve("calm", &[]);
+    let proxy = MockProxy::new(demo.socket());
+    let (engine, (sent, creations)) = (demo.socket().to_owned(), std::sync::mpsc::channel());
+    proxy.handler(move |line| match line.contains("/services/create") {
+        true => {
+            sent.send(()).unwrap();
+            ProxyAction::Respond(String::new())
+        }
+        false => ProxyAction::Forward(engine.clone()),
+    });
+    let (code, _, err) = skep_at(&proxy.endpoint().to_string(), "run shop_api -y -- true").await;
+    assert_eq!((code, creations.try_iter().count()), (125, 1), "{err}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn task_commands_write_nothing_unless_they_are_allowed_and_confirmed() {
+    let (demo, _dir) = serve("calm", &[]);
+    for (line, expected) in [
+        ("run shop_api --dry-run --read-only -- true", 0),
+        ("run shop_api --yes --read-only -- true", 4),
+        ("run nothing --yes -- true", 126),
+        ("run shop_api --yes", 64),
+        ("exec shop_api --all --dry-run -- true", 0),
+        ("exec shop_api --all --read-only -- true", 4),
+        ("exec shop_api --all", 64),
+        ("task restart shop_api.1 --dry-run --yes", 0),
+        ("task restart shop_api.1 --yes --read-only", 4),
+        ("task restart shop_api --yes", 1),
+        ("cp shop_api.1:/etc/hosts . --read-only", 4),
+        ("cp a b", 64),
+    ] {
+        let (code, out, err) = skep_at(&host(&demo), line).await;
+        assert_eq!(code, expected, "{line}: {out}{err}");
+    }
+    assert_eq!(writes(&demo), Vec::<String>::new());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn task_restart_stops_one_container_and_waits_for_the_new_task() {
+    let (demo, _dir) = serve("calm", &[]);
+    let line = format!("task restart {} --yes", local_task(&demo).await);
+    let (code, _, err) = skep_at(&host(&demo), &line).await;
+    assert_eq!(code, 0, "{err}");
+    assert_eq!(writes(&demo), ["stop"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cp_follows_the_path_rules_of_docker_in_both_directions() {
+    let (demo, dir) = serve("calm", &[]);
+    let (task, local) = (local_task(&demo).await, dir.path().display());
+    fs::create_dir_all(dir.path().join("in/sub")).unwrap();
+    fs::write(dir.path().join("in/sub/a"), "a".repeat(300_000)).unwrap();
+    for (paths, expected) in [
+        (format!("{local}/in {task}:/tmp"), 0),
+        (format!("{local}/in/sub/. {task}:/tmp/in"), 0),
+        (format!("{local}/in/sub/a {task}:/tmp/in/renamed"), 0),
+        (format!("{local}/in/sub/a {task}:/missing/"), 1),
+        (format!("{local}/in {task}:/etc/hosts"), 1),
+        (format!("{local}/missing {task}:/tmp"), 1),
+        (format!("{task}:/tmp/in {local}/out"), 0),
+        (format!("{task}:/tmp/in {local}/out"), 0),
+        (format!("{task}:/etc/. {local}/out"), 0),
+        (format!("{task}:/tmp/in {local}/out/a"), 1),
+        (format!("{task}:/missing {local}/out"), 1),
+    ] {
+        let (code, _, err) = skep_at(&host(&demo), &format!("cp --yes {paths}")).await;
+        assert_eq!(code, expected, "{paths}: {err}");
+    }
+    for name in ["sub/a", "a", "renamed", "in/sub/a"] {
+        assert_eq!(fs::read(dir.path().join("out").join(name)).unwrap().len(), 300_000, "{name}");
+    }
+    assert!(dir.path().join("out/hosts").is_file());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_takes_over_the_terminal_of_the_ui_and_returns_it() {
+    let (demo, _dir) = serve("calm", &[]);
+    let mut tui = Tui::start(80, 24, &["-H", &host(&demo)]);
+    tui.wait_for_text(LONG_TIMEOUT, "shop_api");
+    tui.keys(":run shop_api ./migrate\r");
+    tui.wait_for_text(LONG_TIMEOUT, "Plan: run once in shop_api");
+    tui.keys("y");
+    tui.wait_for_text(LONG_TIMEOUT, "Press any key");
+    assert!(
+        !tui.in_alternate_screen() && tui.screen().contains("\nsimulated output of: ./migrate")
+    );
+    tui.keys(" ");
+    tui.wait_for_text(LONG_TIMEOUT, "shop_web");
+    assert!(tui.in_alternate_screen());
+    assert_eq!(writes(&demo), ["create", "delete"]);
+    tui.quit();
+}

@@ -1,0 +1,288 @@
+//! Tests the plans for task restarts, one-off commands and copies, and the extraction of archives.
+
+use std::{fs, io, os::unix::fs::PermissionsExt, path::Path};
+
+use serde_json::json;
+use skep::{
+    action::plan::{
+        Change, ConfirmMode, Document, Plan, Refusal,
+        task::{CopyDirection, TaskOperation, TaskPlan, TaskRefusal, TaskRequest, TaskWarning},
+    },
+    cluster::{NoRestart, ONE_OFF_LABEL, RestartCondition, TaskState},
+    grant::ClusterNo,
+    session::unpack::Staging,
+    triage::{Thresholds, Triage},
+};
+use tar::{Builder, EntryType, Header};
+
+use crate::cluster_fixture::{Cluster, NOW, cluster};
+
+fn plan(swarm: &Cluster, request: &TaskRequest) -> Result<TaskPlan, TaskRefusal> {
+    TaskPlan::new(ClusterNo(0), request, &swarm.store(), NOW)
+}
+
+/// Returns a Swarm with one running task of `web` that has the given restart policy.
+fn web(condition: RestartCondition, max_attempts: u64) -> Cluster {
+    let mut swarm = cluster().manager("m1").node("n2").service("web", 0);
+    swarm.last().restart.condition = condition;
+    swarm.last().restart.max_attempts = max_attempts;
+    swarm.task(1, TaskState::Running, "", 60)
+}
+
+fn restart(swarm: &Cluster) -> Result<TaskPlan, TaskRefusal> {
+    plan(swarm, &TaskRequest::Restart { task: "web.1".into() })
+}
+
+#[test]
+fn task_restart_explains_a_policy_that_would_not_replace_the_task() {
+    let reason = |swarm: &Cluster| match restart(swarm) {
+        Err(TaskRefusal::NoReplacement { reason, .. }) => Some(reason),
+        _ => None,
+    };
+    assert_eq!(reason(&web(RestartCondition::None, 0)), Some(NoRestart::Disabled));
+    let exhausted = web(RestartCondition::Any, 1).task(1, TaskState::Failed, "exit (1)", 600);
+    assert_eq!(reason(&exhausted), Some(NoRestart::AttemptsExhausted(1)));
+
+    let on_failure = restart(&web(RestartCondition::OnFailure, 3)).unwrap();
+    assert_eq!(on_failure.confirm, ConfirmMode::Type("web.1".into()));
+    assert_eq!(
+        on_failure.warnings,
+        [TaskWarning::CleanExitIsFinal, TaskWarning::OnlyTask, TaskWarning::UsesAttempt(3)]
+    );
+    assert_eq!(restart(&web(RestartCondition::Any, 0)).unwrap().confirm, ConfirmMode::Yes);
+}
+
+fn run(command: &[&str], no_entrypoint: bool) -> TaskRequest {
+    let command = command.iter().map(|word| (*word).to_owned()).collect();
+    TaskRequest::Run { service: "web".into(), command, no_entrypoint }
+}
+
+fn web_with_spec() -> Cluster {
+    let mut swarm = web(RestartCondition::Any, 0);
+    let spec = json!({
+        "Name": "web",
+        "Labels": { "com.docker.stack.namespace": "shop", "traefik.enable": "true" },
+        "Mode": { "Global": {} },
+        "EndpointSpec": { "Ports": [{ "TargetPort": 80, "PublishedPort": 80 }] },
+        "UpdateConfig": { "FailureAction": "rollback" },
+        "TaskTemplate": {
+            "ContainerSpec": {
+                "Image": "web:1@sha256:ab", "Command": ["/init"], "Args": ["serve"],
+                "Env": ["A=1"], "Secrets": [{ "SecretID": "s" }], "FutureField": 1,
+                "Hostname": "web", "Labels": { "traefik.enable": "true" }, "TTY": true,
+                "Healthcheck": { "Test": ["CMD", "true"] },
+            },
+            "Networks": [{ "Target": "back", "Aliases": ["web"] }],
+            "Placement": { "Constraints": ["node.role==worker"] },
+            "RestartPolicy": { "Condition": "any", "MaxAttempts": 3 },
+            "LogDriver": { "Name": "none" },
+            "ForceUpdate": 2,
+        },
+    });
+    swarm.last().spec = spec.to_string().into();
+    swarm
+}
+
+#[test]
+fn one_off_spec_runs_once_and_attracts_no_traffic() {
+    let spec = |no_entrypoint| {
+        let planned = plan(&web_with_spec(), &run(&["migrate", "up"], no_entrypoint)).unwrap();
+        let TaskOperation::Run(one_off) = planned.operation else { panic!() };
+        one_off.spec
+    };
+    let actual = spec(false);
+    let expected = json!({
+        "Name": actual["Name"],
+        "Labels": { ONE_OFF_LABEL: "web" },
+        "Mode": { "Replicated": { "Replicas": 1 } },
+        "EndpointSpec": { "Mode": "dnsrr" },
+        "TaskTemplate": {
+            "ContainerSpec": {
+                "Image": "web:1@sha256:ab", "Command": ["/init"], "Args": ["migrate", "up"],
+                "Env": ["A=1"], "Secrets": [{ "SecretID": "s" }], "FutureField": 1,
+                "Healthcheck": { "Test": ["NONE"] },
+            },
+            "Networks": [{ "Target": "back" }],
+            "Placement": { "Constraints": ["node.role==worker"] },
+            "RestartPolicy": { "Condition": "none" },
+            "LogDriver": { "Name": "json-file" },
+        },
+    });
+    assert_eq!(actual, expected);
+    let direct = spec(true);
+    let container = &direct["TaskTemplate"]["ContainerSpec"];
+    assert_eq!((&container["Command"], container.get("Args")), (&json!(["migrate", "up"]), None));
+}
+
+#[test]
+fn one_off_runs_next_to_a_local_volume_and_masks_secret_arguments() {
+    let mut swarm = web_with_spec();
+    swarm.last().mounts[0].driver = "local".into();
+    let planned = plan(&swarm, &run(&["migrate", "--password", "hunter2"], false)).unwrap();
+    assert_eq!(planned.warnings, [TaskWarning::SharesVolume("data".into())]);
+    assert!(!format!("{} {:?}", planned.command, planned.details).contains("hunter2"));
+    let TaskOperation::Run(one_off) = planned.operation else { panic!() };
+    let node = swarm.tasks[0].node.as_ref().unwrap();
+    assert_eq!(
+        one_off.spec["TaskTemplate"]["Placement"]["Constraints"][1],
+        format!("node.id=={node}")
+    );
+}
+
+/// Adds a service whose only task is in `state`. It is a one-off service if `is_labeled` is set.
+fn with_copy(state: TaskState, is_labeled: bool) -> Cluster {
+    let mut swarm = web_with_spec().service("copy", 1);
+    swarm.tasks.pop();
+    swarm.last().restart.condition = RestartCondition::None;
+    swarm.last().labels.extend(is_labeled.then(|| (ONE_OFF_LABEL.into(), "web".into())));
+    let err = if state == TaskState::Failed { "task: non-zero exit (3)" } else { "" };
+    swarm.task(1, state, err, 600)
+}
+
+#[test]
+fn one_off_service_raises_no_problem_in_any_state() {
+    let has_problem = |swarm: &Cluster| {
+        let mut triage = Triage::new(Thresholds::default());
+        triage.evaluate_all(&swarm.store(), NOW);
+        format!("{:?}", triage.problems()).contains("id-of-copy")
+    };
+    assert!(has_problem(&with_copy(TaskState::Failed, false)));
+    for state in [TaskState::Pending, TaskState::Running, TaskState::Failed, TaskState::Complete] {
+        let swarm = with_copy(state.clone(), true);
+        assert!(!has_problem(&swarm), "{state}");
+        let store = swarm.store();
+        assert_eq!((store.health().missing, store.health().converged), (0, 2), "{state}");
+    }
+}
+
+#[test]
+fn one_off_service_is_reported_by_the_next_run_and_can_only_be_removed() {
+    let swarm = with_copy(TaskState::Running, true);
+    let next = plan(&swarm, &run(&["migrate"], false)).unwrap();
+    assert_eq!(next.warnings, [TaskWarning::EarlierRun { name: "copy".into(), is_running: true }]);
+    assert_eq!(next.confirm, ConfirmMode::Type("web".into()));
+
+    let raw = json!({
+        "ID": "id-of-copy", "Version": { "Index": 1 }, "Spec": { "Name": "copy", "TaskTemplate": {} },
+    });
+    let documents = [Document::from_service(&raw).unwrap()];
+    let change = |change: Change| Plan::new(ClusterNo(0), &documents, &change, &swarm.store());
+    assert_eq!(change(Change::Force).skipped[0].reason, Refusal::OneOff);
+    assert!(!change(Change::Remove).is_empty());
+}
+
+#[test]
+fn exec_all_covers_running_tasks_and_names_the_others() {
+    let swarm = cluster().manager("m1").service("web", 2).task(3, TaskState::Pending, "", 5);
+    let swarm = swarm.task(1, TaskState::Failed, "exit (1)", 20 * 86_400);
+    let request = TaskRequest::ExecAll { service: "web".into(), command: vec!["true".into()] };
+    let planned = plan(&swarm, &request).unwrap();
+    assert!(matches!(planned.warnings[..], [TaskWarning::Skipped(_)]), "{:?}", planned.warnings);
+    let TaskOperation::ExecAll(shells) = planned.operation else { panic!() };
+    assert_eq!(shells.iter().map(|shell| &shell.name).collect::<Vec<_>>(), ["web.1", "web.2"]);
+}
+
+#[test]
+fn copy_needs_exactly_one_valid_remote_path() {
+    let swarm = web(RestartCondition::Any, 0);
+    let copy = |source: &str, destination: &str| {
+        plan(&swarm, &TaskRequest::Copy { source: source.into(), destination: destination.into() })
+    };
+    let TaskOperation::Copy(upload) = copy("./a:b/.", "web:srv/../tmp/").unwrap().operation else {
+        panic!()
+    };
+    assert_eq!((upload.direction, upload.remote.as_str()), (CopyDirection::ToTask, "/tmp"));
+    assert!(upload.is_contents_only && upload.needs_directory);
+    let long = "x".repeat(5_000);
+    for (source, destination) in [
+        ("a", "b"),
+        ("web:/a", "web:/b"),
+        ("web:", "b"),
+        ("web:/", "b"),
+        ("web:/a", "-"),
+        ("web:/a", long.as_str()),
+    ] {
+        assert!(copy(source, destination).unwrap_err().is_usage_error(), "{source} {destination}");
+    }
+}
+
+/// Builds an archive from raw names. The text is a file's contents or a link's target.
+fn archive(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
+    let mut builder = Builder::new(Vec::new());
+    for (kind, name, text) in entries {
+        let mut header = Header::new_ustar();
+        // The checked setters would reject the unsafe names.
+        header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
+        let data = if kind.is_file() { text.as_bytes() } else { &[] };
+        if kind.is_symlink() || kind.is_hard_link() {
+            header.set_link_name_literal(text).unwrap();
+        }
+        header.set_entry_type(*kind);
+        header.set_mode(0o4777);
+        header.set_size(data.len() as u64);
+        header.set_cksum();
+        builder.append(&header, data).unwrap();
+    }
+    builder.into_inner().unwrap()
+}
+
+fn extract(bytes: &[u8], target: &Path) -> io::Result<()> {
+    Staging::new(target)?.unpack(bytes, "d")?.install()
+}
+
+fn names(dir: &Path) -> Vec<String> {
+    let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name());
+    let mut names: Vec<String> = entries.map(|name| name.into_string().unwrap()).collect();
+    names.sort();
+    names
+}
+
+#[test]
+fn archive_cannot_write_outside_its_destination() {
+    use EntryType::{Directory, Link, Regular, Symlink};
+    let dir = tempfile::tempdir().unwrap();
+    let (outside, target) = (dir.path().join("o"), dir.path().join("target"));
+    fs::create_dir(&outside).unwrap();
+    fs::write(outside.join("kept"), "kept").unwrap();
+    let (absolute, kept) = (outside.to_str().unwrap(), outside.join("kept"));
+    let kept = kept.to_str().unwrap();
+    let root = (Directory, "d/", "");
+    for entries in [
+        vec![root, (Regular, "d/../../o/kept", "x")],
+        vec![root, (Regular, kept, "x")],
+        vec![root, (Regular, "o/kept", "x")],
+        vec![root, (Symlink, "d/link", absolute), (Regular, "d/link/kept", "x")],
+        vec![root, (Symlink, "d/link", "../../o"), (Regular, "d/link/new/file", "x")],
+        vec![root, (Symlink, "d/link", absolute), (Directory, "d/link/", "")],
+        vec![root, (Link, "d/link", kept)],
+        vec![(Symlink, "d", absolute)],
+    ] {
+        assert!(extract(&archive(&entries), &target).is_err(), "{entries:?}");
+        assert_eq!(names(dir.path()), ["o"], "{entries:?}");
+    }
+
+    // A link that an earlier copy has left in the destination is not followed either.
+    let links = [root, (Symlink, "d/dir", absolute), (Symlink, "d/file", kept)];
+    extract(&archive(&links), &target).unwrap();
+    assert!(extract(&archive(&[root, (Regular, "d/dir/kept", "x")]), &target).is_err());
+    extract(&archive(&[root, (Regular, "d/file", "x")]), &target).unwrap();
+    assert_eq!(names(&outside), ["kept"]);
+    assert_eq!(fs::read_to_string(kept).unwrap(), "kept");
+    assert_eq!(names(&target), ["dir", "file"]);
+    let mode = fs::symlink_metadata(target.join("file")).unwrap().permissions().mode();
+    assert_eq!(mode & 0o7777, 0o755);
+}
+
+#[test]
+fn truncated_archive_leaves_the_existing_file_unchanged() {
+    let dir = tempfile::tempdir().unwrap();
+    let target = dir.path().join("file");
+    fs::write(&target, "old").unwrap();
+    let bytes = archive(&[(EntryType::Regular, "d", "new")]);
+    for length in [0, 100, 513, 1_024] {
+        assert!(extract(&bytes[..length], &target).is_err(), "{length}");
+        assert_eq!(fs::read_to_string(&target).unwrap(), "old");
+    }
+    extract(&bytes, &target).unwrap();
+    assert_eq!((fs::read_to_string(&target).unwrap(), names(dir.path()).len()), ("new".into(), 1));
+}

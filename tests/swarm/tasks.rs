@@ -1,0 +1,76 @@
+//! Tests one-off commands, task restarts, `skep exec --all` and `skep cp` on all engine versions.
+
+use std::fs;
+
+use super::{
+    lab::Lab,
+    node_reach::config,
+    reach::Ssh,
+    tui::{LONG_TIMEOUT, Tui},
+};
+
+fn one_off_services(lab: &Lab) -> String {
+    lab.docker(1, &["service", "ls", "--quiet", "--filter", "label=skep.run"])
+}
+
+pub fn run_executes_once_and_cleans_up(lab: &Lab) {
+    let ssh = Ssh::new(&[lab]);
+    lab.service("once", 0, &["--env", "GREETING=inherited", "--publish", "18642:80"]);
+    let endpoint = lab.endpoint(1);
+    let run = ["-H", endpoint.as_str(), "run", "once", "--yes", "--"];
+    let script = "seq 1 2000; sleep 2; seq 2001 4000; echo $GREETING; exit 3";
+    let (code, text) = ssh.skep(&[&run[..], &["sh", "-c", script]].concat());
+    assert_eq!(code, 3, "{text}");
+    let numbers = text.lines().filter_map(|line| line.parse::<u32>().ok());
+    assert!(numbers.eq(1..=4000), "each line should appear once: {text}");
+    assert_eq!(text.lines().filter(|line| *line == "inherited").count(), 1, "{text}");
+    let (code, text) = ssh.skep(&[&run[..], &["/no/such/program"]].concat());
+    assert_eq!((code, one_off_services(lab)), (126, String::new()), "{text}");
+
+    let command = ["sh", "-c", "echo $GREETING; sleep 1000"];
+    let mut terminal = Tui::start(80, 24, &[&run[..], &command].concat());
+    terminal.wait_for_text(LONG_TIMEOUT, "inherited");
+    assert_eq!(one_off_services(lab).lines().count(), 1);
+    terminal.keys("\x03");
+    assert_eq!(terminal.wait_for_exit(LONG_TIMEOUT), 130);
+    assert_eq!(one_off_services(lab), "");
+    lab.docker(1, &["service", "rm", "once"]);
+}
+
+pub fn restart_exec_all_and_copy(lab: &Lab) {
+    let ssh = Ssh::new(&[lab]);
+    let config = config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
+    let endpoint = lab.endpoint(1);
+    let skep = |args: &[&str]| {
+        ssh.skep(&[&["--config", config.as_str(), "-H", endpoint.as_str()][..], args].concat())
+    };
+    lab.service("each", 5, &["--replicas-max-per-node", "1", "--env", "SLOT={{.Task.Slot}}"]);
+    let (code, text) =
+        skep(&["exec", "each", "--all", "--", "sh", "-c", "printf $SLOT; exit $SLOT"]);
+    assert_eq!(code, 5, "{text}");
+
+    let (source, data) = (ssh.path("upload"), "0123456789".repeat(100_000));
+    fs::create_dir_all(source.join("sub")).unwrap();
+    fs::write(source.join("sub/data"), &data).unwrap();
+    std::os::unix::fs::symlink("/copied/sub", source.join("link")).unwrap();
+    for slot in 1..=5 {
+        let line = format!("each.{slot} | {slot}");
+        assert!(text.lines().any(|actual| actual == line), "{text}");
+        let (remote, back) = (format!("each.{slot}:/copied"), ssh.path(&format!("back{slot}")));
+        let (code, text) = skep(&["cp", "--yes", source.to_str().unwrap(), &remote]);
+        assert_eq!(code, 0, "{text}");
+        let (code, text) = skep(&["cp", &format!("{remote}/link"), back.to_str().unwrap()]);
+        assert_eq!(code, 0, "{text}");
+        assert!(fs::read_to_string(back.join("data")).unwrap() == data, "slot {slot}");
+    }
+
+    let running = || lab.docker(1, &["service", "ps", "-qf", "desired-state=running", "each"]);
+    let before = running();
+    let (code, text) = skep(&["task", "restart", "each.2", "--yes"]);
+    assert_eq!(code, 0, "{text}");
+    let after = running();
+    let kept = after.lines().filter(|id| before.contains(id)).count();
+    assert_eq!((kept, after.lines().count()), (4, 5));
+    lab.docker(1, &["service", "rm", "each"]);
+    ssh.assert_no_leftovers();
+}
