@@ -44,7 +44,7 @@ pub fn restart_exec_all_and_copy(lab: &Lab) {
     let skep = |args: &[&str]| {
         ssh.skep(&[&["--config", config.as_str(), "-H", endpoint.as_str()][..], args].concat())
     };
-    lab.service("each", 5, &["--replicas-max-per-node", "1", "--env", "SLOT={{.Task.Slot}}"]);
+    lab.service("each", 5, &["--env", "SLOT={{.Task.Slot}}"]);
     let (code, text) =
         skep(&["exec", "each", "--all", "--", "sh", "-c", "printf $SLOT; exit $SLOT"]);
     assert_eq!(code, 5, "{text}");
