@@ -1,6 +1,9 @@
 //! Prints the events of a task operation on the standard streams, for the commands and the UI.
 
-use std::io::{self, IsTerminal};
+use std::{
+    io::{self, IsTerminal},
+    time::{Duration, Instant},
+};
 
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
@@ -14,14 +17,17 @@ use crate::{
 
 /// The width of the progress bar in columns.
 const BAR_WIDTH: usize = 30;
+/// Interrupts within this time count as one. For example, `timeout` signals both its child and its
+/// process group.
+const INTERRUPT_DEBOUNCE: Duration = Duration::from_secs(2);
 /// Moves to the start of the line and erases it.
 const ERASE_LINE: &str = "\r\x1b[K";
 
 /// Runs `job` and prints its events. Returns its outcome, and the error that prevented writing its
 /// output, if any.
 ///
-/// `interrupted` completes each time the user interrupts. The first time cancels the job, and the
-/// second time stops waiting for its cleanup.
+/// `interrupted` completes each time the user interrupts. The first time cancels the job, and a
+/// later one stops waiting for its cleanup.
 pub async fn relay_task(
     job: TaskJob,
     mut interrupted: impl AsyncFnMut(),
@@ -42,9 +48,18 @@ pub async fn relay_task(
                 printer.notice("interrupted, cleaning up").await;
                 printer.print_until_finished(&mut handle).await
             };
+            let canceled_at = Instant::now();
+            let abandoned = async {
+                loop {
+                    interrupted().await;
+                    if canceled_at.elapsed() >= INTERRUPT_DEBOUNCE {
+                        break;
+                    }
+                }
+            };
             tokio::select! {
                 outcome = cleanup => outcome,
-                () = interrupted() => TaskOutcome::Unknown("the cleanup was interrupted".into()),
+                () = abandoned => TaskOutcome::Unknown("the cleanup was interrupted".into()),
             }
         }
     };
