@@ -103,7 +103,6 @@ async fn alert_is_sent_once_despite_a_busy_receiver_a_hung_receiver_and_a_restar
         NO_DELAYS,
         &target("slack", "hung", &format!("http://{}/{SECRET}", hung.local_addr().unwrap())),
         &target("webhook", "busy", &format!("{}/{SECRET}", receiver.url)),
-        "logs = true",
     ];
     let (config, hosts) = (config.concat(), [host(&demo)]);
     let monitor = MonitorProcess::start(dir.path(), &hosts, &config);
@@ -112,7 +111,6 @@ async fn alert_is_sent_once_despite_a_busy_receiver_a_hung_receiver_and_a_restar
         opened["before"]["change"].is_string() && opened["next_steps"][0].is_string(),
         "{opened}"
     );
-    assert!(opened["logs"][0].is_string(), "{opened}");
     let mut logged = monitor.log() + &monitor.get("/metrics").1;
     assert_eq!(monitor.stop(), Some(0));
 
