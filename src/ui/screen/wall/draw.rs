@@ -241,7 +241,7 @@ fn draw_disconnected(
         let max_lines = if cluster.settings.appearance.ascii { 0 } else { rows / caption::HEIGHT };
         // The endpoint would use up the room for the cause, and is shown below anyway.
         let cause = reason.strip_prefix(&format!("{endpoint}: ")).unwrap_or(&reason);
-        for line in caption::wrap(cause, area.width, 1, max_lines.into()) {
+        for line in caption::wrap_clauses(cause, area.width, 1, max_lines.into()) {
             let place = Rect { y, height: caption::HEIGHT, ..area };
             caption::draw_centered(&line, 1, place, frame.buffer_mut(), style);
             y += caption::HEIGHT;

@@ -157,7 +157,7 @@ fn enlarge(blocks: &mut [ProblemBlock], problems: &[&Problem], total: usize, are
             block.large = true;
             if free >= name_rows + caption::HEIGHT {
                 let lines = block.reason.len() + 1;
-                block.reason = caption::wrap(&reason(problem), area.width, 1, lines);
+                block.reason = caption::wrap_clauses(&reason(problem), area.width, 1, lines);
             }
         }
     }

@@ -351,7 +351,7 @@ fn draw_cluster(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     if banner_height == 0 || area.height < caption::HEIGHT + 2 {
         return draw_lines(frame, area, lines);
     }
-    for line in caption::wrap(&status, area.width, 1, 1) {
+    for line in caption::wrap_clauses(&status, area.width, 1, 1) {
         caption::draw(&line, 1, area, frame.buffer_mut(), cluster.style(slot));
     }
     let (y, height) = (area.y + caption::HEIGHT, area.height - caption::HEIGHT);
