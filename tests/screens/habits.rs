@@ -164,6 +164,15 @@ fn plugin_runs_only_in_its_views() {
 }
 
 #[test]
+fn short_name_of_a_view_outranks_a_plugin_that_starts_with_it() {
+    let mut driver = start(&plugin(r#"["true"]"#, "").replace("test", "svc-check"), &shop());
+    driver.keys("3:svc<enter>");
+    assert!(plugin_runs(&driver).is_empty());
+    driver.keys(":svc-check<enter>");
+    assert_eq!(plugin_runs(&driver).len(), 1);
+}
+
+#[test]
 fn only_safe_plugins_run_without_the_usual_write_protection() {
     for (access, settings, keys, runs) in [
         (Access::ReadOnly, "", "J:plugin test<enter>", 0),

@@ -24,7 +24,10 @@ use crate::{
             synonyms,
         },
         popup::behavior::{Host, PopupBehavior, Reaction, draw_lines, input_spans, title},
-        screen::{kinds::MultiClusterView, screen_state::ScreenState},
+        screen::{
+            kinds::{MultiClusterView, View},
+            screen_state::ScreenState,
+        },
         table::order::natural_cmp,
         widget::text,
     },
@@ -192,7 +195,9 @@ impl Palette {
         // The user's commands rank below those that start with the input, and above the rest.
         let mut results = self.builtin_suggestions(&line, sources);
         let position = results.iter().take_while(|s| s.command.starts_with(&line)).count();
-        let position = if line.contains(' ') { results.len() } else { position };
+        // Enter on a short name such as `svc` or `ps` must not run a plugin that starts with it.
+        let is_short_name = View::from_name(&line).is_some() || synonyms::expand(&line) != line;
+        let position = if is_short_name || line.contains(' ') { results.len() } else { position };
         results.splice(position..position, aliases);
         results
     }

@@ -136,11 +136,10 @@ pub fn wrap(text: &str, columns: u16, scale: u16, max_lines: usize) -> Vec<Strin
 /// Like [`wrap`], but leaves out whole clauses at the end rather than stopping within one.
 pub fn wrap_clauses(text: &str, columns: u16, scale: u16, max_lines: usize) -> Vec<String> {
     let text = text::prefix(text, usize::from(columns) * max_lines);
-    let boundaries = text
-        .rmatch_indices(' ')
-        .map(|(at, _)| at)
-        .filter(|at| text[..*at].ends_with([',', ':', ';']) || text[at + 1..].starts_with('('));
-    let clauses = boundaries.map(|at| text[..at].trim_end_matches([',', ':', ';']));
+    let boundaries = text.rmatch_indices(' ').map(|(at, _)| at).filter(|at| {
+        text[..*at].ends_with([',', ':', ';', '.']) || text[at + 1..].starts_with('(')
+    });
+    let clauses = boundaries.map(|at| text[..at].trim_end_matches([',', ':', ';', '.']));
     let is_complete = |lines: &Vec<String>| lines.last().is_some_and(|line| !line.ends_with('…'));
     let mut candidates =
         std::iter::once(text).chain(clauses).map(|part| wrap(part, columns, scale, max_lines));
