@@ -98,7 +98,7 @@ fn image_from_the_prompt_is_planned_as_an_image_update() {
     driver.keys("<enter>");
     driver.respond_with_documents(vec![document()]);
     driver.keys("y");
-    assert_eq!(applied(&driver).change, Change::Image("shop/api:1.9".into()));
+    assert_eq!(*applied(&driver).change.unmodified(), Change::Image("shop/api:1.9".into()));
 }
 
 #[test]
