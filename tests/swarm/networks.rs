@@ -27,7 +27,12 @@ impl<'l> Overlay<'l> {
         let config = config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
         lab.docker(1, &["network", "create", "--driver", "overlay", NETWORK]);
         let overlay = Self { lab, ssh, config };
-        lab.service("spread", 5, &["--network", NETWORK, "--replicas-max-per-node", "1"]);
+        let create = format!(
+            "service create --detach --no-resolve-image --name spread --mode global \
+             --network {NETWORK} --stop-grace-period 1s lab/app:1.0 sleep 100000"
+        );
+        lab.docker(1, &create.split(' ').collect::<Vec<_>>());
+        lab.wait_for_replicas("spread", "5");
         overlay
     }
 
