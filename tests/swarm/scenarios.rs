@@ -226,7 +226,6 @@ pub const ALL: &[(&str, Scenario)] = &[
         "swarm page: rotates a token and unlocks a manager",
         super::swarm_page::rotates_token_and_unlocks,
     ),
-    ("ssh: measures the overhead", reach::measures_ssh_overhead),
     (
         "logs: shows failed tasks, jumps to errors and names lost nodes",
         logs::shows_failed_tasks_and_lost_nodes,
@@ -244,6 +243,7 @@ pub const ALL: &[(&str, Scenario)] = &[
 
 /// Slow scenarios, which run only with `SKEP_SWARM=full`.
 pub const SLOW: &[(&str, Scenario)] = &[
+    ("ssh: measures the overhead", reach::measures_ssh_overhead),
     (
         "maintenance: an unhealthy replacement is undone and the old task keeps running",
         maintenance::unhealthy_replacement_is_undone,
