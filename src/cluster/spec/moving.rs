@@ -53,6 +53,8 @@ pub struct MoveMarker {
     platforms: Value,
     /// True if the service's own spec has no `Placement`.
     adds_placement: bool,
+    /// True if the service's own spec has no list of constraints, not even an empty one.
+    adds_constraints: bool,
 }
 
 impl MoveMarker {
@@ -118,6 +120,7 @@ pub fn with_move(spec: &Value, settings: &MoveSettings) -> Option<Value> {
         marker.adds_placement = spec["TaskTemplate"]["Placement"].is_null();
         let placement = section(spec.get_mut("TaskTemplate")?, "Placement")?;
         let own = placement.get("Constraints").and_then(Value::as_array);
+        marker.adds_constraints = own.is_none();
         let mut constraints = own.cloned().unwrap_or_default();
         constraints.extend(settings.excluded.iter().map(exclusion));
         placement.insert("Constraints".into(), constraints.into());
@@ -157,7 +160,7 @@ pub fn undo_move(spec: &mut Value) {
                 constraints.remove(index);
             }
         }
-        if constraints.is_empty() {
+        if marker.adds_constraints && constraints.is_empty() {
             placement.shift_remove("Constraints");
         }
     }
