@@ -139,7 +139,9 @@ impl Sim {
             if !task.should_run() {
                 continue;
             }
-            if nodes.contains(&node) {
+            let is_paused =
+                self.nodes.get(&node).is_some_and(|n| n.up && n.spec["Availability"] == "pause");
+            if nodes.contains(&node) || is_paused {
                 occupied.insert(node);
             } else {
                 self.stop_task(number, SimState::Shutdown);
