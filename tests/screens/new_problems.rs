@@ -98,7 +98,7 @@ fn wall_and_clusters_view_list_new_problems_first() {
     wall.advance_secs(1);
     fail_node(&mut wall);
     let mut pages = 0;
-    for _ in 0..6 {
+    for _ in 0..7 {
         let screen = wall.screen(120, 40);
         let title = screen.lines().next().unwrap();
         if title.contains("Problems") {

@@ -114,7 +114,7 @@ fn screens_show_partial_sums_and_the_unreachable_node() {
         ("stacks", "9"),
         ("list", ":usage<enter>"),
         ("describe", "d"),
-        ("wall", "<esc>wk"),
+        ("wall", "<esc>wkk"),
     ] {
         driver.keys(keys);
         insta::assert_snapshot!(format!("usage_{name}_80x24"), driver.screen(80, 24));
