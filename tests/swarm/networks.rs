@@ -67,9 +67,12 @@ impl<'l> Overlay<'l> {
 impl Drop for Overlay<'_> {
     fn drop(&mut self) {
         self.lab.try_docker(1, &["service", "rm", "spread"]);
-        // The network is in use until the tasks have stopped.
-        for _ in 0..60 {
-            if self.lab.try_docker(1, &["network", "rm", NETWORK]).status.success() {
+        // A manager keeps listing a removed network until its own task on that network has stopped.
+        for _ in 0..120 {
+            self.lab.try_docker(1, &["network", "rm", NETWORK]);
+            let is_listed =
+                |node| self.lab.try_docker(node, &["network", "inspect", NETWORK]).status.success();
+            if !(1..=5).any(is_listed) {
                 return;
             }
             std::thread::sleep(Duration::from_millis(500));
