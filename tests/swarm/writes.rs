@@ -229,6 +229,7 @@ pub fn edits_every_field(lab: &Lab) {
     tui.wait_for_text(SHORT_TIMEOUT, "Plan: update all");
     tui.keys("y");
     tui.wait_for_line(LONG_TIMEOUT, &["✓", "update all", "converged"]);
+    tui.resize(120, 80);
     tui.keys("xd");
     for text in [
         "skep-net",
