@@ -46,6 +46,16 @@ impl StoredImage {
         }
     }
 
+    /// Returns true if the image has several tags or belongs to several repositories. The engine
+    /// doesn't remove such an image by ID without force.
+    pub fn has_several_names(&self) -> bool {
+        let tagged = self.tags.iter().filter_map(|name| name.rsplit_once(':'));
+        let pinned = self.digests.iter().filter_map(|name| name.split_once('@'));
+        let mut repositories = tagged.chain(pinned).map(|(repository, _)| repository);
+        let first = repositories.next();
+        self.tags.len() > 1 || repositories.any(|repository| Some(repository) != first)
+    }
+
     /// Returns the number of bytes that removing only this image frees.
     pub fn unique_size(&self) -> u64 {
         self.size.saturating_sub(self.shared_size.unwrap_or(0))

@@ -16,20 +16,23 @@ use super::{
 };
 
 /// Images that no container uses, as (name, age in days).
-const LEFTOVER_IMAGES: [(&str, i64); 7] = [
+const LEFTOVER_IMAGES: [(&str, i64); 8] = [
     ("shop/api:1.5", 140),
     ("shop/api:1.6", 95),
     ("shop/web:2.0", 120),
     ("postgres:15", 400),
-    (IMAGE_IN_TWO_REPOSITORIES, 210),
+    (IMAGE_IN_TWO_REPOSITORIES, 300),
+    (PARENT_IMAGE, 210),
     (LOCAL_IMAGE, 60),
     ("tools/migrate:12", 2),
 ];
 /// An image that was built on the node, and therefore has no digest.
 const LOCAL_IMAGE: &str = "debug/toolbox:dev";
 /// An image that also has the name [`MIRRORED_NAME`], so that removing it by ID requires force.
-const IMAGE_IN_TWO_REPOSITORIES: &str = "edge/proxy:1.25";
-const MIRRORED_NAME: &str = "mirror:5000/edge/proxy:1.25";
+const IMAGE_IN_TWO_REPOSITORIES: &str = "edge/proxy:1.24";
+const MIRRORED_NAME: &str = "mirror:5000/edge/proxy:1.24";
+/// The image that [`LOCAL_IMAGE`] was built from, which therefore can't be removed.
+const PARENT_IMAGE: &str = "edge/proxy:1.25";
 /// The age in days of the images that tasks and containers use.
 const DEFAULT_AGE_DAYS: i64 = 30;
 /// A volume that no service mounts.
@@ -108,6 +111,9 @@ pub(super) fn remove_image(sim: &mut Sim, encoded_id: &str) -> ApiResult {
     }
     if name == IMAGE_IN_TWO_REPOSITORIES {
         return Err(conflict("image is referenced in multiple repositories"));
+    }
+    if name == PARENT_IMAGE && !sim.removed_images.contains(LOCAL_IMAGE) {
+        return Err(conflict("image has dependent child images"));
     }
     let response = json!([{ "Untagged": name }, { "Deleted": id }]);
     sim.removed_images.insert(name);

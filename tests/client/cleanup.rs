@@ -61,6 +61,7 @@ async fn prune_removes_by_id_and_continues_after_a_conflict() {
     let (code, json) = run_json(&demo, &["prune", "--yes"]).await;
     assert_eq!(code, 1, "{json:#}");
     assert_eq!(named(&json["remove"], "edge/proxy:1.25")["result"], "conflict");
+    assert_eq!(named(&json["keep"], "edge/proxy:1.24")["reason"], "several-names");
     // This image is older, so its removal comes after the conflict.
     assert_eq!(named(&json["remove"], "postgres:15")["result"], "removed");
     assert!(!json["skipped"].as_array().unwrap().is_empty());

@@ -86,11 +86,10 @@ pub fn prune_preserves_rollbacks_and_logs(lab: &Lab) {
     assert!(!removals(&plan).iter().any(|removal| is_named(removal, "lab/app:1.")), "{plan:#}");
 
     let (code, json) = prune(&["--yes", "--include-local", "--older-than", "0s"]);
-    assert_eq!(code, 1, "the image in two repositories should conflict: {json:#}");
+    assert_eq!(code, 0, "{json:#}");
     assert!(json["skipped"].as_array().unwrap().is_empty(), "{json:#}");
     for removal in removals(&json).iter().filter(|removal| is_named(removal, "prune/")) {
-        let expected = if removal["name"] == "prune/app:unused" { "removed" } else { "conflict" };
-        assert_eq!(removal["result"], expected, "{removal:#}");
+        assert_eq!(removal["result"], "removed", "{removal:#}");
     }
     for node in NODES {
         for tag in TAGS {

@@ -66,6 +66,8 @@ pub enum KeepReason {
     Recent,
     /// The image may not exist in any registry.
     Local,
+    /// The engine would remove the image only with force.
+    SeveralNames,
     /// Some specs are unreadable, and one of them may need the image.
     Unverified,
 }
@@ -81,6 +83,7 @@ impl KeepReason {
             Self::DebugImage => "debug-image",
             Self::Recent => "recent",
             Self::Local => "local",
+            Self::SeveralNames => "several-names",
             Self::Unverified => "unverified",
         }
     }
@@ -94,6 +97,7 @@ impl KeepReason {
             Self::DebugImage => "debug image",
             Self::Recent => "recent",
             Self::Local => "may be local only",
+            Self::SeveralNames => "has several names",
             Self::Unverified => "specs unreadable",
         }
     }
@@ -259,6 +263,7 @@ impl KeepRules {
             .reason(image)
             .or(is_recent.then_some(KeepReason::Recent))
             .or(is_local.then_some(KeepReason::Local))
+            .or(image.has_several_names().then_some(KeepReason::SeveralNames))
             .or(self.missing.is_some().then_some(KeepReason::Unverified))
     }
 
