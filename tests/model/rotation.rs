@@ -41,7 +41,10 @@ fn rotate(name: &str, services: &[(&str, &[&str])]) -> Recording {
             .insert(StackObject::Secret, object(json!({ "Name": secret, "Labels": { "a": "b" } })));
     }
     for (service, secrets) in services {
-        let spec = with_secrets(json!({ "Name": service }), secrets);
+        let mut spec = with_secrets(json!({ "Name": service }), secrets);
+        if service.starts_with("run-") {
+            spec["Labels"] = json!({ skep::cluster::ONE_OFF_LABEL: "web" });
+        }
         objects.insert(StackObject::Service, object(spec));
     }
     let content = Content(b"new".into());
@@ -88,6 +91,13 @@ fn rotation_replaces_one_version_per_service_and_keeps_its_file() {
     assert_eq!(both.body.pointer(SECRETS).unwrap()[1], before[1]);
     let skipped = StackWarning::UsesSeveralVersions { service: "unclear".into() };
     assert!(rotation.warnings.contains(&skipped));
+}
+
+#[test]
+fn rotation_does_not_rerun_a_one_off_command() {
+    let rotation = rotate("pw", &[("run-web", &["pw"]), ("web", &["pw"])]);
+    let [_secret, service] = rotation.writes.as_slice() else { panic!("{rotation:?}") };
+    assert_eq!(service.body["Name"], "web");
 }
 
 #[test]

@@ -58,7 +58,7 @@ impl Draft {
     pub fn copy_of(document: &Document, store: &Store) -> Self {
         let mut spec = without_temporary_changes(&document.spec);
         for (parent, keys) in [
-            ("Labels", &[STACK_LABEL, IMAGE_LABEL][..]),
+            ("Labels", &[STACK_LABEL, IMAGE_LABEL, ONE_OFF_LABEL][..]),
             ("TaskTemplate.ContainerSpec.Labels", &[STACK_LABEL]),
             ("TaskTemplate.Networks.*", &["Aliases"]),
             ("TaskTemplate", &["ForceUpdate"]),

@@ -14,8 +14,8 @@ use crate::cluster::{
 pub enum Obstacle {
     #[error("it is a global service")]
     Global,
-    /// Every write to a job runs the job again.
-    #[error("it is a job")]
+    /// A write to a job or a one-off command runs it again.
+    #[error("it is a job or a one-off command")]
     Job,
     #[error("its spec can't be read")]
     Unreadable,
@@ -55,7 +55,7 @@ impl Obstacle {
     fn of_service(service: &Service) -> Option<Self> {
         if service.is_unreadable || matches!(service.mode, Mode::Other(_)) {
             Some(Self::Unreadable)
-        } else if service.mode.is_job() {
+        } else if service.mode.is_job() || service.is_one_off() {
             Some(Self::Job)
         } else if service.mode.is_global() {
             Some(Self::Global)

@@ -15,6 +15,7 @@ use crate::{
         DiffLine, mask_text, text_diff,
         validate::{CONFIG_LIMIT, SECRET_LIMIT},
     },
+    cluster::ONE_OFF_LABEL,
     text::pluralize,
 };
 
@@ -216,7 +217,9 @@ impl Recording {
         let versions = objects.of_kind(kind).filter(|o| original_name(name_of(o)) == original);
         let versions: Vec<&str> = versions.map(id_of).collect();
         let mut users = 0;
-        for service in objects.of_kind(StackObject::Service) {
+        // Updating the service of a one-off command would run that command again.
+        let is_permanent = |service: &&Value| service["Spec"]["Labels"][ONE_OFF_LABEL].is_null();
+        for service in objects.of_kind(StackObject::Service).filter(is_permanent) {
             let mut used = referenced_ids(&service["Spec"], kind);
             used.retain(|id| versions.contains(id));
             let replaced = match used.as_slice() {
