@@ -19,7 +19,7 @@ use super::{
     validate::check_service,
 };
 use crate::cluster::{
-    IMAGE_LABEL, STACK_LABEL, Store, align_notation, same_field, same_spec,
+    IMAGE_LABEL, ONE_OFF_LABEL, STACK_LABEL, Store, align_notation, same_field, same_spec,
     spec::{Kind, select_mut},
     without_temporary_changes,
 };
