@@ -65,7 +65,8 @@ fn manager_that_has_lost_all_peers_is_reported_instead_of_them() {
 
 #[test]
 fn missing_peer_is_not_reported_without_firm_evidence() {
-    let changes: [(&str, fn(&mut Cluster)); 5] = [
+    type Change = fn(&mut Cluster);
+    let changes: [(&str, Change); 5] = [
         ("down", |c| c.nodes[2].state = NodeState::Down),
         ("just returned", |c| c.nodes[2].updated = Some(ago(50))),
         ("the manager just returned", |c| c.nodes[0].updated = Some(ago(50))),

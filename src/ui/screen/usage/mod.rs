@@ -112,7 +112,7 @@ impl ListKind for UsageKind {
             (5, 9),
             0,
             true,
-            |r, m| tasks_cell(r, m),
+            tasks_cell,
             |r, m| Key::Number(-(m.store().tally(&r.id).running as i64)),
         ),
         Column { min: 18, drop_priority: 0, ..memory_column() },
