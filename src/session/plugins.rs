@@ -62,6 +62,9 @@ impl std::fmt::Display for PluginOutcome {
             },
             Self::Stopped => write!(f, "was stopped"),
             Self::TooMuchOutput => write!(f, "was stopped after 1 MiB of output"),
+            Self::Failed(error) if error.kind() == io::ErrorKind::NotFound => {
+                write!(f, "could not run, because the program was not found")
+            }
             Self::Failed(error) => write!(f, "could not run: {error}"),
         }
     }

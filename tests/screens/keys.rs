@@ -129,9 +129,11 @@ impl<'p> StartState<'p> {
         if driver.effects.iter().any(is_significant) {
             return true;
         }
-        // The filter prompt and the start of a range selection appear only in the bottom line.
+        // The filter prompt, the start of a range selection and the result of a rebalance that has
+        // nothing to move appear only in the bottom line.
         let (body, bottom) = body_and_bottom(&driver);
-        body != self.body || ["Enter apply", "selection started"].iter().any(|s| bottom.contains(s))
+        let responses = ["Enter apply", "selection started", "No move would"];
+        body != self.body || responses.iter().any(|text| bottom.contains(text))
     }
 }
 

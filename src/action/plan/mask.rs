@@ -227,7 +227,9 @@ fn is_inline_password(word: &str) -> bool {
 /// Returns true if `word` is a flag whose next argument is a secret.
 fn is_secret_flag(word: &str) -> bool {
     let name = word.trim_start_matches('-');
-    word.starts_with('-') && !name.contains('=') && looks_secret(name, "x")
+    // Docker's `--with-registry-auth` takes no value, so the next word is not a secret.
+    let is_switch = name == "with-registry-auth";
+    word.starts_with('-') && !is_switch && !name.contains('=') && looks_secret(name, "x")
 }
 
 fn mask_text_with(text: &str, mask: MaskFn<'_>) -> String {
@@ -291,6 +293,7 @@ mod tests {
     fn credentials_in_commands_are_masked() {
         for (command, masked) in [
             ("curl -u root:s3cret http://x", "curl -u <hidden> http://x"),
+            ("docker update --with-registry-auth web", "docker update --with-registry-auth web"),
             ("mysqladmin -ps3cret ping", "mysqladmin -p<hidden> ping"),
             (
                 "curl -H 'Authorization: Bearer s3cret' x",

@@ -164,9 +164,17 @@ fn swarm(loaded: &LoadedCluster) -> Check {
         pluralize(store.nodes().len(), "node", "nodes"),
         pluralize(managers, "manager", "managers"),
         pluralize(store.services().len(), "service", "services"),
-        pluralize(store.task_count(), "task", "tasks"),
-    ];
-    Check::ok("swarm", counts.join(", "))
+        pluralize(store.task_count(), "task record", "task records"),
+    ]
+    .join(", ");
+    match store.nodes().filter(|node| !node.is_up()).count() {
+        0 => Check::ok("swarm", counts),
+        down => Check::warning(
+            "swarm",
+            format!("{counts}; {} down", pluralize(down, "node is", "nodes are")),
+            "Run 'skep check' to see which.",
+        ),
+    }
 }
 
 fn versions(loaded: &LoadedCluster) -> Check {

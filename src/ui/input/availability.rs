@@ -91,7 +91,9 @@ impl ScreenState<'_> {
             ActionKind::PreviousLog => !matches!(self.subject(), Some(Subject::Stack(_))),
             ActionKind::Prune => matches!(screens.focus(), View::Nodes | View::Images),
             ActionKind::MeasureVolumes => screens.view == View::Volumes,
-            ActionKind::Rebalance => matches!(screens.focus(), View::Nodes | View::Services),
+            ActionKind::Rebalance => {
+                matches!(screens.focus(), View::Nodes | View::Services | View::Tasks)
+            }
             ActionKind::Recover => !cluster.operations.unfinished.is_empty(),
             ActionKind::Create => {
                 matches!(screens.focus(), View::Services | View::Secrets | View::Configs)

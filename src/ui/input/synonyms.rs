@@ -16,6 +16,8 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("bash", "shell"),
     ("ps", "tasks"),
     ("ls", "services"),
+    ("ns", "stacks"),
+    ("namespaces", "stacks"),
     ("tail", "logs"),
     ("cordon", "pause-node"),
     ("uncordon", "activate"),

@@ -196,7 +196,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             ActionKind::Rebalance,
             "rebalance",
             &["B"],
-            "spread tasks evenly (Nodes and Services)",
+            "spread tasks evenly over the nodes",
             &[Table],
             Nothing,
         ))),

@@ -107,14 +107,9 @@ impl ListKind for UsageKind {
             |r, _| Cell::name(&*r.name, Slot::Text),
             |_, _| Key::Position,
         ),
-        column(
-            "TASKS",
-            (5, 9),
-            0,
-            true,
-            tasks_cell,
-            |r, m| Key::Number(-(m.store().tally(&r.id).running as i64)),
-        ),
+        column("TASKS", (5, 9), 0, true, tasks_cell, |r, m| {
+            Key::Number(-(m.store().tally(&r.id).running as i64))
+        }),
         Column { min: 18, drop_priority: 0, ..memory_column() },
         Column { min: 12, drop_priority: 0, ..cpu_column() },
         metric_column!("MEM/LIMIT", 1, limit_cell, limit_key, Memory),
