@@ -185,6 +185,22 @@ async fn editing_a_config_rotates_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn editing_a_replaced_config_opens_the_version_in_use() {
+    let (demo, _dir) = serve("calm", &[]);
+    let mut ui = open(&demo, "configs", "shop_proxy_conf-2").await;
+    ui.keys("e").await;
+    ui.wait_for_plans().await;
+    save_in_editor(&mut ui, "listen 81;\n").await;
+    ui.wait_for("Plan: rotate config").await;
+    ui.confirm().await;
+    ui.wait_for("✓ rotate config").await;
+    ui.wait_for("unused").await;
+    // The cursor is still on the original.
+    ui.keys("u").await;
+    ui.wait_for("otate config shop_proxy_conf-2-").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn service_is_stopped_and_started_with_one_key_each() {
     let (demo, _dir) = serve("calm", &[]);
     let mut ui = open(&demo, "services", "shop_worker").await;

@@ -6,10 +6,12 @@ use serde_json::{Value, json};
 use skep::{
     action::plan::{
         Change, Content, ContentAction, ContentKind, ContentRequest, ContentSource, Document,
-        KnownObjects, Plan, Recording, Refusal, Rotation, StackObject, StackWarning, WriteTarget,
-        name_of,
+        KnownObjects, Plan, Recording, Refusal, Rotation, StackObject, StackPlan, StackWarning,
+        WriteTarget, name_of,
     },
-    cluster::{CurrentSpec, Timestamp, same_spec, without_temporary_changes},
+    cluster::{
+        CurrentSpec, RestartCondition, TaskState, Timestamp, same_spec, without_temporary_changes,
+    },
     grant::ClusterNo,
     state::SpecHistory,
 };
@@ -98,6 +100,20 @@ fn rotation_does_not_rerun_a_one_off_command() {
     let rotation = rotate("pw", &[("run-web", &["pw"]), ("web", &["pw"])]);
     let [_secret, service] = rotation.writes.as_slice() else { panic!("{rotation:?}") };
     assert_eq!(service.body["Name"], "web");
+}
+
+#[test]
+fn rotation_skips_a_finished_one_shot() {
+    let mut c = swarm().service("migrate", 1);
+    c.last().restart.condition = RestartCondition::None;
+    let task = c.tasks.last_mut().unwrap();
+    (task.state, task.desired) = (TaskState::Complete, TaskState::Shutdown);
+    let rotation = rotate("pw", &[("migrate", &["pw"]), ("shop_web", &["pw"])]);
+    let plan = StackPlan::new(ClusterNo(0), &rotation, &c.store());
+    let services = plan.changes.iter().filter(|change| change.kind == StackObject::Service);
+    assert_eq!(services.map(|change| change.name.as_str()).collect::<Vec<_>>(), ["shop_web"]);
+    let skipped = StackWarning::RotationSkipsRerun { service: "migrate".into() };
+    assert!(plan.warnings.contains(&skipped));
 }
 
 #[test]

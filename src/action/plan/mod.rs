@@ -71,8 +71,8 @@ pub use stack::{
     ApprovedStack, Blocker, Content, ContentAction, ContentError, ContentKind, ContentRequest,
     ContentSource, CreatedIds, CredentialHasher, Credentials, DotEnv, ForeignNetwork, KnownObjects,
     NodeImages, RecordedWrite, Recording, Rotation, SkipReason, StackAction, StackChange,
-    StackObject, StackPlan, StackWarning, UnsetVariables, WriteTarget, WrittenObjects, id_of,
-    ignored_key_warnings, matches_write, name_of, unused_networks,
+    StackObject, StackPlan, StackWarning, UnsetVariables, WriteTarget, WrittenObjects,
+    config_in_use, id_of, ignored_key_warnings, matches_write, name_of, unused_networks,
 };
 pub use swarm::{ApprovedSwarmChange, SwarmChange, SwarmReport, TokenRotation};
 pub use tag_check::{

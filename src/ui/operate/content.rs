@@ -2,7 +2,7 @@
 
 use super::{Operator, operations::PendingOperation};
 use crate::{
-    action::plan::{Content, ContentKind, Document, StackObject, Target},
+    action::plan::{Content, ContentKind, Document, StackObject, Target, config_in_use},
     cluster::Subject,
     session::Command,
     ui::{
@@ -36,6 +36,8 @@ impl Operator<'_> {
             [Subject::Config(id)] => {
                 let next = PendingOperation::RotateConfig { opens_editor };
                 let token = self.wait("Reading", "the config".into(), next);
+                // Editing a replaced version would silently undo the changes made since.
+                let id = config_in_use(id, self.cluster.model.live());
                 let target = Target::Object(StackObject::Config, id.to_string());
                 self.cluster.send_command(Command::Documents(token, vec![target]));
             }

@@ -5,9 +5,13 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::scaling::running;
 use crate::{
     action::plan::{OnFailure, Risk},
-    cluster::{IdleState, Mode, Service, Store, UpdateConfig, UpdateState},
+    cluster::{
+        IdleState, Mode, RestartCondition, Service, Store, UpdateConfig, UpdateState,
+        classify_idle_slots,
+    },
     text::pluralize,
 };
 
@@ -16,6 +20,15 @@ use crate::{
 pub(super) struct Reruns {
     pub summary: Option<String>,
     pub risks: Vec<Risk>,
+}
+
+/// Returns true if the service is a one-shot whose tasks have ended. A task that may not restart
+/// counts even if it failed, because it may have done part of its work.
+pub(in crate::action::plan) fn has_finished(service: &Service, store: &Store) -> bool {
+    let runs_once = service.restart.condition == RestartCondition::None;
+    let idle = classify_idle_slots(store.tasks_of(&service.id));
+    running(service, store) == 0
+        && idle.values().any(|slot| runs_once || matches!(slot, IdleState::Done))
 }
 
 /// Predicts the rerun of a job, or returns `None` if the service is not a job.

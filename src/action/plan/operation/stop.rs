@@ -8,10 +8,10 @@ use crate::{
         Document, Refusal, Risk,
         command::update_command,
         document::set_field,
-        effects::{Prediction, SpecUpdate, predict_update, scaling::running},
+        effects::{Prediction, SpecUpdate, predict_update, reruns::has_finished, scaling::running},
     },
     cluster::{
-        IdleState, RestartCondition, Service, Store, classify_idle_slots,
+        Service, Store,
         spec::{STOPPED_CONSTRAINT, STOPPED_LABEL, is_stopped_spec, items, undo_stop},
     },
     text::pluralize,
@@ -132,13 +132,4 @@ fn profile(name: &'static str, done_label: Option<&'static str>) -> Profile {
 
 fn service_of<'s>(document: &Document, store: &'s Store) -> Option<&'s Service> {
     store.service(document.target.service()?)
-}
-
-/// Returns true if the service is a one-shot whose tasks have ended. A task that may not restart
-/// counts even if it failed, because it may have done part of its work.
-fn has_finished(service: &Service, store: &Store) -> bool {
-    let runs_once = service.restart.condition == RestartCondition::None;
-    let idle = classify_idle_slots(store.tasks_of(&service.id));
-    running(service, store) == 0
-        && idle.values().any(|slot| runs_once || matches!(slot, IdleState::Done))
 }

@@ -12,10 +12,12 @@ use super::{
 };
 use crate::{
     action::plan::{
-        DiffLine, mask_text, text_diff,
+        DiffLine,
+        effects::reruns::has_finished,
+        mask_text, text_diff,
         validate::{CONFIG_LIMIT, SECRET_LIMIT},
     },
-    cluster::ONE_OFF_LABEL,
+    cluster::{ConfigId, ONE_OFF_LABEL, Store, Subject},
     text::pluralize,
 };
 
@@ -245,6 +247,29 @@ impl Recording {
             _ => self.warnings.push(StackWarning::OneServiceAtATime),
         }
     }
+}
+
+/// Returns a warning if a rotation must leave out `write`, because it would run a job or a finished
+/// one-shot again.
+pub(super) fn skipped_rerun(write: &RecordedWrite, store: &Store) -> Option<StackWarning> {
+    let (StackObject::Service, WriteTarget::Existing { id, .. }) = (write.kind, &write.target)
+    else {
+        return None;
+    };
+    let service = store.service(&id.as_str().into())?;
+    (service.mode.is_job() || has_finished(service, store))
+        .then(|| StackWarning::RotationSkipsRerun { service: service.name.to_string() })
+}
+
+/// Returns the version of the config `id` that services use, which is the one to edit. That is `id`
+/// itself unless it is unused and a rotation has replaced it.
+pub fn config_in_use<'s>(id: &'s ConfigId, store: &'s Store) -> &'s ConfigId {
+    let is_used = |id: &ConfigId| !store.users_of(&Subject::Config(id.clone())).is_empty();
+    let Some(config) = store.config(id.as_str()).filter(|_| !is_used(id)) else { return id };
+    let original = original_name(&config.name);
+    let versions = store.configs().filter(|other| original_name(&other.name) == original);
+    let newest = versions.filter(|other| is_used(&other.id)).max_by_key(|other| other.version);
+    newest.map_or(id, |config| &config.id)
 }
 
 fn existing_target(object: &Value) -> WriteTarget {

@@ -23,7 +23,7 @@ mod warning;
 
 pub use blocker::Blocker;
 pub use content::{
-    Content, ContentAction, ContentError, ContentKind, ContentRequest, ContentSource,
+    Content, ContentAction, ContentError, ContentKind, ContentRequest, ContentSource, config_in_use,
 };
 pub use credentials::CredentialHasher;
 pub use ignored_keys::{ignored_key_warnings, unused_networks};
@@ -186,6 +186,12 @@ impl StackPlan {
             seen_warnings: HashSet::new(),
         };
         for write in &recording.writes {
+            if plan.is_sequential
+                && let Some(skipped) = content::skipped_rerun(write, store)
+            {
+                plan.warnings.push(skipped);
+                continue;
+            }
             let (write, adjustments) = &as_stored(write, recording, store);
             let change = match write.kind {
                 kind if write.target.is_removed() && kind != StackObject::Service => {

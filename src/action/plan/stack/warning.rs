@@ -50,6 +50,8 @@ pub enum StackWarning {
     UndoesRotation { kind: StackObject, current: String, earlier: String },
     /// A rotation skips a service, because it is unclear which of its versions to replace.
     UsesSeveralVersions { service: String },
+    /// A rotation skips a job or a finished one-shot, which an update would run again.
+    RotationSkipsRerun { service: String },
     /// No service uses the rotated object.
     NoServiceToRotate,
     /// A rotation waits for each service to converge before it updates the next.
@@ -256,6 +258,9 @@ impl fmt::Display for StackWarning {
             ),
             Self::UsesSeveralVersions { service } => {
                 write!(f, "Skips {service}, which uses several versions. Rotate one of them by name.")
+            }
+            Self::RotationSkipsRerun { service } => {
+                write!(f, "Skips {service}, because an update would run it again. It keeps the old version.")
             }
             Self::NoServiceToRotate => f.write_str("No service is updated."),
             Self::OneServiceAtATime => f.write_str(
