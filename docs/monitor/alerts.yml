@@ -21,7 +21,7 @@ groups:
           summary: "{{ $labels.object }} in {{ $labels.cluster }} has a critical problem"
           description: Run skep check to see the cause.
       - alert: SwarmTasksRestarting
-        expr: increase(skep_task_restarts_total[1h]) > 5
+        expr: increase(skep_task_restarts_total[10m]) > 3
         labels:
           severity: warning
         annotations:

@@ -37,6 +37,9 @@ pub struct Notice {
     pub resolved_at: Option<Timestamp>,
     /// True if the problem keeps returning, so that its resolution is held back.
     pub is_flapping: bool,
+    /// For a resolution, some objects whose alerts remain open, so that it isn't read as an all-clear.
+    #[serde(default)]
+    pub still_open: Vec<String>,
 }
 
 impl Notice {
@@ -50,7 +53,13 @@ impl Notice {
             explanation: "The target works. No action is needed.".into(),
             ..Alert::default()
         };
-        Self { alert, opened_at: now, resolved_at: None, is_flapping: false }
+        Self {
+            alert,
+            opened_at: now,
+            resolved_at: None,
+            is_flapping: false,
+            still_open: Vec::new(),
+        }
     }
 
     pub fn is_open(&self) -> bool {

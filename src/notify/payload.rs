@@ -54,9 +54,10 @@ impl Message {
     }
 
     fn subject(&self) -> String {
-        let summary = match self.notices.as_slice() {
-            [only] => only.alert.message.clone(),
-            all => pluralize(all.len(), "problem", "problems"),
+        let worst = self.worst().map_or("", |notice| &notice.alert.message);
+        let summary = match self.notices.len() {
+            1 => worst.to_owned(),
+            count => format!("{}, including: {worst}", pluralize(count, "problem", "problems")),
         };
         truncate_end(&format!("[{}] {summary}", clean(&self.cluster)), MAX_TITLE_CHARS)
     }
@@ -158,6 +159,9 @@ fn describe(notice: &Notice) -> String {
     if let Some(at) = notice.resolved_at {
         let duration = format_duration(notice.opened_at.age(at));
         lines.push(format!("Resolved at {}, {duration} after the alert.", at.format_date_time()));
+        if !notice.still_open.is_empty() {
+            lines.push(format!("Other alerts are still open: {}", notice.still_open.join(", ")));
+        }
         return lines.join("\n");
     }
     if !alert.explanation.is_empty() {

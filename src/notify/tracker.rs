@@ -25,6 +25,8 @@ const FLAPPING_OCCURRENCE: u32 = 3;
 /// How long a flapping problem must be gone before it resolves. Holding the alert open limits the
 /// number of messages without ever hiding an outage.
 const FLAPPING_RESOLVE_AFTER: Duration = Duration::from_secs(15 * 60);
+/// The number of open alerts that a resolution names.
+const MAX_NAMED_OPEN_ALERTS: usize = 5;
 const ALERTMANAGER_RESEND_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The settings that determine what one target receives.
@@ -91,8 +93,15 @@ impl AlertTracker {
     /// Applies an observation and returns the notices to send.
     pub fn update(&mut self, seen: &Observation, policy: &Policy, now: Timestamp) -> Vec<Notice> {
         self.resolved.retain(|_, resolved| resolved.at.age(now) < RECURRENCE_WINDOW);
-        self.grouped_at.retain(|_, at| at.age(now) < RECOVERY_TIME);
-        let mut notices = self.resolve_absent(seen, policy, now);
+        let present: HashSet<&str> = seen.conditions.iter().flat_map(Condition::keys).collect();
+        self.grouped_at.retain(|key, at| {
+            // Once a problem has recovered, its return is a new outage and must not wait.
+            let has_recovered = seen.is_complete
+                && !present.contains(key.as_str())
+                && at.age(now) >= policy.resolve_after;
+            !has_recovered && at.age(now) < RECOVERY_TIME
+        });
+        let mut notices = self.resolve_absent(&present, seen.is_complete, policy, now);
         let previous = std::mem::take(&mut self.pending);
         for condition in seen.conditions.iter().filter(|c| c.matches(&policy.filter)) {
             let key = &condition.alert.key;
@@ -137,7 +146,13 @@ impl AlertTracker {
         let previous = self.resolved.remove(&key).map_or(0, |resolved| resolved.occurrence);
         let occurrence = previous.saturating_add(1);
         let is_flapping = occurrence >= FLAPPING_OCCURRENCE;
-        let notice = Notice { alert, opened_at: now, resolved_at: None, is_flapping };
+        let notice = Notice {
+            alert,
+            opened_at: now,
+            resolved_at: None,
+            is_flapping,
+            still_open: Vec::new(),
+        };
         self.open.insert(key, OpenAlert { notice: notice.clone(), occurrence, absent_since: None });
         notice
     }
@@ -162,18 +177,18 @@ impl AlertTracker {
 
     fn resolve_absent(
         &mut self,
-        seen: &Observation,
+        present: &HashSet<&str>,
+        is_complete: bool,
         policy: &Policy,
         now: Timestamp,
     ) -> Vec<Notice> {
-        let present: HashSet<&str> = seen.conditions.iter().flat_map(Condition::keys).collect();
         let mut notices = Vec::new();
         self.open.retain(|key, open| {
             if present.contains(key.as_str()) {
                 open.absent_since = None;
                 return true;
             }
-            if !seen.is_complete {
+            if !is_complete {
                 return true;
             }
             let absent_since = *open.absent_since.get_or_insert(now);
@@ -187,6 +202,10 @@ impl AlertTracker {
                 .insert(key.clone(), ResolvedAlert { at: now, occurrence: open.occurrence });
             false
         });
+        for notice in &mut notices {
+            let others = self.open.values().take(MAX_NAMED_OPEN_ALERTS);
+            notice.still_open = others.map(|open| open.notice.alert.object.clone()).collect();
+        }
         notices
     }
 }

@@ -186,6 +186,28 @@ fn lost_manager_is_one_alert_and_lost_quorum_is_another() {
 }
 
 #[test]
+fn lost_connection_soon_after_a_restored_quorum_is_not_delayed() {
+    let mut sim = webhook();
+    assert_eq!(sim.run(&healthy(), 5), []);
+    let leaderless = Leaderless { since: NOW, responding: Vec::new(), unresponsive: 2 };
+    sim.disconnect(Some(Box::new(leaderless)));
+    assert_eq!(sim.wait(60), one(OPEN, "quorum-lost"));
+    assert_eq!(sim.run(&healthy(), 45), one(RESOLVED, "quorum-lost"));
+    sim.disconnect(None);
+    assert_eq!(sim.wait(35), one(OPEN, CONNECTION_RULE));
+}
+
+#[test]
+fn resolution_names_the_alerts_that_remain_open() {
+    let mut sim = webhook();
+    assert_eq!(sim.run(&worker_down().down("w2", "heartbeat failure"), 20).len(), 2);
+    sim.load(&worker_down());
+    let notices = sim.notices(60);
+    let [resolved] = notices.as_slice() else { panic!("{notices:?}") };
+    assert_eq!(resolved.still_open, ["w1"]);
+}
+
+#[test]
 fn lost_connection_is_an_alert_and_resolves_nothing() {
     let mut sim = webhook();
     assert_eq!(sim.run(&worker_down(), 20), one(OPEN, "lost id-of-w1"));
@@ -292,7 +314,13 @@ fn at(secs: i64) -> Timestamp {
 
 fn notice(key: impl ToString, is_open: bool) -> Notice {
     let alert = Alert { key: key.to_string(), ..Alert::default() };
-    Notice { alert, opened_at: NOW, resolved_at: (!is_open).then_some(NOW), is_flapping: false }
+    Notice {
+        alert,
+        opened_at: NOW,
+        resolved_at: (!is_open).then_some(NOW),
+        is_flapping: false,
+        still_open: Vec::new(),
+    }
 }
 
 /// Sends the next message successfully.
