@@ -18,7 +18,7 @@ fn screen_after(command: &str) -> String {
 fn synonym_does_the_same_as_its_command() {
     for (synonym, command) in [
         ("restart", "force"),
-        ("resta", "force"),
+        ("redep", "force"),
         ("redeploy shop_api", "force shop_api"),
         ("rm shop_api", "remove shop_api"),
         ("ps shop_web", "tasks shop_web"),
