@@ -97,24 +97,26 @@ impl Sim {
         slots
     }
 
-    fn reconcile_replicated(&mut self, id: &str) {
-        let service = &self.services[id];
+    /// Removes the tasks in slots that a replicated service should not have, and returns the slots
+    /// that it should have.
+    pub fn remove_extra_slots(&mut self, id: &str) -> Vec<u64> {
         let desired = self.desired_slots(id);
-        // The updater creates the tasks for the slots that it is replacing.
-        let busy: Vec<u64> = service.update.as_ref().map(|u| u.slots()).unwrap_or_default();
-        let mut occupied = std::collections::HashSet::new();
-        let mut extra = Vec::new();
-        for number in &service.tasks {
-            let task = &self.tasks[number];
-            if desired.binary_search(&task.slot).is_err() {
-                extra.push(*number);
-            } else if task.should_run() {
-                occupied.insert(task.slot);
-            }
-        }
+        let is_extra = |number: &u64| desired.binary_search(&self.tasks[number].slot).is_err();
+        let extra: Vec<u64> = self.services[id].tasks.iter().copied().filter(is_extra).collect();
         for number in extra {
             self.stop_task(number, SimState::Remove);
         }
+        desired
+    }
+
+    fn reconcile_replicated(&mut self, id: &str) {
+        let desired = self.remove_extra_slots(id);
+        let service = &self.services[id];
+        // The updater creates the tasks for the slots that it is replacing.
+        let busy: Vec<u64> = service.update.as_ref().map(|u| u.slots()).unwrap_or_default();
+        let tasks = service.tasks.iter().map(|number| &self.tasks[number]);
+        let occupied: std::collections::HashSet<u64> =
+            tasks.filter(|task| task.should_run()).map(|task| task.slot).collect();
         for slot in desired {
             if !occupied.contains(&slot) && !busy.contains(&slot) && self.may_restart(id, slot) {
                 self.create(id, slot, None, 0);

@@ -78,7 +78,7 @@ impl Sim {
 
     /// Returns true if an update keeps `task`. A change of only the placement replaces a task only
     /// if its node violates the new constraints.
-    fn is_up_to_date(&self, task: &SimTask, service: &SimService) -> bool {
+    pub fn is_up_to_date(&self, task: &SimTask, service: &SimService) -> bool {
         let without_placement = |template: &str| {
             let mut fields: Map<String, Value> = serde_json::from_str(template).ok()?;
             fields.shift_remove("Placement");
@@ -118,6 +118,10 @@ impl Sim {
     }
 
     fn start_update(&mut self, id: &str, rollback: bool) {
+        // Scale down first. Otherwise, the slot that is being replaced could be the one to go.
+        if mode_of(&self.services[id].spec) == "Replicated" {
+            self.remove_extra_slots(id);
+        }
         let service = &self.services[id];
         let mut waiting = Vec::new();
         if mode_of(&service.spec) == "Global" {

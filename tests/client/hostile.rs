@@ -247,7 +247,7 @@ async fn screens_and_state_files_are_sanitized() {
         tui.wait_for_text(SHORT_TIMEOUT, "pwned");
         let mut press = |keys: &str, expected: &str| {
             match keys {
-                "y" => tui.confirm_plan(),
+                "y" if tui.screen().contains("y apply") => tui.confirm_plan(),
                 _ => tui.keys(keys),
             }
             tui.wait_for_text(SHORT_TIMEOUT, expected);

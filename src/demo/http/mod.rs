@@ -451,7 +451,7 @@ fn tasks(sim: &Sim, filters: &Filters) -> String {
                 _ => t.desired > SimState::Running,
             })
             && (!up_to_date_only
-                || sim.services.get(&t.service).is_some_and(|s| s.template == t.template))
+                || sim.services.get(&t.service).is_some_and(|s| sim.is_up_to_date(t, s)))
     };
     let mut out = String::from("[");
     let mut push = |task: &SimTask| {
