@@ -370,6 +370,17 @@ fn rebalance_skips_local_volumes_and_slot_templates() {
 }
 
 #[test]
+fn rebalance_skips_writable_bind_mounts() {
+    let mut c = web_on("aaa");
+    let mount = &mut c.last().mounts[0];
+    (mount.kind, mount.source) = ("bind".into(), "/srv/data".into());
+    let skipped = Treatment::Skipped(Obstacle::BindMount("/srv/data".into()));
+    assert_eq!(rebalance(&c).services[0].treatment, skipped);
+    c.last().mounts[0].read_only = true;
+    assert!(!rebalance(&c).is_empty());
+}
+
+#[test]
 fn restoring_a_spec_preserves_edits_made_in_the_meantime() {
     let own = Swarm::new("ab", false).spec();
     let settings =

@@ -260,6 +260,8 @@ fn cases() -> Vec<(&'static str, Scenario, &'static str)> {
         ("secret-gone", with(healthy_cluster(), |c| c.absent.push((StatePart::Secrets, "id-of-db_password"))).into(), "web refers to secret db_password, which does not exist"),
         ("config-gone", with(healthy_cluster(), |c| { c.last().configs = ["a", "b"].map(|n| Reference { id: n.into(), name: n.into() }).into(); c.absent.extend([(StatePart::Configs, "a"), (StatePart::Configs, "b")]); }).into(), "web refers to configs a, b, which do not exist"),
         ("network-gone", with(healthy_cluster(), |c| c.absent.push((StatePart::Networks, "id-of-back"))).into(), "web refers to network id-of-back, which does not exist"),
+        ("drain-unfinished", with(healthy_cluster(), |c| { c.nodes[3].labels = vec![("skep.drain".into(), "active".into())]; c.nodes[3].updated = Some(ago(400)); }).into(), "the graceful drain of n4 is unfinished"),
+        ("move-unfinished", with(healthy_cluster(), |c| { c.last().labels = vec![("skep.move".into(), "{}".into())]; c.last().updated = Some(ago(400)); }).into(), "web has a temporary spec"),
         ("peer-missing", overlay_cluster().into(), "n3 is cut off from the overlay networks: port 7946"),
         ("network-full", with(healthy_cluster().network("back", "10.9.0.0/28"), fill_back_network).into(), "network back: 9 of 10 addresses are in use (10.9.0.0/28)"),
         ("port-twice", with(healthy_cluster().port(8080).service("api", 4), |c| publish_port(c, PublishMode::Host)).into(), "port 8080/tcp is published by api, web"),

@@ -98,6 +98,11 @@ impl NetworkReport {
             if is_informative && (2..=MAX_MATRIX_NODES).contains(&network.nodes.len()) {
                 lines.extend(network.matrix_lines(width));
             }
+            if self.is_probed && !is_probed {
+                let text =
+                    "Not probed: there is no task to probe from. Only the peers were compared.";
+                lines.push((LineStyle::Note, text.to_owned()));
+            }
             let untested = network.untested.iter().map(|text| format!("Not tested: {text}"));
             lines.extend(untested.map(|text| (LineStyle::Note, text)));
         }

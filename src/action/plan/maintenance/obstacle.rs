@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::cluster::{
-    EvictionImpact, Mode, Node, PublishMode, Service, Store, Task, UpdateStatus,
+    EvictionImpact, Mode, Mount, Node, PublishMode, Service, Store, Task, UpdateStatus,
     current_spec_failure, is_eligible, supports_platform,
 };
 
@@ -21,6 +21,8 @@ pub enum Obstacle {
     Unreadable,
     #[error("it uses the local volume {0}")]
     LocalVolume(Arc<str>),
+    #[error("it can write to {0} on its node")]
+    BindMount(Arc<str>),
     #[error("its spec depends on the slot number")]
     SlotTemplate,
     #[error("an update is unfinished")]
@@ -76,7 +78,14 @@ impl Obstacle {
         let tasks = || store.tasks_of(&service.id).filter(|task| task.is_wanted());
         let is_complete = service.mode == Mode::Replicated(tasks().count() as u64)
             && tasks().all(|task| store.is_running(task));
-        Self::of_service(service).or((!is_complete).then_some(Self::NotRunning))
+        // A rebalance is optional, so it never risks separating a task from its data.
+        let holds_data = |mount: &&Mount| {
+            &*mount.kind == "bind" && !mount.read_only && !mount.source.ends_with(".sock")
+        };
+        let bind_mount = service.mounts.iter().find(holds_data);
+        Self::of_service(service)
+            .or(bind_mount.map(|mount| Self::BindMount(Arc::clone(&mount.source))))
+            .or((!is_complete).then_some(Self::NotRunning))
     }
 
     /// Returns the reason why the replacements in `impact` can't start before `node` is drained.
