@@ -10,7 +10,8 @@ use skep::{
         WriteTarget, name_of,
     },
     cluster::{
-        CurrentSpec, RestartCondition, TaskState, Timestamp, same_spec, without_temporary_changes,
+        CurrentSpec, Mode, RestartCondition, TaskState, Timestamp, same_spec,
+        without_temporary_changes,
     },
     grant::ClusterNo,
     state::SpecHistory,
@@ -104,10 +105,10 @@ fn rotation_does_not_rerun_a_one_off_command() {
 
 #[test]
 fn rotation_skips_a_finished_one_shot() {
-    let mut c = swarm().service("migrate", 1);
+    let mut c = swarm().service("migrate", 0);
+    c.last().mode = Mode::Replicated(1);
     c.last().restart.condition = RestartCondition::None;
-    let task = c.tasks.last_mut().unwrap();
-    (task.state, task.desired) = (TaskState::Complete, TaskState::Shutdown);
+    let c = c.task(1, TaskState::Complete, "", 100);
     let rotation = rotate("pw", &[("migrate", &["pw"]), ("shop_web", &["pw"])]);
     let plan = StackPlan::new(ClusterNo(0), &rotation, &c.store());
     let services = plan.changes.iter().filter(|change| change.kind == StackObject::Service);
