@@ -33,7 +33,7 @@ pub struct Cli {
     #[arg(long)]
     pub wall: bool,
     /// Initial view: overview, services, nodes, tasks, events, logs, problems, stacks, networks,
-    /// secrets, configs, images, volumes, usage, all or clusters
+    /// secrets, configs, images, volumes, usage, map, all or clusters
     #[arg(long, value_name = "VIEW")]
     pub view: Option<String>,
     /// Use this config file instead of the one in the config directory
