@@ -263,9 +263,12 @@ impl Ssh {
             SshPrompts::Terminal => "ask",
             SshPrompts::Never => "yes",
         };
+        // The holder removes the directory, so nothing may fail or wait between the two.
+        let proxy = self.proxy().await?;
+        let executable = current_executable().map_err(|e| ssh_error(e.to_string()))?;
         let dir = create_private_dir()
             .map_err(|e| ssh_error(format!("cannot create a directory for the ssh socket: {e}")))?;
-        let mut command = Command::new(current_executable().map_err(|e| ssh_error(e.to_string()))?);
+        let mut command = Command::new(executable);
         command.arg0("skep").arg(HOLDER_SUBCOMMAND).arg(&dir);
         if prompts == SshPrompts::Terminal {
             command.arg("--terminal");
@@ -281,7 +284,7 @@ impl Ssh {
         if prompts == SshPrompts::Never {
             command.args(["-o", "BatchMode=yes"]);
         }
-        if let Some(proxy) = self.proxy().await? {
+        if let Some(proxy) = proxy {
             command.arg("-o").arg(proxy);
         }
         command.args(self.destination_args());
