@@ -326,7 +326,12 @@ impl Ssh {
     async fn proxy(&self) -> Result<Option<String>, SshError> {
         let manager = self.node.as_ref().and_then(|node| node.manager.as_ref());
         let Some(manager) = manager.and_then(Connector::ssh) else { return Ok(None) };
-        let (dir, _) = Box::pin(manager.ensure_master(SshPrompts::Never)).await?;
+        // Only the session logs in to the manager. If each node tried as well, their attempts would
+        // queue up in front of it and delay a reconnection.
+        let mut master = manager.master.lock().await;
+        let dir = master.as_mut().and_then(|master| master.is_alive().then(|| master.dir.clone()));
+        let dir =
+            dir.ok_or_else(|| ssh_error("the ssh connection to the manager was lost".into()))?;
         let control = dir.join("ctl").display().to_string();
         let mut args = vec!["ssh".to_owned(), "-S".into(), control];
         args.extend(MULTIPLEX_OPTIONS.map(str::to_owned));
