@@ -13,9 +13,6 @@ services:
       - notify_url
     volumes:
       - /var/run/docker.sock:/var/run/docker.sock
-      # The image has no CA certificates of its own. On Fedora and RHEL, the
-      # source is /etc/pki/tls/certs/ca-bundle.crt.
-      - /etc/ssl/certs/ca-certificates.crt:/etc/ssl/certs/ca-certificates.crt:ro
       - state:/home
     networks:
       - metrics

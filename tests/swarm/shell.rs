@@ -346,10 +346,8 @@ pub fn shell_from_tui(lab: &Lab) {
     // skep is terminated while a shell is open.
     tui.keys("\x1b");
     tui.keys("4/\x15shells.node1\r");
-    // Both the current state and the desired state must be `running`.
-    tui.wait_until(LONG_TIMEOUT, "the task is running", |screen| {
-        screen.lines().any(|line| line.contains('›') && line.matches("running").count() == 2)
-    });
+    // The killed task counts as history once its replacement is shown.
+    tui.wait_for_line(LONG_TIMEOUT, &["›", "running", "+1"]);
     tui.keys("!");
     tui.wait_for_text(SHORT_TIMEOUT, "Shell in shells.node1");
     tui.keys("y");
