@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::scaling::running;
 use crate::{
     action::plan::{OnFailure, Risk},
     cluster::{
@@ -27,7 +26,7 @@ pub(super) struct Reruns {
 pub(in crate::action::plan) fn has_finished(service: &Service, store: &Store) -> bool {
     let runs_once = service.restart.condition == RestartCondition::None;
     let idle = classify_idle_slots(store.tasks_of(&service.id));
-    running(service, store) == 0
+    !store.tasks_of(&service.id).any(|task| store.is_running(task) && task.is_wanted())
         && idle.values().any(|slot| runs_once || matches!(slot, IdleState::Done))
 }
 

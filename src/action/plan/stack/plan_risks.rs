@@ -16,9 +16,9 @@ use crate::{
     },
 };
 
-/// Sets the warnings that apply to the whole plan.
+/// Adds the warnings that apply to the whole plan.
 pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, store: &Store) {
-    plan.warnings = recording.warnings.clone();
+    plan.warnings.extend(recording.warnings.iter().cloned());
     if recording.is_standalone {
         return;
     }
