@@ -204,7 +204,7 @@ impl Goal {
         if let Some(wait) = wait {
             return wait;
         }
-        // The plan said nothing about a task that arrived later, so the drain must not stop it.
+        // The plan did not cover a task that arrived later, so the drain must not stop it.
         let running = store.tasks_on(&node.id).filter(|t| t.is_wanted() && store.is_running(t));
         let mut services = running.filter_map(|task| store.service(&task.service));
         match services.find(|service| !self.evicted.contains(&service.id)) {

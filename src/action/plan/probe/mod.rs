@@ -23,7 +23,7 @@ const CONFIRMATION_WORD: &str = "probe";
 pub struct ProbePlan {
     cluster: ClusterNo,
     pub probes: Vec<PlannedProbe>,
-    /// One sentence for each network, which says what runs where.
+    /// For each network, a sentence that describes its probes.
     pub descriptions: Vec<String>,
     pub confirm: ConfirmMode,
 }
