@@ -1,8 +1,8 @@
 //! Runs a real Swarm on this machine, with three managers, two workers and mixed engine versions.
 
 use std::{
+    collections::BTreeSet,
     fs::File,
-    panic::AssertUnwindSafe,
     path::PathBuf,
     process::{Command, Output},
     time::{Duration, Instant},
@@ -86,8 +86,14 @@ impl Lab {
         }
         let (net, bridge) = (format!("10.79.{number}"), format!("swskep{number}"));
         let lab = Self { dir, net, bridge, engines: node_engines, managers, workers, _lock: lock };
+        lab.start_swarm();
+        lab
+    }
+
+    /// Starts a new Swarm, after removing any nodes that are still running.
+    fn start_swarm(&self) {
         let started_at = Instant::now();
-        let out = lab.run(&["up", &managers.to_string(), &workers.to_string()]);
+        let out = self.run(&["up", &self.managers.to_string(), &self.workers.to_string()]);
         assert!(
             out.status.success(),
             "failed to start the Swarm:\n{}{}",
@@ -99,7 +105,6 @@ impl Lab {
             started_at.elapsed().as_secs_f64(),
             String::from_utf8_lossy(&out.stdout)
         );
-        lab
     }
 
     /// Returns the name of the host side of the node's veth pair.
@@ -221,8 +226,44 @@ impl Lab {
         }
     }
 
-    /// Gracefully restarts the node's engine while the node keeps running.
+    /// Gracefully restarts a worker's engine while the node keeps running, and waits until the
+    /// Swarm reports the node as ready.
+    ///
+    /// A graceful restart takes about as long as the heartbeat timeout. If the old session expires
+    /// while the new one is registering, Swarm marks the node as down and never corrects it, even
+    /// though the node is connected. Another restart is the only way to clear that state.
     pub fn restart_engine(&self, node: u32) {
+        for _ in 0..3 {
+            self.restart_dockerd(node);
+            if self.rejoins(node) {
+                return;
+            }
+            println!("        node{node} is still down after its engine restarted");
+        }
+        panic!("node{node} did not rejoin the Swarm");
+    }
+
+    /// Returns true if the node connects to a manager and is reported as ready within 20 seconds.
+    fn rejoins(&self, node: u32) -> bool {
+        let prints = |node: u32, args: &[&str], expected: &str| {
+            self.try_docker(node, args).stdout.trim_ascii() == expected.as_bytes()
+        };
+        let name = format!("node{node}");
+        let started_at = Instant::now();
+        while started_at.elapsed() < Duration::from_secs(20) {
+            // Check the connection first. Until then, "ready" may describe the old session.
+            let is_connected =
+                prints(node, &["info", "--format", "{{.Swarm.LocalNodeState}}"], "active");
+            std::thread::sleep(Duration::from_millis(500));
+            let state = ["node", "inspect", &name, "--format", "{{.Status.State}}"];
+            if is_connected && prints(1, &state, "ready") {
+                return true;
+            }
+        }
+        false
+    }
+
+    fn restart_dockerd(&self, node: u32) {
         let engine = format!("^dockerd --data-root {}/n{node}/data", self.dir.display());
         let pid = || {
             let out =
@@ -335,112 +376,40 @@ impl Lab {
         });
     }
 
-    /// Prints the nodes and their tasks, and the engine log of any node that failed to stop a task.
-    fn print_diagnostics(&self) {
-        let names: Vec<String> =
-            (1..=self.managers + self.workers).map(|node| format!("node{node}")).collect();
-        let mut node_ps_args = vec!["node", "ps", "--format", TASK];
-        node_ps_args.extend(names.iter().map(String::as_str));
-        let outputs = (1..=self.managers).map(|manager| {
-            [&["node", "ls"][..], &node_ps_args].map(|a| self.try_docker(manager, a))
-        });
-        let Some([nodes, tasks]) = outputs.into_iter().find(|[nodes, _]| nodes.status.success())
-        else {
+    /// Prints the nodes, the tasks that are not in their desired state, and the end of the engine
+    /// log of each node that is down or has failed to stop a task.
+    pub fn print_diagnostics(&self) {
+        let output = |manager: u32, args: &[&str]| {
+            let out = self.try_docker(manager, args);
+            out.status.success().then(|| String::from_utf8_lossy(&out.stdout).into_owned())
+        };
+        let responding = (1..=self.managers).find_map(|m| Some((m, output(m, &["node", "ls"])?)));
+        let Some((manager, nodes)) = responding else {
             return println!("no manager is responding");
         };
-        let tasks = String::from_utf8_lossy(&tasks.stdout).into_owned();
-        println!("{}\n{tasks}", String::from_utf8_lossy(&nodes.stdout));
-        for (node, name) in (1..).zip(&names) {
-            let not_stopped = format!(" {name} desired Shutdown, current Running");
-            if tasks.contains(&not_stopped) {
+        println!("{nodes}");
+        for node in 1..=self.managers + self.workers {
+            let name = format!("node{node}");
+            let tasks =
+                output(manager, &["node", "ps", "--format", TASK, &name]).unwrap_or_default();
+            // The CLI repeats some tasks.
+            let unsettled: BTreeSet<&str> = tasks.lines().filter(|l| !is_settled(l)).collect();
+            unsettled.iter().for_each(|task| println!("{task}"));
+            let is_down = nodes.lines().any(|line| line.contains(&name) && line.contains(" Down "));
+            if is_down || tasks.contains("desired Shutdown, current Running") {
                 let log = std::fs::read_to_string(self.path(&format!("n{node}/log")));
                 let log = log.unwrap_or_default();
-                let last: Vec<&str> = log.lines().rev().take(20).collect();
+                let last: Vec<&str> = log.lines().rev().take(10).collect();
                 last.iter().rev().for_each(|line| println!("{name}: {line}"));
             }
         }
     }
 
-    /// Tries to restore the lab after a failed scenario so that later scenarios are not affected.
-    /// Every node ends up running, joined, active and in its original role, and `web` is the only
-    /// service.
+    /// Replaces the Swarm with a new one in which `web` is the only service, so that a failed
+    /// scenario does not affect later ones.
     pub fn reset(&self) {
-        self.print_diagnostics();
-        let nodes = 1..=self.managers + self.workers;
-        for node in nodes.clone() {
-            self.run(&["heal", &node.to_string()]);
-            if !self.try_docker(node, &["version"]).status.success() {
-                self.crash(node);
-                self.run(&["start", &node.to_string()]);
-            }
-        }
-        let started_at = Instant::now();
-        while started_at.elapsed() < Duration::from_secs(60) && !self.is_healthy() {
-            nodes.clone().for_each(|node| self.rejoin_if_left(node));
-            for manager in nodes.clone() {
-                for node in nodes.clone() {
-                    let role = if node <= self.managers { "manager" } else { "worker" };
-                    let (role, name) = (format!("--role={role}"), format!("node{node}"));
-                    let args = ["node", "update", &role, "--availability=active", &name];
-                    self.try_docker(manager, &args);
-                }
-            }
-            std::thread::sleep(Duration::from_secs(1));
-        }
-        let services = self.try_docker(1, &["service", "ls", "--quiet"]).stdout;
-        for id in String::from_utf8_lossy(&services).lines() {
-            self.try_docker(1, &["service", "rm", id]);
-        }
-        let has_web =
-            std::panic::catch_unwind(AssertUnwindSafe(|| self.create_web_service())).is_ok();
-        println!(
-            "        lab reset: {}",
-            if has_web && self.is_healthy() { "healthy" } else { "still unhealthy" }
-        );
-    }
-
-    /// Rejoins the node if it has left the Swarm, and removes its stale entries.
-    fn rejoin_if_left(&self, node: u32) {
-        let docker_output = |target: u32, args: &[&str]| {
-            String::from_utf8_lossy(&self.try_docker(target, args).stdout).trim().to_owned()
-        };
-        let state = docker_output(node, &["info", "--format", "{{.Swarm.LocalNodeState}}"]);
-        if !matches!(state.as_str(), "inactive" | "error" | "pending") {
-            return;
-        }
-        let role = if node <= self.managers { "manager" } else { "worker" };
-        for manager in (1..=self.managers).filter(|m| *m != node) {
-            let token = docker_output(manager, &["swarm", "join-token", "--quiet", role]);
-            if token.is_empty() {
-                continue;
-            }
-            self.try_docker(node, &["swarm", "leave", "--force"]);
-            let address = format!("{}:2377", self.address(manager));
-            let out = self.try_docker(node, &["swarm", "join", "--token", &token, &address]);
-            let format = "{{.ID}} {{.Hostname}} {{.Status}}";
-            let entries = docker_output(manager, &["node", "ls", "--format", format]);
-            let name = format!(" node{node} Down");
-            for id in entries.lines().filter_map(|line| line.strip_suffix(&name)) {
-                self.try_docker(manager, &["node", "demote", id]);
-                self.try_docker(manager, &["node", "rm", "--force", id]);
-            }
-            if out.status.success() {
-                return;
-            }
-        }
-    }
-
-    fn is_healthy(&self) -> bool {
-        let format = "{{.Status}} {{.Availability}} {{.ManagerStatus}}";
-        let list = self.try_docker(1, &["node", "ls", "--format", format]).stdout;
-        let list = String::from_utf8_lossy(&list);
-        let (workers, managers): (Vec<&str>, _) =
-            list.lines().map(str::trim).partition(|l| *l == "Ready Active");
-        managers.len() == self.managers as usize
-            && workers.len() == self.workers as usize
-            && managers
-                .iter()
-                .all(|l| matches!(*l, "Ready Active Leader" | "Ready Active Reachable"))
+        self.start_swarm();
+        self.create_web_service();
     }
 
     pub fn inspect(&self, service: &str, format: &str) -> String {
@@ -453,6 +422,13 @@ impl Drop for Lab {
         self.run(&["down"]);
         let _ = std::fs::remove_dir_all(&self.dir);
     }
+}
+
+/// Returns true if a line in the `TASK` format shows a task that is in its desired state.
+fn is_settled(task: &str) -> bool {
+    ["Running", "Shutdown", "Complete"]
+        .iter()
+        .any(|state| task.contains(&format!("desired {state}, current {state}")))
 }
 
 /// Locks a lab directory for as long as the returned file is open. The returned number also

@@ -114,12 +114,15 @@ fn main() -> ExitCode {
             Err(_) => {
                 println!("FAILED  {name} ({:.1} s)", started_at.elapsed().as_secs_f64());
                 failed.push(*name);
+                lab.print_diagnostics();
+                let _ = std::fs::remove_dir_all(state_home());
                 lab.reset();
             }
         }
     }
     drop(lab);
     let _ = std::fs::remove_dir_all(state_home());
+    failed.iter().for_each(|name| println!("FAILED  {name}"));
     println!("{passed} passed, {} failed", failed.len());
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

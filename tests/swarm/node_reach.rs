@@ -175,10 +175,6 @@ pub fn describe_page_recovers_from_outages(lab: &Lab) {
     let killed = Command::new("kill").args(["-9", &tui.pid().to_string()]).status();
     assert!(killed.unwrap().success());
     ssh.assert_no_leftovers();
-    wait(LONG_TIMEOUT, "node4 is ready", || {
-        let args = ["node", "inspect", "node4", "--format", "{{.Status.State}}"];
-        lab.try_docker(1, &args).stdout.trim_ascii() == b"ready"
-    });
 }
 
 pub fn engine_confirms_exit_causes(lab: &Lab) {
