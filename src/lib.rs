@@ -21,6 +21,7 @@
 //! | [`cluster`] | The in-memory model of a Swarm |
 //! | [`logs`] | The log buffer and log line parsing |
 //! | [`grant`] | Typed permissions for writes, shells and disk cleanup |
+//! | `https` | TLS settings for requests to web servers |
 //! | [`text`] | Sanitizing untrusted text, and formatting durations and sizes |
 //! | [`demo`] | A simulated Swarm that serves the Engine API |
 
@@ -33,6 +34,7 @@ pub mod connect;
 pub mod demo;
 pub mod engine;
 pub mod grant;
+mod https;
 pub mod logs;
 pub mod monitor;
 pub mod notify;

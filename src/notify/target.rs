@@ -5,13 +5,13 @@ use std::{io::Read, path::Path, sync::Arc, time::Duration};
 use ureq::{
     Agent, Proxy,
     http::{HeaderValue, StatusCode},
-    tls::{Certificate, RootCerts, TlsConfig},
 };
 
 use super::{hook, outbox::DeliveryError, payload::Message};
 use crate::{
     cluster::Timestamp,
     config::{Destination, NotifyConfig, SecretUrl, TargetKind},
+    https::{NoCertificates, tls_config},
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -23,8 +23,8 @@ const ALERTMANAGER_PATH: &str = "/api/v2/alerts";
 pub enum TargetError {
     #[error("{setting}: {reason}")]
     File { setting: &'static str, reason: String },
-    #[error("no CA certificates were found. Install them, or set SSL_CERT_FILE")]
-    NoCertificates,
+    #[error("{0}. Install them, or set SSL_CERT_FILE")]
+    NoCertificates(#[from] NoCertificates),
 }
 
 /// A receiver whose secrets have been loaded.
@@ -147,20 +147,9 @@ fn request_error(error: ureq::Error) -> DeliveryError {
 }
 
 fn agent(url: &SecretUrl) -> Result<Agent, TargetError> {
-    #[allow(deprecated, reason = "aws-lc needs a C toolchain and complicates static builds")]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let mut tls = TlsConfig::builder().unversioned_rustls_crypto_provider(provider);
     let is_https = url.expose().starts_with("https:");
-    if is_https {
-        let system = rustls_native_certs::load_native_certs().certs;
-        let roots: Vec<_> = system.iter().map(|c| Certificate::from_der(c).to_owned()).collect();
-        if roots.is_empty() {
-            return Err(TargetError::NoCertificates);
-        }
-        tls = tls.root_certs(RootCerts::new_with_certs(&roots));
-    }
     let config = Agent::config_builder()
-        .tls_config(tls.build())
+        .tls_config(tls_config(url.expose())?)
         .timeout_global(Some(REQUEST_TIMEOUT))
         .http_status_as_error(false)
         .max_redirects(0)

@@ -14,6 +14,7 @@ use crate::{SOURCES, module_of, root, source_files};
 const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
     ("text", &[]),
     ("grant", &[]),
+    ("https", &[]),
     ("cluster", &["text"]),
     ("logs", &["text"]),
     ("demo", &[]),
@@ -31,11 +32,11 @@ const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
         "session",
         &[
             "engine", "connect", "cluster", "triage", "action", "logs", "grant", "state",
-            "recorder", "text",
+            "recorder", "https", "text",
         ],
     ),
     ("watcher", &["cluster", "triage", "session", "text"]),
-    ("notify", &["cluster", "triage", "config", "logs", "session", "watcher", "text"]),
+    ("notify", &["cluster", "triage", "config", "logs", "session", "watcher", "https", "text"]),
     (
         "monitor",
         &["cluster", "triage", "config", "grant", "state", "session", "watcher", "notify", "text"],

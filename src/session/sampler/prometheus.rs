@@ -7,14 +7,12 @@ use std::{
 };
 
 use serde::Deserialize;
-use ureq::{
-    Agent,
-    tls::{Certificate, RootCerts, TlsConfig},
-};
+use ureq::Agent;
 
 use super::{RoundError, RoundResult, SAMPLE_INTERVAL};
 use crate::{
     cluster::{Metric, Sample, SampleError, SampleTarget, TaskId},
+    https::{NoCertificates, tls_config},
     text::truncate_message,
 };
 
@@ -56,30 +54,24 @@ struct WireLabels {
 pub(super) struct Prometheus {
     /// The URL of the query endpoint. It may contain a password, so it is never shown.
     url: Arc<str>,
-    agent: Agent,
+    agent: Result<Agent, NoCertificates>,
     /// The tasks that have been queried since the start of the last regular round.
     queried: HashSet<TaskId>,
 }
 
 impl Prometheus {
     pub fn new(base_url: &str) -> Self {
-        #[allow(deprecated, reason = "aws-lc needs a C toolchain and complicates static builds")]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let mut tls = TlsConfig::builder().unversioned_rustls_crypto_provider(provider);
-        if base_url.starts_with("https:") {
-            let system = rustls_native_certs::load_native_certs().certs;
-            let roots: Vec<_> =
-                system.iter().map(|c| Certificate::from_der(c).to_owned()).collect();
-            tls = tls.root_certs(RootCerts::new_with_certs(&roots));
-        }
-        let config = Agent::config_builder()
-            .tls_config(tls.build())
-            .timeout_global(Some(QUERY_TIMEOUT))
-            .http_status_as_error(false)
-            .max_redirects(0)
-            .proxy(None);
+        let agent = tls_config(base_url).map(|tls| {
+            let config = Agent::config_builder()
+                .tls_config(tls)
+                .timeout_global(Some(QUERY_TIMEOUT))
+                .http_status_as_error(false)
+                .max_redirects(0)
+                .proxy(None);
+            config.build().new_agent()
+        });
         let url = format!("{}/api/v1/query", base_url.trim_end_matches('/')).into();
-        Self { url, agent: config.build().new_agent(), queried: HashSet::new() }
+        Self { url, agent, queried: HashSet::new() }
     }
 
     /// Returns true if the task has not been queried recently.
@@ -88,6 +80,9 @@ impl Prometheus {
     }
 
     pub async fn read(&mut self, targets: &[SampleTarget]) -> RoundResult {
+        let agent = self.agent.clone().map_err(|error| {
+            round_error(&error.to_string(), "install them, or set SSL_CERT_FILE")
+        })?;
         // The rounds in between the regular ones contain only new tasks.
         let is_regular = self.queried.is_empty() || targets.iter().any(|t| !self.is_new(&t.task));
         if is_regular {
@@ -96,7 +91,7 @@ impl Prometheus {
         self.queried.extend(targets.iter().map(|target| target.task.clone()));
         let mut samples = Vec::new();
         for chunk in targets.chunks(TASKS_PER_QUERY) {
-            let (agent, url, query) = (self.agent.clone(), Arc::clone(&self.url), query(chunk));
+            let (agent, url, query) = (agent.clone(), Arc::clone(&self.url), query(chunk));
             let response = tokio::task::spawn_blocking(move || send(&agent, &url, &query)).await;
             let series = response.unwrap_or_else(|error| Err(error.to_string()));
             let series = series.map_err(|reason| {
