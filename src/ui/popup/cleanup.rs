@@ -5,7 +5,7 @@ use ratatui::{Frame, layout::Rect};
 
 use crate::{
     action::plan::{
-        ApprovalError, Severity,
+        Severity,
         cleanup::{CleanupLine, CleanupPlan},
     },
     config::Slot,
@@ -14,7 +14,7 @@ use crate::{
         input::actions::{ActionKind, KeyContext},
         popup::{
             behavior::{PopupBehavior, Reaction, redraw},
-            plan::{ConfirmDialog, ConfirmError, ConfirmPrompt, PlanSheet, PlanText},
+            plan::{ConfirmDialog, ConfirmPrompt, PlanSheet, PlanText},
             scroll::Scroll,
         },
         screen::screen_state::ScreenState,
@@ -151,14 +151,7 @@ impl PopupBehavior for CleanupPopup {
                     host.cluster_mut().start_cleanup(approved);
                 })
             }
-            Err(ApprovalError::NotConfirmed) => {
-                prompt.error = Some(ConfirmError::Mismatch);
-                Reaction::Stay
-            }
-            Err(reason @ ApprovalError::WrongCluster) => {
-                let message = format!("nothing was removed: {reason}");
-                Reaction::stay_and(move |host| host.cluster_mut().show_warning(message))
-            }
+            Err(error) => prompt.reject(error),
         }
     }
 

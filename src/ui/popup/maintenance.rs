@@ -5,7 +5,7 @@ use ratatui::{Frame, layout::Rect};
 
 use crate::{
     action::plan::{
-        ApprovalError, Change, NodeChange,
+        Change, NodeChange,
         maintenance::{Direction, Maintenance, MaintenanceLine, MaintenancePlan},
     },
     cluster::Availability,
@@ -14,7 +14,7 @@ use crate::{
         input::actions::{ActionKind, KeyContext},
         popup::{
             behavior::{PopupBehavior, Reaction, redraw},
-            plan::{ConfirmDialog, ConfirmError, ConfirmPrompt, PlanSheet, PlanText},
+            plan::{ConfirmDialog, ConfirmPrompt, PlanSheet, PlanText},
             scroll::Scroll,
         },
         screen::screen_state::ScreenState,
@@ -84,14 +84,7 @@ impl PopupBehavior for MaintenancePopup {
                 host.clear_marks();
                 host.operator().start_maintenance(approved);
             }),
-            Err(ApprovalError::NotConfirmed) => {
-                self.prompt.error = Some(ConfirmError::Mismatch);
-                Reaction::Stay
-            }
-            Err(reason @ ApprovalError::WrongCluster) => {
-                let message = format!("nothing was sent: {reason}");
-                Reaction::stay_and(move |host| host.cluster_mut().show_warning(message))
-            }
+            Err(error) => self.prompt.reject(error),
         }
     }
 

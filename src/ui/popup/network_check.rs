@@ -4,7 +4,7 @@ use crossterm::event::KeyEvent;
 use ratatui::{Frame, layout::Rect, text::Line};
 
 use crate::{
-    action::plan::{ApprovalError, ApprovedProbes, ProbePlan, Severity},
+    action::plan::{ApprovedProbes, ProbePlan, Severity},
     cluster::{Network, NetworkId},
     config::Slot,
     session::{Command, Token},
@@ -14,7 +14,7 @@ use crate::{
         input::actions::{ActionKind, KeyContext},
         popup::{
             behavior::{PopupBehavior, Reaction, redraw},
-            plan::{ConfirmDialog, ConfirmError, ConfirmPrompt, PlanSheet, PlanText},
+            plan::{ConfirmDialog, ConfirmPrompt, PlanSheet, PlanText},
             scroll::Scroll,
         },
         screen::screen_state::ScreenState,
@@ -167,14 +167,7 @@ impl PopupBehavior for NetworkCheckPopup {
         };
         match plan.clone().approve(grant, &confirmation) {
             Ok(approved) => self.start_probe(approved),
-            Err(ApprovalError::NotConfirmed) => {
-                prompt.error = Some(ConfirmError::Mismatch);
-                Reaction::Stay
-            }
-            Err(reason @ ApprovalError::WrongCluster) => {
-                let message = format!("nothing was probed: {reason}");
-                Reaction::stay_and(move |host| host.cluster_mut().show_warning(message))
-            }
+            Err(error) => prompt.reject(error),
         }
     }
 

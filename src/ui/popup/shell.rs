@@ -8,14 +8,14 @@ use ratatui::{
 };
 
 use crate::{
-    action::plan::{ApprovalError, ShellPlan},
+    action::plan::ShellPlan,
     config::Slot,
     ui::{
         app::cluster::Cluster,
         input::actions::ActionKind,
         popup::{
             behavior::{PopupBehavior, Reaction, redraw},
-            plan::{ConfirmDialog, ConfirmError, ConfirmPrompt, wrap},
+            plan::{ConfirmDialog, ConfirmPrompt, wrap},
             scroll::Scroll,
         },
         screen::screen_state::ScreenState,
@@ -87,14 +87,7 @@ impl PopupBehavior for ShellPopup {
         };
         match self.plan.clone().approve(grant, &confirmation) {
             Ok(approved) => Reaction::close_and(|host| host.operator().start_shell(approved)),
-            Err(ApprovalError::NotConfirmed) => {
-                self.prompt.error = Some(ConfirmError::Mismatch);
-                Reaction::Stay
-            }
-            Err(reason @ ApprovalError::WrongCluster) => {
-                let message = format!("nothing was started: {reason}");
-                Reaction::stay_and(move |host| host.cluster_mut().show_warning(message))
-            }
+            Err(error) => self.prompt.reject(error),
         }
     }
 

@@ -10,10 +10,7 @@ use ratatui::{
 };
 
 use crate::{
-    action::plan::{
-        ApprovalError,
-        task::{TaskOperation, TaskPlan, TaskRequest},
-    },
+    action::plan::task::{TaskOperation, TaskPlan, TaskRequest},
     config::Slot,
     text::shell_split,
     ui::{
@@ -22,7 +19,7 @@ use crate::{
         input::{actions::ActionKind, line_editor::LineEditor},
         popup::{
             behavior::{PopupBehavior, Reaction, draw_lines, input_spans, redraw, title},
-            plan::{ConfirmDialog, ConfirmError, ConfirmPrompt, PlanSheet, PlanText},
+            plan::{ConfirmDialog, ConfirmPrompt, PlanSheet, PlanText},
             scroll::Scroll,
         },
         screen::screen_state::ScreenState,
@@ -216,14 +213,7 @@ impl PopupBehavior for TaskPlanPopup {
         };
         match self.plan.clone().approve(grant, &confirmation) {
             Ok(approved) => Reaction::close_and(|host| host.operator().start_task(approved)),
-            Err(ApprovalError::NotConfirmed) => {
-                self.prompt.error = Some(ConfirmError::Mismatch);
-                Reaction::Stay
-            }
-            Err(reason @ ApprovalError::WrongCluster) => {
-                let message = format!("nothing was started: {reason}");
-                Reaction::stay_and(move |host| host.cluster_mut().show_warning(message))
-            }
+            Err(error) => self.prompt.reject(error),
         }
     }
 

@@ -17,7 +17,7 @@ pub(in crate::ui) use self::{
     versions::VersionsPopup,
 };
 use crate::{
-    action::plan::{ApprovalError, NodeChange, Plan},
+    action::plan::{NodeChange, Plan},
     cluster::{DataKind, NodeId},
     config::Slot,
     grant::WriteGrant,
@@ -135,25 +135,16 @@ impl PopupBehavior for PlanPopup {
             Ok(approved) => match cluster.replan_if_riskier(&self.plan) {
                 Some(plan) => {
                     let notice = OUTDATED_NOTICE.to_owned();
-                    return Reaction::close_and(|host| {
-                        host.operator().open_plan(plan, Some(notice))
-                    });
+                    Reaction::close_and(|host| host.operator().open_plan(plan, Some(notice)))
                 }
-                None => {
-                    return Reaction::close_and(|host| {
-                        if host.operator().apply_plan(approved) {
-                            host.clear_marks();
-                        }
-                    });
-                }
+                None => Reaction::close_and(|host| {
+                    if host.operator().apply_plan(approved) {
+                        host.clear_marks();
+                    }
+                }),
             },
-            Err(ApprovalError::NotConfirmed) => self.prompt.error = Some(ConfirmError::Mismatch),
-            Err(reason @ ApprovalError::WrongCluster) => {
-                let message = format!("nothing was sent: {reason}");
-                return Reaction::stay_and(move |host| host.cluster_mut().show_warning(message));
-            }
+            Err(error) => self.prompt.reject(error),
         }
-        Reaction::Stay
     }
 
     fn paste(&mut self, text: &str) -> Reaction {

@@ -6,7 +6,7 @@ use crossterm::event::{KeyCode, KeyEvent, KeyEventKind};
 use ratatui::text::{Line, Span};
 
 use crate::{
-    action::plan::{ConfirmMode, Confirmation},
+    action::plan::{ApprovalError, ConfirmMode, Confirmation},
     cluster::Timestamp,
     config::Slot,
     ui::{
@@ -16,7 +16,7 @@ use crate::{
             line_editor::LineEditor,
         },
         popup::{
-            behavior::{is_unmodified, visible_input},
+            behavior::{Reaction, is_unmodified, visible_input},
             scroll::Scroll,
         },
         screen::screen_state::ScreenState,
@@ -122,6 +122,20 @@ impl ConfirmPrompt {
             }
         }
         None
+    }
+
+    /// Shows why the plan was not approved. The popup stays open.
+    pub(in crate::ui) fn reject(&mut self, error: ApprovalError) -> Reaction {
+        match error {
+            ApprovalError::NotConfirmed => {
+                self.error = Some(ConfirmError::Mismatch);
+                Reaction::Stay
+            }
+            ApprovalError::WrongCluster => {
+                let message = format!("nothing was sent: {error}");
+                Reaction::stay_and(move |host| host.cluster_mut().show_warning(message))
+            }
+        }
     }
 
     /// Returns the prompt line.

@@ -5,7 +5,7 @@ use ratatui::{Frame, layout::Rect};
 
 use super::lines::lines;
 use crate::{
-    action::plan::{ApprovalError, Recording, StackPlan},
+    action::plan::{Recording, StackPlan},
     cluster::DataKind,
     grant::WriteGrant,
     session::StackRequest,
@@ -14,10 +14,7 @@ use crate::{
         input::actions::{ActionKind, KeyContext},
         popup::{
             behavior::{PopupBehavior, Reaction, redraw},
-            plan::{
-                ConfirmDialog, ConfirmError, ConfirmPrompt, OUTDATED_NOTICE, RecheckTimer,
-                canary_key,
-            },
+            plan::{ConfirmDialog, ConfirmPrompt, OUTDATED_NOTICE, RecheckTimer, canary_key},
             scroll::Scroll,
         },
         screen::screen_state::ScreenState,
@@ -188,15 +185,8 @@ impl PopupBehavior for StackPlanPopup {
                     }
                 })
             }
-            Err(ApprovalError::NotConfirmed) => {
-                if let Some(prompt) = &mut self.prompt {
-                    prompt.error = Some(ConfirmError::Mismatch);
-                }
-                Reaction::Stay
-            }
-            Err(reason @ ApprovalError::WrongCluster) => {
-                let message = format!("nothing was sent: {reason}");
-                Reaction::stay_and(move |host| host.cluster_mut().show_warning(message))
+            Err(error) => {
+                self.prompt.as_mut().map_or(Reaction::Stay, |prompt| prompt.reject(error))
             }
         }
     }
