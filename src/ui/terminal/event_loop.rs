@@ -18,11 +18,12 @@ use tokio::task::JoinSet;
 use crate::{
     cluster::Timestamp,
     notify::hook,
-    session::{Command, Event, SessionEvent, Sessions, ShellIo},
+    session::{Command, Sessions, ShellIo},
     ui::{
         app::{App, Effect, Msg, message::PluginRun},
         draw,
         terminal::{
+            foreground::ForegroundProgram,
             keyboard::Keyboard,
             performance::{Performance, resident_memory},
             shell::{handover::TerminalHandover, terminal_size},
@@ -349,37 +350,20 @@ pub async fn run(
                     screen.clear()?;
                     (dirty, urgent) = (true, true);
                 }
-                Effect::Plugin(approved, run) => {
+                Effect::Plugin(approved, PluginRun::Background) => {
                     let process = sessions.plugin_process(&approved);
-                    match run {
-                        PluginRun::Background => drop(plugins.spawn(async move {
-                            Msg::Plugin(Box::new(process.run_in_background().await), None)
-                        })),
-                        PluginRun::Pager { token, closed } => drop(plugins.spawn(async move {
-                            Msg::Plugin(Box::new(process.capture_output(closed).await), Some(token))
-                        })),
-                        PluginRun::Foreground => {
-                            let background = process_events_in_background(
-                                &mut app, sessions, &mut files, &clock,
-                            );
-                            let handover = TerminalHandover {
-                                screen: &mut screen,
-                                keys: &mut keys,
-                                exit_signals,
-                                job_control: &mut job_control,
-                            };
-                            let Some(report) = handover.run_plugin(process, background).await?
-                            else {
-                                return Ok(ExitReason::Signal);
-                            };
-                            let report = Msg::Plugin(Box::new(report), None);
-                            effects.extend(app.update(report, clock.now()));
-                            (dirty, urgent) = (true, true);
-                            iteration_start = Instant::now();
-                        }
-                    }
+                    plugins.spawn(async move {
+                        Msg::Plugin(Box::new(process.run_in_background().await), None)
+                    });
                 }
-                Effect::RunTask(cluster_index, job) => {
+                Effect::Plugin(approved, PluginRun::Pager { token, closed }) => {
+                    let process = sessions.plugin_process(&approved);
+                    plugins.spawn(async move {
+                        Msg::Plugin(Box::new(process.capture_output(closed).await), Some(token))
+                    });
+                }
+                effect => {
+                    let Some(program) = ForegroundProgram::of(effect, sessions) else { continue };
                     let background =
                         process_events_in_background(&mut app, sessions, &mut files, &clock);
                     let handover = TerminalHandover {
@@ -388,47 +372,13 @@ pub async fn run(
                         exit_signals,
                         job_control: &mut job_control,
                     };
-                    let Some(outcome) = handover.run_task(*job, background).await? else {
+                    let Some(result) = handover.run(program, background).await? else {
                         return Ok(ExitReason::Signal);
                     };
-                    let event = SessionEvent::Cluster(cluster_index, Event::TaskFinished(outcome));
-                    effects.extend(app.update(Msg::Session(event), clock.now()));
+                    effects.extend(app.update(result, clock.now()));
                     (dirty, urgent) = (true, true);
                     iteration_start = Instant::now();
                 }
-                Effect::HandOver(cluster_index, connection) => {
-                    let background =
-                        process_events_in_background(&mut app, sessions, &mut files, &clock);
-                    let handover = TerminalHandover {
-                        screen: &mut screen,
-                        keys: &mut keys,
-                        exit_signals,
-                        job_control: &mut job_control,
-                    };
-                    let Some(event) = handover.run_shell(*connection, background).await? else {
-                        return Ok(ExitReason::Signal);
-                    };
-                    effects.extend(app.update(Msg::ShellExit(cluster_index, event), clock.now()));
-                    (dirty, urgent) = (true, true);
-                    iteration_start = Instant::now();
-                }
-                Effect::Edit(cluster_index, request) => {
-                    let background =
-                        process_events_in_background(&mut app, sessions, &mut files, &clock);
-                    let handover = TerminalHandover {
-                        screen: &mut screen,
-                        keys: &mut keys,
-                        exit_signals,
-                        job_control: &mut job_control,
-                    };
-                    let Some(result) = handover.run_editor(&request, background).await? else {
-                        return Ok(ExitReason::Signal);
-                    };
-                    effects.extend(app.update(Msg::Edited(cluster_index, result), clock.now()));
-                    (dirty, urgent) = (true, true);
-                    iteration_start = Instant::now();
-                }
-                _ => {}
             }
         }
     }

@@ -18,8 +18,9 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use super::{
+    foreground::{INTERRUPT_GRACE, wait_for_program},
     shell::handover::TerminalHandover,
-    signals::{JobControl, JobSignal, can_be_resumed},
+    signals::JobControl,
 };
 
 /// The maximum size of the edited file.
@@ -28,9 +29,6 @@ const MAX_FILE_BYTES: usize = 1 << 20;
 const DEFAULT_EDITOR: &str = "vi";
 /// How long the editor may take to restore the terminal when skep is terminated.
 const TERMINATION_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long Ctrl-C is still ignored after the editor exits. The signal that ended the editor
-/// reaches skep too, and skep may notice the exit first.
-const INTERRUPT_GRACE: Duration = Duration::from_millis(50);
 
 /// Text that goes to or comes from the editor. Its `Debug` output omits the content.
 #[derive(Clone, PartialEq, Eq)]
@@ -157,22 +155,8 @@ impl TerminalHandover<'_> {
             Ok(editor) => editor,
             Err(error) => return screen.reacquire().map(|()| Some(Err(error))),
         };
-        tokio::pin!(background);
-        let status = loop {
-            tokio::select! {
-                biased;
-                () = exit_signals.next_except_from_keyboard() => break None,
-                status = editor.wait() => break Some(status?),
-                // The shell regains the terminal only if skep is suspended along with the editor.
-                job = job_control.next() => {
-                    if job == JobSignal::Stop && can_be_resumed() {
-                        job_control.stop().await?;
-                    }
-                }
-                () = &mut background => {}
-            }
-        };
-        let Some(status) = status else {
+        let status = wait_for_program(editor.wait(), background, exit_signals, job_control).await?;
+        let Some(status) = status.transpose()? else {
             terminate(&mut editor).await;
             return Ok(None);
         };

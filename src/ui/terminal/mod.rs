@@ -5,6 +5,7 @@ mod abort;
 pub(in crate::ui) mod ascii;
 pub(in crate::ui) mod event_loop;
 pub(in crate::ui) mod external_editor;
+mod foreground;
 pub(in crate::ui) mod keyboard;
 pub(in crate::ui) mod performance;
 mod plugin;

@@ -1,23 +1,17 @@
 //! Hands the terminal over to a plugin that runs in the foreground.
 
-use std::{
-    io::{self, Write},
-    time::Duration,
-};
+use std::io::{self, Write};
 
 use crossterm::event::Event;
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use tokio::sync::oneshot;
 
 use super::{
+    foreground::{INTERRUPT_GRACE, wait_for_program},
     shell::handover::TerminalHandover,
-    signals::{JobControl, JobSignal, can_be_resumed},
+    signals::JobControl,
 };
 use crate::session::{PluginOutcome, PluginProcess, PluginReport};
-
-/// How long Ctrl-C is still ignored after the program exits. The signal that ended the program
-/// reaches skep too, and skep may notice the exit first.
-const INTERRUPT_GRACE: Duration = Duration::from_millis(50);
 
 impl TerminalHandover<'_> {
     /// Gives the terminal to the plugin until it exits. Returns `None` if skep received a
@@ -40,20 +34,7 @@ impl TerminalHandover<'_> {
         let (stop, stopped) = oneshot::channel::<()>();
         let run = process.run_in_foreground(stopped);
         tokio::pin!(run, background);
-        let report = loop {
-            tokio::select! {
-                biased;
-                () = exit_signals.next_except_from_keyboard() => break None,
-                report = &mut run => break Some(report),
-                // The shell regains the terminal only if skep is suspended along with the program.
-                job = job_control.next() => {
-                    if job == JobSignal::Stop && can_be_resumed() {
-                        job_control.stop().await?;
-                    }
-                }
-                () = &mut background => {}
-            }
-        };
+        let report = wait_for_program(&mut run, &mut background, exit_signals, job_control).await?;
         drop(stop);
         if report.is_none() {
             run.await;
