@@ -1,7 +1,7 @@
 //! Large numbers and names that are legible from across a room.
 
-use ratatui::{buffer::Buffer, layout::Rect, style::Style, widgets::Widget};
-use tui_big_text::{BigText, PixelSize};
+use font8x8::legacy::BASIC_LEGACY;
+use ratatui::{buffer::Buffer, layout::Rect, style::Style, symbols::pixel::QUADRANTS};
 
 /// A 3x5 pixel font. Each row of a glyph is stored in three bits.
 const FONT: &[(char, [u8; 5])] = &[
@@ -93,15 +93,25 @@ pub fn fits_at_full_width(name: &str, columns: u16) -> bool {
 
 /// Draws `name` in the large font, truncated to fit `area`.
 pub fn name(name: &str, wide: bool, area: Rect, buf: &mut Buffer, style: Style) {
-    let (size, char_width) = if wide {
-        (PixelSize::HalfHeight, WIDE_CHAR_WIDTH)
-    } else {
-        (PixelSize::Quadrant, NARROW_CHAR_WIDTH)
-    };
+    let char_width = if wide { WIDE_CHAR_WIDTH } else { NARROW_CHAR_WIDTH };
     let label = super::text::truncate(name, usize::from(area.width / char_width));
     // The font has no ellipsis.
-    let label = label.replace('…', ".").into();
-    BigText::builder().pixel_size(size).style(style).lines([label]).build().render(area, buf);
+    let label = label.replace('…', ".");
+    let area = area.intersection(buf.area);
+    for (index, c) in (0..).zip(label.chars()) {
+        let Some(glyph) = BASIC_LEGACY.get(c as usize) else { continue };
+        let cells = Rect::new(area.x + index * char_width, area.y, char_width, NAME_HEIGHT);
+        for position in cells.intersection(area).positions() {
+            let (column, row) = (position.x - cells.x, usize::from(position.y - cells.y));
+            // A cell shows two rows of pixels. The lowest bit of a row is its leftmost pixel.
+            let halves = |pixels: u8| match wide {
+                true => (pixels >> column & 1) * 0b11,
+                false => pixels >> (2 * column) & 0b11,
+            };
+            let quadrants = halves(glyph[2 * row]) | halves(glyph[2 * row + 1]) << 2;
+            buf[position].set_char(QUADRANTS[usize::from(quadrants)]).set_style(style);
+        }
+    }
 }
 
 #[cfg(test)]

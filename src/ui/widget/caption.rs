@@ -1,7 +1,7 @@
 //! Compact capital letters that are legible from across a room.
 //!
 //! A letter is five pixels high and usually three wide. A pixel is one column wide and half a row
-//! high, so twenty letters fit in 80 columns. The fonts of `tui_big_text` need twice that width for
+//! high, so twenty letters fit in 80 columns. The font in `big_text` needs twice that width for
 //! square pixels.
 
 use ratatui::{buffer::Buffer, layout::Rect, style::Style};
