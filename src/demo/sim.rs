@@ -190,8 +190,9 @@ pub(super) struct Sim {
     pub removed_images: HashSet<String>,
     /// The names of the volumes that have been removed from the manager's node.
     pub removed_volumes: HashSet<String>,
-    /// The files of the containers that have been copied to or from, by container ID.
+    /// The files of the containers that have been accessed, by container ID.
     pub files: HashMap<String, Files>,
+    pub execs: super::containers::exec::Execs,
     pub story: Vec<Scene>,
     pub story_started_at: Nanos,
     pub story_length: Nanos,
@@ -231,6 +232,7 @@ impl Sim {
             removed_images: HashSet::new(),
             removed_volumes: HashSet::new(),
             files: HashMap::new(),
+            execs: Default::default(),
             story: Vec::new(),
             story_started_at: now,
             story_length: 0,

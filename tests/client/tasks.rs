@@ -1,4 +1,4 @@
-//! `skep task restart`, `skep run` and `skep cp`, against the simulated Swarm.
+//! `skep task restart`, `skep run`, `skep exec` and `skep cp`, against the simulated Swarm.
 
 use std::fs;
 
@@ -41,6 +41,20 @@ async fn run_prints_the_output_once_and_removes_its_service() {
     let (code, out, err) = skep_at(&host(&demo), "run shop_api --yes -- false").await;
     assert_eq!((code, out.lines().count()), (1, 1), "{out}{err}");
     assert_eq!(writes(&demo), ["create", "delete"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn demo_containers_run_simple_commands() {
+    let (demo, _dir) = serve("calm", &[]);
+    let (host, task) = (host(&demo), local_task(&demo).await);
+    let (code, out, err) = skep_at(&host, &format!("exec {task} -- ls /etc")).await;
+    assert_eq!((code, &*out), (0, "hostname\nhosts\n"), "{err}");
+    let (code, out, err) = skep_at(&host, &format!("exec {task} -- cat /missing")).await;
+    assert!(code == 1 && out.is_empty() && err.contains("No such file"), "{code} {out}{err}");
+    let (code, _, err) = skep_at(&host, &format!("exec {task} -- reboot")).await;
+    assert!(code == 126 && err.contains("can run only"), "{code} {err}");
+    let (_, out, err) = skep_at(&host, "exec edge_proxy --all -- echo hello").await;
+    assert!(out.contains("edge_proxy.mgr-1 | hello"), "{out}{err}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,7 +20,7 @@ use crate::demo::{
 const MODE_DIR: u32 = 1 << 31;
 
 /// Returns the files of a container, which are created on first use.
-fn files_of<'s>(sim: &'s mut Sim, container: &str) -> Result<&'s mut Files, ApiError> {
+pub(super) fn files_of<'s>(sim: &'s mut Sim, container: &str) -> Result<&'s mut Files, ApiError> {
     let number = sim.local_task_with_container(container);
     number.ok_or_else(|| api_error(404, format!("No such container: {container}")))?;
     Ok(sim.files.entry(container.to_owned()).or_insert_with(|| {

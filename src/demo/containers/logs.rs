@@ -196,7 +196,7 @@ pub(in crate::demo) fn error_frame(message: &str) -> Vec<u8> {
     encode_frame(3, message.as_bytes())
 }
 
-fn encode_frame(stream: u8, text: &[u8]) -> Vec<u8> {
+pub(super) fn encode_frame(stream: u8, text: &[u8]) -> Vec<u8> {
     let mut out = vec![stream, 0, 0, 0];
     out.extend_from_slice(&u32::try_from(text.len()).unwrap_or(0).to_be_bytes());
     out.extend_from_slice(text);

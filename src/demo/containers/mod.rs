@@ -1,5 +1,6 @@
 //! The containers on the manager's node: those of its tasks, plus three standalone containers.
 
+pub(super) mod exec;
 pub(super) mod files;
 pub(super) mod logs;
 pub(super) mod stats;

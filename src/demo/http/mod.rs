@@ -12,6 +12,7 @@ use axum::{
     http::{Method, StatusCode, header},
     response::Response,
 };
+use hyper::upgrade::OnUpgrade;
 use serde_json::{Value, json};
 
 use query::Query;
@@ -32,7 +33,7 @@ pub(super) fn router(shared: Shared) -> Router {
 }
 
 async fn handle(State(shared): State<Shared>, request: Request) -> Response {
-    let (parts, body) = request.into_parts();
+    let (mut parts, body) = request.into_parts();
     let path = parts.uri.path().to_owned();
     shared.record_request(format!("{} {path}", parts.method));
     if !shared.faults.delay.is_zero() {
@@ -51,7 +52,8 @@ async fn handle(State(shared): State<Shared>, request: Request) -> Response {
         std::future::pending::<()>().await;
     }
     let body = axum::body::to_bytes(body, 64 << 20).await.unwrap_or_default();
-    let result = route(&shared, &parts.method, &segments, &query, &body).await;
+    let upgrade = parts.extensions.remove::<OnUpgrade>();
+    let result = route(&shared, &parts.method, &segments, &query, &body, upgrade).await;
     let response = result.unwrap_or_else(|ApiError(status, message)| {
         build_response(status, json!({ "message": message }).to_string())
     });
@@ -83,6 +85,7 @@ async fn route(
     path: &[&str],
     query: &Query,
     body: &Bytes,
+    upgrade: Option<OnUpgrade>,
 ) -> ApiResult {
     match (method.as_str(), path) {
         ("GET" | "HEAD", ["_ping"]) => {
@@ -104,6 +107,10 @@ async fn route(
             return storage::remove_volume(&mut shared.sim_mut(), name);
         }
         ("GET", ["system", "df"]) => return storage::disk_usage(&shared.sim()),
+        ("POST", ["exec", id, "start"]) => {
+            return containers::exec::start(&shared.sim(), id, upgrade);
+        }
+        ("GET", ["exec", id, "json"]) => return containers::exec::inspect(&shared.sim(), id),
         _ => {}
     }
     // Container endpoints also work on workers, so handle them before the Swarm faults.
@@ -192,9 +199,7 @@ async fn route_containers(
         ("GET", [id, "archive"]) => containers::files::read(&mut shared.sim_mut(), id, file),
         ("PUT", [id, "archive"]) => containers::files::write(&mut shared.sim_mut(), id, file, body),
         ("POST", [id, "stop"]) => containers::stop(&mut shared.sim_mut(), id),
-        ("POST", [_, "exec"]) => {
-            Err(api_error(501, "demo containers are simulated and cannot run commands"))
-        }
+        ("POST", [id, "exec"]) => containers::exec::create(&mut shared.sim_mut(), id, body),
         _ => Err(api_error(404, "page not found")),
     }
 }

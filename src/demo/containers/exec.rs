@@ -1,0 +1,133 @@
+//! Simulates a few non-interactive commands in the containers of tasks.
+
+use std::{collections::BTreeMap, path::Path};
+
+use axum::http::{HeaderValue, StatusCode, header};
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::io::AsyncWriteExt;
+
+use super::{SimContainer, files::files_of, logs::encode_frame};
+use crate::demo::{
+    http::response::{ApiError, ApiResult, api_error, build_response, ok},
+    sim::{Files, Sim},
+};
+
+/// The number of results to store. Older ones are forgotten.
+const MAX_EXECS: usize = 1_000;
+const STDOUT: u8 = 1;
+const STDERR: u8 = 2;
+
+/// The results of recent commands, by exec ID. A command runs as soon as its exec is created.
+#[derive(Default)]
+pub(in crate::demo) struct Execs(BTreeMap<u64, ExecResult>);
+
+struct ExecResult {
+    /// The output as it is sent to the client.
+    stream: Vec<u8>,
+    exit_code: u8,
+}
+
+impl Execs {
+    fn insert(&mut self, result: ExecResult) -> u64 {
+        let id = self.0.last_key_value().map_or(1, |(last, _)| last + 1);
+        self.0.insert(id, result);
+        if self.0.len() > MAX_EXECS {
+            self.0.pop_first();
+        }
+        id
+    }
+
+    fn get(&self, id: &str) -> Result<&ExecResult, ApiError> {
+        let result = id.parse().ok().and_then(|id| self.0.get(&id));
+        result.ok_or_else(|| api_error(404, format!("No such exec instance: {id}")))
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct CreateRequest {
+    cmd: Vec<String>,
+    #[serde(default)]
+    tty: bool,
+}
+
+/// Handles `POST /containers/{id}/exec`.
+pub(in crate::demo) fn create(sim: &mut Sim, container: &str, body: &[u8]) -> ApiResult {
+    let request: CreateRequest =
+        serde_json::from_slice(body).map_err(|error| api_error(400, error.to_string()))?;
+    let task = sim.local_task_with_container(container).map(|number| &sim.tasks[&number]);
+    let found = task.and_then(|task| SimContainer::from_task(sim, task));
+    let found = found.ok_or_else(|| api_error(404, format!("No such container: {container}")))?;
+    if found.state() != "running" {
+        return Err(api_error(409, format!("container {container} is not running")));
+    }
+    let command: Vec<&str> = request.cmd.iter().map(String::as_str).collect();
+    let output = run(&command, &found.env, files_of(sim, container)?).ok_or_else(|| {
+        api_error(501, "demo containers can run only cat, echo, env, hostname and ls")
+    })?;
+    let (channel, text, exit_code) = match output {
+        Ok(text) => (STDOUT, text, 0),
+        Err(text) => (STDERR, text, 1),
+    };
+    let stream = match request.tty {
+        true => text.replace('\n', "\r\n").into_bytes(),
+        false => encode_frame(channel, text.as_bytes()),
+    };
+    let id = sim.execs.insert(ExecResult { stream, exit_code });
+    Ok(build_response(StatusCode::CREATED, json!({ "Id": id.to_string() }).to_string()))
+}
+
+/// Returns the command's output or its error message, or `None` if it is not simulated.
+fn run(command: &[&str], env: &[String], files: &Files) -> Option<Result<String, String>> {
+    let cat = |path: &&str| match files.get(Path::new(path)) {
+        Some(Some(data)) => Ok(String::from_utf8_lossy(data).into_owned()),
+        Some(None) => Err(format!("cat: {path}: Is a directory\n")),
+        None => Err(format!("cat: {path}: No such file or directory\n")),
+    };
+    let ls = |path: &str| match files.get(Path::new(path)) {
+        Some(Some(_)) => Ok(format!("{path}\n")),
+        Some(None) => {
+            let children = files.keys().filter(|file| file.parent() == Some(Path::new(path)));
+            Ok(children
+                .filter_map(|file| Some(format!("{}\n", file.file_name()?.display())))
+                .collect())
+        }
+        None => Err(format!("ls: {path}: No such file or directory\n")),
+    };
+    Some(match command {
+        ["cat", paths @ ..] => paths.iter().map(cat).collect(),
+        ["echo", words @ ..] => Ok(words.join(" ") + "\n"),
+        ["env"] => Ok(env.iter().map(|variable| format!("{variable}\n")).collect()),
+        ["hostname"] => cat(&"/etc/hostname"),
+        ["ls"] => ls("/"),
+        ["ls", path] => ls(path),
+        _ => return None,
+    })
+}
+
+/// Handles `POST /exec/{id}/start`. Sends the output on the upgraded connection, then closes it.
+pub(in crate::demo) fn start(sim: &Sim, id: &str, upgrade: Option<OnUpgrade>) -> ApiResult {
+    let stream = sim.execs.get(id)?.stream.clone();
+    let Some(upgrade) = upgrade else { return Ok(build_response(StatusCode::OK, stream)) };
+    tokio::spawn(async move {
+        let Ok(connection) = upgrade.await else { return };
+        let mut connection = TokioIo::new(connection);
+        if connection.write_all(&stream).await.is_ok() && connection.shutdown().await.is_ok() {
+            // Closing a socket that has unread input would reset the connection.
+            let _ = tokio::io::copy(&mut connection, &mut tokio::io::sink()).await;
+        }
+    });
+    let mut response = build_response(StatusCode::SWITCHING_PROTOCOLS, "");
+    response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
+    response.headers_mut().insert(header::UPGRADE, HeaderValue::from_static("tcp"));
+    Ok(response)
+}
+
+/// Handles `GET /exec/{id}/json`.
+pub(in crate::demo) fn inspect(sim: &Sim, id: &str) -> ApiResult {
+    let exit_code = sim.execs.get(id)?.exit_code;
+    Ok(ok(&json!({ "ID": id, "Running": false, "ExitCode": exit_code, "Pid": 0 })))
+}
