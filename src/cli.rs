@@ -57,6 +57,7 @@ pub struct Cli {
     pub log_level: String,
     /// Use a simulated Swarm, which does not require Docker (scenarios: story, calm)
     #[arg(long, value_name = "SCENARIO", num_args = 0..=1, default_missing_value = "story")]
+    #[arg(global = true)]
     pub demo: Option<String>,
     /// The subcommand to run instead of the UI.
     #[command(subcommand)]
@@ -730,11 +731,14 @@ fn allow_explicit_bool(arg: Arg) -> Arg {
         .hide_possible_values(true)
 }
 
-/// Rewrites `--demo SUBCOMMAND` so that the subcommand is not parsed as a scenario name.
-pub fn disambiguate_demo_flag(args: impl Iterator<Item = OsString>) -> Vec<OsString> {
+/// Rewrites `--demo SUBCOMMAND` so that the subcommand is not parsed as a scenario name. Arguments
+/// after `--` belong to another program and are left alone.
+pub fn disambiguate_demo_flag(mut args: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let cli = Cli::command();
     let mut out: Vec<OsString> = Vec::new();
-    for arg in args {
+    while out.last().is_none_or(|last| last != "--")
+        && let Some(arg) = args.next()
+    {
         if let Some(last) = out.last_mut().filter(|last| *last == "--demo")
             && cli.find_subcommand(&arg).is_some()
         {
@@ -742,6 +746,7 @@ pub fn disambiguate_demo_flag(args: impl Iterator<Item = OsString>) -> Vec<OsStr
         }
         out.push(arg);
     }
+    out.extend(args);
     out
 }
 
@@ -815,15 +820,25 @@ mod tests {
 
     #[test]
     fn subcommand_after_demo_flag_is_not_parsed_as_scenario() {
-        for (line, demo) in
-            [("--demo", "story"), ("--demo calm", "calm"), ("--demo stack ls", "story")]
-        {
+        for (line, demo) in [
+            ("--demo", "story"),
+            ("--demo calm", "calm"),
+            ("--demo stack ls", "story"),
+            ("stack ls --demo", "story"),
+        ] {
             let args = ["skep"].into_iter().chain(line.split(' ')).map(OsString::from);
             let cli = Cli::try_parse_from(disambiguate_demo_flag(args)).unwrap();
             assert_eq!(
                 (cli.demo.as_deref(), cli.command.is_some()),
-                (Some(demo), line.ends_with("ls"))
+                (Some(demo), line.contains("ls"))
             );
         }
+    }
+
+    #[test]
+    fn demo_flag_in_a_container_command_is_not_rewritten() {
+        let args: Vec<OsString> =
+            "skep exec web -- app --demo check".split(' ').map(OsString::from).collect();
+        assert_eq!(disambiguate_demo_flag(args.clone().into_iter()), args);
     }
 }
