@@ -112,6 +112,41 @@ fn volume_that_cannot_be_left_behind_causes_no_warning() {
 }
 
 #[test]
+fn stopping_a_service_with_a_local_volume_warns_and_names_its_node() {
+    for change in [Change::Stop, Change::Scale(ScaleTo::Exactly(0))] {
+        let plan = plan_service(&database("local"), &spec(&[]), &change);
+        assert_eq!(plan.pin_constraint(), Some("node.hostname==w1"), "{:?}", plan.warnings);
+        let pinned = plan_service(&database("local"), &spec(&["node.hostname==w1"]), &change);
+        assert!(!warns_about_volume(&pinned), "{:?}", pinned.warnings);
+    }
+}
+
+#[test]
+fn starting_a_service_warns_about_its_volume_after_swarm_has_deleted_its_tasks() {
+    for (constraints, warns) in [(&[][..], true), (&["node.hostname==w1"], false)] {
+        let mut c = database("local");
+        let stopped = plan_service(&c, &spec(constraints), &Change::Stop).steps.remove(0).after;
+        c.tasks.clear();
+        c.last().mode = Mode::Replicated(0);
+        let plan = plan_service(&c, &stopped, &Change::Start);
+        assert_eq!(warns_about_volume(&plan), warns, "{:?}", plan.warnings);
+    }
+}
+
+#[test]
+fn drain_warns_about_bind_mounts_that_may_hold_data() {
+    for (source, read_only, warns) in
+        [("/srv/db", false, true), ("/srv/db", true, false), ("/run/docker.sock", false, false)]
+    {
+        let mut c = database("local");
+        let mount = &mut c.last().mounts[0];
+        (mount.kind, mount.source, mount.read_only) = ("bind".into(), source.into(), read_only);
+        let expected = Risk::BindMountsStay { services: vec!["db".into()] };
+        assert_eq!(has(&drain(&c), |risk| *risk == expected), warns, "{source}");
+    }
+}
+
+#[test]
 fn pinning_keeps_the_change_and_removes_the_volume_warning() {
     let c = database("local");
     let plan = plan_service(&c, &spec(&["node.platform.os==linux"]), &Change::Force);

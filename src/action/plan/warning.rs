@@ -102,6 +102,11 @@ pub enum Risk {
         /// The other nodes on which earlier tasks used the volume.
         other_copies: Vec<String>,
     },
+    /// Evicted tasks restart on another node, which has their bind-mounted files only if the path
+    /// is on shared storage.
+    BindMountsStay {
+        services: Vec<String>,
+    },
     /// Running tasks keep their old ports. The orchestrator does not replace a task that differs
     /// from the spec only in its placement, even if the ports changed too.
     PortsNotApplied {
@@ -294,7 +299,9 @@ impl Warning {
             service: service.cloned(),
         };
         match &self.risk {
-            Risk::Evicted { services, .. } | Risk::ConstraintsViolated { services } => {
+            Risk::Evicted { services, .. }
+            | Risk::ConstraintsViolated { services }
+            | Risk::BindMountsStay { services } => {
                 services.iter().map(|service| key(Some(service))).collect()
             }
             Risk::VolumeMayMove { service, .. }
@@ -329,6 +336,7 @@ impl Risk {
             Self::IncompleteData { .. }
             | Self::VolumeOptionsIgnored(_)
             | Self::VolumeShared { .. }
+            | Self::BindMountsStay { .. }
             | Self::PortsNotApplied { .. }
             | Self::NextRunCanceled
             | Self::JobScaledToZero
@@ -427,6 +435,10 @@ impl Risk {
                     "{service} uses the local volume {volume} and starts empty if it moves.{hint}"
                 )
             }
+            Self::BindMountsStay { services } => format!(
+                "Tasks of {} move without their bind-mounted files, unless those are on shared storage.",
+                list(services)
+            ),
             Self::PortsNotApplied { tasks } => format!(
                 "{} the old ports. Docker skips port changes after a placement change. Force an update to apply them.",
                 pluralize(*tasks, "running task keeps", "running tasks keep"),

@@ -391,6 +391,13 @@ impl Service {
         self.mounts.iter().find(|mount| mount.is_local_volume() && !mount.read_only)
     }
 
+    /// Returns the first bind mount to which the tasks can write data. Sockets don't count.
+    pub fn writable_bind_mount(&self) -> Option<&Mount> {
+        self.mounts.iter().find(|mount| {
+            &*mount.kind == "bind" && !mount.read_only && !mount.source.ends_with(".sock")
+        })
+    }
+
     /// Creates a placeholder for a listed service that could not be decoded.
     pub fn unreadable(id: ServiceId, name: Arc<str>, counts: Option<EngineTaskCounts>) -> Self {
         Self {

@@ -32,6 +32,7 @@ fn predict(service: &Service, cause: Cause<'_>, store: &Store) -> Prediction {
         Cause::Eviction(leaving) => eviction::predict(service, leaving),
     };
     prediction.risks.extend(volumes::volume_move_risk(service, cause, store));
+    prediction.risks.extend(volumes::bind_mount_risk(service, cause));
     if let Some(risk) = failures::new_task_failure_risk(service, cause, store) {
         // An eviction gives up running tasks for the failing ones, and no rollback restores them.
         prediction.is_destructive |= matches!(cause, Cause::Eviction(..));

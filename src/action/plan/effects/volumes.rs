@@ -1,4 +1,4 @@
-//! Detects tasks that may start on a node without their local volume's data.
+//! Detects tasks that may start on a node without their local data.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::{
     action::plan::Risk,
     cluster::{
         Constraint, Mount, Node, NodeId, Service, Store, Task, earlier_volume_users, may_run,
-        supports_platform,
+        spec::is_stopped_spec, supports_platform,
     },
 };
 
@@ -40,8 +40,13 @@ pub(super) fn volume_move_risk(service: &Service, cause: Cause<'_>, store: &Stor
             let homes = nodes_with_data(service, store);
             // With a template in its name, such as `data{{.Task.Slot}}`, each task has its own volume.
             let is_per_task = volume.source.contains("{{") && candidates.len() > 1;
-            if homes.is_empty() || !is_per_task && candidates.iter().all(|n| homes.contains(&n.id))
-            {
+            let may_move = if homes.is_empty() {
+                // Swarm deletes the tasks of a stopped service, but its data is still on one node.
+                is_stopped_spec(&update.document.spec) && candidates.len() > 1
+            } else {
+                is_per_task || candidates.iter().any(|node| !homes.contains(&node.id))
+            };
+            if !may_move {
                 return None;
             }
             other_copies = nodes_with_other_copies(service, volume, &homes, store);
@@ -55,18 +60,29 @@ pub(super) fn volume_move_risk(service: &Service, cause: Cause<'_>, store: &Stor
     Some(Risk::VolumeMayMove { service, volume, pin, other_copies })
 }
 
+/// Returns a warning if evicted tasks restart on another node without the files that they wrote to
+/// a bind mount.
+pub(super) fn bind_mount_risk(service: &Service, cause: Cause<'_>) -> Option<Risk> {
+    let moves = matches!(cause, Cause::Eviction(leaving) if leaving.rescheduled() > 0);
+    (moves && !service.mode.is_job() && service.writable_bind_mount().is_some())
+        .then(|| Risk::BindMountsStay { services: vec![service.name.to_string()] })
+}
+
 fn stays_mounted(volume: &Mount, update: SpecUpdate<'_>) -> bool {
     let mounts = update.after["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array();
     mounts.into_iter().flatten().any(|mount| mount["Source"] == *volume.source)
 }
 
-/// Returns true if the update schedules a task in place of one that runs or used to run. Additional
+/// Returns true if a new task will take the place of one that runs or used to run. Additional
 /// replicas do not count, because they have no data yet.
 fn replaces_or_revives(update: SpecUpdate<'_>, service: &Service, store: &Store) -> bool {
     let (from, to) = update.replicas();
+    if to == Some(0) {
+        // This is the last chance to warn with the node's name, because Swarm deletes the tasks.
+        return running(service, store) > 0;
+    }
     let revives = running(service, store) == 0 && (update.replaces_tasks() || from == Some(0));
-    to != Some(0)
-        && (revives || update.outdated_tasks(service, store) > 0)
+    (revives || update.outdated_tasks(service, store) > 0)
         && capacity_after(update, service, store).tasks > 0
 }
 

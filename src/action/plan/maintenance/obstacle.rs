@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::cluster::{
-    EvictionImpact, Mode, Mount, Node, PublishMode, Service, Store, Task, UpdateStatus,
+    EvictionImpact, Mode, Node, PublishMode, Service, Store, Task, UpdateStatus,
     current_spec_failure, is_eligible, supports_platform,
 };
 
@@ -79,10 +79,7 @@ impl Obstacle {
         let is_complete = service.mode == Mode::Replicated(tasks().count() as u64)
             && tasks().all(|task| store.is_running(task));
         // A rebalance is optional, so it never risks separating a task from its data.
-        let holds_data = |mount: &&Mount| {
-            &*mount.kind == "bind" && !mount.read_only && !mount.source.ends_with(".sock")
-        };
-        let bind_mount = service.mounts.iter().find(holds_data);
+        let bind_mount = service.writable_bind_mount();
         Self::of_service(service)
             .or(bind_mount.map(|mount| Self::BindMount(Arc::clone(&mount.source))))
             .or((!is_complete).then_some(Self::NotRunning))
