@@ -157,6 +157,13 @@ impl SimSwarm {
 /// The files of a container by absolute path. A directory has no data.
 pub(super) type Files = BTreeMap<std::path::PathBuf, Option<Vec<u8>>>;
 
+/// The result of a command that ran in a container.
+pub(super) struct ExecResult {
+    /// The output as it is sent to the client.
+    pub stream: Vec<u8>,
+    pub exit_code: u8,
+}
+
 /// A scripted change and its time offset from the start of the story.
 pub(super) type Scene = (Nanos, fn(&mut Sim));
 
@@ -192,7 +199,8 @@ pub(super) struct Sim {
     pub removed_volumes: HashSet<String>,
     /// The files of the containers that have been accessed, by container ID.
     pub files: HashMap<String, Files>,
-    pub execs: super::containers::exec::Execs,
+    /// The results of recent commands, by exec ID.
+    pub execs: BTreeMap<u64, ExecResult>,
     pub story: Vec<Scene>,
     pub story_started_at: Nanos,
     pub story_length: Nanos,
@@ -232,7 +240,7 @@ impl Sim {
             removed_images: HashSet::new(),
             removed_volumes: HashSet::new(),
             files: HashMap::new(),
-            execs: Default::default(),
+            execs: BTreeMap::new(),
             story: Vec::new(),
             story_started_at: now,
             story_length: 0,

@@ -1,6 +1,6 @@
 //! Simulates a few non-interactive commands in the containers of tasks.
 
-use std::{collections::BTreeMap, path::Path};
+use std::path::Path;
 
 use axum::http::{HeaderValue, StatusCode, header};
 use hyper::upgrade::OnUpgrade;
@@ -12,7 +12,7 @@ use tokio::io::AsyncWriteExt;
 use super::{SimContainer, files::files_of, logs::encode_frame};
 use crate::demo::{
     http::response::{ApiError, ApiResult, api_error, build_response, ok},
-    sim::{Files, Sim},
+    sim::{ExecResult, Files, Sim},
 };
 
 /// The number of results to store. Older ones are forgotten.
@@ -20,30 +20,19 @@ const MAX_EXECS: usize = 1_000;
 const STDOUT: u8 = 1;
 const STDERR: u8 = 2;
 
-/// The results of recent commands, by exec ID. A command runs as soon as its exec is created.
-#[derive(Default)]
-pub(in crate::demo) struct Execs(BTreeMap<u64, ExecResult>);
-
-struct ExecResult {
-    /// The output as it is sent to the client.
-    stream: Vec<u8>,
-    exit_code: u8,
+/// Stores the result of a command and returns its exec ID.
+fn store(sim: &mut Sim, result: ExecResult) -> u64 {
+    let id = sim.execs.last_key_value().map_or(1, |(last, _)| last + 1);
+    sim.execs.insert(id, result);
+    if sim.execs.len() > MAX_EXECS {
+        sim.execs.pop_first();
+    }
+    id
 }
 
-impl Execs {
-    fn insert(&mut self, result: ExecResult) -> u64 {
-        let id = self.0.last_key_value().map_or(1, |(last, _)| last + 1);
-        self.0.insert(id, result);
-        if self.0.len() > MAX_EXECS {
-            self.0.pop_first();
-        }
-        id
-    }
-
-    fn get(&self, id: &str) -> Result<&ExecResult, ApiError> {
-        let result = id.parse().ok().and_then(|id| self.0.get(&id));
-        result.ok_or_else(|| api_error(404, format!("No such exec instance: {id}")))
-    }
+fn find<'s>(sim: &'s Sim, id: &str) -> Result<&'s ExecResult, ApiError> {
+    let result = id.parse().ok().and_then(|id| sim.execs.get(&id));
+    result.ok_or_else(|| api_error(404, format!("No such exec instance: {id}")))
 }
 
 #[derive(Deserialize)]
@@ -54,7 +43,7 @@ struct CreateRequest {
     tty: bool,
 }
 
-/// Handles `POST /containers/{id}/exec`.
+/// Handles `POST /containers/{id}/exec`. The command runs at once, before the exec is started.
 pub(in crate::demo) fn create(sim: &mut Sim, container: &str, body: &[u8]) -> ApiResult {
     let request: CreateRequest =
         serde_json::from_slice(body).map_err(|error| api_error(400, error.to_string()))?;
@@ -76,7 +65,7 @@ pub(in crate::demo) fn create(sim: &mut Sim, container: &str, body: &[u8]) -> Ap
         true => text.replace('\n', "\r\n").into_bytes(),
         false => encode_frame(channel, text.as_bytes()),
     };
-    let id = sim.execs.insert(ExecResult { stream, exit_code });
+    let id = store(sim, ExecResult { stream, exit_code });
     Ok(build_response(StatusCode::CREATED, json!({ "Id": id.to_string() }).to_string()))
 }
 
@@ -110,7 +99,7 @@ fn run(command: &[&str], env: &[String], files: &Files) -> Option<Result<String,
 
 /// Handles `POST /exec/{id}/start`. Sends the output on the upgraded connection, then closes it.
 pub(in crate::demo) fn start(sim: &Sim, id: &str, upgrade: Option<OnUpgrade>) -> ApiResult {
-    let stream = sim.execs.get(id)?.stream.clone();
+    let stream = find(sim, id)?.stream.clone();
     let Some(upgrade) = upgrade else { return Ok(build_response(StatusCode::OK, stream)) };
     tokio::spawn(async move {
         let Ok(connection) = upgrade.await else { return };
@@ -128,6 +117,6 @@ pub(in crate::demo) fn start(sim: &Sim, id: &str, upgrade: Option<OnUpgrade>) ->
 
 /// Handles `GET /exec/{id}/json`.
 pub(in crate::demo) fn inspect(sim: &Sim, id: &str) -> ApiResult {
-    let exit_code = sim.execs.get(id)?.exit_code;
+    let exit_code = find(sim, id)?.exit_code;
     Ok(ok(&json!({ "ID": id, "Running": false, "ExitCode": exit_code, "Pid": 0 })))
 }
