@@ -731,16 +731,19 @@ fn allow_explicit_bool(arg: Arg) -> Arg {
         .hide_possible_values(true)
 }
 
-/// Rewrites `--demo SUBCOMMAND` so that the subcommand is not parsed as a scenario name. Arguments
-/// after `--` belong to another program and are left alone.
+/// Rewrites a bare `--demo` so that a subcommand, or an argument of one, is not parsed as a scenario
+/// name. Arguments after `--` belong to another program and are left alone.
 pub fn disambiguate_demo_flag(mut args: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let cli = Cli::command();
     let mut out: Vec<OsString> = Vec::new();
+    let mut in_subcommand = false;
     while out.last().is_none_or(|last| last != "--")
         && let Some(arg) = args.next()
     {
+        in_subcommand |= !out.is_empty() && cli.find_subcommand(&arg).is_some();
         if let Some(last) = out.last_mut().filter(|last| *last == "--demo")
-            && cli.find_subcommand(&arg).is_some()
+            && in_subcommand
+            && !crate::demo::SCENARIOS.iter().any(|scenario| arg == *scenario)
         {
             *last = "--demo=story".into();
         }
@@ -819,18 +822,20 @@ mod tests {
     }
 
     #[test]
-    fn subcommand_after_demo_flag_is_not_parsed_as_scenario() {
+    fn subcommand_or_its_argument_after_demo_flag_is_not_parsed_as_scenario() {
         for (line, demo) in [
             ("--demo", "story"),
             ("--demo calm", "calm"),
             ("--demo stack ls", "story"),
             ("stack ls --demo", "story"),
+            ("stack ls --demo calm", "calm"),
+            ("stack ps --demo shop", "story"),
         ] {
             let args = ["skep"].into_iter().chain(line.split(' ')).map(OsString::from);
             let cli = Cli::try_parse_from(disambiguate_demo_flag(args)).unwrap();
             assert_eq!(
                 (cli.demo.as_deref(), cli.command.is_some()),
-                (Some(demo), line.contains("ls"))
+                (Some(demo), line.contains("stack"))
             );
         }
     }

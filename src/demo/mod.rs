@@ -57,10 +57,13 @@ pub struct Size {
     pub churn: f64,
 }
 
+/// The names of the scenarios.
+pub const SCENARIOS: [&str; 2] = ["story", "calm"];
+
 /// Options for the embedded Swarm.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The scenario, `story` or `calm`. Ignored if `size` is set.
+    /// One of [`SCENARIOS`]. Ignored if `size` is set.
     pub scenario: String,
     /// The size of a generated Swarm.
     pub size: Option<Size>,
@@ -120,7 +123,7 @@ pub struct Demo {
 /// An error from starting the simulated Swarm.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    #[error("unknown scenario '{0}'. Available scenarios: story, calm")]
+    #[error("unknown scenario '{0}'. Available scenarios: {names}", names = SCENARIOS.join(", "))]
     UnknownScenario(String),
     #[error("{0}: file exists and is not a socket")]
     NotASocket(PathBuf),

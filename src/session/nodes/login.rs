@@ -49,7 +49,7 @@ pub(super) async fn log_in(
     })?;
     if details.is_embedded() {
         let hint = "on a real Swarm, skep connects over SSH (see 'skep help nodes')";
-        return Err(NodeAccessError::new("the embedded Swarm has no machines to log in to", hint));
+        return Err(NodeAccessError::new("the simulated Swarm has no machines to log in to", hint));
     }
     let raft_addr = details.manager.as_ref().map(|m| &*m.addr);
     let address = NodeAddress::new(node.as_str(), &details.hostname, raft_addr, &details.addr);
