@@ -172,6 +172,20 @@ fn help_hint_disappears_after_help_is_opened() {
 }
 
 #[test]
+fn slash_searches_the_help_instead_of_triggering_actions() {
+    let mut driver = Driver::new(&shop(), false);
+    driver.keys("?/SCALE");
+    let screen = driver.screen(80, 24);
+    assert!(screen.contains("scale the selected service"), "{screen}");
+    assert!(!screen.contains("view logs"), "{screen}");
+    driver.keys("<enter>/logs<enter>");
+    let screen = driver.screen(80, 24);
+    assert!(screen.contains("view logs") && !screen.contains("scale the"), "{screen}");
+    driver.keys("s");
+    assert!(!driver.screen(80, 24).contains("Help ·"));
+}
+
+#[test]
 fn palette_accepts_node_names() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys(":drain no");

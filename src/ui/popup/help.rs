@@ -1,6 +1,6 @@
 //! The help popup, which lists the currently available keys from the action table.
 
-use crossterm::event::KeyEvent;
+use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{
     Frame,
     layout::Rect,
@@ -14,9 +14,10 @@ use crate::{
         input::{
             actions::{ACTIONS, Action, ActionKind, KeyContext, LIST_VIEWS, Requirement},
             availability::is_rotation,
+            line_editor::LineEditor,
         },
         popup::{
-            behavior::{PopupBehavior, Reaction, redraw, title},
+            behavior::{PopupBehavior, Reaction, input_spans, redraw, title},
             plan::wrap,
             scroll::{Scroll, draw_scrolled, scroll_keys},
             stats,
@@ -27,52 +28,90 @@ use crate::{
     },
 };
 
-/// A scrollable list of the key bindings in one context.
+/// The maximum width of the search text in the title.
+const SEARCH_WIDTH: u16 = 24;
+
+/// A scrollable and searchable list of the key bindings in one context.
 #[derive(Debug)]
 pub struct Help {
     context: KeyContext,
     scroll: Scroll,
+    search: LineEditor,
+    /// Whether keys go to the search text.
+    is_typing: bool,
 }
 
 impl Help {
     pub fn new(context: KeyContext) -> Self {
-        Self { context, scroll: Scroll::default() }
+        Self { context, scroll: Scroll::default(), search: LineEditor::default(), is_typing: false }
+    }
+
+    fn title(&self, view_state: ScreenState<'_>, overflows: bool) -> Line<'static> {
+        let cluster = view_state.cluster;
+        if self.is_typing {
+            let mut line = Line::from(Span::styled(" Help · /", cluster.style(Slot::Title)));
+            line.extend(input_spans(cluster, &self.search, SEARCH_WIDTH));
+            line.push_span(Span::styled(" Esc closes ", cluster.style(Slot::Dim)));
+            return line;
+        }
+        let search = match self.search.text() {
+            "" => "/ search".to_owned(),
+            search => format!("/{}", text::truncate(search, SEARCH_WIDTH.into())),
+        };
+        let scroll = match overflows {
+            true => format!("{} scroll, ", scroll_keys(cluster, KeyContext::Page)),
+            false => String::new(),
+        };
+        title(cluster, &format!("Help · {search}, {scroll}any other key closes"))
     }
 }
 
 impl PopupBehavior for Help {
     fn key(&mut self, key: &KeyEvent, view_state: ScreenState<'_>) -> Reaction {
-        let cluster = view_state.cluster;
-        match cluster.settings.keymap.lookup(KeyContext::Page, key).map(|action| action.kind) {
-            Some(ActionKind::Redraw) => redraw(),
-            Some(act) if self.scroll.navigate(act) => Reaction::Stay,
-            _ => Reaction::Cancel,
+        if self.is_typing && self.search.handle_key(key) {
+            self.scroll.jump(true);
+            return Reaction::Stay;
         }
+        let keymap = &view_state.cluster.settings.keymap;
+        match (keymap.lookup(KeyContext::Page, key).map(|action| action.kind), key.code) {
+            (Some(ActionKind::Redraw), _) => return redraw(),
+            (Some(act), _) if self.scroll.navigate(act) => {}
+            (_, KeyCode::Enter) if self.is_typing => self.is_typing = false,
+            (_, KeyCode::Char('/')) => {
+                (self.search, self.is_typing) = (LineEditor::default(), true)
+            }
+            _ => return Reaction::Cancel,
+        }
+        Reaction::Stay
+    }
+
+    fn paste(&mut self, text: &str) -> Reaction {
+        if self.is_typing {
+            self.search.insert(text);
+        }
+        Reaction::Stay
     }
 
     fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let cluster = view_state.cluster;
-        let lines = lines(view_state, self.context, area.width.into());
-        let height = (lines.len() as u16 + 2).min(area.height);
-        let width = lines.iter().map(Line::width).max().unwrap_or(0) as u16 + 3;
-        // Mention the scroll keys only if the content overflows.
-        let heading = match lines.len() + 2 > usize::from(area.height) {
-            true => {
-                format!(
-                    "Help · {} scroll, any other key closes",
-                    scroll_keys(cluster, KeyContext::Page)
-                )
-            }
-            false => "Help · any other key closes".to_owned(),
-        };
-        let title = title(cluster, &heading);
-        let inner = popup(cluster, frame, width, height, title);
+        let matching = |search| lines(view_state, self.context, area.width.into(), search);
+        // The size depends on the whole list, so that it doesn't change during a search.
+        let all = matching("");
+        let height = (all.len() as u16 + 2).min(area.height);
+        let width = all.iter().map(Line::width).max().unwrap_or(0) as u16 + 3;
+        let lines = matching(self.search.text());
+        let title = self.title(view_state, lines.len() + 2 > usize::from(area.height));
+        let inner = popup(view_state.cluster, frame, width, height, title);
         draw_scrolled(frame, inner, lines, &self.scroll);
     }
 }
 
-/// Builds the content of the help popup.
-fn lines(view_state: ScreenState<'_>, context: KeyContext, width: usize) -> Vec<Line<'static>> {
+/// Builds the content of the help popup from the entries that contain `search`, ignoring case.
+fn lines(
+    view_state: ScreenState<'_>,
+    context: KeyContext,
+    width: usize,
+    search: &str,
+) -> Vec<Line<'static>> {
     let cluster = view_state.cluster;
     let mut lines = vec![Line::styled(
         format!(
@@ -114,7 +153,12 @@ fn lines(view_state: ScreenState<'_>, context: KeyContext, width: usize) -> Vec<
         ("This view", entries(local)),
         ("Global", entries(global)),
     ];
-    for (title, entries) in sections {
+    let search = search.trim().to_lowercase();
+    let header_len = lines.len();
+    for (title, mut entries) in sections {
+        entries.retain(|(keys, description)| {
+            [keys, description].iter().any(|text| text.to_lowercase().contains(&search))
+        });
         if entries.is_empty() {
             continue;
         }
@@ -130,6 +174,9 @@ fn lines(view_state: ScreenState<'_>, context: KeyContext, width: usize) -> Vec<
                 ]));
             }
         }
+    }
+    if lines.len() == header_len {
+        lines.push(Line::styled("No key in this view matches.", cluster.style(Slot::Text)));
     }
     lines.push(Line::default());
     if let Some(usage) = &cluster.connection().usage {
