@@ -139,6 +139,19 @@ fn entries_are_shown_as_they_can_be_typed() {
 }
 
 #[test]
+fn port_range_becomes_one_entry_per_port() {
+    for (range, expected) in
+        [("7000-7001:70-71/udp", ["7000:70/udp", "7001:71/udp"]), ("70-71", ["70", "71"])]
+    {
+        let mut draft = Draft::empty(&store());
+        set(&mut draft, "port", range).unwrap();
+        let entries =
+            rows(&draft, "port").into_iter().filter(|row| matches!(row, FormRow::Entry(..)));
+        assert_eq!(entries.map(|row| draft.text(row)).collect::<Vec<_>>(), expected);
+    }
+}
+
+#[test]
 fn invalid_input_leaves_the_draft_unchanged() {
     let mut draft = Draft::edit(document(spec()), &store());
     for (label, text) in [
@@ -147,6 +160,10 @@ fn invalid_input_leaves_the_draft_unchanged() {
         ("port", "70000:80"),
         ("port", "81:81/quic"),
         ("port", "8080:81"),
+        ("port", "8079-8080:81-82"),
+        ("port", "7000-7002:70-71"),
+        ("port", "7002-7000"),
+        ("port", "1-65535"),
         ("memory limit", "1M"),
         ("CPU limit", "-1"),
         ("delay", "30"),

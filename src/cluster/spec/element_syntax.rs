@@ -1,6 +1,8 @@
 //! Parses list elements from the short and long syntax of Docker's flags, such as `9000:80/udp`
 //! and `published=9000,target=80`.
 
+use std::ops::RangeInclusive;
+
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -16,6 +18,8 @@ pub enum ParseElementError {
     Expected(&'static str),
     #[error("invalid port '{0}': expected a single number from 1 to 65535")]
     InvalidPort(String),
+    #[error("a range can have at most {MAX_PORT_RANGE_LEN} ports")]
+    PortRangeTooLong,
     #[error("unknown option '{0}'")]
     UnknownOption(String),
     #[error("the option '{0}' is required")]
@@ -31,7 +35,22 @@ type Result<T> = std::result::Result<T, ParseElementError>;
 /// The permissions that Docker gives a secret or config by default.
 const DEFAULT_FILE_MODE: u64 = 0o444;
 
+/// The maximum number of ports in a range. Each port becomes an entry of the spec.
+const MAX_PORT_RANGE_LEN: usize = 256;
+
 impl Element {
+    /// Splits text that stands for several elements, such as the port range `8000-8001:80-81`, into
+    /// one text per element. Any other text is returned as it is.
+    ///
+    /// # Errors
+    /// Fails if a range is malformed or too long.
+    pub fn expand(self, text: &str) -> Result<Vec<String>> {
+        match self {
+            Self::Port if text.contains('-') && !text.contains('=') => expand_ports(text.trim()),
+            _ => Ok(vec![text.to_owned()]),
+        }
+    }
+
     /// Parses the value of the element's `docker service create` flag. Networks, secrets and
     /// configs are referred to by name. An element without a syntax of its own is a string.
     ///
@@ -145,11 +164,38 @@ fn switch(text: &str) -> Result<Value> {
     }
 }
 
-fn parse_port(text: &str) -> Result<Value> {
-    let number = |text: &str| {
-        let number = text.parse::<u16>().ok().filter(|number| *number > 0);
-        number.map(Value::from).ok_or_else(|| ParseElementError::InvalidPort(text.to_owned()))
+fn port_number(text: &str) -> Result<u16> {
+    let number = text.parse().ok().filter(|number| *number > 0);
+    number.ok_or_else(|| ParseElementError::InvalidPort(text.to_owned()))
+}
+
+/// Parses `FIRST-LAST` or a single port.
+fn port_range(text: &str) -> Result<RangeInclusive<u16>> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    let range = port_number(first)?..=port_number(last)?;
+    match range.len() {
+        0 => Err(ParseElementError::Expected("a range that starts with its lowest port")),
+        1..=MAX_PORT_RANGE_LEN => Ok(range),
+        _ => Err(ParseElementError::PortRangeTooLong),
+    }
+}
+
+/// Expands `[PUBLISHED:]TARGET[/PROTOCOL]`, where the ports are ranges.
+fn expand_ports(text: &str) -> Result<Vec<String>> {
+    let (ranges, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+    let Some((published, targets)) = ranges.split_once(':') else {
+        return Ok(port_range(ranges)?.map(|target| format!("{target}/{protocol}")).collect());
     };
+    let (published, targets) = (port_range(published)?, port_range(targets)?);
+    if published.len() != targets.len() {
+        return Err(ParseElementError::Expected("two ranges with the same number of ports"));
+    }
+    let pairs = published.zip(targets);
+    Ok(pairs.map(|(published, target)| format!("{published}:{target}/{protocol}")).collect())
+}
+
+fn parse_port(text: &str) -> Result<Value> {
+    let number = |text: &str| port_number(text).map(Value::from);
     let options = if text.contains('=') {
         options(text)?
     } else {

@@ -123,10 +123,13 @@ impl Draft {
         FORM_SECTIONS.iter().any(|section| self.is_section_changed(section))
     }
 
-    /// Returns the entry that would be replaced by entering `text` in `row`.
+    /// Returns the first entry that would be replaced by entering `text` in `row`.
     pub fn replaced_entry(&self, row: FormRow, text: &str) -> Option<FormRow> {
         let FormRow::New(setting) = row else { return None };
-        let index = values::replaced_index(&self.edited, setting, text)?;
+        let entries = values::expand(setting, text).ok()?;
+        let index = entries
+            .iter()
+            .find_map(|entry| values::replaced_index(&self.edited, setting, entry))?;
         Some(FormRow::Entry(setting, index))
     }
 

@@ -104,7 +104,24 @@ pub(super) fn replaced_index(spec: &Value, setting: &Setting, text: &str) -> Opt
     same.next().filter(|_| same.next().is_none()).map(|(index, _)| index)
 }
 
-pub(super) fn set(spec: &mut Value, row: FormRow, text: &str) -> Result<(), InputError> {
+/// Splits `text` into the entries that it stands for. Only a port range has more than one.
+pub(super) fn expand(setting: &Setting, text: &str) -> Result<Vec<String>, ParseElementError> {
+    match setting.field().kind {
+        Kind::List(element) => element.expand(text),
+        _ => Ok(vec![text.to_owned()]),
+    }
+}
+
+/// Sets `row` to the first entry in `text`, and adds any others.
+pub(super) fn set(spec: &mut Value, mut row: FormRow, text: &str) -> Result<(), InputError> {
+    for entry in expand(row.setting(), text)? {
+        set_one(spec, row, &entry)?;
+        row = FormRow::New(row.setting());
+    }
+    Ok(())
+}
+
+fn set_one(spec: &mut Value, row: FormRow, text: &str) -> Result<(), InputError> {
     let setting = row.setting();
     let index = match row {
         FormRow::Entry(_, index) => Some(index),
