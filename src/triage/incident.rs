@@ -127,6 +127,7 @@ pub fn remedy_label(remedy: Remedy) -> &'static str {
         Remedy::Rollback => "roll back",
         Remedy::Scale => "scale",
         Remedy::Update => "update",
+        Remedy::Edit => "edit",
         Remedy::Force => "force update",
         Remedy::Drain => "drain",
         Remedy::Activate => "activate",

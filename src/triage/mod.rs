@@ -71,8 +71,10 @@ pub enum Remedy {
     Rollback,
     /// Change the number of replicas.
     Scale,
-    /// Change the image or spec.
+    /// Change the image, or a setting that the service form covers.
     Update,
+    /// Change another part of the spec in the YAML editor.
+    Edit,
     /// Replace all tasks.
     Force,
     /// Move a node's tasks away.

@@ -199,7 +199,7 @@ fn stuck_start_first_update_suggests_stop_first() {
         assert_eq!(problem.rule, "update-stuck", "{problem:?}");
         let (remedy, hint) = &problem.remedies[0];
         assert_eq!(*remedy, Remedy::Update, "{problem:?}");
-        assert_eq!(hint, "switch to stop-first to unblock the update (Ctrl-e: UpdateConfig.Order)");
+        assert_eq!(hint, "set the update order to stop-first to unblock the update");
         let scale = problem.remedies.iter().any(|(remedy, _)| *remedy == Remedy::Scale);
         assert!(!scale, "{:?}", problem.remedies);
         assert!(!problem.message.contains("one per node"), "{}", problem.message);
@@ -239,16 +239,15 @@ fn single_restart_attempt_uses_the_singular() {
     assert!(problem.message.contains("its only restart attempt is used up"), "{problem:?}");
 }
 
-/// The spec stores the limit in bytes.
 #[test]
-fn suggested_memory_limit_is_given_in_bytes() {
+fn suggested_memory_limit_is_twice_the_current_one() {
     let mut c = cluster().manager("m1").service("web", 1);
     c.tasks.clear();
     c.last().limits = Resources { memory: 8 << 20, ..Resources::default() };
     let problem =
         most_urgent_problem(&c.task(1, TaskState::Failed, "task: non-zero exit (137)", 20));
     let (_, hint) = problem.remedies.iter().find(|(remedy, _)| *remedy == Remedy::Update).unwrap();
-    assert!(hint.ends_with("MemoryBytes, 16777216 for 16 MiB)"), "{hint}");
+    assert!(hint.contains("16 MiB"), "{hint}");
 }
 
 #[test]

@@ -170,7 +170,7 @@ fn problem_filter_matches_any_attribute() {
         ("advice", 1),
         ("update-paused", 1),
         ("oom-killed", 1),
-        ("raise the limit", 1),
+        ("raise the memory limit", 1),
         ("shop_api", 1),
         ("new", 2),
         ("heartbeat", 1),

@@ -17,7 +17,7 @@ pub fn no_health_check(s: &ServiceContext<'_>) -> Option<Finding> {
     (publishes_port(s.service) && !s.service.health_check && !s.service.mode.is_job()).then(|| {
         Finding::advice(format!("{} has no health check in its spec", s.service.name))
             .explanation("Unless the image defines a health check, a hung task counts as running and updates can't detect a bad image.")
-            .remedy(Remedy::Update, "add one (Ctrl-e: TaskTemplate.ContainerSpec.Healthcheck)")
+            .remedy(Remedy::Edit, "add a health check (Healthcheck)")
     })
 }
 
@@ -26,7 +26,7 @@ pub fn no_limits(s: &ServiceContext<'_>) -> Option<Finding> {
     (s.service.limits.memory == 0 && !s.service.mode.is_job()).then(|| {
         Finding::advice(format!("{} has no memory limit", s.service.name))
             .explanation("A memory leak in one task can take down its node and everything on it.")
-            .remedy(Remedy::Update, "set one (Ctrl-e: TaskTemplate.Resources.Limits.MemoryBytes)")
+            .remedy(Remedy::Update, "set a memory limit")
     })
 }
 

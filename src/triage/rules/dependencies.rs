@@ -22,7 +22,7 @@ pub fn bind_missing(s: &ServiceContext<'_>) -> Option<Finding> {
     Some(
         Finding::cause(format!("bind mount source {path} does not exist on {}", s.hosts(&tasks)))
             .explanation("The source path must exist on every node that can run the task. The engine does not create it.")
-            .remedy(Remedy::Update, "use a volume, or constrain the service to nodes that have the path (Ctrl-e)")
+            .remedy(Remedy::Update, "use a volume, or constrain the service to nodes that have the path")
             .remedy(Remedy::Describe, "create the path on those nodes")
             .tasks(s.cx, tasks),
     )
@@ -39,7 +39,7 @@ fn missing_reference(
         Finding::cause(format!("{kind_name} missing: {}", newest.err))
             .explanation(format!("The {kind_name} was removed or was not delivered to the node."))
             .remedy(Remedy::Describe, "check the service's references")
-            .remedy(Remedy::Update, "fix the reference (Ctrl-e)")
+            .remedy(Remedy::Update, "fix the reference")
             .tasks(s.cx, tasks),
     )
 }
@@ -68,7 +68,7 @@ pub fn volume_failed(s: &ServiceContext<'_>) -> Option<Finding> {
         Finding::cause(format!("volume mount failed on {}: {detail}", s.hosts(&tasks)))
         .explanation("The volume is missing, its plugin is not responding, or its server or path rejected the mount.")
         .remedy(Remedy::Describe, "check the mounts and their drivers")
-        .remedy(Remedy::Update, "fix the mount (Ctrl-e: Mounts)")
+        .remedy(Remedy::Update, "fix the mount")
             .tasks(s.cx, tasks),
     )
 }
@@ -83,7 +83,7 @@ pub fn address_conflict(s: &ServiceContext<'_>) -> Option<Finding> {
         Finding::cause(format!("network setup failed on {}: {detail}", s.hosts(&tasks)))
         .explanation("The engine has already assigned this address or subnet. Either two networks overlap, or the node still holds a removed network.")
         .remedy(Remedy::Describe, "check the networks, then run docker network ls on that node or restart its engine")
-        .remedy(Remedy::Update, "use another network (Ctrl-e: Networks)")
+        .remedy(Remedy::Update, "use another network")
             .tasks(s.cx, tasks),
     )
 }
@@ -135,7 +135,7 @@ pub fn address_exhaustion(s: &ServiceContext<'_>) -> Option<Finding> {
     let mut finding = Finding::cause(format!("{detail}{waiting_suffix}"))
         .explanation("Every task, service VIP and node on the network uses one address. A subnet can't be resized.")
         .remedy(Remedy::Scale, "run fewer tasks on this network")
-        .remedy(Remedy::Update, "use a network with a larger subnet (Ctrl-e: Networks)")
+        .remedy(Remedy::Update, "use a network with a larger subnet")
         .tasks(s.cx, reported.into_iter().chain(stuck));
     finding.caused_by = caused_by;
     Some(finding)

@@ -169,12 +169,9 @@ fn is_out_of_memory(s: &ServiceContext<'_>, tasks: &[&Task]) -> bool {
     same_spec.any(|task| store.container_exit(&task.id).is_some_and(|end| end.out_of_memory))
 }
 
-/// Suggests doubling the memory limit. The value is given in bytes, as the spec requires.
+/// Suggests doubling the memory limit.
 fn raise_limit_hint(limit: u64, condition: &str) -> String {
-    let (doubled, doubled_label) = (limit.saturating_mul(2), format_bytes(limit.saturating_mul(2)));
-    format!(
-        "raise the limit{condition} (Ctrl-e: Resources.Limits.MemoryBytes, {doubled} for {doubled_label})"
-    )
+    format!("raise the memory limit to {}{condition}", format_bytes(limit.saturating_mul(2)))
 }
 
 /// Explains exit code 137 under a memory limit. This is usually an OOM kill, but in testing the
@@ -210,7 +207,7 @@ pub fn killed(s: &ServiceContext<'_>) -> Option<Finding> {
             Finding::cause(format!("out of memory with no memory limit set{}", times(s, &tasks)))
                 .brief(format!("out of memory{}", short_count_suffix(s, &tasks)))
                 .explanation("The node ran out of memory, and the kernel killed the container. The node's engine confirms this.")
-                .remedy(Remedy::Update, "set a memory limit and reservation (Ctrl-e: Resources), or add memory to the node")
+                .remedy(Remedy::Update, "set a memory limit and reservation, or add memory to the node")
                 .tasks(s.cx, tasks),
         );
     }
@@ -237,7 +234,7 @@ pub fn unhealthy(s: &ServiceContext<'_>) -> Option<Finding> {
             .brief(format!("unhealthy{}{detail}", short_count_suffix(s, &tasks)))
             .explanation("The container started but failed its health check. It is either not responding or not ready within the start period.")
             .remedy(Remedy::Logs, "read the task's last output")
-            .remedy(Remedy::Update, "extend the start period or change the check (Ctrl-e: Healthcheck)")
+            .remedy(Remedy::Edit, "extend the start period or change the check (Healthcheck)")
             .tasks(s.cx, tasks)
     })
 }
@@ -267,7 +264,7 @@ pub fn command_failed(s: &ServiceContext<'_>) -> Option<Finding> {
     Some(
         Finding::cause(format!("{command} {failure}{code}{}", times(s, &tasks)))
             .explanation("The command is missing from the image, is not executable, or was built for another platform.")
-            .remedy(Remedy::Update, "fix the command or the image (Ctrl-e: Command, Args)")
+            .remedy(Remedy::Update, "fix the command or the image")
             .remedy(Remedy::Rollback, "restore the previous spec")
             .tasks(s.cx, tasks),
     )
@@ -282,7 +279,7 @@ pub fn start_failed(s: &ServiceContext<'_>) -> Option<Finding> {
     Some(
         Finding::cause(format!("failed to start: {detail}{}", times(s, &tasks)))
         .explanation("The engine could not create or start the container. Its options are incompatible with the image or the node.")
-        .remedy(Remedy::Update, "fix the spec (Ctrl-e)")
+        .remedy(Remedy::Edit, "fix the spec")
         .remedy(Remedy::Rollback, "restore the previous spec")
             .tasks(s.cx, tasks),
     )
@@ -300,7 +297,7 @@ pub fn exit_zero(s: &ServiceContext<'_>) -> Option<Finding> {
                 .brief(format!("exit 0, {} restarts", short_count(s, tasks.len())))
                 .explanation("The engine stops an unhealthy container. If the process shuts down cleanly, this looks like a normal exit.")
                 .remedy(Remedy::Logs, "read the task's last output")
-                .remedy(Remedy::Update, "fix the health check or give it more time (Ctrl-e: Healthcheck)")
+                .remedy(Remedy::Edit, "fix the health check or give it more time (Healthcheck)")
                 .tasks(s.cx, tasks),
         );
     }
@@ -309,7 +306,7 @@ pub fn exit_zero(s: &ServiceContext<'_>) -> Option<Finding> {
             .brief(format!("exit 0, {} restarts", short_count(s, tasks.len())))
             .explanation("The process either daemonizes, which stops the container, or is a one-shot command. Run one-shots as jobs, or with restart condition none or on-failure.")
             .remedy(Remedy::Logs, "read the task's last output")
-            .remedy(Remedy::Update, "run it in the foreground, or change the restart condition (Ctrl-e: RestartPolicy)")
+            .remedy(Remedy::Edit, "run it in the foreground, or change the restart condition (RestartPolicy)")
             .tasks(s.cx, tasks)
     })
 }
@@ -356,7 +353,7 @@ pub fn unrecognized_error(s: &ServiceContext<'_>) -> Option<Finding> {
         Finding::cause(format!("{detail}{location}{}", times(s, &tasks)))
             .explanation("This error comes directly from the engine. skep has no rule for it.")
             .remedy(Remedy::Tasks, "see the full error in the task list")
-            .remedy(Remedy::Update, "fix the spec (Ctrl-e)")
+            .remedy(Remedy::Edit, "fix the spec")
             .remedy(Remedy::Rollback, "restore the previous spec")
             .tasks(s.cx, tasks),
     )

@@ -73,7 +73,7 @@ pub fn attempts_used_up(s: &ServiceContext<'_>) -> Option<Finding> {
                 "The restart policy prevents a replacement. Only an update starts a new task.",
             )
             .remedy(Remedy::Force, "start new tasks")
-            .remedy(Remedy::Update, "change the restart policy (Ctrl-e: RestartPolicy)")
+            .remedy(Remedy::Edit, "change the restart policy (RestartPolicy)")
             .tasks(s.cx, [*newest]),
     )
 }

@@ -46,10 +46,7 @@ fn dangling_reference<'n>(
             since,
         )
         .explanation(DANGLING_EXPLANATION)
-        .remedy(
-            Remedy::Update,
-            format!("use another {kind_name}, or remove the reference (Ctrl-e)"),
-        )
+        .remedy(Remedy::Update, format!("use another {kind_name}, or remove the reference"))
         .remedy(Remedy::Describe, "check the service's references"),
     )
 }
@@ -100,7 +97,7 @@ pub fn network_full(cx: &Context<'_>) -> Vec<Finding> {
         .about(Subject::Network(network.id.clone()))
         .explanation("Every task, service VIP and node with a task uses one address. So do standalone containers, which managers don't report. A subnet can't be resized.")
         .remedy(Remedy::Scale, "run fewer tasks on this network")
-        .remedy(Remedy::Update, "move services to a network with a larger subnet (Ctrl-e: Networks)")
+        .remedy(Remedy::Update, "move services to a network with a larger subnet")
     };
     let mut full: Vec<(&Network, AddressUsage)> =
         store.networks().filter_map(|n| Some((n, is_full(n)?))).collect();
@@ -131,7 +128,7 @@ pub fn port_conflict(cx: &Context<'_>) -> Option<Finding> {
     };
     let mut finding = Finding::warning(format!("port {first}{more}"), Onset::Unknown)
         .explanation("The routing mesh binds the port on every node for a single service. Which service gets it is unpredictable.")
-        .remedy(Remedy::Update, "move one of the services to another port (Ctrl-e: EndpointSpec.Ports)");
+        .remedy(Remedy::Update, "move one of the services to another port");
     for conflict in others {
         finding = finding.fact(None, format!("port {conflict}"));
     }

@@ -135,7 +135,7 @@ pub fn constraint(s: &ServiceContext<'_>) -> Option<Finding> {
         if failing.is_empty() { "its constraints".to_owned() } else { failing.join(", ") };
     let mut found = finding(s, diagnosis, format!("no node meets {constraints}"))
         .explanation("The scheduler only places tasks on nodes that meet every constraint.")
-        .remedy(Remedy::Update, "change the constraint (Ctrl-e: Placement.Constraints)");
+        .remedy(Remedy::Update, "change the constraint");
     if uses_node_label(&failing) {
         found = found.remedy(Remedy::Node, "add the label to a node (labels)");
     }
@@ -190,12 +190,12 @@ pub fn resources(s: &ServiceContext<'_>) -> Option<Finding> {
     let mut found = if nodes.iter().any(|node| has_any(node)) {
         found
             .explanation("The scheduler counts reservations, not actual usage. Reserved resources are unavailable even when idle.")
-            .remedy(Remedy::Update, "reserve less (Ctrl-e: Resources.Reservations)")
+            .remedy(Remedy::Update, "lower the reservation")
             .remedy(remedy, description)
     } else {
         found
             .explanation("A node only offers the generic resources listed in its engine config (node-generic-resources).")
-            .remedy(Remedy::Update, "remove the reservation (Ctrl-e: Resources.Reservations)")
+            .remedy(Remedy::Edit, "remove the reservation (Resources.Reservations)")
             .remedy(Remedy::Node, "add a node that has it")
     };
     for node in nodes.iter().take(5) {
@@ -292,10 +292,7 @@ pub fn port(s: &ServiceContext<'_>) -> Option<Finding> {
     } else {
         found
     };
-    Some(found.remedy(
-        Remedy::Update,
-        "use another port, or publish through the routing mesh (Ctrl-e: EndpointSpec)",
-    ))
+    Some(found.remedy(Remedy::Update, "use another port, or publish through the routing mesh"))
 }
 
 /// Explains `max replicas per node limit exceed`.
@@ -322,7 +319,7 @@ pub fn max_per_node(s: &ServiceContext<'_>) -> Option<Finding> {
         finding(s, diagnosis, text)
             .explanation("--replicas-max-per-node is a hard limit.")
             .remedy(Remedy::Scale, "reduce the replicas to the number that fits")
-            .remedy(Remedy::Update, "raise the limit (Ctrl-e: Placement.MaxReplicas)"),
+            .remedy(Remedy::Edit, "raise the limit (Placement.MaxReplicas)"),
     )
 }
 
@@ -367,7 +364,7 @@ pub fn plugin(s: &ServiceContext<'_>) -> Option<Finding> {
     Some(
         finding(s, diagnosis, format!("no node has {plugins}"))
             .explanation("Plugins must be installed on each node with docker plugin install.")
-            .remedy(Remedy::Update, "use another driver (Ctrl-e)")
+            .remedy(Remedy::Edit, "use another driver")
             .remedy(Remedy::Describe, "see which drivers the service needs"),
     )
 }
@@ -425,8 +422,7 @@ pub fn unavailable(s: &ServiceContext<'_>) -> Option<Finding> {
         .explanation("A node only accepts new tasks when it is ready and active.")
         .remedy(Remedy::Node, options.join(", or "));
     if !failing.is_empty() {
-        found =
-            found.remedy(Remedy::Update, "change the constraint (Ctrl-e: Placement.Constraints)");
+        found = found.remedy(Remedy::Update, "change the constraint");
     }
     if let [only] = candidates.as_slice()
         && !only.is_up()

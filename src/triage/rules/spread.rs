@@ -296,6 +296,6 @@ pub fn global_nowhere(s: &ServiceContext<'_>) -> Option<Finding> {
         Finding::advice(format!("{} is not running on any node: {reason}", s.service.name))
         .explanation("A global service only gets tasks on nodes that meet its constraints, so no task shows as pending.")
         .remedy(Remedy::Node, "add the required label to a node (labels)")
-        .remedy(Remedy::Update, "change the constraint (Ctrl-e: Placement.Constraints)"),
+        .remedy(Remedy::Update, "change the constraint"),
     )
 }

@@ -127,12 +127,12 @@ pub fn paused_when_done(s: &ServiceContext<'_>) -> Option<Finding> {
         .or_else(|| status(s, &UpdateState::RollbackPaused))
         .filter(|update| slots_not_updated(s, update) == Some(0))?;
     Some(
-        Finding::advice(format!("{}: Docker shows the update as {}, but all tasks completed", s.service.name, update.state))
+        Finding::advice(format!(
+            "{}: Docker shows the update as {}, but all tasks completed",
+            s.service.name, update.state
+        ))
         .explanation(format!("{ANY_EXIT_EXPLANATION} No action is needed."))
-            .remedy(
-                Remedy::Update,
-                "set the failure action to continue so such updates complete (Ctrl-e: UpdateConfig.FailureAction)",
-            ),
+        .remedy(Remedy::Update, "set the failure action to continue so such updates complete"),
     )
 }
 
@@ -208,10 +208,7 @@ fn paused_by_completed_task(
     )
     .explanation(format!("{ANY_EXIT_EXPLANATION} The failure action is pause."))
     .fact(stopped_at(s, update), &*update.message)
-    .remedy(
-        Remedy::Update,
-        "set the failure action to continue to resume the update (Ctrl-e: UpdateConfig.FailureAction)",
-    )
+    .remedy(Remedy::Update, "set the failure action to continue to resume the update")
 }
 
 /// Reports `rollback_paused`, which is critical because the previous spec is failing too.
@@ -281,10 +278,16 @@ pub fn rolled_back(s: &ServiceContext<'_>) -> Option<Finding> {
         let explanation = format!(
             "{ANY_EXIT_EXPLANATION} The failure action is rollback, so the previous spec was restored and runs again."
         );
-        return Some(finding.explanation(explanation).fact(stopped_at(s, update), &*update.message).tasks(s.cx, done).remedy(
-            Remedy::Update,
-            "reapply the new spec with the failure action set to continue (Ctrl-e: UpdateConfig.FailureAction)",
-        ));
+        return Some(
+            finding
+                .explanation(explanation)
+                .fact(stopped_at(s, update), &*update.message)
+                .tasks(s.cx, done)
+                .remedy(
+                    Remedy::Update,
+                    "reapply the new spec with the failure action set to continue",
+                ),
+        );
     }
     let explanation = match stopped_task(s, update) {
         Some(_) => format!("{STOPPED_TASK_EXPLANATION} The failure action is rollback."),
@@ -353,7 +356,7 @@ pub fn stuck(s: &ServiceContext<'_>) -> Option<Finding> {
         .tasks(s.cx, [stall.task])
         .remedy(
             Remedy::Update,
-            "switch to stop-first to unblock the update (Ctrl-e: UpdateConfig.Order)",
+            "set the update order to stop-first to unblock the update",
         )
         .remedy(Remedy::Rollback, "undo the update")
     })

@@ -48,7 +48,7 @@ pub fn memory_near_limit(s: &ServiceContext<'_>) -> Option<Finding> {
             .explanation("The kernel kills the task if it needs more memory than its limit. Steady growth suggests a leak.")
             .fact(at, format!("{name} used {} of {limit}", format_bytes(used as u64)))
             .remedy(Remedy::Describe, "see whether memory is growing")
-            .remedy(Remedy::Update, "raise the limit (Ctrl-e: TaskTemplate.Resources.Limits.MemoryBytes)")
+            .remedy(Remedy::Update, "raise the memory limit")
     })
 }
 
@@ -66,7 +66,7 @@ pub fn cpu_throttled(s: &ServiceContext<'_>) -> Option<Finding> {
             .brief("CPU throttled")
             .explanation("The kernel pauses the task whenever it has used its CPU quota, which increases its response time.")
             .fact(usage.at, format!("{name} was throttled in {percent:.0}% of scheduler periods"))
-            .remedy(Remedy::Update, "raise the limit (Ctrl-e: TaskTemplate.Resources.Limits.NanoCPUs)")
+            .remedy(Remedy::Update, "raise the CPU limit")
             .remedy(Remedy::Scale, "spread the load over more replicas"),
     )
 }

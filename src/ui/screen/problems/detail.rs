@@ -254,6 +254,7 @@ fn action_for(remedy: Remedy) -> ActionKind {
         Remedy::Rollback => ActionKind::Rollback,
         Remedy::Scale => ActionKind::Scale,
         Remedy::Update => ActionKind::Update,
+        Remedy::Edit => ActionKind::Edit,
         Remedy::Force => ActionKind::Force,
         Remedy::Drain => ActionKind::Drain,
         Remedy::Activate => ActionKind::Activate,
