@@ -7,7 +7,8 @@ use skep::{
     action::{
         follow::{MaintenanceStatus, MaintenanceTracker},
         plan::{
-            Change, ConfirmMode, Confirmation, Document, Outcome, ServiceHistory, Step, Target,
+            Change, ConfirmMode, Confirmation, Document, Outcome, Risk, ServiceHistory, Step,
+            Target,
             maintenance::{Failure, Maintenance, MaintenancePlan, Obstacle, Treatment},
         },
     },
@@ -367,6 +368,16 @@ fn rebalance_skips_local_volumes_and_slot_templates() {
         Treatment::Skipped(Obstacle::LocalVolume("data".into()))
     );
     assert!(plan.is_empty());
+}
+
+#[test]
+fn graceful_drain_warns_about_writable_bind_mounts() {
+    let mut c = web_on("abc");
+    let mount = &mut c.last().mounts[0];
+    (mount.kind, mount.source) = ("bind".into(), "/srv/data".into());
+    let plan = MaintenancePlan::drain(CLUSTER, &id("c"), &c.store()).unwrap();
+    assert_eq!(plan.services[0].treatment, Treatment::StartFirst(1));
+    assert_eq!(plan.risks, [Risk::BindMountsStay { services: vec!["web".into()] }]);
 }
 
 #[test]

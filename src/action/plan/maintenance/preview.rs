@@ -68,7 +68,7 @@ pub struct MaintenancePlan {
     pub services: Vec<ServicePreview>,
     /// For a rebalance, each node's number of tasks before and after.
     pub nodes: Vec<(NodeId, u64, u64)>,
-    /// The risks of the tasks that a drain can't move gracefully, most severe first.
+    /// The risks of a drain that starting replacements first doesn't avoid, most severe first.
     pub risks: Vec<Risk>,
     pub images: Vec<ImageCheck>,
     pub confirm: ConfirmMode,
@@ -147,7 +147,12 @@ impl MaintenancePlan {
         if prediction.is_dangerous() {
             plan.require_typed_confirmation();
         }
+        // Starting a replacement first avoids every risk except leaving bind-mounted files behind.
+        let is_about_files = |risk: &Risk| matches!(risk, Risk::BindMountsStay { .. });
+        let for_all_tasks = predict_drain(node, |task: &Task| task.is_wanted(), store).risks;
         plan.risks = prediction.risks;
+        plan.risks.retain(|risk| !is_about_files(risk));
+        plan.risks.extend(for_all_tasks.into_iter().filter(is_about_files));
         plan.risks.sort_by_key(|risk| Reverse(risk.severity()));
         Ok(plan)
     }
