@@ -65,6 +65,8 @@ impl DemoServer {
     pub fn start_with_socket(socket: &str, args: &[&str]) -> Self {
         let socket = scratch_dir().join(socket);
         let _ = std::fs::remove_file(&socket);
+        // skep would load the timeline of an earlier Swarm, which inflates its memory.
+        let _ = std::fs::remove_dir_all(scratch_dir().join("state"));
         let child = Command::new(env!("CARGO_BIN_EXE_skep"))
             .args(["demo-serve", "--socket"])
             .arg(&socket)
