@@ -132,7 +132,10 @@ pub fn paused_when_done(s: &ServiceContext<'_>) -> Option<Finding> {
             s.service.name, update.state
         ))
         .explanation(format!("{ANY_EXIT_EXPLANATION} No action is needed."))
-        .remedy(Remedy::Update, "set the failure action to continue so such updates complete"),
+        .remedy(
+            Remedy::Update,
+            "set the failure action to 'continue' so that such updates complete",
+        ),
     )
 }
 
@@ -208,7 +211,7 @@ fn paused_by_completed_task(
     )
     .explanation(format!("{ANY_EXIT_EXPLANATION} The failure action is pause."))
     .fact(stopped_at(s, update), &*update.message)
-    .remedy(Remedy::Update, "set the failure action to continue to resume the update")
+    .remedy(Remedy::Update, "resume the update by setting its failure action to 'continue'")
 }
 
 /// Reports `rollback_paused`, which is critical because the previous spec is failing too.
@@ -285,7 +288,7 @@ pub fn rolled_back(s: &ServiceContext<'_>) -> Option<Finding> {
                 .tasks(s.cx, done)
                 .remedy(
                     Remedy::Update,
-                    "reapply the new spec with the failure action set to continue",
+                    "reapply the new spec with the failure action set to 'continue'",
                 ),
         );
     }
