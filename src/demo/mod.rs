@@ -112,7 +112,7 @@ impl Shared {
     }
 }
 
-/// A running embedded Swarm, which stops when dropped.
+/// A running embedded Swarm. Dropping it closes its connections, as when an engine dies.
 pub struct Demo {
     socket: PathBuf,
     dir: Option<PathBuf>,
@@ -151,12 +151,7 @@ impl Demo {
             requests: Arc::default(),
         };
         let clock = tokio::spawn(run_clock(shared.clone()));
-        let app = http::router(shared.clone());
-        let server = tokio::spawn(async move {
-            if let Err(error) = axum::serve(listener, app).await {
-                tracing::error!(%error, "the embedded Swarm stopped");
-            }
-        });
+        let server = tokio::spawn(http::serve(listener, shared.clone()));
         Ok(Self { socket: socket.to_owned(), dir: None, shared, tasks: vec![clock, server] })
     }
 

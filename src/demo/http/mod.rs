@@ -3,17 +3,18 @@
 pub(super) mod query;
 pub(super) mod response;
 
-use std::time::Duration;
+use std::{convert::Infallible, time::Duration};
 
 use axum::{
-    Router,
     body::{Body, Bytes},
-    extract::{Request, State},
+    extract::Request,
     http::{Method, StatusCode, header},
     response::Response,
 };
-use hyper::upgrade::OnUpgrade;
+use hyper::{body::Incoming, server::conn::http1, service::service_fn, upgrade::OnUpgrade};
+use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
+use tokio::{net::UnixListener, task::JoinSet};
 
 use query::Query;
 use response::{ApiError, ApiResult, NO_LEADER, api_error, build_response, ok};
@@ -28,11 +29,29 @@ use super::{
     storage, streams, swarm, system_info,
 };
 
-pub(super) fn router(shared: Shared) -> Router {
-    Router::new().fallback(handle).with_state(shared)
+/// The pause after a failed `accept`, which usually means that no file descriptor is free.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Serves the API. Dropping the future closes every connection, which `axum::serve` would not do.
+pub(super) async fn serve(listener: UnixListener, shared: Shared) {
+    let mut connections = JoinSet::new();
+    loop {
+        let Ok((stream, _)) = listener.accept().await else {
+            tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+            continue;
+        };
+        while connections.try_join_next().is_some() {}
+        let shared = shared.clone();
+        let service = service_fn(move |request: Request<Incoming>| {
+            let response = handle(shared.clone(), request.map(Body::new));
+            async { Ok::<_, Infallible>(response.await) }
+        });
+        let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
+        connections.spawn(connection.with_upgrades());
+    }
 }
 
-async fn handle(State(shared): State<Shared>, request: Request) -> Response {
+async fn handle(shared: Shared, request: Request) -> Response {
     let (mut parts, body) = request.into_parts();
     let path = parts.uri.path().to_owned();
     shared.record_request(format!("{} {path}", parts.method));
