@@ -20,7 +20,7 @@ use crate::{
             workspace::Workspace,
         },
         input::actions::{ActionKind, KeyContext},
-        operate::Operator,
+        operate::{Operator, operations::Deferred},
         popup::{CompletionSources, Host, Popup, behavior::Operate},
     },
 };
@@ -154,7 +154,7 @@ impl Operate for Operator<'_> {
     }
 
     fn plan_graceful_drain(&mut self, node: NodeId) {
-        Self::plan_graceful_drain(self, node);
+        self.after_tasks_load(Deferred::GracefulDrain(node));
     }
 
     fn start_maintenance(&mut self, approved: ApprovedMaintenance) {

@@ -18,6 +18,7 @@ use crate::{
             availability::has_stopped_service,
             chord::Chord,
         },
+        operate::operations::Deferred,
         popup::{LinePrompt, Palette, Popup, Reaction, is_ctrl_c, task::TaskPromptKind},
         screen::{
             FollowUp, Handled, Screen,
@@ -253,8 +254,10 @@ impl Workspace<'_> {
             ActionKind::Activate => {
                 self.operator().plan(selection, availability(Availability::Active))
             }
-            ActionKind::Rebalance => self.operator().plan_rebalance(selection),
-            ActionKind::Recover => self.operator().recover_maintenance(),
+            ActionKind::Rebalance => {
+                self.operator().after_tasks_load(Deferred::Rebalance(selection.to_vec()));
+            }
+            ActionKind::Recover => self.operator().after_tasks_load(Deferred::Recover),
             ActionKind::PauseNode => {
                 self.operator().plan(selection, availability(Availability::Pause))
             }
@@ -337,7 +340,7 @@ impl Workspace<'_> {
             }
             ActionKind::Wall => self.multi_cluster.toggle(MultiClusterView::Wall, self.cluster),
             ActionKind::Versions => self.open_versions(),
-            ActionKind::Outdated => self.operator().check_tags(),
+            ActionKind::Outdated => self.operator().after_tasks_load(Deferred::CheckTags),
             ActionKind::Swarm => self.operator().open_swarm(),
             ActionKind::Stats => self.open_stats(),
             ActionKind::Contexts => self.open_contexts(),

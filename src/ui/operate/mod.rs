@@ -22,6 +22,7 @@
 pub(in crate::ui) mod cleanup;
 pub(in crate::ui) mod connected_manager;
 pub(in crate::ui) mod content;
+mod deferred;
 mod form;
 mod maintenance;
 mod maintenance_card;
@@ -260,6 +261,7 @@ impl Operator<'_> {
             | PendingOperation::GracefulDrain(_)
             | PendingOperation::ResolveImage(..)
             | PendingOperation::CheckTags
+            | PendingOperation::Deferred(_)
             | PendingOperation::Shell(_)
             | PendingOperation::Prune(_)
             | PendingOperation::RemoveVolume(..) => {}

@@ -10,7 +10,7 @@ use crate::{
             Change, OriginalPolicy, Plan, ShellPlan, cleanup::CleanupProgress, overrides_original,
         },
     },
-    cluster::{ImageCheck, NodeId, Store, Timestamp},
+    cluster::{ImageCheck, NodeId, Store, Subject, Timestamp},
     session::{StackRequest, Token},
     ui::{
         app::settings::{FormPurpose, StackPlanOptions},
@@ -66,6 +66,15 @@ pub(in crate::ui) struct ImageCheckRequest {
     pub result: Option<Vec<ImageCheck>>,
 }
 
+/// An operation that waits for the task list.
+#[derive(Clone, Debug)]
+pub(in crate::ui) enum Deferred {
+    CheckTags,
+    GracefulDrain(NodeId),
+    Rebalance(Vec<Subject>),
+    Recover,
+}
+
 /// The operation to continue with once the session responds.
 #[derive(Clone, Debug)]
 pub(in crate::ui) enum PendingOperation {
@@ -77,6 +86,8 @@ pub(in crate::ui) enum PendingOperation {
     ResolveImage(Box<Plan>, Option<String>),
     /// Lists the services whose images are outdated.
     CheckTags,
+    /// Starts this operation once the tasks have loaded.
+    Deferred(Deferred),
     /// Opens the spec editor.
     Edit,
     /// Opens the service form.
