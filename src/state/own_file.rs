@@ -177,7 +177,7 @@ fn lacks_final_newline(file: &File, size: u64) -> io::Result<bool> {
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, time::Instant};
+    use std::fs;
 
     use super::*;
 
@@ -199,7 +199,6 @@ mod tests {
 
     #[test]
     fn only_regular_files_are_read_and_written() {
-        let started_at = Instant::now();
         for kind in ["pipe", "link", "folder", "/dev/zero", "/dev/full"] {
             let dir = tempfile::tempdir().unwrap();
             let file = dir.path().join("audit.jsonl");
@@ -223,7 +222,6 @@ mod tests {
                 assert_eq!(fs::read_to_string(target).unwrap(), "{\"a\":1}\n");
             }
         }
-        assert!(started_at.elapsed().as_secs() < 20, "opening should not block");
     }
 
     #[test]

@@ -22,6 +22,7 @@ mod clusters;
 mod cost;
 mod crashes;
 mod monitor;
+mod outages;
 mod process;
 mod scale;
 mod soak;
@@ -399,6 +400,7 @@ fn main() {
         ("crashes", crashes::simulated),
         ("crashes-real", crashes::real),
         ("usage-real", usage::engine_cpu),
+        ("outages", outages::outages),
         ("pending", cost::pending),
         ("monitor-soak", monitor::soak),
         ("hour", cost::hour),

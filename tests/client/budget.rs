@@ -43,30 +43,31 @@ async fn idle_swarm_is_polled_rarely_until_a_key_is_pressed() {
     assert_eq!(lookups, 1);
     let before = demo.requests().len();
     live.keys("j").await;
-    live.run_for(Duration::from_secs(1)).await;
-    let requests = demo.requests()[before..].to_vec();
-    assert!(requests.iter().any(|r| r.ends_with("/tasks")), "{requests:?}");
+    let has_task_list = |_: &str| demo.requests()[before..].iter().any(|r| r.ends_with("/tasks"));
+    live.wait_until("the tasks are requested", has_task_list).await;
 }
 
 /// While the full task list is loading, skep doesn't separately request the tasks of a service that
 /// owns most of them.
 #[tokio::test(flavor = "multi_thread")]
 async fn tasks_of_a_large_service_are_fetched_once() {
-    let count_task_requests = async |tasks| {
+    let assert_task_requests = async |tasks, is_fetched_once: bool| {
         let (demo, _dir) = serve_one_service(tasks, &["silent=tasks".into()]);
+        let count = || demo.requests().iter().filter(|r| r.ends_with("/tasks")).count();
         let mut live = HeadlessUi::start(&demo, true);
         live.wait_for("● live").await;
         live.keys("2").await;
+        live.wait_until("the requests", |_| count() > usize::from(!is_fetched_once)).await;
         live.run_for(Duration::from_secs(2)).await;
-        demo.requests().iter().filter(|request| request.ends_with("/tasks")).count()
+        assert_eq!(count() == 1, is_fetched_once, "{tasks} tasks");
     };
-    let (large, small) = tokio::join!(count_task_requests(2_000), count_task_requests(20));
-    assert!(large == 1 && small > 1, "{large} {small}");
+    tokio::join!(assert_task_requests(2_000, true), assert_task_requests(20, false));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failover_to_a_dead_manager_is_retried_with_a_delay() {
-    let (demo, _dir) = serve("calm", &["silent=tasks@1000"]);
+    let (demo, _dir) = serve("calm", &[]);
+    let alive = MockProxy::new(demo.socket());
     let dead = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = dead.local_addr().unwrap().port();
     let attempts = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
@@ -77,9 +78,9 @@ async fn failover_to_a_dead_manager_is_retried_with_a_delay() {
         }
     });
     let dead = Endpoint::parse(&format!("tcp://127.0.0.1:{port}"), None).unwrap();
-    let alive = Endpoint::Unix(demo.socket().to_owned());
-    let mut live = HeadlessUi::open_endpoints(vec![(vec![alive, dead], true)]);
-    live.wait_for("● live").await;
+    let mut live = HeadlessUi::open_endpoints(vec![(vec![alive.endpoint(), dead], true)]);
+    live.wait_until_loaded().await;
+    let _held = alive.hold("/tasks");
     live.wait_for("tasks silent").await;
     live.run_for(Duration::from_secs(4)).await;
     let attempts = attempts.load(std::sync::atomic::Ordering::Relaxed);

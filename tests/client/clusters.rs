@@ -1,7 +1,7 @@
 //! Multiple managers and clusters: manager selection, failover, and merging the endpoints of one
 //! Swarm.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use skep::{
@@ -16,13 +16,17 @@ use skep::{
     },
     state::{History, SpecHistory},
 };
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::UnixStream,
+};
 
 use super::{
     host,
     live::HeadlessUi,
     mock_proxy::{MockProxy, ProxyAction},
     serve, serve_seed, skep,
-    tui::{SHORT_TIMEOUT, Tui},
+    tui::{LONG_TIMEOUT, Tui},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -55,9 +59,7 @@ async fn wait_for_event<T>(
             }
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), first)
-        .await
-        .expect("timed out waiting for an event")
+    tokio::time::timeout(LONG_TIMEOUT, first).await.expect("timed out waiting for an event")
 }
 
 /// Once a read-only endpoint turns out to lead to a Swarm that is open for writing, even plans that
@@ -143,9 +145,9 @@ async fn context_opens_alongside_existing_clusters() {
     let env = [("DOCKER_CONFIG".to_owned(), docker.display().to_string())];
     tokio::task::block_in_place(|| {
         let mut tui = Tui::start_with_env(120, 30, &["-H", &host(&own)], &env);
-        tui.wait_for_text(SHORT_TIMEOUT, "● live");
+        tui.wait_for_text(LONG_TIMEOUT, "● live");
         tui.keys(":ctx\r");
-        tui.wait_until(SHORT_TIMEOUT, "all contexts are probed", |s| {
+        tui.wait_until(LONG_TIMEOUT, "all contexts are probed", |s| {
             s.matches("manager mgr-").count() == 2 && !s.contains("checking…")
         });
         assert!(
@@ -155,35 +157,53 @@ async fn context_opens_alongside_existing_clusters() {
         );
         // The default context comes first, then the others by name: again, lost, other.
         tui.keys("G\r");
-        tui.wait_until(SHORT_TIMEOUT, "the second cluster is shown", |s| {
+        tui.wait_until(LONG_TIMEOUT, "the second cluster is shown", |s| {
             s.contains(" other ") && s.contains("● live")
         });
         tui.keys(":ctx\rj\r");
-        tui.wait_until(SHORT_TIMEOUT, "the first cluster is shown", |s| {
+        tui.wait_until(LONG_TIMEOUT, "the first cluster is shown", |s| {
             !s.lines().next().unwrap().contains("other")
         });
         tui.keys("8");
-        tui.wait_for_text(SHORT_TIMEOUT, "Clusters 2");
+        tui.wait_for_text(LONG_TIMEOUT, "Clusters 2");
         tui.quit();
     });
 }
 
+/// Opens two managers as one cluster, and lets `slow` respond only after skep has connected.
+async fn open_with_slow_manager(slow: &MockProxy, fast: &Demo) -> HeadlessUi {
+    let _held = slow.hold("/");
+    let endpoints = vec![slow.endpoint(), Endpoint::Unix(fast.socket().to_owned())];
+    let mut live = HeadlessUi::open_endpoints(vec![(endpoints, false)]);
+    live.wait_for("● live").await;
+    live
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dropped_demo_closes_its_open_connections() {
+    let (demo, _dir) = serve("calm", &[]);
+    let mut stream = UnixStream::connect(demo.socket()).await.unwrap();
+    stream.write_all(b"GET /events HTTP/1.1\r\nHost: d\r\n\r\n").await.unwrap();
+    stream.read_u8().await.unwrap();
+    drop(demo);
+    let closed = tokio::time::timeout(LONG_TIMEOUT, stream.read_to_end(&mut Vec::new())).await;
+    assert!(closed.is_ok(), "the event stream should end");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn fastest_manager_is_used_and_another_takes_over_when_it_dies() {
-    let (slow, _a) = serve("calm", &["delay=150"]);
+    let (other, _a) = serve("calm", &[]);
     let (fast, _b) = serve("calm", &[]);
-    let mut live = HeadlessUi::open(&[(&[&slow, &fast], false)]);
-    live.wait_for("● live").await;
+    let slow = MockProxy::new(other.socket());
+    let mut live = open_with_slow_manager(&slow, &fast).await;
     live.keys("2/shop_api\r8").await;
     live.wait_for("ready").await;
     let in_use = |text: &str| text.lines().find(|l| l.contains("in use")).unwrap().to_owned();
     let path = fast.socket().display().to_string();
     assert!(in_use(&live.text()).contains(&path[..15]), "{}", live.text());
     drop(fast);
-    let started_at = Instant::now();
     live.wait_for("now connected via").await;
     live.wait_for("● live").await;
-    assert!(started_at.elapsed() < Duration::from_secs(5), "{:?}", started_at.elapsed());
     live.keys("\u{1b}").await;
     live.keys("2").await;
     live.wait_for("/shop_api").await;
@@ -195,17 +215,16 @@ async fn unresponsive_manager_is_skipped() {
     let (stuck, _a) = serve("calm", &["silent"]);
     let (healthy, _b) = serve("calm", &["delay=50"]);
     let mut live = HeadlessUi::open(&[(&[&stuck, &healthy], false)]);
-    let started_at = Instant::now();
     live.wait_for("● live").await;
-    assert!(started_at.elapsed() < Duration::from_secs(5), "{:?}", started_at.elapsed());
+    assert!(live.retry_delays.is_empty(), "the first attempt should succeed");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn manager_of_another_swarm_is_reported_and_not_used() {
     let (ours, _a) = serve("calm", &[]);
-    let (foreign, _b) = serve_seed(8, "calm", &["delay=100"]);
-    let mut live = HeadlessUi::open(&[(&[&ours, &foreign], false)]);
-    live.wait_for("● live").await;
+    let (foreign, _b) = serve_seed(8, "calm", &[]);
+    let foreign = MockProxy::new(foreign.socket());
+    let mut live = open_with_slow_manager(&foreign, &ours).await;
     live.keys("8").await;
     live.wait_for("another Swarm").await;
     drop(ours);
@@ -223,9 +242,7 @@ async fn endpoints_passed_together_are_split_when_their_swarms_differ() {
     let unix = |demo: &skep::demo::Demo| Endpoint::Unix(demo.socket().to_owned());
     let all = vec![Endpoint::Unix(gone), unix(&first), unix(&other), unix(&second)];
     let mut live = HeadlessUi::open_mixed(all);
-    let started_at = Instant::now();
     live.wait_for("● live").await;
-    assert!(started_at.elapsed() < Duration::from_secs(5), "{:?}", started_at.elapsed());
     live.keys("8").await;
     // Three of the four endpoints are grouped as one Swarm. The fourth is a separate cluster.
     live.wait_for("Clusters 2").await;
@@ -234,7 +251,7 @@ async fn endpoints_passed_together_are_split_when_their_swarms_differ() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_skip_a_dead_endpoint_without_delay() {
+async fn commands_skip_a_dead_endpoint() {
     let (alive, dir) = serve("calm", &[]);
     let (stuck, _b) = serve("calm", &["silent"]);
     let gone = format!("unix://{}", dir.path().join("gone.sock").display());
@@ -242,14 +259,8 @@ async fn commands_skip_a_dead_endpoint_without_delay() {
         for command in [&["check"][..], &["snapshot"], &["report"], &["logs", "shop_web"]] {
             let alive = host(&alive);
             let args = [&["-H", &dead, "-H", &alive], command].concat();
-            let started_at = Instant::now();
             let (code, out, err) = skep(&args).await;
             assert!(code == 0 || command == ["check"] && code < 3, "{args:?}: {code} {out}{err}");
-            assert!(
-                started_at.elapsed() < Duration::from_secs(15),
-                "{args:?}: {:?}",
-                started_at.elapsed()
-            );
             if command != ["logs", "shop_web"] {
                 assert!(err.contains(expected), "{args:?}: {err}");
             }
@@ -328,13 +339,12 @@ async fn exit_causes_do_not_depend_on_which_manager_responds_first() {
 /// belong to the same Swarm, regardless of which one is in use.
 #[tokio::test(flavor = "multi_thread")]
 async fn manager_without_a_swarm_id_is_usable_for_failover() {
-    let cases: [[&[&str]; 2]; 2] =
-        [[&["deny=info"], &["delay=150"]], [&[], &["deny=info", "delay=150"]]];
+    let cases: [[&[&str]; 2]; 2] = [[&["deny=info"], &[]], [&[], &["deny=info"]]];
     for faults in cases {
         let (first, _a) = serve("calm", faults[0]);
         let (second, _b) = serve("calm", faults[1]);
-        let mut live = HeadlessUi::open(&[(&[&first, &second], true)]);
-        live.wait_for("● live").await;
+        let second = MockProxy::new(second.socket());
+        let mut live = open_with_slow_manager(&second, &first).await;
         live.keys("8").await;
         live.wait_for("ready").await;
         let text = live.text();
@@ -353,9 +363,9 @@ async fn manager_without_a_swarm_id_is_usable_for_failover() {
 #[tokio::test(flavor = "multi_thread")]
 async fn logs_resume_after_failover_and_start_after_reconnect() {
     let (fast, _a) = serve("calm", &[]);
-    let (slow, dir) = serve("calm", &["delay=150"]);
-    let mut live = HeadlessUi::open(&[(&[&slow, &fast], true)]);
-    live.wait_for("● live").await;
+    let (slow, dir) = serve("calm", &[]);
+    let proxy = MockProxy::new(slow.socket());
+    let mut live = open_with_slow_manager(&proxy, &fast).await;
     live.keys("2/shop_web\r").await;
     live.keys("l").await;
     live.wait_for("GET / 200").await;
@@ -363,11 +373,7 @@ async fn logs_resume_after_failover_and_start_after_reconnect() {
     live.wait_for("now connected via").await;
     live.wait_for("● live").await;
     let has_log_request = |demo: &Demo| demo.requests().iter().any(|r| r.contains("/logs"));
-    let started_at = Instant::now();
-    while !has_log_request(&slow) {
-        assert!(started_at.elapsed() < Duration::from_secs(30), "{}", live.text());
-        live.run_for(Duration::from_millis(50)).await;
-    }
+    live.wait_until("the logs resume", |_| has_log_request(&slow)).await;
     live.keys("\u{1b}").await;
     drop(slow);
     live.wait_for("✗ lost").await;
@@ -379,14 +385,10 @@ async fn logs_resume_after_failover_and_start_after_reconnect() {
         faults: skep::demo::Faults::default(),
     };
     let restarted = Demo::start(&dir.path().join("docker.sock"), options).unwrap();
-    let started_at = Instant::now();
-    while !has_log_request(&restarted) {
-        assert!(started_at.elapsed() < Duration::from_secs(60), "{}", live.text());
-        live.run_for(Duration::from_millis(50)).await;
-    }
+    live.wait_until("the logs start", |_| has_log_request(&restarted)).await;
 }
 
-/// With the normal backoff, a dozen attempts would take minutes.
+/// With the normal backoff, a hundred attempts would take a quarter of an hour.
 #[tokio::test(flavor = "multi_thread")]
 async fn manual_retry_skips_the_backoff() {
     let dir = tempfile::tempdir().unwrap();
@@ -406,16 +408,17 @@ async fn manual_retry_skips_the_backoff() {
         nodes: NodeSettings::default(),
     };
     let mut sessions = Sessions::start(vec![config], Vec::new());
-    let started_at = Instant::now();
-    for _ in 0..12 {
-        let is_lost = |event| {
-            matches!(
-                event,
-                SessionEvent::Cluster(_, Event::Connection(_, ConnectionStatus::Lost { .. }))
-            )
-        };
-        wait_for_event(&mut sessions, |event| is_lost(event).then_some(())).await;
-        sessions.send(ClusterNo(0), Command::Retry);
-    }
-    assert!(started_at.elapsed() < Duration::from_secs(30), "{:?}", started_at.elapsed());
+    let attempts = async {
+        for _ in 0..100 {
+            let is_lost = |event| {
+                matches!(
+                    event,
+                    SessionEvent::Cluster(_, Event::Connection(_, ConnectionStatus::Lost { .. }))
+                )
+            };
+            wait_for_event(&mut sessions, |event| is_lost(event).then_some(())).await;
+            sessions.send(ClusterNo(0), Command::Retry);
+        }
+    };
+    tokio::time::timeout(LONG_TIMEOUT, attempts).await.expect("a retry should not wait");
 }

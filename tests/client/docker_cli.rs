@@ -222,7 +222,11 @@ async fn object_events_refresh_only_the_affected_list() {
     let (demo, dir) = serve("calm", &[]);
     let host = host(&demo);
     let mut live = HeadlessUi::start(&demo, true);
-    live.wait_for("● live").await;
+    let is_listed = |kind: &str, since: usize| {
+        demo.requests()[since..].contains(&format!("GET /v1.51/{kind}s"))
+    };
+    let kinds = ["network", "secret", "config"];
+    live.wait_until("the first lists", |_| kinds.iter().all(|kind| is_listed(kind, 0))).await;
     live.run_for(Duration::from_secs(2)).await;
     let file = dir.path().join("content");
     std::fs::write(&file, "honey").unwrap();
@@ -235,13 +239,14 @@ async fn object_events_refresh_only_the_affected_list() {
         for args in [create, vec!["rm", "new"]] {
             let before = demo.requests().len();
             docker(&host, &[&[kind], &args[..]].concat()).await;
-            live.run_for(Duration::from_secs(1)).await;
+            live.wait_until(kind, |_| is_listed(kind, before)).await;
+            live.run_for(Duration::from_millis(500)).await;
             let all = demo.requests()[before..].to_vec();
             let list_count = |path: &str| {
                 let list = format!("GET /v1.51/{path}s");
                 all.iter().filter(|request| **request == list).count()
             };
-            for other in ["network", "secret", "config"] {
+            for other in kinds {
                 // The docker CLI doesn't request these lists, so every match comes from skep.
                 let expected = usize::from(other == kind);
                 assert_eq!(list_count(other), expected, "{kind} {args:?}: {other} in {all:?}");

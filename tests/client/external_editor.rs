@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use super::tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui};
+use super::tui::{LONG_TIMEOUT, Tui};
 
 /// Opens a spec in an editor that runs `script` in `dir`, with the file in `$1`.
 fn open_editor(dir: &Path, script: &str) -> Tui {
@@ -16,7 +16,7 @@ fn open_editor(dir: &Path, script: &str) -> Tui {
     tui.wait_for_text(LONG_TIMEOUT, "● live");
     tui.select_service("shop_web");
     tui.keys("e");
-    tui.wait_for_text(SHORT_TIMEOUT, "TaskTemplate");
+    tui.wait_for_text(LONG_TIMEOUT, "TaskTemplate");
     tui.keys("\x0f");
     tui
 }
@@ -32,9 +32,9 @@ fn editor_gets_the_keyboard_and_a_private_file_that_is_removed() {
     let script = r#"echo "$1" > path; stat -c %a "${1%/*}" "$1" > modes; cp "$1" "$1~"
         echo ready; read count; sed -i "s/ Replicas: .*/ Replicas: $count/" "$1""#;
     let mut tui = open_editor(dir.path(), script);
-    tui.wait_for_text(SHORT_TIMEOUT, "ready");
+    tui.wait_for_text(LONG_TIMEOUT, "ready");
     tui.keys("17\r");
-    tui.wait_for_line(SHORT_TIMEOUT, &["+", "Replicas: 17"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["+", "Replicas: 17"]);
     assert_eq!(fs::read_to_string(dir.path().join("modes")).unwrap(), "700\n600\n");
     assert_file_was_removed(dir.path());
 }
@@ -43,12 +43,12 @@ fn editor_gets_the_keyboard_and_a_private_file_that_is_removed() {
 fn ctrl_c_ends_the_editor_but_not_skep() {
     let dir = tempfile::tempdir().unwrap();
     let mut tui = open_editor(dir.path(), r#"echo "$1" > path; : > "$1"; echo ready; read line"#);
-    tui.wait_for_text(SHORT_TIMEOUT, "ready");
+    tui.wait_for_text(LONG_TIMEOUT, "ready");
     tui.keys("\x03");
-    tui.wait_for_text(SHORT_TIMEOUT, "TaskTemplate");
+    tui.wait_for_text(LONG_TIMEOUT, "TaskTemplate");
     assert_file_was_removed(dir.path());
     tui.keys("\x1b");
-    tui.wait_for_text(SHORT_TIMEOUT, " Services ");
+    tui.wait_for_text(LONG_TIMEOUT, " Services ");
     tui.quit();
 }
 

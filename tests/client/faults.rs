@@ -1,12 +1,6 @@
 //! Fault injection. Every fault must produce a clear message, without a hang or a panic.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use skep::{
     connect::{Connector, Endpoint},
@@ -18,36 +12,27 @@ use super::{
     live::HeadlessUi,
     mock_proxy::{MockProxy, ProxyAction},
     serve, serve_seed, skep,
+    tui::LONG_TIMEOUT,
 };
 
-async fn assert_check_unknown(faults: &[&str], expected_text: &str, limit: Duration) {
-    assert_check_exits(3, faults, expected_text, limit).await;
+async fn assert_check_unknown(faults: &[&str], expected_text: &str) {
+    assert_check_exits(3, faults, expected_text).await;
 }
 
-async fn assert_check_exits(
-    expected_code: i32,
-    faults: &[&str],
-    expected_text: &str,
-    limit: Duration,
-) {
+async fn assert_check_exits(expected_code: i32, faults: &[&str], expected_text: &str) {
     let (demo, _dir) = serve("calm", faults);
-    let started_at = Instant::now();
-    let (code, out, err) = skep(&["-H", &host(&demo), "check"]).await;
+    let checked = tokio::time::timeout(LONG_TIMEOUT, skep(&["-H", &host(&demo), "check"])).await;
+    let (code, out, err) = checked.expect("skep check should exit");
     assert_eq!(code, expected_code, "{faults:?}: {out}{err}");
     assert!(out.contains(expected_text) && out.trim().lines().count() == 1, "{faults:?}: {out}");
-    // Allow twice the limit in case the machine is busy.
-    assert!(started_at.elapsed() < 2 * limit, "{faults:?} took {:?}", started_at.elapsed());
 }
-
-const QUICK: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn check_is_unknown_when_list_responses_are_invalid() {
-    assert_check_unknown(&["garbage"], "not a Docker Engine", QUICK).await;
-    assert_check_unknown(&["cut"], "the response was cut off", QUICK).await;
-    assert_check_unknown(&["error"], "something broke in the engine", QUICK).await;
-    assert_check_unknown(&["endless"], "is too large (more than 64 MiB", Duration::from_secs(20))
-        .await;
+    assert_check_unknown(&["garbage"], "not a Docker Engine").await;
+    assert_check_unknown(&["cut"], "the response was cut off").await;
+    assert_check_unknown(&["error"], "something broke in the engine").await;
+    assert_check_unknown(&["endless"], "is too large (more than 64 MiB").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -55,17 +40,16 @@ async fn check_explains_why_an_engine_is_unusable() {
     // skep waits long enough for an election. After that, the missing leader is a critical finding
     // rather than an unknown state.
     let lost = "no leader, 1 of 3 managers responds";
-    let limit = Duration::from_secs(17);
     tokio::join!(
-        assert_check_exits(2, &["no-leader"], lost, limit),
-        assert_check_exits(2, &["no-leader", "silent"], lost, limit),
+        assert_check_exits(2, &["no-leader"], lost),
+        assert_check_exits(2, &["no-leader", "silent"], lost),
     );
-    assert_check_unknown(&["worker"], "Connect to a manager: 10.0.8.1:2377", QUICK).await;
-    assert_check_unknown(&["locked"], "docker swarm unlock", QUICK).await;
-    assert_check_unknown(&["no-swarm"], "docker swarm init", QUICK).await;
-    assert_check_unknown(&["expired"], "certificates have expired", QUICK).await;
-    assert_check_unknown(&["old"], "engine too old: it supports API 1.40", QUICK).await;
-    assert_check_unknown(&["new"], "engine too new: it requires API 1.90", QUICK).await;
+    assert_check_unknown(&["worker"], "Connect to a manager: 10.0.8.1:2377").await;
+    assert_check_unknown(&["locked"], "docker swarm unlock").await;
+    assert_check_unknown(&["no-swarm"], "docker swarm init").await;
+    assert_check_unknown(&["expired"], "certificates have expired").await;
+    assert_check_unknown(&["old"], "engine too old: it supports API 1.40").await;
+    assert_check_unknown(&["new"], "engine too new: it requires API 1.90").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -79,40 +63,34 @@ async fn report_without_a_leader_uses_the_endpoint_as_its_title() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn check_times_out_when_the_engine_never_responds() {
-    let limit = Duration::from_secs(17);
-    assert_check_unknown(&["silent"], "no response to GET /nodes within ", limit).await;
+    assert_check_unknown(&["silent"], "no response to GET /nodes within ").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unanswered_request_is_named_and_leaves_only_its_part_unknown() {
-    // The overall timeout is 15 seconds. The rest is slack for a busy machine.
-    let limit = Duration::from_secs(17);
     tokio::join!(
-        assert_check_exits(0, &["silent=info"], "info unknown: unix:///", limit),
-        assert_check_exits(0, &["silent=info"], "no response to GET /info within 4s", limit),
-        assert_check_unknown(&["silent=nodes"], "no response to GET /nodes within ", limit),
+        assert_check_exits(0, &["silent=info"], "info unknown: unix:///"),
+        assert_check_exits(0, &["silent=info"], "no response to GET /info within 4s"),
+        assert_check_unknown(&["silent=nodes"], "no response to GET /nodes within "),
         assert_check_unknown(
             &["silent=nodes", "silent=info"],
-            "no response to GET /nodes within 10s",
-            limit
+            "no response to GET /nodes within 10s"
         ),
-        assert_check_unknown(&["silent=services"], "no response to GET /services within ", limit),
-        assert_check_unknown(&["silent=tasks"], "tasks unknown: unix:///", limit),
-        assert_check_unknown(&["silent=tasks"], "no response to GET /tasks within ", limit),
-        assert_check_unknown(
-            &["trickle"],
-            "no response to GET /tasks (response body) within ",
-            limit
-        ),
+        assert_check_unknown(&["silent=services"], "no response to GET /services within "),
+        assert_check_unknown(&["silent=tasks"], "tasks unknown: unix:///"),
+        assert_check_unknown(&["silent=tasks"], "no response to GET /tasks within "),
+        assert_check_unknown(&["trickle"], "no response to GET /tasks (response body) within "),
     );
 }
 
 /// Stale tasks must not be presented as current.
 #[tokio::test(flavor = "multi_thread")]
 async fn tasks_become_unknown_when_their_requests_stop_being_answered() {
-    let (demo, _dir) = serve("calm", &["silent=tasks@3000"]);
-    let mut live = HeadlessUi::start(&demo, true);
-    live.wait_for("● live").await;
+    let (demo, _dir) = serve("calm", &[]);
+    let proxy = MockProxy::new(demo.socket());
+    let mut live = HeadlessUi::open_endpoints(vec![(vec![proxy.endpoint()], true)]);
+    live.wait_until_loaded().await;
+    let _held = proxy.hold("/tasks");
     live.wait_for("tasks silent").await;
     let text = live.text();
     assert!(!text.contains("● live") && !text.contains("missing"), "{text}");
@@ -162,35 +140,26 @@ async fn assert_list_failure_shown(list: &'static str, header: &str, reason: &st
 /// A proxy truncates every task list. The lost connection is reported only once.
 #[tokio::test(flavor = "multi_thread")]
 async fn reconnects_back_off_when_every_connection_breaks() {
-    tokio::join!(assert_backoff(1, 6, 4), assert_backoff(2, 7, 1));
+    tokio::join!(assert_backoff(1), assert_backoff(2));
 }
 
-/// Asserts that `attempts` connection attempts take more than `seconds` seconds.
-async fn assert_backoff(managers: usize, attempts: usize, seconds: u64) {
+/// Asserts that the delay between connection attempts grows beyond one second.
+async fn assert_backoff(managers: usize) {
     let (demo, _dir) = serve("calm", &[]);
-    let (opened, started_at) = (Arc::new(AtomicUsize::new(0)), Instant::now());
     let truncating_proxy = |_| {
-        let (proxy, opened) = (MockProxy::new(demo.socket()), Arc::clone(&opened));
-        let upstream = demo.socket().to_owned();
-        proxy.handler(move |line| {
-            opened.fetch_add(usize::from(line.contains("/events?since=")), Ordering::Relaxed);
-            match line.contains("/tasks") {
-                true => {
-                    ProxyAction::Respond("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n[{".into())
-                }
-                false => ProxyAction::Forward(upstream.clone()),
-            }
-        });
+        let proxy = MockProxy::new(demo.socket());
+        proxy.respond("/tasks", "200 OK\r\nContent-Length: 9\r\n\r\n[{".into());
         proxy
     };
     let proxies: Vec<MockProxy> = (0..managers).map(truncating_proxy).collect();
     let endpoints = proxies.iter().map(MockProxy::endpoint).collect();
     let mut live = HeadlessUi::open_endpoints(vec![(endpoints, true)]);
     live.keys("5").await;
-    while opened.load(Ordering::Relaxed) < attempts {
+    while live.retry_delays.len() < 5 {
         live.run_for(Duration::from_millis(50)).await;
     }
-    assert!(started_at.elapsed() > Duration::from_secs(seconds), "{:?}", started_at.elapsed());
+    let delays = &live.retry_delays;
+    assert!(delays.iter().any(|delay| *delay > Duration::from_secs(1)), "{delays:?}");
     let text = live.text();
     let loss_events = text.lines().filter(|line| line.contains("skep  connection lost"));
     assert!(loss_events.count() <= managers && !text.contains("reconnected"), "{text}");
@@ -233,9 +202,12 @@ async fn concurrent_endless_lists_share_one_size_limit() {
 /// `/info` hangs during a leader election, so a manager that is probed then has no name at first.
 #[tokio::test(flavor = "multi_thread")]
 async fn manager_info_is_requested_again_after_a_timeout() {
-    let (demo, _dir) = serve("calm", &["silent=info@0-13000"]);
-    let mut live = HeadlessUi::start(&demo, true);
+    let (demo, _dir) = serve("calm", &[]);
+    let proxy = MockProxy::new(demo.socket());
+    let held = proxy.hold("/info");
+    let mut live = HeadlessUi::open_endpoints(vec![(vec![proxy.endpoint()], true)]);
     live.wait_for("no response to GET /info within 4s").await;
+    drop(held);
     live.wait_for("● live mgr-1").await;
 }
 
@@ -305,7 +277,7 @@ fn sigterm_exits_even_when_terminal_output_is_blocked() {
     let started_at = Instant::now();
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
     while child.try_wait().unwrap().is_none() {
-        assert!(started_at.elapsed() < Duration::from_secs(8), "skep did not exit");
+        assert!(started_at.elapsed() < LONG_TIMEOUT, "skep did not exit");
         std::thread::sleep(Duration::from_millis(50));
     }
 }

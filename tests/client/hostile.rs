@@ -9,7 +9,7 @@ use skep::demo::{Demo, hostile::NAME};
 use crate::{
     harm::{find_unsafe_output, strip_allowed_sequences},
     host, serve,
-    tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
+    tui::{LONG_TIMEOUT, Tui},
 };
 
 /// Runs skep to completion on a terminal and returns the raw output.
@@ -243,14 +243,14 @@ async fn screens_and_state_files_are_sanitized() {
     let args = ["-H", &host, "--log-level", "trace"];
     tokio::task::block_in_place(|| {
         let mut tui = Tui::start_with_env(140, 40, &args, &env);
-        tui.wait_for_text(SHORT_TIMEOUT, "live");
-        tui.wait_for_text(SHORT_TIMEOUT, "pwned");
+        tui.wait_for_text(LONG_TIMEOUT, "live");
+        tui.wait_for_text(LONG_TIMEOUT, "pwned");
         let mut press = |keys: &str, expected: &str| {
             match keys {
                 "y" if tui.screen().contains("y apply") => tui.confirm_plan(),
                 _ => tui.keys(keys),
             }
-            tui.wait_for_text(SHORT_TIMEOUT, expected);
+            tui.wait_for_text(LONG_TIMEOUT, expected);
         };
         press("2", " Services ");
         press("/shop_web\r", "›");

@@ -1,9 +1,7 @@
 //! Bursts of input, as caused by a paste, a held key or a stalled connection. The next key after a
 //! burst must take effect immediately.
 
-use std::time::Duration;
-
-use super::tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui};
+use super::tui::{LONG_TIMEOUT, Tui};
 
 /// Sends `bytes` all at once, then checks that the next key works without further input.
 fn send_burst(tui: &mut Tui, bytes: &str) {
@@ -13,13 +11,13 @@ fn send_burst(tui: &mut Tui, bytes: &str) {
         s.contains("any other key closes")
     });
     tui.keys("\x1b");
-    tui.wait_until(SHORT_TIMEOUT, "the help closes", |s| !s.contains("any other key closes"));
+    tui.wait_until(LONG_TIMEOUT, "the help closes", |s| !s.contains("any other key closes"));
 }
 
 #[test]
 fn key_after_a_burst_takes_effect_immediately() {
     let mut tui = Tui::start(100, 30, &["--demo"]);
-    tui.wait_for_text(SHORT_TIMEOUT, "● live");
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
     for size in [1, 1_023, 1_024, 1_025, 2_048, 4_096, 5_000] {
         send_burst(&mut tui, &"k".repeat(size));
     }
@@ -32,15 +30,15 @@ fn key_after_a_burst_takes_effect_immediately() {
     send_burst(&mut tui, &mouse_events[1..mouse_events.len()]);
     send_burst(&mut tui, "\x1b[<0;0;0M\x1b[<32;0;0M\x1b[<64;0;0M\x1b[<0;0;0m");
     tui.keys("q");
-    assert_eq!(tui.wait_for_exit(Duration::from_secs(20)), 0);
+    assert_eq!(tui.wait_for_exit(LONG_TIMEOUT), 0);
 }
 
 #[test]
 fn incomplete_escape_sequence_blocks_neither_drawing_nor_input() {
     let mut tui = Tui::start(100, 30, &["--demo"]);
-    tui.wait_for_text(SHORT_TIMEOUT, "● live");
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
     tui.keys("?\x1b[<35;1");
-    tui.wait_for_text(SHORT_TIMEOUT, "any other key closes");
+    tui.wait_for_text(LONG_TIMEOUT, "any other key closes");
     tui.keys("\x1b");
-    tui.wait_until(SHORT_TIMEOUT, "the help closes", |s| !s.contains("any other key closes"));
+    tui.wait_until(LONG_TIMEOUT, "the help closes", |s| !s.contains("any other key closes"));
 }

@@ -10,7 +10,7 @@ use skep::{
     connect::{Connector, Endpoint, NodeSettings},
     demo::Demo,
     grant::ClusterNo,
-    session::{Budget, Command, Event, SessionConfig, SessionEvent, Sessions},
+    session::{Budget, Command, ConnectionStatus, Event, SessionConfig, SessionEvent, Sessions},
     state::{History, SpecHistory},
     ui::{App, Effect, Msg, OpenCluster, StartupOptions, draw},
 };
@@ -30,6 +30,8 @@ pub struct HeadlessUi {
     pub applied_plans: usize,
     /// The number of pending requests for the documents that a plan is built from.
     pending_reads: usize,
+    /// The delay that the session announced after each lost connection.
+    pub retry_delays: Vec<Duration>,
 }
 
 pub fn now() -> Timestamp {
@@ -109,6 +111,7 @@ impl HeadlessUi {
             clock_offset: 0,
             applied_plans: 0,
             pending_reads: 0,
+            retry_delays: Vec::new(),
         }
     }
 
@@ -168,6 +171,11 @@ impl HeadlessUi {
             SessionEvent::Cluster(_, Event::Documents(..) | Event::ImageResolved(..))
         );
         self.pending_reads -= usize::from(is_read);
+        if let SessionEvent::Cluster(_, Event::Connection(_, status)) = &event
+            && let ConnectionStatus::Lost { retry_in, .. } = status
+        {
+            self.retry_delays.push(*retry_in);
+        }
         let effects = self.app.update(Msg::Session(event), self.now());
         self.run_effects(effects).await;
     }
@@ -210,12 +218,27 @@ impl HeadlessUi {
         text
     }
 
+    /// Processes session events until the screen contains `expected`.
     pub async fn wait_for(&mut self, expected: &str) {
+        self.wait_until(expected, |screen| screen.contains(expected)).await;
+    }
+
+    /// Processes session events until the header shows that every list has loaded.
+    pub async fn wait_until_loaded(&mut self) {
+        self.wait_until("everything is loaded", |screen| {
+            let header = screen.lines().next().unwrap_or_default();
+            header.contains("● live") && header.contains("tasks ") && !header.contains(['?', '…'])
+        })
+        .await;
+    }
+
+    /// Processes session events until `condition` accepts the screen.
+    pub async fn wait_until(&mut self, description: &str, mut condition: impl FnMut(&str) -> bool) {
         let started_at = Instant::now();
-        while !self.text().contains(expected) {
+        while !condition(&self.text()) {
             assert!(
                 started_at.elapsed() < LONG_TIMEOUT,
-                "timed out waiting for: {expected}\n{}",
+                "timed out waiting for: {description}\n{}",
                 self.text()
             );
             // Redraw less often the longer the wait lasts.

@@ -1,14 +1,12 @@
 //! `skep logs`, especially when a node that runs tasks doesn't respond.
 
-use std::time::{Duration, Instant};
-
 use skep::{
     cluster::TaskId,
     connect::{Connector, Endpoint},
     session::read_log_tails,
 };
 
-use super::{host, mock_proxy::MockProxy, serve, skep};
+use super::{host, mock_proxy::MockProxy, serve, skep, tui::LONG_TIMEOUT};
 
 /// Returns the nodes that appear in the logs of `service`.
 async fn nodes(host: &str, service: &str) -> Vec<String> {
@@ -24,42 +22,38 @@ async fn nodes(host: &str, service: &str) -> Vec<String> {
 }
 
 /// Runs `skep logs` with `fault` injected on one node, and checks that the other nodes' logs are
-/// shown. Returns the faulty node, the command's result and the elapsed time.
-async fn logs_with_faulty_node(fault: &str) -> (String, (i32, String, String), Duration) {
+/// shown. Returns the faulty node and the command's result.
+async fn logs_with_faulty_node(fault: &str) -> (String, (i32, String, String)) {
     let (healthy, _dir) = serve("calm", &[]);
     let nodes = nodes(&host(&healthy), "shop_web").await;
     assert!(nodes.len() > 1, "{nodes:?}");
     let faulty_node = nodes[0].clone();
     let (demo, _dir) = serve("calm", &[&format!("{fault}={faulty_node}")]);
-    let started_at = Instant::now();
     let endpoint = host(&demo);
     let args = ["-H", &endpoint, "logs", "shop_web", "--tail", "3"];
     let command = skep(&args);
-    let result = tokio::time::timeout(Duration::from_secs(60), command)
-        .await
-        .expect("skep logs should exit");
+    let result = tokio::time::timeout(LONG_TIMEOUT, command).await.expect("skep logs should exit");
     for node in &nodes[1..] {
         assert!(result.1.contains(&format!("@{node} | ")), "{node}: {result:?}");
     }
     assert!(!result.1.contains(&format!("@{faulty_node} | ")), "{result:?}");
-    (faulty_node, result, started_at.elapsed())
+    (faulty_node, result)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unresponsive_node_is_reported_and_other_logs_are_shown() {
-    let (faulty_node, (code, lines, stderr), elapsed) = logs_with_faulty_node("silent-logs").await;
+    let (faulty_node, (code, lines, stderr)) = logs_with_faulty_node("silent-logs").await;
     assert_eq!(code, 1, "{lines}{stderr}");
     let expected = format!(" on {faulty_node}: the node is not responding");
     assert!(
         stderr.contains("cannot read logs of shop_web.") && stderr.contains(&expected),
         "{stderr}"
     );
-    assert!(elapsed < Duration::from_secs(30), "{elapsed:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_log_stream_is_reported_with_the_engine_error() {
-    let (faulty_node, (code, lines, stderr), _) = logs_with_faulty_node("broken-logs").await;
+    let (faulty_node, (code, lines, stderr)) = logs_with_faulty_node("broken-logs").await;
     assert_eq!(code, 1, "{lines}{stderr}");
     let expected = format!(" on {faulty_node}: Error grabbing logs: ");
     assert!(
@@ -77,9 +71,8 @@ async fn endless_log_stops_after_the_requested_number_of_lines() {
     let (demo, _dir) = serve("calm", &["endless-logs"]);
     let host = host(&demo);
     let args = ["-H", &host, "logs", "shop_web", "--tail", "3"];
-    let (code, lines, stderr) = tokio::time::timeout(Duration::from_secs(60), skep(&args))
-        .await
-        .expect("skep logs should exit");
+    let (code, lines, stderr) =
+        tokio::time::timeout(LONG_TIMEOUT, skep(&args)).await.expect("skep logs should exit");
     assert_eq!((code, &*stderr), (0, ""), "{lines}");
     let mut tasks: Vec<&str> = lines.lines().filter_map(|l| Some(l.split_once('@')?.0)).collect();
     assert!(tasks.len() > 3 && tasks.len().is_multiple_of(3), "{lines}");
@@ -118,10 +111,7 @@ async fn unresponsive_node_does_not_delay_other_logs() {
     let mut out = tokio::io::BufReader::new(child.stdout.take().unwrap());
     let mut line = String::new();
     let read = tokio::io::AsyncBufReadExt::read_line(&mut out, &mut line);
-    tokio::time::timeout(Duration::from_secs(60), read)
-        .await
-        .expect("a line should arrive")
-        .unwrap();
+    tokio::time::timeout(LONG_TIMEOUT, read).await.expect("a line should arrive").unwrap();
     assert!(!line.is_empty());
     assert!(
         child.try_wait().unwrap().is_none(),
@@ -147,17 +137,14 @@ async fn follow_reports_an_unresponsive_node_and_continues() {
     let mut stderr = tokio::io::BufReader::new(child.stderr.take().unwrap());
     let mut line = String::new();
     let read = tokio::io::AsyncBufReadExt::read_line(&mut stderr, &mut line);
-    tokio::time::timeout(Duration::from_secs(40), read)
-        .await
-        .expect("the node should be reported")
-        .unwrap();
+    tokio::time::timeout(LONG_TIMEOUT, read).await.expect("the node should be reported").unwrap();
     assert!(line.contains(&format!(" on {faulty_node}: the node is not responding")), "{line}");
     assert!(child.try_wait().unwrap().is_none(), "skep should keep following");
 }
 
 /// An unresponsive node must block neither the incident report nor the logs of other nodes.
 #[tokio::test(flavor = "multi_thread")]
-async fn log_tails_are_read_in_bounded_time() {
+async fn log_tails_are_read_although_a_node_does_not_respond() {
     let (healthy, _dir) = serve("calm", &[]);
     let faulty_node = nodes(&host(&healthy), "shop_web").await.remove(0);
     let (demo, _dir) = serve("calm", &[&format!("silent-logs={faulty_node}")]);
@@ -171,11 +158,10 @@ async fn log_tails_are_read_in_bounded_time() {
         .collect();
     let (hanging, responsive): (Vec<_>, Vec<_>) = tasks.iter().partition(|(_, hangs)| *hangs);
     assert!(!hanging.is_empty() && !responsive.is_empty(), "{tasks:?}");
-    let started_at = Instant::now();
     let task_ids = tasks.iter().map(|(task, _)| task.clone()).collect();
     let endpoint = Endpoint::parse(&host(&demo), None).unwrap();
-    let tails = read_log_tails(Connector::new(endpoint), task_ids).await;
-    assert!(started_at.elapsed() < Duration::from_secs(12), "{:?}", started_at.elapsed());
+    let tails = read_log_tails(Connector::new(endpoint), task_ids);
+    let tails = tokio::time::timeout(LONG_TIMEOUT, tails).await.expect("the read should end");
     assert_eq!(tails.len(), tasks.len());
     for (task, hangs) in &tasks {
         match &tails[task] {

@@ -9,7 +9,7 @@ use skep::{
     session::load_once,
 };
 
-use crate::{host, live::HeadlessUi, serve, skep};
+use crate::{host, live::HeadlessUi, mock_proxy::MockProxy, serve, skep};
 
 async fn load(demo: &Demo) -> Store {
     load_once(Connector::new(Endpoint::Unix(demo.socket().to_owned()))).await.unwrap().0
@@ -62,7 +62,7 @@ async fn second_ui_offers_to_undo_a_drain_that_the_first_abandoned() {
     let before = load(&demo).await;
     let node = api_node(&before);
     let mut first = HeadlessUi::start(&demo, false);
-    first.wait_for("shop_api").await;
+    first.wait_until_loaded().await;
     first.command(&format!("drain {}", node.hostname)).await;
     first.wait_for("graceful").await;
     first.key(KeyCode::Tab, KeyModifiers::NONE).await;
@@ -75,9 +75,14 @@ async fn second_ui_offers_to_undo_a_drain_that_the_first_abandoned() {
     first.wait_for("waiting for").await;
     drop(first);
 
-    let mut second = HeadlessUi::start(&demo, false);
+    // The offer appears as soon as the services have loaded, but its plan needs the tasks.
+    let proxy = MockProxy::new(demo.socket());
+    let tasks = proxy.hold("/tasks");
+    let mut second = HeadlessUi::open_endpoints(vec![(vec![proxy.endpoint()], false)]);
     second.wait_for("unfinished").await;
     second.keys("I").await;
+    drop(tasks);
+    second.wait_for("Plan: finish").await;
     second.key(KeyCode::Tab, KeyModifiers::NONE).await;
     second.wait_for("Plan: undo").await;
     second.confirm().await;

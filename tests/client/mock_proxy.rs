@@ -9,6 +9,7 @@ use skep::connect::Endpoint;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{UnixListener, UnixStream},
+    sync::watch,
 };
 
 /// How the proxy handles a request.
@@ -18,6 +19,8 @@ pub enum ProxyAction {
     Forward(PathBuf),
     /// Sends this raw response and closes the connection.
     Respond(String),
+    /// Forwards the request once the sender of this channel has been dropped.
+    Hold(watch::Receiver<()>, PathBuf),
     /// Never responds.
     Hang,
 }
@@ -29,6 +32,11 @@ impl ProxyAction {
         let head = format!("200 OK\r\nConnection: close\r\nContent-Length: {}", body.len());
         Self::Respond(format!("HTTP/1.1 {head}\r\n\r\n{body}"))
     }
+}
+
+/// Holds requests back until it is dropped.
+pub struct HeldRequests {
+    _sender: watch::Sender<()>,
 }
 
 type Handler = Box<dyn FnMut(&str) -> ProxyAction + Send>;
@@ -77,6 +85,28 @@ impl MockProxy {
         self.handler(move |_| ProxyAction::Forward(upstream.clone()));
     }
 
+    /// Holds back the requests for `path` until the result is dropped. Unlike a delay, this fixes the
+    /// order of responses on a machine of any speed.
+    #[must_use]
+    pub fn hold(&self, path: &'static str) -> HeldRequests {
+        let (upstream, (sender, released)) = (self.engine.clone(), watch::channel(()));
+        self.handler(move |line| match line.contains(path) {
+            true => ProxyAction::Hold(released.clone(), upstream.clone()),
+            false => ProxyAction::Forward(upstream.clone()),
+        });
+        HeldRequests { _sender: sender }
+    }
+
+    /// Denies the requests for `paths`, as a socket proxy does.
+    pub fn deny(&self, paths: &'static [&'static str]) {
+        let upstream = self.engine.clone();
+        let denied = "HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
+        self.handler(move |line| match paths.iter().any(|path| line.contains(path)) {
+            true => ProxyAction::Respond(denied.into()),
+            false => ProxyAction::Forward(upstream.clone()),
+        });
+    }
+
     /// Fails requests for `path` with the error that an engine returns when the leader times out.
     pub fn fail(&self, path: &'static str) {
         let body =
@@ -117,10 +147,13 @@ async fn handle_request(
     let end = head.windows(2).position(|end| end == b"\r\n").unwrap();
     let line = String::from_utf8_lossy(&head[..end]).into_owned();
     let action = (handler.lock().unwrap())(&line);
+    if let ProxyAction::Hold(mut released, _) = action.clone() {
+        let _ = released.changed().await;
+    }
     match action {
         ProxyAction::Respond(response) => client.write_all(response.as_bytes()).await,
         ProxyAction::Hang => tokio::io::copy(&mut client, &mut tokio::io::sink()).await.map(drop),
-        ProxyAction::Forward(engine) => {
+        ProxyAction::Forward(engine) | ProxyAction::Hold(_, engine) => {
             let mut engine = UnixStream::connect(engine).await?;
             engine.write_all(&head[..end]).await?;
             engine.write_all(b"\r\nConnection: close").await?;

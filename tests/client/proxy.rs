@@ -6,7 +6,7 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use serde_json::Value;
@@ -143,13 +143,17 @@ async fn list_denied_after_startup_becomes_unknown() {
 /// A proxy's rules can change while skep is running.
 #[tokio::test(flavor = "multi_thread")]
 async fn manual_refresh_retries_denied_lists() {
-    let deny = ["networks", "secrets", "nodes"].map(|part| format!("deny={part}@0-1500"));
-    let (demo, _dir) = serve("calm", &deny.each_ref().map(String::as_str));
-    let mut live = HeadlessUi::start(&demo, true);
+    let (demo, _dir) = serve("calm", &[]);
+    let proxy = MockProxy::new(demo.socket());
+    proxy.deny(&["/networks", "/secrets", "/nodes"]);
+    let mut live = HeadlessUi::open_endpoints(vec![(vec![proxy.endpoint()], true)]);
     live.wait_for("● live").await;
     live.keys(":networks\r").await;
     live.wait_for("networks is denied (403 Forbidden)").await;
-    live.run_for(Duration::from_secs(2)).await;
+    live.keys(":secrets\r").await;
+    live.wait_for("secrets is denied (403 Forbidden)").await;
+    live.keys(":networks\r").await;
+    proxy.forward_all();
     live.keys("C").await;
     live.wait_for("shop_net").await;
     live.keys(":secrets\r").await;
@@ -160,12 +164,14 @@ async fn manual_refresh_retries_denied_lists() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn event_retries_the_denied_list() {
-    let (demo, _dir) = serve("calm", &["deny=secrets@0-1500"]);
-    let mut live = HeadlessUi::start(&demo, true);
+    let (demo, _dir) = serve("calm", &[]);
+    let proxy = MockProxy::new(demo.socket());
+    proxy.deny(&["/secrets"]);
+    let mut live = HeadlessUi::open_endpoints(vec![(vec![proxy.endpoint()], true)]);
     live.wait_for("● live").await;
     live.keys(":secrets\r").await;
     live.wait_for("secrets is denied (403 Forbidden)").await;
-    live.run_for(Duration::from_secs(2)).await;
+    proxy.forward_all();
     let secret = r#"{"Name":"fresh","Data":"eA=="}"#;
     let post = format!(
         "POST /v1.41/secrets/create HTTP/1.1\r\nHost: d\r\nConnection: close\r\nContent-Type: \
@@ -218,16 +224,11 @@ async fn closed_event_stream_is_reopened_silently() {
     });
     let mut live = HeadlessUi::open_endpoints(vec![(vec![proxy.endpoint()], true)]);
     live.wait_for("● live").await;
-    let started_at = Instant::now();
-    while opened.load(Ordering::Relaxed) < 4 {
-        assert!(
-            started_at.elapsed() < Duration::from_secs(30),
-            "the event stream was not reopened"
-        );
-        live.run_for(Duration::from_millis(50)).await;
-        let text = live.text();
+    live.wait_until("the event stream is reopened", |text| {
         assert!(!text.contains("lost") && text.contains("● live"), "{text}");
-    }
+        opened.load(Ordering::Relaxed) >= 4
+    })
+    .await;
     live.keys("5").await;
     assert!(!live.text().contains("connection"), "{}", live.text());
 }

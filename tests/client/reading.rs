@@ -1,11 +1,7 @@
 //! skep's session against the simulated Swarm: the data that it reads and the requests that it must
 //! never send.
 
-use std::{
-    collections::BTreeSet,
-    slice,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, slice, time::Duration};
 
 use crossterm::event::{KeyCode, KeyModifiers};
 use skep::{
@@ -26,6 +22,7 @@ use super::{
     host,
     live::{HeadlessUi, now},
     serve, skep,
+    tui::LONG_TIMEOUT,
 };
 
 /// The stream goes silent while its task keeps logging. No line may be shown twice afterward.
@@ -43,11 +40,7 @@ async fn stalled_log_stream_is_reopened() {
     };
     live.run_for(Duration::from_secs(6)).await;
     let stalled = newest(&live.text());
-    let started_at = Instant::now();
-    while newest(&live.text()) == stalled {
-        assert!(started_at.elapsed() < Duration::from_secs(30), "{}", live.text());
-        live.run_for(Duration::from_millis(200)).await;
-    }
+    live.wait_until("a new line", |screen| newest(screen) != stalled).await;
     let logs = |r: &&String| r.contains("/logs");
     assert!(demo.requests().iter().filter(logs).count() > 4, "the streams should be reopened");
 }
@@ -456,7 +449,7 @@ async fn report_skips_and_names_unreadable_history_files() {
         .env_remove("DOCKER_HOST")
         .kill_on_drop(true)
         .output();
-    let report = tokio::time::timeout(Duration::from_secs(30), report).await.unwrap().unwrap();
+    let report = tokio::time::timeout(LONG_TIMEOUT, report).await.unwrap().unwrap();
     let stderr = String::from_utf8_lossy(&report.stderr);
     assert!(report.status.success() && !report.stdout.is_empty(), "{stderr}");
     for special_file in [&pipes[0], &pipes[1], &endless] {

@@ -6,7 +6,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE};
 use serde_json::{Value, json};
 use skep::connect::{CredentialError, CredentialStore};
 
-use crate::{host, live::HeadlessUi, serve, skep};
+use crate::{host, live::HeadlessUi, mock_proxy::MockProxy, serve, skep};
 
 /// The Base64 encoding of `ann:pa:ss`.
 const AUTH: &str = "YW5uOnBhOnNz";
@@ -92,18 +92,20 @@ async fn outdated_service_is_found_and_updated() {
     };
     assert_eq!(check("edge_proxy").await["status"], "outdated");
 
-    let mut ui = HeadlessUi::start(&demo, false);
+    // The services appear before the tasks have loaded, but the check needs the tasks.
+    let proxy = MockProxy::new(demo.socket());
+    let tasks = proxy.hold("/tasks");
+    let mut ui = HeadlessUi::open_endpoints(vec![(vec![proxy.endpoint()], false)]);
     ui.wait_for("edge_proxy").await;
     ui.keys("U").await;
+    drop(tasks);
     ui.wait_for("Image updates").await;
     ui.keys("\r").await;
     ui.wait_for("Plan: update image of edge_proxy").await;
     ui.confirm().await;
-    while !fs::read_to_string(ui.dir.path().join("audit.jsonl"))
-        .is_ok_and(|a| a.lines().count() > 1)
-    {
-        ui.run_for(std::time::Duration::from_millis(50)).await;
-    }
+    let audit = ui.dir.path().join("audit.jsonl");
+    let is_applied = |_: &str| fs::read_to_string(&audit).is_ok_and(|a| a.lines().count() > 1);
+    ui.wait_until("the write is audited", is_applied).await;
     let updated = check("edge_proxy").await;
     assert_eq!(updated["status"], "current", "{updated}");
     assert!(updated["pinned_digest"].is_string());

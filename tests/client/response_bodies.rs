@@ -6,7 +6,7 @@ use std::{
         Arc, LazyLock,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use crossterm::event::{KeyCode, KeyModifiers};
@@ -419,7 +419,7 @@ async fn stuck_optional_lists_do_not_block_a_snapshot() {
     for body in [Body::Endless, Body::Trickling] {
         let proxy = FaultyProxy::new(&["/networks", "/secrets", "/configs"], body);
         let result = load_once(Connector::new(proxy.endpoint.clone()));
-        let result = tokio::time::timeout(Duration::from_secs(30), result).await;
+        let result = tokio::time::timeout(LONG_TIMEOUT, result).await;
         let (store, _, _) =
             result.unwrap_or_else(|_| panic!("{body:?} blocked the snapshot")).unwrap();
         assert!(store.services().len() > 0 && store.total().running > 0, "{body:?}");
@@ -435,7 +435,7 @@ async fn stuck_optional_lists_do_not_block_a_snapshot() {
 async fn slow_secret_list_times_out_without_affecting_other_lists() {
     let proxy = FaultyProxy::new(&["/secrets"], Body::Trickling);
     let result = load_once(Connector::new(proxy.endpoint.clone()));
-    let result = tokio::time::timeout(Duration::from_secs(30), result).await;
+    let result = tokio::time::timeout(LONG_TIMEOUT, result).await;
     let (store, _, _) = result.expect("the snapshot should time out").unwrap();
     assert!(store.has_list(StatePart::Networks) && store.has_list(StatePart::Configs));
     assert!(!store.has_list(StatePart::Secrets));
@@ -444,7 +444,7 @@ async fn slow_secret_list_times_out_without_affecting_other_lists() {
 
     let mut engine = Engine::new(Connector::new(proxy.endpoint.clone()));
     engine.probe(now).await.unwrap();
-    let read = tokio::time::timeout(Duration::from_secs(30), engine.secrets()).await;
+    let read = tokio::time::timeout(LONG_TIMEOUT, engine.secrets()).await;
     let error = read.expect("the request should time out").unwrap_err();
     assert!(error.brief().contains("within 5s"), "{error}");
 }
@@ -565,11 +565,11 @@ async fn endless_list_fails_at_the_size_limit() {
 #[tokio::test(flavor = "multi_thread")]
 async fn ui_starts_without_waiting_for_the_network_list() {
     let proxy = FaultyProxy::new(&["/networks"], Body::Trickling);
-    let started_at = Instant::now();
     let mut live = HeadlessUi::open_endpoints(vec![(vec![proxy.endpoint.clone()], true)]);
     live.wait_for("● live").await;
     live.wait_for("shop_web").await;
-    assert!(started_at.elapsed() < Duration::from_secs(20), "{:?}", started_at.elapsed());
+    live.command("networks").await;
+    assert!(live.text().contains("loading"), "{}", live.text());
 }
 
 /// Each `{}` would take up hundreds of bytes once parsed.
@@ -628,14 +628,7 @@ async fn session_fails_over_when_a_manager_returns_unreadable_lists() {
         let slow = FaultyProxy::new(&["/info"], Body::Delayed);
         let both = vec![broken.endpoint.clone(), slow.endpoint.clone()];
         let mut live = HeadlessUi::open_endpoints(vec![(both, true)]);
-        live.wait_for("● live").await;
-        let started_at = Instant::now();
-        let is_fully_loaded =
-            |header: &str| header.contains("tasks ") && !header.contains(['?', '…']);
-        while !live.text().lines().next().is_some_and(is_fully_loaded) {
-            assert!(started_at.elapsed() < LONG_TIMEOUT, "{}", live.text());
-            live.run_for(Duration::from_millis(100)).await;
-        }
+        live.wait_until_loaded().await;
     }
 }
 

@@ -9,7 +9,7 @@ use tokio::io::AsyncReadExt;
 use super::{
     exec_engine::{ExecEngine, TASK},
     signals::{child_of, stat, wait},
-    tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
+    tui::{LONG_TIMEOUT, Tui},
 };
 
 /// The delay between keystrokes that simulates a person typing.
@@ -90,9 +90,9 @@ async fn interrupt_at_the_confirmation_prompt_starts_nothing() {
     fs::write(&config, format!("{cluster}production = true\n")).unwrap();
     let args = ["--config", config.to_str().unwrap(), "-c", "p", "exec", TASK];
     let mut tui = Tui::start_with_env(80, 24, &args, &state_env(state.path()));
-    tui.wait_for_text(SHORT_TIMEOUT, "to confirm:");
+    tui.wait_for_text(LONG_TIMEOUT, "to confirm:");
     tui.keys("\x03");
-    assert_eq!(tui.wait_for_exit(SHORT_TIMEOUT), 130, "{}", tui.screen());
+    assert_eq!(tui.wait_for_exit(LONG_TIMEOUT), 130, "{}", tui.screen());
     assert_eq!(engine.pid(), None);
 }
 
@@ -104,11 +104,11 @@ async fn exiting_the_ui_during_startup_terminates_the_shell() {
         engine.hold(true);
         let args = ["-H", &*engine.host()];
         let mut tui = Tui::start_with_env(100, 30, &args, &state_env(state.path()));
-        tui.wait_for_text(SHORT_TIMEOUT, "● live");
+        tui.wait_for_text(LONG_TIMEOUT, "● live");
         tui.keys(&format!("4/\x15{TASK}\r"));
-        tui.wait_for_line(SHORT_TIMEOUT, &["›", TASK]);
+        tui.wait_for_line(LONG_TIMEOUT, &["›", TASK]);
         tui.keys("!");
-        tui.wait_for_text(SHORT_TIMEOUT, &format!("Shell in {TASK}"));
+        tui.wait_for_text(LONG_TIMEOUT, &format!("Shell in {TASK}"));
         tui.keys("y");
         wait("the shell is running", || engine.pid().is_some());
         match keys {
@@ -138,7 +138,7 @@ fn start_in_shell(engine: &ExecEngine) -> (Tui, u32) {
     let (skep, host) = (env!("CARGO_BIN_EXE_skep"), engine.host());
     tui.keys(&format!("PS1='shell''> '; {skep} -H {host} exec {TASK} -- sh\r"));
     // Wait for the container's prompt, not the outer shell's.
-    tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| {
+    tui.wait_until(LONG_TIMEOUT, "a prompt", |screen| {
         screen.trim_end().lines().last() == Some("#")
     });
     let skep =
@@ -152,13 +152,13 @@ async fn suspending_exec_restores_the_terminal_until_resumed() {
     let (mut tui, skep) = start_in_shell(&engine);
     for signal in [Signal::TSTP, Signal::STOP] {
         tui.keys("printf '\\033[?1h\\033[?25l'; echo on-$((40+2))\r");
-        tui.wait_for_text(SHORT_TIMEOUT, "on-42");
+        tui.wait_for_text(LONG_TIMEOUT, "on-42");
         send_signal(skep, signal);
         wait("skep is stopped", || stat(skep.try_into().unwrap()).unwrap().0 == 'T');
         if signal == Signal::TSTP {
             wait("the terminal modes are restored", || tui.modes()[2..4] == [false; 2]);
             tui.keys("clear; stty -a\r");
-            tui.wait_until(SHORT_TIMEOUT, "lines are echoed", |s| {
+            tui.wait_until(LONG_TIMEOUT, "lines are echoed", |s| {
                 s.contains(" echo ") && s.contains(" icanon")
             });
         }
@@ -173,19 +173,19 @@ async fn suspending_exec_restores_the_terminal_until_resumed() {
         wait("sleep is running", || child_of(shell).is_some());
         tui.keys("\x03");
         tui.keys("echo raw-$((40+2))\r");
-        tui.wait_for_text(SHORT_TIMEOUT, "raw-42");
+        tui.wait_for_text(LONG_TIMEOUT, "raw-42");
         tui.resize(80, 24);
         wait("the new size is sent", || {
             engine.with_first_exec(|exec| exec.sizes.last() == Some(&(24, 80))).unwrap()
         });
         tui.keys("clear\r");
-        tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim() == "#");
+        tui.wait_until(LONG_TIMEOUT, "a prompt", |screen| screen.trim() == "#");
     }
     tui.keys("exit 7\r");
-    tui.wait_for_text(SHORT_TIMEOUT, "shell>");
+    tui.wait_for_text(LONG_TIMEOUT, "shell>");
     tui.keys("echo code-$?; stty -a\r");
-    tui.wait_for_text(SHORT_TIMEOUT, "code-7");
-    tui.wait_until(SHORT_TIMEOUT, "lines are echoed", |s| {
+    tui.wait_for_text(LONG_TIMEOUT, "code-7");
+    tui.wait_until(LONG_TIMEOUT, "lines are echoed", |s| {
         s.contains(" echo ") && s.contains(" icanon")
     });
 }
@@ -196,27 +196,27 @@ async fn ui_suspended_during_a_shell_resumes_in_that_shell() {
     let mut tui = Tui::shell(100, 30);
     let (skep, host) = (env!("CARGO_BIN_EXE_skep"), engine.host());
     tui.keys(&format!("PS1='shell''> '; {skep} -H {host}\r"));
-    tui.wait_for_text(SHORT_TIMEOUT, "● live");
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
     let skep =
         child_of(i32::try_from(tui.pid()).unwrap()).expect("skep should be a child of the shell");
     tui.keys(&format!("4/\x15{TASK}\r"));
-    tui.wait_for_line(SHORT_TIMEOUT, &["›", TASK]);
+    tui.wait_for_line(LONG_TIMEOUT, &["›", TASK]);
     tui.keys("!");
-    tui.wait_for_text(SHORT_TIMEOUT, &format!("Shell in {TASK}"));
+    tui.wait_for_text(LONG_TIMEOUT, &format!("Shell in {TASK}"));
     tui.keys("y");
-    tui.wait_for_text(SHORT_TIMEOUT, "skep: shell in");
+    tui.wait_for_text(LONG_TIMEOUT, "skep: shell in");
     tui.keys("\rPS1='in''side '\r");
-    tui.wait_for_text(SHORT_TIMEOUT, "inside");
+    tui.wait_for_text(LONG_TIMEOUT, "inside");
     send_signal(skep.try_into().unwrap(), Signal::TSTP);
     wait("skep is stopped", || stat(skep).unwrap().0 == 'T');
     tui.keys("clear; echo here-$((40+2))\r");
-    tui.wait_for_text(SHORT_TIMEOUT, "here-42");
+    tui.wait_for_text(LONG_TIMEOUT, "here-42");
     tui.keys("fg\r");
     wait("skep resumes", || stat(skep).unwrap().0 != 'T');
     tui.keys("clear; echo there-$((40+2))\r");
-    tui.wait_for_text(SHORT_TIMEOUT, "there-42");
+    tui.wait_for_text(LONG_TIMEOUT, "there-42");
     tui.keys("exit 7\r");
-    tui.wait_for_text(SHORT_TIMEOUT, "exited with code 7");
+    tui.wait_for_text(LONG_TIMEOUT, "exited with code 7");
     assert!(tui.in_alternate_screen(), "skep should not suspend a second time");
 }
 
@@ -226,9 +226,9 @@ async fn escape_sequence_works_when_the_program_reads_no_input() {
     let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
     for size in [1 << 20, 10 << 20] {
         let mut tui = start_exec(&engine, state.path(), &["--", "sh"]);
-        tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
+        tui.wait_until(LONG_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
         tui.keys("stty raw -echo; echo blind; sleep 1000\r");
-        tui.wait_for_text(SHORT_TIMEOUT, "\nblind");
+        tui.wait_for_text(LONG_TIMEOUT, "\nblind");
         tui.keys(&"x".repeat(size));
         if size > 8 << 20 {
             tui.wait_for_text(LONG_TIMEOUT, "skep: the program is not reading its input");
@@ -277,7 +277,7 @@ async fn child_without_the_marker_is_terminated_with_its_shell() {
     for command in [child, orphan, session] {
         let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
         let mut tui = start_exec(&engine, state.path(), &["--", "sh"]);
-        tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
+        tui.wait_until(LONG_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
         tui.keys(&format!("{command}\r"));
         let pid = wait_for_process(&sleep);
         leave_shell(&mut tui);
@@ -292,7 +292,7 @@ async fn child_without_the_marker_is_terminated_with_its_shell() {
 async fn process_that_survives_its_shell_is_reported() {
     let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
     let mut tui = start_exec(&engine, state.path(), &["--", "sh"]);
-    tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
+    tui.wait_until(LONG_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
     let shell = engine.pid().unwrap();
     tui.keys("exec env -i sleep 4242\r");
     let is_replaced = || fs::read_to_string(format!("/proc/{shell}/comm")).unwrap() == "sleep\n";
@@ -315,7 +315,7 @@ async fn gateway_404_does_not_mean_that_a_container_was_removed() {
     for (message, is_gone) in [("No such container: c1", true), ("no route matched", false)] {
         let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
         let mut tui = start_exec(&engine, state.path(), &["--", "sh"]);
-        tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
+        tui.wait_until(LONG_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
         engine.inject_error("exec", 404, message);
         leave_shell(&mut tui);
         tui.wait_for_exit(LONG_TIMEOUT);
@@ -410,13 +410,13 @@ async fn stale_shell_records_are_reported_and_eventually_dropped() {
 async fn what_a_shell_wrote_is_not_written_over_afterwards() {
     let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
     let mut tui = Tui::start_with_env(100, 30, &["-H", &engine.host()], &state_env(state.path()));
-    tui.wait_for_text(SHORT_TIMEOUT, "● live");
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
     tui.keys(&format!("4/\x15{TASK}\r"));
-    tui.wait_for_line(SHORT_TIMEOUT, &["›", TASK]);
+    tui.wait_for_line(LONG_TIMEOUT, &["›", TASK]);
     tui.keys("!");
-    tui.wait_for_text(SHORT_TIMEOUT, &format!("Shell in {TASK}"));
+    tui.wait_for_text(LONG_TIMEOUT, &format!("Shell in {TASK}"));
     tui.keys("y");
-    tui.wait_for_text(SHORT_TIMEOUT, "skep: shell in");
+    tui.wait_for_text(LONG_TIMEOUT, "skep: shell in");
     send_signal(tui.pid(), Signal::TERM);
     tui.wait_for_exit(LONG_TIMEOUT);
     let [rows, columns] = [30, 100].map(|n| std::num::NonZero::new(n).unwrap());

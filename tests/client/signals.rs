@@ -17,7 +17,7 @@ use skep::{
     ui::{App, ExitSignals, OpenCluster, StartupOptions, TerminalOptions, run},
 };
 
-use super::tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui};
+use super::tui::{LONG_TIMEOUT, Tui};
 
 const RESTORED_MODES: [bool; 5] = [false; 5];
 
@@ -30,10 +30,10 @@ fn every_terminating_signal_restores_the_terminal() {
     let graceful = [Signal::TERM, Signal::HUP, Signal::INT].map(|signal| (signal, 0));
     for (signal, code) in graceful.into_iter().chain([(Signal::QUIT, 131), (Signal::ABORT, 134)]) {
         let mut tui = Tui::start(100, 30, &["--demo"]);
-        tui.wait_for_text(SHORT_TIMEOUT, "● live");
+        tui.wait_for_text(LONG_TIMEOUT, "● live");
         assert!(tui.modes()[0]);
         send_signal(i32::try_from(tui.pid()).unwrap(), signal);
-        assert_eq!(tui.wait_for_exit(SHORT_TIMEOUT), code, "{signal:?}");
+        assert_eq!(tui.wait_for_exit(LONG_TIMEOUT), code, "{signal:?}");
         assert_eq!(tui.modes(), RESTORED_MODES, "{signal:?}");
     }
 }
@@ -156,10 +156,10 @@ fn abort_restores_the_terminal() {
         let test_binary = std::env::current_exe().unwrap();
         let mut tui =
             Tui::spawn(100, 30, test_binary.to_str().unwrap(), &args, &env.collect::<Vec<_>>());
-        tui.wait_for_text(SHORT_TIMEOUT, "● live");
+        tui.wait_for_text(LONG_TIMEOUT, "● live");
         assert!(tui.modes()[0]);
         fs::write(&trigger_file, "").unwrap();
-        tui.wait_for_exit(SHORT_TIMEOUT);
+        tui.wait_for_exit(LONG_TIMEOUT);
         assert_eq!(tui.modes(), RESTORED_MODES, "{cause}");
     }
 }
@@ -189,7 +189,7 @@ pub fn wait(description: &str, condition: impl Fn() -> bool) {
 fn start_in_shell() -> (Tui, i32) {
     let mut tui = Tui::shell(100, 30);
     tui.keys(&format!("PS1='shell''> '; {} --demo\r", env!("CARGO_BIN_EXE_skep")));
-    tui.wait_for_text(SHORT_TIMEOUT, "● live");
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
     let skep =
         child_of(i32::try_from(tui.pid()).unwrap()).expect("skep should be a child of the shell");
     (tui, skep)
@@ -209,9 +209,9 @@ fn quit_and_assert_shell_works(tui: &mut Tui) {
     wait("skep has exited", || child_of(i32::try_from(tui.pid()).unwrap()).is_none());
     wait("the terminal is restored", || is_terminal_restored(tui));
     tui.keys("echo still-$((40+2))\r");
-    tui.wait_for_text(SHORT_TIMEOUT, "still-42");
+    tui.wait_for_text(LONG_TIMEOUT, "still-42");
     tui.keys("stty -a\r");
-    tui.wait_until(SHORT_TIMEOUT, "the terminal echoes lines", |s| {
+    tui.wait_until(LONG_TIMEOUT, "the terminal echoes lines", |s| {
         s.contains(" echo ") && s.contains(" icanon")
     });
 }
@@ -225,20 +225,20 @@ fn suspend_restores_the_terminal_until_resumed() {
         } else {
             send_signal(skep, Signal::TSTP);
         }
-        tui.wait_for_text(SHORT_TIMEOUT, "Stopped");
+        tui.wait_for_text(LONG_TIMEOUT, "Stopped");
         assert!(!tui.modes()[0], "by key: {by_key}");
         assert_eq!(stat(skep).unwrap().0, 'T');
         tui.keys("clear; echo the-shell-$((40+2))\r");
-        tui.wait_for_text(SHORT_TIMEOUT, "the-shell-42");
+        tui.wait_for_text(LONG_TIMEOUT, "the-shell-42");
         tui.keys("fg\r");
-        tui.wait_for_text(SHORT_TIMEOUT, "● live");
+        tui.wait_for_text(LONG_TIMEOUT, "● live");
         assert!(!tui.screen().contains("the-shell-42"), "the screen should be redrawn");
         assert!(tui.modes()[0] && tui.modes()[1] && tui.modes()[2]);
         // skep receives keys again.
         tui.keys("?");
-        tui.wait_for_text(SHORT_TIMEOUT, "any other key closes");
+        tui.wait_for_text(LONG_TIMEOUT, "any other key closes");
         tui.keys("\x1b");
-        tui.wait_until(SHORT_TIMEOUT, "the help closes", |s| !s.contains("any other key closes"));
+        tui.wait_until(LONG_TIMEOUT, "the help closes", |s| !s.contains("any other key closes"));
     }
     quit_and_assert_shell_works(&mut tui);
 }
@@ -248,12 +248,12 @@ fn background_process_waits_for_the_terminal_and_can_be_killed() {
     let (mut tui, skep) = start_in_shell();
     let is_stopped = || stat(skep).is_some_and(|(state, _)| state == 'T');
     tui.keys("\x1a");
-    tui.wait_for_text(SHORT_TIMEOUT, "Stopped");
+    tui.wait_for_text(LONG_TIMEOUT, "Stopped");
     // `wait` returns once skep has stopped again.
     tui.keys("bg; wait %1; clear; fg\r");
-    tui.wait_for_text(SHORT_TIMEOUT, "● live");
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
     tui.keys("\x1a");
-    tui.wait_for_text(SHORT_TIMEOUT, "Stopped");
+    tui.wait_for_text(LONG_TIMEOUT, "Stopped");
     wait("skep is stopped", is_stopped);
     // On a busy machine, skep may stop again before it handles the first signal.
     tui.keys("while kill %1; do sleep 1; done\r");
@@ -285,7 +285,7 @@ fn input_typed_during_shutdown_goes_to_the_shell() {
     tui.keys("\x03");
     wait("the terminal is restored", || is_terminal_restored(&tui));
     tui.keys("echo still-$((40+2))\n");
-    tui.wait_for_text(SHORT_TIMEOUT, "still-42");
+    tui.wait_for_text(LONG_TIMEOUT, "still-42");
 }
 
 /// SIGSTOP can't be caught, so the terminal may be in any state when skep resumes. skep must set it
@@ -298,12 +298,12 @@ fn screen_is_redrawn_after_sigstop() {
     tui.keys("\rprintf '\\033[?1049l\\033[?2004l\\033[?25h\\033[2J'; stty sane\r");
     wait("the terminal is restored", || is_terminal_restored(&tui));
     tui.keys("fg\r");
-    tui.wait_for_text(SHORT_TIMEOUT, "● live");
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
     wait("skep has set up the terminal", || tui.modes()[..3] == [true; 3]);
     tui.keys("?");
-    tui.wait_for_text(SHORT_TIMEOUT, "any other key closes");
+    tui.wait_for_text(LONG_TIMEOUT, "any other key closes");
     tui.keys("\x1b");
-    tui.wait_until(SHORT_TIMEOUT, "the help closes", |s| !s.contains("any other key closes"));
+    tui.wait_until(LONG_TIMEOUT, "the help closes", |s| !s.contains("any other key closes"));
     quit_and_assert_shell_works(&mut tui);
 }
 
@@ -311,7 +311,7 @@ fn screen_is_redrawn_after_sigstop() {
 #[test]
 fn suspend_is_ignored_without_job_control() {
     let mut tui = Tui::start(100, 30, &["--demo"]);
-    tui.wait_for_text(SHORT_TIMEOUT, "● live");
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
     let skep = i32::try_from(tui.pid()).unwrap();
     for by_key in [true, false] {
         if by_key {
@@ -320,9 +320,9 @@ fn suspend_is_ignored_without_job_control() {
             send_signal(skep, Signal::TSTP);
         }
         tui.keys("?");
-        tui.wait_for_text(SHORT_TIMEOUT, "any other key closes");
+        tui.wait_for_text(LONG_TIMEOUT, "any other key closes");
         tui.keys("\x1b");
-        tui.wait_until(SHORT_TIMEOUT, "the help closes", |s| !s.contains("any other key closes"));
+        tui.wait_until(LONG_TIMEOUT, "the help closes", |s| !s.contains("any other key closes"));
         assert_ne!(stat(skep).unwrap().0, 'T');
     }
     tui.quit();

@@ -2,7 +2,7 @@
 
 use crate::{
     serve,
-    tui::{SHORT_TIMEOUT, Tui},
+    tui::{LONG_TIMEOUT, Tui},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -12,14 +12,14 @@ async fn locale_without_utf8_produces_ascii_output() {
     tokio::task::block_in_place(|| {
         let locale = ("LC_ALL".to_owned(), "en_US.ISO-8859-1".to_owned());
         let mut tui = Tui::start_with_env(100, 30, &["--wall", "-H", &host], &[locale]);
-        tui.wait_for_text(SHORT_TIMEOUT, "tasks running");
+        tui.wait_for_text(LONG_TIMEOUT, "tasks running");
         tui.keys("w");
-        tui.wait_for_text(SHORT_TIMEOUT, "+ Services");
+        tui.wait_for_text(LONG_TIMEOUT, "+ Services");
         tui.keys("2?");
-        tui.wait_for_text(SHORT_TIMEOUT, "describe the selected object");
+        tui.wait_for_text(LONG_TIMEOUT, "describe the selected object");
         tui.keys("\x1b");
         tui.keys("q");
-        assert_eq!(tui.wait_for_exit(SHORT_TIMEOUT), 0);
+        assert_eq!(tui.wait_for_exit(LONG_TIMEOUT), 0);
         let bytes = tui.raw();
         assert!(bytes.is_ascii(), "{}", String::from_utf8_lossy(&bytes));
     });
@@ -28,14 +28,14 @@ async fn locale_without_utf8_produces_ascii_output() {
 #[test]
 fn huge_reported_terminal_size_does_not_hang_the_ui() {
     let mut tui = Tui::start(100, 30, &["--demo"]);
-    tui.wait_for_text(SHORT_TIMEOUT, "● live");
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
     tui.report_size(u16::MAX, u16::MAX);
     // Wait for a frame at the huge size before resizing again.
     let bytes_before = tui.raw().len();
     tui.keys("?");
-    tui.wait_until(SHORT_TIMEOUT, "a frame is drawn", |_| tui.raw().len() > bytes_before + 10_000);
+    tui.wait_until(LONG_TIMEOUT, "a frame is drawn", |_| tui.raw().len() > bytes_before + 10_000);
     tui.resize(100, 30);
-    tui.wait_for_text(SHORT_TIMEOUT, "any other key closes");
+    tui.wait_for_text(LONG_TIMEOUT, "any other key closes");
     tui.keys("\x1b");
     tui.quit();
 }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use crate::{
     serve,
-    tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
+    tui::{LONG_TIMEOUT, Tui},
 };
 
 fn restart(dir: &tempfile::TempDir) -> skep::demo::Demo {
@@ -26,28 +26,26 @@ async fn wall_mode_survives_reconnects_and_resizes() {
     let args = ["--wall", "-H", &host, "--config", config.to_str().unwrap()];
     let mut tui = tokio::task::block_in_place(|| {
         let tui = Tui::start(100, 30, &args);
-        tui.wait_for_text(SHORT_TIMEOUT, "tasks running");
+        tui.wait_for_text(LONG_TIMEOUT, "tasks running");
         tui
     });
     let mut demo = Some(demo);
     for (cols, rows) in [(80, 24), (160, 50), (40, 12)] {
         drop(demo.take());
         tokio::task::block_in_place(|| {
-            tui.wait_for_text(SHORT_TIMEOUT, "retry in");
+            tui.wait_for_text(LONG_TIMEOUT, "retry in");
             tui.resize(cols, rows);
         });
         demo = Some(restart(&dir));
         tokio::task::block_in_place(|| {
-            tui.wait_until(Duration::from_secs(20), "the connection is restored", |s| {
-                s.contains("live")
-            });
+            tui.wait_until(LONG_TIMEOUT, "the connection is restored", |s| s.contains("live"));
         });
     }
     tokio::task::block_in_place(|| {
         // Action keys have no effect in wall mode, but `q` quits.
         tui.keys("srufDy\r");
         tui.keys("q");
-        assert_eq!(tui.wait_for_exit(SHORT_TIMEOUT), 0);
+        assert_eq!(tui.wait_for_exit(LONG_TIMEOUT), 0);
         assert!(!tui.in_alternate_screen());
     });
     let posts = demo.unwrap().requests().into_iter().filter(|r| !r.starts_with("GET")).count();
@@ -64,7 +62,7 @@ async fn lost_connection_runs_on_critical_once() {
     tokio::task::block_in_place(|| {
         let args = ["--wall", "-H", &host, "--config", config.to_str().unwrap()];
         let tui = Tui::start(100, 30, &args);
-        tui.wait_for_text(SHORT_TIMEOUT, "tasks running");
+        tui.wait_for_text(LONG_TIMEOUT, "tasks running");
         drop(demo);
         let started_at = Instant::now();
         while !marker.exists() {
@@ -73,9 +71,9 @@ async fn lost_connection_runs_on_critical_once() {
         }
         std::fs::remove_file(&marker).unwrap();
         // By now the UI has been notified of the lost connection and of each reconnect attempt.
-        tui.wait_for_text(SHORT_TIMEOUT, "retry in");
+        tui.wait_for_text(LONG_TIMEOUT, "retry in");
         tui.resize(80, 24);
-        tui.wait_for_text(SHORT_TIMEOUT, "retry in");
+        tui.wait_for_text(LONG_TIMEOUT, "retry in");
         assert!(!marker.exists(), "on_critical ran a second time");
         tui.quit();
     });

@@ -222,9 +222,9 @@ impl Tui {
     /// Opens the Services view and selects the service `name`.
     pub fn select_service(&mut self, name: &str) {
         self.keys("2");
-        self.wait_for_text(SHORT_TIMEOUT, " Services ");
+        self.wait_for_text(LONG_TIMEOUT, " Services ");
         self.keys(&format!("/\x15{name}\r"));
-        self.wait_until(SHORT_TIMEOUT, &format!("the cursor is on {name}"), |s| {
+        self.wait_until(LONG_TIMEOUT, &format!("the cursor is on {name}"), |s| {
             s.lines().any(|l| l.contains('›') && l.contains(name))
         });
     }
@@ -251,7 +251,7 @@ impl Tui {
         self.keys("\x1b");
         self.keys("\x03");
         self.keys("y");
-        assert_eq!(self.wait_for_exit(SHORT_TIMEOUT), 0);
+        assert_eq!(self.wait_for_exit(LONG_TIMEOUT), 0);
         assert!(!self.in_alternate_screen(), "the terminal should be restored on exit");
     }
 }
