@@ -16,5 +16,5 @@ pub use duration::{
     format_age, format_duration, format_duration_exact, format_elapsed, parse_ago, parse_duration,
 };
 pub use sanitize::{clean, sanitize_json, sanitize_multiline};
-pub use shell::{is_valid_host, is_valid_user, shell_quote, shell_split};
+pub use shell::{is_valid_host, is_valid_user, shell_quote};
 pub use truncate::{truncate_end, truncate_message, truncate_middle};

@@ -1,4 +1,4 @@
-//! Quotes, splits and validates shell arguments. Users copy and run the commands that skep shows.
+//! Quotes and validates shell arguments. Users copy and run the commands that skep shows.
 
 /// Quotes `word` as a single shell argument, if it needs quoting.
 pub fn shell_quote(word: &str) -> String {
@@ -8,33 +8,6 @@ pub fn shell_quote(word: &str) -> String {
     } else {
         format!("'{}'", word.replace('\'', r"'\''"))
     }
-}
-
-/// Splits `line` into arguments like a shell, interpreting only quotes and backslashes. Returns
-/// `None` for an unterminated quote or a trailing backslash.
-pub fn shell_split(line: &str) -> Option<Vec<String>> {
-    let mut args = Vec::new();
-    let mut word: Option<String> = None;
-    let mut chars = line.chars();
-    while let Some(c) = chars.next() {
-        match c {
-            c if c.is_whitespace() => args.extend(word.take()),
-            '\'' | '"' => {
-                let word = word.get_or_insert_default();
-                loop {
-                    match chars.next()? {
-                        end if end == c => break,
-                        '\\' if c == '"' => word.push(chars.next()?),
-                        other => word.push(other),
-                    }
-                }
-            }
-            '\\' => word.get_or_insert_default().push(chars.next()?),
-            c => word.get_or_insert_default().push(c),
-        }
-    }
-    args.extend(word);
-    Some(args)
 }
 
 /// Returns true if `text` is a hostname or address with no characters that are special to a shell
@@ -58,16 +31,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn split_handles_quotes_and_backslashes() {
-        let split = |line: &str| shell_split(line).map(|args| args.join("|"));
-        assert_eq!(
-            split("  a.yml  'b c.yml' d\\ e \"f\\\"g\"'h'  ").as_deref(),
-            Some("a.yml|b c.yml|d e|f\"gh")
-        );
-        assert_eq!(split("''").as_deref(), Some(""));
-        assert_eq!((split("a 'b"), split("a\\")), (None, None));
-        for word in ["it's", "a b", "", r"\", "$HOME"] {
-            assert_eq!(shell_split(&shell_quote(word)), Some(vec![word.to_owned()]));
+    fn quoted_word_is_split_into_the_same_word() {
+        for word in ["it's", "a b", "", r"\", "$HOME", "#1"] {
+            assert_eq!(shlex::split(&shell_quote(word)), Some(vec![word.to_owned()]));
         }
     }
 

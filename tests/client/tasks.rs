@@ -138,12 +138,13 @@ async fn run_takes_over_the_terminal_of_the_ui_and_returns_it() {
     let (demo, _dir) = serve("calm", &[]);
     let mut tui = Tui::start(80, 24, &["-H", &host(&demo)]);
     tui.wait_for_text(LONG_TIMEOUT, "shop_api");
-    tui.keys(":run shop_api ./migrate\r");
+    tui.keys(":run shop_api ./migrate \"a\\.b\"\r");
     tui.wait_for_text(LONG_TIMEOUT, "Plan: run once in shop_api");
     tui.keys("y");
     tui.wait_for_text(LONG_TIMEOUT, "Press any key");
     assert!(
-        !tui.in_alternate_screen() && tui.screen().contains("\nsimulated output of: ./migrate")
+        !tui.in_alternate_screen()
+            && tui.screen().contains("\nsimulated output of: ./migrate a\\.b")
     );
     tui.keys(" ");
     tui.wait_for_text(LONG_TIMEOUT, "shop_web");

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::{
     action::plan::Rotation,
     session::{DeployOptions, DeployedFiles, StackRequest},
-    text::{shell_quote, shell_split},
+    text::shell_quote,
 };
 
 /// The supported options, split into lines for the prompt's hint.
@@ -47,7 +47,7 @@ impl BaseDirs<'_> {
     pub fn split_for_completion<'l>(&self, line: &'l str) -> (PathBuf, &'l str) {
         let word = &line[line.rfind(' ').map_or(0, |at| at + 1)..];
         let (dir, prefix) = word.split_at(word.rfind('/').map_or(0, |at| at + 1));
-        let dir = shell_split(dir).and_then(|mut parts| parts.pop()).unwrap_or_default();
+        let dir = shlex::split(dir).and_then(|mut parts| parts.pop()).unwrap_or_default();
         (self.working_dir.join(self.resolve(&dir)), prefix)
     }
 
@@ -105,7 +105,7 @@ impl DeployArgs {
     /// # Errors
     /// Returns a user-facing message if the line is invalid.
     pub fn parse(line: &str, has_stack_name: bool) -> Result<Self, String> {
-        let mut args = shell_split(line).ok_or("Unterminated quote")?.into_iter();
+        let mut args = shlex::split(line).ok_or("Unterminated quote")?.into_iter();
         let mut parsed = Self::default();
         while let Some(word) = args.next() {
             let (option, value) = match word.split_once('=') {

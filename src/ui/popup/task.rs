@@ -12,7 +12,6 @@ use ratatui::{
 use crate::{
     action::plan::task::{TaskOperation, TaskPlan, TaskRequest},
     config::Slot,
-    text::shell_split,
     ui::{
         app::cluster::Cluster,
         chrome::popup,
@@ -50,7 +49,7 @@ impl TaskPromptKind {
     /// # Errors
     /// Returns a message for the user if the text is malformed.
     pub fn parse(&self, line: &str, home: Option<&Path>) -> Result<TaskRequest, String> {
-        let mut words = shell_split(line).ok_or("A quote is not closed.")?;
+        let mut words = shlex::split(line).ok_or("A quote is not closed.")?;
         let mut take_flag = |flag: &str| {
             let is_given = words.first().is_some_and(|word| word == flag);
             words.drain(..usize::from(is_given));

@@ -9,7 +9,7 @@ use crate::{
         Element, Field, Kind, ParseElementError, ParseQuantityError, items, plain_text,
         split_assignment,
     },
-    text::{shell_quote, shell_split},
+    text::shell_quote,
 };
 
 /// The reason why the text of a row was not accepted.
@@ -198,7 +198,7 @@ fn parse_value(setting: &Setting, text: &str) -> Result<Value, InputError> {
             let ratio = text.parse::<f64>().ok().filter(|ratio| (0.0..=1.0).contains(ratio));
             ratio.ok_or_else(|| expected("a number from 0 to 1"))?.into()
         }
-        Kind::CommandLine => shell_split(text).ok_or_else(|| expected("a closing quote"))?.into(),
+        Kind::CommandLine => shlex::split(text).ok_or_else(|| expected("a closing quote"))?.into(),
         Kind::Choice(choice) => {
             // Accept an unambiguous prefix. Validation reports anything else.
             let mut matches = choice.values.iter().filter(|value| value.starts_with(text));

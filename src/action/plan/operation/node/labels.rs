@@ -14,7 +14,6 @@ use crate::{
         operation::{Names, Profile, Request, RolloutRole, Targets},
     },
     cluster::{Node, Store},
-    text::shell_split,
 };
 
 /// Sets labels, or removes those whose value is `None`.
@@ -102,7 +101,7 @@ pub enum LabelError {
 /// # Errors
 /// Fails on bad quoting, an empty key or a duplicate key.
 pub fn parse_labels(text: &str) -> Result<BTreeMap<String, String>, LabelError> {
-    let words = shell_split(text).ok_or(LabelError::Quoting)?;
+    let words = shlex::split(text).ok_or(LabelError::Quoting)?;
     let mut labels = BTreeMap::new();
     for word in words.into_iter().filter(|w| !w.is_empty()) {
         let (key, value) = word.split_once('=').unwrap_or((&word, ""));
