@@ -183,6 +183,27 @@ fn exec_all_covers_running_tasks_and_names_the_others() {
 }
 
 #[test]
+fn commands_in_containers_are_shown_and_audited_without_their_secrets() {
+    let swarm = cluster().manager("m1").service("web", 1);
+    for command in [
+        &["sh", "-c", "PGPASSWORD=LEAK psql"][..],
+        &["sh", "-c", "PGPASSWORD='LEAK LEAK;LEAK' psql"],
+        &["sh", "-c", "cd /; PGPASSWORD=LEAK,LEAK psql"],
+        &["sh", "-c", "login --token \"LEAK LEAK\" && psql"],
+        &["env", "PGPASSWORD=LEAK LEAK", "psql"],
+        &["psql", "postgres://app:LEAK@db/app"],
+    ] {
+        let command = command.iter().map(|word| (*word).to_owned()).collect();
+        let planned = plan(&swarm, &TaskRequest::ExecAll { service: "web".into(), command });
+        let planned = planned.unwrap();
+        let TaskOperation::ExecAll(shells) = &planned.operation else { panic!() };
+        for shown in [&planned.command, &shells[0].display_command()] {
+            assert!(!shown.contains("LEAK") && shown.contains("psql"), "{shown}");
+        }
+    }
+}
+
+#[test]
 fn copy_needs_exactly_one_valid_remote_path() {
     let swarm = web(RestartCondition::Any, 0);
     let copy = |source: &str, destination: &str| {

@@ -2,7 +2,10 @@
 
 use serde_json::{Map, Value};
 
-use crate::cluster::{SECRET_PLACEHOLDER, looks_secret};
+use crate::{
+    cluster::{SECRET_PLACEHOLDER, looks_secret},
+    text::shell_quote,
+};
 
 /// A callback that returns the placeholder for a secret.
 type MaskFn<'a> = &'a mut dyn FnMut(&str) -> String;
@@ -31,6 +34,21 @@ pub fn mask_text(text: &str) -> String {
 /// contain a whole command line.
 pub(super) fn mask_arguments(args: &mut [Value]) {
     mask_arguments_with(args, &mut fixed_placeholder);
+}
+
+/// Formats a program and its arguments for a plan or the audit file: quoted for a shell, and with
+/// secrets masked.
+pub(super) fn mask_command(command: &[String]) -> String {
+    let mut words: Vec<Value> = command.iter().map(|word| word.as_str().into()).collect();
+    mask_arguments(&mut words);
+    // All of an argument such as `PASSWORD=a b` is the value, unless the argument is a script.
+    for (pair, word) in command.windows(2).zip(words.iter_mut().skip(1)) {
+        let is_script = pair[0].starts_with('-') && pair[0].ends_with('c');
+        if !is_script && secret_assignment(&pair[1]).is_some() {
+            *word = mask_env(&pair[1]).into();
+        }
+    }
+    words.iter().filter_map(Value::as_str).map(shell_quote).collect::<Vec<_>>().join(" ")
 }
 
 /// Masks a document for editing. Each secret gets a numbered placeholder, such as `<hidden 1>`, so
@@ -232,6 +250,34 @@ fn is_secret_flag(word: &str) -> bool {
     word.starts_with('-') && !is_switch && !name.contains('=') && looks_secret(name, "x")
 }
 
+/// The characters that separate the words of a command line or of an option list.
+const SEPARATORS: [char; 4] = [' ', ',', ';', '\n'];
+
+/// Splits text that starts with `NAME=`, if the name calls for masking.
+fn secret_assignment(text: &str) -> Option<(&str, &str)> {
+    let (name, value) = text.split_once('=')?;
+    let is_secret =
+        !name.contains(SEPARATORS) && looks_secret(name, "x") && looks_secret(name, value);
+    is_secret.then_some((name, value))
+}
+
+/// Returns the length of the first word of `text`. A secret in quotes is one word, and so is the
+/// value of a secret variable that contains a comma.
+fn word_len(text: &str, is_secret: bool) -> usize {
+    let plain_len = text.find(SEPARATORS).unwrap_or(text.len());
+    let (name, start) = match secret_assignment(&text[..plain_len]) {
+        Some((name, _)) => (name, name.len() + 1),
+        None if is_secret => ("", 0),
+        None => return plain_len,
+    };
+    let value = &text[start..];
+    let quote = value.chars().next().filter(|c| matches!(c, '"' | '\''));
+    let quoted_len = quote.and_then(|quote| value[1..].find(quote)).map_or(0, |index| index + 2);
+    let is_variable = !name.contains(char::is_lowercase);
+    let ends_word = |c: char| SEPARATORS.contains(&c) && !(is_variable && c == ',');
+    start + value[quoted_len..].find(ends_word).map_or(value.len(), |index| quoted_len + index)
+}
+
 fn mask_text_with(text: &str, mask: MaskFn<'_>) -> String {
     // Mask the whole text if it already contains a placeholder, so that it is restored unchanged.
     if text.contains(PLACEHOLDER_PREFIX) {
@@ -239,16 +285,20 @@ fn mask_text_with(text: &str, mask: MaskFn<'_>) -> String {
     }
     let mut out = String::with_capacity(text.len());
     let (mut next_is_secret, mut after_auth_header) = (false, false);
-    for part in text.split_inclusive([' ', ',', ';', '\n']) {
-        let word = part.trim_end_matches([' ', ',', ';', '\n']);
-        let separator = &part[word.len()..];
+    let mut rest = text;
+    while !rest.is_empty() {
+        let (word, tail) = rest.split_at(word_len(rest, next_is_secret));
+        // Every separator is one byte long.
+        let (separator, tail) = tail.split_at(tail.len().min(1));
+        rest = tail;
         let unquoted = word.trim_matches(['"', '\'']);
         let masked = match unquoted.split_once('=') {
             _ if next_is_secret && !unquoted.starts_with('-') && !unquoted.is_empty() => {
                 Some(mask(unquoted))
             }
             Some((name, value)) if looks_secret(name.trim_start_matches('-'), value) => {
-                Some(format!("{name}={}", mask(value)))
+                let secret = value.trim_start_matches(['"', '\'']);
+                Some(format!("{name}={}{}", &value[..value.len() - secret.len()], mask(secret)))
             }
             None if looks_secret("", unquoted) => Some(mask(unquoted)),
             None if is_inline_password(unquoted) => {

@@ -1,10 +1,7 @@
 //! Plans for running one of the user's plugins.
 
-use super::{ApprovalError, ConfirmMode, Confirmation, mask_text};
-use crate::{
-    grant::{ClusterNo, WriteGrant},
-    text::shell_quote,
-};
+use super::{ApprovalError, ConfirmMode, Confirmation, mask::mask_command};
+use crate::grant::{ClusterNo, WriteGrant};
 
 /// A local program to run, with all of its placeholders filled in.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,6 +78,6 @@ impl PluginPlan {
 
     /// Formats the command for display and for the audit file, with secrets masked.
     pub fn display_command(&self) -> String {
-        mask_text(&self.command.iter().map(|word| shell_quote(word)).collect::<Vec<_>>().join(" "))
+        mask_command(&self.command)
     }
 }

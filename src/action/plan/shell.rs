@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use super::{ApprovalError, ConfirmMode, Confirmation};
+use super::{ApprovalError, ConfirmMode, Confirmation, mask::mask_command};
 use crate::{
     cluster::{NodeId, ServiceId, Store, Task, TaskId, TaskState},
     grant::{ClusterNo, ShellGrant},
-    text::shell_quote,
 };
 
 /// The default command, which runs bash if it is installed and sh otherwise.
@@ -170,12 +169,12 @@ impl ShellPlan {
         if self.is_shell() { DEFAULT_SHELL.map(str::to_owned).into() } else { self.command.clone() }
     }
 
-    /// Formats the command for display and for the audit file.
+    /// Formats the command for display and for the audit file, with secrets masked.
     pub fn display_command(&self) -> String {
         if self.is_shell() {
             return "bash, else sh".into();
         }
-        self.command.iter().map(|word| shell_quote(word)).collect::<Vec<_>>().join(" ")
+        mask_command(&self.command)
     }
 
     /// Returns the container ID, truncated as Docker prints it.

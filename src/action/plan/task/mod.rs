@@ -11,14 +11,16 @@ mod warning;
 
 use std::cmp::Reverse;
 
-use self::preview::display_command;
 pub use self::{
     find::{FindTaskError, find_task},
     operation::{CopyDirection, FileCopy, OneOff, RemotePath, TaskOperation, TaskRestart},
     preview::TaskPlan,
     warning::{TaskRefusal, TaskWarning},
 };
-use super::{ApprovalError, ApprovedShell, ConfirmMode, Confirmation, Severity, ShellPlan};
+use super::{
+    ApprovalError, ApprovedShell, ConfirmMode, Confirmation, Severity, ShellPlan,
+    mask::mask_command,
+};
 use crate::{
     cluster::{Service, Store, Task, Timestamp},
     grant::{ClusterNo, Grant},
@@ -144,7 +146,7 @@ fn plan_exec_all(
     if shells.is_empty() {
         return Err(TaskRefusal::NoRunningTasks { service: service.name.to_string() });
     }
-    let command = display_command(command);
+    let command = mask_command(command);
     let tasks = name_list(shells.iter().map(|shell| shell.name.as_str()));
     Ok(TaskPlan {
         cluster,

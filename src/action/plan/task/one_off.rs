@@ -7,11 +7,11 @@ use serde_json::{Map, Value, json};
 
 use super::{
     operation::{OneOff, TaskOperation},
-    preview::{TaskPlan, display_command},
+    preview::TaskPlan,
     warning::{TaskRefusal, TaskWarning},
 };
 use crate::{
-    action::plan::ConfirmMode,
+    action::plan::{ConfirmMode, mask::mask_command},
     cluster::{
         NodeId, ONE_OFF_LABEL, Service, Store, Timestamp, spec::items, without_temporary_changes,
     },
@@ -69,9 +69,9 @@ pub(super) fn plan(
     let entrypoint = match entrypoint.as_slice() {
         _ if no_entrypoint => "none".to_owned(),
         [] => "the image's, if it has one".to_owned(),
-        words => display_command(words),
+        words => mask_command(words),
     };
-    let command = display_command(command);
+    let command = mask_command(command);
     details.splice(0..0, [("command", command.clone()), ("entrypoint", entrypoint)]);
     Ok(TaskPlan {
         cluster,

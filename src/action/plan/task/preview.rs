@@ -1,12 +1,9 @@
 //! The task plan that the user reviews, and the formatting that all operations share.
 
-use serde_json::Value;
-
 use super::{operation::TaskOperation, warning::TaskWarning};
 use crate::{
-    action::plan::{ConfirmMode, mask::mask_arguments, shell::TaskContainer},
+    action::plan::{ConfirmMode, shell::TaskContainer},
     grant::ClusterNo,
-    text::shell_quote,
 };
 
 /// A preview of an operation on tasks, awaiting confirmation.
@@ -26,13 +23,6 @@ pub struct TaskPlan {
     pub command: String,
     pub confirm: ConfirmMode,
     pub operation: TaskOperation,
-}
-
-/// Quotes `command` for a shell, and masks the arguments that look like secrets.
-pub(super) fn display_command(command: &[String]) -> String {
-    let mut words: Vec<Value> = command.iter().map(|word| word.as_str().into()).collect();
-    mask_arguments(&mut words);
-    words.iter().filter_map(Value::as_str).map(shell_quote).collect::<Vec<_>>().join(" ")
 }
 
 /// Returns the details that identify a task's container.
