@@ -132,6 +132,21 @@ fn deploy_warns_only_if_it_undoes_a_rotation() {
     assert!(!warns("pw-0a1b2c3d", "other"));
 }
 
+#[test]
+fn deploy_of_an_empty_secret_or_config_is_blocked() {
+    let blockers = |kind, spec| {
+        let writes = vec![write(kind, WriteTarget::New("new".into()), spec)];
+        plan(&Recording { writes, ..Recording::default() }).blockers.len()
+    };
+    for kind in [StackObject::Secret, StackObject::Config] {
+        assert_eq!(blockers(kind, json!({ "Name": "a" })), 1);
+        assert_eq!(blockers(kind, json!({ "Name": "a", "Data": null })), 1);
+        assert_eq!(blockers(kind, json!({ "Name": "a", "Data": "eA==" })), 0);
+    }
+    let from_driver = json!({ "Name": "a", "Driver": { "Name": "vault" } });
+    assert_eq!(blockers(StackObject::Secret, from_driver), 0);
+}
+
 fn document(spec: Value) -> Document {
     Document::from_service(&object(spec)).unwrap()
 }

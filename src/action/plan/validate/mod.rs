@@ -38,8 +38,8 @@ pub(super) fn check_object(
         Vec::from_iter(check_name(kind, spec["Name"].as_str().unwrap_or_default()));
     match kind {
         StackObject::Service => rejections.extend(check_service(spec, current, store)),
-        StackObject::Secret => rejections.extend(check_content(&spec["Data"], SECRET_LIMIT)),
-        StackObject::Config => rejections.extend(check_content(&spec["Data"], CONFIG_LIMIT)),
+        StackObject::Secret => rejections.extend(check_content(spec, current, SECRET_LIMIT)),
+        StackObject::Config => rejections.extend(check_content(spec, current, CONFIG_LIMIT)),
         StackObject::Network => {
             let invalid = strings(spec, "IPAM.Config.*.Subnet").filter(|subnet| !is_cidr(subnet));
             rejections.extend(invalid.map(|subnet| Rejection::InvalidSubnet(subnet.to_owned())));
@@ -112,8 +112,10 @@ pub(super) fn check_name(kind: StackObject, name: &str) -> Option<Rejection> {
 }
 
 /// Checks the size of a secret's or config's Base64 content.
-fn check_content(data: &Value, limit: usize) -> Option<Rejection> {
-    match data.as_str()?.trim_end_matches('=').len() * 3 / 4 {
+fn check_content(spec: &Value, current: &Value, limit: usize) -> Option<Rejection> {
+    // The CLI omits empty content. Only an update, or a secret with a driver, can do without it.
+    let is_required = current.is_null() && spec["Driver"]["Name"].is_null();
+    match spec["Data"].as_str().or(is_required.then_some(""))?.trim_end_matches('=').len() * 3 / 4 {
         0 => Some(Rejection::EmptyContent),
         bytes => (bytes >= limit).then_some(Rejection::TooLarge { bytes, limit }),
     }
