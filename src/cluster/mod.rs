@@ -59,7 +59,7 @@ pub use object::{
     Port, PublishMode, Reachability, Reference, Resource, Resources, RestartCondition,
     RestartPolicy, Role, RolledBackDeploy, STACK_LABEL, Secret, Service, ServiceDrift, SlotKey,
     Stack, StackDeploy, Subnet, Task, TaskHealthCheck, TaskSpec, TaskState, UnfinishedDeploy,
-    UpdateConfig, UpdateState, UpdateStatus, Volume, format_resource, rotation_base_name,
+    UpdateConfig, UpdateState, UpdateStatus, Volume, format_resource, rotation, rotation_base_name,
     summarize_change,
 };
 pub use overlay::{

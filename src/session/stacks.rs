@@ -136,6 +136,13 @@ impl StackRequest {
         match self {
             Self::Deploy(deploy, rotation) => {
                 let mut recording = record(engine, deploy).await?;
+                for kind in [StackObject::Secret, StackObject::Config] {
+                    if recording.misses_versions(kind) {
+                        for object in engine.list_json(kind.path()).await? {
+                            recording.known_objects.insert(kind, object);
+                        }
+                    }
+                }
                 recording.apply_rotation(rotation);
                 Ok(recording)
             }

@@ -10,8 +10,8 @@ use skep::{
         WriteTarget, name_of,
     },
     cluster::{
-        CurrentSpec, Mode, RestartCondition, TaskState, Timestamp, same_spec,
-        without_temporary_changes,
+        CurrentSpec, Mode, RestartCondition, TaskState, Timestamp, rotation::FAMILY_LABEL,
+        same_spec, without_temporary_changes,
     },
     grant::ClusterNo,
     state::SpecHistory,
@@ -38,15 +38,21 @@ fn with_secrets(mut spec: Value, names: &[&str]) -> Value {
 
 /// Rotates the secret `name`, given each service with the secrets that it uses.
 fn rotate(name: &str, services: &[(&str, &[&str])]) -> Recording {
+    let secrets = ["pw", "pw-0a1b2c3d", "pw-4e5f6a7b", "pw-20260131"]
+        .map(|secret| json!({ "Name": secret, "Labels": { "a": "b" } }));
+    rotate_among(&secrets, name, services)
+}
+
+/// Like [`rotate`], in a Swarm whose secrets have the specs `secrets`.
+fn rotate_among(secrets: &[Value], name: &str, services: &[(&str, &[&str])]) -> Recording {
     let mut objects = KnownObjects::default();
-    for secret in ["pw", "pw-0a1b2c3d", "pw-4e5f6a7b", "pw-20260131"] {
-        objects
-            .insert(StackObject::Secret, object(json!({ "Name": secret, "Labels": { "a": "b" } })));
-    }
+    objects.extend(StackObject::Secret, secrets.iter().cloned().map(object).collect());
     for (service, secrets) in services {
         let mut spec = with_secrets(json!({ "Name": service }), secrets);
         if service.starts_with("run-") {
             spec["Labels"] = json!({ skep::cluster::ONE_OFF_LABEL: "web" });
+        } else if let Some((stack, _)) = service.split_once('_') {
+            spec["Labels"] = json!({ skep::cluster::STACK_LABEL: stack });
         }
         objects.insert(StackObject::Service, object(spec));
     }
@@ -94,6 +100,79 @@ fn rotation_replaces_one_version_per_service_and_keeps_its_file() {
     assert_eq!(both.body.pointer(SECRETS).unwrap()[1], before[1]);
     let skipped = StackWarning::UsesSeveralVersions { service: "unclear".into() };
     assert!(rotation.warnings.contains(&skipped));
+}
+
+fn updated_services(recording: &Recording) -> Vec<&str> {
+    let services = recording.writes.iter().filter(|write| write.kind == StackObject::Service);
+    services.map(|write| name_of(&write.body)).collect()
+}
+
+/// Returns a name that is truncated to the same prefix whatever its `suffix` is.
+fn long_name(suffix: &str) -> String {
+    format!("{}{suffix}", "x".repeat(55))
+}
+
+#[test]
+fn rotation_tells_long_names_with_a_common_prefix_apart() {
+    let [key, cert] = ["_key", "_cert"].map(long_name);
+    let originals = [&key, &cert].map(|name| json!({ "Name": name }));
+    let version = |name| rotate_among(&originals, name, &[]).writes[0].body.clone();
+    let versions = [version(&key), version(&cert)];
+    let [key_version, cert_version] = versions.each_ref().map(name_of);
+    let services: [(&str, &[&str]); 2] = [("a", &[key_version]), ("b", &[cert_version])];
+    // The originals may have been removed.
+    for secrets in [[&originals[..], &versions[..]].concat(), versions.to_vec()] {
+        for name in [key.as_str(), key_version] {
+            assert_eq!(updated_services(&rotate_among(&secrets, name, &services)), ["a"]);
+        }
+    }
+}
+
+#[test]
+fn truncated_version_without_a_label_is_replaced_only_if_its_family_is_clear() {
+    let [key, cert, first, second] = ["_key", "_cert", "-0a1b2c3d", "-4e5f6a7b"].map(long_name);
+    let rotate = |secrets: &[&String], name: &str, services: &[(&str, &[&str])]| {
+        let secrets: Vec<Value> = secrets.iter().map(|name| json!({ "Name": name })).collect();
+        rotate_among(&secrets, name, services)
+    };
+    let clear = rotate(&[&key, &first], &key, &[("a", &[&first])]);
+    assert_eq!(updated_services(&clear), ["a"]);
+    assert_eq!(clear.writes[0].body["Labels"][FAMILY_LABEL], key);
+
+    let both: [(&str, &[&str]); 2] = [("a", &[&first]), ("b", &[&second])];
+    let skipped = StackWarning::UncertainVersion { service: "b".into(), version: second.clone() };
+    for secrets in [&[&key, &cert, &first, &second][..], &[&key, &first, &second]] {
+        let unclear = rotate(secrets, &key, &both);
+        assert!(updated_services(&unclear).is_empty() && unclear.warnings.contains(&skipped));
+        assert_eq!(updated_services(&rotate(secrets, &first, &both)), ["a"]);
+    }
+}
+
+#[test]
+fn deploy_reuses_the_version_after_the_original_was_removed() {
+    let labeled = rotate("pw", &[]).writes[0].body.clone();
+    let name = name_of(&labeled);
+    for labels in [json!({ FAMILY_LABEL: "pw" }), json!({})] {
+        let mut deploy =
+            recording(with_secrets(sent_spec(), &["pw"]), with_secrets(stored(), &[name]));
+        let spec = json!({ "Name": "pw", "Labels": {}, "Data": "bmV3" });
+        deploy.writes.push(write(StackObject::Secret, WriteTarget::New("id-of-pw".into()), spec));
+        let version = object(json!({ "Name": name, "Labels": labels }));
+        deploy.known_objects.insert(StackObject::Secret, version);
+        deploy.command = "docker stack deploy -c shop.yml shop".into();
+        deploy.apply_rotation(&Rotation::default());
+        let plan = plan(&deploy);
+        assert!(!plan.has_changes(), "{:?}", plan.changes);
+        assert!(plan.command().starts_with('#'), "{}", plan.command());
+    }
+}
+
+#[test]
+fn rotation_warns_about_docker_deploys_only_if_it_updates_a_stack() {
+    let warns = |service| {
+        rotate("pw", &[(service, &["pw"])]).warnings.contains(&StackWarning::BreaksDockerDeploy)
+    };
+    assert!(warns("shop_web") && !warns("web"));
 }
 
 #[test]

@@ -7,7 +7,7 @@ mod network;
 mod node;
 mod open_enum;
 mod resources;
-mod rotation;
+pub mod rotation;
 mod secret;
 mod service;
 mod stack;

@@ -1,6 +1,6 @@
 //! Plans the creation or rotation of one secret or config, outside any deploy.
 
-use std::{fmt, path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, fmt, path::PathBuf, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
@@ -8,7 +8,10 @@ use serde_json::{Value, json};
 use super::{
     KnownObjects, RecordedWrite, Recording, StackAction, StackChange, StackObject, StackWarning,
     WriteTarget, id_of, name_of,
-    rotate::{original_name, referenced_ids, replace_references_in, version_name},
+    rotate::{
+        existing_target, family_of, find_version, may_belong_to, referenced_ids,
+        replace_references_in, set_family, version_name,
+    },
 };
 use crate::{
     action::plan::{
@@ -17,7 +20,10 @@ use crate::{
         mask_text, text_diff,
         validate::{CONFIG_LIMIT, SECRET_LIMIT},
     },
-    cluster::{ConfigId, ONE_OFF_LABEL, Store, Subject},
+    cluster::{
+        ConfigId, ONE_OFF_LABEL, STACK_LABEL, Store, Subject,
+        rotation::{is_truncated_version, rotation_family, version_prefix},
+    },
     text::pluralize,
 };
 
@@ -151,7 +157,17 @@ impl Recording {
             .of_kind(kind.object())
             .find(|object| name_of(object).eq_ignore_ascii_case(&name));
         let mut recording = Self { stack: name.clone(), is_standalone: true, ..Self::default() };
-        match (request.action, existing) {
+        // The original may have been removed since it was last rotated.
+        let newest_version = || {
+            let versions = objects.of_kind(kind.object());
+            let versions = versions.filter(|object| family_of(object).eq_ignore_ascii_case(&name));
+            versions.max_by_key(|object| object["Version"]["Index"].as_u64())
+        };
+        let old = match request.action {
+            ContentAction::Create => existing,
+            ContentAction::Rotate => existing.or_else(newest_version),
+        };
+        match (request.action, old) {
             (ContentAction::Create, Some(_)) => return Err(ContentError::Exists { kind, name }),
             (ContentAction::Rotate, None) => return Err(ContentError::NotFound { kind, name }),
             (ContentAction::Create, None) => {
@@ -161,8 +177,9 @@ impl Recording {
             (ContentAction::Rotate, Some(old)) => {
                 recording.stack = name_of(old).to_owned();
                 recording.known_objects.insert(kind.object(), old.clone());
-                let new = recording.push_version(kind.object(), old, data, objects)?;
-                recording.push_users(kind.object(), old, &new, objects);
+                let (kind, family) = (kind.object(), resolve_family(kind.object(), old, objects));
+                let new = recording.push_version(kind, old, family, data, objects)?;
+                recording.push_users(kind, family, existing.map(id_of), &new, objects);
             }
         }
         Ok(recording)
@@ -178,22 +195,24 @@ impl Recording {
         &mut self,
         kind: StackObject,
         old: &Value,
+        family: &str,
         data: Value,
         objects: &KnownObjects,
     ) -> Result<(String, String), ContentError> {
         if old["Spec"]["Driver"].is_object() {
             return Err(ContentError::HasDriver(name_of(old).to_owned()));
         }
-        let original = original_name(name_of(old));
-        let name = version_name(kind, original, &data);
+        let name = version_name(kind, family, &data);
         // A deploy, too, prefers the original config if it has this content.
-        let existing = objects.by_name(kind, original).filter(|c| c["Spec"]["Data"] == data);
-        let existing = existing.or_else(|| objects.by_name(kind, &name));
+        let existing = objects.by_name(kind, family).filter(|c| c["Spec"]["Data"] == data);
+        let existing = existing.or_else(|| find_version(objects, kind, family, &name, &data));
         let mut spec = existing.unwrap_or(old)["Spec"].as_object().cloned().unwrap_or_default();
         let previous_data = spec.insert("Data".into(), data.clone());
         let Some(existing) = existing else {
             spec.insert("Name".into(), name.as_str().into());
-            self.push(kind, WriteTarget::New(PLACEHOLDER_ID.into()), spec.into());
+            let mut spec = Value::from(spec);
+            set_family(&mut spec, family);
+            self.push(kind, WriteTarget::New(PLACEHOLDER_ID.into()), spec);
             let (old_name, new_name) = (name_of(old).to_owned(), name.clone());
             self.warnings.push(StackWarning::Rotated { kind, name: old_name, new_name });
             return Ok((PLACEHOLDER_ID.into(), name));
@@ -207,28 +226,32 @@ impl Recording {
         Ok((id_of(existing).to_owned(), name_of(existing).to_owned()))
     }
 
-    /// Adds every service that uses a version of `old`, pointed at the new version.
+    /// Adds every service that uses a version of `family`, pointed at the new version. `named` is
+    /// the ID of the object that the user named, if that still exists.
     fn push_users(
         &mut self,
         kind: StackObject,
-        old: &Value,
+        family: &str,
+        named: Option<&str>,
         (new_id, new_name): &(String, String),
         objects: &KnownObjects,
     ) {
-        let original = original_name(name_of(old));
-        let versions = objects.of_kind(kind).filter(|o| original_name(name_of(o)) == original);
-        let versions: Vec<&str> = versions.map(id_of).collect();
-        let mut users = 0;
-        // Updating the service of a one-off command would run that command again.
-        let is_permanent = |service: &&Value| service["Spec"]["Labels"][ONE_OFF_LABEL].is_null();
-        for service in objects.of_kind(StackObject::Service).filter(is_permanent) {
+        let (versions, uncertain): (Vec<&Value>, Vec<&Value>) = (objects.of_kind(kind))
+            .filter(|object| may_belong_to(object, family))
+            .partition(|object| resolve_family(kind, object, objects) == family);
+        let (mut users, mut updates_stack) = (0, false);
+        for service in permanent_services(objects) {
             let mut used = referenced_ids(&service["Spec"], kind);
-            used.retain(|id| versions.contains(id));
-            let replaced = match used.as_slice() {
-                [] => continue,
-                [only] => *only,
+            for version in uncertain.iter().filter(|object| used.contains(&id_of(object))) {
+                let [service, version] = [service, *version].map(|o| name_of(o).to_owned());
+                self.warnings.push(StackWarning::UncertainVersion { service, version });
+            }
+            used.retain(|id| versions.iter().any(|version| id_of(version) == *id));
+            let replaced = match (used.as_slice(), named) {
+                ([], _) => continue,
+                ([only], _) => *only,
                 // A service may use two versions on purpose, such as an old key and a new one.
-                several if several.contains(&id_of(old)) => id_of(old),
+                (several, Some(named)) if several.contains(&named) => named,
                 _ => {
                     let service = name_of(service).to_owned();
                     self.warnings.push(StackWarning::UsesSeveralVersions { service });
@@ -240,6 +263,11 @@ impl Recording {
             self.known_objects.insert(StackObject::Service, service.clone());
             self.push(StackObject::Service, existing_target(service), spec);
             users += 1;
+            updates_stack |=
+                replaced != new_id.as_str() && service["Spec"]["Labels"][STACK_LABEL].is_string();
+        }
+        if updates_stack && new_name != family {
+            self.warnings.push(StackWarning::BreaksDockerDeploy);
         }
         match users {
             0 => self.warnings.push(StackWarning::NoServiceToRotate),
@@ -266,15 +294,34 @@ pub(super) fn skipped_rerun(write: &RecordedWrite, store: &Store) -> Option<Stac
 pub fn config_in_use<'s>(id: &'s ConfigId, store: &'s Store) -> &'s ConfigId {
     let is_used = |id: &ConfigId| !store.users_of(&Subject::Config(id.clone())).is_empty();
     let Some(config) = store.config(id.as_str()).filter(|_| !is_used(id)) else { return id };
-    let original = original_name(&config.name);
-    let versions = store.configs().filter(|other| original_name(&other.name) == original);
+    let family = rotation_family(&config.name, &config.labels);
+    let versions = store.configs().filter(|c| rotation_family(&c.name, &c.labels) == family);
     let newest = versions.filter(|other| is_used(&other.id)).max_by_key(|other| other.version);
     newest.map_or(id, |config| &config.id)
 }
 
-fn existing_target(object: &Value) -> WriteTarget {
-    let version = object["Version"]["Index"].as_u64().unwrap_or_default();
-    WriteTarget::Existing { id: id_of(object).to_owned(), version }
+/// Returns the services that a rotation may update. Updating the service of a one-off command would
+/// run that command again.
+fn permanent_services(objects: &KnownObjects) -> impl Iterator<Item = &Value> {
+    let services = objects.of_kind(StackObject::Service);
+    services.filter(|service| service["Spec"]["Labels"][ONE_OFF_LABEL].is_null())
+}
+
+/// Returns the family of `object`. A truncated version without a label is assigned to a family only
+/// if no other has its prefix, and if services use no other object with that prefix.
+fn resolve_family<'o>(kind: StackObject, object: &'o Value, objects: &'o KnownObjects) -> &'o str {
+    let own = family_of(object);
+    if !is_truncated_version(own) {
+        return own;
+    }
+    let has_prefix = |other: &&Value| version_prefix(family_of(other)) == version_prefix(own);
+    let related: Vec<&Value> = objects.of_kind(kind).filter(has_prefix).collect();
+    let families = related.iter().map(|other| family_of(other));
+    let families: BTreeSet<&str> = families.filter(|name| !is_truncated_version(name)).collect();
+    let used: BTreeSet<&str> =
+        permanent_services(objects).flat_map(|s| referenced_ids(&s["Spec"], kind)).collect();
+    let used_count = related.iter().filter(|other| used.contains(id_of(other))).count();
+    families.first().filter(|_| families.len() == 1 && used_count <= 1).map_or(own, |only| only)
 }
 
 /// Describes the content of a new secret or config without revealing a secret. A new version of a

@@ -6,12 +6,13 @@ use serde_json::Value;
 
 use super::{
     Recording, StackAction, StackChange, StackObject, StackPlan, StackWarning, name_of,
-    rotate::{original_name, reference_fields},
+    rotate::{may_be_same_family, reference_fields},
 };
 use crate::{
     action::plan::{Risk, VolumeChange, document::replicas},
     cluster::{
         Drift, FieldDiff, ServiceDrift, Store, field_label,
+        rotation::{is_truncated_version, rotation_family},
         spec::{is_stopped_spec, items},
     },
 };
@@ -77,12 +78,16 @@ pub(super) fn undone_rotations(change: &StackChange, store: &Store) -> Vec<Stack
     let mut warnings = Vec::new();
     for kind in [StackObject::Secret, StackObject::Config] {
         let (list, id_key, name_key) = reference_fields(kind);
-        let created = |reference: &Value| {
-            let id = reference[id_key].as_str()?;
-            match kind {
-                StackObject::Secret => store.secret(id)?.created,
-                _ => store.config(id)?.created,
+        // Returns the family and the creation time of the object that a reference names.
+        let describe = |reference: &Value| {
+            let id = reference[id_key].as_str().unwrap_or_default();
+            let (labels, created) = match kind {
+                StackObject::Secret => store.secret(id).map(|s| (&s.labels[..], s.created)),
+                _ => store.config(id).map(|c| (&c.labels[..], c.created)),
             }
+            .unwrap_or_default();
+            let name = reference[name_key].as_str().unwrap_or_default();
+            (rotation_family(name, labels).to_owned(), created)
         };
         let planned = change.after.pointer(list).map_or(&[][..], items);
         for old in change.before.pointer(list).into_iter().flat_map(items) {
@@ -91,10 +96,12 @@ pub(super) fn undone_rotations(change: &StackChange, store: &Store) -> Vec<Stack
                 continue;
             };
             let [current, earlier] = [old, new].map(|r| r[name_key].as_str().unwrap_or_default());
-            let original = original_name(current);
-            let is_earlier = earlier == original
-                || created(new).zip(created(old)).is_some_and(|(new, old)| new < old);
-            if current != original && original_name(earlier) == original && is_earlier {
+            let [(old_family, old_created), (new_family, new_created)] = [old, new].map(describe);
+            let is_version = current != old_family || is_truncated_version(current);
+            let is_original = earlier == new_family && !is_truncated_version(earlier);
+            let is_earlier =
+                is_original || new_created.zip(old_created).is_some_and(|(new, old)| new < old);
+            if is_version && is_earlier && may_be_same_family(&old_family, &new_family) {
                 let (current, earlier) = (current.to_owned(), earlier.to_owned());
                 warnings.push(StackWarning::UndoesRotation { kind, current, earlier });
             }

@@ -5,13 +5,14 @@ use std::num::NonZeroU32;
 use ring::{digest, pbkdf2};
 use serde_json::Value;
 
-use super::{Recording, StackObject, StackWarning, WriteTarget, id_of, name_of};
-use crate::cluster::spec::items;
+use super::{
+    KnownObjects, RecordedWrite, Recording, StackObject, StackWarning, WriteTarget, id_of, name_of,
+};
+use crate::cluster::{
+    rotation::{FAMILY_LABEL, HASH_DIGITS, family_name, is_truncated_version, version_prefix},
+    spec::items,
+};
 
-/// The maximum name length that the engine accepts.
-const MAX_NAME_LEN: usize = 64;
-/// The number of hex digits in the hash suffix of a name.
-const HASH_DIGITS: usize = 8;
 /// The number of PBKDF2 rounds for the hash of a secret. Anyone can read the name of a secret, so
 /// guessing the content from the hash must be expensive.
 const PBKDF2_ROUNDS: NonZeroU32 = NonZeroU32::new(200_000).expect("the round count is nonzero");
@@ -32,6 +33,13 @@ impl Recording {
         self.rotate_configs(rotation.configs);
     }
 
+    /// Returns true if the deploy has an object of `kind` whose versions the CLI can't have read.
+    /// The CLI lists only the objects that start with the full name.
+    pub fn misses_versions(&self, kind: StackObject) -> bool {
+        let writes = self.writes.iter().filter(|write| write.kind == kind);
+        writes.map(|write| name_of(&write.body)).any(|name| version_prefix(name) != name)
+    }
+
     /// Points services at `name-hash` for each config whose content has changed.
     ///
     /// A version that an earlier deploy created is always reused, for secrets as well. A new config
@@ -39,14 +47,15 @@ impl Recording {
     pub fn rotate_configs(&mut self, is_requested: bool) {
         for index in 0..self.writes.len() {
             let write = &self.writes[index];
-            let WriteTarget::Existing { id, .. } = &write.target else { continue };
-            let current_data =
-                self.known_objects.by_id(write.kind, id).map(|config| &config["Spec"]["Data"]);
-            if write.kind == StackObject::Config
-                && current_data.is_some_and(|current_data| *current_data != write.body["Data"])
-            {
-                let name = version_name(write.kind, name_of(&write.body), &write.body["Data"]);
-                self.rotate(index, &name, is_requested);
+            let has_changed = match &write.target {
+                _ if write.kind != StackObject::Config => false,
+                WriteTarget::Existing { id, .. } => (self.known_objects.by_id(write.kind, id))
+                    .is_some_and(|config| config["Spec"]["Data"] != write.body["Data"]),
+                WriteTarget::New(_) => self.has_versions(write),
+                WriteTarget::Removed(_) => false,
+            };
+            if has_changed {
+                self.rotate(index, is_requested);
             }
         }
         self.rotate_secrets(&[]);
@@ -59,60 +68,104 @@ impl Recording {
     pub fn rotate_secrets(&mut self, requested: &[String]) {
         for index in 0..self.writes.len() {
             let write = &self.writes[index];
-            if write.kind != StackObject::Secret
-                || !matches!(write.target, WriteTarget::Existing { .. })
-            {
+            if write.kind != StackObject::Secret {
                 continue;
             }
             let name = name_of(&write.body);
             let key = name.strip_prefix(&format!("{}_", self.stack)).unwrap_or(name);
             let is_requested =
                 requested.iter().any(|requested| requested == name || requested == key);
-            let prefix = with_hash(name, "");
-            let was_rotated = self
-                .known_objects
-                .of_kind(write.kind)
-                .any(|other| name_of(other).starts_with(&prefix));
-            if is_requested || was_rotated {
-                let name = version_name(write.kind, name, &write.body["Data"]);
-                self.rotate(index, &name, is_requested);
+            let exists = matches!(write.target, WriteTarget::Existing { .. });
+            if is_requested && exists || self.has_versions(write) {
+                self.rotate(index, is_requested);
             }
         }
     }
 
-    /// Redirects the write at index `index`, and the services that use its object, to `new_name`. If
-    /// no such object exists, it is created only if `is_requested` is true.
-    fn rotate(&mut self, index: usize, new_name: &str, is_requested: bool) {
+    /// Returns true if the object of `write` may have been rotated. It need not exist anymore.
+    fn has_versions(&self, write: &RecordedWrite) -> bool {
+        let name = name_of(&write.body);
+        let is_redirected = family_of(&write.body) != name;
+        let mut objects = self.known_objects.of_kind(write.kind);
+        !is_redirected && objects.any(|other| name_of(other) != name && may_belong_to(other, name))
+    }
+
+    /// Redirects the write at `index`, and the services that use its object, to the version that
+    /// has its content. If there is none, it is created only if `is_requested` is true.
+    fn rotate(&mut self, index: usize, is_requested: bool) {
         let write = &self.writes[index];
-        let (kind, name) = (write.kind, name_of(&write.body).to_owned());
-        let WriteTarget::Existing { id, .. } = &write.target else { return };
-        let old = id.clone();
-        let existing = self.known_objects.by_name(kind, new_name).filter(|existing| {
-            // Secrets can't be read, so the engine compares their content later.
-            kind == StackObject::Secret || existing["Spec"]["Data"] == write.body["Data"]
-        });
-        let new = match existing {
+        let (kind, name, data) = (write.kind, name_of(&write.body).to_owned(), &write.body["Data"]);
+        let (WriteTarget::Existing { id: old, .. } | WriteTarget::New(old)) = write.target.clone()
+        else {
+            return;
+        };
+        let version = version_name(kind, &name, data);
+        let existing = find_version(&self.known_objects, kind, &name, &version, data);
+        // Secrets can't be read, so the engine compares their content later.
+        let existing = existing
+            .filter(|existing| kind == StackObject::Secret || existing["Spec"]["Data"] == *data);
+        let (new_id, new_name) = match existing {
             Some(existing) => {
-                let id = id_of(existing).to_owned();
-                let version = existing["Version"]["Index"].as_u64().unwrap_or_default();
-                self.writes[index].target = WriteTarget::Existing { id: id.clone(), version };
-                id
+                let write = &mut self.writes[index];
+                write.target = existing_target(existing);
+                if !existing["Spec"]["Labels"][FAMILY_LABEL].is_null() {
+                    set_family(&mut write.body, family_of(existing));
+                }
+                (id_of(existing).to_owned(), name_of(existing).to_owned())
             }
             None if is_requested => {
-                let new = format!("rotated{index}");
-                self.writes[index].target = WriteTarget::New(new.clone());
-                self.warnings.push(StackWarning::Rotated { kind, name, new_name: new_name.into() });
-                new
+                let (write, id) = (&mut self.writes[index], format!("rotated{index}"));
+                write.target = WriteTarget::New(id.clone());
+                set_family(&mut write.body, &name);
+                self.warnings.push(StackWarning::Rotated { kind, name, new_name: version.clone() });
+                if !self.warnings.contains(&StackWarning::BreaksDockerDeploy) {
+                    self.warnings.push(StackWarning::BreaksDockerDeploy);
+                }
+                (id, version)
             }
             None => return,
         };
         if let Some(name) = self.writes[index].body.get_mut("Name") {
-            *name = new_name.into();
+            *name = new_name.as_str().into();
         }
         for service in self.writes.iter_mut().filter(|write| write.kind == StackObject::Service) {
-            replace_references_in(&mut service.body, kind, &old, (&new, new_name));
+            replace_references_in(&mut service.body, kind, &old, (&new_id, &new_name));
+        }
+        // The recorded command would fail, or return to the original.
+        if let Some(arguments) = self.command.strip_prefix("docker ") {
+            self.command = format!("# with rotated secrets or configs: {arguments}");
         }
     }
+}
+
+pub(super) fn existing_target(object: &Value) -> WriteTarget {
+    let version = object["Version"]["Index"].as_u64().unwrap_or_default();
+    WriteTarget::Existing { id: id_of(object).to_owned(), version }
+}
+
+/// Returns the family of a secret or config, given its document or its spec.
+pub(super) fn family_of(object: &Value) -> &str {
+    let spec = object.get("Spec").unwrap_or(object);
+    family_name(name_of(object), spec["Labels"][FAMILY_LABEL].as_str())
+}
+
+/// Returns true if `object` belongs to `family`, or has a truncated name that leaves this open.
+pub(super) fn may_belong_to(object: &Value, family: &str) -> bool {
+    may_be_same_family(family_of(object), family)
+}
+
+/// Compares two family names. A truncated version that is its own family may belong to any family
+/// with the same prefix.
+pub(super) fn may_be_same_family(own: &str, other: &str) -> bool {
+    own == other || is_truncated_version(own) && version_prefix(own) == version_prefix(other)
+}
+
+/// Labels the spec of a secret or config as a version of `family`.
+pub(super) fn set_family(spec: &mut Value, family: &str) {
+    let Some(spec) = spec.as_object_mut() else { return };
+    let mut labels = spec.get("Labels").and_then(Value::as_object).cloned().unwrap_or_default();
+    labels.insert(FAMILY_LABEL.into(), family.into());
+    spec.insert("Labels".into(), labels.into());
 }
 
 /// Returns the path of the list in which a service spec refers to secrets or configs, and the keys
@@ -156,23 +209,30 @@ pub(super) fn replace_references_in(
     }
 }
 
-/// Returns the name of the version of the object `name` that has the base64-encoded content `data`.
-pub(super) fn version_name(kind: StackObject, name: &str, data: &Value) -> String {
-    match kind {
-        StackObject::Secret => with_hash(name, &slow_hash(name, data)),
-        _ => with_hash(name, &hash(data)),
-    }
+/// Returns the name of the version of `family` that has the base64-encoded content `data`.
+pub(super) fn version_name(kind: StackObject, family: &str, data: &Value) -> String {
+    let hash = match kind {
+        StackObject::Secret => slow_hash(family, data),
+        _ if version_prefix(family) == family => hash(data),
+        // Configs with the same prefix and the same content must not share a version.
+        _ => hash(&format!("{family}:{}", data.as_str().unwrap_or_default()).into()),
+    };
+    with_hash(family, &hash)
 }
 
-/// Returns `name` without the hash that a rotation appended. A date such as `-20260131` is taken to
-/// be part of the name.
-pub(super) fn original_name(name: &str) -> &str {
-    let is_hash = |suffix: &str| {
-        let is_date = suffix.starts_with("20") && suffix.bytes().all(|b| b.is_ascii_digit());
-        let is_hex = suffix.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
-        suffix.len() == HASH_DIGITS && is_hex && !is_date
-    };
-    name.rsplit_once('-').filter(|(_, suffix)| is_hash(suffix)).map_or(name, |(stem, _)| stem)
+/// Finds the version of `family` that has the content `data`, and is therefore called `name`.
+pub(super) fn find_version<'o>(
+    objects: &'o KnownObjects,
+    kind: StackObject,
+    family: &str,
+    name: &str,
+    data: &Value,
+) -> Option<&'o Value> {
+    // A config from before the label has a hash of only its content, even if its name is truncated.
+    let unlabeled = || objects.by_name(kind, &with_hash(family, &hash(data)));
+    objects.by_name(kind, name).or_else(|| {
+        unlabeled().filter(|config| kind == StackObject::Config && may_belong_to(config, family))
+    })
 }
 
 fn hash(data: &Value) -> String {
@@ -191,12 +251,8 @@ fn hex_prefix(hash: &[u8]) -> String {
     hash.iter().take(HASH_DIGITS / 2).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Appends `hash` to `name`, truncating `name` so that the result fits the length limit.
-fn with_hash(name: &str, hash: &str) -> String {
-    let max_prefix_len = MAX_NAME_LEN - HASH_DIGITS - 1;
-    let end =
-        (0..=max_prefix_len.min(name.len())).rev().find(|index| name.is_char_boundary(*index));
-    format!("{}-{hash}", &name[..end.unwrap_or(0)])
+fn with_hash(family: &str, hash: &str) -> String {
+    format!("{}-{hash}", version_prefix(family))
 }
 
 #[cfg(test)]
@@ -204,7 +260,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::action::plan::RecordedWrite;
 
     fn recording(current_data: &str) -> Recording {
         let write = |kind, target, body| RecordedWrite { kind, target, body, credentials: None };
@@ -263,7 +318,7 @@ mod tests {
     #[test]
     fn hashed_name_fits_the_length_limit() {
         let name = with_hash(&"x".repeat(80), &hash(&"eA==".into()));
-        assert_eq!(name.len(), MAX_NAME_LEN);
+        assert_eq!(name.len(), 64);
         assert_ne!(hash(&"eA==".into()), hash(&"eQ==".into()));
     }
 

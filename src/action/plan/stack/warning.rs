@@ -50,6 +50,10 @@ pub enum StackWarning {
     UndoesRotation { kind: StackObject, current: String, earlier: String },
     /// A rotation skips a service, because it is unclear which of its versions to replace.
     UsesSeveralVersions { service: String },
+    /// A rotation leaves a version alone, because its truncated name may stand for another object.
+    UncertainVersion { service: String, version: String },
+    /// After a rotation, the Compose files no longer name the version that the services use.
+    BreaksDockerDeploy,
     /// A rotation skips a job or a finished one-shot, which an update would run again.
     RotationSkipsRerun { service: String },
     /// No service uses the rotated object.
@@ -259,6 +263,14 @@ impl fmt::Display for StackWarning {
             Self::UsesSeveralVersions { service } => {
                 write!(f, "Skips {service}, which uses several versions. Rotate one of them by name.")
             }
+            Self::UncertainVersion { service, version } => write!(
+                f,
+                "{service} keeps {version}, which may be unrelated. Rotate that version by name."
+            ),
+            Self::BreaksDockerDeploy => f.write_str(
+                "After this, `docker stack deploy` fails if the file has the new content, and \
+                 otherwise reverts the rotation. Use `skep stack deploy`.",
+            ),
             Self::RotationSkipsRerun { service } => {
                 write!(f, "Skips {service}, because an update would run it again. It keeps the old version.")
             }

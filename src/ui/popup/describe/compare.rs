@@ -142,7 +142,8 @@ pub(in crate::ui) fn sort_by_age(store: &Store, mut pair: [ConfigId; 2]) -> [Con
 pub(in crate::ui) fn predecessor<'s>(store: &'s Store, config: &Config) -> Option<&'s Config> {
     let earlier = store.configs().filter(|candidate| {
         candidate.id != config.id
-            && rotation_base_name(&candidate.name) == rotation_base_name(&config.name)
+            && rotation_base_name(&candidate.name, &candidate.labels)
+                == rotation_base_name(&config.name, &config.labels)
             && compare_by_age(candidate, config).is_lt()
     });
     earlier.max_by(|a, b| compare_by_age(a, b))

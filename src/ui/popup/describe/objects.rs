@@ -146,7 +146,9 @@ impl PageBuilder<'_> {
         self.problems(&subject);
         self.timestamps(secret.created, secret.updated);
         let others = store.secrets().filter(|s| s.id != secret.id);
-        self.other_versions(&secret.name, others.map(|s| &s.name));
+        let base = rotation_base_name(&secret.name, &secret.labels);
+        let others = others.filter(|s| rotation_base_name(&s.name, &s.labels) == base);
+        self.other_versions(others.map(|s| &*s.name).collect());
         self.labels(&secret.labels);
         let users = store.relations().with_secret(&secret.id).to_vec();
         self.users("Used by", &users);
@@ -162,7 +164,9 @@ impl PageBuilder<'_> {
         self.problems(&subject);
         self.timestamps(config.created, config.updated);
         let others = store.configs().filter(|c| c.id != config.id);
-        self.other_versions(&config.name, others.map(|c| &c.name));
+        let base = rotation_base_name(&config.name, &config.labels);
+        let others = others.filter(|c| rotation_base_name(&c.name, &c.labels) == base);
+        self.other_versions(others.map(|c| &*c.name).collect());
         self.labels(&config.labels);
         let users = store.relations().with_config(&config.id).to_vec();
         self.users("Used by", &users);
@@ -355,11 +359,7 @@ impl PageBuilder<'_> {
     }
 
     /// Adds the other versions of a secret or config. Rotation gives each version a new name.
-    fn other_versions<'n>(&mut self, name: &str, others: impl Iterator<Item = &'n Arc<str>>) {
-        let mut names: Vec<&str> = others
-            .map(|other| &**other)
-            .filter(|other| rotation_base_name(other) == rotation_base_name(name))
-            .collect();
+    fn other_versions(&mut self, mut names: Vec<&str>) {
         names.sort_by(|a, b| crate::ui::table::order::natural_cmp(a, b));
         self.field("other versions", names.join(", "));
     }

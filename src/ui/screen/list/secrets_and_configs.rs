@@ -4,7 +4,9 @@
 use std::{borrow::Cow, collections::HashMap, sync::Arc};
 
 use crate::{
-    cluster::{Config, Secret, Store, Subject, Timestamp, rotation_base_name},
+    cluster::{
+        Config, Secret, Store, Subject, Timestamp, rotation::FAMILY_LABEL, rotation_base_name,
+    },
     config::Slot,
     ui::{
         app::model::Model,
@@ -38,6 +40,12 @@ pub(in crate::ui) struct SecretOrConfig {
     /// The number of other versions of the object. For example, `name-1` and `name-2` are versions
     /// of `name`.
     other_versions: usize,
+}
+
+impl SecretOrConfig {
+    fn base_name(&self) -> &str {
+        rotation_base_name(&self.name, &self.labels)
+    }
 }
 
 impl Row for SecretOrConfig {
@@ -131,10 +139,9 @@ pub(in crate::ui) const FAMILY: Column<SecretOrConfig> = column(
     false,
     |r, _| match r.other_versions {
         0 => Cell::dim(""),
-        n => Cell::dim(format!("{} +{n}", rotation_base_name(&r.name)))
-            .with_short_form(move |_| format!("+{n}")),
+        n => Cell::dim(format!("{} +{n}", r.base_name())).with_short_form(move |_| format!("+{n}")),
     },
-    |r, _| Key::text(rotation_base_name(&r.name)),
+    |r, _| Key::text(r.base_name()),
 );
 
 pub(in crate::ui) const STACK: Column<SecretOrConfig> = column(
@@ -155,9 +162,10 @@ pub(in crate::ui) const LABELS: Column<SecretOrConfig> = column(
     |r, _| Key::text(user_labels(r)),
 );
 
-/// Formats the labels as `key=value`, omitting those added by `docker stack deploy`.
+/// Formats the labels as `key=value`, omitting those added by a deploy or a rotation.
 fn user_labels(row: &SecretOrConfig) -> String {
     let labels = row.labels.iter().filter(|(key, _)| !key.starts_with("com.docker.stack."));
+    let labels = labels.filter(|(key, _)| &**key != FAMILY_LABEL);
     labels.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" ")
 }
 
@@ -169,11 +177,11 @@ pub(in crate::ui) fn rows(
     let mut rows: Vec<SecretOrConfig> = objects.collect();
     let mut families = HashMap::<String, usize>::new();
     for row in &rows {
-        *families.entry(rotation_base_name(&row.name).to_owned()).or_default() += 1;
+        *families.entry(row.base_name().to_owned()).or_default() += 1;
     }
     for row in &mut rows {
         row.services = store.users_of(&row.subject).len();
-        row.other_versions = families.get(rotation_base_name(&row.name)).map_or(0, |n| n - 1);
+        row.other_versions = families.get(row.base_name()).map_or(0, |n| n - 1);
     }
     rows.sort_by(|a, b| natural_cmp(&a.name, &b.name));
     rows
