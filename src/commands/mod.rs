@@ -33,6 +33,7 @@ mod target;
 mod task;
 mod top;
 mod tui;
+mod unread_input;
 
 use std::{io::IsTerminal, path::Path, time::Duration};
 

@@ -10,7 +10,9 @@ use super::{
     exec::{EXIT_BROKEN_PIPE, shell_starter, terminate_shells},
     output::{print_notices, print_wrapped},
     read_swarms::{LoadedCluster, load_cluster, now, single_cluster},
-    shell_grant, target, write_grant,
+    shell_grant, target,
+    unread_input::UnreadInput,
+    write_grant,
 };
 use crate::{
     action::plan::task::{CopyDirection, TaskOperation, TaskPlan, TaskRequest},
@@ -64,6 +66,7 @@ pub(super) async fn run(
     let (LoadedCluster { engine, probe, store, .. }, ()) =
         loaded.map_err(Error::msg).exit_code(codes.unknown)?;
     let mut plan = plan(&request, &store, codes)?;
+    let input = UnreadInput::check(&mut plan);
     let Some((grant, shell_grant)) = grants else {
         return print_wrapped(&plan_text(&plan)).map(|()| 0);
     };
@@ -96,6 +99,7 @@ pub(super) async fn run(
     let interrupted = async || signal_code = Some(signals.next().await);
     let (outcome, write_error) = relay_task(job, interrupted).await;
     terminate_shells(open_shells, shell_warnings, TERMINATE_TIMEOUT).await;
+    input.check_again();
     let write_error = write_error.filter(|error| error.kind() != std::io::ErrorKind::BrokenPipe);
     match (outcome, write_error) {
         (TaskOutcome::Done(message), _) => {

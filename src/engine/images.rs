@@ -64,6 +64,17 @@ impl Engine {
         Ok(images)
     }
 
+    /// Returns the entrypoint of an image on this node, which is empty if the image has none.
+    ///
+    /// # Errors
+    /// Fails if the request fails or the node does not have the image.
+    pub async fn image_entrypoint(&self, image: &str) -> Result<Vec<String>> {
+        let name = percent_encode(image);
+        let inspect = |docker: Docker| async move { docker.inspect_image(&name).await };
+        let image = self.call(REQUEST_TIMEOUT, Limits::OPTIONAL, inspect).await?;
+        Ok(image.config.and_then(|config| config.entrypoint).unwrap_or_default())
+    }
+
     /// Has the engine look up `image` in its registry, without credentials.
     ///
     /// # Errors

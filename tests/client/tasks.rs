@@ -1,6 +1,6 @@
 //! `skep task restart`, `skep run`, `skep exec` and `skep cp`, against the simulated Swarm.
 
-use std::fs;
+use std::{fs, process::Stdio};
 
 use serde_json::Value;
 use skep::demo::Demo;
@@ -41,6 +41,22 @@ async fn run_prints_the_output_once_and_removes_its_service() {
     let (code, out, err) = skep_at(&host(&demo), "run shop_api --yes -- false").await;
     assert_eq!((code, out.lines().count()), (1, 1), "{out}{err}");
     assert_eq!(writes(&demo), ["create", "delete"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_warns_only_if_input_is_waiting() {
+    let (demo, dir) = serve("calm", &[]);
+    for (input, warns) in [("ALTER TABLE", true), ("", false)] {
+        let file = dir.path().join("input");
+        fs::write(&file, input).unwrap();
+        let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"));
+        command.args(["-H", &host(&demo), "run", "shop_api", "--yes", "--", "true"]);
+        command.env("XDG_STATE_HOME", dir.path()).env("XDG_CONFIG_HOME", dir.path());
+        let child = command.stdin(fs::File::open(file).unwrap()).stderr(Stdio::piped());
+        let out = child.stdout(Stdio::null()).spawn().unwrap().wait_with_output().await.unwrap();
+        let err = String::from_utf8_lossy(&out.stderr);
+        assert!(out.status.success() && err.contains("piped input") == warns, "{err}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

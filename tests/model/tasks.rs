@@ -2,13 +2,13 @@
 
 use std::{fs, io, os::unix::fs::PermissionsExt, path::Path};
 
-use serde_json::json;
+use serde_json::{Value, json};
 use skep::{
     action::plan::{
         Change, ConfirmMode, Document, Plan, Refusal,
         task::{CopyDirection, TaskOperation, TaskPlan, TaskRefusal, TaskRequest, TaskWarning},
     },
-    cluster::{NoRestart, ONE_OFF_LABEL, RestartCondition, TaskState},
+    cluster::{Availability, NoRestart, ONE_OFF_LABEL, RestartCondition, TaskState},
     grant::ClusterNo,
     session::unpack::Staging,
     triage::{Thresholds, Triage},
@@ -80,7 +80,82 @@ fn web_with_spec() -> Cluster {
         },
     });
     swarm.last().spec = spec.to_string().into();
+    swarm.tasks[0].node = Some("id-of-n2".into());
     swarm
+}
+
+/// Sets a field of the last service's spec.
+fn set_in_spec(swarm: &mut Cluster, section: &str, field: &str, value: Value) {
+    let mut spec: Value = serde_json::from_str(&swarm.last().spec).unwrap();
+    spec["TaskTemplate"][section][field] = value;
+    swarm.last().spec = spec.to_string().into();
+}
+
+/// Returns the task template that runs `command`, and the warnings of its plan.
+fn one_off(swarm: &Cluster, command: &[&str]) -> (Value, Vec<TaskWarning>) {
+    let planned = plan(swarm, &run(command, false)).unwrap();
+    let TaskOperation::Run(one_off) = planned.operation else { panic!() };
+    (one_off.spec["TaskTemplate"].clone(), planned.warnings)
+}
+
+#[test]
+fn one_off_leaves_the_node_of_the_task_only_if_no_volume_holds_it_there() {
+    let mut swarm = web_with_spec().node("n3");
+    swarm.nodes[1].availability = Availability::Pause;
+    let (template, warnings) = one_off(&swarm, &["true"]);
+    assert_eq!(template["Placement"]["Constraints"], json!(["node.role==worker"]));
+    assert_eq!(warnings, []);
+
+    swarm.last().mounts[0].kind = "bind".into();
+    assert_eq!(one_off(&swarm, &["true"]).1, [TaskWarning::MayLeaveBindMount("data".into())]);
+
+    swarm.last().mounts[0].kind = "volume".into();
+    swarm.last().mounts[0].driver = "local".into();
+    let refusal = plan(&swarm, &run(&["true"], false)).unwrap_err();
+    assert!(matches!(refusal, TaskRefusal::VolumeNodeUnavailable { .. }), "{refusal}");
+}
+
+#[test]
+fn one_off_without_a_task_warns_only_if_several_nodes_meet_the_constraints() {
+    let mut swarm = web_with_spec();
+    swarm.tasks.clear();
+    swarm.last().mounts[0].driver = "local".into();
+    assert_eq!(one_off(&swarm, &["true"]).1, []);
+    let swarm = swarm.node("n3");
+    assert_eq!(one_off(&swarm, &["true"]).1, [TaskWarning::MayLeaveVolume("data".into())]);
+}
+
+#[test]
+fn one_off_gets_the_template_values_of_the_task() {
+    let mut swarm = web_with_spec();
+    swarm.tasks[0].slot = 3;
+    swarm.last().labels.push(("tier".into(), "gold".into()));
+    let mounts = json!([{ "Source": "{{.Service.Name}}-{{ .Task.Slot }}" }]);
+    set_in_spec(&mut swarm, "ContainerSpec", "Mounts", mounts);
+    let env = [r#"A={{index .Service.Labels "tier"}}"#, r#"B={{printf "%3s" .Task.Slot}}"#];
+    set_in_spec(&mut swarm, "ContainerSpec", "Env", json!(env));
+    let container = &one_off(&swarm, &["true"]).0["ContainerSpec"];
+    assert_eq!(container["Mounts"][0]["Source"], "web-3");
+    assert_eq!(container["Env"], json!(["A=gold", r#"B={{printf "%3s" "3"}}"#]));
+}
+
+#[test]
+fn shell_entrypoint_drops_no_argument_of_a_one_off_command() {
+    let command = ["echo", "a b"];
+    for (entrypoint, expected) in [
+        (json!(["sh", "-c"]), json!(["echo 'a b'"])),
+        (json!(["tini", "--", "/bin/bash", "-eo", "pipefail", "-c"]), json!(["echo 'a b'"])),
+        (json!(["sh", "-c", "exec \"$@\""]), json!(["sh", "echo", "a b"])),
+        (json!(["sh", "-c", "exec \"$@\"", "--"]), json!(command)),
+        (json!(["sh", "/init.sh", "-c"]), json!(command)),
+        (json!(["sh", "-c", "exec server $PORT"]), Value::Null),
+    ] {
+        let mut swarm = web_with_spec();
+        set_in_spec(&mut swarm, "ContainerSpec", "Command", entrypoint.clone());
+        let container = &one_off(&swarm, &command).0["ContainerSpec"];
+        let program = if expected.is_null() { json!(command) } else { entrypoint };
+        assert_eq!((&container["Command"], &container["Args"]), (&program, &expected));
+    }
 }
 
 #[test]
@@ -91,6 +166,7 @@ fn one_off_spec_runs_once_and_attracts_no_traffic() {
         one_off.spec
     };
     let actual = spec(false);
+    let pin = format!("node.id=={}", web_with_spec().tasks[0].node.as_ref().unwrap());
     let expected = json!({
         "Name": actual["Name"],
         "Labels": { ONE_OFF_LABEL: "web" },
@@ -103,7 +179,7 @@ fn one_off_spec_runs_once_and_attracts_no_traffic() {
                 "Healthcheck": { "Test": ["NONE"] },
             },
             "Networks": [{ "Target": "back" }],
-            "Placement": { "Constraints": ["node.role==worker"] },
+            "Placement": { "Constraints": ["node.role==worker", pin] },
             "RestartPolicy": { "Condition": "none" },
             "LogDriver": { "Name": "json-file" },
         },

@@ -97,6 +97,7 @@ pub const ALL: &[(&str, Scenario)] = &[
         "run: executes once, returns the exit code and cleans up",
         tasks::run_executes_once_and_cleans_up,
     ),
+    ("run: sees the volumes and bind mounts of the task", tasks::run_sees_what_the_task_sees),
     ("tasks: restart, exec --all and cp work on each engine", tasks::restart_exec_all_and_copy),
     // This must run before any scenario updates the nodes. An exit code of 137 around the time of a
     // node update is attributed to an engine restart.

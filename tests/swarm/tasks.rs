@@ -37,6 +37,21 @@ pub fn run_executes_once_and_cleans_up(lab: &Lab) {
     lab.docker(1, &["service", "rm", "once"]);
 }
 
+pub fn run_sees_what_the_task_sees(lab: &Lab) {
+    let (ssh, endpoint) = (Ssh::new(&[lab]), lab.endpoint(1));
+    let mut create = vec!["service", "create", "--detach", "--no-resolve-image", "--name", "same"];
+    create.extend(["--stop-grace-period", "1s", "--entrypoint", "sh -c"]);
+    create.extend(["--mount", "source={{.Service.Name}}-{{.Task.Slot}},target=/volume"]);
+    create.extend(["--mount", "type=bind,source=/run/lock,target=/bind"]);
+    create.extend(["lab/app:1.0", "echo one >/volume/same; echo two >/bind/same; sleep 100000"]);
+    lab.docker(1, &create);
+    lab.wait_for_replicas("same", "1");
+    let run = ["-H", &endpoint, "run", "same", "--yes", "--", "cat", "/volume/same", "/bind/same"];
+    let (code, text) = ssh.skep(&run);
+    assert!(code == 0 && text.contains("one\ntwo\n"), "{text}");
+    lab.docker(1, &["service", "rm", "same"]);
+}
+
 pub fn restart_exec_all_and_copy(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
     let config = config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);

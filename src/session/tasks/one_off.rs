@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::{
@@ -16,7 +16,10 @@ use crate::{
     action::{
         audit::TaskRecord,
         execute::find,
-        plan::{ReadBack, StackObject, Target, task::OneOff},
+        plan::{
+            ReadBack, StackObject, Target,
+            task::{Invocation, OneOff},
+        },
     },
     cluster::{AuditResult, ServiceId, Task, TaskState, same_spec},
     engine::EngineError,
@@ -30,6 +33,8 @@ const LOOKUP_ATTEMPTS: u32 = 10;
 const STUCK_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the manager may be unreachable before skep stops waiting for the command.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long an engine may take to report the entrypoint of the image.
+const ENTRYPOINT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The reason why waiting for the command ended.
 enum End {
@@ -109,6 +114,36 @@ async fn prepare(context: &JobContext, one_off: &OneOff) -> Result<Option<String
     Err(TaskOutcome::NotStarted(format!("the command was not started: {reason}")))
 }
 
+/// Reads the image's entrypoint on the command's node, or else on the manager.
+async fn image_entrypoint(context: &JobContext, one_off: &OneOff) -> Option<Vec<String>> {
+    let on_node = async {
+        let engine = context.services.shells.nodes.engine(one_off.node.as_ref()?).await.ok()?;
+        engine.image_entrypoint(&one_off.image).await.ok()
+    };
+    if let Ok(Some(entrypoint)) = tokio::time::timeout(ENTRYPOINT_TIMEOUT, on_node).await {
+        return Some(entrypoint);
+    }
+    let on_manager = context.manager.image_entrypoint(&one_off.image);
+    tokio::time::timeout(ENTRYPOINT_TIMEOUT, on_manager).await.ok()?.ok()
+}
+
+/// Returns the spec to create, with the command adapted to the image's entrypoint.
+async fn final_spec(context: &JobContext, one_off: &OneOff) -> Value {
+    let mut spec = one_off.spec.clone();
+    if let Some(command) = &one_off.image_arguments
+        && let Some(entrypoint) = image_entrypoint(context, one_off).await
+        && let Some(Value::Object(container)) = spec.pointer_mut("/TaskTemplate/ContainerSpec")
+    {
+        let invocation = Invocation::new(&entrypoint, command);
+        invocation.apply(container);
+        if matches!(invocation, Invocation::Direct(_)) {
+            let message = "skipping the image's entrypoint, which ignores its arguments";
+            context.send(TaskEvent::Status(message.to_owned())).await;
+        }
+    }
+    spec
+}
+
 /// Creates the service and returns its ID. Once the request is sent, a cancellation waits for the
 /// result, because the service could not be removed otherwise.
 async fn create(
@@ -116,10 +151,12 @@ async fn create(
     one_off: &OneOff,
     record: &TaskRecord,
 ) -> Result<ServiceId, TaskOutcome> {
+    let spec = context.unless_canceled(final_spec(context, one_off)).await;
+    let spec = spec.ok_or(TaskOutcome::Canceled)?;
     let prepared = context.unless_canceled(prepare(context, one_off)).await;
     let credentials = prepared.ok_or(TaskOutcome::Canceled)??;
     context.audit(record, AuditResult::Sent, "").await;
-    let created = context.manager.create("services", &one_off.spec, credentials.as_deref()).await;
+    let created = context.manager.create("services", &spec, credentials.as_deref()).await;
     let reason = match created {
         Ok(_) => "the service was created but can't be read back".to_owned(),
         // A name conflict means that a proxy has sent the request twice.

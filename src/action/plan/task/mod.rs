@@ -2,9 +2,12 @@
 //! file copy. None of them edits a spec, so they have no steps and no diff.
 
 mod copy;
+mod entrypoint;
 mod find;
 mod one_off;
+mod one_off_node;
 mod operation;
+mod placeholders;
 mod preview;
 mod restart;
 mod warning;
@@ -12,6 +15,7 @@ mod warning;
 use std::cmp::Reverse;
 
 pub use self::{
+    entrypoint::Invocation,
     find::{FindTaskError, find_task},
     operation::{CopyDirection, FileCopy, OneOff, RemotePath, TaskOperation, TaskRestart},
     preview::TaskPlan,
@@ -92,6 +96,12 @@ impl TaskPlan {
     /// Returns the cluster that the plan was built for.
     pub fn cluster(&self) -> ClusterNo {
         self.cluster
+    }
+
+    /// Warns that the input that is waiting for skep will not reach the plan's command.
+    pub fn warn_about_input(&mut self) {
+        self.warnings.push(TaskWarning::InputIgnored);
+        self.warnings.sort_by_key(|warning| Reverse(warning.severity()));
     }
 
     /// Requires a typed confirmation. Dangerous plans already require one.

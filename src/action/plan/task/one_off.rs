@@ -6,14 +6,17 @@
 use serde_json::{Map, Value, json};
 
 use super::{
+    entrypoint::Invocation,
+    one_off_node::Placement,
     operation::{OneOff, TaskOperation},
+    placeholders::Placeholders,
     preview::TaskPlan,
     warning::{TaskRefusal, TaskWarning},
 };
 use crate::{
     action::plan::{ConfirmMode, mask::mask_command},
     cluster::{
-        NodeId, ONE_OFF_LABEL, Service, Store, Timestamp, spec::items, without_temporary_changes,
+        Mount, ONE_OFF_LABEL, Service, Store, Timestamp, spec::items, without_temporary_changes,
     },
     grant::ClusterNo,
     text::{name_list, shell_quote},
@@ -33,26 +36,27 @@ pub(super) fn plan(
     let current: Value = serde_json::from_str(&service.spec).unwrap_or_default();
     // The constraint that stops a global service would keep the command from running too.
     let source = without_temporary_changes(&current);
+    let placement = Placement::new(service, &source, store)?;
+    let placeholders = Placeholders { service, task: placement.task, node: placement.node };
+    let resolve = |mount: &Mount| Mount {
+        source: placeholders.resolve(&mount.source).into(),
+        target: placeholders.resolve(&mount.target).into(),
+        ..mount.clone()
+    };
+    let mounts: Vec<Mount> = service.mounts.iter().map(resolve).collect();
     let mut details = describe(service, store);
+    details.extend(mounts.iter().map(|mount| ("mount", mount.to_string())));
+    details.extend(placement.node.map(|node| ("node", store.node_label(&node.id))));
     let mut warnings = earlier_runs(service, store);
+    warnings.extend(placement.warnings(&mounts, store));
 
-    // On any other node, a local volume would be empty.
-    let running = store.tasks_of(&service.id).filter(|task| store.is_running(task));
-    let first_node = running.min_by_key(|task| task.slot_key()).and_then(|task| task.node.as_ref());
-    let volume = service.mounts.iter().find(|mount| mount.is_local_volume());
-    let node = volume.and(first_node);
-    details.extend(node.map(|node| ("node", store.node_label(node))));
-    match (service.local_volume(), node) {
-        (Some(mount), Some(_)) => {
-            warnings.push(TaskWarning::SharesVolume(mount.source.to_string()))
-        }
-        (Some(mount), None) if store.nodes().len() > 1 => {
-            warnings.push(TaskWarning::MayLeaveVolume(mount.source.to_string()));
-        }
-        _ => {}
-    }
-
-    let template = task_template(&source, command, no_entrypoint, node, store)
+    let entrypoint = items(&source["TaskTemplate"]["ContainerSpec"]["Command"]).iter();
+    let entrypoint: Vec<String> = entrypoint.filter_map(Value::as_str).map(str::to_owned).collect();
+    let invocation = match no_entrypoint {
+        true => Invocation::Direct(command.to_vec()),
+        false => Invocation::new(&entrypoint, command),
+    };
+    let template = task_template(&source, &invocation, &placeholders, store)
         .ok_or_else(|| TaskRefusal::UnusableSpec { service: service.name.to_string() })?;
     let prefix: String = service.name.chars().take(MAX_NAME_PREFIX_LEN).collect();
     let name = format!("{prefix}-run-{:08x}", (now.nanos() / 1_000) & 0xffff_ffff);
@@ -64,10 +68,12 @@ pub(super) fn plan(
         "TaskTemplate": template,
     });
 
-    let entrypoint = items(&source["TaskTemplate"]["ContainerSpec"]["Command"]).iter();
-    let entrypoint: Vec<String> = entrypoint.filter_map(Value::as_str).map(str::to_owned).collect();
+    let image_arguments = (entrypoint.is_empty() && !no_entrypoint).then(|| command.to_vec());
     let entrypoint = match entrypoint.as_slice() {
         _ if no_entrypoint => "none".to_owned(),
+        _ if matches!(invocation, Invocation::Direct(_)) => {
+            "none, because the service's ignores its arguments".to_owned()
+        }
         [] => "the image's, if it has one".to_owned(),
         words => mask_command(words),
     };
@@ -93,6 +99,8 @@ pub(super) fn plan(
             name,
             spec,
             image: service.image.to_string(),
+            image_arguments,
+            node: placement.node.map(|node| node.id.clone()),
             source: service.id.clone(),
             source_template: current["TaskTemplate"].clone(),
         }),
@@ -103,18 +111,20 @@ pub(super) fn plan(
 /// spec does not describe a container.
 fn task_template(
     source: &Value,
-    command: &[String],
-    no_entrypoint: bool,
-    node: Option<&NodeId>,
+    invocation: &Invocation,
+    placeholders: &Placeholders<'_>,
     store: &Store,
 ) -> Option<Map<String, Value>> {
     let mut template = source["TaskTemplate"].as_object()?.clone();
     let container = template.get_mut("ContainerSpec")?.as_object_mut()?;
     // Reverse proxies route by container labels, and Swarm's DNS resolves a container's hostname.
-    for field in ["Labels", "Hostname", "TTY", "OpenStdin", "Args"] {
+    for field in ["Labels", "Hostname", "TTY", "OpenStdin"] {
         container.shift_remove(field);
     }
-    container.insert(if no_entrypoint { "Command" } else { "Args" }.into(), json!(command));
+    for field in ["Env", "Mounts"] {
+        container.get_mut(field).into_iter().for_each(|value| placeholders.resolve_in(value));
+    }
+    invocation.apply(container);
     container.insert("Healthcheck".into(), json!({ "Test": ["NONE"] }));
 
     let attachments = match items(&source["TaskTemplate"]["Networks"]) {
@@ -135,7 +145,7 @@ fn task_template(
     let mut placement =
         source["TaskTemplate"]["Placement"].as_object().cloned().unwrap_or_default();
     let mut constraints = items(&source["TaskTemplate"]["Placement"]["Constraints"]).to_vec();
-    constraints.extend(node.map(|node| Value::from(format!("node.id=={node}"))));
+    constraints.extend(placeholders.node.map(|node| Value::from(format!("node.id=={}", node.id))));
     placement.insert("Constraints".into(), constraints.into());
     template.insert("Placement".into(), placement.into());
 
@@ -156,7 +166,6 @@ fn describe(service: &Service, store: &Store) -> Vec<(&'static str, String)> {
         ("configs", name_list(service.configs.iter().map(|config| &*config.name))),
     ];
     details.retain(|(_, value)| !value.is_empty());
-    details.extend(service.mounts.iter().map(|mount| ("mount", mount.to_string())));
     details
 }
 

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::{
     action::plan::shell::{ShellPlan, TaskContainer},
-    cluster::ServiceId,
+    cluster::{NodeId, ServiceId},
 };
 
 /// An operation whose targets have been resolved.
@@ -38,6 +38,10 @@ pub struct OneOff {
     /// The spec of the temporary service.
     pub spec: Value,
     pub image: String,
+    /// The command, if it goes to the image's entrypoint. Only a node knows that entrypoint.
+    pub image_arguments: Option<Vec<String>>,
+    /// The node that runs the command, unless the scheduler chooses it.
+    pub node: Option<NodeId>,
     /// The service that was copied.
     pub source: ServiceId,
     /// The task template of `source` when the plan was built.

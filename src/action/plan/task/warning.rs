@@ -21,6 +21,8 @@ pub enum TaskRefusal {
     NoRunningTasks { service: String },
     #[error("{service} does not run a container, or its spec can't be read")]
     UnusableSpec { service: String },
+    #[error("the local volume {volume} is on {node}, which accepts no new task of the service")]
+    VolumeNodeUnavailable { node: String, volume: String },
     #[error("no command was given")]
     NoCommand,
     #[error(
@@ -58,6 +60,10 @@ pub enum TaskWarning {
     SpecDiffers,
     /// The task uses this local volume, and another node is eligible.
     MayLeaveVolume(String),
+    /// The one-off task has this bind mount, and may start on a node that the service didn't use.
+    MayLeaveBindMount(String),
+    /// Input is waiting on skep's standard input, which the command can't read.
+    InputIgnored,
     /// The one-off task mounts this volume while a running task uses it.
     SharesVolume(String),
     /// The temporary service of an earlier run still exists.
@@ -76,6 +82,8 @@ impl TaskWarning {
             | Self::EarlierRun { is_running: true, .. } => Severity::Danger,
             Self::OnlyTask
             | Self::SpecDiffers
+            | Self::MayLeaveBindMount(_)
+            | Self::InputIgnored
             | Self::SharesVolume(_)
             | Self::EarlierRun { is_running: false, .. }
             | Self::Skipped(_) => Severity::Caution,
@@ -101,6 +109,12 @@ impl fmt::Display for TaskWarning {
             Self::MayLeaveVolume(volume) => write!(
                 f,
                 "The new task may start on another node, where the local volume {volume} is empty."
+            ),
+            Self::MayLeaveBindMount(path) => {
+                write!(f, "The command may start on another node, where {path} has other files.")
+            }
+            Self::InputIgnored => f.write_str(
+                "The piped input does not reach the command. Use 'skep exec TASK' to pass input.",
             ),
             Self::SharesVolume(volume) => {
                 write!(f, "The command shares the volume {volume} with a running task.")

@@ -1,0 +1,84 @@
+//! Chooses the node for a one-off command. Only the node of the service's task is sure to have its
+//! image, its local volumes and the files of its bind mounts.
+
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::warning::{TaskRefusal, TaskWarning};
+use crate::cluster::{
+    Availability, Mount, Node, NodeState, Service, Store, Task, spec::items, unmet_constraint,
+};
+
+/// Where a command runs.
+pub(super) struct Placement<'s> {
+    /// The node, or `None` if the scheduler chooses it.
+    pub node: Option<&'s Node>,
+    /// The task whose place the command takes.
+    pub task: Option<&'s Task>,
+    /// True if the command may run on a node that lacks the service's files.
+    may_leave_data: bool,
+}
+
+impl<'s> Placement<'s> {
+    /// Places a command for `service`. `spec` is the service's spec without temporary changes.
+    pub fn new(service: &Service, spec: &Value, store: &'s Store) -> Result<Self, TaskRefusal> {
+        let constraints = items(&spec["TaskTemplate"]["Placement"]["Constraints"]).iter();
+        let constraints: Vec<Arc<str>> =
+            constraints.filter_map(Value::as_str).map(Arc::from).collect();
+        let is_allowed = |node: &Node| unmet_constraint(&constraints, node).is_none();
+        let accepts_tasks = |node: &Node| {
+            node.state == NodeState::Ready
+                && node.availability == Availability::Active
+                && is_allowed(node)
+        };
+        let has_room = |node: &Node| service.reserved.fits_in(&store.free_on(node));
+
+        let mut homes = home_nodes(service, store);
+        let first_home = homes.first().map(|(node, _)| *node);
+        homes.retain(|(node, _)| accepts_tasks(node));
+        let mut home = homes.iter().find(|(node, _)| has_room(node));
+        // On any other node, a local volume would be empty.
+        if let Some(volume) = service.mounts.iter().find(|mount| mount.is_local_volume()) {
+            home = home.or(homes.first());
+            if let Some(node) = first_home.filter(|_| home.is_none()) {
+                let (node, volume) = (store.node_label(&node.id), volume.source.to_string());
+                return Err(TaskRefusal::VolumeNodeUnavailable { node, volume });
+            }
+        }
+        let allowed_count = store.nodes().filter(|node| is_allowed(node)).count();
+        Ok(Self {
+            node: home.map(|(node, _)| *node),
+            task: home.and_then(|(_, task)| *task),
+            may_leave_data: home.is_none()
+                && (allowed_count > 1 || first_home.is_some_and(|node| !is_allowed(node))),
+        })
+    }
+
+    /// Returns the warnings about the command's `mounts`.
+    pub fn warnings(&self, mounts: &[Mount], store: &Store) -> Vec<TaskWarning> {
+        let source = |mount: &Mount| mount.source.to_string();
+        let volume = mounts.iter().find(|m| m.is_local_volume() && !m.read_only).map(source);
+        if !self.may_leave_data {
+            let is_shared = self.task.is_some_and(|task| store.is_running(task));
+            return Vec::from_iter(volume.filter(|_| is_shared).map(TaskWarning::SharesVolume));
+        }
+        let bind = mounts.iter().find(|m| &*m.kind == "bind" && !m.source.ends_with(".sock"));
+        let bind = bind.map(source).map(TaskWarning::MayLeaveBindMount);
+        volume.map(TaskWarning::MayLeaveVolume).into_iter().chain(bind).collect()
+    }
+}
+
+/// Returns the nodes that have the service's data, best first, each with its task.
+fn home_nodes<'s>(service: &Service, store: &'s Store) -> Vec<(&'s Node, Option<&'s Task>)> {
+    let with_node = |task: &'s Task| Some((store.node(task.node.as_ref()?)?, Some(task)));
+    let mut tasks: Vec<&Task> = store.tasks_of(&service.id).collect();
+    tasks.sort_by_key(|task| (task.slot_key(), std::cmp::Reverse(task.created)));
+    if tasks.iter().any(|task| store.is_running(task)) {
+        return tasks.into_iter().filter(|t| store.is_running(t)).filter_map(with_node).collect();
+    }
+    // A service that is down has a clear home only if all of its containers ran on one node.
+    tasks.retain(|task| task.container.is_some());
+    let is_clear = tasks.windows(2).all(|pair| pair[0].node == pair[1].node);
+    tasks.into_iter().take(usize::from(is_clear)).filter_map(with_node).collect()
+}
