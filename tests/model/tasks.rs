@@ -8,7 +8,7 @@ use skep::{
         Change, ConfirmMode, Document, Plan, Refusal,
         task::{CopyDirection, TaskOperation, TaskPlan, TaskRefusal, TaskRequest, TaskWarning},
     },
-    cluster::{Availability, NoRestart, ONE_OFF_LABEL, RestartCondition, TaskState},
+    cluster::{Availability, Mount, NoRestart, ONE_OFF_LABEL, RestartCondition, TaskState},
     grant::ClusterNo,
     session::unpack::Staging,
     triage::{Thresholds, Triage},
@@ -301,6 +301,22 @@ fn copy_needs_exactly_one_valid_remote_path() {
     ] {
         assert!(copy(source, destination).unwrap_err().is_usage_error(), "{source} {destination}");
     }
+}
+
+#[test]
+fn copy_is_refused_only_for_a_path_on_a_tmpfs() {
+    let mut swarm = web(RestartCondition::Any, 0);
+    let volume = swarm.last().mounts[0].clone();
+    std::sync::Arc::make_mut(&mut swarm.tasks[0].spec).mounts = vec![
+        Mount { kind: "tmpfs".into(), target: "/cache".into(), ..volume.clone() },
+        Mount { target: "/cache/kept".into(), ..volume },
+    ];
+    let is_refused = |path: &str| {
+        let request = TaskRequest::Copy { source: "a".into(), destination: format!("web:{path}") };
+        matches!(plan(&swarm, &request), Err(TaskRefusal::Tmpfs { .. }))
+    };
+    assert!(["/cache", "/cache/a", "/dev/shm/a"].into_iter().all(is_refused));
+    assert!(!["/", "/cache2", "/cache/kept/a"].into_iter().any(is_refused));
 }
 
 /// Builds an archive from raw names. The text is a file's contents or a link's target.

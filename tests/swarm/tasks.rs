@@ -59,7 +59,11 @@ pub fn restart_exec_all_and_copy(lab: &Lab) {
     let skep = |args: &[&str]| {
         ssh.skep(&[&["--config", config.as_str(), "-H", endpoint.as_str()][..], args].concat())
     };
-    lab.service("each", 5, &["--env", "SLOT={{.Task.Slot}}"]);
+    lab.service(
+        "each",
+        5,
+        &["--env", "SLOT={{.Task.Slot}}", "--mount", "type=tmpfs,target=/memory"],
+    );
     let (code, text) =
         skep(&["exec", "each", "--all", "--", "sh", "-c", "printf $SLOT; exit $SLOT"]);
     assert_eq!(code, 5, "{text}");
@@ -77,6 +81,17 @@ pub fn restart_exec_all_and_copy(lab: &Lab) {
         let (code, text) = skep(&["cp", &format!("{remote}/link"), back.to_str().unwrap()]);
         assert_eq!(code, 0, "{text}");
         assert!(fs::read_to_string(back.join("data")).unwrap() == data, "slot {slot}");
+
+        let task = format!("each.{slot}");
+        let exec = |script: &str| skep(&["exec", &task, "--", "sh", "-c", script]).1;
+        exec("busybox chown -R 7:8 /copied/sub; busybox ln -s /memory /alias");
+        let (code, text) = skep(&["cp", "--yes", &format!("{}/.", source.display()), &remote]);
+        assert_eq!(code, 0, "{text}");
+        let owners = exec("busybox stat -c %u:%g /copied /copied/sub /copied/sub/data");
+        assert!(owners.contains("0:0\n7:8\n7:8\n"), "{owners}");
+        let (code, text) =
+            skep(&["cp", "--yes", source.to_str().unwrap(), &format!("{task}:/alias/new")]);
+        assert!(code == 1 && text.contains("tmpfs"), "{text}");
     }
 
     let running = || lab.docker(1, &["service", "ps", "-qf", "desired-state=running", "each"]);

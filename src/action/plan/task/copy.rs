@@ -2,7 +2,7 @@
 
 use super::{
     find::find_task,
-    operation::{CopyDirection, FileCopy, RemotePath, TaskOperation},
+    operation::{CopyDirection, FileCopy, MountPoints, RemotePath, TaskOperation},
     preview::{TaskPlan, container_details},
     warning::{TaskRefusal, TaskWarning},
 };
@@ -49,7 +49,12 @@ pub(super) fn plan(
     if direction == CopyDirection::FromTask && remote_path.split().is_none() {
         return invalid(remote, "name a file or a directory below the root");
     }
-    let container = TaskContainer::locate(find_task(store, task)?, store)?;
+    let task = find_task(store, task)?;
+    let container = TaskContainer::locate(task, store)?;
+    let mounts = MountPoints::new(&task.spec.mounts);
+    if let Some(mount) = mounts.tmpfs_of(&remote_path) {
+        return Err(TaskRefusal::Tmpfs { mount: mount.as_str().to_owned() });
+    }
     let name = container.name.clone();
     let in_container = shell_quote(&format!("{}:{remote}", container.short_id()));
     let (title, arguments, (from, to), warnings) = match direction {
@@ -84,6 +89,7 @@ pub(super) fn plan(
             local: local.into(),
             is_contents_only: from == "." || from.ends_with("/."),
             needs_directory: to.ends_with('/') || to.ends_with("/."),
+            mounts,
         }),
     })
 }

@@ -17,7 +17,9 @@ use std::cmp::Reverse;
 pub use self::{
     entrypoint::Invocation,
     find::{FindTaskError, find_task},
-    operation::{CopyDirection, FileCopy, OneOff, RemotePath, TaskOperation, TaskRestart},
+    operation::{
+        CopyDirection, FileCopy, MountPoints, OneOff, RemotePath, TaskOperation, TaskRestart,
+    },
     preview::TaskPlan,
     warning::{TaskRefusal, TaskWarning},
 };

@@ -1,12 +1,15 @@
 //! What each operation on tasks does, once its targets have been resolved.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use serde_json::Value;
 
 use crate::{
     action::plan::shell::{ShellPlan, TaskContainer},
-    cluster::{NodeId, ServiceId},
+    cluster::{Mount, NodeId, ServiceId},
 };
 
 /// An operation whose targets have been resolved.
@@ -65,6 +68,26 @@ pub struct FileCopy {
     pub is_contents_only: bool,
     /// True if the destination ends in a slash, so that it can't name a file.
     pub needs_directory: bool,
+    pub mounts: MountPoints,
+}
+
+/// The mount points of a container, each with a flag that is true for a tmpfs. The engine copies
+/// from and to the directory that a tmpfs hides, and reports success.
+#[derive(Clone, Debug)]
+pub struct MountPoints(pub Vec<(RemotePath, bool)>);
+
+impl MountPoints {
+    pub fn new(mounts: &[Mount]) -> Self {
+        let mounts = mounts.iter().map(|m| (RemotePath::new(&m.target), &*m.kind == "tmpfs"));
+        Self(std::iter::once((RemotePath::new("/dev"), true)).chain(mounts).collect())
+    }
+
+    /// Returns the mount point of the tmpfs that `path` is on, if any.
+    pub fn tmpfs_of(&self, path: &RemotePath) -> Option<&RemotePath> {
+        let above = self.0.iter().filter(|(mount, _)| Path::new(&path.0).starts_with(&mount.0));
+        let (mount, is_tmpfs) = above.max_by_key(|(mount, _)| mount.0.len())?;
+        is_tmpfs.then_some(mount)
+    }
 }
 
 /// An absolute path in a container, without `.` or `..`.
@@ -87,6 +110,12 @@ impl RemotePath {
 
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+
+    /// Appends a relative path.
+    #[must_use]
+    pub fn join(&self, relative: &Path) -> Self {
+        Self::new(&format!("{}/{}", self.0, relative.display()))
     }
 
     /// Returns the parent directory and the last component, or `None` for the root.

@@ -36,6 +36,8 @@ pub enum TaskRefusal {
     AlreadyStopping { task: String },
     #[error("exactly one of the two paths must be in a task, as in web.1:/etc/hosts")]
     NeedsOneRemotePath,
+    #[error("{mount} is a tmpfs, which Docker can't copy from or to. Use 'skep exec TASK -- tar'")]
+    Tmpfs { mount: String },
     #[error("invalid path '{path}': {reason}")]
     InvalidPath { path: String, reason: &'static str },
 }

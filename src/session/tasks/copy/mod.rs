@@ -1,5 +1,6 @@
 //! Copies files between the local file system and a task's container.
 
+mod destination;
 mod pack;
 pub mod unpack;
 
@@ -17,6 +18,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use tokio::{sync::mpsc, task::spawn_blocking};
 
 use self::{
+    destination::{read_owners, reject_tmpfs},
     pack::Manifest,
     unpack::{ChunkReader, Staging},
 };
@@ -102,6 +104,9 @@ async fn open(
 }
 
 async fn download(context: &JobContext, engine: &Engine, copy: &FileCopy) -> Result<Copied> {
+    let itself = [PathBuf::new()];
+    let checked = context.unless_canceled(reject_tmpfs(engine, copy, &copy.remote, &itself)).await;
+    checked.ok_or(Interrupted)??;
     let opened = context.unless_canceled(open(engine, copy)).await.ok_or(Interrupted)?;
     let (source, mut archive) = opened?;
     let ((_, name), (_, root)) =
@@ -158,12 +163,18 @@ fn local_target(copy: &FileCopy, name: &str, is_directory: bool) -> Result<PathB
 async fn upload(context: &JobContext, engine: &Engine, copy: &FileCopy) -> Result<Copied> {
     let prepared = context.unless_canceled(prepare_upload(engine, copy)).await;
     let (manifest, directory, root) = prepared.ok_or(Interrupted)??;
+    let names = manifest.names(&root);
+    let inspect = async {
+        reject_tmpfs(engine, copy, &directory, &names).await?;
+        read_owners(engine, copy, &directory, &names).await
+    };
+    let owners = context.unless_canceled(inspect).await.ok_or(Interrupted)??;
     let copied = Copied { bytes: manifest.bytes, skipped: manifest.skipped };
 
     let (chunks, receiver) = mpsc::channel(CHANNEL_CAPACITY);
     let sent = Arc::new(AtomicU64::new(0));
     let counter = Arc::clone(&sent);
-    let packing = spawn_blocking(move || manifest.pack(&root, &chunks, &counter));
+    let packing = spawn_blocking(move || manifest.pack(&root, &owners, &chunks, &counter));
     let transfer = engine.write_archive(&copy.container.id, directory.as_str(), receiver);
     let transferred = monitor(context, transfer, &sent, Some(copied.bytes)).await;
     match (transferred.context(PartialUpload)?, packing.await?) {

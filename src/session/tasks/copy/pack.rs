@@ -11,6 +11,8 @@ use bytes::Bytes;
 use tar::{Builder, Header};
 use tokio::sync::mpsc;
 
+use super::destination::{Owners, Ownership};
+
 const CHUNK_LEN: usize = 64 << 10;
 
 /// The files to upload. Listing them first finds unreadable files before anything is sent.
@@ -69,11 +71,18 @@ impl Manifest {
         Ok(manifest)
     }
 
+    /// Returns the names in the archive if the source is named `root`.
+    pub fn names(&self, root: &Path) -> Vec<PathBuf> {
+        let names = self.entries.iter().map(|(relative, _)| join(root, relative));
+        names.filter(|name| !name.as_os_str().is_empty()).collect()
+    }
+
     /// Sends the archive to `chunks` and adds the bytes sent to `counter`. The source is named
     /// `root` in the archive. An error is sent too, which aborts the upload.
     pub fn pack(
         &self,
         root: &Path,
+        owners: &Owners,
         chunks: &mpsc::Sender<io::Result<Bytes>>,
         counter: &AtomicU64,
     ) -> io::Result<()> {
@@ -84,7 +93,7 @@ impl Manifest {
             if name.as_os_str().is_empty() {
                 continue;
             }
-            if let Err(error) = append(&mut builder, &path, &name, metadata) {
+            if let Err(error) = append(&mut builder, &path, &name, metadata, owners.get(&name)) {
                 let _ = chunks.blocking_send(Err(error.kind().into()));
                 return Err(at_path(&path)(error));
             }
@@ -98,12 +107,16 @@ fn append(
     path: &Path,
     name: &Path,
     metadata: &Metadata,
+    existing: Option<&Ownership>,
 ) -> io::Result<()> {
     let mut header = Header::new_gnu();
     header.set_metadata(metadata);
-    // Local user IDs mean nothing in the container.
-    header.set_uid(0);
-    header.set_gid(0);
+    // Local user IDs mean nothing in the container, so new files belong to root.
+    header.set_uid(existing.map_or(0, |owner| owner.uid));
+    header.set_gid(existing.map_or(0, |owner| owner.gid));
+    if let Some(mode) = existing.and_then(|owner| owner.directory_mode) {
+        header.set_mode(mode);
+    }
     if metadata.is_symlink() {
         return builder.append_link(&mut header, name, fs::read_link(path)?);
     }
