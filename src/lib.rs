@@ -21,7 +21,7 @@
 //! | [`cluster`] | The in-memory model of a Swarm |
 //! | [`logs`] | The log buffer and log line parsing |
 //! | [`grant`] | Typed permissions for writes, shells and disk cleanup |
-//! | `https` | TLS settings for requests to web servers |
+//! | `https` | TLS, credentials and proxies for requests to web servers |
 //! | [`text`] | Sanitizing untrusted text, and formatting durations and sizes |
 //! | [`demo`] | A simulated Swarm that serves the Engine API |
 

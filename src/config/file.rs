@@ -15,7 +15,8 @@ use serde::Deserialize;
 use super::{
     Located,
     keys::KeyConfig,
-    monitor::{MonitorConfig, NotifyConfig},
+    lists,
+    monitor::{MonitorConfig, NotifyConfig, trim_pasted},
     nodes::NodesConfig,
     plugins::PluginConfig,
     triage::TriageConfig,
@@ -29,7 +30,7 @@ pub struct ConfigFile {
     /// Endpoints, as with `-H`.
     pub hosts: Vec<String>,
     /// Named clusters.
-    #[serde(rename = "cluster")]
+    #[serde(rename = "cluster", deserialize_with = "cluster_tables")]
     pub clusters: Vec<ClusterConfig>,
     /// Disables all changes.
     pub read_only: bool,
@@ -44,7 +45,7 @@ pub struct ConfigFile {
     pub triage: TriageConfig,
     /// Custom key bindings.
     pub keys: KeyConfig,
-    #[serde(rename = "plugin")]
+    #[serde(rename = "plugin", deserialize_with = "plugin_tables")]
     pub plugins: Vec<PluginConfig>,
     /// The user's own names for palette commands.
     pub aliases: BTreeMap<String, Located<String>>,
@@ -59,6 +60,7 @@ pub struct ConfigFile {
     pub wall: WallConfig,
     pub monitor: MonitorConfig,
     /// The receivers of the monitor's notifications.
+    #[serde(deserialize_with = "notify_tables")]
     pub notify: Vec<NotifyConfig>,
     pub history: HistoryConfig,
     /// Draws only ASCII characters.
@@ -105,6 +107,7 @@ pub struct WallConfig {
     /// Rings the terminal bell on a new critical finding.
     pub bell: bool,
     /// A program and its arguments to run on a new critical finding.
+    #[serde(deserialize_with = "lists::command")]
     pub on_critical: Vec<String>,
 }
 
@@ -163,9 +166,21 @@ pub struct ClusterConfig {
     pub prometheus: Option<String>,
 }
 
+fn cluster_tables<'de, D: serde::Deserializer<'de>>(d: D) -> Result<Vec<ClusterConfig>, D::Error> {
+    lists::tables(d, "cluster")
+}
+
+fn plugin_tables<'de, D: serde::Deserializer<'de>>(d: D) -> Result<Vec<PluginConfig>, D::Error> {
+    lists::tables(d, "plugin")
+}
+
+fn notify_tables<'de, D: serde::Deserializer<'de>>(d: D) -> Result<Vec<NotifyConfig>, D::Error> {
+    lists::tables(d, "notify")
+}
+
 /// Deserializes the URL of an HTTP server. The error omits the URL, which may contain a password.
 fn http_url<'de, D: serde::Deserializer<'de>>(d: D) -> Result<Option<String>, D::Error> {
-    let url = String::deserialize(d)?;
+    let url = trim_pasted(&String::deserialize(d)?).to_owned();
     let is_valid = url.parse::<ureq::http::Uri>().is_ok_and(|uri| {
         matches!(uri.scheme_str(), Some("http" | "https")) && uri.query().is_none()
     });

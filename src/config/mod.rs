@@ -3,6 +3,7 @@
 mod colors;
 mod file;
 mod keys;
+mod lists;
 mod located;
 mod monitor;
 mod nodes;
@@ -17,7 +18,7 @@ pub use keys::{KeyConfig, KeyOverride};
 pub use located::Located;
 pub use monitor::{
     AlertFilter, AlertSeverity, CONNECTION_RULE, Destination, MonitorConfig, NotifyConfig,
-    SecretUrl, TargetKind,
+    SecretUrl, TargetKind, trim_pasted,
 };
 pub use nodes::{NODE_PLACEHOLDERS, NodeConfig, NodesConfig};
 pub use paths::{default_path, shadowed_path, state_dir, themes_dir};

@@ -3,16 +3,18 @@
 use std::{
     fmt,
     net::{Ipv4Addr, SocketAddr},
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de::Error};
 
 use crate::triage::rule;
 
 /// The rule ID of the alert for a Swarm that can't be read. Only the monitor reports it.
 pub const CONNECTION_RULE: &str = "connection-lost";
+/// The longest `host_interval`. Host metrics expire after five minutes, and a reading takes time.
+const MAX_HOST_INTERVAL: Duration = Duration::from_secs(4 * 60);
 
 /// Settings for `skep monitor`.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
@@ -26,6 +28,9 @@ pub struct MonitorConfig {
     /// How long a problem must be gone before it is sent as resolved.
     #[serde(deserialize_with = "super::triage::duration")]
     pub resolve_after: Duration,
+    /// How often each node's memory and disk usage is read. Zero disables this.
+    #[serde(deserialize_with = "host_interval")]
+    pub host_interval: Duration,
     /// Samples and exports the CPU and memory usage of tasks.
     pub usage: bool,
     /// The number of services up to which task and update states with a zero value are exported.
@@ -38,10 +43,29 @@ impl Default for MonitorConfig {
             listen: (Ipv4Addr::LOCALHOST, 9675).into(),
             open_after: Duration::from_secs(10),
             resolve_after: Duration::from_secs(30),
+            host_interval: Duration::from_secs(60),
             usage: false,
             zeros_up_to: 200,
         }
     }
+}
+
+fn host_interval<'de, D: Deserializer<'de>>(d: D) -> Result<Duration, D::Error> {
+    Some(super::triage::duration(d)?).filter(|interval| *interval <= MAX_HOST_INTERVAL).ok_or_else(
+        || D::Error::custom("host_interval is too long. Use at most 4m, or 0s for never"),
+    )
+}
+
+/// Removes the whitespace and the byte order mark that pasting or an editor can add to a value.
+pub fn trim_pasted(text: &str) -> &str {
+    text.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}')
+}
+
+/// Trims a path, and replaces a leading `~` with the home directory.
+fn expand_path(text: &str) -> PathBuf {
+    let path = Path::new(trim_pasted(text));
+    let in_home = path.strip_prefix("~").ok().zip(std::env::home_dir());
+    in_home.map_or_else(|| path.to_owned(), |(rest, home)| home.join(rest))
 }
 
 /// The severities that raise an alert. Advice never does.
@@ -100,6 +124,7 @@ impl TryFrom<String> for SecretUrl {
     type Error = &'static str;
 
     fn try_from(url: String) -> Result<Self, Self::Error> {
+        let url = trim_pasted(&url).to_owned();
         let has_scheme = url.starts_with("http://") || url.starts_with("https://");
         match has_scheme && url.parse::<ureq::http::Uri>().is_ok() {
             true => Ok(Self(url)),
@@ -149,6 +174,10 @@ pub struct NotifyConfig {
     pub logs: bool,
 }
 
+/// A program and its arguments.
+#[derive(Deserialize)]
+struct CommandLine(#[serde(deserialize_with = "super::lists::command")] Vec<String>);
+
 /// A `[[notify]]` table before validation.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -157,9 +186,9 @@ struct NotifyTable {
     kind: TargetKind,
     name: Option<String>,
     url: Option<SecretUrl>,
-    url_file: Option<PathBuf>,
-    token_file: Option<PathBuf>,
-    command: Option<Vec<String>>,
+    url_file: Option<String>,
+    token_file: Option<String>,
+    command: Option<CommandLine>,
     #[serde(default)]
     clusters: Vec<String>,
     #[serde(default)]
@@ -180,10 +209,11 @@ impl TryFrom<NotifyTable> for NotifyConfig {
         let is_command = kind == TargetKind::Command;
         let destination = match (table.url, table.url_file, table.command) {
             (Some(url), None, None) if !is_command => Destination::Url(url),
-            (None, Some(path), None) if !is_command => Destination::UrlFile(path),
-            (None, None, Some(command))
+            (None, Some(path), None) if !is_command => Destination::UrlFile(expand_path(&path)),
+            (None, None, Some(CommandLine(mut command)))
                 if is_command && !command.is_empty() && token_file.is_none() =>
             {
+                command[0] = expand_path(&command[0]).to_string_lossy().into_owned();
                 Destination::Command(command)
             }
             _ if is_command => {
@@ -200,6 +230,7 @@ impl TryFrom<NotifyTable> for NotifyConfig {
         }
         let name = table.name.unwrap_or_else(|| kind.as_str().to_owned());
         let filter = AlertFilter { clusters, severity, rules, stacks };
+        let token_file = token_file.as_deref().map(expand_path);
         Ok(Self { name, kind, destination, token_file, filter, logs })
     }
 }

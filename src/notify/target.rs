@@ -3,15 +3,15 @@
 use std::{io::Read, path::Path, sync::Arc, time::Duration};
 
 use ureq::{
-    Agent, Proxy,
+    Agent,
     http::{HeaderValue, StatusCode},
 };
 
 use super::{hook, outbox::DeliveryError, payload::Message};
 use crate::{
     cluster::Timestamp,
-    config::{Destination, NotifyConfig, SecretUrl, TargetKind},
-    https::{NoCertificates, tls_config},
+    config::{Destination, NotifyConfig, SecretUrl, TargetKind, trim_pasted},
+    https::{NoCertificates, basic_authorization, proxy, tls_config},
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -59,8 +59,8 @@ impl Target {
             HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| "expected a single line")
         };
         let token_file = config.token_file.as_deref();
-        let authorization =
-            token_file.map(|path| read_secret("token_file", path, bearer)).transpose()?;
+        let token = token_file.map(|path| read_secret("token_file", path, bearer)).transpose()?;
+        let authorization = token.or_else(|| basic_authorization(url.expose()));
         let receiver = HttpReceiver { kind: config.kind, agent: agent(&url)?, url, authorization };
         Ok(Self(Transport::Http(Arc::new(receiver))))
     }
@@ -147,15 +147,13 @@ fn request_error(error: ureq::Error) -> DeliveryError {
 }
 
 fn agent(url: &SecretUrl) -> Result<Agent, TargetError> {
-    let is_https = url.expose().starts_with("https:");
     let config = Agent::config_builder()
         .tls_config(tls_config(url.expose())?)
         .timeout_global(Some(REQUEST_TIMEOUT))
         .http_status_as_error(false)
         .max_redirects(0)
         .user_agent(concat!("skep/", env!("CARGO_PKG_VERSION")))
-        // A proxy could read a plain HTTP URL, and such receivers are usually local.
-        .proxy(is_https.then(Proxy::try_from_env).flatten());
+        .proxy(proxy(url.expose()));
     Ok(config.build().new_agent())
 }
 
@@ -174,7 +172,7 @@ fn read_secret<T>(
     if text.len() as u64 > MAX_SECRET_FILE_BYTES {
         return Err(error("the file is larger than 8 KiB".into()));
     }
-    match text.trim() {
+    match trim_pasted(&text) {
         "" => Err(error("the file is empty".into())),
         value => parse(value.to_owned()).map_err(|reason| error(reason.into())),
     }

@@ -7,12 +7,12 @@ use std::{
 };
 
 use serde::Deserialize;
-use ureq::Agent;
+use ureq::{Agent, http::HeaderValue};
 
 use super::{RoundError, RoundResult, SAMPLE_INTERVAL};
 use crate::{
     cluster::{Metric, Sample, SampleError, SampleTarget, TaskId},
-    https::{NoCertificates, tls_config},
+    https::{NoCertificates, basic_authorization, tls_config},
     text::truncate_message,
 };
 
@@ -54,6 +54,7 @@ struct WireLabels {
 pub(super) struct Prometheus {
     /// The URL of the query endpoint. It may contain a password, so it is never shown.
     url: Arc<str>,
+    authorization: Option<HeaderValue>,
     agent: Result<Agent, NoCertificates>,
     /// The tasks that have been queried since the start of the last regular round.
     queried: HashSet<TaskId>,
@@ -71,7 +72,7 @@ impl Prometheus {
             config.build().new_agent()
         });
         let url = format!("{}/api/v1/query", base_url.trim_end_matches('/')).into();
-        Self { url, agent, queried: HashSet::new() }
+        Self { url, authorization: basic_authorization(base_url), agent, queried: HashSet::new() }
     }
 
     /// Returns true if the task has not been queried recently.
@@ -92,7 +93,9 @@ impl Prometheus {
         let mut samples = Vec::new();
         for chunk in targets.chunks(TASKS_PER_QUERY) {
             let (agent, url, query) = (agent.clone(), Arc::clone(&self.url), query(chunk));
-            let response = tokio::task::spawn_blocking(move || send(&agent, &url, &query)).await;
+            let authorization = self.authorization.clone();
+            let request = move || send(&agent, &url, authorization, &query);
+            let response = tokio::task::spawn_blocking(request).await;
             let series = response.unwrap_or_else(|error| Err(error.to_string()));
             let series = series.map_err(|reason| {
                 round_error(&reason, "check the prometheus URL in the config file")
@@ -150,12 +153,21 @@ fn query(targets: &[SampleTarget]) -> String {
 }
 
 /// Sends a query and blocks until the response has arrived.
-fn send(agent: &Agent, url: &str, query: &str) -> Result<Vec<WireSeries>, String> {
+fn send(
+    agent: &Agent,
+    url: &str,
+    authorization: Option<HeaderValue>,
+    query: &str,
+) -> Result<Vec<WireSeries>, String> {
     let describe = |error| match error {
         ureq::Error::BadUri(_) => "invalid URL".to_owned(),
         error => error.to_string(),
     };
-    let mut response = agent.post(url).send_form([("query", query)]).map_err(describe)?;
+    let mut request = agent.post(url);
+    if let Some(authorization) = authorization {
+        request = request.header("authorization", authorization);
+    }
+    let mut response = request.send_form([("query", query)]).map_err(describe)?;
     let body = response.body_mut().with_config().limit(MAX_RESPONSE_BYTES).read_to_vec();
     match serde_json::from_slice(&body.map_err(describe)?) {
         Ok(WireResponse { error: Some(error), .. }) => Err(error),
