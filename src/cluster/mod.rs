@@ -22,6 +22,7 @@ mod registry;
 mod relations;
 mod scheduling;
 mod secret_detection;
+mod silence;
 pub mod spec;
 mod storage;
 mod store;
@@ -79,6 +80,9 @@ pub use scheduling::{
     unmet_constraint, unschedulable_task, violates_constraints, worst_node_loss,
 };
 pub use secret_detection::{SECRET_PLACEHOLDER, looks_secret};
+pub use silence::{
+    MAX_SILENCE_DURATION, MAX_SILENCE_FIELD_BYTES, SILENCE_LABEL, Silence, SilenceScope,
+};
 pub use spec::{
     AUTO_ROLLBACK_ACTION, CurrentSpec, FieldDiff, ROLLBACK_ACTION, SpecStart, SpecVersion,
     TemplateParts, align_notation, changes, detect_identical_deploy, differences,
@@ -94,9 +98,9 @@ pub use swarm::{InvalidUnlockKey, JoinRole, JoinTokens, SwarmSettings, UnlockKey
 pub use time::{Since, Timestamp, describe_clock_skew};
 pub use unavailable::{StatePart, UnavailableParts};
 pub use usage::{
-    HostUsage, MAX_SAMPLED_NODES, MAX_SAMPLED_TASKS, Measurement, Metric, SAMPLE_STALE_AFTER,
-    Sample, SampleBatch, SampleError, SampleSource, SampleTarget, TaskUsage, USAGE_HISTORY_LEN,
-    USAGE_HISTORY_STEP, UsageSamples, UsageTotal,
+    DiskTrend, HostUsage, MAX_SAMPLED_NODES, MAX_SAMPLED_TASKS, Measurement, Metric,
+    SAMPLE_STALE_AFTER, Sample, SampleBatch, SampleError, SampleSource, SampleTarget, TaskUsage,
+    USAGE_HISTORY_LEN, USAGE_HISTORY_STEP, UsageSamples, UsageTotal,
 };
 pub use versions::{
     VERSION_HEADINGS, VersionCell, VersionRow, majority_versions, version_matrix, version_widths,

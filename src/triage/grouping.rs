@@ -265,6 +265,7 @@ fn problem(store: &Store, subject: &Subject, at: usize, finding: &Finding) -> Pr
         resolved_at: None,
         occurrences: 1,
         suppression: None,
+        silence: None,
         detected_at: None,
     }
 }

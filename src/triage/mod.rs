@@ -18,6 +18,7 @@ mod onset;
 mod preceding_change;
 mod rule;
 mod rules;
+mod silences;
 mod stored_onsets;
 mod thresholds;
 mod tracked_problem;
@@ -30,6 +31,7 @@ pub use context::{Context, ServiceContext};
 pub use onset::Onset;
 pub use rule::{Evidence, Family, Role, Rule};
 pub use rules::{RULES, rule};
+pub use silences::ActiveSilences;
 pub use stored_onsets::describe_inexact_onset;
 pub use thresholds::{GRACE, Thresholds};
 pub use tracker::{Quiet, SuppressedProblem, Triage};
@@ -38,7 +40,7 @@ pub(crate) use urgency::rank;
 
 use std::sync::Arc;
 
-use crate::cluster::{ServiceId, Store, Subject, Timestamp};
+use crate::cluster::{ServiceId, Silence, Store, Subject, Timestamp};
 
 /// The severity of a finding or problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -143,6 +145,8 @@ pub struct Problem {
     pub occurrences: u32,
     /// Set if a user has acknowledged or muted the problem.
     pub suppression: Option<Quiet>,
+    /// The silence that covers the problem. One-shot commands such as `skep check` never set it.
+    pub silence: Option<Arc<Silence>>,
     /// When the problem was detected, if known.
     pub detected_at: Option<Timestamp>,
 }
@@ -154,9 +158,20 @@ impl Problem {
     }
 
     /// Returns true if the problem is an open warning or critical problem that has not been
-    /// acknowledged or muted.
+    /// acknowledged, muted or silenced.
     pub fn needs_attention(&self) -> bool {
-        self.resolved_at.is_none() && self.suppression.is_none() && self.severity > Severity::Advice
+        self.resolved_at.is_none() && !self.is_suppressed() && self.severity > Severity::Advice
+    }
+
+    /// Returns true if the problem is acknowledged, muted or silenced.
+    pub fn is_suppressed(&self) -> bool {
+        self.suppression.is_some() || self.silence.is_some()
+    }
+
+    /// Returns true if the affected service is down, even if another symptom leads the problem.
+    pub fn is_service_down(&self) -> bool {
+        let own = self.related.iter().filter(|related| related.subject == self.subject);
+        own.map(|related| related.rule).chain([self.rule]).any(|rule| rule == "service-down")
     }
 
     /// Returns a key that identifies the problem over time.
@@ -170,7 +185,12 @@ impl Problem {
             (_, Some(Role::Symptom)) => "trouble",
             (rule, _) => rule,
         };
-        match &self.subject {
+        Self::key_of(kind, &self.subject)
+    }
+
+    /// Returns the key of a problem with `subject`. For most standalone rules, `kind` is their ID.
+    pub fn key_of(kind: &str, subject: &Subject) -> String {
+        match subject {
             Subject::Node(id) => format!("{kind} {id}"),
             Subject::Service(id) | Subject::Task(_, id) => format!("{kind} {id}"),
             Subject::Network(id) => format!("{kind} {id}"),

@@ -9,7 +9,7 @@ use super::{
     rule,
     stored_onsets::stored_onset,
 };
-use crate::cluster::{Store, Subject, Task, Timestamp, UpdateState};
+use crate::cluster::{Silence, Store, Subject, Task, Timestamp, UpdateState};
 
 /// A problem that reappears within this time with its old start time was never really resolved.
 const REOPEN_WINDOW: Duration = Duration::from_secs(30);
@@ -254,11 +254,17 @@ impl TrackedProblem {
         }
     }
 
-    /// Returns the problem annotated with its history and its acknowledged or muted state.
-    pub fn annotated(&mut self, suppression: Option<Quiet>) -> Arc<Problem> {
+    /// Returns the problem annotated with its history and its acknowledgment, mute and silence.
+    pub fn annotated(
+        &mut self,
+        suppression: Option<Quiet>,
+        silence: Option<&Arc<Silence>>,
+    ) -> Arc<Problem> {
         let seen = (self.resolved_since, self.occurrences.times(), suppression, self.detected_at());
-        let is_current =
-            |p: &Problem| (p.resolved_at, p.occurrences, p.suppression, p.detected_at) == seen;
+        let is_current = |p: &Problem| {
+            (p.resolved_at, p.occurrences, p.suppression, p.detected_at) == seen
+                && p.silence.as_ref() == silence
+        };
         // Show a resolved problem at its worst. Its final state usually just says that tasks are
         // starting.
         let current = if self.resolved_since.is_some() { &self.worst } else { &self.problem };
@@ -273,6 +279,7 @@ impl TrackedProblem {
             let problem = Arc::make_mut(&mut problem);
             (problem.resolved_at, problem.occurrences, problem.suppression, problem.detected_at) =
                 seen;
+            problem.silence = silence.cloned();
             if self.resolved_since.is_some() {
                 // A resolved problem needs no action.
                 problem.remedies.clear();

@@ -14,6 +14,7 @@ use super::{
     grouping::{RuleFindings, SubjectProblems, group_findings},
     rule::Check,
     rules::RULES,
+    silences::ActiveSilences,
     stored_onsets::{OnsetWriter, stored_onset},
     tracked_problem::TrackedProblem,
 };
@@ -68,6 +69,9 @@ pub struct Triage {
     swarm_check_pending: bool,
     tracked: HashMap<String, TrackedProblem>,
     suppressed: HashMap<String, SuppressedProblem>,
+    /// The Swarm's silences. [`Self::evaluate_all`] does not load them, so that they have no effect
+    /// on one-shot commands.
+    silences: ActiveSilences,
     problems: Vec<Arc<Problem>>,
     /// True if the findings have changed since the problem list was built.
     stale: bool,
@@ -92,6 +96,7 @@ impl Triage {
             swarm_check_pending: false,
             tracked: HashMap::new(),
             suppressed: HashMap::new(),
+            silences: ActiveSilences::default(),
             problems: Vec::new(),
             stale: false,
             is_initialized: false,
@@ -110,6 +115,10 @@ impl Triage {
     /// Like [`Triage::problems`], but consumes `self`.
     pub fn into_problems(self) -> Vec<Arc<Problem>> {
         self.problems
+    }
+
+    pub fn silences(&self) -> &ActiveSilences {
+        &self.silences
     }
 
     /// Returns true if objects are still queued for evaluation.
@@ -153,7 +162,7 @@ impl Triage {
             };
             self.evaluate(store, now, subject);
         }
-        // Expire resolved problems and mutes once per second.
+        // Expire resolved problems, mutes and silences once per second.
         let second = |at: Timestamp| at.nanos() / 1_000_000_000;
         let is_new_second = self.expired_at.map(second) != Some(second(now));
         // Rebuilding a thousand problems takes milliseconds, which is too slow for every task
@@ -170,6 +179,7 @@ impl Triage {
         if self.queue.is_empty() && (self.stale || is_new_second) && may_rebuild {
             self.expired_at = Some(now);
             self.rebuilt_at = Some(now);
+            self.silences.refresh(store, now);
             return self.rebuild_problems(store, now);
         }
         false
@@ -178,6 +188,7 @@ impl Triage {
     /// Evaluates only the swarm-wide rules. Used when no other data is arriving.
     pub fn evaluate_swarm(&mut self, store: &Store, now: Timestamp) -> bool {
         self.evaluate(store, now, Subject::Other);
+        self.silences.refresh(store, now);
         self.rebuild_problems(store, now)
     }
 
@@ -367,7 +378,10 @@ impl Triage {
         self.suppressed.retain(|_, q| !matches!(q.quiet, Quiet::Muted(until) if until <= now));
         for (key, entry) in self.tracked.iter_mut().filter(|(_, entry)| !entry.is_grouped) {
             if entry.resolved_since.is_none_or(|at| at.age(now) < RESOLVED_RETENTION) {
-                self.problems.push(entry.annotated(self.suppressed.get(key).map(|q| q.quiet)));
+                let silence = self.silences.covering(store, &entry.problem);
+                let silence = silence.filter(|_| entry.resolved_since.is_none());
+                let suppression = self.suppressed.get(key).map(|q| q.quiet);
+                self.problems.push(entry.annotated(suppression, silence));
             }
         }
         rank_new_first(&mut self.problems, now);

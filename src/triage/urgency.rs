@@ -44,14 +44,13 @@ impl Problem {
     }
 }
 
-/// Sorts problems by urgency within these groups: active, acknowledged or muted, advice, resolved.
+/// Sorts problems by urgency within these groups: active, suppressed, advice, resolved.
 pub(crate) fn rank(problems: &mut [Arc<Problem>]) {
     problems.sort_by(|a, b| {
         let is_resolved = |p: &Problem| p.resolved_at.is_some();
-        let is_suppressed = |p: &Problem| p.suppression.is_some();
         let is_advice = |p: &Problem| p.severity == Severity::Advice;
-        (is_resolved(a), is_advice(a), is_suppressed(a))
-            .cmp(&(is_resolved(b), is_advice(b), is_suppressed(b)))
+        (is_resolved(a), is_advice(a), a.is_suppressed())
+            .cmp(&(is_resolved(b), is_advice(b), b.is_suppressed()))
             .then(b.resolved_at.cmp(&a.resolved_at))
             .then_with(|| a.urgency().cmp(&b.urgency()))
     });

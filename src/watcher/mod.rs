@@ -21,7 +21,7 @@ use crate::{
     cluster::{Delta, EntryLevel, Leaderless, MAX_ELECTION_TIME, NodeId, Store, Task, Timestamp},
     session::{Command, ConnectionStatus, Event, Generation, NodeAccessStatus},
     text::format_duration_exact,
-    triage::{Problem, Quiet, Severity, Thresholds, Triage, rank},
+    triage::{ActiveSilences, Problem, Quiet, Severity, Thresholds, Triage, rank},
 };
 
 /// The time without updates after which the data is stale. Nodes are polled every three seconds.
@@ -341,6 +341,11 @@ impl Watcher {
     /// Returns all problems, most severe first.
     pub fn problems(&self) -> &[Arc<Problem>] {
         self.triage.problems()
+    }
+
+    /// Returns the silences as of the last update of the problems.
+    pub fn silences(&self) -> &ActiveSilences {
+        self.triage.silences()
     }
 
     /// Returns the problems that need attention, most severe first.

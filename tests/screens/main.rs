@@ -37,6 +37,7 @@ mod problem_order;
 mod registries;
 mod rollouts;
 mod shell;
+mod silences;
 mod small_screen;
 mod spec_rollback;
 mod stacks;

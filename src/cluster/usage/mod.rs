@@ -1,5 +1,6 @@
 //! The measured CPU, memory and I/O usage of tasks, and the free space on their hosts.
 
+mod disk_trend;
 mod history;
 mod sample;
 mod total;
@@ -10,6 +11,7 @@ use hashbrown::HashMap;
 
 use self::history::History;
 pub use self::{
+    disk_trend::DiskTrend,
     history::{USAGE_HISTORY_LEN, USAGE_HISTORY_STEP},
     sample::{Metric, Sample},
     total::{Measurement, UsageTotal},
@@ -82,6 +84,16 @@ impl TaskUsage {
 pub struct HostUsage {
     pub machine: Arc<Machine>,
     pub at: Timestamp,
+    pub disk_trend: DiskTrend,
+}
+
+impl HostUsage {
+    /// How long host metrics are used after they were read.
+    pub const VALIDITY: Duration = Duration::from_secs(300);
+
+    pub fn is_current(&self, now: Timestamp) -> bool {
+        self.at.age(now) < Self::VALIDITY
+    }
 }
 
 /// The samples that skep has taken so far.
@@ -155,7 +167,11 @@ impl UsageSamples {
     }
 
     pub(super) fn record_host(&mut self, node: NodeId, machine: Arc<Machine>, at: Timestamp) {
-        self.hosts.insert(node, HostUsage { machine, at });
+        let mut disk_trend = self.hosts.remove(&node).map(|h| h.disk_trend).unwrap_or_default();
+        if let Some(disk) = machine.disk {
+            disk_trend.record(disk, at);
+        }
+        self.hosts.insert(node, HostUsage { machine, at, disk_trend });
     }
 
     pub(super) fn set_error(&mut self, source: SampleSource, error: Option<SampleError>) {

@@ -55,6 +55,7 @@ pub const TOPICS: &[Topic] = topics! {
     "swarm" => "Swarm settings, join tokens and unlocking a manager",
     "wall" => "The wall display and its alert hook",
     "monitor" | "notify" => "Notifications, and running skep monitor as a service",
+    "silences" | "silence" => "Silence the alerts for planned work",
     "metrics" => "Prometheus metrics, alert rules and the Grafana dashboard",
     "scripting" => "Health checks, snapshots and incident reports",
     "config" => "Settings, themes and the state directory",

@@ -1,16 +1,26 @@
 //! Rules for crash loops and container exit codes.
 
-use std::collections::{BTreeMap, HashSet};
+use std::{
+    collections::{BTreeMap, HashSet},
+    time::Duration,
+};
 
 use super::service::only_exits_cleanly;
 use crate::{
     cluster::{Crash, OBSERVATION_PERIOD, Task, TaskHealthCheck},
     text::{format_bytes, format_duration, pluralize},
-    triage::{Onset, Remedy, ServiceContext, Severity, error_class::ErrorClass, rule::Finding},
+    triage::{
+        Onset, Remedy, ServiceContext, Severity,
+        error_class::{ErrorClass, classify},
+        rule::Finding,
+    },
 };
 
 /// The maximum number of characters of an engine error in a message. The evidence has the rest.
 const MAX_ERROR_CHARS: usize = 300;
+/// The number of OOM kills within [`OOM_WINDOW`] that is reported.
+const REPEATED_OOM_KILLS: usize = 3;
+const OOM_WINDOW: Duration = Duration::from_secs(6 * 3_600);
 
 /// Formats the failure count as a suffix such as `, 4 failures, every ~4m`.
 fn times(s: &ServiceContext<'_>, tasks: &[&Task]) -> String {
@@ -141,8 +151,7 @@ pub fn crash_loop(s: &ServiceContext<'_>) -> Option<Finding> {
                 } else {
                     pluralize(recent.len(), "exit", "exits")
                 },
-                format_duration(duration.max(std::time::Duration::from_secs(1)))
-                    + &interval_suffix(s),
+                format_duration(duration.max(Duration::from_secs(1))) + &interval_suffix(s),
             ),
             if full { Onset::By(since) } else { Onset::At(since) },
         )
@@ -196,6 +205,43 @@ pub fn oom_killed(s: &ServiceContext<'_>) -> Option<Finding> {
             .remedy(Remedy::Update, raise_limit_hint(limit, " if usage reaches it"))
             .remedy(Remedy::Rollback, "restore the previous spec")
             .tasks(s.cx, tasks),
+    )
+}
+
+/// Reports OOM kills that are too far apart to form a crash loop, as a slow memory leak causes.
+/// Only the current spec counts, so raising the limit resolves the problem.
+pub fn oom_repeated(s: &ServiceContext<'_>) -> Option<Finding> {
+    let is_recent_kill = |task: &&Task| {
+        task.spec.template == s.service.template
+            && classify(task) == Some(ErrorClass::Exit(137))
+            && s.cx.is_recent(task.since, OOM_WINDOW)
+    };
+    let kills: Vec<&Task> = s.history.failures.iter().copied().filter(is_recent_kill).collect();
+    if kills.len() < REPEATED_OOM_KILLS || !s.looping.is_empty() || s.service.mode.is_job() {
+        return None;
+    }
+    let limit = kills.first()?.spec.limits.memory;
+    let is_inspected = |task: &&Task| s.cx.store.container_exit(&task.id).is_some();
+    let event = match is_out_of_memory(s, &kills) {
+        true => "ran out of memory",
+        // Without a limit, or if the nodes deny it, exit code 137 is some other SIGKILL.
+        false if limit == 0 || kills.iter().all(is_inspected) => return None,
+        false => "was killed (exit 137), probably for lack of memory,",
+    };
+    let (limit_text, remedy) = match limit {
+        0 => ("no limit".to_owned(), "set a memory limit, or add memory to the node".to_owned()),
+        _ => (format!("limit {}", format_bytes(limit)), raise_limit_hint(limit, "")),
+    };
+    let since = kills.last()?.since?;
+    let span = format_duration(since.age(kills.first()?.since?).max(Duration::from_secs(1)));
+    let count = short_count(s, kills.len());
+    let message = format!("{} {event} {count} times in {span} ({limit_text})", s.service.name);
+    Some(
+        Finding::warning(message, Onset::By(since))
+            .explanation("Each task was replaced, but its work in progress was lost. Regular kills suggest a memory leak.")
+            .remedy(Remedy::Update, remedy)
+            .remedy(Remedy::Logs, "read the last task's output")
+            .tasks(s.cx, kills),
     )
 }
 

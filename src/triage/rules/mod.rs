@@ -56,6 +56,7 @@ rules! {
     "global-missing", Tasks, Warning, Symptom, 55, Service(service::global_missing), "a global service has no task on an eligible node";
     "job-failed", Job, Warning, Symptom, 50, Service(jobs::failed), "a job has failing tasks or no attempts left";
     "crash-loop", Exit, Warning, Symptom, 50, Service(exits::crash_loop), "tasks fail repeatedly, even if one is running at every check; shows the rate, exit codes and whether the errors match";
+    "oom-repeated", Exit, Warning, Symptom, 49, Service(exits::oom_repeated), "tasks were killed for lack of memory three times in six hours, even if each was replaced quickly";
     "update-rolled-back", Update, Warning, Symptom, 48, Service(update::rolled_back), "an update failed and triggered an automatic rollback";
     "update-slow", Update, Warning, Symptom, 45, Service(update::slow), "an update is taking much longer than its settings suggest";
     "leader-changes", Manager, Warning, Standalone, 44, Swarm(managers::leader_changes), "the leader keeps changing although no manager went down";
@@ -68,6 +69,7 @@ rules! {
     "memory-near-limit", Capacity, Warning, Standalone, 35, Service(usage::memory_near_limit), "a sampled task is close to its memory limit";
     "node-memory-low", Node, Warning, Standalone, 35, Node(usage::node_memory_low), "a node's host metrics show little available memory";
     "node-disk-low", Node, Warning, Standalone, 35, Node(usage::node_disk_low), "a node's host metrics show little free space for Docker's data";
+    "node-disk-filling", Node, Warning, Standalone, 35, Node(usage::node_disk_filling), "at its recent rate of growth, the disk with Docker's data is full within four hours";
     "drain-unfinished", Node, Warning, Standalone, 34, Node(maintenance::drain_unfinished), "a graceful drain has paused a node and made no progress for five minutes";
     "move-unfinished", Tasks, Warning, Standalone, 34, Service(maintenance::move_unfinished), "a service has had the temporary spec of a rebalance or drain for five minutes";
     "task-on-drained", Node, Warning, Standalone, 34, Node(nodes::task_on_drained), "tasks remain on a drained node";

@@ -24,6 +24,18 @@ fn status_suffix(node: &Node) -> String {
     if node.message.is_empty() { String::new() } else { format!(" ({})", node.message) }
 }
 
+/// Creates the finding for a node that is down or disconnected. Draining a node first suggests
+/// planned maintenance, so that is a warning. Grouping makes it critical if quorum or a service
+/// suffers.
+fn node_loss(node: &Node, state: &str, since: Option<Timestamp>) -> Finding {
+    let message =
+        format!("{} {} is {state}{}", role_label(node), node.hostname, status_suffix(node));
+    match node.availability {
+        Availability::Drain => Finding::warning(format!("drained {message}"), since),
+        _ => Finding::critical(message, since),
+    }
+}
+
 /// Returns true if the host has rejoined under a new node ID, which makes this entry stale.
 fn is_stale_entry(cx: &Context<'_>, node: &Node) -> bool {
     cx.store.successor(node).is_some()
@@ -39,7 +51,6 @@ fn stranded_tasks<'a>(cx: &Context<'a>, node: &Node) -> Vec<&'a Task> {
 
 /// Reports a node whose `Status.State` is `down`, because it missed its heartbeats or left.
 ///
-/// This is critical unless the node was drained first, which suggests planned maintenance.
 /// `unknown` does not count, because every node is unknown for a few seconds after a leader change.
 pub fn down(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     if node.state != NodeState::Down || is_stale_entry(cx, node) {
@@ -47,16 +58,12 @@ pub fn down(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     }
     let since = cx.state_since(node);
     let tasks = stranded_tasks(cx, node);
-    let drained = node.availability == Availability::Drain;
     let tasks_suffix = match tasks.len() {
         0 => String::new(),
         1 => "; 1 task affected".to_owned(),
         n => format!("; {n} tasks affected"),
     };
-    let message = format!("{} {} is down{}", role_label(node), node.hostname, status_suffix(node));
-    let finding =
-        if drained { Finding::warning(message, since) } else { Finding::critical(message, since) };
-    let finding = finding.details(&tasks_suffix);
+    let finding = node_loss(node, "down", since).details(&tasks_suffix);
     // A former manager does not need to be demoted after `--force-new-cluster`.
     let was_manager = node.role == Role::Manager && node.manager.is_none();
     let finding = if was_manager {
@@ -96,7 +103,7 @@ pub fn never_joined(cx: &Context<'_>, node: &Node) -> Option<Finding> {
 /// The time that a node gets to report to a new leader. Its state is `unknown` until it does.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Reports a node that stays `disconnected` after its agent's session ended, which is critical.
+/// Reports a node that stays `disconnected` after its agent's session ended.
 ///
 /// Also warns about a node in an unrecognized state, and about one that stays `unknown` after an
 /// election, since the manager takes a while to mark it as down.
@@ -133,8 +140,7 @@ pub fn disconnected(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     }
     let is_lost = node.state == NodeState::Disconnected && !is_stale_entry(cx, node);
     (is_lost && cx.has_elapsed(since, cx.thresholds.grace)).then(|| {
-        let (role, status) = (role_label(node), status_suffix(node));
-        Finding::critical(format!("{role} {} is disconnected{status}", node.hostname), since)
+        node_loss(node, "disconnected", since)
             .explanation("The node lost its connection to the manager. Its tasks may still be running but can't be changed.")
             .tasks(cx, stranded_tasks(cx, node))
             .remedy(Remedy::Describe, "see what is running there")

@@ -295,11 +295,12 @@ pub fn secret_unused(cx: &Context<'_>) -> Option<Finding> {
     unused_finding(names, "secret", "secrets", explanation, "docker secret rm")
 }
 
-/// Reports configs that no service uses.
+/// Reports configs that no service uses, other than silences.
 pub fn config_unused(cx: &Context<'_>) -> Option<Finding> {
     let relations = cx.store.relations();
     let used = |id| !relations.with_config(id).is_empty();
-    let all = cx.store.configs().map(|c| (c.id.as_str(), &*c.name, c.created, used(&c.id)));
+    let configs = cx.store.configs().filter(|config| !config.is_silence());
+    let all = configs.map(|c| (c.id.as_str(), &*c.name, c.created, used(&c.id)));
     let explanation = "Every manager stores unused configs and includes them in each snapshot of the Swarm state.";
     let names = unused(cx, StatePart::Configs, all);
     unused_finding(names, "config", "configs", explanation, "docker config rm")

@@ -273,7 +273,7 @@ pub fn rolled_back(s: &ServiceContext<'_>) -> Option<Finding> {
         first_failure_at(s, update)
     };
     let mut finding = Finding::warning(message, started_at);
-    finding.is_resolved = s.has_problem_after_rollback;
+    finding.is_resolved = s.has_problem_after_rollback || super::exits::oom_repeated(s).is_some();
     if update.completed.is_some() && !s.cx.is_recent(update.completed, ROLLBACK_WARNING_PERIOD) {
         finding.severity = Severity::Advice;
     }

@@ -1,11 +1,11 @@
 //! Rules for measured usage. They take no samples themselves, so they report only on tasks and
-//! nodes whose usage has recently been on screen.
+//! nodes whose usage has recently been on screen or polled by the monitor.
 
 use std::time::Duration;
 
 use crate::{
     cluster::{HostUsage, Metric, Node, Task, TaskUsage},
-    text::{format_bytes, format_cpus},
+    text::{format_bytes, format_cpus, format_duration},
     triage::{Context, Onset, Remedy, ServiceContext, rule::Finding},
 };
 
@@ -16,6 +16,8 @@ const SAMPLE_VALIDITY: Duration = Duration::from_secs(300);
 const MIN_THROTTLED_TIME: Duration = Duration::from_secs(30);
 /// A disk with this much free space is not reported, however large it is.
 const ENOUGH_FREE_DISK: u64 = 20 << 30;
+/// A disk is reported if its recent growth would fill it within this time.
+const FILL_HORIZON: Duration = Duration::from_secs(4 * 3_600);
 
 /// Returns the service's running tasks that have a recent sample.
 fn sampled_tasks<'a>(s: &ServiceContext<'a>) -> impl Iterator<Item = (&'a Task, &'a TaskUsage)> {
@@ -25,7 +27,7 @@ fn sampled_tasks<'a>(s: &ServiceContext<'a>) -> impl Iterator<Item = (&'a Task, 
 
 fn host<'a>(cx: &Context<'a>, node: &Node) -> Option<&'a HostUsage> {
     let host = cx.store.usage().host(&node.id)?;
-    (node.is_up() && cx.is_recent(host.at, SAMPLE_VALIDITY)).then_some(host)
+    (node.is_up() && cx.is_recent(host.at, HostUsage::VALIDITY)).then_some(host)
 }
 
 /// Returns true if `free` leaves no more of `total` unused than the `full_percent` threshold allows.
@@ -91,6 +93,23 @@ pub fn node_disk_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         Finding::warning(format!("{} is low on disk space ({amount})", node.hostname), Onset::Unknown)
             .explanation("Image pulls and new tasks fail when the disk with Docker's data directory is full. Old images and container logs are the usual cause.")
             .fact(host.at, amount)
-            .remedy(Remedy::Describe, "see the node's details")
+            .remedy(Remedy::Describe, "see what uses the space")
+    })
+}
+
+/// Reports a disk that keeps filling fast, however much of it is still free.
+pub fn node_disk_filling(cx: &Context<'_>, node: &Node) -> Option<Finding> {
+    let host = host(cx, node)?;
+    let (free, growth) = (host.machine.disk?.free, host.disk_trend.growth()?);
+    let time_left = Duration::try_from_secs_f64(free as f64 / growth).ok()?;
+    (time_left <= FILL_HORIZON).then(|| {
+        let time_left = format_duration(Duration::from_secs(time_left.as_secs().max(60) / 60 * 60));
+        let hourly = format_bytes((growth * 3_600.0) as u64);
+        let amount = format!("{} free, growing by {hourly} per hour", format_bytes(free));
+        Finding::warning(format!("{} runs out of disk space in about {time_left} ({amount})", node.hostname), Onset::Unknown)
+            .explanation("The disk with Docker's data directory has been filling steadily. A container log without rotation is the usual cause.")
+            .fact(host.at, amount)
+            .remedy(Remedy::Describe, "see what uses the space")
+            .remedy(Remedy::Tasks, "find the task that writes the data")
     })
 }

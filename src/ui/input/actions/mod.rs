@@ -313,7 +313,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
                 ActionKind::Mute,
                 "mute",
                 &["m"],
-                "mute a problem (cycle: 1h, 8h, off)",
+                "mute a problem locally (1h, 8h, off)",
                 &[Problems],
                 Problem,
             ),

@@ -149,7 +149,21 @@ pub(in crate::ui) fn detail_lines(
         builder.push_field("since", &since, Slot::Text);
     }
     if let Some(Quiet::Muted(until)) = problem.suppression {
-        builder.push_field("muted", &format!("until {}", until.format_time()), Slot::Text);
+        builder.push_field(
+            "muted",
+            &format!("until {}, only for this user on this machine", until.format_time()),
+            Slot::Text,
+        );
+    }
+    if let Some(silence) = &problem.silence {
+        let left = text::format_age(cluster.model.now.age(silence.until));
+        let mut content = format!("{}, {left} left", silence.scope.describe());
+        for (separator, field) in [(", by ", &silence.author), (": ", &silence.comment)] {
+            if !field.is_empty() {
+                content += &format!("{separator}{field}");
+            }
+        }
+        builder.push_field("silence", &content, Slot::Info);
     }
     if !problem.explanation.is_empty() {
         let cause = problem.cause.map_or(String::new(), |c| format!(" (rule {c})"));

@@ -81,6 +81,9 @@ pub fn search_texts(problem: &Problem, now: Timestamp) -> Vec<&str> {
         None if problem.is_new(now) => texts.push("new"),
         None => {}
     }
+    if let Some(silence) = &problem.silence {
+        texts.extend(["silenced", &silence.author, &silence.comment]);
+    }
     texts.extend(problem.evidence.iter().map(|evidence| &*evidence.text));
     texts.extend(problem.preceding_change.iter().map(|change| &*change.text));
     texts.extend(problem.remedies.iter().map(|(_, description)| &**description));

@@ -29,8 +29,7 @@ use crate::{
 
 const HOUR: i64 = 3_600 * 1_000_000_000;
 
-/// Returns a cell with a problem's severity, or its status if it is resolved, acknowledged, or
-/// muted.
+/// Returns a cell with a problem's severity, or its status if it is resolved or suppressed.
 fn state_cell(p: &Problem) -> Cell<'static> {
     if p.resolved_at.is_some() {
         return Cell::new("✓ resolved", Slot::Ok);
@@ -38,6 +37,7 @@ fn state_cell(p: &Problem) -> Cell<'static> {
     match p.suppression {
         Some(Quiet::Acknowledged) => Cell::dim("– acked"),
         Some(Quiet::Muted(_)) => Cell::dim("– muted"),
+        None if p.silence.is_some() => Cell::dim("– silenced"),
         None => Cell::new(
             format!("{} {}", format::glyph(p.severity), p.severity.as_str()),
             format::slot(p.severity),
@@ -79,9 +79,8 @@ const COLUMNS: &[Column<Problem>] = &[
         cell: |p, _| {
             let times =
                 if p.occurrences > 1 { format!("({}×) ", p.occurrences) } else { String::new() };
-            let quiet = p.resolved_at.is_some()
-                || p.suppression.is_some()
-                || p.severity == Severity::Advice;
+            let quiet =
+                p.resolved_at.is_some() || p.is_suppressed() || p.severity == Severity::Advice;
             let message = format!("{times}{}", p.message);
             let cell = if quiet { Cell::dim(message) } else { Cell::text(message) };
             cell.with_short_form(|available| format::short_message(p, available))
@@ -188,11 +187,11 @@ impl Problems {
                 (None, "no longer muted".into())
             }
             Some(Quiet::Muted(_)) => {
-                (Some(Quiet::Muted(now.add_nanos(8 * HOUR))), "muted for 8 hours".into())
+                (Some(Quiet::Muted(now.add_nanos(8 * HOUR))), "muted locally for 8 hours".into())
             }
             _ => (
                 Some(Quiet::Muted(now.add_nanos(HOUR))),
-                format!("muted for 1 hour; press {key} again for 8 hours"),
+                format!("muted locally for 1 hour; press {key} again for 8 hours"),
             ),
         });
     }
@@ -382,11 +381,17 @@ impl Problems {
         let resolved = count(|p| p.resolved_at.is_some());
         let acknowledged =
             count(|p| p.resolved_at.is_none() && !p.needs_attention() && p.suppression.is_some());
+        let silenced = count(|p| p.silence.is_some() && p.suppression.is_none());
         let active = cluster.active_problems().count();
-        let advice = cluster.problems().len() - resolved - acknowledged - active;
+        let advice = cluster.problems().len() - resolved - acknowledged - silenced - active;
         let new = cluster.active_problems().filter(|p| p.is_new(cluster.model.now)).count();
-        let others =
-            [(new, "new"), (acknowledged, "acked"), (advice, "advice"), (resolved, "resolved")];
+        let others = [
+            (new, "new"),
+            (acknowledged, "acked"),
+            (silenced, "silenced"),
+            (advice, "advice"),
+            (resolved, "resolved"),
+        ];
         let others = others.iter().filter(|(n, _)| *n > 0);
         let others: String = others.map(|(n, label)| format!(", {n} {label}")).collect();
         if table.filter.is_empty() && !others.is_empty() {
