@@ -18,6 +18,9 @@ services:
       - metrics
     deploy:
       replicas: 1
+      labels:
+        # Losing the state only repeats the open alerts.
+        skep.disposable: "true"
       placement:
         constraints:
           - node.role == manager
@@ -27,6 +30,8 @@ services:
 
 configs:
   config:
+    # A config is immutable, so each version of the file needs its own name.
+    name: skep_config_${SKEP_CONFIG_ID:-1}
     file: skep.toml
 
 secrets:

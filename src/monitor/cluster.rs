@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use super::metrics::{ClusterMetrics, Exposition, has_current_data};
+use super::{
+    blind_spots,
+    hosts::HostPoller,
+    metrics::{ClusterMetrics, Exposition, has_current_data},
+};
 use crate::{
     cluster::{MAX_SAMPLED_TASKS, SampleTarget, Timestamp},
     config::MonitorConfig,
@@ -23,6 +27,9 @@ pub(super) struct MonitoredCluster {
     watcher: Watcher,
     metrics: ClusterMetrics,
     logs: LogExcerpts,
+    hosts: HostPoller,
+    /// The limitations that have been logged and still apply.
+    blind_spots: Vec<String>,
     mutes: Vec<SuppressedProblem>,
     sampled: Vec<SampleTarget>,
     refreshed_at: Option<Timestamp>,
@@ -31,13 +38,15 @@ pub(super) struct MonitoredCluster {
 }
 
 impl MonitoredCluster {
-    pub fn new(name: String, watcher: Watcher, log: fn(String)) -> Self {
+    pub fn new(name: String, watcher: Watcher, config: &MonitorConfig, log: fn(String)) -> Self {
         Self {
             metrics: ClusterMetrics::new(&name, watcher.now()),
             name,
             is_duplicate: false,
             watcher,
             logs: LogExcerpts::default(),
+            hosts: HostPoller::new(config.host_interval),
+            blind_spots: Vec::new(),
             mutes: Vec::new(),
             sampled: Vec::new(),
             refreshed_at: None,
@@ -48,6 +57,11 @@ impl MonitoredCluster {
 
     pub fn handle_event(&mut self, event: Event, now: Timestamp) {
         self.watcher.set_now(now);
+        if let Event::Node(node, status) = &event
+            && let Some(message) = self.hosts.record(self.watcher.store(), node, status)
+        {
+            (self.log)(format!("{}: {message}", self.name));
+        }
         let was_lost = self.watcher.connection().is_lost();
         let message = match self.watcher.handle_event(event) {
             Some(Notification::Connected { endpoint, .. }) => format!("connected to {endpoint}"),
@@ -97,6 +111,20 @@ impl MonitoredCluster {
                 self.sample_running_tasks();
             }
         }
+        if self.watcher.is_live() && self.watcher.store().is_loaded() {
+            let nodes = self.hosts.take_due(self.watcher.store(), now);
+            self.commands.extend(nodes.into_iter().map(Command::PollNode));
+            self.log_new_blind_spots();
+        }
+    }
+
+    fn log_new_blind_spots(&mut self) {
+        let store = self.watcher.store();
+        let lines = blind_spots::in_cluster(store).chain(self.hosts.limitation(store)).collect();
+        let logged = std::mem::replace(&mut self.blind_spots, lines);
+        for line in self.blind_spots.iter().filter(|line| !logged.contains(line)) {
+            (self.log)(format!("{}: {line}", self.name));
+        }
     }
 
     fn sample_running_tasks(&mut self) {
@@ -111,9 +139,12 @@ impl MonitoredCluster {
 
     pub fn observe(&mut self, with_logs: bool) -> Observation {
         if self.is_duplicate {
-            return Observation { conditions: Vec::new(), is_complete: true };
+            return Observation::empty();
         }
         let mut observation = Observation::new(&self.watcher, &self.mutes);
+        if self.hosts.is_enabled() {
+            observation.require_host_metrics(self.watcher.store(), self.watcher.manager_now());
+        }
         if with_logs {
             let tasks = self.logs.attach(&mut observation, self.watcher.now());
             self.commands.extend(tasks.into_iter().map(Command::LastLines));

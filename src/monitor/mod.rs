@@ -3,7 +3,9 @@
 //! One loop owns all state. The HTTP server and the deliveries run as separate tasks and exchange
 //! messages with that loop, so a slow client or receiver blocks nothing else.
 
+mod blind_spots;
 mod cluster;
+mod hosts;
 pub mod metrics;
 mod notifier;
 mod server;
@@ -12,12 +14,15 @@ use std::time::Duration;
 
 use tokio::{net::TcpListener, time::MissedTickBehavior};
 
-pub use self::notifier::NamedTarget;
 use self::{
     cluster::MonitoredCluster,
     metrics::{Exposition, Family},
     notifier::Notifier,
     server::Request,
+};
+pub use self::{
+    hosts::{HostPoller, MAX_CONCURRENT_POLLS},
+    notifier::{NamedTarget, RouteState},
 };
 use crate::{
     cluster::Timestamp,
@@ -63,11 +68,13 @@ impl Monitor {
     pub fn new(options: MonitorOptions) -> Self {
         let MonitorOptions { clusters, targets, config, thresholds, history, log } = options;
         let notifier = Notifier::load(&clusters, targets, history.clone(), log);
+        blind_spots::in_settings(&config, &thresholds).into_iter().for_each(log);
         let watch = |name: String| {
             let watcher = Watcher::new(name.clone(), thresholds.clone(), now());
-            MonitoredCluster::new(name, watcher, log)
+            MonitoredCluster::new(name, watcher, &config, log)
         };
-        Self { clusters: clusters.into_iter().map(watch).collect(), notifier, config, history, log }
+        let clusters = clusters.into_iter().map(watch).collect();
+        Self { clusters, notifier, config, history, log }
     }
 
     /// Runs until `stop` completes.

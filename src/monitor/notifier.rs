@@ -23,12 +23,12 @@ pub struct NamedTarget {
     pub target: Target,
 }
 
-/// The part of a [`Route`] that survives a restart.
+/// The stored alerts of one cluster for one target.
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct RouteState {
-    target: String,
-    alerts: AlertTracker,
-    outbox: Outbox,
+pub struct RouteState {
+    pub target: String,
+    pub alerts: AlertTracker,
+    pub outbox: Outbox,
 }
 
 /// The alerts of one cluster for one target.
@@ -110,7 +110,7 @@ impl Notifier {
         for route in self.routes.iter_mut().filter(|route| route.cluster == cluster) {
             let RouteState { target, alerts, outbox } = &mut route.state;
             let notices = alerts.update(observation, &route.policy, now);
-            route.is_unsaved |= !notices.is_empty();
+            route.is_unsaved |= alerts.take_unsaved();
             let dropped =
                 outbox.push(notices) + outbox.push_resends(alerts.take_resends(&route.policy, now));
             if dropped > 0 {

@@ -1,15 +1,19 @@
 //! Turns problems into notifications and delivers them.
 //!
 //! Deciding what to send is pure. An [`Observation`] lists a cluster's current conditions, an
-//! [`AlertTracker`] decides which of them open or resolve an alert, and an [`Outbox`] batches the
+//! [`AlertTracker`] decides which of them open, update or resolve an alert, and an [`Outbox`] batches the
 //! resulting notices and schedules retries. Only [`Target`] and [`hook`] perform I/O.
 
 mod alert;
+mod description;
 pub mod hook;
 mod log_excerpts;
+mod next_steps;
 mod observation;
+mod open_alert;
 mod outbox;
 mod payload;
+mod policy;
 mod target;
 mod tracker;
 
@@ -18,5 +22,6 @@ pub use log_excerpts::LogExcerpts;
 pub use observation::{Condition, Observation, is_muted, stack_of};
 pub use outbox::{DeliveryError, DeliveryOutcome, MAX_QUEUED_NOTICES, Outbox};
 pub use payload::Message;
+pub use policy::Policy;
 pub use target::{Target, TargetError};
-pub use tracker::{AlertTracker, Policy};
+pub use tracker::AlertTracker;

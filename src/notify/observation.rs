@@ -1,16 +1,16 @@
 //! Derives the conditions that may raise an alert from the state of a cluster.
 
-use std::time::Duration;
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
 
-use super::alert::Alert;
+use super::{alert::Alert, next_steps::next_steps, policy::Policy};
 use crate::{
     cluster::{Store, Subject, TaskId, Timestamp},
     config::{AlertFilter, AlertSeverity, CONNECTION_RULE},
     text::{clean, format_age, truncate_middle},
-    triage::{
-        Problem, Quiet, Severity, SuppressedProblem,
-        incident::{evidence_task, remedy_label},
-    },
+    triage::{Problem, Quiet, Role, Severity, SuppressedProblem, incident::evidence_task, rule},
     watcher::Watcher,
 };
 
@@ -19,7 +19,6 @@ const FAILOVER_TIME: Duration = Duration::from_secs(20);
 const QUORUM_LOST: &str = "quorum-lost";
 const MAX_TEXT_BYTES: usize = 600;
 const MAX_RELATED: usize = 5;
-const MAX_NEXT_STEPS: usize = 3;
 
 /// A problem or a lost connection that is present in an [`Observation`].
 #[derive(Clone, Debug)]
@@ -27,7 +26,10 @@ pub struct Condition {
     pub alert: Alert,
     /// The problem itself and all problems that are grouped under it.
     members: Vec<Member>,
-    pub(super) is_muted: bool,
+    /// The grouped problems that have their own key. They update their alerts, but open none.
+    pub(super) grouped: Vec<Condition>,
+    /// True if the problem is muted or silenced.
+    is_muted: bool,
     /// How much longer than other conditions this one must last.
     pub(super) extra_delay: Duration,
     /// The task whose log may explain the problem.
@@ -36,32 +38,46 @@ pub struct Condition {
     pub(super) awaits_logs: bool,
 }
 
-/// The properties of one problem that filters and grouping use.
+/// The properties of one problem that filters use.
 #[derive(Clone, Debug)]
 struct Member {
-    key: String,
     rule: &'static str,
     cause: Option<&'static str>,
     severity: AlertSeverity,
     stack: Option<String>,
+    is_silenced: bool,
+}
+
+impl Member {
+    fn matches(&self, filter: &AlertFilter) -> bool {
+        let allows = |list: &[String], value: Option<&str>| {
+            list.is_empty() || list.iter().any(|item| Some(item.as_str()) == value)
+        };
+        let affects_all_stacks = matches!(self.rule, QUORUM_LOST | CONNECTION_RULE);
+        self.severity >= filter.severity
+            && (allows(&filter.rules, Some(self.rule)) || allows(&filter.rules, self.cause))
+            && (affects_all_stacks || allows(&filter.stacks, self.stack.as_deref()))
+    }
 }
 
 impl Condition {
     /// Returns true if the problem, or one that is grouped under it, passes the filter.
     pub(super) fn matches(&self, filter: &AlertFilter) -> bool {
-        let allows = |list: &[String], value: Option<&str>| {
-            list.is_empty() || list.iter().any(|item| Some(item.as_str()) == value)
-        };
-        self.members.iter().any(|member| {
-            member.severity >= filter.severity
-                && (allows(&filter.rules, Some(member.rule)) || allows(&filter.rules, member.cause))
-                && allows(&filter.stacks, member.stack.as_deref())
-        })
+        self.members.iter().any(|member| member.matches(filter))
     }
 
-    /// Returns the keys of the problem and of all problems that are grouped under it.
-    pub(super) fn keys(&self) -> impl Iterator<Item = &str> {
-        self.members.iter().map(|member| member.key.as_str())
+    /// Returns true if the problem is muted, or if all that the target subscribed to is silenced.
+    pub(super) fn is_muted_for(&self, policy: &Policy) -> bool {
+        let mut subscribed = self.members.iter().filter(|member| member.matches(&policy.filter));
+        self.is_muted || (self.matches(&policy.filter) && subscribed.all(|m| m.is_silenced))
+    }
+
+    /// Returns the content for a target, or `None` while it is waiting for log lines.
+    pub(super) fn alert_for(&self, policy: &Policy) -> Option<Alert> {
+        match policy.includes_logs {
+            true => (!self.awaits_logs).then(|| self.alert.clone()),
+            false => Some(Alert { logs: Vec::new(), ..self.alert.clone() }),
+        }
     }
 }
 
@@ -71,40 +87,80 @@ pub struct Observation {
     pub conditions: Vec<Condition>,
     /// True if the data is current and complete, so that a missing condition is really gone.
     pub is_complete: bool,
+    /// The keys of the conditions that may exist unnoticed, because a node was not measured.
+    unmeasured: HashSet<String>,
 }
 
 impl Observation {
+    /// Returns an observation in which every condition is gone.
+    pub fn empty() -> Self {
+        Self { conditions: Vec::new(), is_complete: true, unmeasured: HashSet::new() }
+    }
+
     /// Observes a watcher whose problems are up to date.
     pub fn new(watcher: &Watcher, mutes: &[SuppressedProblem]) -> Self {
-        let store = watcher.store();
-        let is_current = watcher.is_live() && store.is_loaded();
+        let is_current = watcher.is_live() && watcher.store().is_loaded();
         // Lost quorum is the only problem that can be diagnosed without current data.
         let problems = watcher.problems().iter().filter(|problem| {
             problem.resolved_at.is_none() && (is_current || problem.rule == QUORUM_LOST)
         });
-        let mut conditions: Vec<Condition> = problems
-            .filter_map(|problem| {
-                problem_condition(store, problem, is_muted(problem, mutes, watcher.manager_now()))
-            })
-            .collect();
+        let mut conditions: Vec<Condition> =
+            problems.filter_map(|problem| problem_condition(watcher, problem, mutes)).collect();
         let connection = connection_condition(watcher);
         let is_complete = is_current && connection.is_none();
         if let Some(connection) = connection {
             match conditions.iter_mut().find(|condition| condition.alert.rule == QUORUM_LOST) {
-                Some(quorum) => quorum.members.extend(connection.members),
+                Some(quorum) => {
+                    quorum.members.extend(connection.members.iter().cloned());
+                    quorum.grouped.push(connection);
+                }
                 None => conditions.insert(0, connection),
             }
         }
-        Self { conditions, is_complete }
+        Self { conditions, is_complete, unmeasured: HashSet::new() }
+    }
+
+    /// Keeps the alerts about a node's memory and disk open while its metrics are missing.
+    pub fn require_host_metrics(&mut self, store: &Store, now: Timestamp) {
+        for node in store.nodes() {
+            let host = store.usage().host(&node.id).filter(|h| node.is_up() && h.is_current(now));
+            let has_disk = host.is_some_and(|host| host.machine.disk.is_some());
+            for (rule, is_measured) in [
+                ("node-memory-low", host.is_some_and(|h| h.machine.available_memory.is_some())),
+                ("node-disk-low", has_disk),
+                (
+                    "node-disk-filling",
+                    has_disk && host.is_some_and(|h| h.disk_trend.growth().is_some()),
+                ),
+            ] {
+                if !is_measured {
+                    self.unmeasured.insert(Problem::key_of(rule, &Subject::Node(node.id.clone())));
+                }
+            }
+        }
+    }
+
+    /// Returns true if the data would show the condition with this key.
+    pub(super) fn has_checked(&self, key: &str) -> bool {
+        self.is_complete && !self.unmeasured.contains(key)
+    }
+
+    /// Returns all conditions, including the grouped ones.
+    pub(super) fn by_key(&self) -> HashMap<&str, &Condition> {
+        let grouped = self.conditions.iter().flat_map(|condition| &condition.grouped);
+        // The last of several conditions with one key wins, which is the worst top-level one.
+        let all = grouped.chain(self.conditions.iter().rev());
+        all.map(|condition| (condition.alert.key.as_str(), condition)).collect()
     }
 }
 
-/// Returns true if a user has muted the problem. An acknowledgment does not count, because it has
-/// no end time and could hide a later outage.
+/// Returns true if a user has muted or silenced the problem. An acknowledgment does not count,
+/// because it has no end time and could hide a later outage.
 pub fn is_muted(problem: &Problem, mutes: &[SuppressedProblem], now: Timestamp) -> bool {
     let is_active =
         |mute: &&SuppressedProblem| matches!(mute.quiet, Quiet::Muted(end) if end > now);
-    mutes.iter().filter(is_active).any(|mute| mute.key == problem.key())
+    problem.silence.is_some()
+        || mutes.iter().filter(is_active).any(|mute| mute.key == problem.key())
 }
 
 /// Returns the stack that a service, task or stack belongs to.
@@ -145,27 +201,48 @@ fn alert_severity(problem: &Problem) -> Option<AlertSeverity> {
     }
 }
 
-fn collect_members(store: &Store, problem: &Problem, members: &mut Vec<Member>) {
-    let Some(severity) = alert_severity(problem) else { return };
-    members.push(Member {
-        key: alert_key(problem),
-        rule: problem.rule,
-        cause: problem.cause,
-        severity,
-        stack: stack_of(store, &problem.subject).map(bounded),
-    });
+/// Returns the condition of a problem, or `None` for advice.
+fn problem_condition(
+    watcher: &Watcher,
+    problem: &Problem,
+    mutes: &[SuppressedProblem],
+) -> Option<Condition> {
+    let store = watcher.store();
+    let alert = problem_alert(store, problem)?;
+    let is_muted = is_muted(problem, mutes, watcher.manager_now());
+    let is_silenced = watcher.silences().covering(store, problem).is_some();
+    let member = |problem: &Problem| {
+        Some(Member {
+            rule: problem.rule,
+            cause: problem.cause,
+            severity: alert_severity(problem)?,
+            stack: alert.stack.clone(),
+            is_silenced,
+        })
+    };
+    let (mut members, mut grouped) = (Vec::from_iter(member(problem)), Vec::new());
     for related in &problem.related {
-        collect_members(store, related, members);
+        let is_cause = rule(related.rule).is_some_and(|rule| rule.role == Role::Cause);
+        if is_cause || alert_key(related) == alert.key {
+            members.extend(member(related));
+        } else if let Some(mut condition) = problem_condition(watcher, related, mutes) {
+            members.extend(condition.members.iter().cloned());
+            condition.is_muted |= is_muted;
+            grouped.append(&mut condition.grouped);
+            grouped.push(condition);
+        }
     }
+    let (log_task, extra_delay) = (evidence_task(store, problem).cloned(), Duration::ZERO);
+    Some(Condition { alert, members, grouped, is_muted, extra_delay, log_task, awaits_logs: false })
 }
 
-/// Returns the condition of a problem, or `None` for advice.
-fn problem_condition(store: &Store, problem: &Problem, is_muted: bool) -> Option<Condition> {
+fn problem_alert(store: &Store, problem: &Problem) -> Option<Alert> {
     let severity = alert_severity(problem)?;
-    let steps = problem.remedies.iter().take(MAX_NEXT_STEPS);
     let related = problem.related.iter().filter(|related| related.subject != problem.subject);
     let change = problem.preceding_change.as_ref();
-    let alert = Alert {
+    let steps = next_steps(store, problem).into_iter();
+    let (next_steps, commands) = steps.map(|(text, command)| (bounded(&text), command)).unzip();
+    Some(Alert {
         key: alert_key(problem),
         rule: problem.rule.to_owned(),
         severity,
@@ -173,20 +250,16 @@ fn problem_condition(store: &Store, problem: &Problem, is_muted: bool) -> Option
         stack: stack_of(store, &problem.subject).map(bounded),
         message: bounded(&problem.message),
         since: problem.since.at_latest(),
+        is_since_exact: problem.since.exact().is_some(),
+        is_down: problem.is_service_down(),
         cause: problem.cause.map(str::to_owned),
         explanation: bounded(&problem.explanation),
         preceding_change: change.map(|change| (change.at, bounded(&change.text))),
-        next_steps: steps
-            .map(|(remedy, text)| bounded(&format!("{}: {text}", remedy_label(*remedy))))
-            .collect(),
+        next_steps,
+        commands,
         related: related.take(MAX_RELATED).map(|related| bounded(&related.message)).collect(),
         logs: Vec::new(),
-    };
-    let mut members = Vec::new();
-    collect_members(store, problem, &mut members);
-    let log_task = evidence_task(store, problem).cloned();
-    let extra_delay = Duration::ZERO;
-    Some(Condition { alert, members, is_muted, extra_delay, log_task, awaits_logs: false })
+    })
 }
 
 /// Returns a condition if the Swarm is unreachable, or if its nodes, services or tasks are.
@@ -198,22 +271,29 @@ fn connection_condition(watcher: &Watcher) -> Option<Condition> {
         None => "no manager has responded".to_owned(),
     };
     let (key, severity) = (CONNECTION_RULE.to_owned(), AlertSeverity::Critical);
-    let member =
-        Member { key: key.clone(), rule: CONNECTION_RULE, cause: None, severity, stack: None };
+    let is_silenced = watcher.silences().covers_rule(CONNECTION_RULE, watcher.manager_now());
+    let member = Member { rule: CONNECTION_RULE, cause: None, severity, stack: None, is_silenced };
+    let connection = watcher.connection();
+    let last_update = connection.last_update.filter(|_| !watcher.is_live());
+    let since = last_update.map(|at| at.add_nanos(connection.skew));
     let alert = Alert {
         key,
         rule: CONNECTION_RULE.to_owned(),
         severity,
         object: "swarm".to_owned(),
         message: bounded(&format!("skep can't read the Swarm: {reason}")),
+        since,
+        is_since_exact: since.is_some(),
         explanation: "Other problems may go unnoticed, and open alerts stay open.".to_owned(),
         next_steps: vec!["check the managers, and the network path to them".to_owned()],
+        commands: vec!["skep doctor".to_owned()],
         ..Alert::default()
     };
     Some(Condition {
         alert,
         members: vec![member],
-        is_muted: false,
+        grouped: Vec::new(),
+        is_muted: is_silenced,
         extra_delay: FAILOVER_TIME,
         log_task: None,
         awaits_logs: false,

@@ -1,7 +1,7 @@
 //! Queues the notices for one cluster and one target, batches them and schedules retries.
 
 use std::{
-    collections::{HashSet, VecDeque},
+    collections::{BTreeMap, HashSet, VecDeque},
     time::Duration,
 };
 
@@ -24,6 +24,9 @@ const MAX_RETRY_AFTER: Duration = Duration::from_secs(3_600);
 const MAX_HTTP_ATTEMPTS: u32 = 300;
 /// A command that fails may still have done its work, so it is retried only a few times.
 const MAX_COMMAND_ATTEMPTS: u32 = 3;
+/// The pauses after which a dropped notice is queued again, unless a newer one has replaced it.
+/// Without this, a short failure of a receiver would leave it with the wrong state for good.
+const DEFERRAL_MINUTES: [u64; 5] = [1, 5, 30, 120, 600];
 
 /// A failed attempt to deliver a message. The reason never contains the URL.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -56,7 +59,8 @@ impl DeliveryError {
 pub enum DeliveryOutcome {
     Delivered,
     RetryIn(Duration),
-    /// The message, which had this many notices, is given up.
+    /// The message, which had this many notices, is given up. Those that still describe the
+    /// current state are queued again later.
     Dropped(usize),
 }
 
@@ -66,6 +70,9 @@ pub struct Outbox {
     /// The message that is being sent or is waiting for a retry.
     current: Vec<Notice>,
     queue: VecDeque<Notice>,
+    /// The dropped notices by alert key, each with the time at which it is queued again.
+    #[serde(default)]
+    deferred: BTreeMap<String, (Timestamp, Notice)>,
     #[serde(skip)]
     is_sending: bool,
     #[serde(skip)]
@@ -78,13 +85,16 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    /// Returns the number of notices that have not been delivered.
+    /// Returns the number of notices that are queued or being sent.
     pub fn pending(&self) -> usize {
         self.current.len() + self.queue.len()
     }
 
     /// Queues notices. Returns the number of older notices that were dropped to make room.
     pub fn push(&mut self, notices: Vec<Notice>) -> usize {
+        for notice in &notices {
+            self.deferred.remove(&notice.alert.key);
+        }
         self.queue.extend(notices);
         let excess = self.queue.len().saturating_sub(MAX_QUEUED_NOTICES);
         self.queue.drain(..excess);
@@ -113,6 +123,8 @@ impl Outbox {
             return None;
         }
         if self.current.is_empty() {
+            let due = self.deferred.values().filter(|(at, _)| *at <= now);
+            self.push(due.map(|(_, notice)| notice.clone()).collect());
             let is_open = self.queue.front()?.is_open();
             // Alertmanager does its own grouping and rate limiting.
             if kind != TargetKind::Alertmanager {
@@ -165,10 +177,30 @@ impl Outbox {
                 self.postpone(now.saturating_add(delay));
                 return DeliveryOutcome::RetryIn(delay);
             }
-            Err(_) => DeliveryOutcome::Dropped(self.current.len()),
+            Err(_) => {
+                // Alertmanager gets the open alerts every minute anyway, and expires the others.
+                if kind != TargetKind::Alertmanager {
+                    self.defer_current(now);
+                }
+                DeliveryOutcome::Dropped(self.current.len())
+            }
         };
         self.current.clear();
         self.failed_attempts = 0;
         outcome
+    }
+
+    /// Puts aside the notices of the current message that are the latest of their alerts.
+    fn defer_current(&mut self, now: Timestamp) {
+        let queued: HashSet<&str> = self.queue.iter().map(|n| n.alert.key.as_str()).collect();
+        for notice in self.current.iter().filter(|n| !queued.contains(n.alert.key.as_str())) {
+            if let Some(minutes) = DEFERRAL_MINUTES.get(notice.deferrals as usize)
+                && self.deferred.len() < MAX_QUEUED_NOTICES
+            {
+                let at = now.saturating_add(Duration::from_secs(minutes * 60));
+                let notice = Notice { deferrals: notice.deferrals + 1, ..notice.clone() };
+                self.deferred.insert(notice.alert.key.clone(), (at, notice));
+            }
+        }
     }
 }

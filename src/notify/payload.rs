@@ -4,18 +4,21 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::alert::Notice;
+use super::{
+    alert::{Alert, Notice},
+    description::{describe, summarize},
+};
 use crate::{
     cluster::Timestamp,
     config::AlertSeverity,
-    text::{clean, format_duration, pluralize, truncate_end, truncate_middle},
+    text::{clean, pluralize, truncate_end},
 };
 
-/// The number of alerts that the text of a message describes.
-const MAX_DESCRIBED: usize = 5;
 const MAX_TITLE_CHARS: usize = 200;
-/// Slack splits a message at 4,000 characters, and ntfy turns more than 4,096 bytes into a file.
+/// ntfy turns more than 4,096 bytes into a file.
 const MAX_BODY_BYTES: usize = 2_800;
+/// Discord's Slack-compatible webhook rejects more than 2,000 characters.
+const MAX_SLACK_BYTES: usize = 2_000;
 /// How long Alertmanager keeps an open alert that is not sent again.
 const ALERTMANAGER_EXPIRY: Duration = Duration::from_secs(5 * 60);
 
@@ -69,14 +72,7 @@ impl Message {
 
     /// Returns the details as plain text.
     pub fn body(&self) -> String {
-        let mut worst_first: Vec<&Notice> = self.notices.iter().collect();
-        worst_first.sort_by_key(|notice| std::cmp::Reverse(notice.alert.severity));
-        let described = worst_first.into_iter().take(MAX_DESCRIBED);
-        let mut paragraphs: Vec<String> = described.map(describe).collect();
-        if self.notices.len() > MAX_DESCRIBED {
-            paragraphs.push(format!("And {} more.", self.notices.len() - MAX_DESCRIBED));
-        }
-        truncate_middle(&paragraphs.join("\n\n"), MAX_BODY_BYTES).into_owned()
+        summarize(&self.notices, MAX_BODY_BYTES, str::to_owned)
     }
 
     /// Returns the document that a generic webhook or a command receives.
@@ -94,10 +90,12 @@ impl Message {
     /// Returns the document for a Slack-compatible webhook. Text from the cluster appears only
     /// inside code spans, where no receiver interprets markup.
     pub fn slack_json(&self) -> Value {
-        let (subject, body) = (escape_slack(&self.subject()), escape_slack(&self.body()));
-        let body = truncate_middle(&body, MAX_BODY_BYTES);
+        let head = format!("*{}* `{}`\n```\n", self.label(), escape_slack(&self.subject()));
+        let tail = "\n```";
+        let room = MAX_SLACK_BYTES.saturating_sub(head.len() + tail.len());
+        let body = summarize(&self.notices, room, escape_slack);
         json!({
-            "text": format!("*{}* `{subject}`\n```\n{body}\n```", self.label()),
+            "text": format!("{head}{body}{tail}"),
             "link_names": false,
             "unfurl_links": false,
             "unfurl_media": false,
@@ -116,25 +114,36 @@ impl Message {
 
     /// Returns the document for Alertmanager's `POST /api/v2/alerts`.
     pub fn alertmanager_json(&self) -> Value {
-        let to_alert = |notice: &Notice| {
-            let alert = &notice.alert;
+        let mut alerts = Vec::new();
+        for notice in &self.notices {
+            let to_alert = |alert: &Alert, ends_at: Timestamp| {
+                json!({
+                    "labels": self.alertmanager_labels(alert),
+                    "annotations": { "summary": alert.message, "description": describe(notice) },
+                    "startsAt": notice.opened_at.to_string(),
+                    "endsAt": ends_at.max(notice.opened_at).to_string(),
+                })
+            };
+            // Labels identify an alert, so an update that changes them has to end the old alert.
+            let replaced = notice.previous.as_deref().filter(|previous| {
+                self.alertmanager_labels(previous) != self.alertmanager_labels(&notice.alert)
+            });
+            alerts.extend(replaced.map(|previous| to_alert(previous, self.sent_at)));
             let expires_at = self.sent_at.saturating_add(ALERTMANAGER_EXPIRY);
-            let ends_at = notice.resolved_at.unwrap_or(expires_at).max(notice.opened_at);
-            json!({
-                "labels": {
-                    "alertname": alert.rule,
-                    "severity": alert.severity.as_str(),
-                    "cluster": self.cluster,
-                    "object": alert.object,
-                    "stack": alert.stack.as_deref().unwrap_or_default(),
-                    "key": alert.key,
-                },
-                "annotations": { "summary": alert.message, "description": describe(notice) },
-                "startsAt": notice.opened_at.to_string(),
-                "endsAt": ends_at.to_string(),
-            })
-        };
-        self.notices.iter().map(to_alert).collect()
+            alerts.push(to_alert(&notice.alert, notice.resolved_at.unwrap_or(expires_at)));
+        }
+        alerts.into()
+    }
+
+    fn alertmanager_labels(&self, alert: &Alert) -> Value {
+        json!({
+            "alertname": alert.rule,
+            "severity": alert.severity.as_str(),
+            "cluster": self.cluster,
+            "object": alert.object,
+            "stack": alert.stack.as_deref().unwrap_or_default(),
+            "key": alert.key,
+        })
     }
 
     /// Returns the environment of a command. It extends the variables of the wall's hook.
@@ -152,36 +161,13 @@ impl Message {
     }
 }
 
-/// Describes one notice in a few lines of plain text.
-fn describe(notice: &Notice) -> String {
-    let alert = &notice.alert;
-    let mut lines = vec![alert.message.clone()];
-    if let Some(at) = notice.resolved_at {
-        let duration = format_duration(notice.opened_at.age(at));
-        lines.push(format!("Resolved at {}, {duration} after the alert.", at.format_date_time()));
-        if !notice.still_open.is_empty() {
-            lines.push(format!("Other alerts are still open: {}", notice.still_open.join(", ")));
-        }
-        return lines.join("\n");
-    }
-    if !alert.explanation.is_empty() {
-        lines.push(alert.explanation.clone());
-    }
-    if let Some((at, change)) = &alert.preceding_change {
-        lines.push(format!("Changed before: {change} ({})", at.format_date_time()));
-    }
-    lines.extend(alert.related.iter().map(|message| format!("Related: {message}")));
-    lines.extend(alert.next_steps.iter().map(|step| format!("Next step: {step}")));
-    if notice.is_flapping {
-        lines.push("This problem keeps returning. It stays open until it is stable.".to_owned());
-    }
-    lines.extend(alert.logs.iter().map(|line| format!("Log: {line}")));
-    lines.join("\n")
-}
-
 fn notice_json(notice: &Notice) -> Value {
     let alert = &notice.alert;
     let before = alert.preceding_change.as_ref();
+    let steps = alert.steps().map(|(step, command)| match command {
+        Some(command) => format!("{step}: {command}"),
+        None => step.to_owned(),
+    });
     json!({
         "key": alert.key,
         "rule": alert.rule,
@@ -192,9 +178,12 @@ fn notice_json(notice: &Notice) -> Value {
         "cause": alert.cause,
         "why": alert.explanation,
         "before": before.map(|(at, change)| json!({ "at": at.to_string(), "change": change })),
-        "next_steps": alert.next_steps,
+        "next_steps": steps.collect::<Vec<_>>(),
+        "commands": alert.steps().filter_map(|(_, command)| command).collect::<Vec<_>>(),
         "related": alert.related,
         "logs": alert.logs,
+        "previous_severity": notice.previous.as_ref().map(|previous| previous.severity.as_str()),
+        "remaining": notice.remaining,
         "flapping": notice.is_flapping,
         "since_at_latest": alert.since.map(|at| at.to_string()),
         "opened_at": notice.opened_at.to_string(),

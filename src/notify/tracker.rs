@@ -1,71 +1,25 @@
-//! Decides when alerts open and resolve, for one cluster and one target.
+//! Notifies one target whenever the state that it subscribed to changes in one cluster.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, HashMap},
     time::Duration,
 };
 
 use serde::{Deserialize, Serialize};
 
 use super::{
-    alert::{Alert, Notice},
+    alert::Notice,
     observation::{Condition, Observation},
+    open_alert::{Change, OpenAlert, RECURRENCE_WINDOW},
+    policy::Policy,
 };
-use crate::{
-    cluster::Timestamp,
-    config::{AlertFilter, MonitorConfig, NotifyConfig, TargetKind},
-};
+use crate::{cluster::Timestamp, config::TargetKind};
 
 /// How long the problems that were grouped under an alert get to recover after it ends.
 const RECOVERY_TIME: Duration = Duration::from_secs(2 * 60);
-/// An alert that opens again within this time of its resolution counts as a recurrence.
-const RECURRENCE_WINDOW: Duration = Duration::from_secs(30 * 60);
-/// The occurrence from which an alert counts as flapping.
-const FLAPPING_OCCURRENCE: u32 = 3;
-/// How long a flapping problem must be gone before it resolves. Holding the alert open limits the
-/// number of messages without ever hiding an outage.
-const FLAPPING_RESOLVE_AFTER: Duration = Duration::from_secs(15 * 60);
 /// The number of open alerts that a resolution names.
 const MAX_NAMED_OPEN_ALERTS: usize = 5;
 const ALERTMANAGER_RESEND_INTERVAL: Duration = Duration::from_secs(60);
-
-/// The settings that determine what one target receives.
-#[derive(Clone, Debug)]
-pub struct Policy {
-    pub kind: TargetKind,
-    pub filter: AlertFilter,
-    pub includes_logs: bool,
-    pub open_after: Duration,
-    pub resolve_after: Duration,
-}
-
-impl Policy {
-    pub fn new(target: &NotifyConfig, monitor: &MonitorConfig) -> Self {
-        Self {
-            kind: target.kind,
-            filter: target.filter.clone(),
-            includes_logs: target.logs,
-            open_after: monitor.open_after,
-            resolve_after: monitor.resolve_after,
-        }
-    }
-
-    fn alert(&self, condition: &Condition) -> Alert {
-        let mut alert = condition.alert.clone();
-        if !self.includes_logs {
-            alert.logs.clear();
-        }
-        alert
-    }
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct OpenAlert {
-    notice: Notice,
-    occurrence: u32,
-    #[serde(skip)]
-    absent_since: Option<Timestamp>,
-}
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct ResolvedAlert {
@@ -87,124 +41,118 @@ pub struct AlertTracker {
     grouped_at: HashMap<String, Timestamp>,
     #[serde(skip)]
     resent_at: Option<Timestamp>,
+    #[serde(skip)]
+    is_unsaved: bool,
 }
 
 impl AlertTracker {
     /// Applies an observation and returns the notices to send.
     pub fn update(&mut self, seen: &Observation, policy: &Policy, now: Timestamp) -> Vec<Notice> {
         self.resolved.retain(|_, resolved| resolved.at.age(now) < RECURRENCE_WINDOW);
-        let present: HashSet<&str> = seen.conditions.iter().flat_map(Condition::keys).collect();
+        let present = seen.by_key();
         self.grouped_at.retain(|key, at| {
             // Once a problem has recovered, its return is a new outage and must not wait.
             let has_recovered = seen.is_complete
-                && !present.contains(key.as_str())
+                && !present.contains_key(key.as_str())
                 && at.age(now) >= policy.resolve_after;
             !has_recovered && at.age(now) < RECOVERY_TIME
         });
-        let mut notices = self.resolve_absent(&present, seen.is_complete, policy, now);
-        let previous = std::mem::take(&mut self.pending);
-        for condition in seen.conditions.iter().filter(|c| c.matches(&policy.filter)) {
-            let key = &condition.alert.key;
-            if self.open.contains_key(key) {
-                notices.extend(self.escalate(condition, policy, now).into_iter().flatten());
-            } else if !condition.is_muted {
-                let since = previous.get(key).copied().unwrap_or(now);
-                let is_due = since.age(now)
-                    >= policy.open_after.saturating_add(condition.extra_delay)
-                    && !self.grouped_at.contains_key(key)
-                    && !(policy.includes_logs && condition.awaits_logs);
-                if !is_due {
-                    self.pending.insert(key.clone(), since);
-                    continue;
-                }
-                notices.push(self.open(policy.alert(condition), now));
-            }
-            let grouped = condition.keys().filter(|other| *other != key.as_str());
-            self.grouped_at.extend(grouped.map(|other| (other.to_owned(), now)));
+        let mut notices = self.update_open(seen, &present, policy, now);
+        notices.extend(self.open_new(seen, policy, now));
+        for notice in notices.iter_mut().filter(|notice| !notice.is_open()) {
+            let others = self.open.values().take(MAX_NAMED_OPEN_ALERTS);
+            notice.still_open = others.map(|open| open.notice.alert.object.clone()).collect();
         }
-        // A manager that is often slow must not keep restarting the delay of other problems.
-        if !seen.is_complete {
-            self.pending
-                .extend(previous.into_iter().filter(|(key, _)| !self.open.contains_key(key)));
-        }
+        self.is_unsaved |= !notices.is_empty();
         notices
     }
 
-    /// Returns all open alerts once a minute if the target is an Alertmanager, which would
-    /// otherwise expire them.
+    /// Returns true if the state that survives a restart has changed since the last call.
+    pub fn take_unsaved(&mut self) -> bool {
+        std::mem::take(&mut self.is_unsaved)
+    }
+
+    /// Returns the open alerts once a minute if the target is an Alertmanager, which would
+    /// otherwise expire them. Muted and silenced alerts are left to expire.
     pub fn take_resends(&mut self, policy: &Policy, now: Timestamp) -> Vec<Notice> {
         let is_recent = |at: Timestamp| at <= now && at.age(now) < ALERTMANAGER_RESEND_INTERVAL;
         if policy.kind != TargetKind::Alertmanager || self.resent_at.is_some_and(is_recent) {
             return Vec::new();
         }
         self.resent_at = Some(now);
-        self.open.values().map(|open| open.notice.clone()).collect()
+        self.open.values().filter(|open| !open.is_muted).map(|open| open.notice.clone()).collect()
     }
 
-    fn open(&mut self, alert: Alert, now: Timestamp) -> Notice {
-        let key = alert.key.clone();
-        let previous = self.resolved.remove(&key).map_or(0, |resolved| resolved.occurrence);
-        let occurrence = previous.saturating_add(1);
-        let is_flapping = occurrence >= FLAPPING_OCCURRENCE;
-        let notice = Notice {
-            alert,
-            opened_at: now,
-            resolved_at: None,
-            is_flapping,
-            still_open: Vec::new(),
-        };
-        self.open.insert(key, OpenAlert { notice: notice.clone(), occurrence, absent_since: None });
-        notice
-    }
-
-    /// Replaces an Alertmanager alert whose severity has risen. Alertmanager routes by severity,
-    /// and the labels of an alert can't change.
-    fn escalate(
+    /// Updates and resolves the open alerts.
+    fn update_open(
         &mut self,
-        condition: &Condition,
-        policy: &Policy,
-        now: Timestamp,
-    ) -> Option<[Notice; 2]> {
-        let notice = &mut self.open.get_mut(&condition.alert.key)?.notice;
-        let has_risen = condition.alert.severity > notice.alert.severity;
-        if policy.kind != TargetKind::Alertmanager || !has_risen || condition.is_muted {
-            return None;
-        }
-        let replaced = Notice { resolved_at: Some(now), ..notice.clone() };
-        notice.alert = policy.alert(condition);
-        Some([replaced, notice.clone()])
-    }
-
-    fn resolve_absent(
-        &mut self,
-        present: &HashSet<&str>,
-        is_complete: bool,
+        seen: &Observation,
+        present: &HashMap<&str, &Condition>,
         policy: &Policy,
         now: Timestamp,
     ) -> Vec<Notice> {
         let mut notices = Vec::new();
         self.open.retain(|key, open| {
-            if present.contains(key.as_str()) {
-                open.absent_since = None;
+            let condition = present.get(key.as_str()).copied();
+            if let Some(is_muted) = condition.map(|condition| condition.is_muted_for(policy)) {
+                self.is_unsaved |= std::mem::replace(&mut open.is_muted, is_muted) != is_muted;
+            }
+            let subscribed = condition.filter(|condition| condition.matches(&policy.filter));
+            let current = subscribed.map(|condition| &condition.alert);
+            // Missing data can make a problem look better than it is, but not worse.
+            let looks_better = current.is_none_or(|new| new.level() < open.notice.alert.level());
+            if looks_better && !seen.has_checked(key) {
                 return true;
             }
-            if !is_complete {
-                return true;
+            match (open.observe(current, policy, now), subscribed) {
+                (Some(Change::Resolved(at)), _) => {
+                    let remaining = condition.map(|condition| condition.alert.message.clone());
+                    notices.push(Notice {
+                        resolved_at: Some(at),
+                        remaining,
+                        ..open.notice.clone()
+                    });
+                    let resolved = ResolvedAlert { at: now, occurrence: open.occurrence };
+                    self.resolved.insert(key.clone(), resolved);
+                    return false;
+                }
+                (Some(Change::Updated), Some(condition)) if !open.is_muted => {
+                    notices.extend(condition.alert_for(policy).map(|new| open.replace(new, now)));
+                }
+                _ => {}
             }
-            let absent_since = *open.absent_since.get_or_insert(now);
-            let hold =
-                if open.notice.is_flapping { FLAPPING_RESOLVE_AFTER } else { Duration::ZERO };
-            if absent_since.age(now) < policy.resolve_after.max(hold) {
-                return true;
-            }
-            notices.push(Notice { resolved_at: Some(absent_since), ..open.notice.clone() });
-            self.resolved
-                .insert(key.clone(), ResolvedAlert { at: now, occurrence: open.occurrence });
-            false
+            true
         });
-        for notice in &mut notices {
-            let others = self.open.values().take(MAX_NAMED_OPEN_ALERTS);
-            notice.still_open = others.map(|open| open.notice.alert.object.clone()).collect();
+        notices
+    }
+
+    /// Opens an alert for each new condition that has lasted long enough.
+    fn open_new(&mut self, seen: &Observation, policy: &Policy, now: Timestamp) -> Vec<Notice> {
+        let mut notices = Vec::new();
+        let previous = std::mem::take(&mut self.pending);
+        for condition in seen.conditions.iter().filter(|c| c.matches(&policy.filter)) {
+            let key = &condition.alert.key;
+            if !self.open.contains_key(key) && !condition.is_muted_for(policy) {
+                let since = previous.get(key).copied().unwrap_or(now);
+                let is_due = since.age(now)
+                    >= policy.open_after.saturating_add(condition.extra_delay)
+                    && !self.grouped_at.contains_key(key);
+                let Some(alert) = is_due.then(|| condition.alert_for(policy)).flatten() else {
+                    self.pending.insert(key.clone(), since);
+                    continue;
+                };
+                let earlier = self.resolved.remove(key).map_or(0, |resolved| resolved.occurrence);
+                let open = OpenAlert::new(alert, earlier.saturating_add(1), now);
+                notices.push(open.notice.clone());
+                self.open.insert(key.clone(), open);
+            }
+            let grouped = condition.grouped.iter().map(|grouped| grouped.alert.key.clone());
+            self.grouped_at.extend(grouped.map(|key| (key, now)));
+        }
+        // A manager that is often slow must not keep restarting the delay of other problems.
+        if !seen.is_complete {
+            self.pending
+                .extend(previous.into_iter().filter(|(key, _)| !self.open.contains_key(key)));
         }
         notices
     }

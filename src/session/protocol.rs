@@ -207,6 +207,8 @@ pub enum Command {
     LastLines(TaskId),
     /// Replaces the set of nodes whose engines stay connected and whose metrics are refreshed.
     WatchNodes(Vec<NodeId>),
+    /// Reads a node's host metrics once, connecting if necessary. The result is an [`Event::Node`].
+    PollNode(NodeId),
     /// Polls the containers of this node until further notice. `None` stops polling.
     Containers(Option<NodeId>),
     /// Replaces the tasks whose usage is sampled, most important first.

@@ -34,6 +34,7 @@ mod monitor;
 #[path = "../swarm/monitor_process.rs"]
 #[allow(dead_code, reason = "the benchmarks use the other helpers")]
 mod monitor_process;
+mod monitor_setup;
 mod network_check;
 mod output;
 mod proxy;

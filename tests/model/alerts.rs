@@ -2,43 +2,51 @@
 
 use std::time::Duration;
 
+use serde_json::Value;
 use skep::{
-    cluster::{Delta, Leaderless, Reachability, StatePart, TaskState, Timestamp},
+    cluster::{Delta, Leaderless, Reachability, StatePart, TaskState, Timestamp, UpdateState},
     config::{AlertSeverity, CONNECTION_RULE, ConfigFile, TargetKind},
+    monitor::RouteState,
     notify::{
         Alert, AlertTracker, DeliveryError, DeliveryOutcome, LogExcerpts, MAX_QUEUED_NOTICES,
         Message, Notice, Observation, Outbox, Policy,
     },
     session::{ConnectionStatus, Event, Generation, LogFrame, Output},
+    state::{History, SpecHistory},
     triage::{Quiet, SuppressedProblem, Thresholds},
     watcher::Watcher,
 };
 
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
 
-const OPEN: bool = true;
-const RESOLVED: bool = false;
+pub const OPEN: bool = true;
+pub const RESOLVED: bool = false;
 
-fn healthy() -> Cluster {
+pub fn healthy() -> Cluster {
     cluster().manager("m1").manager("m2").manager("m3").node("w1").node("w2")
 }
 
-fn worker_down() -> Cluster {
+pub fn worker_down() -> Cluster {
     healthy().down("w1", "heartbeat failure")
 }
 
 /// Adds a service of which `failing` replicas have failed and have not been replaced.
-fn with_failing(mut c: Cluster, name: &str, replicas: u64, failing: u64) -> Cluster {
+pub fn with_failing(c: Cluster, name: &str, replicas: u64, failing: u64) -> Cluster {
+    with_exits(c, name, replicas, failing, 3)
+}
+
+/// Like [`with_failing`], but with the given exit code.
+pub fn with_exits(mut c: Cluster, name: &str, replicas: u64, failing: u64, code: u8) -> Cluster {
     c = c.service(name, replicas);
     c.tasks.truncate(c.tasks.len() - failing as usize);
     for slot in replicas - failing + 1..=replicas {
-        c = c.task(slot, TaskState::Failed, "task: non-zero exit (3)", 600);
+        c = c.task(slot, TaskState::Failed, &format!("task: non-zero exit ({code})"), 600);
     }
     c
 }
 
 /// Adds 50 services whose only task is on `w1`.
-fn with_services_on_worker(mut c: Cluster) -> Cluster {
+pub fn with_services_on_worker(mut c: Cluster) -> Cluster {
     for index in 0..50 {
         c = c.service(&format!("shop_s{index}"), 1);
         c.last().reserved = Default::default();
@@ -50,23 +58,24 @@ fn with_services_on_worker(mut c: Cluster) -> Cluster {
     c
 }
 
-fn unreachable(mut c: Cluster, index: usize) -> Cluster {
+pub fn unreachable(mut c: Cluster, index: usize) -> Cluster {
     c.nodes[index].manager.as_mut().unwrap().reachability = Reachability::Unreachable;
     c
 }
 
 /// A watcher and a tracker with a simulated clock.
-struct Simulation {
-    watcher: Watcher,
-    tracker: AlertTracker,
-    policy: Policy,
+pub struct Simulation {
+    pub watcher: Watcher,
+    pub tracker: AlertTracker,
+    pub policy: Policy,
     mutes: Vec<SuppressedProblem>,
     updates: u64,
 }
 
 impl Simulation {
-    fn new(kind: &str, settings: &str) -> Self {
-        let text = format!("[[notify]]\ntype = '{kind}'\nurl = 'http://localhost'\n{settings}");
+    pub fn new(kind: &str, settings: &str) -> Self {
+        let to = if kind == "command" { "command = ['true']" } else { "url = 'http://localhost'" };
+        let text = format!("[[notify]]\ntype = '{kind}'\n{to}\n{settings}");
         let file = ConfigFile::parse(&text).unwrap();
         Self {
             watcher: Watcher::new("m1".into(), Thresholds::default(), NOW),
@@ -78,7 +87,7 @@ impl Simulation {
     }
 
     /// Connects if necessary, and delivers the full state of `cluster`.
-    fn load(&mut self, cluster: &Cluster) {
+    pub fn load(&mut self, cluster: &Cluster) {
         self.updates += 1;
         let status =
             ConnectionStatus::Live { endpoint: "m1".into(), skew: 0, round_trip: Duration::ZERO };
@@ -93,27 +102,29 @@ impl Simulation {
         self.apply(deltas);
     }
 
-    fn apply(&mut self, deltas: Vec<Delta>) {
+    pub fn apply(&mut self, deltas: Vec<Delta>) {
         self.watcher.handle_event(Event::Update(Generation(1), deltas, self.watcher.now()));
     }
 
-    fn disconnect(&mut self, leaderless: Option<Box<Leaderless>>) {
+    pub fn disconnect(&mut self, leaderless: Option<Box<Leaderless>>) {
         let (endpoint, reason, retry_in) = ("m1".into(), "gone".into(), Duration::ZERO);
         let status = ConnectionStatus::Lost { endpoint, reason, retry_in, leaderless };
         self.watcher.handle_event(Event::Connection(Generation(1), status));
     }
 
     /// Advances the clock by one second.
-    fn observe(&mut self) -> Observation {
+    pub fn observe(&mut self) -> Observation {
         self.watcher.set_now(self.watcher.now().saturating_add(Duration::from_secs(1)));
         if self.watcher.connection().is_connected() {
             self.apply(Vec::new());
         }
         self.watcher.update_problems();
-        Observation::new(&self.watcher, &self.mutes)
+        let mut observation = Observation::new(&self.watcher, &self.mutes);
+        observation.require_host_metrics(self.watcher.store(), self.watcher.now());
+        observation
     }
 
-    fn notices(&mut self, seconds: u32) -> Vec<Notice> {
+    pub fn notices(&mut self, seconds: u32) -> Vec<Notice> {
         let tick = |_| {
             let observation = self.observe();
             self.tracker.update(&observation, &self.policy, self.watcher.now())
@@ -122,28 +133,28 @@ impl Simulation {
     }
 
     /// Returns the status and key of each notice in the next `seconds`.
-    fn wait(&mut self, seconds: u32) -> Vec<(bool, String)> {
+    pub fn wait(&mut self, seconds: u32) -> Vec<(bool, String)> {
         self.notices(seconds).into_iter().map(|n| (n.is_open(), n.alert.key)).collect()
     }
 
-    fn run(&mut self, cluster: &Cluster, seconds: u32) -> Vec<(bool, String)> {
+    pub fn run(&mut self, cluster: &Cluster, seconds: u32) -> Vec<(bool, String)> {
         self.load(cluster);
         self.wait(seconds)
     }
 
     /// Discards everything except the stored state of the tracker.
-    fn restart(&mut self) {
+    pub fn restart(&mut self) {
         self.tracker =
             serde_json::from_str(&serde_json::to_string(&self.tracker).unwrap()).unwrap();
         self.watcher = Watcher::new("m1".into(), Thresholds::default(), self.watcher.now());
     }
 }
 
-fn webhook() -> Simulation {
+pub fn webhook() -> Simulation {
     Simulation::new("webhook", "")
 }
 
-fn one(is_open: bool, key: &str) -> Vec<(bool, String)> {
+pub fn one(is_open: bool, key: &str) -> Vec<(bool, String)> {
     vec![(is_open, key.to_owned())]
 }
 
@@ -269,23 +280,159 @@ fn filters_match_causes_and_grouped_problems() {
     }
 }
 
+/// Returns the status and severity of each notice that a target gets while `web` goes through the
+/// given states.
+fn severities(settings: &str, states: &[Cluster]) -> Vec<(bool, AlertSeverity)> {
+    let mut sim = Simulation::new("webhook", settings);
+    let notices = states.iter().flat_map(|state| {
+        sim.load(state);
+        sim.notices(120)
+    });
+    notices.map(|notice| (notice.is_open(), notice.alert.severity)).collect()
+}
+
 #[test]
-fn only_alertmanager_receives_escalations_and_resends() {
+fn each_target_follows_the_severity_that_it_subscribed_to() {
     use AlertSeverity::{Critical, Warning};
-    for (kind, expected, resends) in [
-        ("webhook", vec![(OPEN, Warning)], [0, 0, 0]),
-        ("alertmanager", vec![(OPEN, Warning), (RESOLVED, Warning), (OPEN, Critical)], [1, 0, 1]),
-    ] {
-        let mut sim = Simulation::new(kind, "");
-        let mut notices = Vec::new();
-        for failing in [1, 2, 1] {
-            sim.load(&with_failing(healthy(), "web", 2, failing));
-            notices.extend(sim.notices(120).iter().map(|n| (n.is_open(), n.alert.severity)));
-        }
-        assert_eq!(notices, expected, "{kind}");
-        let resend = |secs: i64| sim.tracker.take_resends(&sim.policy, at(1_000 + secs)).len();
-        assert_eq!([0, 59, 60].map(resend), resends, "{kind}");
+    let states = [1, 2, 1].map(|failing| with_failing(healthy(), "web", 2, failing));
+    assert_eq!(severities("", &states), [(OPEN, Warning), (OPEN, Critical), (OPEN, Warning)]);
+    for settings in ["severity = 'critical'", "rules = ['service-down']"] {
+        assert_eq!(severities(settings, &states), [(OPEN, Critical), (RESOLVED, Critical)]);
     }
+}
+
+#[test]
+fn outage_during_a_paused_update_is_sent() {
+    let paused =
+        |failing| with_failing(healthy(), "web", 2, failing).update(UpdateState::Paused, "");
+    assert_eq!(severities("", &[paused(1), paused(2)]), [(OPEN, AlertSeverity::Critical); 2]);
+}
+
+#[test]
+fn resolution_below_the_severity_of_a_target_names_the_remaining_problem() {
+    let mut sim = Simulation::new("webhook", "severity = 'critical'");
+    sim.run(&with_failing(healthy(), "web", 2, 2), 20);
+    sim.load(&with_failing(healthy(), "web", 2, 1));
+    let remaining = sim.notices(60).remove(0).remaining;
+    assert_eq!(remaining.as_ref(), Some(&sim.watcher.problems()[0].message));
+}
+
+#[test]
+fn changing_cause_updates_the_alert_twice_and_then_once_it_is_stable() {
+    let mut sim = webhook();
+    let mut causes = Vec::new();
+    for (code, seconds) in [(3, 60), (137, 60), (3, 60), (137, 60), (3, 60), (137, 960)] {
+        sim.load(&with_exits(healthy(), "web", 2, 1, code));
+        causes.extend(sim.notices(seconds).into_iter().filter_map(|notice| notice.alert.cause));
+    }
+    assert_eq!(causes, ["exit-code", "oom-killed", "exit-code", "oom-killed"]);
+}
+
+#[test]
+fn alertmanager_gets_the_end_of_a_replaced_alert_and_regular_resends() {
+    let mut sim = Simulation::new("alertmanager", "");
+    sim.run(&with_failing(healthy(), "web", 2, 2), 20);
+    sim.load(&with_failing(healthy(), "web", 2, 1));
+    let (notices, sent_at) = (sim.notices(60), sim.watcher.now());
+    let json = Message { cluster: "prod".into(), notices, sent_at }.alertmanager_json();
+    let summary = |alert: &Value| {
+        (alert["labels"]["severity"].clone(), alert["endsAt"] == sent_at.to_string())
+    };
+    let alerts: Vec<_> = json.as_array().unwrap().iter().map(summary).collect();
+    assert_eq!(alerts, [("critical".into(), true), ("warning".into(), false)]);
+    let resend = |secs: i64| sim.tracker.take_resends(&sim.policy, at(1_000 + secs)).len();
+    assert_eq!([0, 59, 60].map(resend), [1, 0, 1]);
+
+    let (key, quiet) = ("trouble id-of-web".to_owned(), Quiet::Muted(at(9_000)));
+    sim.mutes.push(SuppressedProblem { key, quiet, like: String::new() });
+    assert_eq!(sim.run(&with_failing(healthy(), "web", 2, 2), 60), []);
+    assert_eq!(sim.tracker.take_resends(&sim.policy, at(2_000)), []);
+}
+
+#[test]
+fn stack_filter_lets_lost_quorum_and_lost_connections_through() {
+    let leaderless = Leaderless { since: NOW, responding: Vec::new(), unresponsive: 2 };
+    for (leaderless, key) in [(None, CONNECTION_RULE), (Some(Box::new(leaderless)), "quorum-lost")]
+    {
+        let mut sim = Simulation::new("webhook", "stacks = ['shop']");
+        assert_eq!(sim.run(&worker_down(), 60), []);
+        sim.disconnect(leaderless);
+        assert_eq!(sim.wait(120), one(OPEN, key));
+    }
+}
+
+#[test]
+fn message_has_the_start_time_and_commands_within_the_limit_of_discord() {
+    let mut sim = webhook();
+    sim.load(&with_failing(healthy(), "shop_web", 2, 2));
+    let mut notice = sim.notices(20).remove(0);
+    let message = |notices| Message { cluster: "prod".into(), notices, sent_at: NOW };
+    insta::assert_snapshot!("alert_text", message(vec![notice.clone()]).body());
+    notice.alert.logs = vec!["<&>".repeat(200); 10];
+    notice.alert.related = vec!["x".repeat(600); 5];
+    for count in [1, 5, 500] {
+        let json = message(vec![notice.clone(); count]).slack_json();
+        let text = json["text"].as_str().unwrap();
+        assert!(text.len() <= 2_000, "{text}");
+        let commands = text.matches("\n  docker service logs --tail 50 shop_web\n").count();
+        assert_eq!(commands, count.min(5), "{text}");
+    }
+}
+
+#[test]
+fn commands_name_a_node_by_its_id_unless_its_hostname_is_plain() {
+    for (hostname, name) in [("w9", "w9"), ("w9; reboot", "n9"), ("--help", "n9"), ("w1", "n9")] {
+        let mut c = healthy().node("new").down("new", "");
+        (c.nodes[5].id, c.nodes[5].hostname) = ("n9".into(), hostname.into());
+        c.nodes[5].created = Some(ago(60));
+        let mut sim = webhook();
+        sim.load(&c);
+        assert_eq!(sim.notices(20)[0].alert.commands[0], format!("docker node ps {name}"));
+    }
+}
+
+/// Returns true if every value in `old` is also in `new`.
+fn is_preserved(old: &Value, new: &Value) -> bool {
+    match (old, new) {
+        (Value::Object(old), _) => old.iter().all(|(key, value)| is_preserved(value, &new[key])),
+        (Value::Array(old), Value::Array(new)) => {
+            old.len() == new.len() && old.iter().zip(new).all(|(old, new)| is_preserved(old, new))
+        }
+        _ => old == new,
+    }
+}
+
+/// The release with state format 1 wrote this file while it watched the simulated Swarm, with one
+/// working and one failing target. Never regenerate it.
+#[test]
+fn alerts_stored_by_the_release_load_whole_and_resolve() {
+    let dir = tempfile::tempdir().unwrap();
+    let text = include_str!("../fixtures/golden/format-1/state/alerts/prod.json");
+    std::fs::create_dir(dir.path().join("alerts")).unwrap();
+    std::fs::write(dir.path().join("alerts/prod.json"), text).unwrap();
+    let history = History {
+        timeline: Some(dir.path().join("timeline")),
+        audit: dir.path().join("audit.jsonl"),
+        versions: SpecHistory::new(None),
+    };
+    let routes: Vec<RouteState> = history.alerts("prod").unwrap();
+    history.store_alerts("prod", &routes).unwrap();
+    let stored = std::fs::read_to_string(dir.path().join("alerts/prod.json")).unwrap();
+    let [old, new] = [text, &stored].map(|text| serde_json::from_str::<Value>(text).unwrap());
+    assert!(is_preserved(&old, &new), "{stored}");
+
+    let [working, failing] = routes.as_slice() else { panic!("{stored}") };
+    let undelivered = failing.outbox.clone().start(TargetKind::Alertmanager, NOW).unwrap();
+    let message = Message { cluster: "prod".into(), notices: undelivered.clone(), sent_at: NOW };
+    assert_eq!(
+        message.webhook_json()["alerts"][0]["next_steps"][0],
+        undelivered[0].alert.next_steps[0]
+    );
+    let mut sim = Simulation { tracker: working.alerts.clone(), ..webhook() };
+    let keys = old[0]["alerts"]["open"].as_object().unwrap().keys();
+    let resolutions: Vec<_> = keys.map(|key| (RESOLVED, key.clone())).collect();
+    assert!(!resolutions.is_empty());
+    assert_eq!(sim.run(&healthy(), 60), resolutions);
 }
 
 #[test]
@@ -314,13 +461,7 @@ fn at(secs: i64) -> Timestamp {
 
 fn notice(key: impl ToString, is_open: bool) -> Notice {
     let alert = Alert { key: key.to_string(), ..Alert::default() };
-    Notice {
-        alert,
-        opened_at: NOW,
-        resolved_at: (!is_open).then_some(NOW),
-        is_flapping: false,
-        still_open: Vec::new(),
-    }
+    Notice { resolved_at: (!is_open).then_some(NOW), ..Notice::new(alert, NOW) }
 }
 
 /// Sends the next message successfully.
@@ -408,7 +549,7 @@ fn text_from_the_cluster_cannot_mention_format_or_overflow() {
         let text = slack["text"].as_str().unwrap();
         assert!(!text.contains(['<', '>', '\x1b']) && !text.contains("@here"), "{text}");
         assert_eq!(text.matches('`').count(), 8, "only skep's own code spans remain: {text}");
-        assert!(text.len() < 4_000 && message.body().len() < 4_096);
+        assert!(text.len() <= 2_000 && message.body().len() < 4_096);
         assert!(!message.title().contains('\n'));
     }
 }

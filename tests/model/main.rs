@@ -7,6 +7,7 @@ mod cluster_fixture;
 #[path = "../fixtures/overlay.rs"]
 mod overlay_fixture;
 
+mod alert_sequences;
 mod alerts;
 mod blame;
 mod canary;
@@ -23,6 +24,7 @@ mod false_alarms;
 mod follow;
 mod form;
 mod golden;
+mod hosts;
 mod lossless;
 mod maintenance;
 mod malformed_documents;
@@ -50,6 +52,7 @@ mod rollbacks;
 mod rotation;
 mod rules;
 mod shells;
+mod silences;
 mod spec_equivalence;
 mod spec_validation;
 mod stack_blockers;

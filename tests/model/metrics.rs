@@ -108,6 +108,18 @@ fn values_follow_changes_and_only_new_failures_count_as_restarts() {
 }
 
 #[test]
+fn host_metrics_are_exported_only_while_they_are_current() {
+    let mut watcher = watch(&cluster().manager("m1").node("w1").node("w2"));
+    for (node, at) in [("id-of-m1", ago(60)), ("id-of-w1", ago(600))] {
+        watcher.store_mut().apply(Delta::Machine(node.into(), crate::hosts::machine(1)), at);
+    }
+    let text = scrape(&watcher);
+    assert_eq!(values(&text, Family::NodeDiskFree, ""), [1_048_576.0]);
+    let measured = ["m1", "w1", "w2"].map(|node| values(&text, Family::NodeMeasured, node));
+    assert_eq!(measured.concat(), [1.0, 0.0, 0.0]);
+}
+
+#[test]
 fn labels_are_escaped_and_series_are_unique() {
     let mut c = cluster().manager("a\"b\\c\nd").service("shop_web", 1).service("web", 1);
     c.last().stack = Some("shop".into());

@@ -175,6 +175,8 @@ fn cases() -> Vec<(&'static str, Scenario, &'static str)> {
     vec![
         ("quorum-lost", with(healthy_cluster(), |c| { set_reachability(c, 1, Reachability::Unreachable); set_reachability(c, 2, Reachability::Unreachable); }).into(), "1 of 3 managers reachable, 2 needed (lost: m2, m3)"),
         ("memory-near-limit", usage::rule_scenario().into(), "95% of its 100 MiB memory limit"),
+        ("node-disk-filling", usage::rule_scenario().into(), "runs out of disk space in about 3h"),
+        ("oom-repeated", crate::hosts::killed_at(&[250, 170, 100]).into(), "3 times in 2h"),
         ("cpu-throttled", usage::rule_scenario().into(), "its limit of 0.5 CPU"),
         ("node-memory-low", usage::rule_scenario().into(), "512 MiB of 8 GiB"),
         ("node-disk-low", usage::rule_scenario().into(), "1 GiB of 50 GiB"),

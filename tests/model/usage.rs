@@ -69,6 +69,9 @@ pub fn add_samples_for(rule: &str, store: &mut Store) {
                 ..Machine::default()
             });
         }
+        "node-disk-filling" => {
+            crate::hosts::record_disk(store, &task.node.unwrap(), 20, |n| 100_000 - 500 * n);
+        }
         "memory-near-limit" => record(store, &task, memory(95.0), NOW),
         "cpu-throttled" => {
             (0..=3).rev().for_each(|n| record(store, &task, throttled(80.0), ago(n * 10)));

@@ -1,13 +1,22 @@
-//! Checks that each kind of incident produces one opening and one resolving notification.
+//! Checks what the monitor sends for incidents and for planned work.
+
+use std::{
+    fs,
+    net::TcpListener,
+    process::{Child, Command, Stdio},
+};
 
 use serde_json::Value;
 
 use super::{
     lab::Lab,
-    monitor_process::{MonitorProcess, Receiver, wait_for},
+    monitor_process::{MonitorProcess, Receiver, http_get, wait_for},
     nodes::wait_for_managers,
-    triage::{create, remove, wait_until_healthy},
+    triage::{create, problems, remove, wait_until_healthy},
 };
+
+/// The nodes share the disk and memory of the machine that runs the tests, which may be nearly full.
+const IGNORED: [&str; 3] = ["node-memory-low", "node-disk-low", "node-disk-filling"];
 
 /// A monitor that is connected to all managers, and its receiver.
 struct Setup {
@@ -19,11 +28,15 @@ struct Setup {
 impl Setup {
     fn start(lab: &Lab, settings: &str) -> Self {
         wait_until_healthy(lab);
+        Self::start_now(lab, settings)
+    }
+
+    fn start_now(lab: &Lab, settings: &str) -> Self {
         let (dir, receiver) = (tempfile::tempdir().unwrap(), Receiver::start(&[]));
         let hosts: Vec<String> = (1..=3).map(|node| lab.endpoint(node)).collect();
         let url = &receiver.url;
         let config = format!(
-            "[monitor]\n{settings}\n[[notify]]\ntype = 'webhook'\nurl = '{url}'\nlogs = true"
+            "[triage]\nignore = {IGNORED:?}\n[monitor]\n{settings}\n[[notify]]\ntype = 'webhook'\nurl = '{url}'\nlogs = true"
         );
         let monitor = MonitorProcess::start(dir.path(), &hosts, &config);
         monitor.wait_until_healthy();
@@ -34,11 +47,13 @@ impl Setup {
         wait_for(&format!("an alert that is {status}"), || self.receiver.alerts(status).pop())
     }
 
-    /// Waits for the resolution, and checks that nothing else was sent.
+    /// Waits for the resolution, and checks that nothing was sent but updates of the same alert.
     fn finish(self, opened: &Value) {
         assert_eq!(self.wait_for_alert("resolved")["key"], opened["key"]);
         assert_eq!(self.monitor.stop(), Some(0));
-        let counts = ["open", "resolved"].map(|status| self.receiver.alerts(status).len());
+        let mut open = self.receiver.alerts("open");
+        open.retain(|alert| alert["previous_severity"].is_null() || alert["key"] != opened["key"]);
+        let counts = [open.len(), self.receiver.alerts("resolved").len()];
         assert_eq!(counts, [1, 1], "{:#?}", self.receiver.requests());
     }
 }
@@ -82,4 +97,132 @@ pub fn lost_node_is_one_alert(lab: &Lab) {
         }
     }
     wait_until_healthy(lab);
+}
+
+/// Debian's Alertmanager on loopback.
+struct Alertmanager {
+    child: Child,
+    url: String,
+    _dir: tempfile::TempDir,
+}
+
+impl Alertmanager {
+    fn start() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let config = "{route: {receiver: none}, receivers: [{name: none}]}";
+        fs::write(dir.path().join("am.yml"), config).unwrap();
+        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let mut command = Command::new("prometheus-alertmanager");
+        command.args(["--config.file=am.yml", "--storage.path=am", "--cluster.listen-address="]);
+        command.arg(format!("--web.listen-address={address}")).current_dir(dir.path());
+        let child = command.stderr(Stdio::null()).spawn().expect("Alertmanager is not installed");
+        Self { child, url: format!("http://{address}"), _dir: dir }
+    }
+
+    /// Waits until the firing alerts about `object` have exactly these severities.
+    fn wait_for(&self, object: &str, severities: &[&str]) {
+        wait_for(&format!("Alertmanager to have {severities:?}"), || {
+            let (_, body) = http_get(&format!("{}/api/v2/alerts", self.url))?;
+            let alerts: Vec<Value> = serde_json::from_str(&body).ok()?;
+            let labels = alerts.iter().map(|alert| &alert["labels"]);
+            let firing = labels.filter(|l| l["object"] == object).map(|l| l["severity"].as_str());
+            firing.eq(severities.iter().copied().map(Some)).then_some(())
+        });
+    }
+}
+
+impl Drop for Alertmanager {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// Returns the status and severity of the messages about `object`, without repetitions.
+fn states(receiver: &Receiver, object: &str) -> Vec<String> {
+    let mut states = Vec::new();
+    for request in receiver.requests() {
+        let message: Value = serde_json::from_str(&request.body).unwrap();
+        let text = |value: &Value| value.as_str().unwrap().to_owned();
+        let alerts = message["alerts"].as_array().unwrap().iter().filter(|a| a["object"] == object);
+        states.extend(
+            alerts.map(|a| format!("{} {}", text(&message["status"]), text(&a["severity"]))),
+        );
+    }
+    states.dedup();
+    states
+}
+
+/// An automatic rollback leaves a warning, which must neither hide an outage nor its end.
+pub fn targets_follow_an_outage(lab: &Lab) {
+    const NAME: &str = "paged";
+    let (alertmanager, pager) = (Alertmanager::start(), Receiver::start(&[]));
+    let settings = format!(
+        "open_after = '2s'\nresolve_after = '4s'\n\
+         [[notify]]\ntype = 'alertmanager'\nurl = '{}'\n\
+         [[notify]]\ntype = 'webhook'\nname = 'pager'\nseverity = 'critical'\nurl = '{}'",
+        alertmanager.url, pager.url
+    );
+    let label = |flag, label| lab.docker(1, &["node", "update", flag, label, "node4"]);
+    label("--label-add", "paged=yes");
+    let placement = ["--constraint", "node.labels.paged==yes"];
+    // The old task keeps running, and the new one is certain to fail while it is monitored.
+    let policy = ["--update-failure-action", "rollback", "--update-order", "start-first"];
+    lab.service(NAME, 1, &[&placement[..], &policy].concat());
+    let update = ["service", "update", "--detach", "--entrypoint", "/missing", NAME];
+    lab.docker(1, &[&update[..], &["--update-monitor", "30s"]].concat());
+    wait_for("the rollback", || {
+        let state = lab.inspect(NAME, "{{if .UpdateStatus}}{{.UpdateStatus.State}}{{end}}");
+        (state == "rollback_completed").then_some(())
+    });
+    let setup = Setup::start_now(lab, &settings);
+    let expect = |default: &[&str], critical_only: &[&str], firing: &[&str]| {
+        for (receiver, expected) in [(&setup.receiver, default), (&pager, critical_only)] {
+            wait_for(&format!("{expected:?}"), || {
+                let received = states(receiver, NAME);
+                assert!(received.len() <= expected.len(), "{:#?}", receiver.requests());
+                (received == expected).then_some(())
+            });
+        }
+        alertmanager.wait_for(NAME, firing);
+    };
+    let default = ["open warning", "open critical", "open warning", "resolved warning"];
+    let critical_only = ["open critical", "resolved critical"];
+    expect(&default[..1], &[], &["warning"]);
+    label("--label-rm", "paged");
+    expect(&default[..2], &critical_only[..1], &["critical"]);
+    label("--label-add", "paged=yes");
+    expect(&default[..3], &critical_only, &["warning"]);
+    remove(lab, NAME);
+    expect(&default, &critical_only, &[]);
+    label("--label-rm", "paged");
+}
+
+/// Drains and reboots a silenced worker. A broken service shows that the monitor was sending.
+pub fn silenced_reboot_sends_nothing(lab: &Lab) {
+    let setup = Setup::start(lab, "open_after = '2s'\nresolve_after = '3s'");
+    let until = (jiff::Timestamp::now() + std::time::Duration::from_secs(3_600)).to_string();
+    let until = format!("skep.silence.until={until}");
+    let labels = ["-l", "skep.silence=1", "-l", "skep.silence.nodes=node5", "-l", &until];
+    lab.docker(1, &[&["config", "create"], &labels[..], &["silence", "/etc/hostname"]].concat());
+    let wait_for_metric = |text: &str| {
+        wait_for(text, || setup.monitor.get("/metrics").1.contains(text).then_some(()));
+    };
+    lab.docker(1, &["node", "update", "--availability", "drain", "node5"]);
+    wait_for("the node to be empty", || {
+        let args = ["ps", "--quiet", "--filter", "label=com.docker.swarm.task"];
+        lab.docker(5, &args).is_empty().then_some(())
+    });
+    lab.crash(5);
+    wait_for_metric(r#"availability="drain",status="down""#);
+    let checked = problems(lab, 1).into_iter().find(|problem| problem["object"] == "node5");
+    assert_eq!(checked.unwrap()["severity"], "warning", "a check ignores silences");
+    create(lab, "control", &["--constraint", "node.hostname==none", "lab/app:1.0", "true"]);
+    let opened = setup.receiver.wait_for_alert("open", "control");
+    lab.start(5);
+    wait_for_metric(r#"availability="drain",status="ready""#);
+    lab.docker(1, &["node", "update", "--availability", "active", "node5"]);
+    remove(lab, "control");
+    setup.finish(&opened);
+    lab.docker(1, &["config", "rm", "silence"]);
 }

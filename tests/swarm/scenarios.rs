@@ -124,6 +124,8 @@ pub const ALL: &[(&str, Scenario)] = &[
         production::routine_operations_raise_no_alarms,
     ),
     ("monitor: a crash loop opens and resolves one alert", monitor::crash_loop_is_one_alert),
+    ("monitor: each target follows a rollback and an outage", monitor::targets_follow_an_outage),
+    ("monitor: a reboot under a silence sends nothing", monitor::silenced_reboot_sends_nothing),
     ("triage: the timeline is recorded and survives a restart", triage::records_timeline),
     (
         "triage: reports the impact of lost, partitioned and drained nodes",

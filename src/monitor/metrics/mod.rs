@@ -86,6 +86,9 @@ impl ClusterMetrics {
         }
         if store.nodes_known() {
             self.nodes.write(out, &self.cluster, store);
+            if !config.host_interval.is_zero() {
+                self.nodes.write_hosts(out, &self.cluster, store, watcher.manager_now());
+            }
         }
     }
 

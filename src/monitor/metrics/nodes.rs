@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::exposition::{Exposition, Family, labels};
-use crate::cluster::{DataKind, Node, NodeId, Store};
+use crate::cluster::{DataKind, Node, NodeId, Store, Timestamp};
 
 #[derive(Debug, Default)]
 pub(super) struct NodeMetrics {
@@ -60,6 +60,32 @@ impl NodeMetrics {
                 if store.tasks_known() && capacity > 0 {
                     out.add(family, &[cluster, labels], reserved as f64 / capacity as f64);
                 }
+            }
+        }
+    }
+
+    /// Adds the host metrics of the nodes that are up and have a current reading.
+    pub fn write_hosts(&self, out: &mut Exposition, cluster: &str, store: &Store, now: Timestamp) {
+        for (id, labels) in &self.nodes {
+            let is_up = store.node(id).is_some_and(Node::is_up);
+            let host = store.usage().host(id).filter(|host| is_up && host.is_current(now));
+            let machine = host.map(|host| &*host.machine);
+            let is_known =
+                machine.is_some_and(|m| m.available_memory.is_some() && m.disk.is_some());
+            out.add(Family::NodeMeasured, &[cluster, labels], u8::from(is_known));
+            let Some(machine) = machine else { continue };
+            for (family, bytes) in [
+                (Family::NodeMemory, machine.memory),
+                (Family::NodeMemoryAvailable, machine.available_memory),
+                (Family::NodeDisk, machine.disk.map(|disk| disk.total)),
+                (Family::NodeDiskFree, machine.disk.map(|disk| disk.free)),
+            ] {
+                if let Some(bytes) = bytes {
+                    out.add(family, &[cluster, labels], bytes);
+                }
+            }
+            if let Some([load, ..]) = machine.load {
+                out.add(Family::NodeLoad, &[cluster, labels], load);
             }
         }
     }

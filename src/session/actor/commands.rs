@@ -44,6 +44,7 @@ impl Actor {
             Command::StoreOnsets(onsets) => self.persist(Record::Onsets(onsets)),
             Command::LastLines(task) => ends::fetch_last_lines(engine, &self.out, task),
             Command::WatchNodes(nodes) => self.nodes.watch(nodes),
+            Command::PollNode(node) => self.nodes.poll(node),
             Command::Sample(targets) => self.sampler.set_targets(targets),
             Command::Containers(node) => self.list_containers(node),
             Command::ContainerDocument(token, node, id) => {
@@ -191,6 +192,7 @@ impl Actor {
                     Command::StoreMuted(muted) => self.persist(Record::Muted(muted)),
                     Command::StoreOnsets(onsets) => self.persist(Record::Onsets(onsets)),
                     Command::WatchNodes(nodes) => self.nodes.watch(nodes),
+                    Command::PollNode(node) => self.nodes.poll(node),
                     Command::Sample(targets) => self.sampler.set_targets(targets),
                     Command::Containers(node) => self.list_containers(node),
                     Command::ContainerDocument(token, node, id) => {

@@ -186,6 +186,11 @@ impl NodeEngines {
         })
     }
 
+    /// Reads a node's host metrics again, and reports the result as a status update.
+    pub fn poll(&self, node: NodeId) {
+        let _ = self.0.send(NodeRequest::Poll(node));
+    }
+
     /// Retries all failed connections.
     pub fn retry(&self) {
         let _ = self.0.send(NodeRequest::Retry);

@@ -69,6 +69,8 @@ pub(super) enum NodeRequest {
     /// Requests all connected engines.
     ConnectedEngines(oneshot::Sender<Vec<EngineAndNode>>),
     Watch(Vec<NodeId>),
+    /// Reads a node's host metrics once.
+    Poll(NodeId),
     /// Sets the channel for the task exits on connected nodes.
     ReportExits(mpsc::Sender<TaskExit>),
     /// Retries all failed connections.
@@ -161,6 +163,14 @@ where
             }
             NodeRequest::Status(node, reply) => {
                 self.add_waiter(node, SshPrompts::Never, Waiter::Status(reply)).await;
+            }
+            NodeRequest::Poll(node) => {
+                if let Some(entry) = self.nodes.get_mut(&node) {
+                    entry.machine = None;
+                    entry.clear_failure();
+                }
+                let (unused_reply, _) = oneshot::channel();
+                self.add_waiter(node, SshPrompts::Never, Waiter::Status(unused_reply)).await;
             }
             NodeRequest::ConnectedEngine(node, reply) => {
                 let _ = reply.send(self.connected_engine(&node).await);

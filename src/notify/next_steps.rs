@@ -1,0 +1,87 @@
+//! Translates a problem's remedies into commands that the reader can paste on a manager.
+
+use crate::{
+    cluster::{NodeId, Service, Store, Subject},
+    text::is_valid_host,
+    triage::{Problem, Remedy},
+};
+
+const MAX_NEXT_STEPS: usize = 3;
+/// Longer names are replaced by IDs, so that a command is never truncated.
+const MAX_NAME_BYTES: usize = 100;
+
+/// A suggestion, and the command that applies it. The command is empty if the user has to decide
+/// on a value or work on another machine.
+pub(super) type NextStep = (String, String);
+
+/// Returns the first steps for a problem. At least one of them has a command.
+pub(super) fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {
+    let mut steps: Vec<NextStep> = Vec::new();
+    for (remedy, text) in problem.remedies.iter().take(MAX_NEXT_STEPS) {
+        let command = command(store, problem, *remedy);
+        let command = command.filter(|new| steps.iter().all(|(_, earlier)| earlier != new));
+        // This description is only a fragment, such as "back to 3".
+        let prefix = if *remedy == Remedy::Scale { "scale: " } else { "" };
+        steps.push((format!("{prefix}{text}"), command.unwrap_or_default()));
+    }
+    if steps.iter().all(|(_, command)| command.is_empty()) {
+        steps.truncate(MAX_NEXT_STEPS - 1);
+        steps.push(match command(store, problem, Remedy::Tasks) {
+            Some(command) => ("list the tasks".to_owned(), command),
+            None => ("see the details".to_owned(), "skep report".to_owned()),
+        });
+    }
+    steps
+}
+
+fn command(store: &Store, problem: &Problem, remedy: Remedy) -> Option<String> {
+    match (&problem.subject, remedy) {
+        // The managers can't list nodes without quorum.
+        (_, Remedy::Node) if problem.rule == "quorum-lost" => Some("docker info".to_owned()),
+        (_, Remedy::Events) => Some("skep report".to_owned()),
+        (Subject::Node(id), _) => node_command(store, problem, id, remedy),
+        (_, Remedy::Node) => Some("docker node ls".to_owned()),
+        (other, _) => service_command(store.service(other.service()?)?, problem, remedy),
+    }
+}
+
+/// Returns the first name that needs no quoting. A node chooses its own hostname, so a name could
+/// otherwise add to the command.
+fn plain_name<'n>(names: impl IntoIterator<Item = &'n str>) -> Option<&'n str> {
+    names.into_iter().find(|name| is_valid_host(name) && name.len() <= MAX_NAME_BYTES)
+}
+
+fn node_command(store: &Store, problem: &Problem, id: &NodeId, remedy: Remedy) -> Option<String> {
+    let hostname = store.hostname(id);
+    let is_unique = store.nodes().filter(|node| &*node.hostname == hostname).count() == 1;
+    let node = plain_name(is_unique.then_some(hostname).into_iter().chain([id.as_str()]))?;
+    let is_about_disk = matches!(problem.rule, "disk-full" | "node-disk-low" | "node-disk-filling");
+    Some(match remedy {
+        Remedy::Node | Remedy::Describe if is_about_disk => format!("skep prune --node {node}"),
+        Remedy::Describe | Remedy::Tasks => format!("docker node ps {node}"),
+        Remedy::Node => "docker node ls".to_owned(),
+        // Unlike Docker's commands, these show their effect and ask for confirmation.
+        Remedy::Drain => format!("skep node drain {node}"),
+        Remedy::Activate => format!("skep node activate {node}"),
+        Remedy::Demote => format!("docker node demote {node}"),
+        Remedy::Delete => format!("docker node rm {node}"),
+        _ => return None,
+    })
+}
+
+fn service_command(service: &Service, problem: &Problem, remedy: Remedy) -> Option<String> {
+    let name = plain_name([&*service.name, service.id.as_str()])?;
+    let is_out_of_memory = problem.rule == "oom-repeated" || problem.cause == Some("oom-killed");
+    let action = match remedy {
+        Remedy::Logs => "logs --tail 50".to_owned(),
+        Remedy::Tasks => "ps --no-trunc".to_owned(),
+        Remedy::Describe => "inspect --pretty".to_owned(),
+        Remedy::Rollback => "rollback".to_owned(),
+        Remedy::Force => "update --force".to_owned(),
+        Remedy::Update if is_out_of_memory && service.limits.memory > 0 => {
+            format!("update --limit-memory {}M", service.limits.memory.div_ceil(1 << 19))
+        }
+        _ => return None,
+    };
+    Some(format!("docker service {action} {name}"))
+}
