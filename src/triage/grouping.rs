@@ -301,7 +301,8 @@ fn symptoms(
     });
     let (at, head) = symptoms.first()?;
     // Current failures cannot have caused a symptom that is already resolved.
-    let is_cause = |at: usize| RULES[at].role == Role::Cause && !head.is_resolved;
+    let is_cause =
+        |at: usize| RULES[at].role == Role::Cause && !head.is_resolved && !head.names_cause;
     let mut causes: Vec<&(usize, Finding)> =
         findings.iter().filter(|(at, _)| is_cause(*at)).collect();
     // Prefer the cause with the newest evidence. A waiting task explains the least, so it goes

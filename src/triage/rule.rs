@@ -118,6 +118,8 @@ pub struct Finding {
     pub impact: Option<u8>,
     /// True if the finding has no ongoing effect. Such a finding ranks below current symptoms.
     pub is_resolved: bool,
+    /// True for a symptom whose message already has its cause, so that none is appended.
+    pub names_cause: bool,
 }
 
 /// A fact that supports a finding.
@@ -147,6 +149,7 @@ impl Finding {
             caused_by: None,
             impact: None,
             is_resolved: false,
+            names_cause: false,
         }
     }
 

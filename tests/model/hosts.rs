@@ -77,6 +77,9 @@ fn repeated_oom_kills_are_reported_although_the_service_is_up() {
     let commands = sim.notices(20).remove(0).alert.commands;
     assert_eq!(commands[0], "docker service update --limit-memory 1024M web");
 
+    let fresh = problems(&killed_at(&[250, 170, 1]).store(), NOW, &Thresholds::default());
+    assert_eq!((fresh[0].rule, fresh[0].cause), ("oom-repeated", None), "the cause stays the same");
+
     let (mut updated, mut unlimited) = (leaking.clone(), leaking);
     updated.last().template += 1;
     unlimited.tasks.iter_mut().for_each(|task| Arc::make_mut(&mut task.spec).limits.memory = 0);

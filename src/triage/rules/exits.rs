@@ -237,7 +237,7 @@ pub fn oom_repeated(s: &ServiceContext<'_>) -> Option<Finding> {
     let count = short_count(s, kills.len());
     let message = format!("{} {event} {count} times in {span} ({limit_text})", s.service.name);
     Some(
-        Finding::warning(message, Onset::By(since))
+        Finding { names_cause: true, ..Finding::warning(message, Onset::By(since)) }
             .explanation("Each task was replaced, but its work in progress was lost. Regular kills suggest a memory leak.")
             .remedy(Remedy::Update, remedy)
             .remedy(Remedy::Logs, "read the last task's output")
