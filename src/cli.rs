@@ -7,7 +7,7 @@ use clap::{
     builder::{BoolishValueParser, PossibleValue, PossibleValuesParser},
 };
 
-use crate::commands::help::TOPICS;
+use crate::{commands::help::TOPICS, config::FailOn};
 
 /// A terminal UI for live Docker Swarm operation.
 #[derive(Debug, Parser)]
@@ -344,8 +344,8 @@ pub enum TaskCommand {
     },
 }
 
-/// The options that determine whether the plan of an operation on tasks is applied.
-#[derive(Clone, Copy, Debug, clap::Args)]
+/// The options that determine whether a plan is applied.
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub struct ConfirmArgs {
     /// Show the plan without applying it
     #[arg(long)]
@@ -353,6 +353,9 @@ pub struct ConfirmArgs {
     /// Don't ask for confirmation
     #[arg(long, short)]
     pub yes: bool,
+    /// Exit with 1 before the first write if the plan has a warning of this severity or worse
+    #[arg(long, value_name = "SEVERITY")]
+    pub fail_on: Option<FailOn>,
 }
 
 /// The kind of object that `skep top` lists.
@@ -376,12 +379,9 @@ pub enum TopOrder {
 /// The options of every command that applies a plan and waits for the result.
 #[derive(Debug, clap::Args)]
 pub struct ApplyArgs {
-    /// Show the plan without applying it
-    #[arg(long)]
-    pub dry_run: bool,
-    /// Don't ask for confirmation
-    #[arg(long, short)]
-    pub yes: bool,
+    /// How the plan is confirmed.
+    #[command(flatten)]
+    pub confirm: ConfirmArgs,
     /// How long to wait for services to converge, such as 90s, 15m or 2h
     #[arg(long, value_name = "TIME", default_value = "15m")]
     pub timeout: String,
@@ -464,12 +464,9 @@ pub struct PruneArgs {
     /// Also remove images that may not exist in any registry
     #[arg(long)]
     pub include_local: bool,
-    /// Show the plan without applying it
-    #[arg(long)]
-    pub dry_run: bool,
-    /// Don't ask for confirmation
-    #[arg(long, short)]
-    pub yes: bool,
+    /// How the plan is confirmed.
+    #[command(flatten)]
+    pub confirm: ConfirmArgs,
     /// Print JSON (requires --yes or --dry-run)
     #[arg(long)]
     pub json: bool,
@@ -515,6 +512,9 @@ pub enum ServiceCommand {
         /// Service names
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
+        /// Start on any node, even if the service's local volume is on another one
+        #[arg(long)]
+        no_pin: bool,
         /// How the plan is applied.
         #[command(flatten)]
         options: ApplyArgs,
@@ -530,6 +530,9 @@ pub enum StackCommand {
         /// The Compose files and their options.
         #[command(flatten)]
         files: StackFiles,
+        /// Exit with 1 if the plan has a warning of this severity or worse
+        #[arg(long, value_name = "SEVERITY")]
+        fail_on: Option<FailOn>,
         /// Print JSON
         #[arg(long)]
         json: bool,
@@ -609,6 +612,9 @@ pub enum StackCommand {
         /// Stack name
         #[arg(value_name = "NAME")]
         name: String,
+        /// Start on any node, even if a service's local volume is on another one
+        #[arg(long)]
+        no_pin: bool,
         /// How the plan is applied.
         #[command(flatten)]
         options: ApplyArgs,
@@ -619,9 +625,9 @@ pub enum StackCommand {
         /// Stack names
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
-        /// Don't ask for confirmation
-        #[arg(long, short)]
-        yes: bool,
+        /// How the plan is confirmed.
+        #[command(flatten)]
+        confirm: ConfirmArgs,
         /// Exit after the last removal instead of waiting for all tasks to stop
         #[arg(long, short)]
         detach: bool,
@@ -681,9 +687,9 @@ pub struct StackFiles {
 /// The options that determine how the plan of a deploy is applied.
 #[derive(Debug, clap::Args)]
 pub struct DeployArgs {
-    /// Don't ask for confirmation
-    #[arg(long, short)]
-    pub yes: bool,
+    /// How the plan is confirmed.
+    #[command(flatten)]
+    pub confirm: ConfirmArgs,
     /// Exit after the last write instead of waiting for the services to converge
     #[arg(long, short)]
     pub detach: bool,
@@ -777,7 +783,7 @@ mod tests {
         let line = "skep -c prod stack plan shop -c a.yml -cb.yml --json";
         let cli = Cli::try_parse_from(line.split(' ')).unwrap();
         assert_eq!(cli.contexts, ["prod"]);
-        let Some(CliCommand::Stack { command: StackCommand::Plan { files, json }, .. }) =
+        let Some(CliCommand::Stack { command: StackCommand::Plan { files, json, .. }, .. }) =
             cli.command
         else {
             panic!("{:?}", cli.command)

@@ -5,7 +5,7 @@ use std::{io, path::PathBuf};
 use serde_json::{Value, json};
 
 use super::plan::{
-    PluginPlan, ShellPlan, Step, SwarmChange, Target,
+    PluginPlan, ShellPlan, StackObject, Step, SwarmChange, Target,
     cleanup::{Removal, StoredObject},
 };
 use crate::cluster::AuditResult;
@@ -35,14 +35,100 @@ pub struct ShellRecord {
     pub detail: String,
 }
 
-/// The fields that all audit lines of one operation on tasks share.
+/// The fields that all audit lines of one operation share.
 #[derive(Clone, Debug)]
-pub struct TaskRecord {
-    pub action: &'static str,
+pub struct AuditRecord {
+    pub action: String,
     /// The equivalent `docker` command.
     pub command: String,
     /// Further fields, such as those that identify the target.
     pub fields: Vec<(&'static str, Value)>,
+}
+
+impl AuditRecord {
+    pub fn new(action: &str, command: String) -> Self {
+        Self { action: action.to_owned(), command, fields: Vec::new() }
+    }
+
+    /// Adds a field.
+    #[must_use]
+    pub fn with(mut self, key: &'static str, value: impl Into<Value>) -> Self {
+        self.fields.push((key, value.into()));
+        self
+    }
+}
+
+impl From<&Step> for AuditRecord {
+    fn from(step: &Step) -> Self {
+        let kind = step.target.kind();
+        let record = Self::new(step.change.audit_name(), step.command.clone())
+            .with("version", step.version)
+            .with("diff", json!(step.audit_diff()))
+            .with(kind, step.name.as_str());
+        let id_key = match step.target {
+            Target::New(..) => return record,
+            Target::Node(_) => "node_id",
+            Target::Service(_) | Target::Object(StackObject::Service, _) => "service_id",
+            Target::Object(StackObject::Network, _) => "network_id",
+            Target::Object(StackObject::Secret, _) => "secret_id",
+            Target::Object(StackObject::Config, _) => "config_id",
+        };
+        record.with(id_key, step.target.id())
+    }
+}
+
+/// The input and output of a shell are never recorded.
+impl From<&ShellPlan> for AuditRecord {
+    fn from(shell: &ShellPlan) -> Self {
+        let record = Self::new("shell", shell.display_command())
+            .with("task", shell.name.as_str())
+            .with("task_id", shell.task.as_str())
+            .with("service_id", shell.service.as_str())
+            .with("node", shell.host.as_str())
+            .with("node_id", shell.node.as_str())
+            .with("container", &*shell.container);
+        match &shell.debug_image {
+            Some(image) => record.with("debug_image", image.as_str()),
+            None => record,
+        }
+    }
+}
+
+impl From<&PluginPlan> for AuditRecord {
+    fn from(plugin: &PluginPlan) -> Self {
+        // A field such as `service` would make readers take the line for a write to that object.
+        let (kind, name) = plugin.target.clone().unzip();
+        Self::new("plugin", plugin.display_command())
+            .with("plugin", plugin.name.as_str())
+            .with("target_kind", kind)
+            .with("target", name)
+    }
+}
+
+impl From<&Removal> for AuditRecord {
+    fn from(removal: &Removal) -> Self {
+        let record = |kind: &'static str| {
+            Self::new(&format!("remove {kind}"), removal.command())
+                .with("node", removal.host.as_str())
+                .with("node_id", removal.node.as_str())
+                .with(kind, removal.name())
+        };
+        match &removal.object {
+            StoredObject::Image(image) => record("image").with("image_id", &*image.id),
+            StoredObject::Volume(_) => record("volume"),
+        }
+    }
+}
+
+/// The record contains no token or key.
+impl From<&SwarmChange> for AuditRecord {
+    fn from(change: &SwarmChange) -> Self {
+        let (action, field, value) = match change {
+            SwarmChange::RotateToken { role, .. } => ("rotate join token", "role", role.as_str()),
+            SwarmChange::Unlock { endpoint, .. } => ("unlock", "endpoint", endpoint.as_str()),
+        };
+        Self::new(action, change.command()).with(field, value)
+    }
 }
 
 impl Audit {
@@ -56,7 +142,7 @@ impl Audit {
         &self.user
     }
 
-    /// Appends a line that records `step` and its result.
+    /// Appends a line that records an operation and its result.
     ///
     /// # Errors
     /// Returns the file name and the cause if the log can't be written. Callers report the error
@@ -65,29 +151,27 @@ impl Audit {
     pub fn record(
         &self,
         cluster: &str,
-        step: &Step,
+        record: impl Into<AuditRecord>,
         result: AuditResult,
         detail: &str,
     ) -> io::Result<()> {
-        let mut line = json!({
-            "format": FORMAT,
-            "at": jiff::Timestamp::now().to_string(),
-            "who": self.user,
-            "cluster": cluster,
-            "version": step.version,
-            "action": step.change.audit_name(),
-            "command": step.command,
-            "diff": step.audit_diff(),
-            "result": result.stored_name(),
-            "detail": detail,
-        });
-        // `service` and `service_id`, or `node` and `node_id`.
-        let kind = step.target.kind();
-        line[kind] = step.name.as_str().into();
-        if !matches!(step.target, Target::New(..)) {
-            line[format!("{kind}_id")] = step.target.id().into();
+        self.append(&self.line(cluster, record.into().with("detail", detail), result))
+    }
+
+    /// Like [`Self::record`], but writes on a blocking thread. Returns the error if that fails.
+    pub async fn record_async(
+        &self,
+        cluster: &str,
+        record: AuditRecord,
+        result: AuditResult,
+        detail: &str,
+    ) -> Option<String> {
+        let (audit, line) =
+            (self.clone(), self.line(cluster, record.with("detail", detail), result));
+        match tokio::task::spawn_blocking(move || audit.append(&line)).await {
+            Ok(appended) => appended.err().map(|error| error.to_string()),
+            Err(error) => Some(error.to_string()),
         }
-        self.append(&line)
     }
 
     /// Appends a copy of the earlier line `sent_line`, updated with the outcome of that write.
@@ -108,173 +192,43 @@ impl Audit {
         self.append(&line)
     }
 
-    /// Appends a line for a shell session. Call this before the session starts, without `end`, and
-    /// again after it exits. The session's input and output are never recorded.
+    /// Appends a line for a shell or a plugin. Call this before the program starts, without `end`,
+    /// and again after it exits.
     ///
     /// # Errors
     /// See [`Self::record`].
-    pub fn record_shell(
+    pub fn record_session(
         &self,
         cluster: &str,
-        shell: &ShellPlan,
+        record: impl Into<AuditRecord>,
         started_at: &str,
         end: Option<&ShellRecord>,
     ) -> io::Result<()> {
-        let now = jiff::Timestamp::now().to_string();
-        let mut line = json!({
-            "format": FORMAT,
-            "at": now,
-            "who": self.user,
-            "cluster": cluster,
-            "action": "shell",
-            "command": shell.display_command(),
-            "task": shell.name,
-            "task_id": shell.task.as_str(),
-            "service_id": shell.service.as_str(),
-            "node": shell.host,
-            "node_id": shell.node.as_str(),
-            "container": &*shell.container,
-            "began": started_at,
-            "result": AuditResult::Sent.stored_name(),
-        });
-        if let Some(image) = &shell.debug_image {
-            line["debug_image"] = image.as_str().into();
-        }
-        self.append_with_end(line, now, end)
-    }
-
-    /// Appends a line for a plugin, in the same way as [`Self::record_shell`].
-    ///
-    /// # Errors
-    /// See [`Self::record`].
-    pub fn record_plugin(
-        &self,
-        plugin: &PluginPlan,
-        started_at: &str,
-        end: Option<&ShellRecord>,
-    ) -> io::Result<()> {
-        let now = jiff::Timestamp::now().to_string();
-        // A field such as `service` would make readers take the line for a write to that object.
-        let line = json!({
-            "format": FORMAT,
-            "at": now,
-            "who": self.user,
-            "cluster": plugin.swarm,
-            "action": "plugin",
-            "plugin": plugin.name,
-            "command": plugin.display_command(),
-            "target_kind": plugin.target.as_ref().map(|(kind, _)| kind),
-            "target": plugin.target.as_ref().map(|(_, name)| name),
-            "began": started_at,
-            "result": AuditResult::Sent.stored_name(),
-        });
-        self.append_with_end(line, now, end)
-    }
-
-    fn append_with_end(
-        &self,
-        mut line: Value,
-        now: String,
-        end: Option<&ShellRecord>,
-    ) -> io::Result<()> {
+        let result = end.map_or(AuditResult::Sent, |end| end.result);
+        let mut line = self.line(cluster, record.into().with("began", started_at), result);
         if let Some(end) = end {
-            line["ended"] = now.into();
-            line["result"] = end.result.stored_name().into();
+            line["ended"] = line["at"].clone();
             line["exit"] = end.exit.into();
             line["detail"] = end.detail.as_str().into();
         }
         self.append(&line)
     }
 
-    /// Appends a line for a task restart, a file copy or a step of a one-off command.
-    ///
-    /// # Errors
-    /// See [`Self::record`].
-    pub fn record_task(
-        &self,
-        cluster: &str,
-        record: &TaskRecord,
-        result: AuditResult,
-        detail: &str,
-    ) -> io::Result<()> {
-        let mut line = json!({
-            "format": FORMAT,
-            "at": jiff::Timestamp::now().to_string(),
-            "who": self.user,
-            "cluster": cluster,
-            "action": record.action,
-            "command": record.command,
-            "result": result.stored_name(),
-            "detail": detail,
-        });
-        if let Some(object) = line.as_object_mut() {
-            object.extend(
-                record.fields.iter().map(|(key, value)| ((*key).to_owned(), value.clone())),
-            );
-        }
-        self.append(&line)
-    }
-
-    /// Appends a line for the removal of an image or a volume from a node.
-    ///
-    /// # Errors
-    /// See [`Self::record`].
-    pub fn record_removal(
-        &self,
-        cluster: &str,
-        removal: &Removal,
-        result: AuditResult,
-        detail: &str,
-    ) -> io::Result<()> {
-        let kind = match &removal.object {
-            StoredObject::Image(_) => "image",
-            StoredObject::Volume(_) => "volume",
-        };
-        let mut line = json!({
-            "format": FORMAT,
-            "at": jiff::Timestamp::now().to_string(),
-            "who": self.user,
-            "cluster": cluster,
-            "action": format!("remove {kind}"),
-            "command": removal.command(),
-            "node": removal.host,
-            "node_id": removal.node.as_str(),
-            "result": result.stored_name(),
-            "detail": detail,
-        });
-        line[kind] = removal.name().into();
-        if let StoredObject::Image(image) = &removal.object {
-            line["image_id"] = image.id.to_string().into();
-        }
-        self.append(&line)
-    }
-
-    /// Appends a line for a change to the Swarm itself. It contains no token or key.
-    ///
-    /// # Errors
-    /// See [`Self::record`].
-    pub fn record_swarm_change(
-        &self,
-        cluster: &str,
-        change: &SwarmChange,
-        result: AuditResult,
-        detail: &str,
-    ) -> io::Result<()> {
-        let (action, field, value) = match change {
-            SwarmChange::RotateToken { role, .. } => ("rotate join token", "role", role.as_str()),
-            SwarmChange::Unlock { endpoint, .. } => ("unlock", "endpoint", endpoint.as_str()),
-        };
-        self.append(&json!({
-            "format": FORMAT,
-            "at": jiff::Timestamp::now().to_string(),
-            "who": self.user,
-            "cluster": cluster,
-            "action": action,
-            "command": change.command(),
-            field: value,
-            "result": result.stored_name(),
-            "detail": detail,
-        }))
+    /// Builds a line. Every line of the log starts here.
+    fn line(&self, cluster: &str, record: AuditRecord, result: AuditResult) -> Value {
+        let common = [
+            ("format", FORMAT.into()),
+            ("at", jiff::Timestamp::now().to_string().into()),
+            ("who", self.user.as_str().into()),
+            ("cluster", cluster.into()),
+            ("action", record.action.into()),
+            ("command", record.command.into()),
+        ];
+        common
+            .into_iter()
+            .chain(record.fields)
+            .chain([("result", result.stored_name().into())])
+            .collect()
     }
 
     fn append(&self, line: &Value) -> io::Result<()> {

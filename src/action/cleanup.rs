@@ -48,13 +48,7 @@ impl CleanupExecutor {
 
     /// Appends a line to the audit file. Returns the error if that fails.
     async fn record(&self, removal: &Removal, result: AuditResult, detail: &str) -> Option<String> {
-        let (audit, swarm) = (self.audit.clone(), self.swarm.clone());
-        let (removal, detail) = (removal.clone(), detail.to_owned());
-        let append = move || audit.record_removal(&swarm, &removal, result, &detail);
-        match tokio::task::spawn_blocking(append).await {
-            Ok(appended) => appended.err().map(|error| error.to_string()),
-            Err(error) => Some(error.to_string()),
-        }
+        self.audit.record_async(&self.swarm, removal.into(), result, detail).await
     }
 }
 

@@ -29,7 +29,7 @@ pub async fn apply(
     cluster: &str,
 ) -> SwarmReport {
     let (change, engine) = (approved.change(), engine.for_writing(approved.grant()));
-    let sent_error = record(audit, cluster, change, AuditResult::Sent, String::new()).await;
+    let sent_error = audit.record_async(cluster, change.into(), AuditResult::Sent, "").await;
     let outcome = match change {
         SwarmChange::RotateToken { swarm, role } => rotate_token(&engine, swarm, *role).await,
         SwarmChange::Unlock { key, .. } => unlock(&engine, key).await,
@@ -41,24 +41,8 @@ pub async fn apply(
         Outcome::Rejected(reason) => (AuditResult::Rejected, reason.clone()),
         Outcome::Unknown(reason) => (AuditResult::Unknown, reason.clone()),
     };
-    let result_error = record(audit, cluster, change, result, detail).await;
+    let result_error = audit.record_async(cluster, change.into(), result, &detail).await;
     SwarmReport { change: change.clone(), outcome, audit_error: sent_error.or(result_error) }
-}
-
-/// Appends a line to the audit file. Returns the error if that fails.
-async fn record(
-    audit: &Audit,
-    cluster: &str,
-    change: &SwarmChange,
-    result: AuditResult,
-    detail: String,
-) -> Option<String> {
-    let (audit, cluster, change) = (audit.clone(), cluster.to_owned(), change.clone());
-    let append = move || audit.record_swarm_change(&cluster, &change, result, &detail);
-    match tokio::task::spawn_blocking(append).await {
-        Ok(appended) => appended.err().map(|error| error.to_string()),
-        Err(error) => Some(error.to_string()),
-    }
 }
 
 async fn rotate_token(engine: &Engine, swarm: &str, role: JoinRole) -> Outcome {

@@ -3,7 +3,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use super::{
-    Config, ContainerExit, Drift, Leaderless, Machine, Network, NetworkId, Node, NodeId,
+    Config, ContainerExit, Drift, Leaderless, Machine, Network, NetworkId, Node, NodeFacts, NodeId,
     SampleBatch, Secret, Service, ServiceId, StatePart, Task, TaskId, Timestamp,
 };
 
@@ -126,6 +126,8 @@ pub enum Delta {
     Machine(NodeId, Arc<Machine>),
     /// The complete list of stacks that have drifted from their last deploy.
     Drifts(Vec<Drift>),
+    /// The results of the latest plan's lookups on the nodes.
+    NodeFacts(Arc<NodeFacts>),
     /// The engine reported an event.
     Event(EngineEvent),
 }

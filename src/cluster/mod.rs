@@ -11,10 +11,10 @@ mod clock;
 mod delta;
 mod history;
 mod ids;
-mod image_check;
 mod journal;
 mod leaderless;
 mod machine;
+mod node_facts;
 mod object;
 mod overlay;
 mod quorum;
@@ -43,7 +43,6 @@ pub use history::{
     current_spec_failure, exited_prematurely, running_since,
 };
 pub use ids::{ConfigId, ContainerId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
-pub use image_check::ImageCheck;
 pub use journal::{
     Consequence, Disruption, DisruptionKind, Entry, EntryCategory, EntryLevel, Journal,
     NodeObservations, Observations, PastChange, ProblemOnset, Subject, consequences, failures,
@@ -53,6 +52,7 @@ pub use leaderless::{
     Leaderless, MAX_ELECTION_TIME, MAX_LEADER_FAILOVER_TIME, ManagerReport, needed,
 };
 pub use machine::{Disk, Machine, Pressures};
+pub use node_facts::{ContainerStorage, ImageNeed, NodeContents, NodeFacts, NodeQuery, Pull};
 pub use object::{
     Attachment, Availability, Config, Container, ContainerExit, ContainerHealth, ContainerPort,
     ContainerState, Drift, EndpointMode, EngineTaskCounts, FailureAction, HealthCheck, IMAGE_LABEL,
@@ -72,7 +72,7 @@ pub use registry::{Manifest, RegistryError};
 pub use relations::{Publisher, Relations};
 pub use scheduling::{Balancer, Rebalancing};
 pub use scheduling::{
-    CapacityLimit, Constraint, EvictionImpact, NoRestart, NodeLossImpact, OldTasks,
+    CapacityLimit, Constraint, EvictionImpact, NoRestart, NodeLossImpact, OldTasks, Overlap,
     PlacementCapacity, Stall, StartFirstConflict, blocked_replacement, constraint_key_and_value,
     earlier_volume_users, is_eligible, may_run, no_restart_after_exit, placement_capacity,
     running_elsewhere, services_at_risk, services_at_risk_on, simulate_eviction, stalled_update,
@@ -89,7 +89,9 @@ pub use spec::{
     endpoint_fingerprint, field_label, normalize_spec, same_field, same_spec, template_fingerprint,
     without_scale, without_temporary_changes,
 };
-pub use storage::{ImageInUse, NodeListings, StoredImage, StoredVolume};
+pub use storage::{
+    ImageInUse, NodeListings, StoredImage, StoredVolume, is_image_id, reference_key,
+};
 pub use store::{
     Absence, DataKind, DirtySet, PeerList, ServiceProgress, StackProgress, Store, SwarmHealth,
     Tally, TaskRef,

@@ -70,6 +70,26 @@ pub struct ImageInUse {
     pub containers: Vec<Arc<str>>,
 }
 
+/// Returns a key that is equal for references that the engine resolves to the same image. This is
+/// the digest if there is one, because the engine then ignores the tag.
+pub fn reference_key(reference: &str) -> String {
+    if let Some((_, digest)) = reference.split_once('@') {
+        return digest.to_owned();
+    }
+    let mut name = reference;
+    for prefix in ["docker.io/", "index.docker.io/", "library/"] {
+        name = name.strip_prefix(prefix).unwrap_or(name);
+    }
+    // A colon before the last slash introduces the registry's port, not a tag.
+    let has_tag = name.rsplit('/').next().is_some_and(|last| last.contains(':'));
+    if has_tag { name.to_owned() } else { format!("{name}:latest") }
+}
+
+/// Returns true if `reference` is an image ID, which names no registry.
+pub fn is_image_id(reference: &str) -> bool {
+    reference.starts_with("sha256:")
+}
+
 fn short_digest(digest: &str) -> &str {
     let digits = digest.strip_prefix("sha256:").unwrap_or(digest);
     digits.get(..12).unwrap_or(digits)

@@ -6,22 +6,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
 
 use super::{
-    apply::{ApplyOutcome, Decision, NOT_APPLIED, PlanApplier, diff_text},
-    output::{print_notices, print_wrapped},
-    stack::{plan_without_files, titled_plan_text},
+    apply::{ApplyOutcome, Decision, PlanApplier},
+    output::print_notices,
+    stack::plan_without_files,
 };
 use crate::{
-    action::plan::{
-        Content, ContentAction, ContentKind, ContentRequest, ContentSource, StackObject, StackPlan,
-    },
+    action::plan::{Content, ContentAction, ContentKind, ContentRequest, ContentSource},
     cli::ContentCommand,
     connect::ClusterSelection,
     session::{Command, StackRequest, read_content},
     state::History,
-    text::clean,
 };
 
 /// Creates or rotates a secret or config, and returns the exit code.
@@ -40,36 +37,26 @@ pub(super) async fn run(
     let make_plan = async {
         let source = ContentSource::Inline(read(args.file.clone(), kind).await?);
         let request = ContentRequest { action, kind, name: args.name.clone(), source };
-        let title = request.title();
-        anyhow::Ok((title, plan_without_files(cluster, &StackRequest::Content(request)).await?))
+        let request = StackRequest::Content(request);
+        anyhow::Ok((plan_without_files(cluster, &request).await?, request))
     };
-    let (title, mut plan) = tokio::select! {
+    let (plan, request) = tokio::select! {
         biased;
         code = applier.signals.next() => return Ok(code),
         planned = make_plan => planned?,
     };
-    if !plan.blockers.is_empty() {
-        let blockers: Vec<String> = plan.blockers.iter().map(ToString::to_string).collect();
-        bail!("{NOT_APPLIED}: {}", blockers.join("; "));
-    }
-    let (steps, text) = (plan.steps(), plan_text(&title, &plan));
-    if steps.is_empty() {
-        print_wrapped(&text)?;
-        if plan.unconverged().is_empty() || args.options.dry_run {
-            return Ok(0);
-        }
-        bail!("every service has the new version in its spec, but not all have converged");
-    }
-    if applier.requires_typed_confirmation() {
-        plan.require_typed_confirmation();
-    }
-    let (grant, answer) = match applier.confirm(&text, &plan.confirm).await? {
-        Decision::Proceed(grant, answer) => (grant, answer),
-        Decision::Exit(outcome) => return Ok(outcome.code()),
-    };
-    let unconverged = plan.unconverged();
+    let (preview, steps, unconverged) =
+        (request.preview(&plan, ""), plan.steps(), plan.unconverged());
     let approved =
-        plan.approve(&grant, &answer).map_err(|error| anyhow!("{NOT_APPLIED}: {error}"))?;
+        match applier.review(&preview, |grant, answer| plan.approve(grant, answer)).await? {
+            Decision::Approved(approved) => approved,
+            Decision::Exit(ApplyOutcome::NoChanges)
+                if !unconverged.is_empty() && !applier.is_dry_run() =>
+            {
+                bail!("every service has the new version in its spec, but not all have converged");
+            }
+            Decision::Exit(outcome) => return Ok(outcome.code()),
+        };
     let command = Command::Deploy(Box::new(approved));
     let outcome = applier.send_and_wait_for(steps, unconverged, command).await?;
     if action == ContentAction::Rotate && outcome != ApplyOutcome::Converged {
@@ -97,18 +84,4 @@ async fn read(file: PathBuf, kind: ContentKind) -> Result<Content> {
         read_content(stdin(), kind).context("can't read standard input")
     };
     tokio::task::spawn_blocking(read).await?
-}
-
-/// Formats the plan, followed by the diff of a config and by the equivalent commands.
-fn plan_text(title: &str, plan: &StackPlan) -> String {
-    let mut text = titled_plan_text(&format!("Plan to {title}"), plan);
-    let configs = plan.changes.iter().filter(|change| change.kind == StackObject::Config);
-    for config in configs.filter(|config| !config.diff_lines.is_empty()) {
-        text += &format!("\nChanges to the content:\n{}", diff_text(&config.diff_lines));
-    }
-    text.push('\n');
-    for command in plan.commands() {
-        text += &format!("$ {}\n", clean(&command));
-    }
-    text
 }

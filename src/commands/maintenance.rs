@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, anyhow, bail};
 
 use super::{
-    apply::{ApplyOutcome, NOT_APPLIED, PlanApplier, load, read_documents, recovery_hint},
+    apply::{ApplyOutcome, NOT_APPLIED, PlanApplier, load, look_up, read_documents, recovery_hint},
     error::{USAGE, WithExitCode},
     images::select_nodes,
     output::print_notices,
@@ -15,10 +15,9 @@ use crate::{
         maintenance::{Maintenance, MaintenanceError, MaintenancePlan},
     },
     cli::{NodeCommand, RebalanceArgs},
-    cluster::{Availability, ImageCheck, NodeId, Store},
+    cluster::{Availability, NodeId, Store},
     connect::ClusterSelection,
     grant::ClusterNo,
-    session::{NodeEngines, check_images},
     state::History,
     text::pluralize,
 };
@@ -30,7 +29,7 @@ pub(super) async fn node(
 ) -> Result<u8> {
     let (NodeCommand::Drain { name, apply, .. } | NodeCommand::Activate { name, apply }) = command;
     let mut applier = PlanApplier::new(choice, "node", history, apply)?;
-    let loaded = tokio::select! {
+    let mut loaded = tokio::select! {
         biased;
         code = applier.signals.next() => return Ok(code),
         loaded = load(&applier.cluster) => loaded?,
@@ -38,10 +37,10 @@ pub(super) async fn node(
     let node = find_node(&loaded.store, name)?;
     let outcome = match command {
         NodeCommand::Drain { graceful: true, .. } => {
-            drain_gracefully(&mut applier, &loaded, node).await?
+            drain_gracefully(&mut applier, &mut loaded, node).await?
         }
-        NodeCommand::Drain { .. } => drain(&mut applier, &loaded, node).await?,
-        NodeCommand::Activate { .. } => activate(&mut applier, &loaded.store, node).await?,
+        NodeCommand::Drain { .. } => drain(&mut applier, &mut loaded, node).await?,
+        NodeCommand::Activate { .. } => activate(&mut applier, &mut loaded, node).await?,
     };
     Ok(outcome.code())
 }
@@ -74,17 +73,27 @@ fn availability(to: Availability) -> Change {
 
 async fn drain(
     applier: &mut PlanApplier,
-    LoadedCluster { engine, store, .. }: &LoadedCluster,
+    loaded: &mut LoadedCluster,
     node: NodeId,
 ) -> Result<ApplyOutcome> {
+    let store = &loaded.store;
     if is_unfinished(&node, store) {
         let hint = recovery_hint(&Maintenance::Drain(node), store);
         bail!("{NOT_APPLIED}: a graceful drain of this node is unfinished. {hint}");
     }
-    let documents = read_documents(engine, &[node.into()]).await?;
-    let plan = Plan::new(ClusterNo(0), &documents, &availability(Availability::Drain), store);
+    let documents = read_documents(&loaded.engine, &[node.into()]).await?;
+    let make_plan = |store: &Store| {
+        Plan::new(ClusterNo(0), &documents, &availability(Availability::Drain), store)
+    };
+    let query = make_plan(store).query;
+    tokio::select! {
+        biased;
+        code = applier.signals.next() => return Ok(ApplyOutcome::Interrupted(code)),
+        _ = look_up(&applier.cluster, loaded, &query) => {}
+    }
+    let plan = make_plan(&loaded.store);
     let step = plan.steps.first().cloned();
-    match (applier.apply(plan).await?, step) {
+    match (applier.apply(plan, &loaded.store).await?, step) {
         (ApplyOutcome::Converged, Some(step)) => applier.follow_node(&step).await,
         (outcome, _) => Ok(outcome),
     }
@@ -92,10 +101,11 @@ async fn drain(
 
 async fn drain_gracefully(
     applier: &mut PlanApplier,
-    LoadedCluster { engine, store, .. }: &LoadedCluster,
+    loaded: &mut LoadedCluster,
     node: NodeId,
 ) -> Result<ApplyOutcome> {
-    let mut plan = match MaintenancePlan::drain(ClusterNo(0), &node, store) {
+    let store = &loaded.store;
+    let plan = match MaintenancePlan::drain(ClusterNo(0), &node, store) {
         Err(reason @ MaintenanceError::AlreadyDrained(_)) => {
             print_notices(&[reason.to_string()]);
             return Ok(ApplyOutcome::NoChanges);
@@ -103,23 +113,21 @@ async fn drain_gracefully(
         plan => plan.context(NOT_APPLIED)?,
     };
     report_unfinished(&plan.goal.operation, store);
-    let (engines, _) = NodeEngines::start(applier.cluster.nodes.clone());
-    engines.use_manager(engine.clone(), NodeId::from(&*store.info().manager_id));
-    plan.images = tokio::select! {
-        biased;
-        code = applier.signals.next() => return Ok(ApplyOutcome::Interrupted(code)),
-        checks = check_images(engines, ImageCheck::for_eviction(store, &node, |_| true)) => checks,
-    };
-    applier.apply_maintenance(plan, store).await
+    applier.apply_maintenance(plan, loaded).await
 }
 
 /// Undoes an unfinished drain of the node, and then activates the node.
-async fn activate(applier: &mut PlanApplier, store: &Store, node: NodeId) -> Result<ApplyOutcome> {
+async fn activate(
+    applier: &mut PlanApplier,
+    loaded: &mut LoadedCluster,
+    node: NodeId,
+) -> Result<ApplyOutcome> {
+    let store = &loaded.store;
     if is_unfinished(&node, store) {
         let operation = Maintenance::Drain(node.clone());
         let plan = MaintenancePlan::undo(ClusterNo(0), operation, store).context(NOT_APPLIED)?;
-        let outcome = applier.apply_maintenance(plan, store).await?;
-        if outcome != ApplyOutcome::Converged || store.node(&node).is_none() {
+        let outcome = applier.apply_maintenance(plan, loaded).await?;
+        if outcome != ApplyOutcome::Converged || loaded.store.node(&node).is_none() {
             return Ok(outcome);
         }
     }
@@ -144,20 +152,21 @@ pub(super) async fn rebalance(
     args: &RebalanceArgs,
 ) -> Result<u8> {
     let mut applier = PlanApplier::new(choice, "rebalance", history, &args.apply)?;
-    let store = tokio::select! {
+    let mut loaded = tokio::select! {
         biased;
         code = applier.signals.next() => return Ok(code),
-        loaded = load(&applier.cluster) => loaded?.store,
+        loaded = load(&applier.cluster) => loaded?,
     };
+    let store = &loaded.store;
     let mut services = Vec::new();
     for name in &args.services {
         let unknown = || anyhow!("No such service: {name}.{}", store.full_name_hint(name));
         services.push(store.resolve_service(name).ok_or_else(unknown).exit_code(USAGE)?.id.clone());
     }
-    report_unfinished(&Maintenance::Rebalance, &store);
+    report_unfinished(&Maintenance::Rebalance, store);
     let plan = match args.undo {
-        true => MaintenancePlan::undo(ClusterNo(0), Maintenance::Rebalance, &store),
-        false => MaintenancePlan::rebalance(ClusterNo(0), &services, &store),
+        true => MaintenancePlan::undo(ClusterNo(0), Maintenance::Rebalance, store),
+        false => MaintenancePlan::rebalance(ClusterNo(0), &services, store),
     };
-    Ok(applier.apply_maintenance(plan.context(NOT_APPLIED)?, &store).await?.code())
+    Ok(applier.apply_maintenance(plan.context(NOT_APPLIED)?, &mut loaded).await?.code())
 }

@@ -43,6 +43,7 @@ use clap::CommandFactory;
 use self::error::{USAGE, WithExitCode};
 use self::output::{install_panic_hook, log_to_file, print, print_error, print_notices};
 pub use self::{
+    apply::plan_text,
     check::{CheckError, Verdict, check},
     cluster_snapshot::ClusterSnapshot,
     contexts::{ContextRow, contexts_text},
@@ -51,7 +52,7 @@ pub use self::{
     nodes::{NodeRow, node_json, nodes_text},
     output::print_usage,
     snapshot::{snapshot_json, snapshot_text},
-    stack::{drift_json, drift_text, stack_plan_json, stack_plan_text},
+    stack::{drift_json, drift_text, stack_plan_json},
     tui::keymap,
 };
 pub use crate::action::plan::task::find_task;
@@ -180,6 +181,7 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
     let others = unopened.iter_mut().filter_map(|entry| entry.target.as_mut().ok());
     for cluster in choice.clusters.iter_mut().chain(others) {
         cluster.read_only |= cli.read_only || cli.wall || file.read_only;
+        cluster.fail_on = file.fail_on;
     }
     let thresholds = file.triage.thresholds();
     let run_task = |choice: ClusterSelection, request: TaskRequest, confirm: ConfirmArgs| {
@@ -249,7 +251,7 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         }
         Some(CliCommand::Exec { task, command, yes, all: true, dry_run, .. }) => {
             let request = TaskRequest::ExecAll { service: task.clone(), command: command.clone() };
-            let confirm = ConfirmArgs { dry_run: *dry_run, yes: *yes };
+            let confirm = ConfirmArgs { dry_run: *dry_run, yes: *yes, fail_on: None };
             run_task(choice, request, confirm).await
         }
         Some(CliCommand::Exec { task, command, yes, debug, .. }) => {

@@ -6,7 +6,7 @@ use anyhow::{Context, Error, Result, anyhow, bail};
 use serde_json::{Value, json};
 
 use super::{
-    apply::ask_for_confirmation,
+    apply::{PlanOutput, Reviewer},
     error::{READ_ONLY, UNKNOWN, USAGE, WithExitCode},
     exec::terminate_shells,
     grants::shell_grant,
@@ -21,9 +21,9 @@ use crate::{
         audit::Audit,
         plan::{ApprovedProbes, ProbePlan},
     },
-    cli::NetworkCheckArgs,
+    cli::{ConfirmArgs, NetworkCheckArgs},
     cluster::{Network, NetworkId, NodeId, ProbeRun, Store},
-    connect::{ClusterSelection, SshPrompts},
+    connect::{ClusterSelection, ClusterTarget, SshPrompts},
     engine::Engine,
     grant::{ClusterNo, ShellGrant},
     session::{NodeEngines, OpenShells, ShellStarter, check_networks, missing_lists, run_probes},
@@ -69,7 +69,7 @@ pub(super) async fn run(
     if let Some(grant) = grant.filter(|_| args.probe) {
         target::announce(&cluster);
         let plan = ProbePlan::new(&grant, &networks, store).exit_code(USAGE)?;
-        let approved = confirm(plan, &grant, args).await?;
+        let approved = confirm(plan, &grant, &cluster, args.yes).await?;
         let (open_shells, warnings) = OpenShells::new();
         let id = &store.info().id;
         let starter = ShellStarter {
@@ -127,16 +127,22 @@ fn select_networks<'s>(store: &'s Store, name: Option<&str>) -> Result<Vec<&'s N
 async fn confirm(
     plan: ProbePlan,
     grant: &ShellGrant,
-    args: &NetworkCheckArgs,
+    cluster: &ClusterTarget,
+    yes: bool,
 ) -> Result<ApprovedProbes> {
-    let needs_prompt = !args.yes && !plan.probes.is_empty();
-    print_notices(&[plan.summary()]);
-    if needs_prompt {
-        print_notices(&plan.descriptions);
-        print_notices(&ProbePlan::WARNINGS.map(str::to_owned));
+    let yes = yes || plan.probes.is_empty();
+    if yes {
+        print_notices(&[plan.summary()]);
     }
-    let answer = ask_for_confirmation(&plan.confirm, !needs_prompt, "nothing was probed").await?;
-    plan.approve(grant, &answer).ok().context("nothing was probed: the plan was not confirmed")
+    let reviewer = Reviewer {
+        output: if yes { PlanOutput::Hidden } else { PlanOutput::Stderr },
+        refusal: "nothing was probed".into(),
+        ..Reviewer::new(cluster, ConfirmArgs { yes, ..ConfirmArgs::default() })
+    };
+    let preview = plan.preview("probe the networks");
+    let approved =
+        reviewer.review(&preview, Some(grant), |grant, answer| plan.approve(grant, answer));
+    approved.await?.context("nothing was probed")
 }
 
 /// Runs the probes, and meanwhile removes any that an earlier run left behind.

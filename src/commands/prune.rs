@@ -2,38 +2,34 @@
 
 use std::io::{IsTerminal, Write};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
 use super::{
-    apply::prompt_for_confirmation,
-    error::{FAILED, READ_ONLY, UNKNOWN, USAGE, WithExitCode},
+    apply::{PlanOutput, Reviewer, grant_for},
+    error::{FAILED, UNKNOWN, USAGE, WithExitCode},
     grants::cleanup_grant,
     images::Inventory,
-    output::{print, print_notices, print_wrapped},
+    output::{print, print_notices},
     read_swarms::single_cluster,
     table::json_text,
-    target,
     tui::whoami,
 };
 use crate::{
     action::{
         audit::Audit,
         cleanup::CleanupExecutor,
-        plan::{
-            ConfirmMode, Confirmation,
-            cleanup::{
-                ApprovedCleanup, CleanupLine, CleanupPlan, CleanupProgress, PruneOptions,
-                RemovalOutcome, StoredObject,
-            },
+        plan::cleanup::{
+            ApprovedCleanup, CleanupPlan, CleanupProgress, PruneOptions, RemovalOutcome,
+            StoredObject,
         },
     },
     cli::PruneArgs,
     connect::ClusterSelection,
-    grant::{CleanupGrant, ClusterNo},
+    grant::ClusterNo,
     session::start_cleanup,
     state::History,
-    text::{clean, parse_duration},
+    text::parse_duration,
     ui::widget::bar::bar,
 };
 
@@ -53,31 +49,24 @@ pub(super) async fn run(
             format!("invalid --older-than value '{}'. Examples: 0s, 12h, 30d", args.older_than)
         })
         .exit_code(USAGE)?;
-    let grant = if args.dry_run {
-        None
-    } else {
-        let grant = cleanup_grant(ClusterNo(0), cluster.read_only, cluster.production)
-            .context("read-only: changes are disabled. Use --dry-run to preview a prune.")
-            .exit_code(READ_ONLY)?;
-        target::announce(&cluster);
-        Some(grant)
-    };
+    let grant = grant_for(&cluster, args.confirm, cleanup_grant)?;
     let options = PruneOptions { older_than, include_local: args.include_local };
     let inventory = Inventory::read(&cluster, &history.versions, &args.nodes, options).await?;
     let Inventory { cluster: loaded, nodes, listings, rules, .. } = &inventory;
     let plan = CleanupPlan::prune(ClusterNo(0), nodes, listings, rules, &loaded.store)
         .context("can't tell which images are needed")
         .exit_code(UNKNOWN)?;
-    if !args.json {
-        // Don't apply a plan that could not be printed, because the user has not seen it.
-        print_wrapped(&plan_text(&plan)).context("nothing was removed")?;
-    }
-    let progress = match grant {
-        Some(grant) if !plan.removals.is_empty() => {
-            let approved = confirm(plan.clone(), &grant, args).await?;
+    let reviewer = Reviewer {
+        output: if args.json { PlanOutput::Hidden } else { PlanOutput::Stdout },
+        refusal: "nothing was removed".into(),
+        ..Reviewer::new(&cluster, args.confirm)
+    };
+    let approve = |grant: &_, answer: &_| plan.clone().approve(grant, answer);
+    let progress = match reviewer.review(&plan.preview(), grant.as_ref(), approve).await? {
+        Some(approved) => {
             Some(apply(approved, &inventory, Audit::new(history.audit, whoami())).await)
         }
-        _ => None,
+        None => None,
     };
     if args.json {
         print(&json_text(&to_json(&plan, progress.as_ref())))?;
@@ -91,26 +80,6 @@ pub(super) async fn run(
         print(&format!("{}\n", progress.summary()))?;
     }
     Ok(if progress.is_success() { 0 } else { FAILED })
-}
-
-async fn confirm(
-    mut plan: CleanupPlan,
-    grant: &CleanupGrant,
-    args: &PruneArgs,
-) -> Result<ApprovedCleanup> {
-    if grant.requires_typed_confirmation() {
-        plan.require_typed_confirmation();
-    }
-    let answer = match (plan.confirm.clone(), args.yes) {
-        (ConfirmMode::Yes, true) => Confirmation::Yes,
-        (ConfirmMode::Type(expected), true) => Confirmation::Typed(expected),
-        (_, false) if args.json || !std::io::stdin().is_terminal() => {
-            bail!("nothing was removed: can't ask for confirmation. Use --yes or --dry-run.");
-        }
-        (mode, false) => prompt_for_confirmation(mode).await?,
-    };
-    plan.approve(grant, &answer)
-        .map_err(|_| anyhow!("nothing was removed: the plan was not confirmed"))
 }
 
 /// Runs the removals, with a progress bar if stderr is a terminal.
@@ -134,28 +103,6 @@ async fn apply(approved: ApprovedCleanup, inventory: &Inventory, audit: Audit) -
         let _ = writeln!(std::io::stderr());
     }
     progress
-}
-
-/// Formats the plan, with the summary last so that it stays next to the prompt.
-fn plan_text(plan: &CleanupPlan) -> String {
-    let mut out = String::new();
-    for line in plan.lines() {
-        let (prefix, text) = match &line {
-            CleanupLine::Heading(text) => ("", text),
-            CleanupLine::Remove(text) => ("  - ", text),
-            CleanupLine::Keep(text) => ("    ", text),
-        };
-        out += &format!("{prefix}{}\n", clean(text));
-    }
-    out.push('\n');
-    if let Some(command) = plan.command() {
-        out += &format!("$ {}\n", clean(&command));
-    }
-    let skipped = plan.skipped.iter().map(ToString::to_string);
-    for caution in skipped.chain(plan.warnings.iter().map(ToString::to_string)) {
-        out += &format!("! {}\n", clean(&caution));
-    }
-    format!("{out}{}\n", plan.summary())
 }
 
 /// Returns the plan as JSON, with the results if it was applied. Fields may be added but never

@@ -19,7 +19,8 @@ pub(super) async fn run(
 ) -> Result<u8> {
     let (change, names, options) = match command {
         ServiceCommand::Stop { names, options } => (Change::Stop, names, options),
-        ServiceCommand::Start { names, options } => (Change::Start, names, options),
+        ServiceCommand::Start { names, no_pin: false, options } => (Change::Start, names, options),
+        ServiceCommand::Start { names, options, .. } => (Change::StartUnpinned, names, options),
     };
     let mut applier = PlanApplier::new(choice, "service", history, options)?;
     Ok(applier.apply_change(|store| find_services(names, store), &change).await?.code())

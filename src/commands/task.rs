@@ -1,14 +1,14 @@
 //! `skep task restart`, `skep run`, `skep exec --all` and `skep cp`.
 
-use std::{io::Write, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context, Error, Result, anyhow};
 
 use super::{
-    apply::ask_for_confirmation,
+    apply::{PlanOutput, Reviewer, look_up},
     error::{FAILED, NOT_STARTED, READ_ONLY, UNREACHABLE, USAGE, WithExitCode},
     exec::{EXIT_BROKEN_PIPE, shell_starter, terminate_shells},
-    output::{print_notices, print_wrapped},
+    output::print_notices,
     read_swarms::{LoadedCluster, load_cluster, now, single_cluster},
     shell_grant, target,
     unread_input::UnreadInput,
@@ -22,7 +22,6 @@ use crate::{
     grant::ClusterNo,
     session::{OpenShells, TaskJob, TaskOutcome, TaskServices},
     state::History,
-    text::clean,
     ui::{ExitSignals, relay_task},
 };
 
@@ -63,33 +62,31 @@ pub(super) async fn run(
         return Err(error).exit_code(READ_ONLY);
     }
     let loaded = load_cluster(&cluster, async |_| ()).await;
-    let (LoadedCluster { engine, probe, store, .. }, ()) =
-        loaded.map_err(Error::msg).exit_code(codes.unknown)?;
+    let (mut loaded, ()) = loaded.map_err(Error::msg).exit_code(codes.unknown)?;
+    let query = plan(&request, &loaded.store, codes)?.query(&loaded.store);
+    look_up(&cluster, &mut loaded, &query).await;
+    let LoadedCluster { engine, probe, store, .. } = loaded;
     let mut plan = plan(&request, &store, codes)?;
     let input = UnreadInput::check(&mut plan);
-    let Some((grant, shell_grant)) = grants else {
-        return print_wrapped(&plan_text(&plan)).map(|()| 0);
-    };
 
-    if grant.requires_typed_confirmation() {
-        plan.require_typed_confirmation();
+    let mut reviewer = Reviewer::new(&cluster, args);
+    (reviewer.refusal, reviewer.refusal_code) = ("nothing was started".into(), codes.not_started);
+    match &grants {
+        None => {}
+        Some((grant, _)) if is_routine(&plan) && !grant.requires_typed_confirmation() => {
+            target::warn_about_ignored_variables(&cluster);
+            print_notices(&plan.warnings.iter().map(ToString::to_string).collect::<Vec<_>>());
+            (reviewer.output, reviewer.yes) = (PlanOutput::Hidden, true);
+        }
+        Some(_) => {
+            target::announce(&cluster);
+            reviewer.output = PlanOutput::Stderr;
+        }
     }
-    let needs_review = grant.requires_typed_confirmation() || !is_routine(&plan);
-    if needs_review {
-        target::announce(&cluster);
-        // Standard output belongs to the command.
-        write!(std::io::stderr(), "{}", plan_text(&plan)).exit_code(codes.not_started)?;
-    } else {
-        target::warn_about_ignored_variables(&cluster);
-        print_notices(&plan.warnings.iter().map(ToString::to_string).collect::<Vec<_>>());
-    }
-    let answer =
-        ask_for_confirmation(&plan.confirm, args.yes || !needs_review, "nothing was started").await;
-    let approved = plan
-        .approve(&grant, &answer.exit_code(codes.not_started)?)
-        .ok()
-        .context("nothing was started: the plan was not confirmed")
-        .exit_code(codes.not_started)?;
+    let (preview, grant) = (plan.preview(&store), grants.as_ref().map(|(grant, _)| grant));
+    let approved =
+        reviewer.review(&preview, grant, |grant, answer| plan.approve(grant, answer)).await?;
+    let Some((approved, (grant, shell_grant))) = approved.zip(grants) else { return Ok(0) };
 
     let (open_shells, shell_warnings) = OpenShells::new();
     let shells =
@@ -137,12 +134,4 @@ fn is_routine(plan: &TaskPlan) -> bool {
         TaskOperation::Copy(copy) => copy.direction == CopyDirection::FromTask,
         TaskOperation::Restart(_) | TaskOperation::Run(_) => false,
     }
-}
-
-fn plan_text(plan: &TaskPlan) -> String {
-    let details = plan.details.iter().map(|(label, value)| format!("  {label:<11}{value}"));
-    let warnings = plan.warnings.iter().map(|warning| format!("! {warning}"));
-    let lines = [format!("Plan: {}", plan.title), plan.summary.clone()].into_iter();
-    let lines = lines.chain(details).chain(warnings).chain([format!("$ {}", plan.command)]);
-    lines.map(|line| format!("{}\n", clean(&line))).collect()
 }

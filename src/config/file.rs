@@ -34,6 +34,8 @@ pub struct ConfigFile {
     pub clusters: Vec<ClusterConfig>,
     /// Disables all changes.
     pub read_only: bool,
+    /// The default of `--fail-on`.
+    pub fail_on: FailOn,
     /// The maximum percentage of a manager's time that polling may use.
     pub budget: Option<f64>,
     /// Requests less data and redraws less often, for very slow connections.
@@ -70,6 +72,16 @@ pub struct ConfigFile {
     pub no_mouse: bool,
     /// The keys of JSON log lines to show in addition to the level and message. Empty means all.
     pub log_keys: Vec<String>,
+}
+
+/// The least severe warning that keeps a command from applying its plan.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum FailOn {
+    Warning,
+    Danger,
+    #[default]
+    Never,
 }
 
 /// The corner style of pane borders.

@@ -13,7 +13,9 @@ mod theme;
 mod triage;
 
 pub use colors::{ColorDepth, ColorError, TerminalColors, badge_style, nearest_ansi256};
-pub use file::{Borders, ClusterConfig, ConfigError, ConfigFile, EXAMPLE_CONFIG, RolloutConfig};
+pub use file::{
+    Borders, ClusterConfig, ConfigError, ConfigFile, EXAMPLE_CONFIG, FailOn, RolloutConfig,
+};
 pub use keys::{KeyConfig, KeyOverride};
 pub use located::Located;
 pub use monitor::{

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::{Endpoint, EndpointError, NodeSettings, context::DockerDir, tls::TlsFiles};
-use crate::config::{ClusterConfig, ConfigFile};
+use crate::config::{ClusterConfig, ConfigFile, FailOn};
 
 /// A cluster to open, with its manager endpoints and settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,6 +17,8 @@ pub struct ClusterTarget {
     pub may_span_clusters: bool,
     /// Disables all changes to the cluster.
     pub read_only: bool,
+    /// The default of `--fail-on`.
+    pub fail_on: FailOn,
     /// Shows a banner and requires typed confirmation for every plan.
     pub production: bool,
     /// The color of the cluster's badge.
@@ -245,6 +247,7 @@ fn add_configured_cluster(
         endpoints,
         may_span_clusters: false,
         read_only: cluster.read_only,
+        fail_on: FailOn::default(),
         production: cluster.production,
         color: cluster.colour.clone(),
         nodes: NodeSettings {

@@ -15,8 +15,6 @@ pub struct Image {
     pub id: String,
     /// The image's names, without digests. May be empty.
     names: Vec<String>,
-    /// The image's tags and the digests that it was pulled by, such as `api:2` and `sha256:...`.
-    pub references: Vec<String>,
     /// The build time in seconds since the Unix epoch.
     created: i64,
 }
@@ -41,12 +39,10 @@ impl Image {
 impl From<ImageSummary> for Image {
     fn from(image: ImageSummary) -> Self {
         let (tags, digests) = (image.repo_tags, image.repo_digests);
-        let digest_of = |name: &String| name.split_once('@').map(|(_, digest)| digest.into());
-        let references = tags.iter().cloned().chain(digests.iter().filter_map(digest_of)).collect();
         // Swarm pulls images by digest, so they may have no tag.
         let names = tags.iter().chain(&digests).filter(|name| !name.contains("<none>"));
         let names = names.map(|name| strip_digest(&truncate_message(name))).collect();
-        Self { id: image.id, names, references, created: image.created }
+        Self { id: image.id, names, created: image.created }
     }
 }
 
@@ -73,15 +69,6 @@ impl Engine {
         let inspect = |docker: Docker| async move { docker.inspect_image(&name).await };
         let image = self.call(REQUEST_TIMEOUT, Limits::OPTIONAL, inspect).await?;
         Ok(image.config.and_then(|config| config.entrypoint).unwrap_or_default())
-    }
-
-    /// Has the engine look up `image` in its registry, without credentials.
-    ///
-    /// # Errors
-    /// Fails if the registry is unreachable, requires credentials or does not have the image.
-    pub async fn find_in_registry(&self, image: &str) -> Result<()> {
-        let path = format!("/distribution/{}/json", percent_encode(image));
-        self.get(&path, REQUEST_TIMEOUT, Limits::BUFFERED).await.map(drop)
     }
 
     /// Lists the images on the node, newest first, excluding the image that `container` runs.

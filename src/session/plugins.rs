@@ -217,7 +217,7 @@ impl PluginProcess {
         let audit =
             self.audit.clone().ok_or_else(|| io::Error::other("the cluster is not open"))?;
         let (plan, started_at) = (self.plan.clone(), started_at.to_owned());
-        let append = move || audit.record_plugin(&plan, &started_at, end.as_ref());
+        let append = move || audit.record_session(&plan.swarm, &plan, &started_at, end.as_ref());
         tokio::task::spawn_blocking(append).await.map_err(io::Error::other)?
     }
 }

@@ -24,9 +24,10 @@ use crate::{
         },
     },
     cluster::{
-        Container, ContainerExit, ContainerId, CurrentSpec, Delta, Drift, Entry, ImageCheck,
-        Leaderless, NetworkId, NodeId, ProblemOnset, RolledBackDeploy, SampleBatch, SampleTarget,
-        Service, ServiceId, StoredImage, StoredVolume, SwarmSettings, TaskId, Timestamp,
+        Container, ContainerExit, ContainerId, CurrentSpec, Delta, Drift, Entry, Leaderless,
+        NetworkId, NodeFacts, NodeId, NodeQuery, ProblemOnset, RolledBackDeploy, SampleBatch,
+        SampleTarget, Service, ServiceId, StoredImage, StoredVolume, SwarmSettings, TaskId,
+        Timestamp,
     },
     connect::Transport,
     engine::{DecodedList, LogFrame},
@@ -119,8 +120,8 @@ pub enum StorageRequest {
     Images { nodes: Vec<NodeId>, services: Vec<ServiceId> },
     /// Lists the volumes on `nodes`, and optionally measures them.
     Volumes { nodes: Vec<NodeId>, with_sizes: bool },
-    /// Checks that nodes have these images or can pull them.
-    CheckImages(Vec<ImageCheck>),
+    /// Runs the lookups of a plan.
+    Facts(NodeQuery),
     /// Applies a cleanup plan.
     Apply(Box<ApprovedCleanup>),
 }
@@ -134,8 +135,8 @@ pub enum StorageEvent {
     Images(NodeId, Result<Vec<StoredImage>, String>),
     /// The volumes on a node, or the reason that they cannot be listed.
     Volumes(NodeId, Result<Vec<StoredVolume>, String>),
-    /// The results of image checks. This is the only response to their request.
-    ImagesChecked(Vec<ImageCheck>),
+    /// The results of a plan's lookups. This is the only response to their request.
+    Facts(NodeFacts),
     /// The outcome of one removal.
     Removal(RemovalReport),
     /// There are no more responses to the request.

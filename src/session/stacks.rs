@@ -1,6 +1,6 @@
 //! Produces the recordings from which stack deploys, removals and rollbacks are planned.
 
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
 use tokio::task::{JoinError, JoinSet};
 
@@ -8,8 +8,8 @@ use crate::{
     action::{
         execute::find,
         plan::{
-            ContentRequest, KnownObjects, NodeImages, OriginalPolicy, PastDeploy, ReadBack,
-            Recording, Rotation, StackObject, StackWarning, Step, Target, WrittenObjects, id_of,
+            ContentRequest, KnownObjects, OriginalPolicy, PastDeploy, Preview, ReadBack, Recording,
+            Rotation, StackObject, StackPlan, StackWarning, Step, Target, WrittenObjects, id_of,
         },
     },
     cluster::STACK_LABEL,
@@ -18,7 +18,6 @@ use crate::{
     session::{
         content::{RecordContentError, record_content},
         jobs::catch_panic,
-        nodes::NodeEngines,
         outbox::EventSender,
         protocol::{Event, Token},
     },
@@ -101,6 +100,20 @@ impl StackRequest {
             }
             Self::RestorePolicies { .. } => format!("restore the update policies of {stack}"),
         }
+    }
+
+    /// Returns the preview of `plan`, which was built for this request. `rotate_hint` tells the
+    /// user how to create a new version of a changed config.
+    pub fn preview(&self, plan: &StackPlan, rotate_hint: &str) -> Preview {
+        let is_canary = plan.monitor().is_some();
+        // Docker has no equivalent for a rotation, a rollback of a whole stack or a canary rollout.
+        let has_command = match self {
+            Self::Deploy(_, rotation) => !is_canary && *rotation == Rotation::default(),
+            request => matches!(request, Self::Removal(_)),
+        };
+        let mut preview = plan.preview(self.title(is_canary), rotate_hint);
+        preview.commands.extend(has_command.then(|| plan.command().to_owned()));
+        preview
     }
 
     /// Returns the files and options to offer for the next deploy, or `None` if any was a pipe.
@@ -246,22 +259,6 @@ async fn record_policy_restore(
     Ok(Recording::restore_policies(stack, existing.collect()))
 }
 
-/// How long planning waits for the nodes' image lists.
-const IMAGE_LIST_TIMEOUT: Duration = Duration::from_millis(300);
-
-/// Starts listing the images on every node that is already reachable.
-async fn image_lists(nodes: &NodeEngines) -> JoinSet<Option<NodeImages>> {
-    let mut lists = JoinSet::new();
-    for (engine, node) in nodes.connected_engines().await {
-        lists.spawn(async move {
-            let images = engine.images().await.ok()?;
-            let references = images.into_iter().flat_map(|image| image.references).collect();
-            Some(NodeImages { node, references })
-        });
-    }
-    lists
-}
-
 /// Maximum number of directory entries to offer as completions.
 const MAX_DIR_ENTRIES: usize = 10_000;
 
@@ -293,32 +290,22 @@ impl StackRecorder {
     /// Starts a recording in the background and sends the result as an event.
     pub fn start(
         &mut self,
-        (engine, nodes): (&Engine, &NodeEngines),
+        engine: &Engine,
         (versions, swarm): (SpecHistory, String),
         out: &EventSender,
         token: Token,
         request: StackRequest,
     ) {
         self.stop();
-        let (engine, nodes, out) = (engine.clone(), nodes.clone(), out.clone());
+        let (engine, out) = (engine.clone(), out.clone());
         self.0.spawn(async move {
             let endpoint = engine.endpoint().to_string();
-            let mut lists = image_lists(&nodes).await;
             let record = async {
                 with_sent_credentials(request.record(&engine).await?, versions, swarm).await
             };
             let recorded =
                 catch_panic(&endpoint, record).await.unwrap_or_else(|panic| Err(panic.into()));
-            let mut recorded = recorded.map(Box::new).map_err(|error| error.to_string());
-            if let Ok(recording) = &mut recorded {
-                let collect_images = async {
-                    while let Some(images) = lists.join_next().await {
-                        recording.images.extend(images.ok().flatten());
-                    }
-                };
-                // Nodes that respond too slowly are left out.
-                let _ = tokio::time::timeout(IMAGE_LIST_TIMEOUT, collect_images).await;
-            }
+            let recorded = recorded.map(Box::new).map_err(|error| error.to_string());
             let _ = out.send(Event::StackRecorded(token, recorded)).await;
         });
     }

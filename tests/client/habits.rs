@@ -76,7 +76,7 @@ async fn k9s_preset_works_in_a_terminal() {
         assert_eq!(setup.audit(2)[1]["service"], "shop_db");
         setup.tui.wait_for_text(LONG_TIMEOUT, "converged");
         setup.press("\r", "Tasks of shop_db");
-        setup.open_and_close("s", "Shell in shop_db.1");
+        setup.open_and_close("s", "Plan: shell in shop_db.1");
         setup.press("p", "Logs of shop_db.1 (");
         setup.press("\x01", "All kinds");
         setup.press("-", "Logs of shop_db.1 (");

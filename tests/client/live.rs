@@ -125,7 +125,9 @@ impl HeadlessUi {
                 self.applied_plans += usize::from(matches!(command, Command::Apply(_)));
                 self.pending_reads += usize::from(matches!(
                     command,
-                    Command::Documents(..) | Command::ResolveImage(..)
+                    Command::Documents(..)
+                        | Command::ResolveImage(..)
+                        | Command::Storage(_, skep::session::StorageRequest::Facts(_))
                 ));
                 self.sessions.send(index, command);
             }
@@ -169,7 +171,7 @@ impl HeadlessUi {
         let is_read = matches!(
             event,
             SessionEvent::Cluster(_, Event::Documents(..) | Event::ImageResolved(..))
-        );
+        ) || matches!(&event, SessionEvent::Cluster(_, Event::Storage(_, storage)) if matches!(**storage, skep::session::StorageEvent::Facts(_)));
         self.pending_reads -= usize::from(is_read);
         if let SessionEvent::Cluster(_, Event::Connection(_, status)) = &event
             && let ConnectionStatus::Lost { retry_in, .. } = status
@@ -180,7 +182,7 @@ impl HeadlessUi {
         self.run_effects(effects).await;
     }
 
-    /// Processes session events until every pending plan has received its documents and image.
+    /// Processes session events until every pending plan has received everything that it reads.
     pub async fn wait_for_plans(&mut self) {
         while self.pending_reads > 0 {
             let event = tokio::time::timeout(LONG_TIMEOUT, self.sessions.events.recv()).await;

@@ -17,6 +17,7 @@ mod docker_flags;
 mod doctor;
 mod exec_engine;
 mod external_editor;
+mod fail_on;
 mod failover;
 mod faults;
 mod habits;

@@ -108,7 +108,7 @@ async fn exiting_the_ui_during_startup_terminates_the_shell() {
         tui.keys(&format!("4/\x15{TASK}\r"));
         tui.wait_for_line(LONG_TIMEOUT, &["›", TASK]);
         tui.keys("!");
-        tui.wait_for_text(LONG_TIMEOUT, &format!("Shell in {TASK}"));
+        tui.wait_for_text(LONG_TIMEOUT, &format!("Plan: shell in {TASK}"));
         tui.keys("y");
         wait("the shell is running", || engine.pid().is_some());
         match keys {
@@ -202,7 +202,7 @@ async fn ui_suspended_during_a_shell_resumes_in_that_shell() {
     tui.keys(&format!("4/\x15{TASK}\r"));
     tui.wait_for_line(LONG_TIMEOUT, &["›", TASK]);
     tui.keys("!");
-    tui.wait_for_text(LONG_TIMEOUT, &format!("Shell in {TASK}"));
+    tui.wait_for_text(LONG_TIMEOUT, &format!("Plan: shell in {TASK}"));
     tui.keys("y");
     tui.wait_for_text(LONG_TIMEOUT, "skep: shell in");
     tui.keys("\rPS1='in''side '\r");
@@ -414,7 +414,7 @@ async fn what_a_shell_wrote_is_not_written_over_afterwards() {
     tui.keys(&format!("4/\x15{TASK}\r"));
     tui.wait_for_line(LONG_TIMEOUT, &["›", TASK]);
     tui.keys("!");
-    tui.wait_for_text(LONG_TIMEOUT, &format!("Shell in {TASK}"));
+    tui.wait_for_text(LONG_TIMEOUT, &format!("Plan: shell in {TASK}"));
     tui.keys("y");
     tui.wait_for_text(LONG_TIMEOUT, "skep: shell in");
     send_signal(tui.pid(), Signal::TERM);

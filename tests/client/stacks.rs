@@ -62,7 +62,7 @@ async fn stack_can_be_planned_deployed_updated_and_removed() {
     };
     let (code, out, err) = run_stack("plan", &first, &[]).await;
     assert_eq!(code, 2, "{out}{err}");
-    assert!(out.starts_with("Stack new: 6 to create\n"), "{out}");
+    assert!(out.starts_with("Plan: deploy new\n6 to create\n"), "{out}");
     assert!(demo.requests().iter().all(|r| r.starts_with("GET")), "planning should only read");
 
     let (code, out, err) = run_stack("deploy", &first, &["--yes"]).await;
@@ -157,7 +157,7 @@ async fn stack_can_be_planned_deployed_updated_and_removed() {
     assert!(out.contains("Use --rotate to create a new version"), "{out}");
     let before = demo.requests().len();
     let (code, out, err) = run_stack("deploy", &second, &["--yes"]).await;
-    let reason = "nothing was applied: config new_cfg has changed";
+    let reason = "nothing was applied. Deploy blocked: config new_cfg has changed";
     assert!(code == 1 && err.contains(reason), "{out}{err}");
     assert!(demo.requests()[before..].iter().all(|r| r.starts_with("GET")));
     let (code, out, err) = run_stack("deploy", &second, &["--yes", "--rotate"]).await;

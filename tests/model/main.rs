@@ -25,6 +25,7 @@ mod follow;
 mod form;
 mod golden;
 mod hosts;
+mod impact;
 mod lossless;
 mod maintenance;
 mod malformed_documents;

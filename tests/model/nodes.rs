@@ -192,8 +192,7 @@ fn drain_is_outdated_if_it_would_strand_more_tasks_than_shown() {
         let node = if [1, 3, 5].contains(&index) { 2 } else { 1 };
         task.node = Some(c.nodes[node].id.clone());
     }
-    let mut shown = plan(&c, "w1", drain());
-    shown.require_typed_confirmation();
+    let shown = plan(&c, "w1", drain());
     assert_eq!(shown.steps[0].task_summary, "3 tasks move to other nodes");
 
     // Ordinary task churn does not invalidate the plan.

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use serde_json::{Value, json};
 use skep::{
     action::plan::{
-        Change, ConfirmMode, Confirmation, Document, Impact, NodeChange, Plan, Risk, ScaleTo,
+        Change, ConfirmMode, Confirmation, Document, Fix, Impact, NodeChange, Plan, Risk, ScaleTo,
         Severity, Warning,
     },
     cluster::{
@@ -100,7 +100,9 @@ fn every_change_that_may_move_a_local_volume_warns_and_requires_the_name() {
 fn volume_that_cannot_be_left_behind_causes_no_warning() {
     let local = database("local");
     let pinned = plan_service(&local, &spec(&["node.hostname==w1"]), &Change::Force);
-    let scaled = plan_service(&local, &spec(&[]), &Change::Scale(ScaleTo::Exactly(2)));
+    let mut sharing = spec(&[]);
+    sharing["Labels"] = json!({ "skep.overlap": "allow" });
+    let scaled = plan_service(&local, &sharing, &Change::Scale(ScaleTo::Exactly(2)));
     let shared = plan_service(&database("nfs"), &spec(&[]), &Change::Force);
     for plan in [pinned, scaled, shared] {
         assert!(
@@ -112,20 +114,21 @@ fn volume_that_cannot_be_left_behind_causes_no_warning() {
 }
 
 #[test]
-fn stopping_a_service_with_a_local_volume_warns_and_names_its_node() {
-    for change in [Change::Stop, Change::Scale(ScaleTo::Exactly(0))] {
-        let plan = plan_service(&database("local"), &spec(&[]), &change);
-        assert_eq!(plan.pin_constraint(), Some("node.hostname==w1"), "{:?}", plan.warnings);
-        let pinned = plan_service(&database("local"), &spec(&["node.hostname==w1"]), &change);
-        assert!(!warns_about_volume(&pinned), "{:?}", pinned.warnings);
-    }
+fn scaling_a_service_with_a_local_volume_to_zero_warns_and_names_its_node() {
+    let change = Change::Scale(ScaleTo::Exactly(0));
+    let plan = plan_service(&database("local"), &spec(&[]), &change);
+    assert_eq!(plan.fix_value(Fix::Pin), Some("node.hostname==w1"), "{:?}", plan.warnings);
+    let pinned = plan_service(&database("local"), &spec(&["node.hostname==w1"]), &change);
+    assert!(!warns_about_volume(&pinned), "{:?}", pinned.warnings);
 }
 
 #[test]
-fn starting_a_service_warns_about_its_volume_after_swarm_has_deleted_its_tasks() {
+fn start_warns_about_the_volume_if_the_stop_recorded_no_node() {
     for (constraints, warns) in [(&[][..], true), (&["node.hostname==w1"], false)] {
         let mut c = database("local");
-        let stopped = plan_service(&c, &spec(constraints), &Change::Stop).steps.remove(0).after;
+        let mut stopped = spec(constraints);
+        stopped["Labels"] = json!({ "skep.stopped": "1" });
+        stopped["Mode"]["Replicated"]["Replicas"] = 0.into();
         c.tasks.clear();
         c.last().mode = Mode::Replicated(0);
         let plan = plan_service(&c, &stopped, &Change::Start);
@@ -150,14 +153,14 @@ fn drain_warns_about_bind_mounts_that_may_hold_data() {
 fn pinning_keeps_the_change_and_removes_the_volume_warning() {
     let c = database("local");
     let plan = plan_service(&c, &spec(&["node.platform.os==linux"]), &Change::Force);
-    let pinned = plan_service(&c, &plan.steps[0].before, &plan.pinned_change().unwrap());
+    let pinned = plan_service(&c, &plan.steps[0].before, &plan.fixed_change(Fix::Pin).unwrap());
     let template = &pinned.steps[0].after["TaskTemplate"];
     assert_eq!(template["ForceUpdate"], 1);
     assert_eq!(
         template["Placement"]["Constraints"],
         json!(["node.platform.os==linux", "node.hostname==w1"])
     );
-    assert!(!warns_about_volume(&pinned) && pinned.pinned_change().is_none());
+    assert!(!warns_about_volume(&pinned) && pinned.fixed_change(Fix::Pin).is_none());
 }
 
 /// Adds an earlier task of `db` on `m1` that ended in `state` after `lifetime` seconds.
@@ -177,7 +180,7 @@ fn with_earlier_task_on_m1(mut c: Cluster, state: TaskState, lifetime: i64) -> C
 fn pin_is_not_offered_when_the_data_may_be_on_another_node() {
     let c = with_earlier_task_on_m1(database("local"), TaskState::Shutdown, 86_400);
     let plan = plan_service(&c, &spec(&[]), &Change::Force);
-    assert_eq!(plan.pin_constraint(), None);
+    assert_eq!(plan.fix_value(Fix::Pin), None);
     assert!(has(
         &plan,
         |risk| matches!(risk, Risk::VolumeMayMove { other_copies, .. } if *other_copies == ["m1"])
@@ -191,7 +194,7 @@ fn tasks_that_never_started_leave_no_copy_of_the_volume() {
     let c = with_earlier_task_on_m1(c, TaskState::Failed, 1);
     let c = with_earlier_task_on_m1(c, TaskState::Shutdown, 1);
     let plan = plan_service(&c, &spec(&[]), &Change::Force);
-    assert_eq!(plan.pin_constraint(), Some("node.hostname==w1"));
+    assert_eq!(plan.fix_value(Fix::Pin), Some("node.hostname==w1"));
 }
 
 #[test]
@@ -217,7 +220,7 @@ fn pin_uses_the_node_id_when_the_hostname_is_ambiguous() {
     let mut c = database("local");
     c.nodes[0].hostname = "W1".into();
     let plan = plan_service(&c, &spec(&[]), &Change::Force);
-    assert_eq!(plan.pin_constraint(), Some("node.id==id-of-w1"));
+    assert_eq!(plan.fix_value(Fix::Pin), Some("node.id==id-of-w1"));
 }
 
 #[test]

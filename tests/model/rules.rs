@@ -275,6 +275,7 @@ fn cases() -> Vec<(&'static str, Scenario, &'static str)> {
         ("network-unused", healthy_cluster().network("back", "10.9.0.0/24").network("front", "10.9.1.0/24").into(), "1 network is not used by any service: front"),
         ("capacity-full", with(healthy_cluster(), |c| for t in &mut c.tasks { spec(t).reserved.memory = 15 << 29; }).into(), "93% of memory (30 GiB of 32 GiB) reserved"),
         ("capacity-spare", with(healthy_cluster(), |c| for t in &mut c.tasks { spec(t).reserved.memory = 5 << 30; }).into(), "1 task can't be rescheduled (0.25 CPU and 5 GiB reserved there)"),
+        ("start-first-data", with(healthy_cluster().service("db", 1), |c| c.last().update_config.order = "start-first".into()).into(), "db updates start-first, so two copies write to data at once"),
         ("no-health-check", with(healthy_cluster(), |c| { c.last().health_check = false; publish_port(c, PublishMode::Ingress); }).into(), "web has no health check in its spec"),
         ("no-limits", with(healthy_cluster(), |c| c.last().limits = Resources::default()).into(), "web has no memory limit"),
     ]

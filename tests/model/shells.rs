@@ -105,9 +105,9 @@ fn shell_session_is_audited_and_loaded_into_history() {
     let shell = plan(&grant(false));
     let now = Timestamp::from(jiff::Timestamp::now());
     let started_at = now.to_string();
-    audit.record_shell("swarm1", &shell, &started_at, None).unwrap();
+    audit.record_session("swarm1", &shell, &started_at, None).unwrap();
     let end = ShellRecord { result: AuditResult::Exited, exit: Some(7), detail: String::new() };
-    audit.record_shell("swarm1", &shell, &started_at, Some(&end)).unwrap();
+    audit.record_session("swarm1", &shell, &started_at, Some(&end)).unwrap();
     let lines: Vec<serde_json::Value> = std::fs::read_to_string(&path)
         .unwrap()
         .lines()

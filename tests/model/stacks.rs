@@ -5,12 +5,14 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use skep::{
     action::plan::{
-        Blocker, ConfirmMode, Confirmation, CreatedIds, Document, NodeImages, ReadBack,
-        RecordedWrite, Recording, Risk, SkipReason, StackAction, StackChange, StackObject,
-        StackPlan, StackWarning, Step, Target, Warning, WriteTarget, WrittenObjects, matches_write,
+        Blocker, ConfirmMode, Confirmation, CreatedIds, Document, ReadBack, RecordedWrite,
+        Recording, Risk, SkipReason, StackAction, StackChange, StackObject, StackPlan,
+        StackWarning, Step, Target, Warning, WriteTarget, WrittenObjects, matches_write,
     },
-    cluster::{PublishMode, template_fingerprint},
-    commands::{stack_plan_json, stack_plan_text, write_grant},
+    cluster::{
+        Delta, NodeContents, NodeFacts, NodeId, PublishMode, StoredImage, template_fingerprint,
+    },
+    commands::{plan_text, stack_plan_json, write_grant},
     grant::ClusterNo,
 };
 
@@ -144,7 +146,7 @@ fn differences_are_described_and_restarts_are_counted() {
         "{:?}{:?}{}",
         env.fields,
         env.diff_lines,
-        stack_plan_text(&plan(&recording(sent_spec(), stored())))
+        plan_text(&plan(&recording(sent_spec(), stored())).preview("deploy shop".into(), ""))
     );
     assert!(!shown.contains("=y") && shown.contains("(changed)"), "{shown}");
 
@@ -598,17 +600,19 @@ fn secrets_are_checked_before_a_write_or_when_asked_for() {
 
 #[test]
 fn plan_reports_which_reachable_nodes_have_a_new_image() {
-    let node_images = |node: &str, references: &[&str]| NodeImages {
-        node: node.into(),
-        references: references.iter().map(|reference| (*reference).to_owned()).collect(),
+    let node_images = |node: &str, references: &[&str]| {
+        let tags = references.iter().map(|reference| Arc::from(*reference)).collect();
+        let images = vec![StoredImage { tags, ..StoredImage::default() }];
+        (NodeId::from(node), NodeContents { images, ..NodeContents::default() })
     };
-    let describe = |image: &str, nodes: Vec<NodeImages>| {
+    let describe = |image: &str, nodes: Vec<(NodeId, NodeContents)>| {
         let mut body = sent_spec();
         body["TaskTemplate"]["ContainerSpec"]["Image"] = image.into();
         let mut recording = recording(body, stored());
-        recording.images = nodes;
         recording.unresolved = vec![(image.into(), "no such host".into())];
-        let plan = plan(&recording);
+        let (mut store, nodes) = (swarm().store(), nodes.into_iter().collect());
+        store.apply(Delta::NodeFacts(NodeFacts { nodes, ..NodeFacts::default() }.into()), ago(0));
+        let plan = StackPlan::new(ClusterNo(0), &recording, &store);
         let warns_of_missing_image = plan.warnings.iter().any(|warning| {
             matches!(
                 warning,
@@ -618,7 +622,10 @@ fn plan_reports_which_reachable_nodes_have_a_new_image() {
         (plan.images.join("; "), warns_of_missing_image)
     };
     let both = || {
-        vec![node_images("id-of-m1", &["web:2", "sha256:bb"]), node_images("id-of-n2", &["web:1"])]
+        vec![
+            node_images("id-of-m1", &["web:2", "web@sha256:bb"]),
+            node_images("id-of-n2", &["web:1"]),
+        ]
     };
     let split = "is already on m1 and must be pulled on n2";
     assert_eq!(describe("web:2", both()), (format!("web:2 {split}"), false));

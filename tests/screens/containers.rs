@@ -524,7 +524,11 @@ fn shell_is_offered_only_for_the_container_of_a_running_task() {
         send_containers(&mut driver, &node, &sample_containers(&c));
         driver.keys(&format!("/{filter}<enter>{keys}"));
         let screen = driver.screen(120, 40);
-        assert_eq!(screen.contains("Shell in web.1"), is_offered, "{filter} {keys}: {screen}");
+        assert_eq!(
+            screen.contains("Plan: shell in web.1"),
+            is_offered,
+            "{filter} {keys}: {screen}"
+        );
     }
     let mut driver = open(&c);
     driver.keys("/c0<enter>!");

@@ -9,10 +9,13 @@ use ratatui::{
 };
 use skep::{
     action::plan::{Document, ReadBack, ResolvedImage},
-    cluster::{Delta, RegistryError, Timestamp},
+    cluster::{Delta, NodeFacts, RegistryError, Timestamp},
     commands::{cleanup_grant, shell_grant, write_grant},
     grant::ClusterNo,
-    session::{Command, ConnectionStatus, Event, Generation, SessionEvent, Token},
+    session::{
+        Command, ConnectionStatus, Event, Generation, SessionEvent, StorageEvent, StorageRequest,
+        Token,
+    },
     ui::{App, Effect, Msg, OpenCluster, StartupOptions, draw},
 };
 
@@ -34,6 +37,8 @@ pub struct Driver {
     pub effects: Vec<Effect>,
     /// True if the test resolves images itself. Otherwise, every registry is unreachable.
     pub has_registry: bool,
+    /// The response to a plan's lookups on the nodes. By default, no node can be read.
+    pub node_facts: NodeFacts,
 }
 
 impl Driver {
@@ -71,6 +76,7 @@ impl Driver {
             now: NOW,
             effects: Vec::new(),
             has_registry: false,
+            node_facts: NodeFacts::default(),
         }
     }
 
@@ -108,7 +114,19 @@ impl Driver {
     fn update(&mut self, message: Msg) {
         let effects = self.app.update(message, self.now);
         let request = effects.iter().find_map(resolve_request);
+        let lookup = effects.iter().find_map(|effect| match effect {
+            Effect::Session(cluster, Command::Storage(token, StorageRequest::Facts(_))) => {
+                Some((cluster.0, *token))
+            }
+            _ => None,
+        });
         self.effects.extend(effects);
+        if let Some((cluster, token)) = lookup {
+            self.send_to(
+                cluster,
+                Event::Storage(token, Box::new(StorageEvent::Facts(self.node_facts.clone()))),
+            );
+        }
         if let Some((token, image)) = request.filter(|_| !self.has_registry) {
             let manifest = Err(RegistryError::Unreachable("no such host".into()));
             let resolved = ResolvedImage { image, manifest, login: Ok(None) };

@@ -484,3 +484,33 @@ fn pin_key_replaces_a_plan_that_may_move_a_local_volume() {
     assert_eq!(template["Placement"]["Constraints"], json!(["node.hostname==m1"]));
     assert_eq!(template["ForceUpdate"], 1);
 }
+
+#[test]
+fn overlap_is_on_the_first_page_and_one_key_switches_to_stop_first() {
+    let mut c = cluster().manager("m1").service("db", 1);
+    c.last().mounts[0].driver = "local".into();
+    let document = Document::from_service(&json!({
+        "ID": "id-of-db", "Version": { "Index": 7 },
+        "Spec": {
+            "Name": "db",
+            "Mode": { "Replicated": { "Replicas": 1 } },
+            "UpdateConfig": { "Parallelism": 1, "Order": "start-first" },
+            "TaskTemplate": { "ContainerSpec": {
+                "Image": "postgres:16",
+                "Mounts": [{ "Type": "volume", "Source": "data", "Target": "/data" }],
+            } },
+        },
+    }));
+    let mut driver = Driver::new(&c, false);
+    driver.keys("2f");
+    driver.respond_with_documents(vec![document.unwrap()]);
+    insta::assert_snapshot!("plan_copies_overlap", driver.screen(80, 24));
+    driver.keys("<c-t>y");
+    let order = driver.effects.iter().find_map(|effect| match effect {
+        Effect::Session(_, Command::Apply(approved)) => {
+            Some(approved.plan().steps[0].after["UpdateConfig"]["Order"].clone())
+        }
+        _ => None,
+    });
+    assert_eq!(order, Some("stop-first".into()));
+}

@@ -183,7 +183,10 @@ pub fn moves_ports_between_services(lab: &Lab) {
     assert_eq!(code, 0, "{output}");
     let swap = file("4.yml", &[("another", 18201), ("new", 18202), ("other", 18203)]);
     let (code, output) = deploy(&swap);
-    assert!(code == 1 && output.contains("nothing was applied: service"), "{code} {output}");
+    assert!(
+        code == 1 && output.contains("nothing was applied. Deploy blocked: service"),
+        "{code} {output}"
+    );
     skep_stack(lab, "rm", "hands", &[], &["--yes"]);
 }
 

@@ -316,7 +316,7 @@ pub fn shell_from_tui(lab: &Lab) {
         screen.lines().any(|line| line.contains('›') && line.contains("shells.node1"))
     });
     tui.keys("!");
-    tui.wait_for_text(SHORT_TIMEOUT, "Shell in shells.node1");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: shell in shells.node1");
     tui.keys("y");
     tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
     assert!(!tui.in_alternate_screen(), "the shell should use the main screen");
@@ -332,7 +332,7 @@ pub fn shell_from_tui(lab: &Lab) {
     assert_no_leftovers(lab, 1);
     // The container is killed while the shell is open.
     tui.keys("!");
-    tui.wait_for_text(SHORT_TIMEOUT, "Shell in shells.node1");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: shell in shells.node1");
     tui.keys("y");
     tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
     let id = lab.docker(1, &["ps", "--quiet", "--filter", "name=shells"]);
@@ -349,7 +349,7 @@ pub fn shell_from_tui(lab: &Lab) {
     // The killed task counts as history once its replacement is shown.
     tui.wait_for_line(LONG_TIMEOUT, &["›", "running", "+1"]);
     tui.keys("!");
-    tui.wait_for_text(SHORT_TIMEOUT, "Shell in shells.node1");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: shell in shells.node1");
     tui.keys("y");
     tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
     tui.keys(&format!("{LONG_COMMAND}\r"));

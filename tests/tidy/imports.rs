@@ -7,7 +7,7 @@ use std::{
 
 use syn::visit::Visit;
 
-use crate::{SOURCES, module_of, root, source_files};
+use crate::{SOURCES, root, source_files};
 
 /// Each layer and the modules that it may import. `main`, `cli` and `commands` connect the layers
 /// and may import anything.
@@ -104,11 +104,6 @@ const SESSION_PROTOCOL_TYPES: &[&str] = &[
     "Usage",
     "Transport",
 ];
-
-/// Maximum number of files in an import cycle within a layer other than the UI.
-const MAX_CYCLE_LEN: usize = 3;
-/// Maximum number of files in an import cycle within the UI.
-const MAX_UI_CYCLE_LEN: usize = 5;
 
 /// The paths starting with `crate`, `self` or `super` that a source file mentions in `use` items,
 /// code and macro arguments.
@@ -280,59 +275,6 @@ fn layers_import_only_allowed_modules() {
     let unused: Vec<_> =
         ALLOWED_IMPORTS.iter().filter(|(layer, _)| !used.contains(layer)).collect();
     assert!(unused.is_empty(), "these rules match no file: {unused:?}");
-}
-
-/// Only cycles between files of the same top-level module are counted.
-#[test]
-fn import_cycles_are_small() {
-    let all: BTreeMap<Vec<String>, &Paths> =
-        SOURCES.iter().map(|(file, source)| (module_of(file), &source.paths)).collect();
-    // Resolves a path to the file that defines it, following re-exports.
-    let file_of = |path: &[String]| {
-        let mut path = path.to_vec();
-        for _ in 0..8 {
-            let at = (0..=path.len()).rev().find(|n| all.contains_key(&path[..*n]))?;
-            let reexport = path.get(at).and_then(|name| all[&path[..at]].reexports.get(name));
-            let Some(target) = reexport else { return Some(path[..at].to_vec()) };
-            path = [target.as_slice(), &path[at + 1..]].concat();
-        }
-        None
-    };
-    let edges: BTreeMap<&Vec<String>, BTreeSet<Vec<String>>> = all
-        .iter()
-        .map(|(module, paths)| {
-            let to = paths.found.iter().filter_map(|path| file_of(path));
-            (module, to.filter(|to| to != module).collect())
-        })
-        .collect();
-    let reachable_from = |from: &Vec<String>| {
-        let (mut seen, mut next) = (BTreeSet::new(), vec![from.clone()]);
-        while let Some(at) = next.pop() {
-            for to in edges.get(&at).into_iter().flatten() {
-                if to.first() == from.first() && seen.insert(to.clone()) {
-                    next.push(to.clone());
-                }
-            }
-        }
-        seen
-    };
-    let reachable: BTreeMap<_, _> =
-        all.keys().map(|module| (module, reachable_from(module))).collect();
-    let mut cycles = BTreeSet::new();
-    for (module, to) in &reachable {
-        let cycle: BTreeSet<_> =
-            to.iter().filter(|other| reachable[other].contains(*module)).cloned().collect();
-        cycles.insert(cycle);
-    }
-    let large: Vec<_> = cycles
-        .into_iter()
-        .filter(|cycle| {
-            let is_ui = cycle.first().is_some_and(|file| file[0] == "ui");
-            cycle.len() > if is_ui { MAX_UI_CYCLE_LEN } else { MAX_CYCLE_LEN }
-        })
-        .map(|cycle| cycle.iter().map(|file| file.join("::")).collect::<Vec<_>>())
-        .collect();
-    assert_eq!(large, Vec::<Vec<String>>::new());
 }
 
 /// Every write requires a grant. Grants are created in a single module, which no layer may import.

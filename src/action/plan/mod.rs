@@ -9,6 +9,7 @@ mod diff;
 mod document;
 mod editable;
 mod effects;
+mod fix;
 mod form;
 mod history;
 mod image;
@@ -17,8 +18,8 @@ mod mask;
 mod operation;
 mod outcome;
 mod outdated;
-mod pin;
 mod plugin;
+mod preview;
 mod probe;
 mod rebase;
 mod references;
@@ -43,6 +44,8 @@ pub use diff::{DiffLine, Mark, specs as diff_specs, texts as text_diff};
 pub use document::{Document, DocumentError, ReadBack};
 pub use editable::{from_editable, locate_refusal, to_editable};
 pub(in crate::action) use effects::placement::explain_shortage;
+pub use effects::{OverlapCause, Starts, assess_move, assess_node_loss};
+pub use fix::Fix;
 pub use form::{Draft, FORM_SECTIONS, FormRow, FormSection, InputError, Setting};
 pub use history::{
     PastDeploy, PastService, RollbackTarget, ServiceHistory, SpecHistorySource, detect_drift,
@@ -57,6 +60,7 @@ pub use operation::{
 };
 pub use outcome::Outcome;
 pub use plugin::{ApprovedPlugin, PluginPlan, PluginRefusal};
+pub use preview::{ObjectChange, Preview, PreviewLine};
 pub use probe::{ApprovedProbes, PlannedProbe, ProbePlan, TooManyProbes};
 use rebase::rebase;
 pub use refusal::{NoPreviousSpec, Refusal, Skipped};
@@ -70,9 +74,9 @@ pub(in crate::action) use stack::written_spec;
 pub use stack::{
     ApprovedStack, Blocker, Content, ContentAction, ContentError, ContentKind, ContentRequest,
     ContentSource, CreatedIds, CredentialHasher, Credentials, DotEnv, ForeignNetwork, KnownObjects,
-    NodeImages, RecordedWrite, Recording, Rotation, SkipReason, StackAction, StackChange,
-    StackObject, StackPlan, StackWarning, UnsetVariables, WriteTarget, WrittenObjects,
-    config_in_use, id_of, ignored_key_warnings, matches_write, name_of, unused_networks,
+    RecordedWrite, Recording, Rotation, SkipReason, StackAction, StackChange, StackObject,
+    StackPlan, StackWarning, UnsetVariables, WriteTarget, WrittenObjects, config_in_use, id_of,
+    ignored_key_warnings, matches_write, name_of, unused_networks,
 };
 pub use swarm::{ApprovedSwarmChange, SwarmChange, SwarmReport, TokenRotation};
 pub use tag_check::{
@@ -90,7 +94,7 @@ use std::{cmp::Reverse, collections::HashSet};
 use serde_json::Value;
 
 use crate::{
-    cluster::{EvictionImpact, Service, Store, same_spec},
+    cluster::{EvictionImpact, NodeQuery, Service, Store, same_spec},
     grant::{ClusterNo, Grant, WriteGrant},
 };
 
@@ -164,6 +168,15 @@ impl ConfirmMode {
         }
     }
 
+    /// Returns the confirmation that `grant` requires. On a production cluster, the user must type
+    /// `name` for every plan.
+    fn for_grant<K>(&self, grant: &Grant<K>, name: &str) -> Self {
+        match self {
+            Self::Yes if grant.requires_typed_confirmation() => Self::Type(name.to_owned()),
+            mode => mode.clone(),
+        }
+    }
+
     /// Checks that the grant belongs to `cluster` and that the user gave the required confirmation.
     fn check<K>(
         &self,
@@ -201,6 +214,8 @@ pub enum ApprovalError {
     /// The grant belongs to a different cluster.
     #[error("the plan is for a different cluster")]
     WrongCluster,
+    #[error("the cluster is read-only")]
+    ReadOnly,
 }
 
 /// A preview of a change to one or more objects, awaiting confirmation.
@@ -223,6 +238,8 @@ pub struct Plan {
     pub steps: Vec<Step>,
     /// The warnings, most severe first.
     pub warnings: Vec<Warning>,
+    /// The lookups on the nodes that the warnings depend on.
+    pub query: NodeQuery,
     /// The objects that the change does not apply to.
     pub skipped: Vec<Skipped>,
     pub confirm: ConfirmMode,
@@ -274,6 +291,7 @@ impl Plan {
             title: String::new(),
             steps: Vec::new(),
             warnings: Vec::new(),
+            query: NodeQuery::default(),
             skipped: Vec::new(),
             confirm: ConfirmMode::Yes,
         };
@@ -317,6 +335,7 @@ impl Plan {
                     None => plan.warnings.push(Warning { object: object.clone(), risk }),
                 }
             }
+            plan.query.merge(prediction.query);
             quorum_risk = prediction.quorum_risk;
             plan.remaining_managers = prediction.remaining_managers.or(plan.remaining_managers);
             plan.stopped_tasks += prediction.stops;
@@ -352,9 +371,14 @@ impl Plan {
             ([], [document]) => format!("{verb} {}", document.name),
             ([], _) => format!("{verb} {} objects", documents.len()),
             ([step], _) => step.title(),
-            ([first, ..], _) => {
-                let count = format!("{} {}s", plan.steps.len(), first.target.kind());
-                plan.confirm = ConfirmMode::Type(count.clone());
+            _ => {
+                let count = plan.confirm_name();
+                if plan.confirm != ConfirmMode::Yes
+                    || plan.restarted_tasks + plan.stopped_tasks > 0
+                    || change.is_removal()
+                {
+                    plan.confirm = ConfirmMode::Type(count.clone());
+                }
                 format!("{verb} {count}")
             }
         };
@@ -369,7 +393,7 @@ impl Plan {
     /// Adds a risk that can't be derived from the cluster's state.
     pub fn warn(&mut self, risk: Risk) {
         if risk.severity() == Severity::Danger {
-            self.require_typed_confirmation();
+            self.confirm = ConfirmMode::Type(self.confirm_name());
         }
         self.warnings.push(risk.into());
         self.warnings.sort_by_key(|warning| Reverse(warning.severity()));
@@ -380,10 +404,12 @@ impl Plan {
         self.steps.is_empty()
     }
 
-    /// Requires a typed confirmation. Dangerous plans already require one.
-    pub fn require_typed_confirmation(&mut self) {
-        if let (ConfirmMode::Yes, Some(step)) = (&self.confirm, self.steps.first()) {
-            self.confirm = ConfirmMode::Type(step.confirm_name.clone());
+    /// Returns the text that confirms the plan if it must be typed.
+    fn confirm_name(&self) -> String {
+        match self.steps.as_slice() {
+            [] => String::new(),
+            [step] => step.confirm_name.clone(),
+            [first, ..] => format!("{} {}s", self.steps.len(), first.target.kind()),
         }
     }
 
@@ -396,7 +422,11 @@ impl Plan {
         grant: &WriteGrant,
         confirmation: &Confirmation,
     ) -> Result<ApprovedPlan, ApprovalError> {
-        self.confirm.check(self.cluster, grant, confirmation)?;
+        self.confirm.for_grant(grant, &self.confirm_name()).check(
+            self.cluster,
+            grant,
+            confirmation,
+        )?;
         if self.is_empty() {
             Err(ApprovalError::NotConfirmed)
         } else {

@@ -1,6 +1,6 @@
 //! Plans for running one of the user's plugins.
 
-use super::{ApprovalError, ConfirmMode, Confirmation, mask::mask_command};
+use super::{ApprovalError, ConfirmMode, Confirmation, Preview, PreviewLine, mask::mask_command};
 use crate::grant::{ClusterNo, WriteGrant};
 
 /// A local program to run, with all of its placeholders filled in.
@@ -53,6 +53,16 @@ impl PluginPlan {
             return Some(ConfirmMode::Type(name.clone()));
         }
         self.always_confirms.then_some(ConfirmMode::Yes)
+    }
+
+    pub fn preview(&self, grant: Option<&WriteGrant>) -> Preview {
+        let summary = "The command runs on this machine and is recorded in the audit log.";
+        Preview {
+            changes: vec![PreviewLine::Field("command", self.display_command())],
+            confirm: self.confirm_mode(grant),
+            verb: "run",
+            ..Preview::new(&format!("run the plugin {}", self.name), summary)
+        }
     }
 
     /// Approves the plan.

@@ -26,6 +26,11 @@ pub enum Refusal {
     StartWouldRerunTask,
     #[error("it has 0 replicas, but skep did not stop it. Scale it instead")]
     UnknownReplicas,
+    #[error(
+        "its data is on {node}, which is {state}. To start it on another node without the data, \
+         run 'skep service start --no-pin'"
+    )]
+    DataNodeUnavailable { node: String, state: &'static str },
     #[error("the service does not run a container")]
     NoContainer,
     #[error("the service runs a one-off command, and an update could run it again")]

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use super::{ApprovalError, ConfirmMode, Confirmation, mask::mask_command};
+use super::{
+    ApprovalError, ConfirmMode, Confirmation, Preview, PreviewLine, Severity, mask::mask_command,
+};
 use crate::{
     cluster::{NodeId, ServiceId, Store, Task, TaskId, TaskState},
     grant::{ClusterNo, ShellGrant},
@@ -180,6 +182,23 @@ impl ShellPlan {
     /// Returns the container ID, truncated as Docker prints it.
     pub fn short_container_id(&self) -> &str {
         short_id(&self.container)
+    }
+
+    pub fn preview(&self) -> Preview {
+        let fields = [
+            ("task", self.name.clone()),
+            ("node", self.host.clone()),
+            ("container", self.short_container_id().to_owned()),
+            ("command", self.display_command()),
+        ];
+        let summary = "The session is recorded in the audit log.";
+        Preview {
+            warnings: self.warnings().into_iter().map(|text| (Severity::Caution, text)).collect(),
+            changes: fields.map(|(label, value)| PreviewLine::Field(label, value)).into(),
+            confirm: Some(self.confirm.clone()),
+            verb: "open",
+            ..Preview::new(&format!("shell in {}", self.name), summary)
+        }
     }
 
     /// Returns the warnings to show before the command runs.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{ApprovalError, ConfirmMode, Confirmation, Outcome};
+use super::{ApprovalError, ConfirmMode, Confirmation, Outcome, Preview, Severity};
 use crate::{
     cluster::{JoinRole, UnlockKey},
     grant::{ClusterNo, WriteGrant},
@@ -60,6 +60,18 @@ impl TokenRotation {
 
     pub fn change(&self) -> &SwarmChange {
         &self.change
+    }
+
+    pub fn preview(&self) -> Preview {
+        let warning = "The old token stops working at once, and can't be restored. Update any \
+                       script that uses it.";
+        Preview {
+            warnings: vec![(Severity::Caution, warning.into())],
+            commands: vec![self.change.command()],
+            confirm: Some(self.confirm.clone()),
+            verb: "rotate",
+            ..Preview::new(&self.change.title(), "Nodes that have already joined are not affected.")
+        }
     }
 
     /// Approves the plan for execution.

@@ -11,14 +11,13 @@ use std::{
 
 use super::{
     Change,
-    cleanup::reference_key,
     command::quote_arg,
     image::{tagged_name, with_digest},
 };
 use crate::{
     cluster::{
         ImageInUse, Manifest, NodeId, NodeListings, RegistryError, Service, ServiceId, Store,
-        StoredImage, Task,
+        StoredImage, Task, reference_key,
     },
     text::{name_list, pluralize},
 };

@@ -9,11 +9,14 @@ use std::{
     time::Duration,
 };
 
-use super::{Adjustment, Shortage, VolumeChange, command::quote_arg};
+use super::{Adjustment, OverlapCause, Shortage, Starts, VolumeChange, command::quote_arg};
 use crate::{
     cluster::{NoRestart, NodeState, RegistryError, StartFirstConflict, UpdateState},
     text::{format_duration_exact, name_list, pluralize},
 };
+
+/// The length of `sha256:` plus the 12 digits that Docker shows of a digest.
+pub(super) const SHORT_DIGEST_LEN: usize = 19;
 
 /// How much attention a warning needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -101,6 +104,52 @@ pub enum Risk {
         pin: Option<String>,
         /// The other nodes on which earlier tasks used the volume.
         other_copies: Vec<String>,
+    },
+    /// The change removes the constraint that a start added.
+    PinRemoved {
+        service: String,
+        volume: String,
+        pin: String,
+    },
+    /// A stop records the node that has the service's local volume.
+    DataNodeRecorded {
+        service: String,
+        volume: String,
+        node: String,
+    },
+    /// A start pins the service to the node that the stop recorded.
+    StartPins {
+        service: String,
+        pin: String,
+    },
+    /// Two copies of a service run at the same time, although only one may.
+    CopiesOverlap {
+        service: String,
+        /// The volume or host path that both write to, or `None` if only a label forbids it.
+        mount: Option<String>,
+        cause: OverlapCause,
+    },
+    /// Stopped tasks take the data in their anonymous volumes with them.
+    AnonymousVolumeLost {
+        service: String,
+        paths: Vec<String>,
+    },
+    /// Nodes that may get a new task lack its image and can't pull it.
+    ImageUnavailable {
+        service: String,
+        image: String,
+        nodes: Vec<String>,
+        reason: String,
+        starts: Starts,
+        /// The constraint for the only node that has the image, if there is exactly one.
+        pin: Option<String>,
+    },
+    /// A rollback returns to a tag that names, or may name, a newer build by now.
+    TagMoved {
+        service: String,
+        image: String,
+        /// The ID of the image that the earlier tasks ran, if a node still has it.
+        earlier_build: Option<String>,
     },
     /// Evicted tasks restart on another node, which has their bind-mounted files only if the path
     /// is on shared storage.
@@ -304,19 +353,42 @@ impl Warning {
             | Risk::BindMountsStay { services } => {
                 services.iter().map(|service| key(Some(service))).collect()
             }
-            Risk::VolumeMayMove { service, .. }
-            | Risk::NewTasksFail { service, .. }
-            | Risk::NotRestarted { service, .. }
-            | Risk::UpdateInterrupted { service, .. } => vec![key(Some(service))],
-            _ => vec![key(None)],
+            risk => vec![key(risk.service())],
         }
     }
 }
 
 impl Risk {
+    /// Returns the service that the message names, if it names exactly one.
+    pub fn service(&self) -> Option<&String> {
+        match self {
+            Self::VolumeMayMove { service, .. }
+            | Self::PinRemoved { service, .. }
+            | Self::DataNodeRecorded { service, .. }
+            | Self::StartPins { service, .. }
+            | Self::CopiesOverlap { service, .. }
+            | Self::AnonymousVolumeLost { service, .. }
+            | Self::ImageUnavailable { service, .. }
+            | Self::TagMoved { service, .. }
+            | Self::NewTasksFail { service, .. }
+            | Self::NotRestarted { service, .. }
+            | Self::UpdateInterrupted { service, .. } => Some(service),
+            _ => None,
+        }
+    }
+
     pub fn severity(&self) -> Severity {
         match self {
+            Self::CopiesOverlap { cause: OverlapCause::SlowStop, .. }
+            | Self::ImageUnavailable { starts: Starts::Additions, .. }
+            | Self::TagMoved { earlier_build: None, .. }
+            | Self::AnonymousVolumeLost { .. } => Severity::Caution,
+
             Self::AllReplicasStop
+            | Self::CopiesOverlap { .. }
+            | Self::ImageUnavailable { .. }
+            | Self::TagMoved { .. }
+            | Self::PinRemoved { .. }
             | Self::DownUntilStarted
             | Self::VolumeMayMove { .. }
             | Self::UpdateCausesOutage
@@ -364,7 +436,9 @@ impl Risk {
             | Self::LeaderElection
             | Self::NodeMayBeRunning(_) => Severity::Caution,
 
-            Self::CanarySchedule { .. }
+            Self::DataNodeRecorded { .. }
+            | Self::StartPins { .. }
+            | Self::CanarySchedule { .. }
             | Self::CanaryHasOneTask { .. }
             | Self::CanaryPolicyStays
             | Self::UpdatePaused { .. }
@@ -392,7 +466,8 @@ impl Risk {
 
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(object) = &self.object {
+        if let Some(object) = self.object.as_ref().filter(|name| self.risk.service() != Some(name))
+        {
             write!(f, "{object}: ")?;
         }
         self.risk.fmt(f)
@@ -435,6 +510,54 @@ impl Risk {
                     "{service} uses the local volume {volume} and starts empty if it moves.{hint}"
                 )
             }
+            Self::PinRemoved { service, volume, pin } => format!(
+                "{service} loses its pin to the local volume {volume}, and starts empty if it moves. \
+                 Keep the constraint {pin}."
+            ),
+            Self::DataNodeRecorded { service, volume, node } => {
+                format!("The volume {volume} is on {node}. A start pins {service} to that node.")
+            }
+            Self::StartPins { service, pin } => {
+                format!("{service} is pinned to the node with its local volume ({pin}).")
+            }
+            Self::CopiesOverlap { service, mount, cause } => {
+                let consequence = match mount {
+                    Some(path) if path.starts_with('/') => {
+                        format!("write to {path} at once and corrupt it")
+                    }
+                    Some(volume) => format!("write to the volume {volume} at once and corrupt it"),
+                    None => "run at once, despite skep.overlap=never".to_owned(),
+                };
+                let advice = match cause {
+                    OverlapCause::StartFirst => "Change the order from start-first to stop-first.",
+                    OverlapCause::SlowStop => "Swarm waits only 60s for the old task to stop.",
+                    OverlapCause::ScaleUp => "If that is safe, add the label skep.overlap=allow.",
+                };
+                format!("Two copies of {service} may {consequence}. {advice}")
+            }
+            Self::AnonymousVolumeLost { service, paths } => format!(
+                "{service} loses its data in {}. An anonymous volume does not outlast its task. Use \
+                 a named volume.",
+                list(paths)
+            ),
+            Self::ImageUnavailable { service, image, nodes, reason, starts, .. } => {
+                let nodes = list(nodes);
+                let consequence = match starts {
+                    Starts::Later => format!("{service} can't be started again"),
+                    _ => format!("New tasks of {service} fail on {nodes}"),
+                };
+                format!(
+                    "{consequence}. The image {image} is missing and can't be pulled: {reason}."
+                )
+            }
+            Self::TagMoved { service, image, earlier_build: Some(id) } => format!(
+                "{service} does not get its earlier build back, because {image} now names a newer \
+                 one. The earlier build is {}.",
+                id.get(..SHORT_DIGEST_LEN).unwrap_or(id)
+            ),
+            Self::TagMoved { service, image, earlier_build: None } => format!(
+                "This only restarts {service}. If {image} was rebuilt, it still runs the new build."
+            ),
             Self::BindMountsStay { services } => format!(
                 "Tasks of {} move without their bind-mounted files, unless those are on shared storage.",
                 list(services)
@@ -613,10 +736,10 @@ impl Risk {
                 "All tasks on this node stay down because no other node is ready and active.".into()
             }
             Self::ManagerNeededForQuorum { node, total: 1, .. } => {
-                format!("{node} is the only manager. Draining is safe; don't shut it down.")
+                format!("{node} is the only manager. Don't shut it down after the drain.")
             }
             Self::ManagerNeededForQuorum { node, remaining, total, needed } => format!(
-                "Draining is safe, but don't shut {node} down. That leaves {remaining} of {total} \
+                "Don't shut {node} down after the drain. That leaves {remaining} of {total} \
                  managers, and quorum needs {needed}."
             ),
             Self::UnreachableManager(state) => {

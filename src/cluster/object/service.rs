@@ -6,8 +6,8 @@ use super::{
     Resources, Task, open_enum::open_enum, stack::image_parts, volume::is_node_local_filesystem,
 };
 use crate::cluster::{
-    ConfigId, NetworkId, SecretId, ServiceId, Timestamp, changes,
-    spec::{STOPPED_CONSTRAINT, STOPPED_LABEL},
+    ConfigId, NetworkId, NodeId, SecretId, ServiceId, Timestamp, changes,
+    spec::{STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL},
 };
 
 open_enum! {
@@ -375,6 +375,11 @@ impl Service {
         }
     }
 
+    /// Returns the node that has the local data of a stopped service, if the stop recorded it.
+    pub fn stopped_on(&self) -> Option<NodeId> {
+        self.label(STOPPED_NODE_LABEL).filter(|_| self.is_stopped()).map(NodeId::from)
+    }
+
     /// Returns true for the temporary service of a one-off command.
     pub fn is_one_off(&self) -> bool {
         self.one_off_source().is_some()
@@ -393,9 +398,7 @@ impl Service {
 
     /// Returns the first bind mount to which the tasks can write data. Sockets don't count.
     pub fn writable_bind_mount(&self) -> Option<&Mount> {
-        self.mounts.iter().find(|mount| {
-            &*mount.kind == "bind" && !mount.read_only && !mount.source.ends_with(".sock")
-        })
+        self.mounts.iter().find(|mount| &*mount.kind == "bind" && mount.holds_data())
     }
 
     /// Creates a placeholder for a listed service that could not be decoded.

@@ -1,11 +1,90 @@
-//! Determines which tasks may have left data in a service's local volume.
+//! Determines which of a service's mounts hold data, and which tasks may have written to them.
 
 use std::time::Duration;
 
-use crate::cluster::{Mount, Service, Store, Task, TaskState};
+use crate::cluster::{Mode, Mount, Service, Store, Task, TaskState};
 
 /// A failed task that ran longer than this is assumed to have written data.
 const MIN_TIME_TO_WRITE: Duration = Duration::from_secs(10);
+
+/// The label that states whether two copies of a service may run at the same time.
+const OVERLAP_LABEL: &str = "skep.overlap";
+/// The label that marks a service whose data can be lost.
+const DISPOSABLE_LABEL: &str = "skep.disposable";
+/// Host paths that hold no application data, and that services often mount without `:ro`.
+const SYSTEM_PATHS: [&str; 5] = ["/dev", "/proc", "/sys", "/etc/localtime", "/etc/timezone"];
+
+/// Whether two copies of a service may run at the same time, according to its label.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Overlap {
+    Never,
+    /// Two copies may share the service's storage.
+    Allow,
+    /// The service's mounts decide.
+    Unspecified,
+}
+
+impl Mount {
+    /// Returns true if tasks can store data in the mount. They can't if it is read-only, a socket,
+    /// a system path or in memory.
+    pub fn holds_data(&self) -> bool {
+        let source = std::path::Path::new(&*self.source);
+        let is_storage = match &*self.kind {
+            "bind" => {
+                source.extension().is_none_or(|suffix| suffix != "sock" && suffix != "socket")
+                    && !SYSTEM_PATHS.iter().any(|path| source.starts_with(path))
+            }
+            "volume" | "cluster" => &*self.filesystem != "tmpfs",
+            _ => false,
+        };
+        is_storage && !self.read_only
+    }
+
+    /// Returns true for a volume that each task gets anew.
+    pub fn is_anonymous_volume(&self) -> bool {
+        &*self.kind == "volume" && self.source.is_empty()
+    }
+
+    /// Returns true if a template gives each replica its own source.
+    pub fn is_per_slot(&self) -> bool {
+        self.source.contains(".Task.Slot")
+    }
+}
+
+impl Service {
+    /// Returns the value of a service label.
+    pub fn label(&self, key: &str) -> Option<&str> {
+        self.labels.iter().find(|(name, _)| &**name == key).map(|(_, value)| &**value)
+    }
+
+    pub fn overlap(&self) -> Overlap {
+        match self.label(OVERLAP_LABEL) {
+            Some("never") => Overlap::Never,
+            Some("allow") => Overlap::Allow,
+            _ => Overlap::Unspecified,
+        }
+    }
+
+    /// Returns true if the service is labeled as having no data worth a warning.
+    pub fn is_disposable(&self) -> bool {
+        self.label(DISPOSABLE_LABEL) == Some("true")
+    }
+
+    /// Returns the mounts with data that one task has to itself and passes on to its replacement.
+    /// Replicas that already share a mount are built for that.
+    pub fn exclusive_mounts(&self) -> impl Iterator<Item = &Mount> {
+        self.mounts.iter().filter(|mount| {
+            let is_per_task = mount.is_anonymous_volume()
+                || [".Task.ID", ".Task.Name"].iter().any(|field| mount.source.contains(field));
+            let has_one_user = match self.mode {
+                Mode::Replicated(replicas) => replicas == 1 || mount.is_per_slot(),
+                Mode::Global => mount.is_local_volume() || &*mount.kind == "bind",
+                _ => false,
+            };
+            mount.holds_data() && has_one_user && !is_per_task
+        })
+    }
+}
 
 /// Returns the tasks other than `current` that may have written to `volume`, oldest first. This
 /// includes tasks that the manager deleted while skep was watching.

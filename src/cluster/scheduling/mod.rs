@@ -18,7 +18,7 @@ pub use balance::{Balancer, Rebalancing};
 pub use capacity::{CapacityLimit, OldTasks, PlacementCapacity, placement_capacity};
 pub use constraint::Constraint;
 pub use drain::{EvictionImpact, running_elsewhere, simulate_eviction, violates_constraints};
-pub use local_data::earlier_volume_users;
+pub use local_data::{Overlap, earlier_volume_users};
 pub use placement::{
     constraint_key_and_value, is_eligible, may_run, supports_platform, unmet_constraint,
 };

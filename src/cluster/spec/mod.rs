@@ -26,7 +26,10 @@ pub use self::{
     moving::{DRAIN_LABEL, MOVE_LABEL, MoveMarker, MoveSettings, undo_move, with_move},
     normalize::{align_notation, normalize_spec, same_field, same_spec},
     path::{child_path, field_names, items, plain_text, select, select_mut},
-    stopped::{STOPPED_CONSTRAINT, STOPPED_LABEL, is_stopped_spec, undo_stop},
+    stopped::{
+        PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, is_stopped_spec,
+        remove_start_pin, start_pin, undo_stop,
+    },
     temporary::without_temporary_changes,
     units::{ParseQuantityError, Quantity, Unit},
     version::{

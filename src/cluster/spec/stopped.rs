@@ -2,6 +2,10 @@
 //!
 //! A stopped service has the label [`STOPPED_LABEL`]. A replicated service is scaled to 0, and the
 //! label holds its replica count. A global service gets [`STOPPED_CONSTRAINT`] instead.
+//!
+//! Swarm deletes the tasks of a stopped service, and with them the only record of where its local
+//! volume is. The stop therefore stores that node in [`STOPPED_NODE_LABEL`]. The start pins the
+//! service there, and stores the new constraint in [`PIN_LABEL`].
 
 use serde_json::Value;
 
@@ -11,6 +15,10 @@ use super::items;
 pub const STOPPED_LABEL: &str = "skep.stopped";
 /// The constraint that stops a global service. No node has this ID.
 pub const STOPPED_CONSTRAINT: &str = "node.id==skep.stopped";
+/// The service label that holds the ID of the node with a stopped service's local data.
+pub const STOPPED_NODE_LABEL: &str = "skep.stopped.node";
+/// The service label that holds the constraint that a start added.
+pub const PIN_LABEL: &str = "skep.pin";
 
 const REPLICAS: &str = "/Mode/Replicated/Replicas";
 
@@ -36,12 +44,32 @@ pub fn undo_stop(spec: &mut Value) {
     }
     if let Some(Value::Object(labels)) = spec.get_mut("Labels") {
         labels.shift_remove(STOPPED_LABEL);
+        labels.shift_remove(STOPPED_NODE_LABEL);
     }
+    remove_constraint(spec, STOPPED_CONSTRAINT);
+}
+
+/// Returns the constraint that a start added to `spec`, if the spec still has it.
+pub fn start_pin(spec: &Value) -> Option<&str> {
+    let constraints = items(&spec["TaskTemplate"]["Placement"]["Constraints"]);
+    spec["Labels"][PIN_LABEL].as_str().filter(|pin| constraints.iter().any(|entry| entry == pin))
+}
+
+/// Removes the constraint that a start added, and its label.
+pub fn remove_start_pin(spec: &mut Value) {
+    if let Some(Value::Object(labels)) = spec.get_mut("Labels")
+        && let Some(Value::String(pin)) = labels.shift_remove(PIN_LABEL)
+    {
+        remove_constraint(spec, &pin);
+    }
+}
+
+fn remove_constraint(spec: &mut Value, unwanted: &str) {
     if let Some(Value::Object(placement)) = spec.pointer_mut("/TaskTemplate/Placement")
         && let Some(Value::Array(constraints)) = placement.get_mut("Constraints")
-        && constraints.iter().any(|constraint| constraint == STOPPED_CONSTRAINT)
+        && constraints.iter().any(|constraint| constraint == unwanted)
     {
-        constraints.retain(|constraint| constraint != STOPPED_CONSTRAINT);
+        constraints.retain(|constraint| constraint != unwanted);
         if constraints.is_empty() {
             placement.shift_remove("Constraints");
         }

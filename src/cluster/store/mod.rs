@@ -69,6 +69,8 @@ pub struct Store {
     pub(super) relations: OnceLock<Relations>,
     /// Stacks that have drifted from their last deploy.
     pub(super) drifts: Option<Vec<Drift>>,
+    /// The results of the latest plan's lookups on the nodes.
+    pub(super) node_facts: Arc<super::NodeFacts>,
     /// Container exit details, for the tasks whose nodes have been queried.
     pub(super) container_exits: HashMap<TaskId, ContainerExit>,
     usage: UsageSamples,

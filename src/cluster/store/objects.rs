@@ -269,6 +269,11 @@ impl Store {
         self.drifts.is_some()
     }
 
+    /// Returns the results of the latest plan's lookups on the nodes.
+    pub fn node_facts(&self) -> &crate::cluster::NodeFacts {
+        &self.node_facts
+    }
+
     /// Returns a stack's drift from its last deploy, or `None` if there is no known drift.
     pub fn drift(&self, stack: &str) -> Option<&Drift> {
         self.drifts.iter().flatten().find(|drift| *drift.stack == *stack && drift.has_drifted())

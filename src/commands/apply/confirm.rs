@@ -1,36 +1,120 @@
-//! Asks the user to confirm a plan.
+//! Shows a plan, and decides from the flags and the user's answer whether it is applied.
 
 use std::io::{BufRead, IsTerminal, Write};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow};
 use rustix::termios::{QueueSelector, tcflush};
 
+use super::{NOT_APPLIED, plan_text};
 use crate::{
-    action::plan::{ConfirmMode, Confirmation},
+    action::plan::{ApprovalError, ConfirmMode, Confirmation, Preview, Severity},
+    cli::ConfirmArgs,
+    commands::{
+        error::{FAILED, WithExitCode},
+        output::print_wrapped,
+    },
+    config::FailOn,
+    connect::ClusterTarget,
+    grant::Grant,
     text::clean,
 };
 
-/// Returns the confirmation that `--yes` implies, or else prompts for one. The error for a missing
-/// terminal starts with `refusal`, such as `nothing was applied`.
-pub(in crate::commands) async fn ask_for_confirmation(
-    mode: &ConfirmMode,
-    yes: bool,
-    refusal: &str,
-) -> Result<Confirmation> {
-    match (mode, yes) {
-        (ConfirmMode::Yes, true) => Ok(Confirmation::Yes),
-        (ConfirmMode::Type(expected), true) => Ok(Confirmation::Typed(expected.clone())),
-        (_, false) if !std::io::stdin().is_terminal() => {
-            bail!("{refusal}: stdin is not a terminal. Use --yes to skip the confirmation.");
+/// Where a plan is printed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::commands) enum PlanOutput {
+    Stdout,
+    /// Standard output belongs to a command or to a report.
+    Stderr,
+    /// The plan is not printed, so it can't be confirmed at a prompt either.
+    Hidden,
+}
+
+/// Shows plans and obtains their confirmation. Every command that writes goes through it.
+#[derive(Clone)]
+pub(in crate::commands) struct Reviewer {
+    /// Skips the prompt.
+    pub yes: bool,
+    pub fail_on: FailOn,
+    pub output: PlanOutput,
+    /// The start of each error message, such as `nothing was applied`.
+    pub refusal: String,
+    /// The exit code for a plan that is not confirmed.
+    pub refusal_code: u8,
+}
+
+impl Reviewer {
+    pub fn new(cluster: &ClusterTarget, args: ConfirmArgs) -> Self {
+        Self {
+            yes: args.yes,
+            fail_on: args.fail_on.unwrap_or(cluster.fail_on),
+            output: PlanOutput::Stdout,
+            refusal: NOT_APPLIED.to_owned(),
+            refusal_code: FAILED,
         }
-        (mode, false) => prompt_for_confirmation(mode.clone()).await,
+    }
+
+    /// Prints `preview`, and has `approve` approve its plan once that is confirmed. Returns `None`
+    /// if there is nothing to apply, or if there is no grant because this is a dry run.
+    ///
+    /// # Errors
+    /// Fails if the plan is blocked, has a warning that `--fail-on` rejects, or is not confirmed.
+    pub async fn review<K, A>(
+        &self,
+        preview: &Preview,
+        grant: Option<&Grant<K>>,
+        approve: impl FnOnce(&Grant<K>, &Confirmation) -> Result<A, ApprovalError>,
+    ) -> Result<Option<A>> {
+        let refuse =
+            |reason: &str| Err(anyhow!("{}: {reason}", self.refusal)).exit_code(self.refusal_code);
+        // Don't apply a plan that could not be printed, because the user has not seen it.
+        let printed = match self.output {
+            PlanOutput::Stdout => print_wrapped(&plan_text(preview)),
+            PlanOutput::Stderr => {
+                write!(std::io::stderr(), "{}", plan_text(preview)).map_err(Into::into)
+            }
+            PlanOutput::Hidden => Ok(()),
+        };
+        printed.context(self.refusal.clone()).exit_code(self.refusal_code)?;
+        if !preview.blockers.is_empty() {
+            let blockers = preview.blockers.join("; ");
+            return Err(anyhow!("{}. {blockers}", self.refusal)).exit_code(self.refusal_code);
+        }
+        let Some(mode) = preview.confirm_mode(grant) else { return Ok(None) };
+        self.check_warnings(preview)?;
+        let Some(grant) = grant else { return Ok(None) };
+        let confirmation = match mode {
+            ConfirmMode::Yes if self.yes => Confirmation::Yes,
+            ConfirmMode::Type(expected) if self.yes => Confirmation::Typed(expected),
+            _ if self.output == PlanOutput::Hidden => {
+                return refuse("can't ask for confirmation. Use --yes or --dry-run.");
+            }
+            _ if !std::io::stdin().is_terminal() => {
+                return refuse("stdin is not a terminal. Use --yes to skip the confirmation.");
+            }
+            mode => prompt(mode).await.exit_code(self.refusal_code)?,
+        };
+        approve(grant, &confirmation).map(Some).or_else(|_| refuse("the plan was not confirmed"))
+    }
+
+    /// Checks the warnings of `preview` against `--fail-on`.
+    ///
+    /// # Errors
+    /// Fails with the worst warning if it is severe enough.
+    pub fn check_warnings(&self, preview: &Preview) -> Result<()> {
+        let (limit, name) = match self.fail_on {
+            FailOn::Warning => (Severity::Caution, "warning"),
+            FailOn::Danger => (Severity::Danger, "danger"),
+            FailOn::Never => return Ok(()),
+        };
+        match preview.warnings.first().filter(|(severity, _)| *severity >= limit) {
+            Some((_, worst)) => Err(anyhow!("{} (--fail-on {name}): {worst}", self.refusal)),
+            None => Ok(()),
+        }
     }
 }
 
 /// Prompts for confirmation on the terminal.
-pub(in crate::commands) async fn prompt_for_confirmation(
-    confirm: ConfirmMode,
-) -> Result<Confirmation> {
+async fn prompt(confirm: ConfirmMode) -> Result<Confirmation> {
     let prompt = match &confirm {
         ConfirmMode::Yes => "Apply this plan? [y/N] ".to_owned(),
         ConfirmMode::Type(expected) => format!("type \"{}\" to confirm: ", clean(expected)),

@@ -3,7 +3,7 @@
 use anyhow::{Result, anyhow};
 
 use super::{
-    ApplyOutcome, Decision, NOT_APPLIED, PlanApplier,
+    ApplyOutcome, Decision, PlanApplier, look_up,
     progress::{ProgressLog, retry_message},
     runner::{POLL_INTERVAL, Session},
     session_config,
@@ -12,14 +12,14 @@ use crate::{
     action::{
         follow::{ActionTracker, MaintenanceStatus, MaintenanceTracker},
         plan::{
-            Outcome, Severity, Step,
-            maintenance::{Failure, Maintenance, MaintenanceLine, MaintenancePlan},
+            Outcome, Step,
+            maintenance::{Failure, Maintenance, MaintenancePlan},
         },
     },
     cluster::Store,
-    commands::output::{print_notices, print_wrapped},
+    commands::{output::print_notices, read_swarms::LoadedCluster},
     session::{Command, ConnectionStatus, Event, Token},
-    text::{clean, format_duration_exact, shell_quote},
+    text::{format_duration_exact, shell_quote},
 };
 
 impl PlanApplier {
@@ -28,24 +28,22 @@ impl PlanApplier {
     pub async fn apply_maintenance(
         &mut self,
         mut plan: MaintenancePlan,
-        store: &Store,
+        loaded: &mut LoadedCluster,
     ) -> Result<ApplyOutcome> {
-        let text = plan_text(&plan, store);
-        if plan.is_empty() {
-            print_wrapped(&text)?;
-            return Ok(ApplyOutcome::NoChanges);
+        tokio::select! {
+            biased;
+            code = self.signals.next() => return Ok(ApplyOutcome::Interrupted(code)),
+            has_results = look_up(&self.cluster, loaded, &plan.query) => if has_results {
+                plan.reassess(&loaded.store);
+            },
         }
-        if self.requires_typed_confirmation() {
-            plan.require_typed_confirmation();
-        }
-        let (grant, answer) = match self.confirm(&text, &plan.confirm).await? {
-            Decision::Proceed(grant, answer) => (grant, answer),
-            Decision::Exit(outcome) => return Ok(outcome),
-        };
+        let preview = plan.preview(&loaded.store);
         let approved =
-            plan.approve(&grant, &answer).map_err(|error| anyhow!("{NOT_APPLIED}: {error}"))?;
-        let mut session =
-            Session::start(session_config(&self.cluster, Some(grant), self.history.clone()));
+            match self.review(&preview, |grant, answer| plan.approve(grant, answer)).await? {
+                Decision::Approved(approved) => approved,
+                Decision::Exit(outcome) => return Ok(outcome),
+            };
+        let mut session = Session::start(self.session_config());
         tokio::select! {
             biased;
             code = self.signals.next() => return Ok(ApplyOutcome::Interrupted(code)),
@@ -205,26 +203,4 @@ pub(in crate::commands) fn recovery_hint(operation: &Maintenance, store: &Store)
         Maintenance::Rebalance => ("rebalance".to_owned(), "rebalance --undo".to_owned()),
     };
     format!("Run 'skep {finish}' to finish it, or 'skep {undo}' to undo it.")
-}
-
-fn plan_text(plan: &MaintenancePlan, store: &Store) -> String {
-    let mut out = format!("Plan: {}\n{}\n", clean(&plan.title), plan.summary());
-    let (notes, warnings): (Vec<_>, Vec<_>) =
-        plan.warnings(store).into_iter().partition(|(severity, _)| *severity == Severity::Note);
-    for (_, warning) in warnings {
-        out += &format!("! {}\n", clean(&warning));
-    }
-    for line in plan.lines(store) {
-        out += &match line {
-            MaintenanceLine::Heading(heading) => format!("\n{heading}\n"),
-            MaintenanceLine::Item(text) => format!("  {}\n", clean(&text)),
-        };
-    }
-    if !notes.is_empty() {
-        out.push('\n');
-    }
-    for (_, note) in notes {
-        out += &format!("Note: {}\n", clean(&note));
-    }
-    out
 }

@@ -7,17 +7,17 @@ mod progress;
 mod runner;
 mod text;
 
-use anyhow::{Context, Error, Result, anyhow, bail};
+use anyhow::{Context, Error, Result, bail};
 
+pub use self::text::plan_text;
 pub(super) use self::{
-    confirm::{ask_for_confirmation, prompt_for_confirmation},
+    confirm::{PlanOutput, Reviewer},
     maintenance::recovery_hint,
     runner::{ApplyOutcome, Runner, WaitOptions},
-    text::{diff_text, plan_text},
 };
 use super::{
     error::{READ_ONLY, USAGE, WithExitCode},
-    output::{print_notices, print_wrapped},
+    output::print_notices,
     read_swarms::{LoadedCluster, load_cluster, single_cluster},
     target,
     tui::whoami,
@@ -26,14 +26,17 @@ use super::{
 use crate::{
     action::{
         execute::read,
-        plan::{Change, ConfirmMode, Confirmation, Document, Plan, Refusal, Step, Target},
+        plan::{
+            ApprovalError, Change, Confirmation, Document, Plan, Preview, Refusal, Skipped, Step,
+            Target,
+        },
     },
-    cli::ApplyArgs,
-    cluster::Store,
+    cli::{ApplyArgs, ConfirmArgs},
+    cluster::{Delta, NodeId, NodeQuery, Store},
     connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore},
     engine::Engine,
-    grant::{ClusterNo, WriteGrant},
-    session::{Budget, Command, SessionConfig},
+    grant::{ClusterNo, Grant, WriteGrant},
+    session::{Budget, Command, NodeEngines, SessionConfig, read_node_facts},
     state::History,
     text::parse_ago,
     ui::ExitSignals,
@@ -43,17 +46,16 @@ use crate::{
 pub(super) const NOT_APPLIED: &str = "nothing was applied";
 
 /// The result of showing a plan to the user.
-pub(super) enum Decision {
-    /// The plan can be approved with this grant and confirmation.
-    Proceed(WriteGrant, Confirmation),
-    /// The command ends without writing, because it is a dry run or was interrupted.
+pub(super) enum Decision<A> {
+    Approved(A),
+    /// The command ends without writing: it is a dry run, it was interrupted, or the plan is empty.
     Exit(ApplyOutcome),
 }
 
 /// Confirms, applies and follows the plans of one command.
 ///
 /// [`Self::apply_change`] does all of this for a [`Change`]. Other kinds of plans use
-/// [`Self::confirm`] and [`Self::send`].
+/// [`Self::review`] and [`Self::send`].
 pub(super) struct PlanApplier {
     pub cluster: ClusterTarget,
     /// Tracks the plan that was sent last.
@@ -62,8 +64,8 @@ pub(super) struct PlanApplier {
     pub signals: ExitSignals,
     /// The permission to write, or `None` in a dry run.
     grant: Option<WriteGrant>,
-    history: History,
-    yes: bool,
+    pub history: History,
+    pub reviewer: Reviewer,
 }
 
 impl PlanApplier {
@@ -87,22 +89,25 @@ impl PlanApplier {
         let timeout = parse_ago(&args.timeout)
             .with_context(|| format!("Invalid --timeout {}. Examples: 90s, 15m, 2h", args.timeout))
             .exit_code(USAGE)?;
-        let grant = if args.dry_run {
-            None
-        } else {
-            let grant = write_grant(ClusterNo(0), cluster.read_only, cluster.production)
-                .context("read-only: changes are disabled. Use --dry-run to preview the change.")
-                .exit_code(READ_ONLY)?;
-            target::announce(&cluster);
-            Some(grant)
-        };
-        let runner = Runner::new(WaitOptions { timeout, ..WaitOptions::default() });
-        Ok(Self { cluster, runner, signals: ExitSignals::new()?, grant, history, yes: args.yes })
+        let wait = WaitOptions { timeout, ..WaitOptions::default() };
+        Self::with_wait(cluster, history, args.confirm, wait)
     }
 
-    /// Returns true if every plan for this cluster must be confirmed by typing a name.
-    pub fn requires_typed_confirmation(&self) -> bool {
-        self.grant.as_ref().is_some_and(WriteGrant::requires_typed_confirmation)
+    /// Like [`Self::for_cluster`], for a command that has its own options for waiting.
+    pub fn with_wait(
+        cluster: ClusterTarget,
+        history: History,
+        args: ConfirmArgs,
+        wait: WaitOptions,
+    ) -> Result<Self> {
+        let (grant, reviewer) =
+            (grant_for(&cluster, args, write_grant)?, Reviewer::new(&cluster, args));
+        let (runner, signals) = (Runner::new(wait), ExitSignals::new()?);
+        Ok(Self { cluster, runner, signals, grant, history, reviewer })
+    }
+
+    pub fn is_dry_run(&self) -> bool {
+        self.grant.is_none()
     }
 
     /// Plans `change` for the objects that `find_targets` selects, and applies it.
@@ -113,21 +118,31 @@ impl PlanApplier {
     ) -> Result<ApplyOutcome> {
         let cluster = &self.cluster;
         let make_plan = async {
-            let LoadedCluster { engine, store, .. } = load(cluster).await?;
-            let documents = read_documents(&engine, &find_targets(&store)?).await?;
-            anyhow::Ok(Plan::new(ClusterNo(0), &documents, change, &store))
+            let mut loaded = load(cluster).await?;
+            let documents = read_documents(&loaded.engine, &find_targets(&loaded.store)?).await?;
+            let mut plan = Plan::new(ClusterNo(0), &documents, change, &loaded.store);
+            if look_up(cluster, &mut loaded, &plan.query).await {
+                plan = Plan::new(ClusterNo(0), &documents, change, &loaded.store);
+            }
+            anyhow::Ok((plan, loaded.store))
         };
-        let plan = tokio::select! {
+        let (plan, store) = tokio::select! {
             biased;
             code = self.signals.next() => return Ok(ApplyOutcome::Interrupted(code)),
             plan = make_plan => plan?,
         };
-        self.apply(plan).await
+        self.apply(plan, &store).await
     }
 
     /// Prints `plan`, confirms it, applies it and follows the services that it writes. An empty
     /// plan is an error, unless one of its objects is already in the requested state.
-    pub async fn apply(&mut self, mut plan: Plan) -> Result<ApplyOutcome> {
+    pub async fn apply(&mut self, plan: Plan, store: &Store) -> Result<ApplyOutcome> {
+        // The rest of a stack must not start without its database.
+        let lacks_data =
+            |skipped: &&Skipped| matches!(skipped.reason, Refusal::DataNodeUnavailable { .. });
+        if let Some(skipped) = plan.skipped.iter().find(lacks_data) {
+            bail!("{NOT_APPLIED}: {skipped}");
+        }
         if plan.is_empty() {
             let reasons: Vec<String> = plan.skipped.iter().map(ToString::to_string).collect();
             if !plan.skipped.iter().any(|skipped| matches!(skipped.reason, Refusal::NoEffect(_))) {
@@ -136,32 +151,33 @@ impl PlanApplier {
             print_notices(&reasons);
             return Ok(ApplyOutcome::NoChanges);
         }
-        if self.requires_typed_confirmation() {
-            plan.require_typed_confirmation();
+        let preview = plan.preview(store);
+        match self.review(&preview, |grant, answer| plan.approve(grant, answer)).await? {
+            Decision::Approved(approved) => {
+                self.send(approved.plan().steps.clone(), Command::Apply(approved)).await
+            }
+            Decision::Exit(outcome) => Ok(outcome),
         }
-        let (grant, answer) = match self.confirm(&plan_text(&plan), &plan.confirm).await? {
-            Decision::Proceed(grant, answer) => (grant, answer),
-            Decision::Exit(outcome) => return Ok(outcome),
-        };
-        let approved =
-            plan.approve(&grant, &answer).map_err(|error| anyhow!("{NOT_APPLIED}: {error}"))?;
-        self.send(approved.plan().steps.clone(), Command::Apply(approved)).await
     }
 
-    /// Prints the text of a plan and asks for confirmation, unless this is a dry run.
-    pub async fn confirm(&mut self, text: &str, mode: &ConfirmMode) -> Result<Decision> {
-        // Don't apply a plan that could not be printed, because the user has not seen it.
-        print_wrapped(text).context(NOT_APPLIED)?;
-        let Some(grant) = self.grant.clone() else {
-            return Ok(Decision::Exit(ApplyOutcome::NoChanges));
-        };
+    /// Like [`Reviewer::review`], with this command's grant. A signal ends the wait for an answer.
+    pub async fn review<A>(
+        &mut self,
+        preview: &Preview,
+        approve: impl FnOnce(&WriteGrant, &Confirmation) -> Result<A, ApprovalError>,
+    ) -> Result<Decision<A>> {
         tokio::select! {
             biased;
             code = self.signals.next() => Ok(Decision::Exit(ApplyOutcome::Interrupted(code))),
-            answer = ask_for_confirmation(mode, self.yes, NOT_APPLIED) => {
-                Ok(Decision::Proceed(grant, answer?))
+            approved = self.reviewer.review(preview, self.grant.as_ref(), approve) => {
+                Ok(approved?.map_or(Decision::Exit(ApplyOutcome::NoChanges), Decision::Approved))
             }
         }
+    }
+
+    /// Returns the settings of a session that writes with this command's grant.
+    pub fn session_config(&self) -> SessionConfig {
+        session_config(&self.cluster, self.grant.clone(), self.history.clone())
     }
 
     /// Sends `command`, which applies `steps` and audits them. Then prints the progress of the
@@ -177,7 +193,7 @@ impl PlanApplier {
         unconverged: Vec<Step>,
         command: Command,
     ) -> Result<ApplyOutcome> {
-        let config = session_config(&self.cluster, self.grant.clone(), self.history.clone());
+        let config = self.session_config();
         self.runner = Runner::new(self.runner.options);
         let outcome =
             self.runner.run(config, (steps, unconverged), vec![command], &mut self.signals).await?;
@@ -187,6 +203,42 @@ impl PlanApplier {
         }
         Ok(outcome)
     }
+}
+
+/// Returns the grant that `mint` creates, and announces the cluster. A dry run gets no grant.
+///
+/// # Errors
+/// Fails with [`READ_ONLY`] if the cluster is read-only and this is not a dry run.
+pub(super) fn grant_for<K>(
+    cluster: &ClusterTarget,
+    args: ConfirmArgs,
+    mint: fn(ClusterNo, bool, bool) -> Option<Grant<K>>,
+) -> Result<Option<Grant<K>>> {
+    if args.dry_run {
+        return Ok(None);
+    }
+    let grant = mint(ClusterNo(0), cluster.read_only, cluster.production)
+        .context("read-only: changes are disabled. Use --dry-run to preview the change.")
+        .exit_code(READ_ONLY)?;
+    target::announce(cluster);
+    Ok(Some(grant))
+}
+
+/// Runs a plan's lookups on the nodes and stores the results. Returns true if there were any, in
+/// which case the plan must be built again.
+pub(super) async fn look_up(
+    cluster: &ClusterTarget,
+    loaded: &mut LoadedCluster,
+    query: &NodeQuery,
+) -> bool {
+    if query.is_empty() {
+        return false;
+    }
+    let (engines, _) = NodeEngines::start(cluster.nodes.clone());
+    engines.use_manager(loaded.engine.clone(), NodeId::from(&*loaded.store.info().manager_id));
+    let facts = read_node_facts(engines, query.clone()).await;
+    loaded.store.apply(Delta::NodeFacts(facts.into()), loaded.at);
+    true
 }
 
 /// Loads the state of `cluster` from its best manager.
@@ -205,7 +257,7 @@ pub(super) async fn read_documents(engine: &Engine, targets: &[Target]) -> Resul
 }
 
 /// Returns the settings of a session that applies plans to `cluster`.
-pub(super) fn session_config(
+fn session_config(
     cluster: &ClusterTarget,
     grant: Option<WriteGrant>,
     history: History,

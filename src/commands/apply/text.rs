@@ -1,50 +1,60 @@
-//! Formats a plan as human-readable text.
+//! Formats the preview of any plan as human-readable text.
 
 use crate::{
-    action::plan::{DiffLine, Mark, Plan, Severity},
+    action::plan::{DiffLine, Mark, Preview, PreviewLine, Severity},
     text::clean,
 };
 
-/// Formats `plan` with its skipped objects, warnings, changes, notes and `docker` commands.
-pub(in crate::commands) fn plan_text(plan: &Plan) -> String {
-    let mut out = format!("Plan: {}\n", clean(&plan.title));
-    for skipped in &plan.skipped {
-        out += &format!("= Skipped {}\n", clean(&skipped.to_string()));
-    }
-    let (notes, warnings): (Vec<_>, Vec<_>) =
-        plan.warnings.iter().partition(|warning| warning.severity() == Severity::Note);
-    for warning in warnings {
-        out += &format!("! {}\n", clean(&warning.to_string()));
-    }
-    for step in &plan.steps {
-        out += &format!("\n~ {}\n", clean(&step.title()));
-        // The diff of a removal would be the object's whole spec.
-        if !step.after.is_null() {
-            out += &diff_text(&step.diff);
+/// Formats a plan: its summary, blockers and warnings, then its changes, notes and commands.
+pub fn plan_text(plan: &Preview) -> String {
+    let mut head = vec![format!("Plan: {}", plan.title), plan.summary.clone()];
+    head.extend(plan.blockers.iter().map(|blocker| format!("✗ {blocker}")));
+    let mut foot = Vec::new();
+    for (severity, text) in &plan.warnings {
+        match severity {
+            Severity::Danger => head.push(format!("!! {text}")),
+            Severity::Caution => head.push(format!("! {text}")),
+            Severity::Note => foot.push(format!("Note: {text}")),
         }
-        if !step.task_summary.is_empty() {
-            out += &format!("    > {}\n", clean(&step.task_summary));
-        }
-        out += &format!("    $ {}\n", clean(&step.command));
     }
-    if !notes.is_empty() {
-        out.push('\n');
-    }
-    for note in notes {
-        out += &format!("Note: {}\n", clean(&note.to_string()));
-    }
-    out
+    foot.extend(plan.not_checked.clone());
+    foot.extend(plan.commands.iter().map(|command| format!("$ {command}")));
+    let changes = plan.changes.iter().flat_map(change_lines).collect();
+    let sections = [head, changes, foot].into_iter().filter(|lines| !lines.is_empty());
+    let text = |lines: Vec<String>| lines.iter().map(|line| format!("{}\n", clean(line))).collect();
+    sections.map(text).collect::<Vec<String>>().join("\n")
 }
 
-/// Formats a diff as indented lines.
-pub(in crate::commands) fn diff_text(diff: &[DiffLine]) -> String {
-    let line = |line: &DiffLine| {
-        let sign = match line.mark {
-            Mark::Same | Mark::Gap => ' ',
-            Mark::Old => '-',
-            Mark::New => '+',
-        };
-        format!("    {sign} {}\n", clean(&line.text))
+fn change_lines(line: &PreviewLine) -> Vec<String> {
+    let effect = |text: &String| format!("    > {text}");
+    vec![match line {
+        PreviewLine::Heading(text) => text.clone(),
+        PreviewLine::Item(text) => format!("  {text}"),
+        PreviewLine::Field(label, value) => format!("  {label:<11}{value}"),
+        PreviewLine::Effect(text) => effect(text),
+        PreviewLine::Removed(text) => format!("  - {text}"),
+        PreviewLine::Kept(text) => format!("    {text}"),
+        PreviewLine::Skipped(text) => format!("= Skipped {text}"),
+        PreviewLine::Unchanged(names) => {
+            format!("= {} unchanged: {}", names.len(), names.join(", "))
+        }
+        PreviewLine::Diff(diff) => return diff.iter().map(diff_line).collect(),
+        PreviewLine::Object(object) => {
+            let (sign, kind) = (object.action.symbol(), object.kind.as_str());
+            let mut lines = vec![format!("{sign} {kind} {}", object.name)];
+            lines.extend(object.descriptions.iter().map(|text| format!("      {text}")));
+            lines.extend(object.effects.iter().map(effect));
+            lines.extend(object.diff.iter().filter(|_| object.is_diff_essential).map(diff_line));
+            return lines;
+        }
+    }]
+}
+
+fn diff_line(line: &DiffLine) -> String {
+    let sign = match line.mark {
+        Mark::Same | Mark::Gap => ' ',
+        Mark::Old => '-',
+        Mark::New => '+',
     };
-    diff.iter().map(line).collect()
+    format!("    {sign} {}", line.text)
 }

@@ -2,10 +2,7 @@
 
 mod shell_cleanup;
 
-use std::{
-    io::{BufRead, IsTerminal, Write},
-    time::Duration,
-};
+use std::{io::IsTerminal, time::Duration};
 
 use anyhow::{Context, Error, Result, anyhow, bail};
 use tokio::sync::mpsc;
@@ -13,6 +10,7 @@ use tokio::sync::mpsc;
 use self::shell_cleanup::print_shell_events;
 pub(super) use self::shell_cleanup::terminate_shells;
 use super::{
+    apply::{PlanOutput, Reviewer},
     error::{NOT_STARTED, READ_ONLY, UNREACHABLE, WithExitCode},
     output::print_notices,
     read_swarms::{LoadedCluster, load_cluster, single_cluster},
@@ -23,9 +21,10 @@ use super::{
 use crate::{
     action::{
         audit::Audit,
-        plan::{ConfirmMode, Confirmation, ShellPlan, task::find_task},
+        plan::{ShellPlan, task::find_task},
     },
     cluster::NodeId,
+    config::FailOn,
     connect::{ClusterSelection, ClusterTarget, SshPrompts},
     engine::{Engine, Probe},
     grant::{ClusterNo, ShellGrant},
@@ -34,7 +33,6 @@ use crate::{
         ShellWarning,
     },
     state::History,
-    text::clean,
     ui::{ExitSignals, RawModeGuard, relay_io, shell_io_options},
 };
 
@@ -158,6 +156,7 @@ async fn exec_in_container(
     .await?
     {
         Err(ShellError::NoShell(images)) if terminal.size.is_some() => {
+            print_notices(&["the container has no shell".into()]);
             confirm_and_start(starter, original_plan.debug_image(&images), terminal, options.yes)
                 .await?
         }
@@ -180,51 +179,24 @@ async fn confirm_and_start(
     terminal: ShellIo,
     skip_prompt: bool,
 ) -> Result<Result<ShellHandle, ShellError>> {
-    let confirmation = match &plan.confirm {
-        ConfirmMode::Yes if skip_prompt => Confirmation::Yes,
-        ConfirmMode::Type(word) if skip_prompt => Confirmation::Typed(word.clone()),
-        _ => {
-            let prompt_plan = plan.clone();
-            // The blocking read can't be canceled. On a signal, skep exits without waiting for it.
-            let confirmation =
-                tokio::task::spawn_blocking(move || prompt_for_confirmation(&prompt_plan)).await;
-            confirmation.unwrap_or_else(|error| Err(error.into())).exit_code(NOT_STARTED)?
-        }
+    let reviewer = Reviewer {
+        yes: skip_prompt,
+        // `--fail-on` guards changes to the cluster, and a shell's warnings are about the terminal.
+        fail_on: FailOn::Never,
+        output: if skip_prompt { PlanOutput::Hidden } else { PlanOutput::Stderr },
+        refusal: "the command was not started".into(),
+        refusal_code: NOT_STARTED,
     };
-    let approved = plan
-        .approve(&starter.grant, &confirmation)
-        .ok()
-        .context("not confirmed, so the command was not started")
-        .exit_code(NOT_STARTED)?;
+    if !skip_prompt && !std::io::stderr().is_terminal() {
+        let error =
+            anyhow!("not started: confirmation requires a terminal. Pass --yes to skip it.");
+        return Err(error).exit_code(NOT_STARTED);
+    }
+    let preview = plan.preview();
+    let approved = reviewer
+        .review(&preview, Some(&starter.grant), |grant, answer| plan.approve(grant, answer));
+    let approved = approved.await?.context("the command was not started").exit_code(NOT_STARTED)?;
     Ok(starter.start(&approved, terminal).await)
-}
-
-/// Shows the plan and prompts for confirmation on the terminal.
-fn prompt_for_confirmation(plan: &ShellPlan) -> Result<Confirmation> {
-    let mut out = std::io::stderr();
-    if !(std::io::stdin().is_terminal() && out.is_terminal()) {
-        bail!("not started: confirmation requires a terminal. Pass --yes to skip it.");
-    }
-    let mut lines = vec![format!(
-        "{} in {}, container {} on {}",
-        plan.display_command(),
-        plan.name,
-        plan.short_container_id(),
-        plan.host
-    )];
-    if plan.debug_image.is_some() {
-        lines.insert(0, "the container has no shell".into());
-    }
-    lines.extend(plan.warnings());
-    print_notices(&lines);
-    let prompt = match &plan.confirm {
-        ConfirmMode::Yes => "Continue? [y/N] ".to_owned(),
-        ConfirmMode::Type(word) => format!("type \"{}\" to confirm: ", clean(word)),
-    };
-    let _ = write!(out, "{prompt}").and_then(|()| out.flush());
-    let mut line = String::new();
-    std::io::stdin().lock().read_line(&mut line).context("can't read the confirmation")?;
-    Ok(plan.confirm.parse_answer(&line))
 }
 
 /// Attaches stdin and stdout to the command until it finishes, and returns the exit code.

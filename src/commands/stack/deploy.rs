@@ -4,30 +4,22 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-use super::{
-    confirm::{DeployFlags, PlanDecision, confirm_plan},
-    plan, plan_without_files,
-    removal::wait_for_tasks,
-    request, rollback,
-};
+use super::{ROTATE_HINT, plan, plan_without_files, removal::wait_for_tasks, request, rollback};
 use crate::{
     action::plan::{OriginalPolicy, StackPlan},
-    cli::{DeployArgs, StackFiles},
+    cli::{ConfirmArgs, DeployArgs, StackFiles},
     cluster::{StackDeploy, Timestamp},
     commands::{
-        apply::{ApplyOutcome, Runner, WaitOptions, session_config},
-        error::{READ_ONLY, USAGE, WithExitCode},
+        apply::{ApplyOutcome, Decision, PlanApplier, Runner, WaitOptions},
+        error::{USAGE, WithExitCode},
         output::{print_error, print_notices},
-        target,
         tui::whoami,
-        write_grant,
     },
+    config::FailOn,
     connect::ClusterTarget,
-    grant::{ClusterNo, WriteGrant},
     session::{Command, StackRequest},
     state::{DISK, DeployedFiles, History},
     text::parse_ago,
-    ui::ExitSignals,
 };
 
 /// The maximum number of plans per deploy. Each conflict with a concurrent change needs a new plan.
@@ -42,28 +34,30 @@ pub(super) async fn run(
     history: History,
 ) -> Result<u8> {
     let wait = wait_options(options, canary_duration).exit_code(USAGE)?;
-    let flags = DeployFlags {
-        yes: options.yes,
-        rollback_on_failure: options.rollback_on_failure,
-        check_secrets: options.check_secrets,
-    };
     let request = request(files).await?;
     let versions = history.versions.clone();
-    let mut deployer = Deployer::new(&cluster, DeployKind::Deploy, flags, (wait, history))?;
+    let applier = PlanApplier::with_wait(cluster.clone(), history, options.confirm, wait)?;
+    let mut deployer = Deployer::new(applier, DeployKind::Deploy);
     deployer.files = request.deployed_files(files.canary);
-    let make_plan = async || plan(&cluster, &request, canary_duration, &versions).await;
-    let result = deployer.apply(make_plan).await;
+    let make_plan = async || {
+        let mut plan = plan(&cluster, &request, canary_duration, &versions).await?;
+        if options.check_secrets {
+            plan.check_secrets();
+        }
+        Ok(plan)
+    };
+    let result = deployer.apply(&request, make_plan).await;
     let has_failed = matches!(result, Ok(ApplyOutcome::Failed) | Err(_));
     if matches!(result, Ok(ApplyOutcome::Converged)) && !deployer.original_policies.is_empty() {
         return deployer.restore_policies(&files.name).await;
     }
-    if !has_failed || deployer.runner.tracker.written_objects().is_empty() {
+    if !has_failed || deployer.applier.runner.tracker.written_objects().is_empty() {
         return result.map(ApplyOutcome::code);
     }
     if let Err(error) = result {
         print_error(&error);
     }
-    rollback::offer_rollback(deployer, &files.name).await
+    rollback::offer_rollback(deployer, &files.name, options.rollback_on_failure).await
 }
 
 fn wait_options(options: &DeployArgs, canary_duration: Option<Duration>) -> Result<WaitOptions> {
@@ -91,15 +85,18 @@ fn wait_options(options: &DeployArgs, canary_duration: Option<Duration>) -> Resu
 pub(super) async fn remove(
     cluster: ClusterTarget,
     names: &[String],
-    flags: DeployFlags,
+    confirm: ConfirmArgs,
     detach: bool,
     history: History,
 ) -> Result<u8> {
     let wait = WaitOptions { timeout: Duration::MAX, detach, ..WaitOptions::default() };
-    let mut deployer = Deployer::new(&cluster, DeployKind::Removal, flags, (wait, history))?;
+    let mut deployer = Deployer::new(
+        PlanApplier::with_wait(cluster, history, confirm, wait)?,
+        DeployKind::Removal,
+    );
     let mut exit_code = 0;
     for name in names {
-        deployer.runner = Runner::new(wait);
+        deployer.applier.runner = Runner::new(wait);
         match deployer.remove_stack(name).await {
             Ok(ApplyOutcome::Interrupted(code)) => return Ok(code),
             Ok(outcome) => exit_code = exit_code.max(outcome.code()),
@@ -131,52 +128,28 @@ impl DeployKind {
 }
 
 /// Confirms plans, applies them and tracks their progress.
-pub(super) struct Deployer<'c> {
-    pub cluster: &'c ClusterTarget,
-    pub flags: DeployFlags,
-    pub runner: Runner,
+pub(super) struct Deployer {
+    pub applier: PlanApplier,
     kind: DeployKind,
-    grant: WriteGrant,
-    history: History,
     /// The stack's Compose files, which are stored as the default for its next deploy.
     files: Option<DeployedFiles>,
     /// The update policies that a canary rollout has temporarily replaced.
     original_policies: Vec<OriginalPolicy>,
-    signals: ExitSignals,
 }
 
-impl<'c> Deployer<'c> {
-    fn new(
-        cluster: &'c ClusterTarget,
-        kind: DeployKind,
-        flags: DeployFlags,
-        (wait, history): (WaitOptions, History),
-    ) -> Result<Self> {
-        let grant = write_grant(ClusterNo(0), cluster.read_only, cluster.production);
-        let grant = grant
-            .context("read-only: changes are disabled. Use skep stack plan to preview a deploy.")
-            .exit_code(READ_ONLY)?;
-        let signals = ExitSignals::new()?;
-        target::announce(cluster);
-        Ok(Self {
-            cluster,
-            flags,
-            runner: Runner::new(wait),
-            kind,
-            grant,
-            history,
-            files: None,
-            original_policies: Vec::new(),
-            signals,
-        })
+impl Deployer {
+    fn new(applier: PlanApplier, kind: DeployKind) -> Self {
+        Self { applier, kind, files: None, original_policies: Vec::new() }
     }
 
-    /// Prepares to roll back the deploy. The rollback has `timeout` to converge.
-    pub fn into_rollback(self, timeout: Duration) -> Self {
-        let flags = DeployFlags { yes: self.flags.rollback_on_failure, ..self.flags };
-        let quiet = self.runner.options.quiet;
-        let runner = Runner::new(WaitOptions { timeout, quiet, ..WaitOptions::default() });
-        Self { flags, kind: DeployKind::Rollback, runner, files: None, ..self }
+    /// Prepares to roll back the deploy. The rollback has `timeout` to converge, and is confirmed
+    /// in advance if `yes` is set.
+    pub fn into_rollback(mut self, timeout: Duration, yes: bool) -> Self {
+        let quiet = self.applier.runner.options.quiet;
+        self.applier.runner = Runner::new(WaitOptions { timeout, quiet, ..WaitOptions::default() });
+        // A warning must not leave a failed deploy in place.
+        (self.applier.reviewer.yes, self.applier.reviewer.fail_on) = (yes, FailOn::Never);
+        Self { kind: DeployKind::Rollback, files: None, ..self }
     }
 
     /// Restores the update policies of the Compose files after a successful canary rollout.
@@ -185,22 +158,25 @@ impl<'c> Deployer<'c> {
         let request =
             StackRequest::RestorePolicies { stack: stack.into(), policies, is_promotion: false };
         print_notices(&["The canary rollout succeeded. Restoring the update policies.".into()]);
-        self.runner = Runner::new(self.runner.options);
-        let cluster = self.cluster;
-        self.apply(async || plan_without_files(cluster, &request).await)
+        self.applier.runner = Runner::new(self.applier.runner.options);
+        self.applier.reviewer.fail_on = FailOn::Never;
+        let cluster = self.applier.cluster.clone();
+        self.apply(&request, async || plan_without_files(&cluster, &request).await)
             .await
             .map(ApplyOutcome::code)
     }
 
     async fn remove_stack(&mut self, name: &str) -> Result<ApplyOutcome> {
-        let (cluster, request) = (self.cluster, StackRequest::Removal(name.into()));
-        let outcome = self.apply(async || plan_without_files(cluster, &request).await).await?;
+        let (cluster, request) =
+            (&self.applier.cluster.clone(), StackRequest::Removal(name.into()));
+        let outcome =
+            self.apply(&request, async || plan_without_files(cluster, &request).await).await?;
         if outcome != ApplyOutcome::Converged {
             return Ok(outcome);
         }
         tokio::select! {
             biased;
-            code = self.signals.next() => {
+            code = self.applier.signals.next() => {
                 print_notices(&["the stack was removed, but some tasks may still be stopping".into()]);
                 Ok(ApplyOutcome::Interrupted(code))
             }
@@ -212,18 +188,19 @@ impl<'c> Deployer<'c> {
     /// the plan, starts over with a new one, up to `MAX_PLANS` plans in total.
     pub async fn apply(
         &mut self,
+        request: &StackRequest,
         make_plan: impl AsyncFn() -> Result<StackPlan>,
     ) -> Result<ApplyOutcome> {
         for attempt in 0..MAX_PLANS {
             if attempt > 0 {
                 print_notices(&["the remaining steps were not sent. New plan:".into()]);
             }
-            let outcome = self.try_plan(make_plan()).await?;
+            let outcome = self.try_plan(request, make_plan()).await?;
             if outcome != ApplyOutcome::Outdated {
                 return Ok(outcome);
             }
         }
-        self.runner.report_steps();
+        self.applier.runner.report_steps();
         print_notices(&[format!(
             "giving up after {MAX_PLANS} plans, each of which conflicted with another update"
         )]);
@@ -232,40 +209,47 @@ impl<'c> Deployer<'c> {
 
     async fn try_plan(
         &mut self,
+        request: &StackRequest,
         make_plan: impl Future<Output = Result<StackPlan>>,
     ) -> Result<ApplyOutcome> {
-        let is_first = self.runner.tracker.written_objects().is_empty();
-        let refusal = self.kind.not_applied_message(is_first);
-        let decision = tokio::select! {
+        let is_first = self.applier.runner.tracker.written_objects().is_empty();
+        self.applier.reviewer.refusal = self.kind.not_applied_message(is_first);
+        let plan = tokio::select! {
             biased;
-            code = self.signals.next() => {
-                self.runner.report_steps();
+            code = self.applier.signals.next() => {
+                self.applier.runner.report_steps();
                 return Ok(ApplyOutcome::Interrupted(code));
             }
-            decision = confirm_plan(make_plan, self.flags, &refusal, &self.grant) => decision,
+            plan = make_plan => plan.inspect_err(|_| self.applier.runner.report_steps())?,
         };
-        let (steps, commands) = match decision.inspect_err(|_| self.runner.report_steps())? {
-            PlanDecision::Approved(approved) => {
-                let plan = approved.plan();
-                self.original_policies.extend(plan.original_policies());
-                let steps = (plan.steps(), plan.unconverged());
-                let mut commands = vec![Command::Deploy(approved)];
-                commands.extend(self.files.take().map(Command::StoreFiles));
-                (steps, commands)
-            }
-            PlanDecision::NoChanges(plan) => {
-                self.store_unchanged_specs(&plan);
-                let unconverged = plan.unconverged();
-                if is_first && unconverged.is_empty() || self.runner.options.detach {
-                    return Ok(ApplyOutcome::NoChanges);
+        let preview = request.preview(&plan, ROTATE_HINT);
+        let approve = |grant: &_, answer: &_| plan.clone().approve(grant, answer);
+        let decision = self.applier.review(&preview, approve).await;
+        let (steps, commands) =
+            match decision.inspect_err(|_| self.applier.runner.report_steps())? {
+                Decision::Approved(approved) => {
+                    self.original_policies.extend(plan.original_policies());
+                    let mut commands = vec![Command::Deploy(Box::new(approved))];
+                    commands.extend(self.files.take().map(Command::StoreFiles));
+                    ((plan.steps(), plan.unconverged()), commands)
                 }
-                // Another update or an earlier deploy already made the changes. Still wait for the
-                // services to converge.
-                ((Vec::new(), unconverged), Vec::new())
-            }
-        };
-        let config = session_config(self.cluster, Some(self.grant.clone()), self.history.clone());
-        self.runner.run(config, steps, commands, &mut self.signals).await
+                Decision::Exit(ApplyOutcome::NoChanges) if !self.applier.is_dry_run() => {
+                    self.store_unchanged_specs(&plan);
+                    let unconverged = plan.unconverged();
+                    if is_first && unconverged.is_empty() || self.applier.runner.options.detach {
+                        return Ok(ApplyOutcome::NoChanges);
+                    }
+                    // Another update or an earlier deploy already made the changes. Still wait for the
+                    // services to converge.
+                    ((Vec::new(), unconverged), Vec::new())
+                }
+                Decision::Exit(outcome) => {
+                    self.applier.runner.report_steps();
+                    return Ok(outcome);
+                }
+            };
+        let config = self.applier.session_config();
+        self.applier.runner.run(config, steps, commands, &mut self.applier.signals).await
     }
 
     /// Records the specs that already match the Compose files as deployed, although nothing is
@@ -275,7 +259,7 @@ impl<'c> Deployer<'c> {
         let deploy = StackDeploy { at: now, who: Some(whoami().into()) };
         let specs = plan.unchanged_services(&deploy);
         let (versions, swarm, undone) =
-            (self.history.versions.clone(), plan.swarm.clone(), plan.undone.clone());
+            (self.applier.history.versions.clone(), plan.swarm.clone(), plan.undone.clone());
         let store_specs = move || {
             undone.map_or(Ok(()), |deploy| versions.undo_deploy(&swarm, &deploy))?;
             versions.add(&swarm, &specs, now)

@@ -11,6 +11,7 @@ pub fn stack_plan_json(plan: &StackPlan) -> Value {
         "changes": plan.changes.iter().map(change_json).collect::<Vec<_>>(),
         "images": plan.images,
         "warnings": plan.warnings,
+        "not_checked": plan.not_checked,
         "impossible": plan.blockers,
     })
 }

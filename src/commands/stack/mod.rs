@@ -1,6 +1,5 @@
 //! `skep stack`: lists, plans, deploys and removes stacks.
 
-mod confirm;
 mod deploy;
 mod drift;
 mod json;
@@ -9,27 +8,26 @@ mod passthrough;
 mod removal;
 mod rollback;
 mod stop;
-mod text;
 
 use std::time::Duration;
 
+pub(super) use self::passthrough::config;
 pub use self::{
     drift::{drift_json, drift_text},
     json::stack_plan_json,
-    text::stack_plan_text,
 };
-pub(super) use self::{passthrough::config, text::titled_plan_text};
 use anyhow::{Error, Result};
 
 use super::{
+    apply::{Reviewer, look_up, plan_text},
     error::FAILED,
     output::{print, print_notices, print_wrapped},
     read_swarms::{LoadedCluster, load_cluster, single_cluster},
     table::json_text,
 };
 use crate::{
-    action::plan::{Change, NodeImages, Rotation, StackPlan},
-    cli::{StackCommand, StackFiles},
+    action::plan::{Change, Recording, Rotation, StackPlan},
+    cli::{ConfirmArgs, StackCommand, StackFiles},
     cluster::Delta,
     connect::{ClusterSelection, ClusterTarget},
     engine::Engine,
@@ -43,6 +41,9 @@ use crate::{
 /// The exit code for "there are changes", as in `terraform plan -detailed-exitcode`.
 pub(super) const EXIT_CHANGES: u8 = 2;
 
+/// How to get past a config whose content has changed.
+const ROTATE_HINT: &str = "Use --rotate to create a new version, or rename it.";
+
 /// Runs a subcommand and returns its exit code. With `--canary`, each new task is monitored for
 /// `canary_duration`.
 pub(super) async fn run(
@@ -54,14 +55,15 @@ pub(super) async fn run(
     print_notices(&choice.notices);
     let cluster = single_cluster(choice.clusters, "stack")?;
     match command {
-        StackCommand::Plan { files, json } => {
+        StackCommand::Plan { files, fail_on, json } => {
             let mut signals = ExitSignals::new()?;
             let plan_future = async {
                 let request = request(files).await?;
-                plan(&cluster, &request, files.canary.then_some(canary_duration), &history.versions)
-                    .await
+                let canary = files.canary.then_some(canary_duration);
+                let plan = plan(&cluster, &request, canary, &history.versions).await?;
+                anyhow::Ok((request.preview(&plan, ROTATE_HINT), plan))
             };
-            let plan = tokio::select! {
+            let (preview, plan) = tokio::select! {
                 biased;
                 code = signals.next() => return Ok(code),
                 plan = plan_future => plan?,
@@ -69,7 +71,12 @@ pub(super) async fn run(
             if *json {
                 print(&json_text(&stack_plan_json(&plan)))?;
             } else {
-                print_wrapped(&stack_plan_text(&plan))?;
+                print_wrapped(&plan_text(&preview))?;
+            }
+            if preview.confirm.is_some() {
+                let args = ConfirmArgs { fail_on: *fail_on, ..ConfirmArgs::default() };
+                let refusal = "the plan is rejected".to_owned();
+                Reviewer { refusal, ..Reviewer::new(&cluster, args) }.check_warnings(&preview)?;
             }
             Ok(match plan.has_changes() {
                 _ if !plan.blockers.is_empty() => FAILED,
@@ -101,15 +108,15 @@ pub(super) async fn run(
             [] => list::services(&cluster, name, *json).await,
             options => passthrough::list(&cluster, "services", options, Some(name)).await,
         },
-        StackCommand::Rm { names, yes, detach } => {
-            let flags = confirm::DeployFlags { yes: *yes, ..confirm::DeployFlags::default() };
-            deploy::remove(cluster, names, flags, *detach, history).await
+        StackCommand::Rm { names, confirm, detach } => {
+            deploy::remove(cluster, names, *confirm, *detach, history).await
         }
         StackCommand::Stop { name, options } => {
             stop::run(cluster, history, name, Change::Stop, options).await
         }
-        StackCommand::Start { name, options } => {
-            stop::run(cluster, history, name, Change::Start, options).await
+        StackCommand::Start { name, no_pin, options } => {
+            let change = if *no_pin { Change::StartUnpinned } else { Change::Start };
+            stop::run(cluster, history, name, change, options).await
         }
         StackCommand::Config { files, skip_interpolation, .. } => {
             config(files, *skip_interpolation).await
@@ -124,26 +131,34 @@ async fn plan(
     canary_duration: Option<Duration>,
     versions: &SpecHistory,
 ) -> Result<StackPlan> {
-    let record_and_list_images =
-        async |engine: &Engine| tokio::join!(request.record(engine), engine.images());
-    let (LoadedCluster { probe, mut store, at: now, .. }, (recording, images)) =
-        load_cluster(cluster, record_and_list_images).await.map_err(Error::msg)?;
+    let record = async |engine: &Engine| request.record(engine).await;
+    let (mut loaded, recording) = load_cluster(cluster, record).await.map_err(Error::msg)?;
+    let (store, now) = (&mut loaded.store, loaded.at);
     let (recording, swarm) = (recording?, store.info().id.to_string());
     let mut recording = with_sent_credentials(recording, versions.clone(), swarm).await?;
     if versions.is_enabled() {
         let (drifts, read_errors) = {
             let stack = store.relations().stack(request.stack());
-            drift::drifts(&store, stack.into_iter(), versions, now)
+            drift::drifts(store, stack.into_iter(), versions, now)
         };
         print_notices(&read_errors);
         store.apply(Delta::Drifts(drifts), now);
     }
-    recording.images.extend(images.ok().map(|images| NodeImages {
-        node: (&*probe.info.manager_id).into(),
-        references: images.into_iter().flat_map(|image| image.references).collect(),
-    }));
     recording.watch = canary_duration;
-    Ok(StackPlan::new(ClusterNo(0), &recording, &store))
+    Ok(checked_plan(cluster, loaded, &recording).await)
+}
+
+/// Plans `recording`, with the results of its lookups on the nodes.
+async fn checked_plan(
+    cluster: &ClusterTarget,
+    mut loaded: LoadedCluster,
+    recording: &Recording,
+) -> StackPlan {
+    let plan = StackPlan::new(ClusterNo(0), recording, &loaded.store);
+    match look_up(cluster, &mut loaded, &plan.query).await {
+        true => StackPlan::new(ClusterNo(0), recording, &loaded.store),
+        false => plan,
+    }
 }
 
 /// Plans a request that involves no Compose files, such as a removal.
@@ -153,7 +168,7 @@ pub(super) async fn plan_without_files(
 ) -> Result<StackPlan> {
     let record = async |engine: &Engine| request.record(engine).await;
     let (loaded, recording) = load_cluster(cluster, record).await.map_err(Error::msg)?;
-    Ok(StackPlan::new(ClusterNo(0), &recording?, &loaded.store))
+    Ok(checked_plan(cluster, loaded, &recording?).await)
 }
 
 /// Converts the command line into a request, reading any pipes that it names.

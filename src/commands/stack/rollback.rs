@@ -36,18 +36,24 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Rolls back a failed deploy if `--rollback-on-failure` is set, or offers to if the session is
 /// interactive. Returns the exit code, which reports a failure even if the rollback succeeds.
-pub(super) async fn offer_rollback(deployer: Deployer<'_>, stack: &str) -> Result<u8> {
-    let flags = deployer.flags;
-    if !flags.rollback_on_failure && (flags.yes || !std::io::stdin().is_terminal()) {
+pub(super) async fn offer_rollback(
+    deployer: Deployer,
+    stack: &str,
+    is_automatic: bool,
+) -> Result<u8> {
+    let applier = &deployer.applier;
+    if !is_automatic && (applier.reviewer.yes || !std::io::stdin().is_terminal()) {
         return Ok(FAILED);
     }
-    let (cluster, written) = (deployer.cluster, deployer.runner.tracker.written_objects().clone());
-    let healthy = healthy_new_services(&deployer.runner.tracker);
-    let is_all_new = written.is_all_new() && !flags.rollback_on_failure;
+    let (cluster, written) =
+        (&applier.cluster.clone(), applier.runner.tracker.written_objects().clone());
+    let healthy = healthy_new_services(&applier.runner.tracker);
+    let is_all_new = written.is_all_new() && !is_automatic;
     print_notices(&[rollback_heading(is_all_new, &healthy, stack)?]);
-    let mut rollback = deployer.into_rollback(CONVERGE_TIMEOUT);
-    let outcome = rollback.apply(async || plan(cluster, stack, &written).await).await;
-    let rolled_back = rollback.runner.tracker.written_objects();
+    let mut rollback = deployer.into_rollback(CONVERGE_TIMEOUT, is_automatic);
+    let request = StackRequest::Undo(stack.into(), written.clone());
+    let outcome = rollback.apply(&request, async || plan(cluster, &request).await).await;
+    let rolled_back = rollback.applier.runner.tracker.written_objects();
     let has_converged = match outcome {
         Ok(ApplyOutcome::Interrupted(code)) => return Ok(code),
         // The rollback was declined or is impossible, so the result printed earlier still holds.
@@ -102,12 +108,11 @@ fn rollback_heading(is_all_new: bool, healthy: &[&str], stack: &str) -> Result<S
     }
 }
 
-/// Plans the rollback of the objects in `written`, retrying on errors for up to [`PLAN_TIMEOUT`].
-async fn plan(cluster: &ClusterTarget, stack: &str, written: &WrittenObjects) -> Result<StackPlan> {
-    let request = StackRequest::Undo(stack.into(), written.clone());
+/// Plans the rollback, retrying on errors for up to [`PLAN_TIMEOUT`].
+async fn plan(cluster: &ClusterTarget, request: &StackRequest) -> Result<StackPlan> {
     let started_at = Instant::now();
     loop {
-        match plan_without_files(cluster, &request).await {
+        match plan_without_files(cluster, request).await {
             Err(_) if started_at.elapsed() < PLAN_TIMEOUT => {
                 tokio::time::sleep(RETRY_INTERVAL).await
             }

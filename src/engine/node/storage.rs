@@ -16,7 +16,7 @@ use bollard::{
 use serde::Deserialize;
 
 use crate::{
-    cluster::{ImageInUse, StoredImage, StoredVolume, Timestamp},
+    cluster::{ContainerStorage, ImageInUse, NodeContents, StoredImage, StoredVolume, Timestamp},
     engine::{
         client::Engine,
         error::{EngineError, Result},
@@ -73,6 +73,31 @@ impl Engine {
             containers: users.remove(&summary.id).unwrap_or_default(),
         };
         Ok(summaries.iter().map(in_use).collect())
+    }
+
+    /// Lists the images on this node, and the image and volumes of each container.
+    ///
+    /// # Errors
+    /// Fails if a request fails or a response is invalid.
+    pub async fn contents(&self) -> Result<NodeContents> {
+        let list =
+            |docker: Docker| async move { docker.list_images(None::<ListImagesOptions>).await };
+        let images = self.call(LIST_TIMEOUT, Limits::BUFFERED, list);
+        let (images, containers) = tokio::try_join!(images, self.container_summaries())?;
+        let storage = |container: ContainerSummary| {
+            // Only volumes have names.
+            let volumes = container.mounts.into_iter().flatten().filter(|mount| {
+                mount.name.as_ref().is_some_and(|name| !name.is_empty()) && mount.rw == Some(true)
+            });
+            let volume_paths =
+                volumes.filter_map(|mount| mount.destination.map(Arc::from)).collect();
+            let image_id = container.image_id?.into();
+            Some((container.id?.into(), ContainerStorage { image_id, volume_paths }))
+        };
+        Ok(NodeContents {
+            images: images.iter().map(stored_image).collect(),
+            containers: containers.into_iter().filter_map(storage).collect(),
+        })
     }
 
     /// Returns when an image was last pulled or tagged, or `None` if the engine doesn't know.

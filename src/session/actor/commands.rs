@@ -100,7 +100,7 @@ impl Actor {
             Command::RecordStack(token, request) => {
                 let history =
                     (self.config.history.versions.clone(), self.swarm.clone().unwrap_or_default());
-                self.recorder.start((engine, &self.nodes), history, &self.out, token, request);
+                self.recorder.start(engine, history, &self.out, token, request);
             }
             Command::StopRecording => self.recorder.stop(),
             Command::DeployedFiles => self.read_deployed_files(),

@@ -10,7 +10,7 @@ use crate::{
     engine::Engine,
     session::{
         cleanup::start_cleanup,
-        nodes::image_check::check_images,
+        nodes::facts::read_node_facts,
         nodes::storage::{load_retained_images, read_images, read_volumes},
         outbox::{EventSender, UiClosed},
         protocol::{Event, StorageEvent, StorageRequest, Token},
@@ -50,11 +50,11 @@ impl Actor {
                     send(&out, token, StorageEvent::Finished).await
                 });
             }
-            StorageRequest::CheckImages(checks) => {
-                let checks = check_images(self.nodes.clone(), checks);
-                tokio::spawn(async move {
-                    send(&out, token, StorageEvent::ImagesChecked(checks.await)).await
-                });
+            StorageRequest::Facts(query) => {
+                let facts = read_node_facts(self.nodes.clone(), query);
+                tokio::spawn(
+                    async move { send(&out, token, StorageEvent::Facts(facts.await)).await },
+                );
             }
             StorageRequest::Apply(approved) => match manager {
                 // Another configured cluster may have turned out to be the same Swarm and read-only.

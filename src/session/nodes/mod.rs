@@ -5,7 +5,7 @@
 
 pub(in crate::session) mod container_exits;
 pub(in crate::session) mod containers;
-pub(in crate::session) mod image_check;
+pub(in crate::session) mod facts;
 mod login;
 mod node_entry;
 mod registry;

@@ -106,7 +106,7 @@ impl RunningCommand {
         let (result, exit, detail) = record;
         let record = ShellRecord { result, exit, detail };
         if let Err(reason) =
-            self.audit.record_shell(&swarm, &self.shell, &self.started_at, Some(&record))
+            self.audit.record_session(&swarm, &self.shell, &self.started_at, Some(&record))
         {
             tracing::error!(%reason, "failed to write the shell's exit to the audit log");
             self.tracked.guard.report(ShellWarningKind::AuditFailed(reason.to_string()));

@@ -83,7 +83,7 @@ impl ShellStarter {
     ) -> Result<ShellHandle, ShellError> {
         let started_at = jiff::Timestamp::now().to_string();
         let record =
-            |end_record| self.audit.record_shell(&self.swarm, &shell, &started_at, end_record);
+            |end_record| self.audit.record_session(&self.swarm, &shell, &started_at, end_record);
         let report_audit_error =
             |error: std::io::Error| guard.report(ShellWarningKind::AuditFailed(error.to_string()));
         record(None).unwrap_or_else(report_audit_error);

@@ -4,7 +4,7 @@ use serde_json::Value;
 use tokio::sync::{mpsc, watch};
 
 use crate::{
-    action::{audit::TaskRecord, plan::TaskContainer},
+    action::{audit::AuditRecord, plan::TaskContainer},
     cluster::{AuditResult, ListScope, ServiceId, Task},
     connect::CredentialStore,
     engine::{Engine, EngineError, Output},
@@ -150,23 +150,22 @@ impl JobContext {
     }
 
     /// Appends a line to the audit log. A failure is reported and does not stop the operation.
-    pub async fn audit(&self, record: &TaskRecord, result: AuditResult, detail: &str) {
+    pub async fn audit(&self, record: &AuditRecord, result: AuditResult, detail: &str) {
         let shells = &self.services.shells;
-        let (audit, swarm) = (shells.audit.clone(), shells.swarm.clone());
-        let (record, detail) = (record.clone(), detail.to_owned());
-        let append = move || audit.record_task(&swarm, &record, result, &detail);
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(append).await {
+        if let Some(error) =
+            shells.audit.record_async(&shells.swarm, record.clone(), result, detail).await
+        {
             self.warn(format!("can't write to the audit log: {error}")).await;
         }
     }
 
     /// Returns the audit record for the plan's `action` on the objects in `fields`.
-    pub fn record(&self, action: &'static str, fields: Vec<(&'static str, Value)>) -> TaskRecord {
-        TaskRecord { action, command: self.command.clone(), fields }
+    pub fn record(&self, action: &'static str, fields: Vec<(&'static str, Value)>) -> AuditRecord {
+        AuditRecord { fields, ..AuditRecord::new(action, self.command.clone()) }
     }
 
     /// Returns the audit record for the plan's `action` on a task's container.
-    pub fn container_record(&self, action: &'static str, container: &TaskContainer) -> TaskRecord {
+    pub fn container_record(&self, action: &'static str, container: &TaskContainer) -> AuditRecord {
         let fields = [
             ("task", container.name.as_str()),
             ("task_id", container.task.as_str()),

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     action::{
-        audit::TaskRecord,
+        audit::AuditRecord,
         execute::find,
         plan::{
             ReadBack, StackObject, Target,
@@ -149,7 +149,7 @@ async fn final_spec(context: &JobContext, one_off: &OneOff) -> Value {
 async fn create(
     context: &JobContext,
     one_off: &OneOff,
-    record: &TaskRecord,
+    record: &AuditRecord,
 ) -> Result<ServiceId, TaskOutcome> {
     let spec = context.unless_canceled(final_spec(context, one_off)).await;
     let spec = spec.ok_or(TaskOutcome::Canceled)?;
@@ -255,8 +255,8 @@ fn outcome_of(task: &Task) -> TaskOutcome {
 }
 
 async fn remove(context: &JobContext, name: &str, id: &ServiceId) {
-    let record = TaskRecord {
-        action: "remove",
+    let record = AuditRecord {
+        action: "remove".into(),
         command: format!("docker service rm {}", shell_quote(name)),
         fields: vec![("service", name.into()), ("service_id", id.as_str().into())],
     };

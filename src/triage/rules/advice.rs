@@ -1,7 +1,7 @@
 //! Best-practice recommendations for service specs.
 
 use crate::{
-    cluster::Service,
+    cluster::{Overlap, Service},
     text::format_duration,
     triage::{Remedy, ServiceContext, rule::Finding},
 };
@@ -44,5 +44,19 @@ pub fn image_latest(s: &ServiceContext<'_>) -> Option<Finding> {
         Finding::advice(format!("{} has run {tag} without an update for {}", s.service.name, format_duration(changed.age(s.cx.now))))
         .explanation("The tag may now point to a newer image, so a task on another node could run a different version.")
         .remedy(Remedy::Update, "pin a version"),
+    )
+}
+
+/// Reports a service whose next update starts a second copy on data that one task has to itself.
+pub fn start_first_with_data(s: &ServiceContext<'_>) -> Option<Finding> {
+    let service = s.service;
+    let overlaps =
+        &*service.update_config.order == "start-first" && service.overlap() != Overlap::Allow;
+    let mount =
+        service.exclusive_mounts().next().filter(|_| overlaps && !service.is_disposable())?;
+    Some(
+        Finding::advice(format!("{} updates start-first, so two copies write to {} at once", service.name, mount.source))
+            .explanation("Two database servers on the same files corrupt them. If sharing is safe, add the label skep.overlap=allow.")
+            .remedy(Remedy::Edit, "set the update order to stop-first (UpdateConfig)"),
     )
 }

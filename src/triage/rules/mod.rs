@@ -143,6 +143,7 @@ rules! {
     "secret-unused", Dependency, Advice, Advice, 7, Swarm(objects::secret_unused), "unused secrets that are more than a day old";
     "config-unused", Dependency, Advice, Advice, 7, Swarm(objects::config_unused), "unused configs that are more than a day old";
     "network-unused", Dependency, Advice, Advice, 7, Swarm(objects::network_unused), "unused networks that are more than a day old";
+    "start-first-data", Spec, Advice, Advice, 15, Service(advice::start_first_with_data), "services whose start-first updates run two copies on the same data";
     "no-health-check", Spec, Advice, Advice, 10, Service(advice::no_health_check), "published services with no health check in their spec";
     "no-limits", Spec, Advice, Advice, 9, Service(advice::no_limits), "services without a memory limit";
     "update-paused-done", Update, Advice, Advice, 9, Service(update::paused_when_done), "updates that Docker shows as paused only because their tasks completed";

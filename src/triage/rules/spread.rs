@@ -101,7 +101,7 @@ pub fn pinned(s: &ServiceContext<'_>) -> Option<Finding> {
             .remedy(Remedy::Describe, "check the placement"),
         );
     }
-    let volume = s.service.local_volume()?;
+    let volume = s.service.local_volume().filter(|_| !s.service.is_disposable())?;
     let mut tasks_per_node: HashMap<&NodeId, usize> = HashMap::new();
     for task in &s.running {
         *tasks_per_node.entry(task.node.as_ref()?).or_default() += 1;
@@ -116,7 +116,10 @@ pub fn pinned(s: &ServiceContext<'_>) -> Option<Finding> {
 /// Reports a single-replica service that an update, drain or node failure moved away from its local
 /// volume. The warning lasts only an hour, because some volumes are just caches.
 pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
-    let volume = s.service.local_volume().filter(|_| s.service.mode == Mode::Replicated(1))?;
+    let volume = s
+        .service
+        .local_volume()
+        .filter(|_| s.service.mode == Mode::Replicated(1) && !s.service.is_disposable())?;
     let [current] = s.stable.as_slice() else { return None };
     // Use the creation time, because the status timestamp is reset by a leader change.
     let current_node =

@@ -89,7 +89,12 @@ fn screen(app: &App, frame: &mut Frame<'_>, area: Rect) {
         }
     }
     let mut view_state = view_state;
-    for popup in popups {
+    for (index, popup) in popups.iter().enumerate() {
+        // A plan takes the place of these, because it would look like a part of them.
+        if index + 1 < popups.len() && matches!(popup, Popup::NetworkCheck(_) | Popup::Swarm(_)) {
+            view_state.parent_popup = popup.back_label();
+            continue;
+        }
         // Pages can stay open for minutes, so keep the problem strip visible above them.
         let is_page = matches!(popup, Popup::Page(_));
         let strip = if is_page { strip_height(cluster, area) } else { 0 };

@@ -410,31 +410,9 @@ impl App {
 
     /// Records when the topmost confirmation popup was first drawn and became readable.
     pub fn mark_drawn(&mut self, now: Timestamp) {
-        let confirmation = match self.layers[self.current].popups.last_mut() {
-            Some(Popup::Plan(plan)) => &mut plan.prompt,
-            Some(Popup::Maintenance(maintenance)) => &mut maintenance.prompt,
-            Some(Popup::Plugin(plugin)) => &mut plugin.prompt,
-            Some(Popup::Shell(shell)) => &mut shell.prompt,
-            Some(Popup::NetworkCheck(check)) => match &mut check.review {
-                Some((_, confirmation)) => confirmation,
-                None => return,
-            },
-            Some(Popup::TaskPlan(task)) => &mut task.prompt,
-            Some(Popup::Cleanup(cleanup)) => match &mut cleanup.prompt {
-                Some(confirmation) => confirmation,
-                None => return,
-            },
-            Some(Popup::Swarm(swarm)) => match swarm.prompt_mut() {
-                Some(confirmation) => confirmation,
-                None => return,
-            },
-            Some(Popup::StackPlan(stack)) => match &mut stack.prompt {
-                Some(confirmation) => confirmation,
-                None => return,
-            },
-            _ => return,
-        };
-        confirmation.first_drawn_at.get_or_insert(now);
+        if let Some(Popup::Plan(plan)) = self.layers[self.current].popups.last_mut() {
+            plan.prompt.first_drawn_at.get_or_insert(now);
+        }
     }
 
     /// Returns true if the screen needs to be redrawn, and clears the dirty flags.

@@ -10,7 +10,7 @@ use crate::{
     ui::{
         app::{Effect, cluster::Cluster, message::PluginRun, workspace::Workspace},
         input::plugin::Plugin,
-        popup::{Page, PageKind, PluginPopup, Popup, plugin_output::PluginOutput},
+        popup::{Page, PageKind, Popup, plugin_output::PluginOutput, review::PluginReview},
         screen::open::id_of,
     },
 };
@@ -67,10 +67,7 @@ impl Workspace<'_> {
         };
         let grant = cluster.settings.grant.as_ref();
         match plan.confirm_mode(grant) {
-            Some(confirm) => {
-                let popup = PluginPopup::new(plan, config.mode, confirm);
-                self.popups.push(Popup::Plugin(Box::new(popup)));
-            }
+            Some(_) => self.operator().review(PluginReview { plan, mode: config.mode }, None),
             None => {
                 let approved = plan.approve(grant, None).map_err(|error| error.to_string())?;
                 self.launch_plugin(approved, config.mode);

@@ -1,27 +1,14 @@
 //! Implements the operations that popups perform on the underlying workspace.
 
-use std::path::PathBuf;
-
-use serde_json::Value;
-
 use crate::{
-    action::plan::maintenance::ApprovedMaintenance,
-    action::plan::{
-        ApprovedPlan, ApprovedPlugin, ApprovedShell, ApprovedStack, Change, Document, Plan, Target,
-        task::{ApprovedTaskPlan, TaskPlan},
-    },
-    cluster::{ConfigId, NodeId, ServiceId, Subject, TaskId},
+    action::plan::ApprovedPlugin,
+    cluster::{ConfigId, ServiceId, Subject},
     config::PluginMode,
-    session::StackRequest,
     ui::{
-        app::{
-            cluster::Cluster,
-            settings::{FormPurpose, StackPlanOptions},
-            workspace::Workspace,
-        },
+        app::{cluster::Cluster, workspace::Workspace},
         input::actions::{ActionKind, KeyContext},
-        operate::{Operator, operations::Deferred},
-        popup::{CompletionSources, Host, Popup, behavior::Operate},
+        operate::Operator,
+        popup::{CompletionSources, Host, Popup},
     },
 };
 
@@ -33,8 +20,8 @@ impl Host for Workspace<'_> {
         self.compare_configs(configs);
     }
 
-    fn operator(&mut self) -> Box<dyn Operate + '_> {
-        Box::new(Self::operator(self))
+    fn operator(&mut self) -> Operator<'_> {
+        Self::operator(self)
     }
 
     fn clear_marks(&mut self) {
@@ -121,83 +108,5 @@ impl Host for Workspace<'_> {
 
     fn navigate_to(&mut self, subject: &Subject) {
         self.show_object(subject);
-    }
-}
-
-impl Operate for Operator<'_> {
-    fn edit(&mut self, selection: &[Subject]) {
-        Self::edit(self, selection);
-    }
-
-    fn resume_in_editor(&mut self, document: Document, spec: Value) {
-        Self::resume_in_editor(self, document, spec);
-    }
-
-    fn read_for_form(&mut self, service: ServiceId, purpose: FormPurpose) {
-        Self::read_for_form(self, service, purpose);
-    }
-
-    fn open_empty_form(&mut self) {
-        Self::open_empty_form(self);
-    }
-
-    fn read_and_plan(&mut self, targets: Vec<Target>, change: Change) {
-        Self::read_and_plan(self, targets, change);
-    }
-
-    fn open_plan(&mut self, plan: Plan, notice: Option<String>) {
-        Self::open_plan(self, plan, notice);
-    }
-
-    fn apply_plan(&mut self, approved: ApprovedPlan) -> bool {
-        Self::apply_plan(self, approved)
-    }
-
-    fn plan_graceful_drain(&mut self, node: NodeId) {
-        self.after_tasks_load(Deferred::GracefulDrain(node));
-    }
-
-    fn start_maintenance(&mut self, approved: ApprovedMaintenance) {
-        Self::start_maintenance(self, approved);
-    }
-
-    fn prompt_for_files(&mut self, stack: Option<&str>) {
-        Self::prompt_for_files(self, stack);
-    }
-
-    fn rotate_content(&mut self, selection: &[Subject], opens_editor: bool) {
-        Self::rotate_content(self, selection, opens_editor);
-    }
-
-    fn plan_stack(&mut self, options: StackPlanOptions) {
-        Self::plan_stack(self, options);
-    }
-
-    fn list_dir(&mut self, dir: PathBuf) {
-        Self::list_dir(self, dir);
-    }
-
-    fn stop_recording(&mut self) {
-        Self::stop_recording(self);
-    }
-
-    fn apply_stack_plan(&mut self, approved: ApprovedStack, request: StackRequest) -> bool {
-        Self::apply_stack_plan(self, approved, request)
-    }
-
-    fn open_task_plan(&mut self, plan: TaskPlan) {
-        Self::open_task_plan(self, plan);
-    }
-
-    fn start_task(&mut self, approved: ApprovedTaskPlan) {
-        Self::start_task(self, approved);
-    }
-
-    fn confirm_shell(&mut self, task: &TaskId) {
-        Self::confirm_shell(self, task);
-    }
-
-    fn start_shell(&mut self, approved: ApprovedShell) {
-        Self::start_shell(self, approved);
     }
 }

@@ -220,10 +220,8 @@ impl Workspace<'_> {
     /// Updates unconfirmed plans to reflect the current cluster state.
     fn refresh_plans(&mut self) {
         for popup in &mut *self.popups {
-            match popup {
-                Popup::Plan(plan) => plan.refresh(self.cluster),
-                Popup::StackPlan(stack) => stack.refresh(self.cluster),
-                _ => {}
+            if let Popup::Plan(plan) = popup {
+                plan.refresh(self.cluster);
             }
         }
     }

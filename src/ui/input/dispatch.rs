@@ -376,6 +376,8 @@ impl Workspace<'_> {
             | ActionKind::RotateConfigs
             | ActionKind::ProbeNetwork
             | ActionKind::PinToNode
+            | ActionKind::UseStopFirst
+            | ActionKind::UseEarlierBuild
             | ActionKind::Apply
             | ActionKind::ToggleDiff => {}
         }

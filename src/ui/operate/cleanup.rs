@@ -13,7 +13,7 @@ use crate::{
     text::pluralize,
     ui::{
         app::cluster::Cluster,
-        popup::{CleanupPopup, Popup},
+        popup::{Popup, review::CleanupReview},
     },
 };
 
@@ -85,7 +85,7 @@ impl Operator<'_> {
             StorageEvent::Volumes(node, volumes) => {
                 self.cluster.model.storage.set_volumes(node, volumes);
             }
-            StorageEvent::ImagesChecked(checks) => self.handle_image_checks(token, checks),
+            StorageEvent::Facts(facts) => self.handle_node_facts(token, facts),
             StorageEvent::Removal(report) => {
                 let cleanup = self.cluster.operations.cleanup.as_mut();
                 if let Some(cleanup) = cleanup.filter(|cleanup| cleanup.token == token) {
@@ -106,7 +106,7 @@ impl Operator<'_> {
         let (store, storage) = (self.cluster.model.live(), &self.cluster.model.storage);
         let rules = storage.keep_rules(store, self.cluster.manager_now());
         match CleanupPlan::prune(self.cluster.no, nodes, &storage.images.by_node, &rules, store) {
-            Ok(plan) => self.open_cleanup_plans(vec![plan]),
+            Ok(plan) => self.review(CleanupReview { plan, alternatives: Vec::new() }, None),
             Err(missing) => self.cluster.show_sticky_toast(format!("Can't prune: {missing}")),
         }
     }
@@ -127,16 +127,18 @@ impl Operator<'_> {
         if plans.is_empty() {
             self.cluster.show_sticky_toast(refusal);
         } else {
-            self.open_cleanup_plans(plans);
+            self.review(CleanupReview { plan: plans.remove(0), alternatives: plans }, None);
         }
     }
 
-    fn open_cleanup_plans(&mut self, mut plans: Vec<CleanupPlan>) {
-        let grant = self.cluster.settings.cleanup.as_ref();
-        if grant.is_some_and(|grant| grant.requires_typed_confirmation()) {
-            plans.iter_mut().for_each(CleanupPlan::require_typed_confirmation);
-        }
-        self.popups.push(Popup::Cleanup(Box::new(CleanupPopup::review(plans))));
+    /// Sends an approved cleanup and shows its progress.
+    pub(in crate::ui) fn start_cleanup(&mut self, approved: ApprovedCleanup) {
+        let (token, progress) = (self.cluster.new_token(), CleanupProgress::new(approved.plan()));
+        let title = approved.plan().title.clone();
+        self.cluster.operations.cleanup = Some(CleanupOperation { token, title, progress });
+        let request = StorageRequest::Apply(Box::new(approved));
+        self.cluster.send_command(Command::Storage(token, request));
+        self.popups.push(Popup::Cleanup(Box::default()));
     }
 
     /// Reports the result of the cleanup that was sent with `token`, if there is one.
@@ -161,14 +163,6 @@ impl Operator<'_> {
 }
 
 impl Cluster {
-    /// Sends an approved cleanup and starts tracking it.
-    pub(in crate::ui) fn start_cleanup(&mut self, approved: ApprovedCleanup) {
-        let (token, progress) = (self.new_token(), CleanupProgress::new(approved.plan()));
-        let title = approved.plan().title.clone();
-        self.operations.cleanup = Some(CleanupOperation { token, title, progress });
-        self.send_command(Command::Storage(token, StorageRequest::Apply(Box::new(approved))));
-    }
-
     /// Returns the nodes that the Images screen reads, sorted by name.
     pub(in crate::ui) fn listed_nodes(&self) -> Vec<NodeId> {
         self.model.order.nodes.iter().take(MAX_LISTED_NODES).cloned().collect()

@@ -14,8 +14,11 @@ impl Operator<'_> {
             return;
         }
         match operation {
+            Deferred::Review(mut review, notice) => {
+                review.replan(self.cluster);
+                self.look_up_and_show(review, notice);
+            }
             Deferred::CheckTags => self.check_tags(),
-            Deferred::GracefulDrain(node) => self.plan_graceful_drain(node),
             Deferred::Rebalance(selection) => self.plan_rebalance(&selection),
             Deferred::Recover => self.recover_maintenance(),
         }

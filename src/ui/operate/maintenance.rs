@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use super::{
-    Operator,
-    operations::{ImageCheckRequest, PendingOperation},
-};
+use super::Operator;
 use crate::{
     action::{
         follow::MaintenanceTracker,
@@ -17,44 +14,23 @@ use crate::{
             },
         },
     },
-    cluster::{DataKind, ImageCheck, NodeId, Subject},
-    grant::WriteGrant,
-    session::{Command, Outcome, StorageRequest, Token},
+    cluster::{DataKind, NodeId, Subject},
+    session::{Command, Outcome},
     text::pluralize,
     ui::{
         app::cluster::Cluster,
         input::actions::{ActionKind, KeyContext},
-        popup::{MaintenancePopup, Popup},
+        popup::review::MaintenanceReview,
     },
 };
 
 /// How long a step may take before the operation is undone.
 const STEP_TIMEOUT: Duration = Duration::from_secs(15 * 60);
-/// How long the blast radius page reuses an image check.
-const IMAGE_CHECK_MAX_AGE: Duration = Duration::from_secs(300);
 
 impl Operator<'_> {
-    /// Checks the images of the node's tasks, then shows the plan for a graceful drain.
     pub(in crate::ui) fn plan_graceful_drain(&mut self, node: NodeId) {
-        let checks = ImageCheck::for_eviction(self.cluster.model.live(), &node, |_| true);
-        let next = PendingOperation::GracefulDrain(node.clone());
-        let token = self.wait("Checking", "the images on the other nodes".to_owned(), next);
-        self.cluster.request_image_check(token, node, checks);
-    }
-
-    pub(super) fn handle_image_checks(&mut self, token: Token, checks: Vec<ImageCheck>) {
-        let mut requests = self.cluster.operations.image_checks.values_mut();
-        if let Some(request) = requests.find(|request| request.token == token) {
-            request.result = Some(checks.clone());
-        }
-        if let Some(PendingOperation::GracefulDrain(node)) = self.finish_waiting(token) {
-            let mut plan =
-                MaintenancePlan::drain(self.cluster.no, &node, self.cluster.model.live());
-            if let Ok(plan) = &mut plan {
-                plan.images = checks;
-            }
-            self.open_maintenance_plan(plan);
-        }
+        let plan = MaintenancePlan::drain(self.cluster.no, &node, self.cluster.model.live());
+        self.open_maintenance_plan(plan);
     }
 
     /// Plans a rebalance of the selected services, or of all services if none is selected.
@@ -107,7 +83,7 @@ impl Operator<'_> {
     }
 
     fn open_maintenance_plan(&mut self, plan: Result<MaintenancePlan, MaintenanceError>) {
-        let mut plan = match plan {
+        let plan = match plan {
             Ok(plan) => plan,
             Err(reason) => return self.cluster.show_sticky_toast(reason.to_string()),
         };
@@ -125,19 +101,14 @@ impl Operator<'_> {
             return self.cluster.show_toast(plan.summary());
         }
         let store = self.cluster.model.live();
-        let mut alternative = match direction {
+        let alternative = match direction {
             _ if !plan.is_resumed || running.is_some() => None,
             Direction::Finish => {
                 MaintenancePlan::undo(self.cluster.no, operation.clone(), store).ok()
             }
             Direction::Undo => self.finish_plan(operation),
         };
-        if self.cluster.settings.grant.as_ref().is_some_and(WriteGrant::requires_typed_confirmation)
-        {
-            plan.require_typed_confirmation();
-            alternative.iter_mut().for_each(MaintenancePlan::require_typed_confirmation);
-        }
-        self.popups.push(Popup::Maintenance(Box::new(MaintenancePopup::new(plan, alternative))));
+        self.review(MaintenanceReview { plan, alternative }, None);
     }
 
     /// Starts an approved operation, or cancels the one in progress if the plan undoes it.
@@ -214,24 +185,5 @@ impl Cluster {
                 "Press {key} on Nodes to rebalance ({tasks} would move)."
             ));
         }
-    }
-
-    /// Checks the images for the blast radius page of `node`, unless that was done recently.
-    pub(in crate::ui) fn refresh_image_check(&mut self, node: &NodeId) {
-        let earlier = self.operations.image_checks.get(node);
-        if earlier.is_some_and(|request| request.sent_at.age(self.now()) < IMAGE_CHECK_MAX_AGE) {
-            return;
-        }
-        let accessible = self.accessible_nodes(self.listed_nodes());
-        let checks =
-            ImageCheck::for_eviction(self.model.live(), node, |id| accessible.contains(id));
-        let token = self.new_token();
-        self.request_image_check(token, node.clone(), checks);
-    }
-
-    fn request_image_check(&mut self, token: Token, node: NodeId, checks: Vec<ImageCheck>) {
-        let request = ImageCheckRequest { token, sent_at: self.now(), result: None };
-        self.operations.image_checks.insert(node, request);
-        self.send_command(Command::Storage(token, StorageRequest::CheckImages(checks)));
     }
 }

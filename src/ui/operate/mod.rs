@@ -12,7 +12,8 @@
 //! 6. `session::actor::commands` receives the command in the cluster's session.
 //! 7. `session::operations` reads the documents, and later applies the approved plan.
 //! 8. [`app::session_events`](crate::ui::app::session_events) handles the responses.
-//! 9. [`popup::plan`](crate::ui::popup::plan) shows the plan and asks for confirmation.
+//! 9. [`popup::plan`](crate::ui::popup::plan) shows the plan and asks for confirmation, after
+//!    [`Operator::review`] has looked up what the plan needs to know about the nodes.
 //! 10. [`action::execute`](crate::action::execute) sends one write per step and never repeats it.
 //! 11. `engine::writes` makes the API requests.
 //!
@@ -39,7 +40,7 @@ pub(in crate::ui) mod stacks;
 pub(in crate::ui) mod swarm;
 pub(in crate::ui) mod task;
 
-use self::operations::PendingOperation;
+use self::operations::{Deferred, PendingOperation};
 use crate::{
     action::{
         follow::{ActionTracker, Phase},
@@ -48,14 +49,15 @@ use crate::{
             format_labels, maintenance::Direction,
         },
     },
-    cluster::{Availability, DataKind, ServiceId, Subject},
-    grant::WriteGrant,
-    session::{Command, Token},
+    cluster::{Availability, DataKind, Delta, NodeFacts, ServiceId, Subject},
+    session::{Command, StorageRequest, Token},
     ui::{
         app::cluster::Cluster,
         input::line_editor::LineEditor,
         popup::{
-            Editor, PlanPopup, Popup, PromptKind, ValuePrompt, Waiting, value_prompt::current_value,
+            Editor, PlanPopup, Popup, PromptKind, ValuePrompt, Waiting,
+            review::{ChangeReview, Review},
+            value_prompt::current_value,
         },
         screen::screen_state::services_in,
     },
@@ -258,7 +260,7 @@ impl Operator<'_> {
             }
             // These wait for other responses.
             PendingOperation::Rollback
-            | PendingOperation::GracefulDrain(_)
+            | PendingOperation::Review(..)
             | PendingOperation::ResolveImage(..)
             | PendingOperation::CheckTags
             | PendingOperation::Deferred(_)
@@ -269,13 +271,9 @@ impl Operator<'_> {
     }
 
     /// Shows a plan for confirmation, or explains why it is empty. A new image is resolved first.
-    pub fn open_plan(&mut self, mut plan: Plan, notice: Option<String>) {
+    pub fn open_plan(&mut self, plan: Plan, notice: Option<String>) {
         if let Some(image) = plan.unresolved_image().map(str::to_owned) {
             return self.resolve_image(image, plan, notice);
-        }
-        if self.cluster.settings.grant.as_ref().is_some_and(WriteGrant::requires_typed_confirmation)
-        {
-            plan.require_typed_confirmation();
         }
         if plan.is_empty() {
             let reason = join_reasons(&plan.skipped);
@@ -287,7 +285,40 @@ impl Operator<'_> {
             }
             return;
         }
-        self.popups.push(Popup::Plan(PlanPopup::new(plan, notice)));
+        self.review(ChangeReview::new(plan), notice);
+    }
+
+    /// Shows any kind of plan for confirmation, once its lookups on the nodes have finished.
+    pub fn review(&mut self, review: impl Review + 'static, notice: Option<String>) {
+        match self.cluster.model.live().is_loaded() {
+            true => self.look_up_and_show(Box::new(review), notice),
+            // Without the tasks, the plan would predict that nothing is affected.
+            false => self.after_tasks_load(Deferred::Review(Box::new(review), notice)),
+        }
+    }
+
+    fn look_up_and_show(&mut self, review: Box<dyn Review>, notice: Option<String>) {
+        let query = review.query(self.cluster);
+        if query.is_empty() {
+            return self.show_review(review, notice);
+        }
+        let description = "the images and volumes on the nodes".to_owned();
+        let next = PendingOperation::Review(review, notice);
+        let token = self.wait("Checking", description, next);
+        self.cluster.send_command(Command::Storage(token, StorageRequest::Facts(query)));
+    }
+
+    fn handle_node_facts(&mut self, token: Token, facts: NodeFacts) {
+        let now = self.cluster.manager_now();
+        self.cluster.model.live_mut().apply(Delta::NodeFacts(facts.into()), now);
+        if let Some(PendingOperation::Review(mut review, notice)) = self.finish_waiting(token) {
+            review.replan(self.cluster);
+            self.show_review(review, notice);
+        }
+    }
+
+    fn show_review(&mut self, review: Box<dyn Review>, notice: Option<String>) {
+        self.popups.push(Popup::Plan(Box::new(PlanPopup::new(review, notice, self.cluster))));
     }
 
     /// Sends an approved plan and tracks each of its steps. Returns false if a deploy in progress

@@ -2,6 +2,7 @@
 
 use super::Operator;
 use crate::{
+    action::plan::ApprovedProbes,
     cluster::Subject,
     session::Token,
     triage::network_check::NetworkReport,
@@ -20,6 +21,13 @@ impl Operator<'_> {
         };
         let popup = NetworkCheckPopup::start(self.cluster, &network);
         self.popups.push(Popup::NetworkCheck(Box::new(popup)));
+    }
+
+    /// Starts the probes of the open check.
+    pub(in crate::ui) fn start_probe(&mut self, approved: ApprovedProbes) {
+        if let Some(Popup::NetworkCheck(popup)) = self.popups.last_mut() {
+            popup.start_probe(approved, self.cluster);
+        }
     }
 
     /// Shows the result of a check, unless the user has closed its popup.

@@ -1,6 +1,6 @@
 //! The state of actions in progress and their pending requests.
 
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 
 use crate::{
     action::{
@@ -10,11 +10,12 @@ use crate::{
             Change, OriginalPolicy, Plan, ShellPlan, cleanup::CleanupProgress, overrides_original,
         },
     },
-    cluster::{ImageCheck, NodeId, Store, Subject, Timestamp},
+    cluster::{NodeId, Store, Subject, Timestamp},
     session::{StackRequest, Token},
     ui::{
         app::settings::{FormPurpose, StackPlanOptions},
         operate::report::PendingReport,
+        popup::review::Review,
     },
 };
 
@@ -59,29 +60,23 @@ pub(in crate::ui) struct CleanupOperation {
     pub progress: CleanupProgress,
 }
 
-/// A check of the images that the tasks of one node need elsewhere.
-pub(in crate::ui) struct ImageCheckRequest {
-    pub token: Token,
-    pub sent_at: Timestamp,
-    pub result: Option<Vec<ImageCheck>>,
-}
-
 /// An operation that waits for the task list.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(in crate::ui) enum Deferred {
+    /// Builds a plan again and shows it, with the given notice.
+    Review(Box<dyn Review>, Option<String>),
     CheckTags,
-    GracefulDrain(NodeId),
     Rebalance(Vec<Subject>),
     Recover,
 }
 
 /// The operation to continue with once the session responds.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(in crate::ui) enum PendingOperation {
     /// Plans the given change.
     Plan(Change),
-    /// Plans a graceful drain of this node.
-    GracefulDrain(NodeId),
+    /// Shows the plan, with the given notice, once its lookups on the nodes have finished.
+    Review(Box<dyn Review>, Option<String>),
     /// Shows the plan, with the given notice, once its image has been resolved.
     ResolveImage(Box<Plan>, Option<String>),
     /// Lists the services whose images are outdated.
@@ -121,7 +116,6 @@ pub(in crate::ui) struct Operations {
     pub unfinished: Vec<Maintenance>,
     /// The revision of the nodes and services that was last searched for such labels.
     pub unfinished_revision: u64,
-    pub image_checks: HashMap<NodeId, ImageCheckRequest>,
     /// The latest cleanup. Only one runs at a time.
     pub cleanup: Option<CleanupOperation>,
     /// The stack plan that is waiting for its recording.

@@ -6,10 +6,7 @@ use crate::{
     action::plan::{ApprovedShell, ShellPlan},
     cluster::{Subject, TaskId},
     session::{ShellError, ShellHandle, ShellOutcome, ShellWarning, ShellWarningKind, Token},
-    ui::{
-        app::{Effect, cluster::Cluster, message::ShellExit},
-        popup::{Popup, ShellPopup},
-    },
+    ui::app::{Effect, cluster::Cluster, message::ShellExit},
 };
 
 const NO_SHELL: &str = "This container has no shell. You can start a debug container instead:";
@@ -37,7 +34,7 @@ impl Operator<'_> {
             return self.cluster.show_toast("this task no longer exists");
         };
         match ShellPlan::new(grant, task, Vec::new(), store) {
-            Ok(plan) => self.popups.push(Popup::Shell(Box::new(ShellPopup::new(plan, None)))),
+            Ok(plan) => self.review(plan, None),
             Err(reason) => self.cluster.show_toast(reason.to_string()),
         }
     }
@@ -63,7 +60,7 @@ impl Operator<'_> {
             }
             Err(ShellError::NoShell(images)) => {
                 let plan = plan.debug_image(&images);
-                self.popups.push(Popup::Shell(Box::new(ShellPopup::new(plan, Some(NO_SHELL)))));
+                self.review(plan, Some(NO_SHELL.into()));
             }
             Err(error) => self.cluster.show_warning(error.to_string()),
         }

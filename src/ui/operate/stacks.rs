@@ -15,7 +15,7 @@ use crate::{
         app::{cluster::Cluster, settings::StackPlanOptions},
         input::{deploy_args::DeployArgs, line_editor::LineEditor},
         operate::operations::StackOperation,
-        popup::{Popup, StackPlanPopup, StackPrompt, Waiting},
+        popup::{Popup, StackPrompt, Waiting, review::StackReview},
     },
 };
 
@@ -170,12 +170,12 @@ impl Operator<'_> {
                     Some(prompt) => prompt.waiting = None,
                     None => {}
                 }
-                let can_apply = options.can_apply;
-                let popup = StackPlanPopup::new(self.cluster, *recording, options);
-                if can_apply && !popup.plan.has_changes() {
-                    self.cluster.store_unchanged_specs(&popup.plan);
+                let (can_apply, notice) = (options.can_apply, options.notice.clone());
+                let review = StackReview::new(self.cluster, *recording, options);
+                if can_apply && !review.plan.has_changes() {
+                    self.cluster.store_unchanged_specs(&review.plan);
                 }
-                self.popups.push(Popup::StackPlan(Box::new(popup)));
+                self.review(review, notice);
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use super::Operator;
 use crate::{
-    action::plan::{Outcome, SwarmChange, SwarmReport},
+    action::plan::{ApprovedSwarmChange, Outcome, SwarmChange, SwarmReport},
     cluster::SwarmSettings,
     session::Command,
     ui::popup::{Popup, SwarmPopup},
@@ -26,6 +26,14 @@ impl Operator<'_> {
         if self.swarm_popup().is_some() {
             self.cluster.send_command(Command::ReadSwarm);
         }
+    }
+
+    /// Sends an approved change, and shows its progress on the Swarm page.
+    pub(in crate::ui) fn change_swarm(&mut self, approved: ApprovedSwarmChange) {
+        if let Some(popup) = self.swarm_popup() {
+            popup.show_progress(&approved);
+        }
+        self.cluster.send_command(Command::ChangeSwarm(Box::new(approved)));
     }
 
     pub(in crate::ui) fn handle_swarm(&mut self, settings: Result<Box<SwarmSettings>, String>) {

@@ -2,7 +2,7 @@
 
 use super::Operator;
 use crate::{
-    action::plan::task::{ApprovedTaskPlan, TaskOperation, TaskPlan, TaskRequest},
+    action::plan::task::{ApprovedTaskPlan, TaskOperation, TaskRequest},
     cluster::{Subject, TaskId},
     session::{Command, TaskOutcome},
     text::shell_quote,
@@ -10,7 +10,8 @@ use crate::{
         app::cluster::Cluster,
         popup::{
             Popup,
-            task::{TaskPlanPopup, TaskPrompt, TaskPromptKind, plan_task},
+            review::TaskReview,
+            task::{TaskPrompt, TaskPromptKind},
         },
     },
 };
@@ -29,8 +30,8 @@ impl Operator<'_> {
                 "Select a single task to restart. Enter on a service lists its tasks.",
             );
         };
-        match plan_task(self.cluster, &TaskRequest::Restart { task: task.to_string() }) {
-            Ok(plan) => self.open_task_plan(plan),
+        match TaskReview::new(self.cluster, TaskRequest::Restart { task: task.to_string() }) {
+            Ok(plan) => self.review(plan, None),
             Err(reason) => self.cluster.show_sticky_toast(reason),
         }
     }
@@ -75,15 +76,11 @@ impl Operator<'_> {
             ("cp", _) => TaskPromptKind::Copy.parse(arguments, home),
             _ => return None,
         };
-        let planned = request.and_then(|request| plan_task(self.cluster, &request));
+        let planned = request.and_then(|request| TaskReview::new(self.cluster, request));
         Some(planned.map(|plan| {
             self.popups.pop();
-            self.open_task_plan(plan);
+            self.review(plan, None);
         }))
-    }
-
-    pub(in crate::ui) fn open_task_plan(&mut self, plan: TaskPlan) {
-        self.popups.push(Popup::TaskPlan(Box::new(TaskPlanPopup::new(plan))));
     }
 
     pub(in crate::ui) fn start_task(&mut self, approved: ApprovedTaskPlan) {

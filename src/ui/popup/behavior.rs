@@ -1,34 +1,23 @@
 //! The traits that connect popups to the workspace, and helpers shared by all popups.
 
-use std::path::PathBuf;
-
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::{
     Frame,
     layout::Rect,
     text::{Line, Span},
 };
-use serde_json::Value;
 
 use crate::{
-    action::plan::maintenance::ApprovedMaintenance,
-    action::plan::{
-        ApprovedPlan, ApprovedPlugin, ApprovedShell, ApprovedStack, Change, Document, Plan, Target,
-        task::{ApprovedTaskPlan, TaskPlan},
-    },
-    cluster::{ConfigId, NodeId, ServiceId, Subject, TaskId},
+    action::plan::ApprovedPlugin,
+    cluster::{ConfigId, ServiceId, Subject},
     config::{PluginMode, Slot},
-    session::StackRequest,
     ui::{
-        app::{
-            Effect,
-            cluster::Cluster,
-            settings::{FormPurpose, StackPlanOptions},
-        },
+        app::{Effect, cluster::Cluster},
         input::{
             actions::{ActionKind, KeyContext},
             line_editor::LineEditor,
         },
+        operate::Operator,
         screen::screen_state::ScreenState,
         terminal::external_editor::{EditRequest, EditResult, EditorText},
         widget::text,
@@ -38,7 +27,7 @@ use crate::{
 /// The operations that a popup can perform on the underlying workspace.
 pub(in crate::ui) trait Host {
     /// Returns the component that runs operations on the cluster.
-    fn operator(&mut self) -> Box<dyn Operate + '_>;
+    fn operator(&mut self) -> Operator<'_>;
 
     /// Unmarks all rows, after an operation has been applied to them.
     fn clear_marks(&mut self);
@@ -81,67 +70,6 @@ pub(in crate::ui) trait Host {
 
     /// Opens the view that lists `subject` and selects it.
     fn navigate_to(&mut self, subject: &Subject);
-}
-
-/// The steps of an operation that popups can trigger. The trait keeps popups from depending on the
-/// component that opens them.
-pub(in crate::ui) trait Operate {
-    /// Opens the editor on the spec of the selected service.
-    fn edit(&mut self, selection: &[Subject]);
-
-    /// Opens the editor on `spec`, which is an unfinished edit of `document`.
-    fn resume_in_editor(&mut self, document: Document, spec: Value);
-
-    /// Fetches the current spec of `service`, then opens the form on it.
-    fn read_for_form(&mut self, service: ServiceId, purpose: FormPurpose);
-
-    /// Opens the form for a new service.
-    fn open_empty_form(&mut self);
-
-    /// Fetches the current specs of `targets`, then shows the plan for `change`.
-    fn read_and_plan(&mut self, targets: Vec<Target>, change: Change);
-
-    /// Shows a plan for confirmation.
-    fn open_plan(&mut self, plan: Plan, notice: Option<String>);
-
-    /// Sends an approved plan. Returns false if nothing was sent.
-    fn apply_plan(&mut self, approved: ApprovedPlan) -> bool;
-
-    /// Shows the plan for a graceful drain.
-    fn plan_graceful_drain(&mut self, node: NodeId);
-
-    /// Starts an approved graceful drain or rebalance.
-    fn start_maintenance(&mut self, approved: ApprovedMaintenance);
-
-    /// Prompts for the Compose files of `stack`, or of a new stack if it is `None`.
-    fn prompt_for_files(&mut self, stack: Option<&str>);
-
-    /// Prompts for the new content of the selected secret or config.
-    fn rotate_content(&mut self, selection: &[Subject], opens_editor: bool);
-
-    /// Records the inputs of a stack plan, then shows the plan.
-    fn plan_stack(&mut self, options: StackPlanOptions);
-
-    /// Requests a directory listing for path completion.
-    fn list_dir(&mut self, dir: PathBuf);
-
-    /// Cancels the recording for a pending stack plan.
-    fn stop_recording(&mut self);
-
-    /// Sends an approved stack plan. Returns false if nothing was sent.
-    fn apply_stack_plan(&mut self, approved: ApprovedStack, request: StackRequest) -> bool;
-
-    /// Shows a task plan for confirmation.
-    fn open_task_plan(&mut self, plan: TaskPlan);
-
-    /// Starts an approved task plan.
-    fn start_task(&mut self, approved: ApprovedTaskPlan);
-
-    /// Asks for confirmation before opening a shell in a task's container.
-    fn confirm_shell(&mut self, task: &TaskId);
-
-    /// Starts an approved shell.
-    fn start_shell(&mut self, approved: ApprovedShell);
 }
 
 /// A callback that runs on the workspace after a popup has handled input.

@@ -12,18 +12,16 @@ pub(in crate::ui) mod form;
 pub(in crate::ui) mod help;
 pub(in crate::ui) mod image_updates;
 pub(in crate::ui) mod line_prompt;
-pub(in crate::ui) mod maintenance;
 pub(in crate::ui) mod network_check;
 pub(in crate::ui) mod new_service;
 pub(in crate::ui) mod page;
 pub(in crate::ui) mod palette;
 pub(in crate::ui) mod plan;
-pub(in crate::ui) mod plugin;
 pub(in crate::ui) mod plugin_output;
 pub(in crate::ui) mod quit;
+pub(in crate::ui) mod review;
 pub(in crate::ui) mod scroll;
-pub(in crate::ui) mod shell;
-pub(in crate::ui) mod stack;
+pub(in crate::ui) mod stack_files;
 pub(in crate::ui) mod stats;
 pub(in crate::ui) mod swarm;
 pub(in crate::ui) mod task;
@@ -44,16 +42,13 @@ pub(in crate::ui) use crate::ui::popup::form::ServiceForm;
 pub(in crate::ui) use crate::ui::popup::help::Help;
 pub(in crate::ui) use crate::ui::popup::image_updates::ImageUpdates;
 pub(in crate::ui) use crate::ui::popup::line_prompt::LinePrompt;
-pub(in crate::ui) use crate::ui::popup::maintenance::MaintenancePopup;
 pub(in crate::ui) use crate::ui::popup::network_check::NetworkCheckPopup;
 pub(in crate::ui) use crate::ui::popup::new_service::NewServiceMenu;
 pub(in crate::ui) use crate::ui::popup::page::{DocumentResult, Page, PageKind};
 pub(in crate::ui) use crate::ui::popup::palette::{CompletionSources, Palette};
 pub(in crate::ui) use crate::ui::popup::plan::{PlanPopup, VersionsPopup, wrap};
-pub(in crate::ui) use crate::ui::popup::plugin::PluginPopup;
 pub(in crate::ui) use crate::ui::popup::quit::Quit;
-pub(in crate::ui) use crate::ui::popup::shell::ShellPopup;
-pub(in crate::ui) use crate::ui::popup::stack::{StackPlanPopup, StackPrompt};
+pub(in crate::ui) use crate::ui::popup::stack_files::StackPrompt;
 pub(in crate::ui) use crate::ui::popup::swarm::SwarmPopup;
 pub(in crate::ui) use crate::ui::popup::value_prompt::{PromptKind, ValuePrompt};
 pub(in crate::ui) use crate::ui::popup::waiting::Waiting;
@@ -68,26 +63,18 @@ pub enum Popup {
     /// A loading indicator for a pending request.
     Waiting(Waiting),
     /// A plan that is awaiting confirmation.
-    Plan(PlanPopup),
-    /// The plan of a graceful drain or a rebalance.
-    Maintenance(Box<MaintenancePopup>),
+    Plan(Box<PlanPopup>),
     /// A list of specs that a service can be rolled back to.
     Versions(Box<VersionsPopup>),
     /// A prompt for the Compose files to deploy.
     StackFiles(StackPrompt),
     /// A prompt for the content of a secret or config.
     Content(Box<ContentPrompt>),
-    /// A stack plan that is awaiting confirmation.
-    StackPlan(Box<StackPlanPopup>),
-    /// A confirmation prompt for opening a shell.
-    Shell(Box<ShellPopup>),
-    /// The result of a network check, or the plan for a probe.
+    /// The result of a network check.
     NetworkCheck(Box<NetworkCheckPopup>),
     /// A prompt for a command or for the paths of a copy.
     TaskPrompt(task::TaskPrompt),
-    /// A task plan that is awaiting confirmation.
-    TaskPlan(Box<task::TaskPlanPopup>),
-    /// A plan for removing images or a volume, or its progress.
+    /// The progress of removing images or a volume.
     Cleanup(Box<CleanupPopup>),
     /// The service spec editor.
     Editor(Box<Editor>),
@@ -100,8 +87,6 @@ pub enum Popup {
     /// The list of key bindings.
     Help(Help),
     Palette(Palette),
-    /// A confirmation prompt for running a plugin.
-    Plugin(Box<PluginPopup>),
     /// A menu for copying an object's name or ID.
     Copy(CopyMenu),
     /// The list of contexts and clusters that can be opened.
@@ -117,13 +102,11 @@ pub enum Popup {
 impl Popup {
     /// Returns true if the popup is preparing a change to the cluster.
     pub(in crate::ui) fn writes(&self) -> bool {
-        matches!(self, Self::ValuePrompt(_) | Self::Plan(_) | Self::StackPlan(_) | Self::Editor(_))
+        matches!(self, Self::ValuePrompt(_) | Self::Plan(_) | Self::Editor(_))
             || matches!(self, Self::Content(_))
             || matches!(self, Self::Swarm(swarm) if swarm.has_dialog())
             || matches!(self, Self::Form(_) | Self::NewService(_))
-            || matches!(self, Self::TaskPrompt(_) | Self::TaskPlan(_))
-            || matches!(self, Self::Cleanup(cleanup) if cleanup.prompt.is_some())
-            || matches!(self, Self::Maintenance(_))
+            || matches!(self, Self::TaskPrompt(_))
     }
 
     /// Names this popup in the Esc hint of a plan that was opened from it.
@@ -134,6 +117,8 @@ impl Popup {
             Self::Editor(_) => Some("the editor"),
             Self::Form(_) => Some("the form"),
             Self::Versions(_) | Self::ImageUpdates(_) => Some("the list"),
+            Self::NetworkCheck(_) => Some("the check"),
+            Self::Swarm(_) => Some("the page"),
             _ => None,
         }
     }
@@ -143,16 +128,12 @@ impl Popup {
             Self::Line(popup) => popup,
             Self::ValuePrompt(popup) => popup,
             Self::Waiting(popup) => popup,
-            Self::Plan(popup) => popup,
-            Self::Maintenance(popup) => &**popup,
+            Self::Plan(popup) => &**popup,
             Self::Versions(popup) => &**popup,
             Self::StackFiles(popup) => popup,
             Self::Content(popup) => &**popup,
-            Self::StackPlan(popup) => &**popup,
-            Self::Shell(popup) => &**popup,
             Self::NetworkCheck(popup) => &**popup,
             Self::TaskPrompt(popup) => popup,
-            Self::TaskPlan(popup) => &**popup,
             Self::Cleanup(popup) => &**popup,
             Self::Editor(popup) => &**popup,
             Self::Form(popup) => &**popup,
@@ -160,7 +141,6 @@ impl Popup {
             Self::Page(popup) => popup,
             Self::Help(popup) => popup,
             Self::Palette(popup) => popup,
-            Self::Plugin(popup) => &**popup,
             Self::Copy(popup) => popup,
             Self::Contexts(popup) => popup,
             Self::ImageUpdates(popup) => popup,
@@ -174,16 +154,12 @@ impl Popup {
             Self::Line(popup) => popup,
             Self::ValuePrompt(popup) => popup,
             Self::Waiting(popup) => popup,
-            Self::Plan(popup) => popup,
-            Self::Maintenance(popup) => &mut **popup,
+            Self::Plan(popup) => &mut **popup,
             Self::Versions(popup) => &mut **popup,
             Self::StackFiles(popup) => popup,
             Self::Content(popup) => &mut **popup,
-            Self::StackPlan(popup) => &mut **popup,
-            Self::Shell(popup) => &mut **popup,
             Self::NetworkCheck(popup) => &mut **popup,
             Self::TaskPrompt(popup) => popup,
-            Self::TaskPlan(popup) => &mut **popup,
             Self::Cleanup(popup) => &mut **popup,
             Self::Editor(popup) => &mut **popup,
             Self::Form(popup) => &mut **popup,
@@ -191,7 +167,6 @@ impl Popup {
             Self::Page(popup) => popup,
             Self::Help(popup) => popup,
             Self::Palette(popup) => popup,
-            Self::Plugin(popup) => &mut **popup,
             Self::Copy(popup) => popup,
             Self::Contexts(popup) => popup,
             Self::ImageUpdates(popup) => popup,

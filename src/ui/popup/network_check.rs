@@ -1,10 +1,10 @@
-//! The popup that shows the result of a network check, and confirms a probe.
+//! The popup that shows the result of a network check.
 
 use crossterm::event::KeyEvent;
 use ratatui::{Frame, layout::Rect, text::Line};
 
 use crate::{
-    action::plan::{ApprovedProbes, ProbePlan, Severity},
+    action::plan::{ApprovedProbes, ProbePlan},
     cluster::{Network, NetworkId},
     config::Slot,
     session::{Command, Token},
@@ -14,7 +14,8 @@ use crate::{
         input::actions::{ActionKind, KeyContext},
         popup::{
             behavior::{PopupBehavior, Reaction, redraw},
-            plan::{ConfirmDialog, ConfirmPrompt, PlanSheet, PlanText},
+            plan::{ConfirmDialog, PlanSheet},
+            review::ProbeReview,
             scroll::Scroll,
         },
         screen::screen_state::ScreenState,
@@ -34,8 +35,6 @@ pub struct NetworkCheckPopup {
     /// The result, or `None` while a request is pending.
     result: Option<Result<Box<NetworkReport>, String>>,
     is_probing: bool,
-    /// The probe that is awaiting confirmation.
-    pub review: Option<(ProbePlan, ConfirmPrompt)>,
     scroll: Scroll,
 }
 
@@ -50,7 +49,6 @@ impl NetworkCheckPopup {
             token,
             result: None,
             is_probing: false,
-            review: None,
             scroll: Scroll::default(),
         }
     }
@@ -66,7 +64,7 @@ impl NetworkCheckPopup {
         }
     }
 
-    fn plan_probe(&mut self, cluster: &Cluster) -> Result<(), String> {
+    fn plan_probe(&self, cluster: &Cluster) -> Result<ProbeReview, String> {
         let grant = cluster.settings.shell.as_ref();
         let grant = grant.ok_or("read-only: running commands in containers is disabled")?;
         let store = cluster.model.live();
@@ -76,32 +74,17 @@ impl NetworkCheckPopup {
         if plan.probes.is_empty() {
             return Err("A probe needs a running task on this network.".into());
         }
-        let prompt = ConfirmPrompt { verb: "probe", ..ConfirmPrompt::new(plan.confirm.clone()) };
-        (self.review, self.scroll) = (Some((plan, prompt)), Scroll::default());
-        Ok(())
+        Ok(ProbeReview { plan, network: self.name.clone() })
     }
 
-    fn start_probe(&mut self, approved: ApprovedProbes) -> Reaction {
-        (self.review, self.result, self.is_probing) = (None, None, true);
-        self.scroll = Scroll::default();
-        let command =
-            Command::CheckNetwork(self.token, self.network.clone(), Some(approved.into()));
-        Reaction::stay_and(move |host| host.cluster_mut().send_command(command))
-    }
-
-    fn plan_lines(plan: &ProbePlan, cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
-        let warnings = ProbePlan::WARNINGS.map(|warning| (Severity::Note, warning.to_owned()));
-        let text =
-            PlanText { summary: plan.summary(), warnings: warnings.into(), ..PlanText::default() };
-        PlanSheet::layout(cluster, width, &text, |sheet| {
-            for description in &plan.descriptions {
-                sheet.paragraph(0, description, Slot::Text);
-            }
-        })
+    pub(in crate::ui) fn start_probe(&mut self, approved: ApprovedProbes, cluster: &mut Cluster) {
+        (self.result, self.is_probing, self.scroll) = (None, true, Scroll::default());
+        let network = self.network.clone();
+        cluster.send_command(Command::CheckNetwork(self.token, network, Some(approved.into())));
     }
 
     fn result_lines(&self, cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
-        let mut sheet = PlanSheet { cluster, width, lines: Vec::new() };
+        let mut sheet = PlanSheet::new(cluster, width);
         match &self.result {
             None if self.is_probing => sheet.paragraph(0, "Probing from each node…", Slot::Busy),
             None => sheet.paragraph(0, "Reading each node's view of the network…", Slot::Busy),
@@ -141,39 +124,18 @@ fn add_line(sheet: &mut PlanSheet<'_>, style: LineStyle, text: String) {
 impl PopupBehavior for NetworkCheckPopup {
     fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
         let cluster = below.cluster;
-        let act = match &self.review {
-            Some((_, prompt)) => prompt.action_for(key, cluster),
-            None => cluster.settings.keymap.lookup(KeyContext::Plan, key).map(|action| action.kind),
-        };
-        match (act, self.review.is_some()) {
-            (Some(ActionKind::Redraw), _) => return redraw(),
-            (Some(ActionKind::Back), false) => return Reaction::Cancel,
-            (Some(ActionKind::Back), true) => self.review = None,
-            (Some(ActionKind::ProbeNetwork), false) if self.result.is_some() => {
-                if let Err(reason) = self.plan_probe(cluster) {
-                    return Reaction::stay_and(move |host| host.cluster_mut().show_toast(reason));
-                }
-                return Reaction::Stay;
+        match cluster.settings.keymap.lookup(KeyContext::Plan, key).map(|action| action.kind) {
+            Some(ActionKind::Redraw) => return redraw(),
+            Some(ActionKind::Back) => return Reaction::Cancel,
+            Some(ActionKind::ProbeNetwork) if self.result.is_some() => {
+                let planned = self.plan_probe(cluster);
+                return Reaction::stay_and(move |host| match planned {
+                    Ok(probe) => host.operator().review(probe, None),
+                    Err(reason) => host.cluster_mut().show_toast(reason),
+                });
             }
-            (Some(act), false) => {
-                self.scroll.navigate(act);
-            }
-            _ => {}
-        }
-        let Some((plan, prompt)) = &mut self.review else { return Reaction::Stay };
-        let confirmation = prompt.key(key, act, cluster, &mut self.scroll);
-        let (Some(confirmation), Some(grant)) = (confirmation, &cluster.settings.shell) else {
-            return Reaction::Stay;
-        };
-        match plan.clone().approve(grant, &confirmation) {
-            Ok(approved) => self.start_probe(approved),
-            Err(error) => prompt.reject(error),
-        }
-    }
-
-    fn paste(&mut self, text: &str) -> Reaction {
-        if let Some((_, prompt)) = &mut self.review {
-            prompt.input.insert(text);
+            Some(act) => _ = self.scroll.navigate(act),
+            None => {}
         }
         Reaction::Stay
     }
@@ -181,20 +143,16 @@ impl PopupBehavior for NetworkCheckPopup {
     fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = below.cluster;
         let width = (area.width - 4).min(MAX_WIDTH);
-        let text_width = usize::from(width) - 4;
-        let (title, lines) = match &self.review {
-            Some((plan, _)) => ("Plan: probe", Self::plan_lines(plan, cluster, text_width)),
-            None => ("Network check:", self.result_lines(cluster, text_width)),
-        };
-        let can_probe = self.review.is_none() && self.result.is_some() && !cluster.is_read_only();
+        let lines = self.result_lines(cluster, usize::from(width) - 4);
+        let can_probe = self.result.is_some() && !cluster.is_read_only();
         let probe_key = cluster.key_for(ActionKind::ProbeNetwork, KeyContext::Plan);
         let keys = probe_key.filter(|_| can_probe).map(|key| (key, "probe".to_owned()));
         let dialog = ConfirmDialog {
-            title: format!("{title} {}", self.name),
+            title: format!("Network check: {}", self.name),
             width,
             lines,
             scroll: &self.scroll,
-            prompt: self.review.as_ref().map(|(_, prompt)| prompt),
+            prompt: None,
             keys: keys.into_iter().collect(),
         };
         dialog.draw(below, frame, area);

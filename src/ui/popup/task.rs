@@ -1,4 +1,4 @@
-//! The popups of operations on tasks: the prompt for their arguments, and their plan.
+//! The prompt for the arguments of an operation on tasks.
 
 use std::path::Path;
 
@@ -10,16 +10,14 @@ use ratatui::{
 };
 
 use crate::{
-    action::plan::task::{TaskOperation, TaskPlan, TaskRequest},
+    action::plan::task::TaskRequest,
     config::Slot,
     ui::{
-        app::cluster::Cluster,
         chrome::popup,
-        input::{actions::ActionKind, line_editor::LineEditor},
+        input::line_editor::LineEditor,
         popup::{
-            behavior::{PopupBehavior, Reaction, draw_lines, input_spans, redraw, title},
-            plan::{ConfirmDialog, ConfirmPrompt, PlanSheet, PlanText},
-            scroll::Scroll,
+            behavior::{PopupBehavior, Reaction, draw_lines, input_spans, title},
+            review::TaskReview,
         },
         screen::screen_state::ScreenState,
         widget::text,
@@ -27,7 +25,6 @@ use crate::{
 };
 
 const PROMPT_WIDTH: u16 = 72;
-const MAX_PLAN_WIDTH: u16 = 100;
 /// The maximum number of rows for an error message.
 const MAX_ERROR_ROWS: usize = 4;
 /// The first word that makes a one-off command bypass the entrypoint.
@@ -83,23 +80,6 @@ impl TaskPromptKind {
     }
 }
 
-/// Plans `request` from the cluster's current state.
-///
-/// # Errors
-/// Returns a message for the user if the request can't be planned.
-pub(in crate::ui) fn plan_task(
-    cluster: &Cluster,
-    request: &TaskRequest,
-) -> Result<TaskPlan, String> {
-    let grant = cluster.settings.grant.as_ref().ok_or("read-only: changes are disabled")?;
-    let planned = TaskPlan::new(cluster.no, request, cluster.model.live(), cluster.now());
-    let mut plan = planned.map_err(|refusal| refusal.to_string())?;
-    if grant.requires_typed_confirmation() {
-        plan.require_typed_confirmation();
-    }
-    Ok(plan)
-}
-
 /// A prompt for a command, or for the paths of a copy.
 #[derive(Debug)]
 pub struct TaskPrompt {
@@ -121,9 +101,9 @@ impl PopupBehavior for TaskPrompt {
             KeyCode::Esc => return Reaction::Cancel,
             KeyCode::Enter => {
                 let request = self.kind.parse(self.input.text(), cluster.settings.home.as_deref());
-                match request.and_then(|request| plan_task(cluster, &request)) {
+                match request.and_then(|request| TaskReview::new(cluster, request)) {
                     Ok(plan) => {
-                        return Reaction::stay_and(|host| host.operator().open_task_plan(plan));
+                        return Reaction::stay_and(|host| host.operator().review(plan, None));
                     }
                     Err(error) => self.error = Some(error),
                 }
@@ -174,76 +154,5 @@ impl PopupBehavior for TaskPrompt {
         ]);
         let lines = [Line::from(input)].into_iter().chain(messages).chain([keys]);
         draw_lines(frame, inner, lines.collect());
-    }
-}
-
-/// A task plan that is awaiting confirmation.
-#[derive(Debug)]
-pub struct TaskPlanPopup {
-    plan: TaskPlan,
-    pub prompt: ConfirmPrompt,
-    scroll: Scroll,
-}
-
-impl TaskPlanPopup {
-    pub fn new(plan: TaskPlan) -> Self {
-        let verb = match plan.operation {
-            TaskOperation::Restart(_) => "restart",
-            TaskOperation::Run(_) | TaskOperation::ExecAll(_) => "run",
-            TaskOperation::Copy(_) => "copy",
-        };
-        let prompt = ConfirmPrompt { verb, ..ConfirmPrompt::new(plan.confirm.clone()) };
-        Self { plan, prompt, scroll: Scroll::default() }
-    }
-}
-
-impl PopupBehavior for TaskPlanPopup {
-    fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
-        let cluster = below.cluster;
-        let act = self.prompt.action_for(key, cluster);
-        match act {
-            Some(ActionKind::Back) => return Reaction::Cancel,
-            Some(ActionKind::Redraw) => return redraw(),
-            _ => {}
-        }
-        let confirmation = self.prompt.key(key, act, cluster, &mut self.scroll);
-        let (Some(confirmation), Some(grant)) = (confirmation, &cluster.settings.grant) else {
-            return Reaction::Stay;
-        };
-        match self.plan.clone().approve(grant, &confirmation) {
-            Ok(approved) => Reaction::close_and(|host| host.operator().start_task(approved)),
-            Err(error) => self.prompt.reject(error),
-        }
-    }
-
-    fn paste(&mut self, text: &str) -> Reaction {
-        self.prompt.input.insert(text);
-        Reaction::Stay
-    }
-
-    fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let (plan, width) = (&self.plan, (area.width - 4).min(MAX_PLAN_WIDTH));
-        let warnings =
-            plan.warnings.iter().map(|warning| (warning.severity(), warning.to_string()));
-        let text = PlanText {
-            summary: plan.summary.clone(),
-            warnings: warnings.collect(),
-            commands: vec![plan.command.as_str()],
-            ..PlanText::default()
-        };
-        let lines = PlanSheet::layout(below.cluster, usize::from(width) - 4, &text, |sheet| {
-            for (label, value) in &plan.details {
-                sheet.paragraph(0, &format!("{label:<11}{value}"), Slot::Text);
-            }
-        });
-        let dialog = ConfirmDialog {
-            title: format!("Plan: {}", plan.title),
-            width,
-            lines,
-            scroll: &self.scroll,
-            prompt: Some(&self.prompt),
-            keys: Vec::new(),
-        };
-        dialog.draw(below, frame, area);
     }
 }

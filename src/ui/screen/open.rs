@@ -1,6 +1,7 @@
 //! Read-only actions on an object: logs, describe, YAML, copy, and compare.
 
 use crate::{
+    action::plan::assess_node_loss,
     cluster::{ConfigId, NodeId, ServiceId, Subject},
     session::{Command, RawKind, Token},
     text::clean,
@@ -416,7 +417,12 @@ impl Workspace<'_> {
     }
 
     pub(in crate::ui) fn open_blast_radius(&mut self, id: NodeId) {
-        self.cluster.refresh_image_check(&id);
+        let (_, mut query) = assess_node_loss(&id, self.cluster.model.live());
+        query.nodes =
+            self.cluster.accessible_nodes(Vec::from_iter(query.nodes)).into_iter().collect();
+        let token = self.cluster.new_token();
+        self.cluster
+            .send_command(Command::Storage(token, crate::session::StorageRequest::Facts(query)));
         let title = format!("What if {} fails?", self.cluster.model.store().node_label(&id));
         self.popups.push(Popup::Page(Page::new(title, PageKind::BlastRadius(id))));
     }

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::cluster::{
     NodeId, NodeListings, Service, ServiceId, SpecVersion, Store, StoredImage, Task, Timestamp,
+    reference_key,
 };
 
 /// The number of distinct images that are kept from each service's spec history.
@@ -173,21 +174,6 @@ fn previous_image(service: &Service) -> Option<String> {
 
 fn id_digits(id: &str) -> &str {
     id.strip_prefix("sha256:").unwrap_or(id)
-}
-
-/// Returns a key that is equal for references that the engine resolves to the same image. This is
-/// the digest if there is one, because the engine then ignores the tag.
-pub fn reference_key(reference: &str) -> String {
-    if let Some((_, digest)) = reference.split_once('@') {
-        return digest.to_owned();
-    }
-    let mut name = reference;
-    for prefix in ["docker.io/", "index.docker.io/", "library/"] {
-        name = name.strip_prefix(prefix).unwrap_or(name);
-    }
-    // A colon before the last slash introduces the registry's port, not a tag.
-    let has_tag = name.rsplit('/').next().is_some_and(|last| last.contains(':'));
-    if has_tag { name.to_owned() } else { format!("{name}:latest") }
 }
 
 /// An image and its copies on all nodes.

@@ -4,12 +4,11 @@ mod keep;
 mod progress;
 mod removals;
 
-pub use self::keep::reference_key;
 pub use self::keep::{
     KeepReason, KeepRules, MissingSpecs, NeededImages, PruneOptions, RetainedImages, SwarmImage,
 };
 pub use self::progress::{CleanupProgress, RemovalOutcome, RemovalReport};
 pub use self::removals::{
-    ApprovedCleanup, CleanupLine, CleanupPlan, CleanupWarning, KeptImage, Removal, SkippedNode,
-    StoredObject, VolumeInUse,
+    ApprovedCleanup, CleanupPlan, CleanupWarning, KeptImage, Removal, SkippedNode, StoredObject,
+    VolumeInUse,
 };

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use super::keep::{KeepReason, KeepRules, MissingSpecs};
 use crate::{
-    action::plan::{ApprovalError, ConfirmMode, Confirmation},
+    action::plan::{ApprovalError, ConfirmMode, Confirmation, Preview, PreviewLine, Severity},
     cluster::{NodeId, NodeListings, Store, StoredImage, StoredVolume},
     grant::{CleanupGrant, ClusterNo},
     text::{format_bytes, name_list, pluralize, shell_quote},
@@ -103,14 +103,6 @@ pub struct VolumeInUse {
     pub containers: usize,
 }
 
-/// One line in the list of what a plan removes and keeps.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CleanupLine {
-    Heading(String),
-    Remove(String),
-    Keep(String),
-}
-
 /// A preview of removals from one or more nodes, awaiting confirmation.
 #[derive(Clone, Debug)]
 pub struct CleanupPlan {
@@ -205,7 +197,7 @@ impl CleanupPlan {
         };
         if local_count > 0 {
             plan.warnings.push(CleanupWarning::LocalImages(local_count));
-            plan.require_typed_confirmation();
+            plan.confirm = ConfirmMode::Type(count_objects(&plan.removals));
         }
         Ok(plan)
     }
@@ -245,10 +237,17 @@ impl CleanupPlan {
         })
     }
 
-    /// Requires a typed confirmation. Dangerous plans already require one.
-    pub fn require_typed_confirmation(&mut self) {
-        if self.confirm == ConfirmMode::Yes {
-            self.confirm = ConfirmMode::Type(count_objects(&self.removals));
+    pub fn preview(&self) -> Preview {
+        let dangers = self.warnings.iter().map(|warning| (Severity::Danger, warning.to_string()));
+        let skipped = self.skipped.iter().map(|node| (Severity::Caution, node.to_string()));
+        Preview {
+            warnings: dangers.chain(skipped).collect(),
+            changes: self.lines(),
+            commands: self.command().into_iter().collect(),
+            confirm: (!self.removals.is_empty()).then(|| self.confirm.clone()),
+            confirm_name: Some(count_objects(&self.removals)),
+            verb: "remove",
+            ..Preview::new(&self.title, &self.summary())
         }
     }
 
@@ -275,21 +274,21 @@ impl CleanupPlan {
     }
 
     /// Lists what the plan removes, and what it keeps and why. The text is not sanitized.
-    pub fn lines(&self) -> Vec<CleanupLine> {
+    fn lines(&self) -> Vec<PreviewLine> {
         let size_suffix = |size: Option<u64>| {
             size.map_or_else(String::new, |bytes| format!(" ({})", format_bytes(bytes)))
         };
         let mut lines = Vec::new();
         for removals in self.removals_by_node() {
             let (host, size) = (&removals[0].host, size_suffix(total_size(removals)));
-            lines.push(CleanupLine::Heading(format!("Remove from {host}{size}")));
+            lines.push(PreviewLine::Heading(format!("Remove from {host}{size}")));
             for removal in removals {
                 let size = size_suffix(removal.size());
-                lines.push(CleanupLine::Remove(format!("{}{size}", removal.name())));
+                lines.push(PreviewLine::Removed(format!("{}{size}", removal.name())));
             }
         }
         for images in self.kept.chunk_by(|a, b| a.reason == b.reason) {
-            lines.push(CleanupLine::Heading(format!("Keep: {}", images[0].reason.label())));
+            lines.push(PreviewLine::Heading(format!("Keep: {}", images[0].reason.label())));
             for image in images {
                 let hosts = name_list(image.hosts.iter().map(String::as_str));
                 let mut text = format!("{} on {hosts}", image.name);
@@ -297,7 +296,7 @@ impl CleanupPlan {
                     let services = name_list(image.services.iter().map(|name| &**name));
                     text += &format!(" (for {services})");
                 }
-                lines.push(CleanupLine::Keep(text));
+                lines.push(PreviewLine::Kept(text));
             }
         }
         lines
@@ -321,7 +320,11 @@ impl CleanupPlan {
         grant: &CleanupGrant,
         confirmation: &Confirmation,
     ) -> Result<ApprovedCleanup, ApprovalError> {
-        self.confirm.check(self.cluster, grant, confirmation)?;
+        self.confirm.for_grant(grant, &count_objects(&self.removals)).check(
+            self.cluster,
+            grant,
+            confirmation,
+        )?;
         if self.removals.is_empty() {
             return Err(ApprovalError::NotConfirmed);
         }

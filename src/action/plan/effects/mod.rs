@@ -1,44 +1,74 @@
 //! Predicts what a change does to running tasks.
 //!
 //! Every plan that replaces or moves tasks calls `predict`, whether the cause is a new spec (force,
-//! update, edit, rollback, deploy) or an eviction (drain, label or role change).
+//! update, edit, rollback, deploy) or an eviction (drain, label or role change). A plan that stops
+//! or starts tasks in another way uses `Turnover`, which holds the checks that all of them share.
 
 mod cause;
 mod eviction;
 mod failures;
 mod interrupted_updates;
+mod moved_tag;
 pub(super) mod node;
+mod overlap;
 pub(super) mod placement;
 mod prediction;
 pub(super) mod reruns;
 pub(super) mod scaling;
 mod spec_risks;
+mod turnover;
 mod update;
-mod volumes;
+pub(super) mod volumes;
 
 use self::cause::Cause;
 pub(super) use self::{
     interrupted_updates::interrupted_update_risks,
+    moved_tag::predict_moved_tag,
     prediction::Prediction,
+    turnover::{Turnover, running_tasks},
     update::{SpecUpdate, replaces_tasks},
 };
-use super::Risk;
-use crate::cluster::{Service, Store};
+pub use self::{
+    overlap::OverlapCause,
+    turnover::{Starts, assess_move, assess_node_loss},
+};
+use super::{Risk, RolloutRole};
+use crate::cluster::{Service, ServiceId, Store};
 
 /// Predicts what happens to the tasks of `service`.
 fn predict(service: &Service, cause: Cause<'_>, store: &Store) -> Prediction {
     let mut prediction = match cause {
-        Cause::Update(update) => update.predict(service, store),
-        Cause::Eviction(leaving) => eviction::predict(service, leaving),
+        Cause::Update(update) => {
+            let mut prediction = update.predict(service, store);
+            let updated = placement::with_spec(service, update.after);
+            prediction.risks.extend(overlap::overlap_risk(update, service, &updated, store));
+            prediction.risks.extend(volumes::volume_risk(update, service, &updated, store));
+            prediction.absorb(update.turnover(service, &updated, store).assess(store));
+            if update.profile.rollout == RolloutRole::EarlierSpec && update.replaces_tasks() {
+                let before = &update.document.spec;
+                prediction.absorb(predict_moved_tag(before, update.after, service, store));
+            }
+            prediction
+        }
+        Cause::Eviction(leaving) => {
+            let mut prediction = eviction::predict(service, leaving);
+            prediction.risks.extend(volumes::eviction_risks(service, leaving));
+            prediction
+        }
     };
-    prediction.risks.extend(volumes::volume_move_risk(service, cause, store));
-    prediction.risks.extend(volumes::bind_mount_risk(service, cause));
     if let Some(risk) = failures::new_task_failure_risk(service, cause, store) {
         // An eviction gives up running tasks for the failing ones, and no rollback restores them.
         prediction.is_destructive |= matches!(cause, Cause::Eviction(..));
         prediction.risks.push(risk);
     }
     prediction
+}
+
+/// Returns the risks to the data of a service that is removed.
+pub(super) fn assess_removal(id: &ServiceId, store: &Store) -> Prediction {
+    let assess =
+        |service| Turnover::new(service, running_tasks(service, store), None).assess(store);
+    store.service(id).map(assess).unwrap_or_default()
 }
 
 /// Predicts the effect of writing a service's spec.

@@ -1,10 +1,13 @@
 //! Predicts which tasks leave a node or start on it when the node changes.
 
-use super::{Prediction, cause::Cause, eviction::merge_impacts, interrupted_update_risks, predict};
+use super::{
+    Prediction, assess_move, cause::Cause, eviction::merge_impacts, interrupted_update_risks,
+    predict,
+};
 use crate::{
     action::plan::Risk,
     cluster::{
-        EvictionImpact, Mode, Node, Service, Store, Task, TaskState, is_eligible,
+        EvictionImpact, Mode, Node, NodeId, Service, Store, Task, TaskState, is_eligible,
         simulate_eviction, violates_constraints,
     },
     text::pluralize,
@@ -18,7 +21,7 @@ pub(in crate::action::plan) fn predict_evictions(
 ) -> Prediction {
     let leaving = simulate_eviction(store, node, &stops);
     let mut prediction = Prediction { leaving, ..Prediction::default() };
-    add_service_risks(store, &mut prediction);
+    add_service_risks(&node.id, store, &mut prediction);
     prediction.risks.extend(interrupted_update_risks(node, store, stops));
     prediction
 }
@@ -62,7 +65,7 @@ pub(in crate::action::plan) fn predict_constraints(
 }
 
 /// Adds the prediction for each service that has tasks evicted.
-fn add_service_risks(store: &Store, node: &mut Prediction) {
+fn add_service_risks(id: &NodeId, store: &Store, node: &mut Prediction) {
     let mut risks = Vec::new();
     for evictions in &node.leaving {
         let Some(service) = store.service(&evictions.service) else { continue };
@@ -70,6 +73,9 @@ fn add_service_risks(store: &Store, node: &mut Prediction) {
         node.stops += prediction.stops;
         node.is_destructive |= prediction.is_destructive;
         risks.extend(prediction.risks);
+        let (move_risks, query) = assess_move(service, id, store);
+        risks.extend(move_risks);
+        node.query.merge(query);
     }
     node.risks.extend(merge_impacts(risks.into_iter()));
 }

@@ -3,12 +3,16 @@
 use serde_json::Value;
 
 use super::{
-    SpecUpdate,
+    Prediction, SpecUpdate, Starts, Turnover,
     reruns::count_outdated_in_unfinished_update,
     scaling::{running, scale_up_summary},
 };
 use crate::{
-    action::plan::{Risk, document::replicas, shortage::shortages},
+    action::plan::{
+        Risk,
+        document::{image_of, replicas},
+        shortage::shortages,
+    },
     cluster::{
         Mode, OldTasks, PlacementCapacity, Platform, Port, PublishMode, Resources, Service,
         ServiceId, StartFirstConflict, Store, placement_capacity, start_first_conflict,
@@ -28,15 +32,6 @@ pub(super) struct PlacementOutcome {
     pub may_not_finish: bool,
     /// The number of tasks for which the scheduler finds no node.
     pub unplaced: u64,
-}
-
-/// How placement affects a service that will be created.
-pub(in crate::action::plan) struct NewPlacement {
-    /// Describes the tasks that start.
-    pub summary: String,
-    /// The number of tasks for which the scheduler finds no node.
-    pub unplaced: u64,
-    pub risks: Vec<Risk>,
 }
 
 pub(super) fn predict(
@@ -128,8 +123,9 @@ pub(in crate::action::plan) fn predict_new_service(
     id: &str,
     removed: &[ServiceId],
     store: &Store,
-) -> NewPlacement {
-    let mut new = Service::unreadable(id.into(), "".into(), None);
+) -> Prediction {
+    let mut new =
+        Service::unreadable(id.into(), spec["Name"].as_str().unwrap_or_default().into(), None);
     let mode = &spec["Mode"];
     new.mode = if mode.get("Global").is_some() {
         Mode::Global
@@ -140,7 +136,7 @@ pub(in crate::action::plan) fn predict_new_service(
     } else {
         Mode::Replicated(1)
     };
-    let new = with_placement_of(&new, spec);
+    let new = with_spec(&new, spec);
     let room = placement_capacity(&new, OldTasks::StopFirst, removed, store);
     let risks = shortages(&room, &new).map(Risk::Unschedulable).collect();
     let summary = match new.mode {
@@ -149,7 +145,14 @@ pub(in crate::action::plan) fn predict_new_service(
         Mode::ReplicatedJob { total, .. } => pluralize(total, "task starts", "tasks start"),
         _ => "a task starts on each eligible node".into(),
     };
-    NewPlacement { unplaced: unplaced(&room, &new), summary, risks }
+    let mut prediction =
+        Prediction { unplaced: unplaced(&room, &new), summary, risks, ..Prediction::default() };
+    let starts = (replicas(spec) != Some(0)).then_some(Starts::Additions);
+    let is_image_resolved = new.image.contains('@');
+    prediction.absorb(
+        Turnover { is_image_resolved, ..Turnover::new(&new, Vec::new(), starts) }.assess(store),
+    );
+    prediction
 }
 
 /// Returns the room for the service's tasks under the new spec.
@@ -193,6 +196,18 @@ pub(super) fn with_placement_of(service: &Service, after: &Value) -> Service {
     };
     updated.ports = host.map(port).collect();
     updated
+}
+
+/// Like [`with_placement_of`], but also takes the image and the labels from `after`.
+pub(in crate::action::plan) fn with_spec(service: &Service, after: &Value) -> Service {
+    let labels = after["Labels"].as_object().into_iter().flatten();
+    let label =
+        |(key, value): (&String, &Value)| Some((key.as_str().into(), value.as_str()?.into()));
+    Service {
+        image: image_of(after).unwrap_or_default().into(),
+        labels: labels.filter_map(label).collect(),
+        ..with_placement_of(service, after)
+    }
 }
 
 /// Reads the resources that a spec reserves for each task.

@@ -2,7 +2,7 @@
 
 use crate::{
     action::plan::{Risk, Severity},
-    cluster::EvictionImpact,
+    cluster::{EvictionImpact, NodeQuery},
 };
 
 /// The predicted effect of a change on one object.
@@ -11,6 +11,8 @@ pub(in crate::action::plan) struct Prediction {
     /// A one-line description, such as `replaces 3 tasks, 1 at a time, stop-first`.
     pub summary: String,
     pub risks: Vec<Risk>,
+    /// The lookups on the nodes that the risks depend on.
+    pub query: NodeQuery,
     /// The risk to the Swarm's quorum. In a plan for several nodes, only the last one applies.
     pub quorum_risk: Option<Risk>,
     /// For a demotion, the number of reachable managers that remain.
@@ -30,6 +32,12 @@ pub(in crate::action::plan) struct Prediction {
 }
 
 impl Prediction {
+    /// Adds the risks of `other` and their lookups.
+    pub fn absorb(&mut self, other: Self) {
+        self.risks.extend(other.risks);
+        self.query.merge(other.query);
+    }
+
     pub fn is_dangerous(&self) -> bool {
         let mut risks = self.risks.iter().chain(&self.quorum_risk);
         self.is_destructive || risks.any(|risk| risk.severity() == Severity::Danger)

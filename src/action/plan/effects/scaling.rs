@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::placement::with_placement_of;
+use super::{placement::with_placement_of, running_tasks};
 use crate::{
     action::plan::{Document, document::replicas},
     cluster::{Mode, Service, Store, Task, stopped_by_scaling, unmet_constraint},
@@ -66,5 +66,5 @@ pub(in crate::action::plan) fn scale_up_summary(from: u64, to: u64, room: u64) -
 
 /// Counts the service's running tasks that are not being shut down.
 pub(in crate::action::plan) fn running(service: &Service, store: &Store) -> u64 {
-    store.tasks_of(&service.id).filter(|t| store.is_running(t) && t.is_wanted()).count() as u64
+    running_tasks(service, store).len() as u64
 }

@@ -10,12 +10,10 @@ use crate::{
         Request, Risk, RolloutRole,
         document::image_of,
         rollout::policy::{canary_risks, is_canary},
+        warning::SHORT_DIGEST_LEN,
     },
-    cluster::{Service, Store, Task, UpdateState, task_predating_previous_spec},
+    cluster::{Service, Store, Task, UpdateState, is_image_id, task_predating_previous_spec},
 };
-
-/// The length of `sha256:` plus the 12 digits that Docker shows of a digest.
-const SHORT_DIGEST_LEN: usize = 19;
 
 /// Collects the risks of `update`.
 pub(super) fn collect(
@@ -82,15 +80,17 @@ fn dropped_digest(update: SpecUpdate<'_>) -> Option<Risk> {
 fn unpinned_image(update: SpecUpdate<'_>, service: Option<&Service>, store: &Store) -> Vec<Risk> {
     // A stack plan reports the images of all its services together.
     let is_deploy = update.profile.request == Request::Deploy;
-    let Some(image) = new_image(update).filter(|image| !is_deploy && !image.contains('@')) else {
+    let is_tag = |image: &&str| !image.contains('@') && !is_image_id(image);
+    let Some(image) = new_image(update).filter(|image| !is_deploy && is_tag(image)) else {
         return Vec::new();
     };
     let mut risks = vec![Risk::ImageNotPinned { image: image.into() }];
     if !store.tasks().any(|task| store.is_running(task) && task.image_tag() == image) {
-        risks.push(match service.and_then(|service| last_failure(service, image, None, store)) {
-            Some(error) => Risk::ImageFailedBefore { image: image.into(), error },
-            None => Risk::ImageNotRunning { image: image.into() },
-        });
+        match service.and_then(|service| last_failure(service, image, None, store)) {
+            Some(error) => risks.push(Risk::ImageFailedBefore { image: image.into(), error }),
+            None if store.node_facts().settles(image) => {}
+            None => risks.push(Risk::ImageNotRunning { image: image.into() }),
+        }
     }
     risks
 }

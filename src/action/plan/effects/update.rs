@@ -5,16 +5,17 @@ use std::{collections::BTreeMap, time::Duration};
 use serde_json::Value;
 
 use super::{
-    Prediction,
+    Prediction, Starts, Turnover,
     placement::{self, with_placement_of},
     reruns::{self, count_outdated_in_paused_update, count_outdated_in_unfinished_update},
+    running_tasks,
     scaling::{
         count_empty_slots, count_stopped_tasks, is_excluded, running, scale_down_summary,
         scale_up_summary,
     },
 };
 use crate::{
-    action::plan::{Document, Profile, Request, Risk, document::replicas},
+    action::plan::{Document, Profile, Request, Risk, RolloutRole, document::replicas},
     cluster::{
         Service, Store, Task, endpoint_fingerprint, may_run, template_fingerprint, unmet_constraint,
     },
@@ -190,6 +191,29 @@ impl<'a> SpecUpdate<'a> {
             unplaced: placement.unplaced,
             stops,
             ..Prediction::default()
+        }
+    }
+
+    /// Returns the tasks that stop and start. `updated` is `service` with the new spec.
+    pub(super) fn turnover<'s>(
+        self,
+        service: &Service,
+        updated: &'s Service,
+        store: &'s Store,
+    ) -> Turnover<'s> {
+        let (desired, running) = (self.desired_tasks(store), running_tasks(service, store));
+        let replaces = self.outdated_tasks(service, store) > 0;
+        let adds = self.replaces_tasks() || self.replicas().1 > self.replicas().0;
+        let starts = match desired {
+            0 => (!running.is_empty()).then_some(Starts::Later),
+            _ if replaces => Some(Starts::Replacements),
+            _ => (adds && desired > running.len() as u64).then_some(Starts::Additions),
+        };
+        let stops = replaces || count_stopped_tasks(self.after, service, store) > 0;
+        let is_new_digest = updated.image != service.image && updated.image.contains('@');
+        Turnover {
+            is_image_resolved: is_new_digest && self.profile.rollout != RolloutRole::EarlierSpec,
+            ..Turnover::new(updated, if stops { running } else { Vec::new() }, starts)
         }
     }
 

@@ -2,75 +2,101 @@
 
 use std::collections::BTreeSet;
 
-use super::{
-    SpecUpdate,
-    cause::Cause,
-    placement::{capacity_after, with_placement_of},
-    scaling::running,
-};
+use super::{SpecUpdate, placement::capacity_after, scaling::running};
 use crate::{
     action::plan::Risk,
     cluster::{
-        Constraint, Mount, Node, NodeId, Service, Store, Task, earlier_volume_users, may_run,
-        spec::is_stopped_spec, supports_platform,
+        Constraint, EvictionImpact, Mount, Node, NodeId, Service, Store, Task,
+        earlier_volume_users, may_run,
+        spec::{PIN_LABEL, is_stopped_spec, start_pin},
+        supports_platform, unmet_constraint,
     },
 };
 
-/// Returns a warning if a new task of `service` may find an empty volume where its data used to be.
-pub(super) fn volume_move_risk(service: &Service, cause: Cause<'_>, store: &Store) -> Option<Risk> {
-    if service.mode.is_global() || service.mode.is_job() {
+/// Returns the volumes whose data stays behind if a task of `service` moves.
+pub(in crate::action::plan) fn movable_volumes(service: &Service) -> impl Iterator<Item = &Mount> {
+    let can_move = !service.mode.is_global() && !service.mode.is_job();
+    service
+        .mounts
+        .iter()
+        .filter(move |mount| can_move && mount.is_local_volume() && !mount.read_only)
+}
+
+/// Returns the warnings about data that evicted tasks leave on their node.
+pub(super) fn eviction_risks(service: &Service, leaving: &EvictionImpact) -> Vec<Risk> {
+    if leaving.rescheduled() == 0 || service.mode.is_job() || service.is_disposable() {
+        return Vec::new();
+    }
+    let name = || service.name.to_string();
+    let volume = movable_volumes(service).next().map(|volume| Risk::VolumeMayMove {
+        service: name(),
+        volume: volume.source.to_string(),
+        pin: None,
+        other_copies: Vec::new(),
+    });
+    let bind =
+        service.writable_bind_mount().map(|_| Risk::BindMountsStay { services: vec![name()] });
+    volume.into_iter().chain(bind).collect()
+}
+
+/// Returns a warning if a new task may find an empty volume where its data used to be. `updated` is
+/// `service` with the new spec.
+pub(super) fn volume_risk(
+    update: SpecUpdate<'_>,
+    service: &Service,
+    updated: &Service,
+    store: &Store,
+) -> Option<Risk> {
+    let volume = movable_volumes(service).find(|volume| stays_mounted(volume, update))?;
+    if updated.is_disposable() {
         return None;
     }
-    let mut volumes = service.mounts.iter().filter(|m| m.is_local_volume() && !m.read_only);
-    let mut other_copies = Vec::new();
-    let (volume, pin) = match cause {
-        Cause::Eviction(leaving) => (volumes.next().filter(|_| leaving.rescheduled() > 0)?, None),
-        Cause::Update(update) => {
-            let volume = volumes.find(|volume| stays_mounted(volume, update))?;
-            if !replaces_or_revives(update, service, store) {
-                return None;
-            }
-            let updated = with_placement_of(service, update.after);
-            let candidates: Vec<&Node> = store
-                .nodes()
-                .filter(|node| {
-                    may_run(&updated, node) && supports_platform(&updated.platforms, node)
-                })
-                .collect();
-            let homes = nodes_with_data(service, store);
-            // With a template in its name, such as `data{{.Task.Slot}}`, each task has its own volume.
-            let is_per_task = volume.source.contains("{{") && candidates.len() > 1;
-            let may_move = if homes.is_empty() {
-                // Swarm deletes the tasks of a stopped service, but its data is still on one node.
-                is_stopped_spec(&update.document.spec) && candidates.len() > 1
-            } else {
-                is_per_task || candidates.iter().any(|node| !homes.contains(&node.id))
-            };
-            if !may_move {
-                return None;
-            }
-            other_copies = nodes_with_other_copies(service, volume, &homes, store);
-            // If the task has moved before, its current node may have only an empty copy.
-            let is_unambiguous = homes.len() == 1 && other_copies.is_empty();
-            let home = candidates.iter().find(|node| is_unambiguous && homes.contains(&node.id));
-            (volume, home.map(|node| pin_constraint(node, store)))
-        }
+    let (name, source) = (service.name.to_string(), volume.source.to_string());
+    if let Some(node) = updated.stopped_on() {
+        let is_new = service.stopped_on().is_none();
+        let node = store.node_label(&node);
+        return is_new.then_some(Risk::DataNodeRecorded { service: name, volume: source, node });
+    }
+    if !replaces_or_revives(update, service, store) {
+        let is_unpinned = allowed_nodes(updated, store) > 1;
+        let pin = start_pin(&update.document.spec).filter(|_| is_unpinned)?.to_owned();
+        return Some(Risk::PinRemoved { service: name, volume: source, pin });
+    }
+    let is_candidate =
+        |node: &&Node| may_run(updated, node) && supports_platform(&updated.platforms, node);
+    let candidates: Vec<&Node> = store.nodes().filter(is_candidate).collect();
+    let homes = nodes_with_data(service, store);
+    // With a template in its name, such as `data{{.Task.Slot}}`, each task has its own volume.
+    let is_per_task = volume.source.contains("{{") && candidates.len() > 1;
+    let may_move = if homes.is_empty() {
+        // Swarm deletes the tasks of a stopped service, but its data is still on one node.
+        is_stopped_spec(&update.document.spec) && candidates.len() > 1
+    } else {
+        is_per_task || candidates.iter().any(|node| !homes.contains(&node.id))
     };
-    let (service, volume) = (service.name.to_string(), volume.source.to_string());
-    Some(Risk::VolumeMayMove { service, volume, pin, other_copies })
+    if !may_move {
+        return None;
+    }
+    let other_copies = nodes_with_other_copies(service, volume, &homes, store);
+    // If the task has moved before, its current node may have only an empty copy.
+    let is_unambiguous = homes.len() == 1 && other_copies.is_empty();
+    let home = candidates.iter().find(|node| is_unambiguous && homes.contains(&node.id));
+    let pin = home.map(|node| pin_constraint(node, store));
+    Some(Risk::VolumeMayMove { service: name, volume: source, pin, other_copies })
 }
 
-/// Returns a warning if evicted tasks restart on another node without the files that they wrote to
-/// a bind mount.
-pub(super) fn bind_mount_risk(service: &Service, cause: Cause<'_>) -> Option<Risk> {
-    let moves = matches!(cause, Cause::Eviction(leaving) if leaving.rescheduled() > 0);
-    (moves && !service.mode.is_job() && service.writable_bind_mount().is_some())
-        .then(|| Risk::BindMountsStay { services: vec![service.name.to_string()] })
+/// Counts the nodes that meet the service's constraints, whether or not they are available now.
+pub(in crate::action::plan) fn allowed_nodes(service: &Service, store: &Store) -> usize {
+    store.nodes().filter(|node| unmet_constraint(&service.constraints, node).is_none()).count()
 }
 
-fn stays_mounted(volume: &Mount, update: SpecUpdate<'_>) -> bool {
+/// Returns true if the new spec still lets tasks write to `mount`.
+pub(super) fn stays_mounted(mount: &Mount, update: SpecUpdate<'_>) -> bool {
     let mounts = update.after["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array();
-    mounts.into_iter().flatten().any(|mount| mount["Source"] == *volume.source)
+    mounts
+        .into_iter()
+        .flatten()
+        .any(|new| new["Source"] == *mount.source && new["ReadOnly"] != true)
 }
 
 /// Returns true if a new task will take the place of one that runs or used to run. Additional
@@ -86,9 +112,13 @@ fn replaces_or_revives(update: SpecUpdate<'_>, service: &Service, store: &Store)
         && capacity_after(update, service, store).tasks > 0
 }
 
-/// Returns the nodes of the running tasks or, if there are none, of the last task that ran.
-fn nodes_with_data<'s>(service: &Service, store: &'s Store) -> BTreeSet<&'s NodeId> {
-    let node_of = |task: &'s Task| task.node.as_ref();
+/// Returns the nodes of the running tasks. If there are none, returns the node that a stop recorded,
+/// or else that of the last task that ran.
+pub(in crate::action::plan) fn nodes_with_data(
+    service: &Service,
+    store: &Store,
+) -> BTreeSet<NodeId> {
+    let node_of = |task: &Task| task.node.clone();
     let current = store.tasks_of(&service.id).filter(|t| store.is_running(t) && t.is_wanted());
     let nodes: BTreeSet<_> = current.filter_map(node_of).collect();
     if !nodes.is_empty() {
@@ -96,14 +126,26 @@ fn nodes_with_data<'s>(service: &Service, store: &'s Store) -> BTreeSet<&'s Node
     }
     let all = store.tasks_of(&service.id).chain(store.observations().removed_tasks(&service.id));
     let ran = all.filter(|task| task.container.is_some() && task.state.is_terminal());
-    ran.max_by_key(|task| task.created).and_then(node_of).into_iter().collect()
+    let last = || ran.max_by_key(|task| task.created).and_then(node_of);
+    recorded_node(service, store).or_else(last).into_iter().collect()
+}
+
+/// Returns the node with the data of a stopped service: the one that the stop recorded, or else the
+/// one that an earlier start pinned it to.
+pub(in crate::action::plan) fn recorded_node(service: &Service, store: &Store) -> Option<NodeId> {
+    service.stopped_on().or_else(|| {
+        let pin =
+            service.label(PIN_LABEL).filter(|pin| service.constraints.iter().any(|c| **c == **pin));
+        let pin = Constraint::parse(pin?)?;
+        store.nodes().find(|node| pin.matches(node)).map(|node| node.id.clone())
+    })
 }
 
 /// Returns the hostnames of the nodes outside `homes` on which earlier tasks used `volume`.
 fn nodes_with_other_copies(
     service: &Service,
     volume: &Mount,
-    homes: &BTreeSet<&NodeId>,
+    homes: &BTreeSet<NodeId>,
     store: &Store,
 ) -> Vec<String> {
     let tasks = store.tasks_of(&service.id).chain(store.observations().removed_tasks(&service.id));
@@ -111,12 +153,12 @@ fn nodes_with_other_copies(
     let earlier = earlier_volume_users(service, volume, newest, store);
     let nodes = earlier.iter().filter_map(|task| task.node.as_ref());
     let hostnames: BTreeSet<&str> =
-        nodes.filter(|node| !homes.contains(node)).map(|node| store.hostname(node)).collect();
+        nodes.filter(|node| !homes.contains(*node)).map(|node| store.hostname(node)).collect();
     hostnames.into_iter().map(str::to_owned).collect()
 }
 
 /// Returns a constraint that only `node` satisfies, by hostname if possible.
-fn pin_constraint(node: &Node, store: &Store) -> String {
+pub(in crate::action::plan) fn pin_constraint(node: &Node, store: &Store) -> String {
     let by_hostname = format!("node.hostname=={}", node.hostname);
     let matching = Constraint::parse(&by_hostname)
         .map(|constraint| store.nodes().filter(|other| constraint.matches(other)).count());

@@ -57,6 +57,7 @@ impl Draft {
     /// ports nor network aliases, which would conflict with the original or take its traffic.
     pub fn copy_of(document: &Document, store: &Store) -> Self {
         let mut spec = without_temporary_changes(&document.spec);
+        crate::cluster::spec::remove_start_pin(&mut spec);
         for (parent, keys) in [
             ("Labels", &[STACK_LABEL, IMAGE_LABEL, ONE_OFF_LABEL][..]),
             ("TaskTemplate.ContainerSpec.Labels", &[STACK_LABEL]),

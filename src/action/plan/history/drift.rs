@@ -14,7 +14,8 @@ use crate::{
     },
     cluster::{
         Drift, FieldDiff, IMAGE_LABEL, Service, ServiceDrift, SpecVersion, Stack, Store,
-        UnfinishedDeploy, differences, same_spec, without_scale, without_temporary_changes,
+        UnfinishedDeploy, differences, same_spec, spec::remove_start_pin, without_scale,
+        without_temporary_changes,
     },
 };
 
@@ -112,8 +113,11 @@ fn service_drift(
     versions: &[SpecVersion],
     baseline: &SpecVersion,
 ) -> Option<ServiceDrift> {
-    let current = without_temporary_changes(&serde_json::from_str(&service.spec).ok()?);
+    let mut current = without_temporary_changes(&serde_json::from_str(&service.spec).ok()?);
     let mut before = with_force_update_of(&current, &baseline.spec);
+    // A start adds its pin to protect the data, not to depart from the Compose files.
+    remove_start_pin(&mut current);
+    remove_start_pin(&mut before);
     // The canary policy is temporary, so it does not count as drift.
     if has_canary_policy(&before) || has_canary_policy(&current) {
         set_policy(&mut before, update_policy(&current));

@@ -2,19 +2,23 @@
 
 use super::{Direction, Maintenance, MaintenancePlan, Obstacle, Treatment};
 use crate::{
-    action::plan::Severity,
-    cluster::{EvictionImpact, ImageCheck, Rebalancing, Store},
+    action::plan::{Preview, PreviewLine, Severity},
+    cluster::{EvictionImpact, Rebalancing, Store},
     text::{name_list, pluralize},
 };
 
-/// A line in the body of a plan.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum MaintenanceLine {
-    Heading(&'static str),
-    Item(String),
-}
-
 impl MaintenancePlan {
+    pub fn preview(&self, store: &Store) -> Preview {
+        Preview {
+            warnings: self.warnings(),
+            not_checked: self.query.describe_gaps(store),
+            changes: self.lines(store),
+            confirm: (!self.is_empty()).then(|| self.confirm.clone()),
+            confirm_name: Some(self.confirm_name.clone()),
+            ..Preview::new(&self.title, &self.summary())
+        }
+    }
+
     pub fn summary(&self) -> String {
         let moves = pluralize(self.moved_tasks(), "task moves", "tasks move");
         match (&self.goal.operation, self.goal.direction) {
@@ -47,13 +51,10 @@ impl MaintenancePlan {
     }
 
     /// Returns the warnings and notes, most severe first.
-    pub fn warnings(&self, store: &Store) -> Vec<(Severity, String)> {
+    fn warnings(&self) -> Vec<(Severity, String)> {
         let mut warnings: Vec<_> =
             self.risks.iter().map(|risk| (risk.severity(), risk.to_string())).collect();
-        let images = self.images.iter().filter_map(|check| check.warning(store));
-        warnings.extend(images.map(|warning| (Severity::Caution, warning)));
         let mut notes = Vec::new();
-        notes.extend(ImageCheck::summary(&self.images, store));
         if self.is_resumed {
             notes.push("Make sure that no other skep is still working on this.".to_owned());
         }
@@ -73,7 +74,7 @@ impl MaintenancePlan {
     }
 
     /// Returns what happens to each service, and for a rebalance the tasks per node.
-    pub fn lines(&self, store: &Store) -> Vec<MaintenanceLine> {
+    fn lines(&self, store: &Store) -> Vec<PreviewLine> {
         let mut sections = [
             "Stopped by the drain",
             "Replacements start first",
@@ -100,8 +101,8 @@ impl MaintenancePlan {
         }
         let mut lines = Vec::new();
         for (heading, items) in sections.into_iter().filter(|(_, items)| !items.is_empty()) {
-            lines.push(MaintenanceLine::Heading(heading));
-            lines.extend(items.into_iter().map(MaintenanceLine::Item));
+            lines.push(PreviewLine::Heading(heading.to_owned()));
+            lines.extend(items.into_iter().map(PreviewLine::Item));
         }
         lines
     }

@@ -10,7 +10,6 @@ mod preview;
 
 pub use self::{
     goal::{Direction, Failure, Goal, Maintenance, Next, PlannedMove},
-    lines::MaintenanceLine,
     obstacle::Obstacle,
     preview::{ApprovedMaintenance, MaintenanceError, MaintenancePlan, ServicePreview, Treatment},
 };

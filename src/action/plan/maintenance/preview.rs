@@ -6,10 +6,10 @@ use super::{Direction, Goal, Maintenance, Obstacle, PlannedMove};
 use crate::{
     action::plan::{
         ApprovalError, ApprovedPlan, Change, ConfirmMode, Confirmation, Document, MaintenanceWrite,
-        Plan, Risk, operation::predict_drain,
+        Plan, Risk, Severity, assess_move, operation::predict_drain,
     },
     cluster::{
-        Availability, Balancer, EvictionImpact, ImageCheck, Node, NodeId, Rebalancing, Service,
+        Availability, Balancer, EvictionImpact, Node, NodeId, NodeQuery, Rebalancing, Service,
         ServiceId, Store, Task, simulate_eviction,
     },
     grant::{ClusterNo, WriteGrant},
@@ -60,7 +60,7 @@ impl ServicePreview {
 pub struct MaintenancePlan {
     cluster: ClusterNo,
     /// The text to type if a typed confirmation is required.
-    confirm_name: String,
+    pub(super) confirm_name: String,
     pub title: String,
     pub goal: Goal,
     /// True if the operation has already left labels in the cluster.
@@ -70,7 +70,8 @@ pub struct MaintenancePlan {
     pub nodes: Vec<(NodeId, u64, u64)>,
     /// The risks of a drain that starting replacements first doesn't avoid, most severe first.
     pub risks: Vec<Risk>,
-    pub images: Vec<ImageCheck>,
+    /// The lookups on the nodes that the risks depend on.
+    pub query: NodeQuery,
     pub confirm: ConfirmMode,
 }
 
@@ -108,7 +109,7 @@ impl MaintenancePlan {
             goal: Goal { operation, direction, moves: Vec::new(), evicted: Vec::new() },
             nodes: Vec::new(),
             risks: Vec::new(),
-            images: Vec::new(),
+            query: NodeQuery::default(),
             confirm: ConfirmMode::Yes,
         })
     }
@@ -153,8 +154,24 @@ impl MaintenancePlan {
         plan.risks = prediction.risks;
         plan.risks.retain(|risk| !is_about_files(risk));
         plan.risks.extend(for_all_tasks.into_iter().filter(is_about_files));
-        plan.risks.sort_by_key(|risk| Reverse(risk.severity()));
+        plan.query = prediction.query;
+        let moved = plan.goal.moves.iter().map(|planned| (planned.service.clone(), id.clone()));
+        plan.assess_moves(moved.collect(), store);
         Ok(plan)
+    }
+
+    /// Adds the risks of moving the tasks of each service away from the node that it is paired with.
+    fn assess_moves(&mut self, moves: Vec<(ServiceId, NodeId)>, store: &Store) {
+        for (service, node) in moves {
+            let Some(service) = store.service(&service) else { continue };
+            let (risks, query) = assess_move(service, &node, store);
+            self.risks.extend(risks);
+            self.query.merge(query);
+        }
+        self.risks.sort_by_key(|risk| Reverse(risk.severity()));
+        if self.risks.iter().any(|risk| risk.severity() == Severity::Danger) {
+            self.require_typed_confirmation();
+        }
     }
 
     fn add_evictions(&mut self, node: &Node, store: &Store) {
@@ -217,9 +234,31 @@ impl MaintenancePlan {
             };
             plan.services.push(ServicePreview::new(service, treatment));
         }
+        let source = |service: &ServicePreview| {
+            let Treatment::Rebalanced(rebalancing) = &service.treatment else { return None };
+            let (node, _) = rebalancing.changes.iter().find(|(_, (from, to))| to < from)?;
+            Some((service.id.clone(), node.clone()))
+        };
+        plan.assess_moves(plan.services.iter().filter_map(source).collect(), store);
         let counts = balancer.task_counts().zip(before);
         plan.nodes = counts.map(|((node, after), before)| (node.clone(), before, after)).collect();
         Ok(plan)
+    }
+
+    /// Plans the same moves again, once the results of [`Self::query`] are in the store.
+    pub fn reassess(&mut self, store: &Store) {
+        let services: Vec<ServiceId> = self.services.iter().map(|s| s.id.clone()).collect();
+        let current = match (&self.goal.operation, self.goal.direction) {
+            (Maintenance::Drain(id), Direction::Finish) => Self::drain(self.cluster, id, store),
+            (Maintenance::Rebalance, Direction::Finish) if !services.is_empty() => {
+                Self::rebalance(self.cluster, &services, store)
+            }
+            _ => return,
+        };
+        // If planning fails now, so does the first step.
+        if let Ok(current) = current {
+            *self = current;
+        }
     }
 
     /// Returns true if there is nothing to write.
@@ -234,7 +273,7 @@ impl MaintenancePlan {
         self.goal.moves.iter().map(|planned| planned.tasks).sum()
     }
 
-    pub fn require_typed_confirmation(&mut self) {
+    fn require_typed_confirmation(&mut self) {
         self.confirm = ConfirmMode::Type(self.confirm_name.clone());
     }
 
@@ -247,7 +286,11 @@ impl MaintenancePlan {
         grant: &WriteGrant,
         confirmation: &Confirmation,
     ) -> Result<ApprovedMaintenance, ApprovalError> {
-        self.confirm.check(self.cluster, grant, confirmation)?;
+        self.confirm.for_grant(grant, &self.confirm_name).check(
+            self.cluster,
+            grant,
+            confirmation,
+        )?;
         Ok(ApprovedMaintenance { cluster: self.cluster, title: self.title, goal: self.goal })
     }
 }

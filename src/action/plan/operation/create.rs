@@ -53,12 +53,10 @@ impl Operation for Create<'_> {
     }
 
     fn predict(&self, update: SpecUpdate<'_>, store: &Store) -> Prediction {
-        let placement = predict_new_service(update.after, "", &[], store);
-        let mut risks = placement.risks;
-        risks.extend(shared_volumes(update.after, store));
-        risks.extend(predict_update(update, store).risks);
-        let (summary, unplaced) = (placement.summary, placement.unplaced);
-        Prediction { summary, risks, unplaced, ..Prediction::default() }
+        let mut prediction = predict_new_service(update.after, "", &[], store);
+        prediction.risks.extend(shared_volumes(update.after, store));
+        prediction.absorb(predict_update(update, store));
+        prediction
     }
 }
 

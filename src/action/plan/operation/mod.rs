@@ -42,8 +42,10 @@ pub enum Change {
     Scale(ScaleTo),
     /// Stops all tasks, and records in the spec how to start them again.
     Stop,
-    /// Starts a stopped service.
+    /// Starts a stopped service on the node that has its local data.
     Start,
+    /// Starts a stopped service on any node.
+    StartUnpinned,
     /// Sets the image.
     Image(String),
     /// Replaces all tasks without changing their configuration.
@@ -97,7 +99,8 @@ pub(super) trait Operation {
         Ok(())
     }
 
-    /// Validates user input in the resulting spec, and adjusts the spec as the engine will.
+    /// Completes the resulting spec from the cluster's state. This validates user input, and
+    /// adjusts the spec as the engine will.
     fn validate(
         &self,
         _document: &Document,
@@ -131,7 +134,8 @@ impl Change {
         match self {
             Self::Scale(to) => Box::new(*to),
             Self::Stop => Box::new(stop::Stop),
-            Self::Start => Box::new(stop::Start),
+            Self::Start => Box::new(stop::Start { pins: true }),
+            Self::StartUnpinned => Box::new(stop::Start { pins: false }),
             Self::Image(image) => Box::new(update_image::UpdateImage(image)),
             Self::Force => Box::new(force::Force),
             Self::Rollback => Box::new(rollback::Rollback),

@@ -6,7 +6,7 @@ use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
 use crate::{
     action::plan::{
         Document, Refusal, Risk, StackObject, Target,
-        effects::{Prediction, SpecUpdate, scaling::running},
+        effects::{Prediction, SpecUpdate, assess_removal, scaling::running},
     },
     cluster::{Service, Store, Subject},
     text::{pluralize, shell_quote},
@@ -71,7 +71,7 @@ impl Operation for Remove {
 
 fn predict_for_service(service: &Service, store: &Store) -> Prediction {
     let tasks = store.service_progress(service).running;
-    let mut risks = Vec::new();
+    let Prediction { mut risks, query, .. } = assess_removal(&service.id, store);
     if tasks > 0 && !service.mode.is_job() {
         risks.push(Risk::ServiceRemoved);
     }
@@ -91,6 +91,7 @@ fn predict_for_service(service: &Service, store: &Store) -> Prediction {
             n => pluralize(n, "running task stops", "running tasks stop"),
         },
         risks,
+        query,
         is_destructive: true,
         stops: running(service, store),
         ..Prediction::default()

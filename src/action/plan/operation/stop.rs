@@ -5,14 +5,26 @@ use serde_json::Value;
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
 use crate::{
     action::plan::{
-        Document, Refusal, Risk,
+        Adjustment, Document, Refusal, Risk,
         command::update_command,
         document::set_field,
-        effects::{Prediction, SpecUpdate, predict_update, reruns::has_finished, scaling::running},
+        effects::{
+            Prediction, SpecUpdate, Starts, Turnover, predict_update,
+            reruns::has_finished,
+            running_tasks,
+            scaling::running,
+            volumes::{
+                allowed_nodes, movable_volumes, nodes_with_data, pin_constraint, recorded_node,
+            },
+        },
+        fix::add_constraint,
     },
     cluster::{
-        Service, Store,
-        spec::{STOPPED_CONSTRAINT, STOPPED_LABEL, is_stopped_spec, items, undo_stop},
+        Availability, Service, Store, may_run,
+        spec::{
+            PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, is_stopped_spec,
+            remove_start_pin, start_pin, undo_stop,
+        },
     },
     text::pluralize,
 };
@@ -46,15 +58,34 @@ impl Operation for Stop {
                 count.to_string()
             }
             None => {
-                let mut constraints =
-                    items(&spec["TaskTemplate"]["Placement"]["Constraints"]).to_vec();
-                constraints.push(STOPPED_CONSTRAINT.into());
-                set_field(&mut spec, &["TaskTemplate", "Placement", "Constraints"], constraints)?;
+                add_constraint(&mut spec, STOPPED_CONSTRAINT)?;
                 "global".to_owned()
             }
         };
         set_field(&mut spec, &["Labels", STOPPED_LABEL], label)?;
         Ok(spec)
+    }
+
+    fn validate(
+        &self,
+        document: &Document,
+        after: &mut Value,
+        store: &Store,
+    ) -> Result<Vec<Adjustment>, Refusal> {
+        // A label from an earlier stop remains if the service was started by other means.
+        if let Some(Value::Object(labels)) = after.get_mut("Labels") {
+            labels.shift_remove(STOPPED_NODE_LABEL);
+        }
+        if let Some(service) = service_of(document, store)
+            && document.replicas() == Some(1)
+            && movable_volumes(service).next().is_some()
+            && !service.is_disposable()
+            && allowed_nodes(service, store) > 1
+            && let Some(node) = nodes_with_data(service, store).first()
+        {
+            set_field(after, &["Labels", STOPPED_NODE_LABEL], node.as_str())?;
+        }
+        Ok(Vec::new())
     }
 
     fn command(&self, document: &Document, name: &str, after: &Value) -> String {
@@ -67,9 +98,12 @@ impl Operation for Stop {
             return Prediction { risks, ..predict_update(update, store) };
         };
         // The usual prediction would report the constraint of a global service as a mistake.
-        let mut risks = match service.mode.is_global() {
-            true => Vec::new(),
-            false => predict_update(update, store).risks,
+        let Prediction { mut risks, query, .. } = match service.mode.is_global() {
+            true => {
+                let tasks = running_tasks(service, store);
+                Turnover::new(service, tasks, Some(Starts::Later)).assess(store)
+            }
+            false => predict_update(update, store),
         };
         risks.retain(|risk| *risk != Risk::AllReplicasStop);
         let tasks = running(service, store);
@@ -80,6 +114,7 @@ impl Operation for Stop {
                 n => pluralize(n, "running task stops", "running tasks stop"),
             },
             risks,
+            query,
             restarts: tasks,
             stops: tasks,
             ..Prediction::default()
@@ -87,7 +122,10 @@ impl Operation for Stop {
     }
 }
 
-pub(super) struct Start;
+pub(super) struct Start {
+    /// Whether the service is pinned to the node that the stop recorded.
+    pub pins: bool,
+}
 
 impl Operation for Start {
     fn profile(&self) -> Profile {
@@ -103,7 +141,39 @@ impl Operation for Start {
         }
         let mut spec = document.spec.clone();
         undo_stop(&mut spec);
+        if !self.pins {
+            remove_start_pin(&mut spec);
+        }
         Ok(spec)
+    }
+
+    fn validate(
+        &self,
+        document: &Document,
+        after: &mut Value,
+        store: &Store,
+    ) -> Result<Vec<Adjustment>, Refusal> {
+        let Some(service) = service_of(document, store).filter(|_| self.pins) else {
+            return Ok(Vec::new());
+        };
+        let Some(id) = recorded_node(service, store) else { return Ok(Vec::new()) };
+        let unavailable =
+            |state| Refusal::DataNodeUnavailable { node: store.node_label(&id), state };
+        let node = store.node(&id).ok_or_else(|| unavailable("no longer in the Swarm"))?;
+        if !may_run(service, node) {
+            return Err(unavailable(match node.availability {
+                _ if !node.is_up() => "down",
+                Availability::Drain => "drained",
+                Availability::Pause => "paused",
+                _ => "excluded by the constraints",
+            }));
+        }
+        if allowed_nodes(service, store) > 1 {
+            let pin = pin_constraint(node, store);
+            add_constraint(after, &pin)?;
+            set_field(after, &["Labels", PIN_LABEL], pin)?;
+        }
+        Ok(Vec::new())
     }
 
     fn command(&self, document: &Document, name: &str, after: &Value) -> String {
@@ -115,6 +185,10 @@ impl Operation for Start {
         if update.document.replicas().is_none() {
             let tasks = update.desired_tasks(store);
             prediction.summary = pluralize(tasks, "task starts", "tasks start");
+        }
+        if let (None, Some(pin)) = (start_pin(&update.document.spec), start_pin(update.after)) {
+            let (service, pin) = (update.document.name.clone(), pin.to_owned());
+            prediction.risks.push(Risk::StartPins { service, pin });
         }
         prediction
     }

@@ -5,7 +5,10 @@
 
 use std::sync::Arc;
 
-use super::{ApprovalError, ApprovedShell, ConfirmMode, Confirmation, ShellPlan};
+use super::{
+    ApprovalError, ApprovedShell, ConfirmMode, Confirmation, Preview, PreviewLine, Severity,
+    ShellPlan,
+};
 use crate::{
     cluster::{Network, NodeId, ProbeTargets, Store, Task, TaskId},
     grant::{ClusterNo, ShellGrant},
@@ -54,7 +57,7 @@ pub struct ApprovedProbes {
 
 impl ProbePlan {
     /// The side effects to show before the probes run.
-    pub const WARNINGS: [&'static str; 2] = [
+    const WARNINGS: [&'static str; 2] = [
         "Each probe pings the network's tasks, resolves its service names, and opens a TCP connection to each service that publishes a port.",
         "If a task has no sh or ping, a debug container from an image on its node runs the probe as root and is then removed. No image is pulled.",
     ];
@@ -106,6 +109,16 @@ impl ProbePlan {
             }
         }
         Ok(Self { cluster: grant.cluster(), probes, descriptions, confirm })
+    }
+
+    pub fn preview(&self, title: &str) -> Preview {
+        Preview {
+            warnings: Self::WARNINGS.map(|warning| (Severity::Note, warning.to_owned())).into(),
+            changes: self.descriptions.iter().cloned().map(PreviewLine::Item).collect(),
+            confirm: Some(self.confirm.clone()),
+            verb: "probe",
+            ..Preview::new(title, &self.summary())
+        }
     }
 
     pub fn summary(&self) -> String {

@@ -4,45 +4,33 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{NodeImages, Recording, StackAction, StackChange, StackObject};
-use crate::cluster::Store;
-
-/// The maximum number of nodes that are listed by name.
-const MAX_LISTED_NODES: usize = 4;
+use super::{StackAction, StackChange, StackObject};
+use crate::{
+    cluster::{NodeId, Store},
+    text::name_list,
+};
 
 /// Returns one line per new image that says which reachable nodes have it, such as
 /// `api:2 is already on node1 and must be pulled on node2`.
-pub(super) fn describe_availability(
-    changes: &[StackChange],
-    recording: &Recording,
-    store: &Store,
-) -> Vec<String> {
+pub(super) fn describe_availability(changes: &[StackChange], store: &Store) -> Vec<String> {
     let written = changes.iter().filter(|change| {
         change.kind == StackObject::Service
             && !matches!(change.action, StackAction::Unchanged | StackAction::Remove)
     });
     let new = written.filter(|change| image_of(&change.before) != image_of(&change.after));
     let new: BTreeSet<&str> = new.filter_map(|change| image_of(&change.after)).collect();
-    new.into_iter().filter_map(|image| describe_image(image, recording, store)).collect()
+    new.into_iter().filter_map(|image| describe_image(image, store)).collect()
 }
 
-fn describe_image(image: &str, recording: &Recording, store: &Store) -> Option<String> {
+fn describe_image(image: &str, store: &Store) -> Option<String> {
     let tag = image.split('@').next().unwrap_or(image);
-    let name = |index: &usize| {
-        let node = &recording.images[*index].node;
-        store.node(node).map_or_else(|| node.short().to_owned(), |node| node.hostname.to_string())
-    };
-    let (present, missing): (Vec<usize>, Vec<usize>) =
-        (0..recording.images.len()).partition(|index| recording.images[*index].contains(image));
-    let names = |nodes: &[usize]| {
-        let mut names: Vec<String> = nodes.iter().map(name).collect();
-        names.sort();
-        if names.len() > MAX_LISTED_NODES {
-            let more = names.len() - MAX_LISTED_NODES;
-            names.truncate(MAX_LISTED_NODES);
-            names.push(format!("{more} more"));
-        }
-        names.join(", ")
+    let facts = store.node_facts();
+    let (present, missing): (Vec<&NodeId>, Vec<&NodeId>) =
+        facts.nodes.keys().partition(|node| facts.has_image(node, image) == Some(true));
+    let names = |nodes: &[&NodeId]| {
+        let mut names: Vec<&str> = nodes.iter().map(|node| store.hostname(node)).collect();
+        names.sort_unstable();
+        name_list(names)
     };
     match (present.len(), missing.len()) {
         (0, 0) => None,
@@ -53,19 +41,6 @@ fn describe_image(image: &str, recording: &Recording, store: &Store) -> Option<S
             names(&present),
             names(&missing)
         )),
-    }
-}
-
-impl NodeImages {
-    /// Returns true if the node has `image`. An image with a digest is matched by that digest.
-    pub(super) fn contains(&self, image: &str) -> bool {
-        match image.split_once('@') {
-            Some((_, digest)) => self.references.contains(digest),
-            None => {
-                self.references.contains(image)
-                    || self.references.contains(&format!("{image}:latest"))
-            }
-        }
     }
 }
 

@@ -30,8 +30,8 @@ pub use ignored_keys::{ignored_key_warnings, unused_networks};
 pub use object::StackObject;
 pub(in crate::action::plan) use ports::check_ports_available;
 pub use recording::{
-    Credentials, ForeignNetwork, KnownObjects, NodeImages, RecordedWrite, Recording, WriteTarget,
-    id_of, name_of,
+    Credentials, ForeignNetwork, KnownObjects, RecordedWrite, Recording, WriteTarget, id_of,
+    name_of,
 };
 pub use rollback::WrittenObjects;
 pub use rotate::Rotation;
@@ -47,11 +47,11 @@ use serde_json::Value;
 
 pub(in crate::action::plan) use self::fields::fields;
 use super::{
-    Adjustment, ApiVersion, ConfirmMode, DiffLine, Risk, diff, document::missing_references,
-    validate::adjust,
+    Adjustment, ApiVersion, ConfirmMode, DiffLine, Risk, Severity, diff,
+    document::missing_references, validate::adjust,
 };
 use crate::{
-    cluster::{FieldDiff, RolledBackDeploy, Store, align_notation, changes},
+    cluster::{FieldDiff, NodeQuery, RolledBackDeploy, Store, align_notation, changes},
     grant::ClusterNo,
 };
 
@@ -113,6 +113,8 @@ pub struct StackChange {
     /// `None` if the service does not support a canary rollout.
     pub(in crate::action::plan) original_policy: Option<Value>,
     pub(in crate::action::plan) write: RecordedWrite,
+    /// The lookups that the warnings depend on, until the plan has collected them.
+    query: NodeQuery,
     /// Whether the change is destructive, and therefore requires a typed confirmation.
     is_dangerous: bool,
     /// Whether an unchanged service is missing tasks or is still being updated.
@@ -135,6 +137,10 @@ pub struct StackPlan {
     pub warnings: Vec<StackWarning>,
     /// Descriptions of which reachable nodes already have the new images.
     pub images: Vec<String>,
+    /// The lookups on the nodes that the warnings depend on.
+    pub query: NodeQuery,
+    /// Names the lookups that had no result.
+    pub not_checked: Option<String>,
     /// Reasons why the deploy would fail partway through.
     pub blockers: Vec<Blocker>,
     /// The confirmation that is required to apply the plan.
@@ -170,6 +176,8 @@ impl StackPlan {
             changes: Vec::new(),
             warnings: Vec::new(),
             images: Vec::new(),
+            query: NodeQuery::default(),
+            not_checked: None,
             blockers: Vec::new(),
             confirm: ConfirmMode::Yes,
             command: recording.command.clone(),
@@ -254,9 +262,14 @@ impl StackPlan {
         credentials::plan_refresh(&mut plan, recording, store);
         plan.warnings.sort_by_key(|warning| Reverse(warning.severity()));
         if !recording.is_standalone {
-            plan.images = images::describe_availability(&plan.changes, recording, store);
+            plan.images = images::describe_availability(&plan.changes, store);
         }
-        if plan.changes.iter().any(|change| change.is_dangerous) {
+        for change in &mut plan.changes {
+            plan.query.merge(std::mem::take(&mut change.query));
+        }
+        plan.not_checked = plan.query.describe_gaps(store);
+        let has_danger = plan.notices().iter().any(|(severity, _)| *severity == Severity::Danger);
+        if has_danger || plan.changes.iter().any(|change| change.is_dangerous) {
             plan.confirm = ConfirmMode::Type(plan.stack.clone());
         }
         plan
@@ -359,6 +372,7 @@ impl StackChange {
             desired_tasks: 0,
             original_policy: None,
             write: write.clone(),
+            query: NodeQuery::default(),
             is_dangerous: false,
             is_unconverged: false,
             refreshes_credentials: false,

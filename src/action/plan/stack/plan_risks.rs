@@ -141,7 +141,7 @@ fn images_without_digest(plan: &StackPlan) -> impl Iterator<Item = &str> {
 }
 
 /// Warns about images that may not exist: the registry did not resolve them, no task runs them, and
-/// no reachable node has them.
+/// the lookups on the nodes were inconclusive.
 fn missing_image_warning(
     plan: &StackPlan,
     recording: &Recording,
@@ -152,7 +152,7 @@ fn missing_image_warning(
     for task in store.tasks().filter(|task| store.is_running(task)) {
         images.remove(task.image_tag());
     }
-    images.retain(|image| !recording.images.iter().any(|node| node.contains(image)));
+    images.retain(|image| !store.node_facts().settles(image));
     let images: Vec<&str> = images.into_iter().collect();
     (!images.is_empty()).then(|| Risk::ImageNotRunning { image: images.join(", ") }.into())
 }

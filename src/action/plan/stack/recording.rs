@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{StackObject, StackWarning};
 use crate::{
-    cluster::{NodeId, STACK_LABEL, ServiceId},
+    cluster::{STACK_LABEL, ServiceId},
     text::shell_quote,
 };
 
@@ -95,14 +95,6 @@ pub fn name_of(object: &Value) -> &str {
     object["Spec"]["Name"].as_str().or_else(|| object["Name"].as_str()).unwrap_or_default()
 }
 
-/// The images that are present on a node.
-#[derive(Clone, Debug, PartialEq)]
-pub struct NodeImages {
-    pub node: NodeId,
-    /// The tags and digests of the images, such as `api:2` and `sha256:…`.
-    pub references: HashSet<String>,
-}
-
 /// A network outside the stack that has the same name as a network that the deploy creates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForeignNetwork {
@@ -128,8 +120,6 @@ pub struct Recording {
     pub foreign_networks: Vec<ForeignNetwork>,
     /// The images whose digest could not be resolved, each with the reason.
     pub unresolved: Vec<(String, String)>,
-    /// The images on each reachable node.
-    pub images: Vec<NodeImages>,
     pub warnings: Vec<StackWarning>,
     /// The IDs of services that are known to have the recorded registry credentials already.
     pub current_credentials: HashSet<String>,

@@ -11,8 +11,7 @@ use crate::{
         Change, Document, Risk,
         document::set_field,
         effects::{
-            self,
-            placement::{NewPlacement, predict_new_service},
+            self, Prediction, assess_removal, placement::predict_new_service, predict_moved_tag,
             reruns::count_outdated_in_unfinished_update,
         },
         rollout::{policy::update_policy, with_canary_policy},
@@ -48,6 +47,10 @@ pub(super) fn plan_service(
             change.restarts = Some(running);
             change.task_summary = describe_stopped_tasks(running);
             change.is_dangerous = true;
+            if running > 0 && !mode_of(&change.before).ends_with("-job") {
+                change.warnings.push(Risk::ServiceRemoved.into());
+            }
+            change.add_risks(assess_removal(&id.as_str().into(), store));
             return Some(change);
         }
     };
@@ -104,16 +107,18 @@ pub(super) fn plan_service(
         change.task_summary = format!("{}, and {starts}", describe_stopped_tasks(running));
         let (from, to) = (mode_of(&change.before), mode_of(&change.after));
         change.warnings.push(StackWarning::ModeChange { from, to });
+        change.add_risks(assess_removal(&id.as_str().into(), store));
         return Some(change);
     }
     let change_kind = match recording.restores_policies {
         true => Change::PromoteCanary(Box::default()),
         false => Change::Deploy(None),
     };
-    let prediction = change_kind.predict(&document, &change.after, store);
-    change.is_dangerous |= prediction.is_dangerous();
-    change.task_summary = prediction.summary;
-    change.warnings.extend(prediction.risks.into_iter().map(StackWarning::from));
+    let mut prediction = change_kind.predict(&document, &change.after, store);
+    if let Some(service) = store.service(&id.as_str().into()).filter(|_| recording.is_rollback) {
+        prediction.absorb(predict_moved_tag(&change.before, &change.after, service, store));
+    }
+    change.task_summary = std::mem::take(&mut prediction.summary);
     let pending_restarts =
         store.service(&id.as_str().into()).filter(|_| recording.restores_policies);
     let pending_restarts =
@@ -122,6 +127,7 @@ pub(super) fn plan_service(
     change.restarts = Some(restarts);
     change.restarts_is_upper_bound = prediction.restarts_is_upper_bound;
     change.unplaced = Some(prediction.unplaced);
+    change.add_risks(prediction);
     change.desired_tasks = change_kind.update(&document, &change.after).desired_tasks(store);
     if let Some(monitor) =
         recording.watch.filter(|_| effects::replaces_tasks(&document, &change.after))
@@ -230,10 +236,18 @@ fn predict_start(
         WriteTarget::Removed(id) => Some(id.as_str().into()),
         _ => None,
     });
-    let spec = &change.after;
-    let NewPlacement { summary, unplaced, risks } =
-        predict_new_service(spec, id, &removed_services.collect::<Vec<_>>(), store);
-    change.unplaced = Some(unplaced);
-    change.warnings.extend(risks.into_iter().map(StackWarning::from));
+    let removed: Vec<_> = removed_services.collect();
+    let mut prediction = predict_new_service(&change.after, id, &removed, store);
+    let summary = std::mem::take(&mut prediction.summary);
+    change.unplaced = Some(prediction.unplaced);
+    change.add_risks(prediction);
     summary
+}
+
+impl StackChange {
+    fn add_risks(&mut self, prediction: Prediction) {
+        self.is_dangerous |= prediction.is_dangerous();
+        self.warnings.extend(prediction.risks.into_iter().map(StackWarning::from));
+        self.query.merge(prediction.query);
+    }
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{StackAction, StackChange, StackObject, StackPlan, WriteTarget};
 use crate::{
     action::plan::{
-        ApprovalError, Change, ConfirmMode, Confirmation, Document, Step, Target,
+        ApprovalError, Change, Confirmation, Document, Step, Target,
         command::{quote_arg, update_command},
         mask_text,
     },
@@ -25,11 +25,6 @@ pub struct ApprovedStack {
 }
 
 impl StackPlan {
-    /// Requires the user to confirm by typing the stack name, as dangerous plans always do.
-    pub fn require_typed_confirmation(&mut self) {
-        self.confirm = ConfirmMode::Type(self.stack.clone());
-    }
-
     /// Approves the plan so that an executor can apply it.
     ///
     /// # Errors
@@ -39,7 +34,7 @@ impl StackPlan {
         grant: &WriteGrant,
         confirmation: &Confirmation,
     ) -> Result<ApprovedStack, ApprovalError> {
-        self.confirm.check(self.cluster, grant, confirmation)?;
+        self.confirm.for_grant(grant, &self.stack).check(self.cluster, grant, confirmation)?;
         Ok(ApprovedStack { plan: Arc::new(self), only_step: None })
     }
 

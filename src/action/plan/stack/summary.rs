@@ -1,11 +1,11 @@
-//! Describes a stack plan for display: its one-line summary, its warnings and its symbols.
+//! Builds the preview of a stack plan.
 
 use std::cmp::Reverse;
 
-use super::{StackAction, StackChange, StackPlan, StackWarning};
+use super::{Blocker, StackAction, StackChange, StackObject, StackPlan, StackWarning};
 use crate::{
-    action::plan::{Risk, Severity, Warning},
-    text::pluralize,
+    action::plan::{ObjectChange, Preview, PreviewLine, Severity, Warning},
+    text::{name_list, pluralize},
 };
 
 impl StackAction {
@@ -22,6 +22,54 @@ impl StackAction {
 }
 
 impl StackPlan {
+    /// Returns the preview. `rotate_hint` tells the user how to create a new version of a config.
+    pub fn preview(&self, title: String, rotate_hint: &str) -> Preview {
+        let prefix = if self.is_standalone() { "Blocked" } else { "Deploy blocked" };
+        let blocker = |blocker: &Blocker| match blocker {
+            Blocker::ConfigChanged { .. } => {
+                format!("{prefix}: {blocker}. Configs are immutable. {rotate_hint}")
+            }
+            _ => format!("{prefix}: {blocker}"),
+        };
+        let can_apply = self.blockers.is_empty() && !self.steps().is_empty();
+        Preview {
+            blockers: self.blockers.iter().map(blocker).collect(),
+            warnings: self.notices(),
+            not_checked: self.not_checked.clone(),
+            changes: self.change_lines(),
+            commands: if self.is_standalone() { self.commands() } else { Vec::new() },
+            confirm: can_apply.then(|| self.confirm.clone()),
+            confirm_name: Some(self.stack.clone()),
+            ..Preview::new(&title, &self.summary())
+        }
+    }
+
+    /// Lists all objects. Services come first, starting with dangerous changes and then restarts.
+    fn change_lines(&self) -> Vec<PreviewLine> {
+        let (mut changed, unchanged): (Vec<&StackChange>, Vec<&StackChange>) =
+            self.changes.iter().partition(|change| change.action != StackAction::Unchanged);
+        changed.sort_by_key(|change| {
+            let restarts = change.restarts.is_some_and(|tasks| tasks > 0);
+            (change.kind != StackObject::Service, !change.is_dangerous(), !restarts)
+        });
+        let object = |change: &StackChange| {
+            PreviewLine::Object(ObjectChange {
+                action: change.action,
+                kind: change.kind,
+                name: change.name.clone(),
+                descriptions: change.descriptions.clone(),
+                effects: change.effects(),
+                diff: change.diff_lines.clone(),
+                is_diff_essential: self.is_standalone() && change.kind == StackObject::Config,
+            })
+        };
+        let mut lines: Vec<PreviewLine> = changed.into_iter().map(object).collect();
+        if !unchanged.is_empty() {
+            lines.push(PreviewLine::Unchanged(unchanged.iter().map(|c| c.name.clone()).collect()));
+        }
+        lines
+    }
+
     /// Summarizes the plan, as in `1 to create, 2 to update; 4 running tasks restart or stop`.
     pub fn summary(&self) -> String {
         if !self.has_changes() && self.changes.iter().any(|change| change.is_written()) {
@@ -73,6 +121,31 @@ impl StackPlan {
     }
 }
 
+impl StackChange {
+    /// Describes the effect on the service's tasks.
+    fn effects(&self) -> Vec<String> {
+        let mut effects = Vec::new();
+        if !self.restart_reasons.is_empty() && self.restart_reasons != self.descriptions {
+            effects.push(format!("restart caused by: {}", self.restart_fields()));
+        }
+        effects.extend((!self.task_summary.is_empty()).then(|| self.task_summary.clone()));
+        effects
+    }
+
+    /// Lists the fields that cause tasks to be replaced, using the last segment of each path.
+    fn restart_fields(&self) -> String {
+        let affects_tasks =
+            |path: &&str| ["TaskTemplate.", "EndpointSpec."].iter().any(|p| path.starts_with(p));
+        let paths = self.fields.iter().map(|field| &*field.path).filter(affects_tasks);
+        // Label names can contain dots, so cut the path after `Labels`.
+        let paths =
+            paths.map(|path| path.find(".Labels.").map_or(path, |index| &path[..index + 7]));
+        let mut fields: Vec<&str> = paths.filter_map(|path| path.rsplit('.').next()).collect();
+        fields.dedup();
+        name_list(fields)
+    }
+}
+
 fn group_warnings(changes: &[&StackChange]) -> Vec<(Severity, String)> {
     let mut groups: Vec<(&StackWarning, Vec<&str>)> = Vec::new();
     for change in changes {
@@ -85,11 +158,9 @@ fn group_warnings(changes: &[&StackChange]) -> Vec<(Severity, String)> {
         }
     }
     let text = |warning: &StackWarning, names: &[&str]| match warning {
-        // These already name their service.
-        StackWarning::Service(Warning {
-            risk: Risk::VolumeMayMove { .. } | Risk::NewTasksFail { .. },
-            ..
-        }) => warning.to_string(),
+        StackWarning::Service(Warning { risk, .. }) if risk.service().is_some() => {
+            warning.to_string()
+        }
         _ => format!("{}: {warning}", names.join(", ")),
     };
     groups.iter().map(|(warning, names)| (warning.severity(), text(warning, names))).collect()

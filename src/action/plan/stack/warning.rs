@@ -163,6 +163,7 @@ impl StackWarning {
         match self {
             Self::Service(warning) => warning.severity(),
             Self::PortOnAllAddresses { .. }
+            | Self::UndoesRotation { .. }
             | Self::RemovedForPort { .. }
             | Self::ModeChange { .. } => Severity::Danger,
             Self::WaitedForRemoval { .. }

@@ -28,7 +28,7 @@ use super::{
     mask::mask_command,
 };
 use crate::{
-    cluster::{Service, Store, Task, Timestamp},
+    cluster::{NodeQuery, Service, Store, Task, Timestamp},
     grant::{ClusterNo, Grant},
     text::{name_list, pluralize},
 };
@@ -90,7 +90,7 @@ impl TaskPlan {
         }?;
         plan.warnings.sort_by_key(|warning| Reverse(warning.severity()));
         if plan.warnings.iter().any(|warning| warning.severity() == Severity::Danger) {
-            plan.require_typed_confirmation();
+            plan.confirm = ConfirmMode::Type(plan.confirm_name.clone());
         }
         Ok(plan)
     }
@@ -106,9 +106,12 @@ impl TaskPlan {
         self.warnings.sort_by_key(|warning| Reverse(warning.severity()));
     }
 
-    /// Requires a typed confirmation. Dangerous plans already require one.
-    pub fn require_typed_confirmation(&mut self) {
-        self.confirm = ConfirmMode::Type(self.confirm_name.clone());
+    /// Returns the lookups on the nodes that the warnings depend on.
+    pub fn query(&self, store: &Store) -> NodeQuery {
+        let TaskOperation::Restart(restart) = &self.operation else { return NodeQuery::default() };
+        let found =
+            store.task(&restart.container.task).zip(store.service(&restart.container.service));
+        found.map(|(task, service)| restart::assess(task, service, store).query).unwrap_or_default()
     }
 
     /// Approves the plan for execution.
@@ -120,7 +123,11 @@ impl TaskPlan {
         grant: &Grant<K>,
         confirmation: &Confirmation,
     ) -> Result<ApprovedTaskPlan, ApprovalError> {
-        self.confirm.check(self.cluster, grant, confirmation)?;
+        self.confirm.for_grant(grant, &self.confirm_name).check(
+            self.cluster,
+            grant,
+            confirmation,
+        )?;
         Ok(ApprovedTaskPlan { plan: self })
     }
 }

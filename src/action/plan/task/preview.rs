@@ -2,7 +2,8 @@
 
 use super::{operation::TaskOperation, warning::TaskWarning};
 use crate::{
-    action::plan::{ConfirmMode, shell::TaskContainer},
+    action::plan::{ConfirmMode, Preview, PreviewLine, shell::TaskContainer},
+    cluster::Store,
     grant::ClusterNo,
 };
 
@@ -23,6 +24,29 @@ pub struct TaskPlan {
     pub command: String,
     pub confirm: ConfirmMode,
     pub operation: TaskOperation,
+}
+
+impl TaskPlan {
+    pub fn preview(&self, store: &Store) -> Preview {
+        let field =
+            |(label, value): &(&'static str, String)| PreviewLine::Field(label, value.clone());
+        let warnings =
+            self.warnings.iter().map(|warning| (warning.severity(), warning.to_string()));
+        Preview {
+            warnings: warnings.collect(),
+            not_checked: self.query(store).describe_gaps(store),
+            changes: self.details.iter().map(field).collect(),
+            commands: vec![self.command.clone()],
+            confirm: Some(self.confirm.clone()),
+            confirm_name: Some(self.confirm_name.clone()),
+            verb: match self.operation {
+                TaskOperation::Restart(_) => "restart",
+                TaskOperation::Run(_) | TaskOperation::ExecAll(_) => "run",
+                TaskOperation::Copy(_) => "copy",
+            },
+            ..Preview::new(&self.title, &self.summary)
+        }
+    }
 }
 
 /// Returns the details that identify a task's container.

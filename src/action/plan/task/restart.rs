@@ -7,8 +7,12 @@ use super::{
     warning::{TaskRefusal, TaskWarning},
 };
 use crate::{
-    action::plan::{ConfirmMode, shell::TaskContainer},
-    cluster::{RestartCondition, Store, Task, is_eligible, no_restart_after_exit},
+    action::plan::{
+        ConfirmMode,
+        effects::{Prediction, Starts, Turnover},
+        shell::TaskContainer,
+    },
+    cluster::{RestartCondition, Service, Store, Task, is_eligible, no_restart_after_exit},
     grant::ClusterNo,
     text::{format_duration, shell_quote},
 };
@@ -36,7 +40,7 @@ pub(super) fn plan(
     let (policy, stop_grace) = (&task.spec.restart, task.spec.stop_grace);
     let may_move = !service.mode.is_global()
         && store.nodes().any(|node| node.id != container.node && is_eligible(service, node));
-    let volume = service.local_volume().filter(|_| may_move);
+    let volume = service.local_volume().filter(|_| may_move && !service.is_disposable());
     let warnings = [
         (policy.condition == RestartCondition::OnFailure).then_some(TaskWarning::CleanExitIsFinal),
         volume.map(|mount| TaskWarning::MayLeaveVolume(mount.source.to_string())),
@@ -44,6 +48,7 @@ pub(super) fn plan(
         (!store.is_up_to_date(task, service)).then_some(TaskWarning::SpecDiffers),
         (policy.max_attempts > 0).then_some(TaskWarning::UsesAttempt(policy.max_attempts)),
     ];
+    let risks = assess(task, service, store).risks.into_iter().map(TaskWarning::Replacement);
     Ok(TaskPlan {
         cluster,
         title: format!("restart {name}"),
@@ -54,7 +59,7 @@ pub(super) fn plan(
         ),
         confirm_name: name,
         details: container_details(&container),
-        warnings: warnings.into_iter().flatten().collect(),
+        warnings: risks.chain(warnings.into_iter().flatten()).collect(),
         command: format!("docker stop {}", shell_quote(container.short_id())),
         confirm: ConfirmMode::Yes,
         operation: TaskOperation::Restart(TaskRestart {
@@ -64,4 +69,13 @@ pub(super) fn plan(
             delay: policy.delay,
         }),
     })
+}
+
+/// Returns the risks of replacing `task`, and the lookups that they depend on.
+pub(super) fn assess(task: &Task, service: &Service, store: &Store) -> Prediction {
+    let mut service = service.clone();
+    if let Some(node) = task.node.as_ref().filter(|_| service.mode.is_global()) {
+        service.constraints.push(format!("node.id=={node}").into());
+    }
+    Turnover::new(&service, vec![task], Some(Starts::Replacements)).assess(store)
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::find::FindTaskError;
 use crate::{
-    action::plan::{Severity, ShellRefusal},
+    action::plan::{Risk, Severity, ShellRefusal},
     cluster::NoRestart,
 };
 
@@ -50,8 +50,10 @@ impl TaskRefusal {
 }
 
 /// A risk of an operation on tasks.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum TaskWarning {
+    /// A risk that every plan reports if it replaces a task.
+    Replacement(Risk),
     /// The restart condition is `on-failure`.
     CleanExitIsFinal,
     /// No other task of the service is running.
@@ -79,6 +81,7 @@ pub enum TaskWarning {
 impl TaskWarning {
     pub fn severity(&self) -> Severity {
         match self {
+            Self::Replacement(risk) => risk.severity(),
             Self::CleanExitIsFinal
             | Self::MayLeaveVolume(_)
             | Self::EarlierRun { is_running: true, .. } => Severity::Danger,
@@ -97,6 +100,7 @@ impl TaskWarning {
 impl fmt::Display for TaskWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Replacement(risk) => risk.fmt(f),
             Self::CleanExitIsFinal => f.write_str(
                 "The task won't come back if it exits with code 0, because the restart condition \
                  is on-failure. A force update always replaces it.",

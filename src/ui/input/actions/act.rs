@@ -102,6 +102,8 @@ pub enum ActionKind {
     ToggleCanary,
     RotateConfigs,
     PinToNode,
+    UseStopFirst,
+    UseEarlierBuild,
     Apply,
     ToggleDiff,
 }

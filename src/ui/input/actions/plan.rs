@@ -63,6 +63,22 @@ pub(super) fn actions() -> Vec<Action> {
             Nothing,
         ))),
         mutating(overridable(row(
+            ActionKind::UseStopFirst,
+            "stop-first",
+            &["Ctrl-t"],
+            "switch to stop-first, so that two copies never share the data",
+            &[Plan],
+            Nothing,
+        ))),
+        mutating(overridable(row(
+            ActionKind::UseEarlierBuild,
+            "earlier-build",
+            &["Ctrl-o"],
+            "roll back to the earlier build of a tag that was rebuilt",
+            &[Plan],
+            Nothing,
+        ))),
+        mutating(overridable(row(
             ActionKind::ShowPlan,
             "show-plan",
             &["Ctrl-s"],

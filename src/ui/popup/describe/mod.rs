@@ -20,8 +20,9 @@ use ratatui::text::{Line, Span};
 use serde_json::Value;
 
 use crate::{
+    action::plan::assess_node_loss,
     action::plan::mask_text,
-    cluster::{ImageCheck, NodeId, StatePart, Subject, Task, Timestamp},
+    cluster::{NodeId, StatePart, Subject, Task, Timestamp},
     config::Slot,
     text::format_duration_exact,
     ui::{
@@ -129,12 +130,12 @@ pub(in crate::ui) fn blast_radius_lines(
     for message in blast.describe() {
         page.field("", message);
     }
-    let request = cluster.operations.image_checks.get(id);
-    let checks = request.and_then(|request| request.result.as_deref()).unwrap_or_default();
-    for warning in checks.iter().filter_map(|check| check.warning(store)) {
-        page.styled_field("", warning, Slot::Warn);
+    // The lookups are stored only in the live store.
+    let (risks, query) = assess_node_loss(id, cluster.model.live());
+    for risk in risks {
+        page.styled_field("", risk.to_string(), Slot::Warn);
     }
-    page.field("", ImageCheck::summary(checks, store).unwrap_or_default());
+    page.field("", query.describe_gaps(cluster.model.live()).unwrap_or_default());
     if !blast.services.is_empty() {
         page.heading("Affected services");
     }

@@ -65,13 +65,21 @@ impl PageBuilder<'_> {
         self.field("version", s.version.to_string());
         if let Some(loss) = worst_node_loss(store, s) {
             let node = store.hostname(&loss.node);
+            let can_move = store
+                .nodes()
+                .any(|other| other.id != loss.node && crate::cluster::is_eligible(s, other));
+            let until = if can_move { "Swarm reschedules the rest" } else { "that node returns" };
             self.field(
                 "redundancy",
                 format!(
-                    "{node} runs {} of {} tasks. If it fails, {} left until Swarm reschedules the rest.",
+                    "{node} runs {} of {} tasks. If it fails, {} left until {until}.",
                     loss.lost,
                     loss.lost + loss.remaining,
-                    if loss.remaining == 1 { "1 is".into() } else { format!("{} are", loss.remaining) }
+                    if loss.remaining == 1 {
+                        "1 is".into()
+                    } else {
+                        format!("{} are", loss.remaining)
+                    }
                 ),
             );
         }

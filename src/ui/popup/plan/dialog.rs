@@ -65,13 +65,28 @@ impl ConfirmDialog<'_> {
         let hint_width =
             |(name, label): &(String, String)| text::width(name) + text::width(label) + 4;
         let widest_position = (scroll_keys.clone(), format!("scroll ({total}–{total} of {total})"));
-        let may_scroll = total + usize::from(CHROME_ROWS) > usize::from(max_height);
-        let hints_width: usize =
-            extra_keys.iter().chain(may_scroll.then_some(&widest_position)).map(hint_width).sum();
+        let max_width = usize::from(width - 1);
+        let mut rows: Vec<Vec<(String, String)>> = vec![Vec::new()];
+        for hint in extra_keys {
+            let used = |row: &[(String, String)]| row.iter().map(hint_width).sum::<usize>();
+            match rows.last_mut() {
+                Some(row) if row.is_empty() || used(row) + hint_width(&hint) <= max_width => {
+                    row.push(hint)
+                }
+                _ => rows.push(vec![hint]),
+            }
+        }
+        let may_scroll =
+            total + rows.len() - 1 + usize::from(CHROME_ROWS) > usize::from(max_height);
         // The scroll position gets its own row if it does not fit next to the keys.
-        let extra_rows = u16::from(may_scroll && hints_width > usize::from(width - 1));
+        let first_row: usize = rows[0].iter().chain([&widest_position]).map(hint_width).sum();
+        if may_scroll && first_row > max_width {
+            rows.insert(0, Vec::new());
+        }
+        let extra_rows = rows.len() as u16 - 1;
 
-        let height = u16::try_from(total).unwrap_or(u16::MAX).saturating_add(CHROME_ROWS);
+        let height =
+            u16::try_from(total).unwrap_or(u16::MAX).saturating_add(CHROME_ROWS + extra_rows);
         let inner =
             popup(cluster, frame, width, height.min(max_height).max(6), title(cluster, &name));
         let inner = Rect { x: inner.x + 1, width: inner.width - 1, ..inner };
@@ -83,10 +98,7 @@ impl ConfirmDialog<'_> {
             let last = first + usize::from(body.height);
             (scroll_keys, format!("scroll ({}–{last} of {total})", first + 1))
         });
-        let rows: Vec<Vec<(String, String)>> = match extra_rows {
-            0 => vec![position.into_iter().chain(extra_keys).collect()],
-            _ => vec![position.into_iter().collect(), extra_keys],
-        };
+        rows[0].splice(0..0, position);
         for (y, hints) in (body.bottom()..).zip(rows) {
             let spans = hints.into_iter().flat_map(|(name, label)| {
                 [Span::styled(format!(" {name} "), key), Span::styled(format!("{label}  "), dim)]

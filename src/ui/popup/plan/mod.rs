@@ -1,5 +1,6 @@
-//! The plan popup: the diff, its impact, warnings, the equivalent Docker command and the prompt.
+//! The popup that shows the preview of any plan and asks for confirmation.
 
+mod changes;
 mod dialog;
 mod prompt;
 mod recheck;
@@ -7,88 +8,99 @@ mod sheet;
 mod versions;
 
 use crossterm::event::KeyEvent;
-use ratatui::{Frame, layout::Rect, text::Line};
+use ratatui::{Frame, layout::Rect};
 
 pub(in crate::ui) use self::{
-    dialog::ConfirmDialog,
-    prompt::{ConfirmError, ConfirmPrompt},
-    recheck::RecheckTimer,
-    sheet::{PlanSheet, PlanText},
+    dialog::ConfirmDialog, prompt::ConfirmPrompt, recheck::RecheckTimer, sheet::PlanSheet,
     versions::VersionsPopup,
 };
 use crate::{
-    action::plan::{NodeChange, Plan},
-    cluster::{DataKind, NodeId},
+    action::plan::{ConfirmMode, Preview, PreviewLine},
     config::Slot,
-    grant::WriteGrant,
-    text::format_duration_exact,
     ui::{
         app::cluster::Cluster,
         input::actions::{ActionKind, KeyContext},
         popup::{
             behavior::{PopupBehavior, Reaction, redraw},
+            review::{Response, Review},
             scroll::Scroll,
         },
         screen::screen_state::ScreenState,
-        widget::{diff, text},
+        widget::text,
     },
 };
 
-/// The notice for a plan that has become riskier since it was shown.
-pub(in crate::ui) const OUTDATED_NOTICE: &str =
-    "The Swarm has changed since this was planned. Nothing was sent. New plan:";
-
-/// The notice for a plan that can no longer be applied.
-const IMPOSSIBLE_NOTICE: &str =
-    "The Swarm has changed and this plan no longer applies. Nothing was sent.";
+const MAX_WIDTH: u16 = 110;
 
 /// A popup that shows a plan and asks for confirmation.
 #[derive(Debug)]
 pub struct PlanPopup {
-    pub plan: Plan,
-    /// The state of the confirmation prompt.
+    review: Box<dyn Review>,
+    preview: Preview,
+    /// The state of the confirmation prompt. It is hidden if there is nothing to confirm.
     pub prompt: ConfirmPrompt,
-    pub scroll: Scroll,
+    scroll: Scroll,
     /// Explains why the plan appeared without being requested, such as after a conflict.
-    pub notice: Option<String>,
-    recheck: RecheckTimer,
+    notice: Option<String>,
+    /// Whether the full diffs of a stack's objects are shown.
+    is_expanded: bool,
 }
 
 impl PlanPopup {
-    pub fn new(plan: Plan, notice: Option<String>) -> Self {
-        let prompt = ConfirmPrompt::new(plan.confirm.clone());
-        let (scroll, recheck) = (Scroll::default(), RecheckTimer::default());
-        Self { plan, prompt, scroll, notice, recheck }
+    pub(in crate::ui) fn new(
+        review: Box<dyn Review>,
+        notice: Option<String>,
+        cluster: &Cluster,
+    ) -> Self {
+        let preview = review.preview(cluster);
+        let prompt = prompt_for(&preview, ConfirmMode::Yes, cluster);
+        Self { review, preview, prompt, scroll: Scroll::default(), notice, is_expanded: false }
     }
 
-    /// Returns the node if the plan drains exactly one, which can also be done gracefully.
-    fn drained_node(&self) -> Option<&NodeId> {
-        let [step] = self.plan.steps.as_slice() else { return None };
-        step.target.node().filter(|_| step.change.node().is_some_and(NodeChange::evicts_all_tasks))
-    }
-
-    /// Replaces the plan if changes in the cluster have made it riskier. The new plan must be
-    /// confirmed from scratch.
+    /// Replaces the plan if changes in the cluster have made it riskier.
     pub fn refresh(&mut self, cluster: &Cluster) {
-        if !self.recheck.is_due(cluster, &[DataKind::Nodes, DataKind::Services]) {
-            return;
+        if let Some(notice) = self.review.refresh(cluster) {
+            self.respond(Response::Replanned(Some(notice)), cluster);
         }
-        let Some(mut plan) = cluster.replan_if_riskier(&self.plan) else { return };
-        let mut notice = OUTDATED_NOTICE;
-        if plan.is_empty() {
-            notice = IMPOSSIBLE_NOTICE;
-            // Keep the prompt type so that a name being typed is not interpreted as shortcuts.
-            plan.confirm = self.plan.confirm.clone();
-        } else if cluster
-            .settings
-            .grant
-            .as_ref()
-            .is_some_and(WriteGrant::requires_typed_confirmation)
-        {
-            plan.require_typed_confirmation();
-        }
-        *self = Self { recheck: self.recheck, ..Self::new(plan, Some(notice.to_owned())) };
     }
+
+    fn respond(&mut self, response: Response, cluster: &Cluster) -> Reaction {
+        match response {
+            Response::React(reaction) => return reaction,
+            Response::Refused(reason) => self.notice = Some(reason),
+            Response::Replanned(notice) => {
+                self.notice = notice.map(str::to_owned).or(self.notice.take());
+                self.preview = self.review.preview(cluster);
+                // If nothing is left to confirm, a name being typed must not turn into shortcuts.
+                self.prompt = prompt_for(&self.preview, self.prompt.confirm.clone(), cluster);
+            }
+        }
+        self.scroll = Scroll::default();
+        Reaction::Stay
+    }
+
+    /// Returns the keys that change the plan or its layout, each with its label.
+    fn key_hints(&self, cluster: &Cluster) -> Vec<(String, String)> {
+        let mut actions = self.review.keys(cluster);
+        let has_diff = |line: &PreviewLine| matches!(line, PreviewLine::Object(object) if !object.diff.is_empty());
+        if self.preview.changes.iter().any(has_diff) {
+            let label = if self.is_expanded { "collapse" } else { "full diff" };
+            actions.insert(0, (ActionKind::ToggleDiff, label.to_owned()));
+        }
+        let hint = |(action, label): (ActionKind, String)| {
+            let keys = cluster.settings.keymap.keys(action, KeyContext::Plan);
+            // Letter keys are text while a name is being typed.
+            let min_len = if self.prompt.requires_typing() { 2 } else { 1 };
+            Some((keys.split(' ').find(|key| key.len() >= min_len)?.to_owned(), label))
+        };
+        actions.into_iter().filter_map(hint).collect()
+    }
+}
+
+/// Returns an empty prompt for `preview`. It has the mode `fallback` if there is nothing to confirm.
+fn prompt_for(preview: &Preview, fallback: ConfirmMode, cluster: &Cluster) -> ConfirmPrompt {
+    let mode = preview.confirm_mode(cluster.settings.grant.as_ref()).unwrap_or(fallback);
+    ConfirmPrompt { verb: preview.verb, ..ConfirmPrompt::new(mode) }
 }
 
 impl PopupBehavior for PlanPopup {
@@ -98,51 +110,21 @@ impl PopupBehavior for PlanPopup {
         match act {
             Some(ActionKind::Back) => return Reaction::Cancel,
             Some(ActionKind::Redraw) => return redraw(),
-            Some(ActionKind::PinToNode) => {
-                let (Some(change), Some((documents, _))) =
-                    (self.plan.pinned_change(), self.plan.inputs())
-                else {
-                    return Reaction::Stay;
-                };
-                let plan = cluster.plan(documents, &change);
-                return Reaction::close_and(move |host| host.operator().open_plan(plan, None));
-            }
-            Some(ActionKind::ToggleCanary) => {
-                if let Some(node) = self.drained_node().cloned() {
-                    return Reaction::close_and(|host| host.operator().plan_graceful_drain(node));
-                }
-                match self
-                    .plan
-                    .toggle_canary(cluster.settings.canary_duration, cluster.model.live())
-                {
-                    Ok(plan) => {
-                        let notice = self.notice.take();
-                        return Reaction::close_and(move |host| {
-                            host.operator().open_plan(plan, notice)
-                        });
-                    }
-                    Err(reason) => self.notice = Some(reason.to_string()),
-                }
-                self.scroll = Scroll::default();
+            Some(ActionKind::ToggleDiff) => {
+                self.is_expanded = !self.is_expanded;
                 return Reaction::Stay;
             }
             _ => {}
         }
+        if let Some(response) = act.and_then(|act| self.review.act(act, cluster)) {
+            return self.respond(response, cluster);
+        }
         let confirmation = self.prompt.key(key, act, cluster, &mut self.scroll);
-        let Some(confirmation) = confirmation else { return Reaction::Stay };
-        let Some(grant) = &cluster.settings.grant else { return Reaction::Stay };
-        match self.plan.clone().approve(grant, &confirmation) {
-            Ok(approved) => match cluster.replan_if_riskier(&self.plan) {
-                Some(plan) => {
-                    let notice = OUTDATED_NOTICE.to_owned();
-                    Reaction::close_and(|host| host.operator().open_plan(plan, Some(notice)))
-                }
-                None => Reaction::close_and(|host| {
-                    if host.operator().apply_plan(approved) {
-                        host.clear_marks();
-                    }
-                }),
-            },
+        let Some(confirmation) = confirmation.filter(|_| self.preview.confirm.is_some()) else {
+            return Reaction::Stay;
+        };
+        match self.review.confirm(&confirmation, cluster) {
+            Ok(response) => self.respond(response, cluster),
             Err(error) => self.prompt.reject(error),
         }
     }
@@ -153,77 +135,22 @@ impl PopupBehavior for PlanPopup {
     }
 
     fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let cluster = below.cluster;
-        let width = (area.width - 4).min(110);
-        let plan = &self.plan;
-        let pin_key =
-            plan.pin_constraint().and(cluster.key_for(ActionKind::PinToNode, KeyContext::Plan));
-        let pin_key = pin_key.map(|key| (key, "pin to its node".to_owned()));
-        let has_canary =
-            !plan.is_empty() && plan.can_toggle_canary(cluster.settings.canary_duration);
-        let canary_key = canary_key(cluster, plan.watch().is_some()).filter(|_| has_canary);
-        let graceful_key = (self.drained_node())
-            .and(cluster.key_for(ActionKind::ToggleCanary, KeyContext::Plan))
-            .map(|key| (key, "graceful (start replacements first)".to_owned()));
+        let width = (area.width - 4).min(MAX_WIDTH);
+        let mut sheet = PlanSheet::new(below.cluster, usize::from(width) - 4);
+        if let Some(notice) = &self.notice {
+            sheet.paragraph(0, notice, Slot::Warn);
+        }
+        sheet.preview(&self.preview, self.is_expanded);
         let dialog = ConfirmDialog {
-            title: format!("Plan: {}", self.plan.title),
+            title: format!("Plan: {}", self.preview.title),
             width,
-            lines: lines(cluster, self, width as usize - 4),
+            lines: sheet.lines,
             scroll: &self.scroll,
-            prompt: (!self.plan.is_empty()).then_some(&self.prompt),
-            keys: pin_key.into_iter().chain(canary_key).chain(graceful_key).collect(),
+            prompt: self.preview.confirm.is_some().then_some(&self.prompt),
+            keys: self.key_hints(below.cluster),
         };
         dialog.draw(below, frame, area);
     }
-}
-
-/// Returns the key that switches between a canary rollout and the service's own update policy, with
-/// its label.
-pub(in crate::ui) fn canary_key(cluster: &Cluster, is_canary: bool) -> Option<(String, String)> {
-    let label = match is_canary {
-        true => "normal rollout".to_owned(),
-        false => {
-            format!("canary ({} per task)", format_duration_exact(cluster.settings.canary_duration))
-        }
-    };
-    Some((cluster.key_for(ActionKind::ToggleCanary, KeyContext::Plan)?, label))
-}
-
-/// Returns the scrolling part of the popup.
-fn lines(cluster: &Cluster, popup: &PlanPopup, width: usize) -> Vec<Line<'static>> {
-    let plan = &popup.plan;
-    let skipped = if plan.is_empty() { "" } else { "Skipped " };
-    let content = PlanText {
-        notice: popup.notice.as_deref(),
-        summary: match plan.steps.as_slice() {
-            [] => "Nothing can be applied.".to_owned(),
-            [step] => format!("→ {}", step.task_summary),
-            steps @ [first, ..] => {
-                let names: Vec<&str> = steps.iter().map(|step| &*step.name).collect();
-                format!("{} {}s: {}", names.len(), first.target.kind(), names.join(", "))
-            }
-        },
-        blockers: plan.skipped.iter().map(|reason| format!("{skipped}{reason}")).collect(),
-        warnings: plan
-            .warnings
-            .iter()
-            .map(|warning| (warning.severity(), warning.to_string()))
-            .collect(),
-        is_blocked: false,
-        commands: plan.steps.iter().map(|step| &*step.command).collect(),
-    };
-    PlanSheet::layout(cluster, width, &content, |sheet| {
-        for step in &plan.steps {
-            if plan.steps.len() > 1 {
-                sheet.paragraph(0, &step.title(), Slot::Title);
-                sheet.paragraph(0, &format!("→ {}", step.task_summary), Slot::Text);
-            }
-            // The diff of a removal would be the object's whole spec.
-            if !step.after.is_null() {
-                sheet.lines.extend(diff::lines(|slot| cluster.style(slot), &step.diff, width));
-            }
-        }
-    })
 }
 
 /// Wraps text at spaces and indents continuation lines. A word longer than a line is split, and its

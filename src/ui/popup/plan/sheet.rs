@@ -3,9 +3,9 @@
 
 use ratatui::text::{Line, Span};
 
-use super::wrap;
+use super::{changes::ChangeList, wrap};
 use crate::{
-    action::plan::Severity,
+    action::plan::{Preview, Severity},
     config::Slot,
     text::pluralize,
     ui::{app::cluster::Cluster, widget::text},
@@ -22,65 +22,49 @@ pub(in crate::ui) struct PlanSheet<'c> {
     pub lines: Vec<Line<'static>>,
 }
 
-/// Everything in a plan except its changes.
-#[derive(Default)]
-pub(in crate::ui) struct PlanText<'a> {
-    /// Explains why the plan appeared or changed without being requested.
-    pub notice: Option<&'a str>,
-    pub summary: String,
-    /// Reasons why all or part of the plan can't be applied.
-    pub blockers: Vec<String>,
-    /// Whether the blockers prevent the whole plan, which makes its warnings secondary.
-    pub is_blocked: bool,
-    /// Warnings and notes, most severe first.
-    pub warnings: Vec<(Severity, String)>,
-    pub commands: Vec<&'a str>,
-}
-
 impl<'c> PlanSheet<'c> {
-    /// Lays out a plan whose changes are added by `add_changes`.
-    pub fn layout(
-        cluster: &'c Cluster,
-        width: usize,
-        plan: &PlanText<'_>,
-        add_changes: impl FnOnce(&mut Self),
-    ) -> Vec<Line<'static>> {
-        let mut sheet = Self { cluster, width, lines: Vec::new() };
-        if let Some(notice) = plan.notice {
-            sheet.paragraph(0, notice, Slot::Warn);
+    pub fn new(cluster: &'c Cluster, width: usize) -> Self {
+        Self { cluster, width, lines: Vec::new() }
+    }
+
+    /// Adds a plan. With `is_expanded`, the changes are shown in full.
+    pub fn preview(&mut self, plan: &Preview, is_expanded: bool) {
+        let is_blocked = !plan.blockers.is_empty();
+        match is_blocked {
+            true => self.paragraph(0, "Nothing will be applied.", Slot::Text),
+            false => self.paragraph(0, &format!("→ {}", plan.summary), Slot::Text),
         }
-        sheet.paragraph(0, &plan.summary, Slot::Text);
         for blocker in &plan.blockers {
-            sheet.item(("✗", Slot::Critical), blocker, Slot::Critical);
+            self.item(("✗", Slot::Critical), blocker, Slot::Critical);
         }
         let count = |severity| plan.warnings.iter().filter(|(level, _)| *level == severity).count();
         let (dangers, total) =
             (count(Severity::Danger), plan.warnings.len() - count(Severity::Note));
-        let leading = match plan.is_blocked {
+        let leading = match is_blocked {
             true => 0,
             // Folding a single warning would save no space.
             false if total <= MAX_LEADING_WARNINGS + 1 => total,
             false => MAX_LEADING_WARNINGS.max(dangers),
         };
         let (above, below) = plan.warnings.split_at(leading);
-        above.iter().for_each(|(severity, text)| sheet.warning(*severity, text));
+        above.iter().for_each(|(severity, text)| self.warning(*severity, text));
         if leading < total {
             let warnings = pluralize(total - leading, "warning follows", "warnings follow");
-            sheet.item(("!", Slot::Warn), &format!("{warnings} the changes"), Slot::Warn);
+            self.item(("!", Slot::Warn), &format!("{warnings} the changes"), Slot::Warn);
         }
-        sheet.section(add_changes);
-        sheet.section(|sheet| {
+        self.section(|sheet| ChangeList { sheet, is_expanded }.add(&plan.changes));
+        self.section(|sheet| {
             below.iter().for_each(|(severity, text)| sheet.warning(*severity, text));
+            plan.not_checked.iter().for_each(|text| sheet.warning(Severity::Note, text));
             for command in &plan.commands {
                 sheet.paragraph(0, &format!("$ {command}"), Slot::Dim);
             }
         });
-        sheet.lines
     }
 
     fn warning(&mut self, severity: Severity, text: &str) {
         match severity {
-            Severity::Danger => self.item(("!", Slot::Critical), text, Slot::Critical),
+            Severity::Danger => self.item(("!!", Slot::Critical), text, Slot::Critical),
             Severity::Caution => self.item(("!", Slot::Warn), text, Slot::Text),
             Severity::Note => self.item(("·", Slot::Dim), text, Slot::Dim),
         }
@@ -95,7 +79,12 @@ impl<'c> PlanSheet<'c> {
     }
 
     /// Adds wrapped text after a marker that has its own color.
-    fn item(&mut self, (marker, accent): (&'static str, Slot), content: &str, slot: Slot) {
+    pub(super) fn item(
+        &mut self,
+        (marker, accent): (&'static str, Slot),
+        content: &str,
+        slot: Slot,
+    ) {
         let (accent, style) = (self.cluster.style(accent), self.cluster.style(slot));
         for line in wrap(&format!("{marker} {}", text::clean(content)), self.width) {
             self.lines.push(match line.strip_prefix(marker) {

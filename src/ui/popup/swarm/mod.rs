@@ -1,8 +1,7 @@
-//! The Swarm page: its settings and join commands, and the dialogs that rotate a join token and
-//! unlock a manager.
+//! The Swarm page: its settings and join commands, and the keys that rotate a join token and unlock
+//! a manager.
 
 mod page;
-mod rotate;
 mod unlock;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
@@ -10,20 +9,18 @@ use ratatui::{Frame, layout::Rect};
 
 use self::{
     page::{PageContent, join_command},
-    rotate::RotateDialog,
     unlock::{UnlockDialog, locked_managers},
 };
 use crate::{
-    action::plan::{ApprovedSwarmChange, SwarmChange},
+    action::plan::{ApprovedSwarmChange, SwarmChange, TokenRotation},
     cluster::{JoinRole, SwarmSettings},
     config::Slot,
-    session::Command,
     ui::{
         app::{Effect, cluster::Cluster},
         input::actions::{ActionKind, KeyContext},
         popup::{
             behavior::{PopupBehavior, Reaction, redraw},
-            plan::{ConfirmDialog, ConfirmPrompt},
+            plan::ConfirmDialog,
             scroll::Scroll,
         },
         screen::screen_state::ScreenState,
@@ -41,24 +38,12 @@ pub struct SwarmPopup {
     is_revealed: bool,
     /// The progress or the result of the latest change.
     status: Option<(String, Slot)>,
-    dialog: Option<Dialog>,
+    /// The prompt for an unlock key, which replaces the page.
+    dialog: Option<UnlockDialog>,
     scroll: Scroll,
 }
 
-/// A dialog that replaces the page.
-#[derive(Debug)]
-enum Dialog {
-    Rotate(RotateDialog),
-    Unlock(UnlockDialog),
-}
-
 impl SwarmPopup {
-    /// Returns the confirmation prompt of the open plan.
-    pub fn prompt_mut(&mut self) -> Option<&mut ConfirmPrompt> {
-        let Some(Dialog::Rotate(dialog)) = &mut self.dialog else { return None };
-        Some(&mut dialog.prompt)
-    }
-
     /// Returns true if a change is being prepared.
     pub fn has_dialog(&self) -> bool {
         self.dialog.is_some()
@@ -84,9 +69,9 @@ impl SwarmPopup {
             (KeyCode::Char('m'), _) => return self.copy(JoinRole::Manager, cluster),
             (KeyCode::Char(letter @ ('W' | 'M')), Some(grant)) => {
                 let role = if letter == 'W' { JoinRole::Worker } else { JoinRole::Manager };
-                let id = self.loaded().map(|settings| settings.id.clone());
-                self.dialog = id.map(|id| Dialog::Rotate(RotateDialog::new(grant, id, role)));
-                return Reaction::Stay;
+                let Some(settings) = self.loaded() else { return Reaction::Stay };
+                let plan = TokenRotation::new(grant, settings.id.clone(), role);
+                return Reaction::stay_and(|host| host.operator().review(plan, None));
             }
             (KeyCode::Char('u'), _) => {
                 let Some(manager) = locked_managers(cluster).next() else {
@@ -94,7 +79,7 @@ impl SwarmPopup {
                         "No known endpoint is locked. Pass a locked manager to -H.".into(),
                     );
                 };
-                self.dialog = Some(Dialog::Unlock(UnlockDialog::new(manager)));
+                self.dialog = Some(UnlockDialog::new(manager));
                 return Reaction::Stay;
             }
             _ => {}
@@ -120,7 +105,8 @@ impl SwarmPopup {
         })
     }
 
-    fn send(&mut self, approved: ApprovedSwarmChange) -> Reaction {
+    /// Shows that `approved` is being applied.
+    pub(in crate::ui) fn show_progress(&mut self, approved: &ApprovedSwarmChange) {
         let progress = match approved.change() {
             SwarmChange::RotateToken { .. } => {
                 // The old token must not be copied while it is being replaced.
@@ -131,8 +117,6 @@ impl SwarmPopup {
         };
         self.status = Some((progress.to_owned(), Slot::Busy));
         self.dialog = None;
-        let command = Command::ChangeSwarm(Box::new(approved));
-        Reaction::stay_and(move |host| host.cluster_mut().send_command(command))
     }
 
     fn hints(&self, cluster: &Cluster) -> Vec<(String, String)> {
@@ -168,17 +152,16 @@ impl PopupBehavior for SwarmPopup {
                 self.dialog = None;
                 None
             }
-            Some(Dialog::Rotate(dialog)) => dialog.key(key, cluster),
-            Some(Dialog::Unlock(dialog)) => dialog.key(key, cluster),
+            Some(dialog) => dialog.key(key, cluster),
         };
-        approved.map_or(Reaction::Stay, |approved| self.send(approved))
+        approved.map_or(Reaction::Stay, |approved| {
+            Reaction::stay_and(|host| host.operator().change_swarm(approved))
+        })
     }
 
     fn paste(&mut self, text: &str) -> Reaction {
-        match &mut self.dialog {
-            Some(Dialog::Rotate(dialog)) => _ = dialog.prompt.input.insert(text),
-            Some(Dialog::Unlock(dialog)) => dialog.paste(text),
-            None => {}
+        if let Some(dialog) = &mut self.dialog {
+            dialog.paste(text);
         }
         Reaction::Stay
     }
@@ -186,8 +169,7 @@ impl PopupBehavior for SwarmPopup {
     fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
         let (cluster, width) = (below.cluster, (area.width - 4).min(MAX_WIDTH));
         let dialog = match &self.dialog {
-            Some(Dialog::Rotate(dialog)) => dialog.content(cluster, width.min(80)),
-            Some(Dialog::Unlock(dialog)) => dialog.content(cluster, width.min(80)),
+            Some(dialog) => dialog.content(cluster, width.min(80)),
             None => {
                 let page = PageContent {
                     settings: self.settings.as_ref(),

@@ -25,7 +25,7 @@ pub(super) struct PageContent<'a> {
 
 impl PageContent<'_> {
     pub fn lines(&self, cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
-        let mut sheet = PlanSheet { cluster, width, lines: Vec::new() };
+        let mut sheet = PlanSheet::new(cluster, width);
         if let Some((message, slot)) = self.status {
             sheet.paragraph(0, message, *slot);
         }

@@ -5,7 +5,7 @@ use std::fmt;
 use crossterm::event::{KeyCode, KeyEvent};
 
 use crate::{
-    action::plan::{ApprovedSwarmChange, Severity, SwarmChange},
+    action::plan::{ApprovedSwarmChange, Preview, PreviewLine, Severity, SwarmChange},
     cluster::{InvalidUnlockKey, UnlockKey},
     config::Slot,
     session::{ManagerStatus, Reachability},
@@ -14,7 +14,7 @@ use crate::{
         app::cluster::Cluster,
         input::line_editor::LineEditor,
         popup::{
-            plan::{ConfirmDialog, PlanSheet, PlanText},
+            plan::{ConfirmDialog, PlanSheet},
             scroll::Scroll,
         },
     },
@@ -77,27 +77,27 @@ impl UnlockDialog {
     pub fn content(&self, cluster: &Cluster, width: u16) -> ConfirmDialog<'_> {
         let exposed = "The key can be intercepted, because this connection is not secure.";
         let exposed = (!self.manager.transport.is_secure()).then(|| exposed.to_owned());
-        let text = PlanText {
-            summary: format!("→ The manager at {} rejoins the Swarm.", self.manager.endpoint),
-            warnings: exposed.into_iter().map(|text| (Severity::Danger, text)).collect(),
-            commands: vec![SwarmChange::UNLOCK_COMMAND],
-            ..PlanText::default()
+        let entered = match self.input.text().chars().count() {
+            0 => "type or paste it; it is not shown".to_owned(),
+            count => format!("{} entered", pluralize(count, "character", "characters")),
         };
-        let lines = PlanSheet::layout(cluster, usize::from(width) - 4, &text, |sheet| {
-            let entered = match self.input.text().chars().count() {
-                0 => "type or paste it; it is not shown".to_owned(),
-                count => format!("{} entered", pluralize(count, "character", "characters")),
-            };
-            sheet.paragraph(0, &format!("Unlock key: ({entered})"), Slot::Title);
-            if let Some(error) = self.error {
-                sheet.paragraph(0, &error.to_string(), Slot::Critical);
-            }
-        });
+        let summary = format!("The manager at {} rejoins the Swarm.", self.manager.endpoint);
+        let preview = Preview {
+            warnings: exposed.into_iter().map(|text| (Severity::Danger, text)).collect(),
+            changes: vec![PreviewLine::Heading(format!("Unlock key: ({entered})"))],
+            commands: vec![SwarmChange::UNLOCK_COMMAND.to_owned()],
+            ..Preview::new("unlock a manager", &summary)
+        };
+        let mut sheet = PlanSheet::new(cluster, usize::from(width) - 4);
+        sheet.preview(&preview, false);
+        if let Some(error) = self.error {
+            sheet.paragraph(0, &error.to_string(), Slot::Critical);
+        }
         let mut keys = vec![("Enter".to_owned(), "unlock".to_owned())];
         if locked_managers(cluster).count() > 1 {
             keys.push(("Tab".to_owned(), "next locked manager".to_owned()));
         }
-        let title = "Plan: unlock a manager".to_owned();
+        let (title, lines) = (format!("Plan: {}", preview.title), sheet.lines);
         ConfirmDialog { title, width, lines, scroll: &self.scroll, prompt: None, keys }
     }
 }

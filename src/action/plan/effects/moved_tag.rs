@@ -1,0 +1,78 @@
+//! Detects a rollback to a tag that no longer names the build that the earlier tasks ran.
+
+use std::collections::HashSet;
+
+use serde_json::Value;
+
+use super::Prediction;
+use crate::{
+    action::plan::{
+        Risk,
+        document::{image_of, set_field},
+    },
+    cluster::{Service, Store, Task, is_image_id, same_spec, template_fingerprint},
+};
+
+const FORCE_UPDATE: [&str; 2] = ["TaskTemplate", "ForceUpdate"];
+/// The number of forced updates that the search for an earlier task goes back.
+const MAX_FORCED_UPDATES: usize = 30;
+
+/// Predicts whether returning `service` from the spec `before` to the earlier spec `after` also
+/// restores the earlier build.
+pub(in crate::action::plan) fn predict_moved_tag(
+    before: &Value,
+    after: &Value,
+    service: &Service,
+    store: &Store,
+) -> Prediction {
+    let mut prediction = Prediction::default();
+    let is_tag = |image: &&str| !image.contains('@') && !is_image_id(image);
+    let Some(image) = image_of(after).filter(is_tag) else { return prediction };
+    let earlier = last_task_of(after, service, store);
+    prediction.query.nodes.extend(earlier.and_then(|task| task.node.clone()));
+    let facts = store.node_facts();
+    let builds = earlier.and_then(|task| {
+        let current = facts.nodes.get(task.node.as_ref()?)?.image(image)?;
+        Some((&facts.container_of(task)?.image_id, &current.id))
+    });
+    let earlier_build = match builds {
+        Some((earlier, current)) if earlier != current => Some(earlier.to_string()),
+        // A forced update is how a rebuilt tag is usually deployed.
+        None if is_forced_update(after, before) => None,
+        _ => return prediction,
+    };
+    let (service, image) = (service.name.to_string(), image.to_owned());
+    prediction.risks.push(Risk::TagMoved { service, image, earlier_build });
+    prediction
+}
+
+/// Returns the most recent task that ran `spec`. A spec from the history has the service's current
+/// force counter, so lower values match too.
+fn last_task_of<'s>(spec: &Value, service: &Service, store: &'s Store) -> Option<&'s Task> {
+    let counters = (0..=force_counter(spec)).rev().take(MAX_FORCED_UPDATES);
+    let templates: HashSet<u64> =
+        counters.filter_map(|n| template_fingerprint(&with_force_counter(spec, n))).collect();
+    let ran_spec = |task: &&Task| {
+        task.container.is_some()
+            && task.spec.template != service.template
+            && templates.contains(&task.spec.template)
+    };
+    store.tasks_of(&service.id).filter(ran_spec).max_by_key(|task| task.created)
+}
+
+/// Returns true if `later` is `earlier` after a forced update that changed nothing else.
+fn is_forced_update(earlier: &Value, later: &Value) -> bool {
+    let counter = force_counter(later);
+    force_counter(earlier) != counter && same_spec(&with_force_counter(earlier, counter), later)
+}
+
+fn force_counter(spec: &Value) -> u64 {
+    spec["TaskTemplate"]["ForceUpdate"].as_u64().unwrap_or(0)
+}
+
+fn with_force_counter(spec: &Value, counter: u64) -> Value {
+    let mut spec = spec.clone();
+    // A malformed spec matches no task either way.
+    let _ = set_field(&mut spec, &FORCE_UPDATE, counter);
+    spec
+}

@@ -1,0 +1,172 @@
+//! The checks that every plan shares if it stops, replaces, moves or starts tasks: which data the
+//! stopped tasks take with them, and whether the new tasks can get their image.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use super::{Prediction, volumes::pin_constraint};
+use crate::{
+    action::plan::Risk,
+    cluster::{
+        ImageNeed, Node, NodeId, NodeQuery, Pull, Service, Store, Task, may_run, supports_platform,
+    },
+};
+
+/// The tasks of one service that stop and start.
+pub(in crate::action::plan) struct Turnover<'a> {
+    /// The service, with the placement, image and labels that it has after the change.
+    pub service: &'a Service,
+    /// The running tasks that may stop.
+    pub stopping: Vec<&'a Task>,
+    pub starts: Option<Starts>,
+    /// The node that the tasks are evicted from.
+    pub vacated: Option<&'a NodeId>,
+    /// True if the registry has just returned the image's digest, so that it needs no lookup.
+    pub is_image_resolved: bool,
+}
+
+/// The purpose of the tasks that a change starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Starts {
+    /// They take the place of running tasks.
+    Replacements,
+    /// They add to the running tasks, if there are any.
+    Additions,
+    /// The service is stopped now, and needs new tasks when it is started again.
+    Later,
+}
+
+impl<'a> Turnover<'a> {
+    /// Describes a change that stops `tasks`, and replaces them if `starts` is set.
+    pub fn new(service: &'a Service, stopping: Vec<&'a Task>, starts: Option<Starts>) -> Self {
+        Self { service, stopping, starts, vacated: None, is_image_resolved: false }
+    }
+
+    /// Returns the risks, and the lookups that they depend on.
+    pub fn assess(&self, store: &Store) -> Prediction {
+        let mut query = NodeQuery::default();
+        let risks = [self.anonymous_volumes(store, &mut query), self.image(store, &mut query)];
+        Prediction { risks: risks.into_iter().flatten().collect(), query, ..Prediction::default() }
+    }
+
+    fn anonymous_volumes(&self, store: &Store, query: &mut NodeQuery) -> Option<Risk> {
+        if self.service.is_disposable() || self.service.mode.is_job() || self.service.is_one_off() {
+            return None;
+        }
+        // Only a container shows the image's `VOLUME` lines. One node is enough, and the manager's
+        // is already connected.
+        let nodes = self.stopping.iter().filter_map(|task| task.node.as_ref());
+        query
+            .nodes
+            .extend(nodes.min_by_key(|id| id.as_str() != &*store.info().manager_id).cloned());
+        let mut paths = BTreeSet::new();
+        for task in &self.stopping {
+            let mounts = || task.spec.mounts.iter();
+            let in_spec =
+                mounts().filter(|mount| mount.is_anonymous_volume() && mount.holds_data());
+            paths.extend(in_spec.map(|mount| &*mount.target));
+            let is_in_spec = |path: &str| {
+                mounts()
+                    .any(|mount| mount.target.trim_end_matches('/') == path.trim_end_matches('/'))
+            };
+            let container = store.node_facts().container_of(task);
+            let mounted = container.into_iter().flat_map(|container| &container.volume_paths);
+            paths.extend(mounted.map(|path| &**path).filter(|path| !is_in_spec(path)));
+        }
+        (!paths.is_empty()).then(|| Risk::AnonymousVolumeLost {
+            service: self.service.name.to_string(),
+            paths: paths.into_iter().map(str::to_owned).collect(),
+        })
+    }
+
+    fn image(&self, store: &Store, query: &mut NodeQuery) -> Option<Risk> {
+        let (starts, service, facts) = (self.starts?, self.service, store.node_facts());
+        if service.image.is_empty() {
+            return None;
+        }
+        let candidates = self.candidates(store);
+        query.nodes.extend(candidates.iter().map(|node| node.id.clone()));
+        if self.is_image_resolved {
+            return None;
+        }
+        let runs_image = |task: &&Task| store.is_running(task) && task.spec.image == service.image;
+        let users: Vec<&Task> = store.tasks_of(&service.id).filter(runs_image).collect();
+        // A node that runs the image shows whether it was built locally.
+        query.nodes.extend(users.first().and_then(|task| task.node.clone()));
+        let need = ImageNeed {
+            nodes: candidates.iter().map(|node| node.id.clone()).collect(),
+            containers: users.iter().filter_map(|task| task.container.clone()).collect(),
+        };
+        query.images.insert(Arc::clone(&service.image), need);
+
+        let Some(Pull::Impossible(reason)) = facts.pulls.get(&service.image) else { return None };
+        let with = |has_image: bool| -> Vec<&Node> {
+            let matches =
+                |node: &&Node| facts.has_image(&node.id, &service.image) == Some(has_image);
+            candidates.iter().copied().filter(matches).collect()
+        };
+        let (present, missing) = (with(true), with(false));
+        // The plan that starts the service again reports a partial lack.
+        if missing.is_empty() || starts == Starts::Later && !present.is_empty() {
+            return None;
+        }
+        let mut nodes: Vec<String> =
+            missing.iter().map(|node| store.node_label(&node.id)).collect();
+        nodes.sort_unstable();
+        let can_pin = self.vacated.is_none() && !service.mode.is_global();
+        Some(Risk::ImageUnavailable {
+            service: service.name.to_string(),
+            image: service.image_tag().to_owned(),
+            nodes,
+            reason: reason.clone(),
+            starts,
+            pin: match present.as_slice() {
+                [only] if can_pin => Some(pin_constraint(only, store)),
+                _ => None,
+            },
+        })
+    }
+
+    /// Returns the nodes that may get a new task.
+    fn candidates<'s>(&self, store: &'s Store) -> Vec<&'s Node> {
+        let service = self.service;
+        let data_node = service.stopped_on().filter(|_| self.starts == Some(Starts::Later));
+        let is_candidate = |node: &&Node| {
+            Some(&node.id) != self.vacated
+                && data_node.as_ref().is_none_or(|id| *id == node.id)
+                && may_run(service, node)
+                && supports_platform(&service.platforms, node)
+        };
+        store.nodes().filter(is_candidate).collect()
+    }
+}
+
+/// Returns the service's running tasks that are not being shut down.
+pub(in crate::action::plan) fn running_tasks<'s>(
+    service: &Service,
+    store: &'s Store,
+) -> Vec<&'s Task> {
+    store.tasks_of(&service.id).filter(|task| store.is_running(task) && task.is_wanted()).collect()
+}
+
+/// Returns the risks of replacing the tasks of `service` on `node` with tasks on other nodes.
+pub fn assess_move(service: &Service, node: &NodeId, store: &Store) -> (Vec<Risk>, NodeQuery) {
+    let mut stopping = running_tasks(service, store);
+    stopping.retain(|task| task.node.as_ref() == Some(node));
+    let starts = (!service.mode.is_global()).then_some(Starts::Replacements);
+    let turnover = Turnover { vacated: Some(node), ..Turnover::new(service, stopping, starts) };
+    let Prediction { risks, query, .. } = turnover.assess(store);
+    (risks, query)
+}
+
+/// Returns the risks of replacing all tasks on `node` with tasks on other nodes.
+pub fn assess_node_loss(node: &NodeId, store: &Store) -> (Vec<Risk>, NodeQuery) {
+    let tasks = store.tasks_on(node).filter(|task| task.is_wanted());
+    let services: BTreeSet<_> = tasks.map(|task| &task.service).collect();
+    let (mut risks, mut query) = (Vec::new(), NodeQuery::default());
+    for service in services.into_iter().filter_map(|id| store.service(id)) {
+        let (service_risks, service_query) = assess_move(service, node, store);
+        risks.extend(service_risks);
+        query.merge(service_query);
+    }
+    (risks, query)
+}

@@ -1,0 +1,112 @@
+//! Edits that remove the cause of a warning, which a plan offers on a key.
+
+use serde_json::Value;
+
+use super::{
+    Change, DocumentError, OverlapCause, Plan, Recording, Risk, RolloutRole, StackObject,
+    StackPlan, StackWarning, document::set_field, name_of,
+};
+use crate::cluster::spec::items;
+
+const CONSTRAINTS: [&str; 3] = ["TaskTemplate", "Placement", "Constraints"];
+
+/// A kind of edit that removes the cause of a warning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fix {
+    /// Adds a constraint that keeps the service on the node with its data or its image.
+    Pin,
+    /// Changes the update order to stop-first.
+    StopFirst,
+    /// Names the earlier build by its image ID.
+    EarlierBuild,
+}
+
+impl Fix {
+    /// Returns the value that this fix writes for `risk`, or `None` if it does not help.
+    fn value_for(self, risk: &Risk) -> Option<&str> {
+        match (self, risk) {
+            (Self::Pin, Risk::VolumeMayMove { pin, .. } | Risk::ImageUnavailable { pin, .. }) => {
+                pin.as_deref()
+            }
+            (Self::Pin, Risk::PinRemoved { pin, .. }) => Some(pin),
+            (Self::StopFirst, Risk::CopiesOverlap { cause: OverlapCause::StartFirst, .. }) => {
+                Some("stop-first")
+            }
+            (Self::EarlierBuild, Risk::TagMoved { earlier_build, .. }) => earlier_build.as_deref(),
+            _ => None,
+        }
+    }
+
+    fn apply(self, spec: &mut Value, value: &str) -> Result<(), DocumentError> {
+        match self {
+            Self::Pin => add_constraint(spec, value),
+            Self::StopFirst => {
+                // A policy that lacks this field would replace all tasks at once.
+                if spec["UpdateConfig"].is_null() {
+                    set_field(spec, &["UpdateConfig", "Parallelism"], 1)?;
+                }
+                set_field(spec, &["UpdateConfig", "Order"], value)
+            }
+            Self::EarlierBuild => {
+                set_field(spec, &["TaskTemplate", "ContainerSpec", "Image"], value)
+            }
+        }
+    }
+}
+
+/// Appends a placement constraint to a service's spec.
+pub(super) fn add_constraint(spec: &mut Value, constraint: &str) -> Result<(), DocumentError> {
+    let mut constraints = items(&spec["TaskTemplate"]["Placement"]["Constraints"]).to_vec();
+    constraints.push(constraint.into());
+    set_field(spec, &CONSTRAINTS, constraints)
+}
+
+impl Plan {
+    /// Returns the value that `fix` would write, if it helps this plan's only service.
+    pub fn fix_value(&self, fix: Fix) -> Option<&str> {
+        let [_] = self.steps.as_slice() else { return None };
+        self.warnings.iter().find_map(|warning| fix.value_for(&warning.risk))
+    }
+
+    /// Returns a change that writes this plan's spec with `fix` applied.
+    pub fn fixed_change(&self, fix: Fix) -> Option<Change> {
+        let (value, step) = (self.fix_value(fix)?, self.steps.first()?);
+        // A canary policy must not become permanent.
+        let mut spec = match step.change.split_canary() {
+            (change, Some(_)) => change.apply(self.documents.first()?).ok()?,
+            (_, None) => step.after.clone(),
+        };
+        fix.apply(&mut spec, value).ok()?;
+        let change = match step.change.profile().rollout {
+            RolloutRole::EarlierSpec => Change::Restore(Box::new(spec)),
+            _ => Change::Spec(Box::new(spec)),
+        };
+        Some(change.with_modifiers_of(&step.change))
+    }
+}
+
+impl StackPlan {
+    /// Returns the name of each service that `fix` helps, with the value to write.
+    pub fn fix_values(&self, fix: Fix) -> impl Iterator<Item = (&str, &str)> {
+        self.changes.iter().filter_map(move |change| {
+            let value = change.warnings.iter().find_map(|warning| match warning {
+                StackWarning::Service(warning) => fix.value_for(&warning.risk),
+                _ => None,
+            });
+            Some((change.name.as_str(), value?))
+        })
+    }
+}
+
+impl Recording {
+    /// Applies `fix` to the services that it helps in `plan`, which was built from this recording.
+    pub fn apply_fix(&mut self, fix: Fix, plan: &StackPlan) {
+        for (service, value) in plan.fix_values(fix) {
+            let mut writes = self.writes.iter_mut().filter(|w| w.kind == StackObject::Service);
+            if let Some(write) = writes.find(|write| name_of(&write.body) == service) {
+                // The engine rejects a malformed spec anyway.
+                let _ = fix.apply(&mut write.body, value);
+            }
+        }
+    }
+}

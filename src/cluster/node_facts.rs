@@ -1,0 +1,140 @@
+//! What a plan needs to know that only the nodes' own engines can report: their images, the volumes
+//! of their containers, and whether they can pull an image.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+};
+
+use super::{NodeId, Store, StoredImage, Task, reference_key};
+use crate::text::name_list;
+
+/// The lookups that a plan needs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeQuery {
+    /// The nodes whose images and containers are read.
+    pub nodes: BTreeSet<NodeId>,
+    /// The images that some of those nodes must have or be able to pull.
+    pub images: BTreeMap<Arc<str>, ImageNeed>,
+}
+
+/// Where an image is needed, and where it runs now.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ImageNeed {
+    pub nodes: BTreeSet<NodeId>,
+    /// The IDs of containers that were created from the image, whose name may be gone since.
+    pub containers: BTreeSet<Arc<str>>,
+}
+
+/// The results of a [`NodeQuery`]. A lookup that failed or timed out has no entry.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeFacts {
+    pub nodes: BTreeMap<NodeId, NodeContents>,
+    /// The registry's response for each image that some node lacks.
+    pub pulls: BTreeMap<Arc<str>, Pull>,
+}
+
+/// The images and containers on one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeContents {
+    pub images: Vec<StoredImage>,
+    /// The containers by ID, including stopped ones.
+    pub containers: HashMap<Arc<str>, ContainerStorage>,
+}
+
+/// The image and the volumes of one container.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ContainerStorage {
+    pub image_id: Arc<str>,
+    /// The paths at which writable volumes are mounted.
+    pub volume_paths: Vec<Arc<str>>,
+}
+
+/// Whether a node can pull an image. The text is the reason.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Pull {
+    Possible,
+    Impossible(String),
+    /// The registry requires a login or did not respond in time.
+    Unknown(String),
+}
+
+impl NodeQuery {
+    pub fn is_empty(&self) -> bool {
+        self.nodes.is_empty()
+    }
+
+    /// Adds the lookups of `other`.
+    pub fn merge(&mut self, other: Self) {
+        self.nodes.extend(other.nodes);
+        for (image, need) in other.images {
+            let merged = self.images.entry(image).or_default();
+            merged.nodes.extend(need.nodes);
+            merged.containers.extend(need.containers);
+        }
+    }
+
+    /// Names the lookups that have no result in the store, in one line.
+    pub fn describe_gaps(&self, store: &Store) -> Option<String> {
+        let facts = store.node_facts();
+        let unread = self.nodes.iter().filter(|node| !facts.nodes.contains_key(*node));
+        let mut hosts: Vec<String> = unread.map(|node| store.node_label(node)).collect();
+        hosts.sort_unstable();
+        let mut gaps = Vec::new();
+        if !hosts.is_empty() {
+            let hosts = name_list(hosts.iter().map(String::as_str));
+            gaps.push(format!("images and volumes on {hosts}"));
+        }
+        let mut unknown = self.images.keys().filter_map(|image| match facts.pulls.get(image)? {
+            Pull::Unknown(reason) => Some((image.split('@').next()?, reason)),
+            _ => None,
+        });
+        if let Some((first, reason)) = unknown.next() {
+            let images = name_list([first].into_iter().chain(unknown.map(|(image, _)| image)));
+            gaps.push(format!("whether {images} can be pulled ({reason})"));
+        }
+        (!gaps.is_empty()).then(|| format!("Not checked: {}.", gaps.join(", and ")))
+    }
+}
+
+impl NodeFacts {
+    /// Returns whether `node` has `image`, or `None` if the node was not read.
+    pub fn has_image(&self, node: &NodeId, image: &str) -> Option<bool> {
+        Some(self.nodes.get(node)?.image(image).is_some())
+    }
+
+    /// Returns true if some node has `image`, or if it is known whether nodes can pull it.
+    pub fn settles(&self, image: &str) -> bool {
+        matches!(self.pulls.get(image), Some(Pull::Possible | Pull::Impossible(_)))
+            || self.nodes.values().any(|node| node.image(image).is_some())
+    }
+
+    /// Returns the container of `task`, if its node was read and still has it.
+    pub fn container_of(&self, task: &Task) -> Option<&ContainerStorage> {
+        self.nodes.get(task.node.as_ref()?)?.containers.get(task.container.as_ref()?)
+    }
+
+    /// Returns true if `image` exists on some node and no copy of it came from a registry.
+    pub fn is_built_locally(&self, image: &str, need: &ImageNeed) -> bool {
+        let mut copies = Vec::new();
+        for node in self.nodes.values() {
+            let containers = need.containers.iter().filter_map(|id| node.containers.get(id));
+            copies.extend(containers.filter_map(|container| node.image(&container.image_id)));
+            copies.extend(node.image(image));
+        }
+        !image.contains('@')
+            && !copies.is_empty()
+            && copies.iter().all(|copy| copy.digests.is_empty())
+    }
+}
+
+impl NodeContents {
+    /// Returns the image that the engine resolves `reference` to. The reference may be an ID.
+    pub fn image(&self, reference: &str) -> Option<&StoredImage> {
+        let key = reference_key(reference);
+        self.images.iter().find(|image| {
+            let mut names = image.tags.iter().chain(&image.digests);
+            *image.id == *reference || names.any(|name| reference_key(name) == key)
+        })
+    }
+}

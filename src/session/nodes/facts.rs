@@ -1,0 +1,91 @@
+//! Runs the lookups of a plan against the engines of the nodes.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::{StreamExt, stream};
+use tokio::time::{Instant, timeout_at};
+
+use super::{NodeEngines, storage::MAX_CONCURRENT_NODES};
+use crate::cluster::{NodeFacts, NodeId, NodeQuery, Pull, RegistryError, is_image_id};
+
+/// The time allowed for reading the nodes, and again for the registry lookups.
+const TIMEOUT: Duration = Duration::from_secs(4);
+/// The maximum number of nodes that are read for one plan.
+const MAX_NODES: usize = 32;
+
+/// Runs `query`. Each image is looked up in its registry at most once, and only if a node lacks it,
+/// because a lookup counts against Docker Hub's pull limit.
+pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFacts {
+    let deadline = Instant::now() + TIMEOUT;
+    let read = |node: NodeId| {
+        let engines = engines.clone();
+        async move {
+            let read = async { engines.engine(&node).await.ok()?.contents().await.ok() };
+            let contents = timeout_at(deadline, read).await.ok()??;
+            Some((node, contents))
+        }
+    };
+    let reads = stream::iter(query.nodes.into_iter().take(MAX_NODES)).map(read);
+    let nodes: Vec<_> = reads.buffer_unordered(MAX_CONCURRENT_NODES).collect().await;
+    let mut facts =
+        NodeFacts { nodes: nodes.into_iter().flatten().collect(), ..NodeFacts::default() };
+
+    let deadline = Instant::now() + TIMEOUT;
+    let mut lookups = Vec::new();
+    for (image, need) in query.images {
+        let lacks_image = |node: &&NodeId| facts.has_image(node, &image) == Some(false);
+        if let Some(node) = need.nodes.iter().find(lacks_image).cloned() {
+            let is_local = facts.is_built_locally(&image, &need);
+            lookups.push(look_up(engines.clone(), node, image, is_local, deadline));
+        }
+    }
+    facts.pulls = stream::iter(lookups).buffer_unordered(MAX_CONCURRENT_NODES).collect().await;
+    facts
+}
+
+/// Has `node` look up `image` in its registry, without credentials.
+async fn look_up(
+    engines: NodeEngines,
+    node: NodeId,
+    image: Arc<str>,
+    is_built_locally: bool,
+    deadline: Instant,
+) -> (Arc<str>, Pull) {
+    let lookup = async {
+        if is_image_id(&image) {
+            return Pull::Impossible("an image ID can't be pulled".into());
+        }
+        match engines.engine(&node).await {
+            Ok(engine) => classify(engine.manifest(&image, None).await.err(), is_built_locally),
+            Err(error) => Pull::Unknown(error.reason),
+        }
+    };
+    let pull = timeout_at(deadline, lookup).await;
+    (image, pull.unwrap_or_else(|_| Pull::Unknown("the lookup timed out".into())))
+}
+
+fn classify(error: Option<RegistryError>, is_built_locally: bool) -> Pull {
+    match error {
+        None => Pull::Possible,
+        // Docker Hub denies access to a repository that doesn't exist, as if it were private.
+        Some(_) if is_built_locally => Pull::Impossible("it is a local build".into()),
+        Some(error @ (RegistryError::NotFound | RegistryError::Unreachable(_))) => {
+            Pull::Impossible(error.to_string())
+        }
+        Some(error) => Pull::Unknown(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn login_error_is_inconclusive_unless_the_image_is_a_local_build() {
+        let denied = || Some(RegistryError::LoginRequired);
+        assert!(matches!(classify(denied(), false), Pull::Unknown(_)));
+        assert!(matches!(classify(denied(), true), Pull::Impossible(_)));
+        assert!(matches!(classify(Some(RegistryError::NotFound), false), Pull::Impossible(_)));
+        assert_eq!(classify(None, true), Pull::Possible);
+    }
+}

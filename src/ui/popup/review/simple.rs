@@ -1,0 +1,166 @@
+//! The reviews of plans that edit no spec.
+
+use super::{ConfirmResult, Response, Review, required};
+use crate::{
+    action::plan::{
+        Confirmation, PluginPlan, PluginRefusal, Preview, ProbePlan, Severity, ShellPlan,
+        TokenRotation,
+        cleanup::CleanupPlan,
+        task::{TaskPlan, TaskRequest},
+    },
+    cluster::NodeQuery,
+    config::PluginMode,
+    ui::{
+        app::cluster::Cluster,
+        input::actions::ActionKind,
+        popup::behavior::{Host, Reaction},
+    },
+};
+
+/// Closes the popup and runs `start`.
+fn close_and(start: impl FnOnce(&mut dyn Host) + 'static) -> ConfirmResult {
+    Ok(Response::React(Reaction::close_and(start)))
+}
+
+impl Review for TokenRotation {
+    fn preview(&self, _: &Cluster) -> Preview {
+        self.preview()
+    }
+
+    fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
+        let approved = self.approve(required(cluster.settings.grant.as_ref())?, confirmation)?;
+        close_and(|host| host.operator().change_swarm(approved))
+    }
+}
+
+impl Review for ShellPlan {
+    fn preview(&self, _: &Cluster) -> Preview {
+        let mut preview = self.preview();
+        let hint = "To disconnect, press Enter and type ~. (tilde, period). Anything still running \
+                    is then stopped.";
+        preview.warnings.push((Severity::Note, hint.to_owned()));
+        preview
+    }
+
+    fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
+        let grant = required(cluster.settings.shell.as_ref())?;
+        let approved = self.clone().approve(grant, confirmation)?;
+        close_and(|host| host.operator().start_shell(approved))
+    }
+}
+
+/// A restart, a command or a file copy.
+#[derive(Debug)]
+pub(in crate::ui) struct TaskReview {
+    request: TaskRequest,
+    plan: TaskPlan,
+}
+
+impl TaskReview {
+    /// Plans `request` from the cluster's current state.
+    ///
+    /// # Errors
+    /// Returns a message for the user if the request can't be planned.
+    pub fn new(cluster: &Cluster, request: TaskRequest) -> Result<Self, String> {
+        cluster.settings.grant.as_ref().ok_or("read-only: changes are disabled")?;
+        let planned = TaskPlan::new(cluster.no, &request, cluster.model.live(), cluster.now());
+        Ok(Self { request, plan: planned.map_err(|refusal| refusal.to_string())? })
+    }
+}
+
+impl Review for TaskReview {
+    fn preview(&self, cluster: &Cluster) -> Preview {
+        self.plan.preview(cluster.model.live())
+    }
+
+    fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
+        let grant = required(cluster.settings.grant.as_ref())?;
+        let approved = self.plan.clone().approve(grant, confirmation)?;
+        close_and(|host| host.operator().start_task(approved))
+    }
+
+    fn query(&self, cluster: &Cluster) -> NodeQuery {
+        self.plan.query(cluster.model.live())
+    }
+
+    fn replan(&mut self, cluster: &Cluster) {
+        // If the task has stopped in the meantime, the restart itself reports that.
+        if let Ok(current) = Self::new(cluster, self.request.clone()) {
+            *self = current;
+        }
+    }
+}
+
+/// Alternative cleanup plans, such as one for each node that has a volume. The first is shown.
+#[derive(Debug)]
+pub(in crate::ui) struct CleanupReview {
+    pub plan: CleanupPlan,
+    pub alternatives: Vec<CleanupPlan>,
+}
+
+impl Review for CleanupReview {
+    fn preview(&self, _: &Cluster) -> Preview {
+        self.plan.preview()
+    }
+
+    fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
+        let grant = required(cluster.settings.cleanup.as_ref())?;
+        let approved = self.plan.clone().approve(grant, confirmation)?;
+        close_and(|host| {
+            host.clear_marks();
+            host.operator().start_cleanup(approved);
+        })
+    }
+
+    fn keys(&self, _: &Cluster) -> Vec<(ActionKind, String)> {
+        let label = format!("next of {} nodes", self.alternatives.len() + 1);
+        Vec::from_iter(self.alternatives.first().map(|_| (ActionKind::ToggleCanary, label)))
+    }
+
+    fn act(&mut self, action: ActionKind, _: &Cluster) -> Option<Response> {
+        let next = self.alternatives.first_mut().filter(|_| action == ActionKind::ToggleCanary)?;
+        std::mem::swap(&mut self.plan, next);
+        self.alternatives.rotate_left(1);
+        Some(Response::Replanned(None))
+    }
+}
+
+#[derive(Debug)]
+pub(in crate::ui) struct PluginReview {
+    pub plan: PluginPlan,
+    pub mode: PluginMode,
+}
+
+impl Review for PluginReview {
+    fn preview(&self, cluster: &Cluster) -> Preview {
+        self.plan.preview(cluster.settings.grant.as_ref())
+    }
+
+    fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
+        let mode = self.mode;
+        match self.plan.clone().approve(cluster.settings.grant.as_ref(), Some(confirmation)) {
+            Ok(approved) => close_and(move |host| host.start_plugin(approved, mode)),
+            Err(PluginRefusal::NotApproved(error)) => Err(error),
+            Err(reason) => Ok(Response::Refused(format!("Nothing was started: {reason}."))),
+        }
+    }
+}
+
+/// The probe of the network whose check is open below the plan.
+#[derive(Debug)]
+pub(in crate::ui) struct ProbeReview {
+    pub plan: ProbePlan,
+    pub network: String,
+}
+
+impl Review for ProbeReview {
+    fn preview(&self, _: &Cluster) -> Preview {
+        self.plan.preview(&format!("probe {}", self.network))
+    }
+
+    fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
+        let grant = required(cluster.settings.shell.as_ref())?;
+        let approved = self.plan.clone().approve(grant, confirmation)?;
+        close_and(|host| host.operator().start_probe(approved))
+    }
+}
