@@ -104,14 +104,14 @@ async fn prune_writes_nothing_unless_it_is_allowed_and_confirmed() {
 async fn prune_keeps_an_image_that_is_deployed_while_the_plan_is_open() {
     let (demo, _dir) = serve("calm", &[]);
     let mut pruner = HeadlessUi::start(&demo, false);
-    pruner.wait_for("shop_api").await;
+    pruner.wait_until_loaded().await;
     pruner.command("images").await;
     pruner.wait_for("reclaimable").await;
     pruner.keys("K").await;
     pruner.wait_for("Plan: prune images").await;
 
     let mut deployer = HeadlessUi::start(&demo, false);
-    deployer.wait_for("shop_api").await;
+    deployer.wait_until_loaded().await;
     deployer.command("update shop_api").await;
     deployer.keys("shop/api:1.6\r").await;
     deployer.wait_for_plans().await;
@@ -132,7 +132,7 @@ async fn prune_keeps_an_image_that_is_deployed_while_the_plan_is_open() {
 async fn volume_is_measured_removed_by_name_and_audited() {
     let (demo, _dir) = serve("calm", &[]);
     let mut live = HeadlessUi::start(&demo, false);
-    live.wait_for("shop_api").await;
+    live.wait_until_loaded().await;
     live.command("volumes").await;
     live.keys("/shop_db_data_old\r").await;
     live.wait_for("Volumes 1/").await;

@@ -190,7 +190,7 @@ async fn event_retries_the_denied_list() {
 async fn changes_are_detected_by_polling_when_events_are_denied() {
     let (demo, _dir) = serve("calm", &["deny=events"]);
     let mut live = HeadlessUi::start(&demo, false);
-    live.wait_for("● live").await;
+    live.wait_until_loaded().await;
     live.keys("2/shop_web\rs6\r").await;
     live.wait_for("Plan: scale").await;
     live.confirm().await;
@@ -204,7 +204,7 @@ async fn changes_are_detected_by_polling_when_events_are_denied() {
 async fn write_denied_by_a_read_only_proxy_is_reported() {
     let (demo, _dir) = serve("calm", &["deny=post"]);
     let mut live = HeadlessUi::start(&demo, false);
-    live.wait_for("● live").await;
+    live.wait_until_loaded().await;
     live.keys("2/shop_web\rs6\r").await;
     live.wait_for("Plan: scale").await;
     live.confirm().await;

@@ -241,8 +241,7 @@ async fn no_key_or_action_sends_a_write_in_read_only_mode() {
 async fn same_keys_send_writes_in_read_write_mode() {
     let (demo, _dir) = serve("calm", &[]);
     let mut live = HeadlessUi::start(&demo, false);
-    live.wait_for("● live").await;
-    live.wait_for("shop_api").await;
+    live.wait_until_loaded().await;
     press_everything(&mut live, &SCREENS[1..3]).await;
     let writes = writes(&demo).join("\n");
     assert!(live.applied_plans > 3, "{writes}");
@@ -253,7 +252,7 @@ async fn same_keys_send_writes_in_read_write_mode() {
 async fn scale_is_planned_applied_and_audited() {
     let (demo, _dir) = serve("calm", &[]);
     let mut live = HeadlessUi::start(&demo, false);
-    live.wait_for("● live").await;
+    live.wait_until_loaded().await;
     live.keys("2/shop_web\rs6\r").await;
     live.wait_for("Plan: scale shop_web 4 → 6").await;
     live.confirm().await;
@@ -276,7 +275,7 @@ async fn scale_is_planned_applied_and_audited() {
 async fn write_gives_up_after_repeated_version_conflicts() {
     let (demo, _dir) = serve("calm", &["conflict"]);
     let mut live = HeadlessUi::start(&demo, false);
-    live.wait_for("● live").await;
+    live.wait_until_loaded().await;
     live.keys("2/shop_web\rs6\r").await;
     live.wait_for("Plan: scale").await;
     live.confirm().await;
@@ -287,8 +286,7 @@ async fn write_gives_up_after_repeated_version_conflicts() {
 async fn ui_keeps_the_last_state_and_reconnects_after_losing_the_engine() {
     let (demo, dir) = serve("calm", &[]);
     let mut live = HeadlessUi::start(&demo, false);
-    live.wait_for("● live").await;
-    live.wait_for("shop_db").await;
+    live.wait_until_loaded().await;
     drop(demo);
     // Stopping the engine closes its connections. The UI reports that and keeps its data.
     live.wait_for("✗ lost").await;
@@ -307,7 +305,7 @@ async fn ui_keeps_the_last_state_and_reconnects_after_losing_the_engine() {
 async fn polling_catches_changes_whose_events_were_lost() {
     let (demo, _dir) = serve("calm", &["skip-events"]);
     let mut live = HeadlessUi::start(&demo, false);
-    live.wait_for("● live").await;
+    live.wait_until_loaded().await;
     let grant = write_grant(ClusterNo(0), false, false).unwrap();
     let other = Engine::new(Connector::new(Endpoint::Unix(demo.socket().to_owned())));
     let mut other = other.for_writing(&grant);

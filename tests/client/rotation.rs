@@ -131,8 +131,8 @@ async fn stopped_services_raise_no_alarm_and_another_user_can_start_them() {
 /// Opens the UI at 80x24 and selects the row `name` in `view`.
 async fn open(demo: &Demo, view: &str, name: &str) -> HeadlessUi {
     let mut ui = HeadlessUi::start(demo, false);
+    ui.wait_until_loaded().await;
     ui.resize(80, 24);
-    ui.wait_for("shop_web").await;
     ui.command(&format!("{view} {name}")).await;
     ui.wait_for(" 1/").await;
     ui
