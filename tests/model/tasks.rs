@@ -8,7 +8,10 @@ use skep::{
         Change, ConfirmMode, Document, Plan, Refusal,
         task::{CopyDirection, TaskOperation, TaskPlan, TaskRefusal, TaskRequest, TaskWarning},
     },
-    cluster::{Availability, Mount, NoRestart, ONE_OFF_LABEL, RestartCondition, TaskState},
+    cluster::{
+        Availability, Mode, Mount, NoRestart, ONE_OFF_LABEL, RestartCondition, TaskState,
+        spec::{STOPPED_LABEL, STOPPED_NODE_LABEL},
+    },
     grant::ClusterNo,
     session::unpack::Staging,
     triage::{Thresholds, Triage},
@@ -113,6 +116,25 @@ fn one_off_leaves_the_node_of_the_task_only_if_no_volume_holds_it_there() {
     swarm.last().mounts[0].driver = "local".into();
     let refusal = plan(&swarm, &run(&["true"], false)).unwrap_err();
     assert!(matches!(refusal, TaskRefusal::VolumeNodeUnavailable { .. }), "{refusal}");
+
+    swarm.last().labels.push(("skep.disposable".into(), "true".into()));
+    assert_eq!(one_off(&swarm, &["true"]).1, []);
+}
+
+#[test]
+fn one_off_of_a_stopped_service_runs_on_the_node_that_the_stop_recorded() {
+    let mut swarm = web_with_spec().node("n3");
+    swarm.tasks.clear();
+    swarm.last().mode = Mode::Replicated(0);
+    swarm.last().mounts[0].driver = "local".into();
+    swarm.last().labels =
+        vec![(STOPPED_LABEL.into(), "1".into()), (STOPPED_NODE_LABEL.into(), "id-of-n3".into())];
+    let (template, warnings) = one_off(&swarm, &["true"]);
+    assert_eq!(template["Placement"]["Constraints"][1], "node.id==id-of-n3");
+    assert_eq!(warnings, []);
+
+    swarm.nodes.pop();
+    assert_eq!(one_off(&swarm, &["true"]).1, [TaskWarning::MayLeaveVolume("data".into())]);
 }
 
 #[test]

@@ -6,8 +6,11 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::warning::{TaskRefusal, TaskWarning};
-use crate::cluster::{
-    Availability, Mount, Node, NodeState, Service, Store, Task, spec::items, unmet_constraint,
+use crate::{
+    action::plan::effects::volumes::recorded_node,
+    cluster::{
+        Availability, Mount, Node, NodeState, Service, Store, Task, spec::items, unmet_constraint,
+    },
 };
 
 /// Where a command runs.
@@ -36,10 +39,13 @@ impl<'s> Placement<'s> {
 
         let mut homes = home_nodes(service, store);
         let first_home = homes.first().map(|(node, _)| *node);
+        // The node may have left the Swarm since the service was stopped.
+        let is_home_lost = first_home.map_or(service.stopped_on().is_some(), |n| !is_allowed(n));
         homes.retain(|(node, _)| accepts_tasks(node));
         let mut home = homes.iter().find(|(node, _)| has_room(node));
         // On any other node, a local volume would be empty.
-        if let Some(volume) = service.mounts.iter().find(|mount| mount.is_local_volume()) {
+        let volume = service.mounts.iter().find(|mount| mount.is_local_volume());
+        if let Some(volume) = volume.filter(|_| !service.is_disposable()) {
             home = home.or(homes.first());
             if let Some(node) = first_home.filter(|_| home.is_none()) {
                 let (node, volume) = (store.node_label(&node.id), volume.source.to_string());
@@ -51,7 +57,8 @@ impl<'s> Placement<'s> {
             node: home.map(|(node, _)| *node),
             task: home.and_then(|(_, task)| *task),
             may_leave_data: home.is_none()
-                && (allowed_count > 1 || first_home.is_some_and(|node| !is_allowed(node))),
+                && !service.is_disposable()
+                && (allowed_count > 1 || is_home_lost),
         })
     }
 
@@ -76,6 +83,9 @@ fn home_nodes<'s>(service: &Service, store: &'s Store) -> Vec<(&'s Node, Option<
     tasks.sort_by_key(|task| (task.slot_key(), std::cmp::Reverse(task.created)));
     if tasks.iter().any(|task| store.is_running(task)) {
         return tasks.into_iter().filter(|t| store.is_running(t)).filter_map(with_node).collect();
+    }
+    if let Some(id) = recorded_node(service, store) {
+        return Vec::from_iter(store.node(&id).map(|node| (node, None)));
     }
     // A service that is down has a clear home only if all of its containers ran on one node.
     tasks.retain(|task| task.container.is_some());
