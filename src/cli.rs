@@ -285,6 +285,12 @@ pub enum CliCommand {
         #[arg(long)]
         json: bool,
     },
+    /// Silence the alerts for planned work
+    Silence {
+        /// The subcommand.
+        #[command(subcommand)]
+        command: SilenceCommand,
+    },
     /// Create and rotate secrets
     Secret {
         /// The subcommand.
@@ -470,6 +476,57 @@ pub struct PruneArgs {
     /// Print JSON (requires --yes or --dry-run)
     #[arg(long)]
     pub json: bool,
+}
+
+/// The subcommands of `skep silence`.
+#[derive(Debug, Subcommand)]
+pub enum SilenceCommand {
+    /// Silence nodes, services, stacks or rules for a limited time
+    Add(SilenceArgs),
+    /// List the silences that are in effect
+    #[command(visible_alias = "list")]
+    Ls {
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// End silences early
+    #[command(visible_alias = "remove")]
+    Rm {
+        /// Silence names
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
+        /// How the plan is applied.
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+}
+
+/// The options of `skep silence add`.
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("scope").required(true).multiple(true))]
+pub struct SilenceArgs {
+    /// Silence this node (can be repeated)
+    #[arg(long = "node", value_name = "NAME", group = "scope")]
+    pub nodes: Vec<String>,
+    /// Silence this service (can be repeated)
+    #[arg(long = "service", value_name = "NAME", group = "scope")]
+    pub services: Vec<String>,
+    /// Silence this stack (can be repeated)
+    #[arg(long = "stack", value_name = "NAME", group = "scope")]
+    pub stacks: Vec<String>,
+    /// Silence only this rule (can be repeated)
+    #[arg(long = "rule", value_name = "RULE", group = "scope")]
+    pub rules: Vec<String>,
+    /// How long the silence lasts, such as 30m or 2h (at most 30d)
+    #[arg(long = "for", value_name = "TIME")]
+    pub duration: String,
+    /// The reason, which is shown with each silenced problem
+    #[arg(long, value_name = "TEXT")]
+    pub comment: Option<String>,
+    /// How the plan is applied.
+    #[command(flatten)]
+    pub options: ApplyArgs,
 }
 
 /// The subcommands of `skep secret` and `skep config`.

@@ -92,7 +92,8 @@ impl Silence {
                 ".services" => scope.services = list()?,
                 ".stacks" => scope.stacks = list()?,
                 ".rules" => scope.rules = list()?,
-                ".author" => author = value.to_string(),
+                // Plans would mask a label named `author` as a secret.
+                ".by" => author = value.to_string(),
                 ".comment" => comment = value.to_string(),
                 // Skipping a misspelled selector could silence more than the author intended.
                 _ => return None,
@@ -115,7 +116,7 @@ impl Silence {
         let fields = [
             ("", FORMAT_VERSION.to_owned()),
             (".until", self.until.to_string()),
-            (".author", self.author.clone()),
+            (".by", self.author.clone()),
             (".comment", self.comment.clone()),
         ];
         let fields =

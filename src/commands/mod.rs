@@ -26,6 +26,7 @@ mod prune;
 mod read_swarms;
 mod report;
 mod service;
+mod silence;
 mod snapshot;
 mod stack;
 mod table;
@@ -257,6 +258,9 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         Some(CliCommand::Exec { task, command, yes, debug, .. }) => {
             let options = exec::ExecOptions { task, command, yes: *yes, debug: *debug };
             exec::run(choice, &history(&file, demo.as_ref()), &options).await
+        }
+        Some(CliCommand::Silence { command }) => {
+            silence::run(choice, history(&file, demo.as_ref()), command).await
         }
         Some(CliCommand::Secret { command }) => {
             content::run(choice, history(&file, demo.as_ref()), ContentKind::Secret, command).await

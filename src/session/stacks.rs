@@ -9,7 +9,8 @@ use crate::{
         execute::find,
         plan::{
             ContentRequest, KnownObjects, OriginalPolicy, PastDeploy, Preview, ReadBack, Recording,
-            Rotation, StackObject, StackPlan, StackWarning, Step, Target, WrittenObjects, id_of,
+            Rotation, SilenceRequest, StackObject, StackPlan, StackWarning, Step, Target,
+            WrittenObjects, id_of,
         },
     },
     cluster::STACK_LABEL,
@@ -53,6 +54,8 @@ pub enum StackRequest {
     Undo(String, WrittenObjects),
     /// Creates or rotates one secret or config.
     Content(ContentRequest),
+    /// Adds or removes silences.
+    Silence(Box<SilenceRequest>),
     /// Recreates a service that was removed on its own.
     RecreateService(Box<Step>),
     /// Restores the services' original update policies during or after a canary rollout.
@@ -77,6 +80,7 @@ impl StackRequest {
             }
             Self::PastDeploy(past) => &past.stack,
             Self::Content(request) => &request.name,
+            Self::Silence(_) => SilenceRequest::NAME,
             Self::RecreateService(step) => &step.name,
         }
     }
@@ -89,6 +93,7 @@ impl StackRequest {
             Self::Deploy(..) => format!("deploy {stack}"),
             Self::Removal(_) => format!("remove stack {stack}"),
             Self::Content(request) => request.title(),
+            Self::Silence(request) => request.title(),
             Self::Undo(_, written) if written.is_rotation() => {
                 format!("undo the rotation of {stack}")
             }
@@ -113,6 +118,9 @@ impl StackRequest {
         };
         let mut preview = plan.preview(self.title(is_canary), rotate_hint);
         preview.commands.extend(has_command.then(|| plan.command().to_owned()));
+        if let Self::Silence(request) = self {
+            request.explain(&mut preview);
+        }
         preview
     }
 
@@ -161,6 +169,11 @@ impl StackRequest {
             }
             Self::Removal(stack) => record_removal(engine, stack).await,
             Self::Content(request) => Ok(record_content(engine, request).await?),
+            Self::Silence(request) => {
+                let (kind, mut configs) = (StackObject::Config, KnownObjects::default());
+                configs.extend(kind, engine.list_json(kind.path()).await?);
+                Ok(request.record(&configs))
+            }
             Self::Undo(stack, written) => {
                 let found = read_all(engine, written.targets()).await?;
                 Ok(Recording::rollback(stack, written, &found))

@@ -62,6 +62,22 @@ impl ActiveSilences {
     }
 }
 
+impl Problem {
+    /// Returns the scope of a silence that covers the problem: its object or else its rule, and the
+    /// services that are down because of it.
+    pub fn silence_scope(&self, store: &Store) -> SilenceScope {
+        let mut scope = SilenceScope::default();
+        match &self.subject {
+            Subject::Node(id) => scope.nodes.push(store.hostname(id).to_owned()),
+            Subject::Service(_) | Subject::Task(..) => scope.services.push(self.object.clone()),
+            _ => return SilenceScope { rules: vec![self.rule.to_owned()], ..scope },
+        }
+        let down = self.related.iter().filter(|p| p.subject != self.subject && p.is_service_down());
+        scope.services.extend(down.map(|problem| problem.object.clone()));
+        scope
+    }
+}
+
 fn contains(list: &[String], name: &str) -> bool {
     list.iter().any(|item| item == name)
 }

@@ -45,6 +45,7 @@ mod response_bodies;
 mod rotation;
 mod shells;
 mod signals;
+mod silences;
 mod ssh_config;
 mod stack_command_line;
 mod stacks;

@@ -316,6 +316,13 @@ fn every_rule_fires_in_its_scenario() {
 }
 
 #[test]
+fn disposable_service_may_leave_its_volume_behind() {
+    let mut c = moved_with_volume(TaskState::Shutdown);
+    c.last().labels = vec![("skep.disposable".into(), "true".into())];
+    assert!(find(&problems(&c.store(), NOW, &Thresholds::default()), "volume-left").is_none());
+}
+
+#[test]
 fn every_rule_has_a_scenario_and_none_fires_in_a_healthy_swarm() {
     let tested: BTreeSet<&str> = cases().iter().map(|(rule, _, _)| *rule).collect();
     let all: BTreeSet<&str> = RULES.iter().map(|rule| rule.id).collect();

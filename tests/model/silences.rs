@@ -29,8 +29,7 @@ fn active(c: &Cluster) -> Vec<String> {
 
 #[test]
 fn labels_round_trip_and_malformed_silences_are_ignored() {
-    let fields =
-        [("nodes", "w1,w2"), ("rules", "node-down"), ("author", "ann"), ("comment", "a, b")];
+    let fields = [("nodes", "w1,w2"), ("rules", "node-down"), ("by", "ann"), ("comment", "a, b")];
     let config = silenced(healthy(), &fields).configs.remove(0);
     let silence = Silence::from_config(&config).unwrap();
     assert_eq!(
@@ -182,5 +181,23 @@ fn lost_drained_node_is_a_warning_unless_quorum_or_a_service_suffers() {
         if state == NodeState::Down {
             assert_eq!(lost(with_services_on_worker(healthy()), 3).severity, Severity::Critical);
         }
+    }
+}
+
+#[test]
+fn scope_that_the_key_suggests_covers_its_problem() {
+    let at_risk = unreachable(healthy(), 2);
+    for c in [with_services_on_worker(worker_down()), with_failing(healthy(), "web", 1, 1), at_risk]
+    {
+        let mut sim = webhook();
+        sim.run(&c, 30);
+        let scope = sim.watcher.problems()[0].silence_scope(sim.watcher.store());
+        let lists = scope.lists().map(|(kind, names)| (format!("{kind}s"), names.join(",")));
+        let fields: Vec<(&str, &str)> = lists
+            .iter()
+            .filter(|(_, names)| !names.is_empty())
+            .map(|(k, v)| (&**k, &**v))
+            .collect();
+        assert_eq!(active(&silenced(c, &fields)), [""; 0], "{scope:?}");
     }
 }

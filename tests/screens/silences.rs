@@ -10,7 +10,7 @@ fn rebooting() -> Cluster {
 }
 
 fn silenced() -> Cluster {
-    rebooting().silence(7_200, &[("nodes", "w1"), ("author", "ann"), ("comment", "new kernel")])
+    rebooting().silence(7_200, &[("nodes", "w1"), ("by", "ann"), ("comment", "new kernel")])
 }
 
 #[test]

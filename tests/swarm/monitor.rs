@@ -12,7 +12,7 @@ use super::{
     lab::Lab,
     monitor_process::{MonitorProcess, Receiver, http_get, wait_for},
     nodes::wait_for_managers,
-    triage::{create, problems, remove, wait_until_healthy},
+    triage::{create, problems, remove, skep, wait_until_healthy},
 };
 
 /// The nodes share the disk and memory of the machine that runs the tests, which may be nearly full.
@@ -201,10 +201,9 @@ pub fn targets_follow_an_outage(lab: &Lab) {
 /// Drains and reboots a silenced worker. A broken service shows that the monitor was sending.
 pub fn silenced_reboot_sends_nothing(lab: &Lab) {
     let setup = Setup::start(lab, "open_after = '2s'\nresolve_after = '3s'");
-    let until = (jiff::Timestamp::now() + std::time::Duration::from_secs(3_600)).to_string();
-    let until = format!("skep.silence.until={until}");
-    let labels = ["-l", "skep.silence=1", "-l", "skep.silence.nodes=node5", "-l", &until];
-    lab.docker(1, &[&["config", "create"], &labels[..], &["silence", "/etc/hostname"]].concat());
+    let (code, output) =
+        skep(lab, 1, &["silence", "add", "--node", "node5", "--for", "1h", "--yes"]);
+    assert_eq!(code, 0, "{output}");
     let wait_for_metric = |text: &str| {
         wait_for(text, || setup.monitor.get("/metrics").1.contains(text).then_some(()));
     };
@@ -224,5 +223,8 @@ pub fn silenced_reboot_sends_nothing(lab: &Lab) {
     lab.docker(1, &["node", "update", "--availability", "active", "node5"]);
     remove(lab, "control");
     setup.finish(&opened);
-    lab.docker(1, &["config", "rm", "silence"]);
+    let list =
+        || lab.docker(1, &["config", "ls", "-f", "label=skep.silence", "--format", "{{.Name}}"]);
+    let (code, output) = skep(lab, 1, &["silence", "rm", &list(), "--yes"]);
+    assert_eq!((code, list().as_str()), (0, ""), "{output}");
 }

@@ -74,9 +74,9 @@ pub(in crate::action) use stack::written_spec;
 pub use stack::{
     ApprovedStack, Blocker, Content, ContentAction, ContentError, ContentKind, ContentRequest,
     ContentSource, CreatedIds, CredentialHasher, Credentials, DotEnv, ForeignNetwork, KnownObjects,
-    RecordedWrite, Recording, Rotation, SkipReason, StackAction, StackChange, StackObject,
-    StackPlan, StackWarning, UnsetVariables, WriteTarget, WrittenObjects, config_in_use, id_of,
-    ignored_key_warnings, matches_write, name_of, unused_networks,
+    RecordedWrite, Recording, Rotation, SilenceError, SilenceRequest, SkipReason, StackAction,
+    StackChange, StackObject, StackPlan, StackWarning, UnsetVariables, WriteTarget, WrittenObjects,
+    config_in_use, id_of, ignored_key_warnings, matches_write, name_of, unused_networks,
 };
 pub use swarm::{ApprovedSwarmChange, SwarmChange, SwarmReport, TokenRotation};
 pub use tag_check::{

@@ -155,6 +155,9 @@ impl Workspace<'_> {
             Handled::Yes => {}
             Handled::FollowUp(FollowUp::OpenProblemLogs) => self.open_problem_logs(),
             Handled::FollowUp(FollowUp::Scale(id)) => self.act_on_service(ActionKind::Scale, id),
+            Handled::FollowUp(FollowUp::Silence(problem)) => {
+                self.operator().toggle_silence(&problem)
+            }
             Handled::FollowUp(FollowUp::Go(view)) => self.act(ActionKind::GoTo(view)),
             Handled::FollowUp(FollowUp::PromptHighlight(text)) => {
                 self.popups.push(Popup::Line(LinePrompt::highlight(&text)));
@@ -349,7 +352,7 @@ impl Workspace<'_> {
                 self.cluster
                     .show_toast(format!("The time range applies to the Events view. Press {key}."));
             }
-            ActionKind::Acknowledge | ActionKind::Mute => {
+            ActionKind::Acknowledge | ActionKind::Mute | ActionKind::Silence => {
                 let key = self.cluster.key_hint(ActionKind::GoTo(View::Problems));
                 self.cluster
                     .show_toast(format!("No problem selected. Press {key} to list problems."));

@@ -35,8 +35,9 @@ pub(in crate::ui) mod registry;
 pub(in crate::ui) mod report;
 pub(in crate::ui) mod rollback;
 pub(in crate::ui) mod shell;
+pub(in crate::ui) mod silence;
 pub(in crate::ui) mod stack_card;
-pub(in crate::ui) mod stacks;
+mod stacks;
 pub(in crate::ui) mod swarm;
 pub(in crate::ui) mod task;
 

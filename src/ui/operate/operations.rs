@@ -32,8 +32,8 @@ impl StackOperation {
     /// Returns true if the whole deploy can be rolled back, which requires a failure or a canary
     /// rollout.
     fn can_roll_back(&self) -> bool {
-        use StackRequest::{RecreateService, Removal, Undo};
-        !matches!(self.request, Undo(..) | Removal(_) | RecreateService(_))
+        use StackRequest::{RecreateService, Removal, Silence, Undo};
+        !matches!(self.request, Undo(..) | Removal(_) | RecreateService(_) | Silence(_))
             && self.follow.undoable_objects().is_some()
     }
 

@@ -299,7 +299,10 @@ impl Operator<'_> {
             // An automatic replan must not take keyboard focus until the plan is ready.
             _ if options.notice.is_some() => {}
             _ => {
-                let description = format!("stack {}", options.request.stack());
+                let description = match &options.request {
+                    StackRequest::Silence(_) => "the silences".to_owned(),
+                    request => format!("stack {}", request.stack()),
+                };
                 self.popups.push(Popup::Waiting(Waiting { token, description, verb: "Reading" }));
             }
         }

@@ -21,6 +21,7 @@ pub(in crate::ui) mod plugin_output;
 pub(in crate::ui) mod quit;
 pub(in crate::ui) mod review;
 pub(in crate::ui) mod scroll;
+pub(in crate::ui) mod silence;
 pub(in crate::ui) mod stack_files;
 pub(in crate::ui) mod stats;
 pub(in crate::ui) mod swarm;
@@ -70,6 +71,8 @@ pub enum Popup {
     StackFiles(StackPrompt),
     /// A prompt for the content of a secret or config.
     Content(Box<ContentPrompt>),
+    /// A prompt for the duration and comment of a silence.
+    Silence(silence::SilencePrompt),
     /// The result of a network check.
     NetworkCheck(Box<NetworkCheckPopup>),
     /// A prompt for a command or for the paths of a copy.
@@ -103,7 +106,7 @@ impl Popup {
     /// Returns true if the popup is preparing a change to the cluster.
     pub(in crate::ui) fn writes(&self) -> bool {
         matches!(self, Self::ValuePrompt(_) | Self::Plan(_) | Self::Editor(_))
-            || matches!(self, Self::Content(_))
+            || matches!(self, Self::Content(_) | Self::Silence(_))
             || matches!(self, Self::Swarm(swarm) if swarm.has_dialog())
             || matches!(self, Self::Form(_) | Self::NewService(_))
             || matches!(self, Self::TaskPrompt(_))
@@ -112,7 +115,7 @@ impl Popup {
     /// Names this popup in the Esc hint of a plan that was opened from it.
     pub(in crate::ui) fn back_label(&self) -> Option<&'static str> {
         match self {
-            Self::ValuePrompt(_) => Some("the prompt"),
+            Self::ValuePrompt(_) | Self::Silence(_) => Some("the prompt"),
             Self::StackFiles(_) | Self::Content(_) | Self::TaskPrompt(_) => Some("the prompt"),
             Self::Editor(_) => Some("the editor"),
             Self::Form(_) => Some("the form"),
@@ -134,6 +137,7 @@ impl Popup {
             Self::Content(popup) => &**popup,
             Self::NetworkCheck(popup) => &**popup,
             Self::TaskPrompt(popup) => popup,
+            Self::Silence(popup) => popup,
             Self::Cleanup(popup) => &**popup,
             Self::Editor(popup) => &**popup,
             Self::Form(popup) => &**popup,
@@ -160,6 +164,7 @@ impl Popup {
             Self::Content(popup) => &mut **popup,
             Self::NetworkCheck(popup) => &mut **popup,
             Self::TaskPrompt(popup) => popup,
+            Self::Silence(popup) => popup,
             Self::Cleanup(popup) => &mut **popup,
             Self::Editor(popup) => &mut **popup,
             Self::Form(popup) => &mut **popup,

@@ -113,6 +113,8 @@ pub(in crate::ui) enum Handled {
 pub(in crate::ui) enum FollowUp {
     /// Opens the logs of all services that have problems.
     OpenProblemLogs,
+    /// Adds or removes the silence of a problem.
+    Silence(Box<crate::triage::Problem>),
     /// Scales a service other than the one under the cursor.
     Scale(ServiceId),
     /// Switches to another screen.

@@ -16,6 +16,7 @@ mod recording;
 mod rollback;
 mod rotate;
 mod service;
+mod silence;
 mod steps;
 mod summary;
 mod unset_variables;
@@ -35,6 +36,7 @@ pub use recording::{
 };
 pub use rollback::WrittenObjects;
 pub use rotate::Rotation;
+pub use silence::{SilenceError, SilenceRequest};
 pub(in crate::action) use steps::written_spec;
 pub use steps::{ApprovedStack, CreatedIds, matches_write};
 pub use unset_variables::{DotEnv, UnsetVariables};
@@ -223,7 +225,9 @@ impl StackPlan {
             if change.is_config_content_change() {
                 plan.blockers.push(Blocker::ConfigChanged { name: change.name.clone() });
             }
-            if recording.is_standalone {
+            if let Some(silences) = &recording.silences {
+                silences.describe(&mut change);
+            } else if recording.is_standalone {
                 content::describe_content(&mut change, recording);
             }
             change.warnings.extend(plan_risks::volume_options(&change, recording));

@@ -136,6 +136,8 @@ pub struct Recording {
     /// Whether this creates or rotates one secret or config, or undoes that. It is then no deploy,
     /// and `stack` is the name of that object.
     pub is_standalone: bool,
+    /// The request, if the configs that this creates and removes are silences.
+    pub silences: Option<super::SilenceRequest>,
     /// Whether this only restores the original update policies, during or after a canary rollout.
     pub restores_policies: bool,
     /// How long each task is monitored, if this is a canary rollout.

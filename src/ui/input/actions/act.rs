@@ -78,6 +78,7 @@ pub enum ActionKind {
     Wall,
     Acknowledge,
     Mute,
+    Silence,
     Report,
     BlastRadius,
     WidenRange,

@@ -319,6 +319,17 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             ),
             "mute",
         ),
+        mutating(in_footer(
+            row(
+                ActionKind::Silence,
+                "silence",
+                &["S"],
+                "silence a problem for everyone (toggle)",
+                &[Problems],
+                Problem,
+            ),
+            "silence",
+        )),
         row(
             ActionKind::Yaml,
             "yaml",

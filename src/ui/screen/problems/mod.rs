@@ -253,6 +253,10 @@ impl Screen for Problems {
         match act {
             ActionKind::Acknowledge => self.acknowledge(cluster),
             ActionKind::Mute => self.mute(cluster),
+            ActionKind::Silence => {
+                let problem = self.problem(cluster).cloned().map(Box::new);
+                return problem.map_or(Handled::No, |p| Handled::FollowUp(FollowUp::Silence(p)));
+            }
             ActionKind::NextPane | ActionKind::PreviousPane => {
                 self.pin_cursor();
                 self.detail.toggle_focus();
