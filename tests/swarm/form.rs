@@ -24,6 +24,11 @@ pub fn creates_and_updates(lab: &Lab) {
     let spec = |name| serde_json::from_str::<Value>(&lab.inspect(name, "{{json .Spec}}")).unwrap();
     let mut tui = Tui::start(80, 24, &["-H", &lab.endpoint(1)]);
     tui.wait_for_text(SHORT_TIMEOUT, "● live");
+    // The form accepts only the secrets and networks that have been loaded.
+    for (view, object) in [("secrets", "form-key"), ("networks", "form-net")] {
+        tui.keys(&format!(":{view}\r"));
+        tui.wait_for_text(SHORT_TIMEOUT, object);
+    }
     tui.select_service("web");
     tui.keys("a\r");
     tui.wait_for_text(SHORT_TIMEOUT, "Update policy");

@@ -135,7 +135,7 @@ pub fn stack_canary(lab: &Lab) {
     tui.wait_for_text(LONG_TIMEOUT, "Tab canary (30s per task)");
     tui.keys("\t");
     tui.wait_for_text(SHORT_TIMEOUT, "Plan: deploy first (canary)");
-    tui.keys("y");
+    tui.keys("first\r");
     tui.wait_for_line(LONG_TIMEOUT, &["✗", "first_web", "rolled back"]);
     tui.wait_for_line(LONG_TIMEOUT, &["◐", "first_api 1/3 new", "next task in"]);
     assert_eq!(image("first_web"), "lab/app:1.0");

@@ -408,7 +408,7 @@ pub fn starts_debug_container(lab: &Lab) {
         // The newest image has no shell, so skep must fall back to the next one.
         let open = || {
             let mut tui = Tui::start(100, 30, &["-H", &host, "exec", &name]);
-            tui.wait_for_text(LONG_TIMEOUT, "Continue? [y/N]");
+            tui.wait_for_text(LONG_TIMEOUT, "Apply this plan? [y/N]");
             assert!(
                 debug_containers().is_empty(),
                 "no container should be created before confirmation"

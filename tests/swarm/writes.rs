@@ -91,7 +91,8 @@ pub fn rolls_back_missing_image(lab: &Lab) {
     let mut tui = open_tui(lab, 1);
     tui.select_service("web");
     set_image(&mut tui, "lab/app:9.9-missing");
-    tui.keys("y");
+    tui.wait_for_text(SHORT_TIMEOUT, "type \"web\" to confirm");
+    tui.keys("web\r");
     let (rejected, retried) = ("image lab/app:9.9-missing not found", "can't reach the registry");
     tui.wait_until(LONG_TIMEOUT, "the cause is shown", |s| {
         s.contains(rejected) || s.contains(retried)
@@ -348,8 +349,8 @@ pub fn scales_marked_services(lab: &Lab) {
     tui.keys("  s");
     tui.wait_for_text(SHORT_TIMEOUT, "Scale 2 services");
     tui.keys("2\r");
-    tui.wait_for_text(SHORT_TIMEOUT, "type \"2 services\" to confirm");
-    tui.keys("2 services\r");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: scale 2 services");
+    tui.confirm_plan();
     tui.wait_for_line(LONG_TIMEOUT, &["✓", "scale pair-a 1 → 2"]);
     tui.wait_for_line(LONG_TIMEOUT, &["✓", "scale pair-b 1 → 2"]);
     tui.quit();
