@@ -260,6 +260,8 @@ async fn screens_and_state_files_are_sanitized() {
         press("y", "TaskTemplate");
         press("\x1b", " Services ");
         press("s5\r", "docker service scale");
+        // The prompt is the last line of the plan to be drawn.
+        press("", "y apply");
         press("y", "pwned");
         press("\x1b", " Services ");
         press("u", "image");

@@ -201,6 +201,8 @@ async fn confirm_dialogs(live: &mut HeadlessUi, writes: bool) {
     for _ in 0..4 {
         live.key(KeyCode::Esc, KeyModifiers::NONE).await;
     }
+    // Pressing keys never waits, which would starve the sessions that share the runtime.
+    tokio::task::yield_now().await;
 }
 
 fn writes(demo: &Demo) -> Vec<String> {
