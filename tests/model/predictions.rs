@@ -150,6 +150,26 @@ fn drain_warns_about_bind_mounts_that_may_hold_data() {
 }
 
 #[test]
+fn update_warns_about_a_bind_mount_only_if_the_task_may_leave_it() {
+    let mut c = database("local");
+    let mount = &mut c.last().mounts[0];
+    (mount.kind, mount.source) = ("bind".into(), "/srv/db".into());
+    let warns = |constraints: &[&str], labels: serde_json::Value| {
+        let mut spec = spec(constraints);
+        spec["TaskTemplate"]["ContainerSpec"]["Mounts"] =
+            json!([{ "Type": "bind", "Source": "/srv/db" }]);
+        spec["Labels"] = labels;
+        has(&plan_service(&c, &spec, &Change::Force), |risk| {
+            matches!(risk, Risk::BindMountsStay { .. })
+        })
+    };
+    let pin = format!("node.id=={}", c.tasks[0].node.as_ref().unwrap());
+    assert!(warns(&[], json!({})));
+    assert!(!warns(&[&pin], json!({})));
+    assert!(!warns(&[], json!({ "skep.disposable": "true" })));
+}
+
+#[test]
 fn pinning_keeps_the_change_and_removes_the_volume_warning() {
     let c = database("local");
     let plan = plan_service(&c, &spec(&["node.platform.os==linux"]), &Change::Force);

@@ -151,7 +151,7 @@ pub enum Risk {
         /// The ID of the image that the earlier tasks ran, if a node still has it.
         earlier_build: Option<String>,
     },
-    /// Evicted tasks restart on another node, which has their bind-mounted files only if the path
+    /// Tasks may restart on another node, which has their bind-mounted files only if the path
     /// is on shared storage.
     BindMountsStay {
         services: Vec<String>,
@@ -559,7 +559,7 @@ impl Risk {
                 "This only restarts {service}. If {image} was rebuilt, it still runs the new build."
             ),
             Self::BindMountsStay { services } => format!(
-                "Tasks of {} move without their bind-mounted files, unless those are on shared storage.",
+                "Tasks of {} may move without their bind-mounted files, unless those are on shared storage.",
                 list(services)
             ),
             Self::PortsNotApplied { tasks } => format!(

@@ -43,6 +43,9 @@ fn predict(service: &Service, cause: Cause<'_>, store: &Store) -> Prediction {
             let updated = placement::with_spec(service, update.after);
             prediction.risks.extend(overlap::overlap_risk(update, service, &updated, store));
             prediction.risks.extend(volumes::volume_risk(update, service, &updated, store));
+            prediction
+                .risks
+                .extend(volumes::updated_bind_mount_risk(update, service, &updated, store));
             prediction.absorb(update.turnover(service, &updated, store).assess(store));
             if update.profile.rollout == RolloutRole::EarlierSpec && update.replaces_tasks() {
                 let before = &update.document.spec;

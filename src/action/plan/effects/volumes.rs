@@ -6,7 +6,7 @@ use super::{SpecUpdate, placement::capacity_after, scaling::running};
 use crate::{
     action::plan::Risk,
     cluster::{
-        Constraint, EvictionImpact, Mount, Node, NodeId, Service, Store, Task,
+        Constraint, EvictionImpact, Mount, Node, NodeId, Overlap, Service, Store, Task,
         earlier_volume_users, may_run,
         spec::{PIN_LABEL, is_stopped_spec, start_pin},
         supports_platform, unmet_constraint,
@@ -83,6 +83,39 @@ pub(super) fn volume_risk(
     let home = candidates.iter().find(|node| is_unambiguous && homes.contains(&node.id));
     let pin = home.map(|node| pin_constraint(node, store));
     Some(Risk::VolumeMayMove { service: name, volume: source, pin, other_copies })
+}
+
+/// Returns a warning if `update` may start a task on a node without its bind-mounted files.
+pub(super) fn updated_bind_mount_risk(
+    update: SpecUpdate<'_>,
+    service: &Service,
+    updated: &Service,
+    store: &Store,
+) -> Option<Risk> {
+    let risk = bind_mount_risk(updated, store)?;
+    let is_kept = |mount: &Mount| &*mount.kind == "bind" && stays_mounted(mount, update);
+    let starts_task = update.replicas().1 != Some(0) && replaces_or_revives(update, service, store);
+    (starts_task && service.mounts.iter().any(is_kept)).then_some(risk)
+}
+
+/// Returns a warning if a replacement may start on a node without the bind-mounted files that its
+/// predecessor had to itself. `skep.overlap=allow` states that the storage is shared.
+pub(in crate::action::plan) fn bind_mount_risk(service: &Service, store: &Store) -> Option<Risk> {
+    let has_own_files = service.exclusive_mounts().any(|mount| &*mount.kind == "bind");
+    if !has_own_files
+        || service.mode.is_global()
+        || service.is_disposable()
+        || service.overlap() == Overlap::Allow
+    {
+        return None;
+    }
+    let homes = nodes_with_data(service, store);
+    let is_candidate =
+        |node: &&Node| may_run(service, node) && supports_platform(&service.platforms, node);
+    let others = store.nodes().filter(is_candidate).filter(|node| !homes.contains(&node.id));
+    // If the node with the files is unknown, a single candidate is assumed to be that node.
+    (others.count() > usize::from(homes.is_empty()))
+        .then(|| Risk::BindMountsStay { services: vec![service.name.to_string()] })
 }
 
 /// Counts the nodes that meet the service's constraints, whether or not they are available now.

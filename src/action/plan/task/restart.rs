@@ -9,6 +9,7 @@ use super::{
 use crate::{
     action::plan::{
         ConfirmMode,
+        effects::volumes::bind_mount_risk,
         effects::{Prediction, Starts, Turnover},
         shell::TaskContainer,
     },
@@ -48,7 +49,9 @@ pub(super) fn plan(
         (!store.is_up_to_date(task, service)).then_some(TaskWarning::SpecDiffers),
         (policy.max_attempts > 0).then_some(TaskWarning::UsesAttempt(policy.max_attempts)),
     ];
-    let risks = assess(task, service, store).risks.into_iter().map(TaskWarning::Replacement);
+    let risks =
+        assess(task, service, store).risks.into_iter().chain(bind_mount_risk(service, store));
+    let risks = risks.map(TaskWarning::Replacement);
     Ok(TaskPlan {
         cluster,
         title: format!("restart {name}"),
