@@ -408,11 +408,14 @@ pub enum NodeCommand {
         #[command(flatten)]
         apply: ApplyArgs,
     },
-    /// Let a node accept tasks again, and undo an interrupted graceful drain
+    /// Let a node accept tasks again and wait until it is ready, or undo an interrupted drain
     Activate {
         /// Hostname or ID of the node
         #[arg(value_name = "NAME")]
         name: String,
+        /// Exit after the write instead of waiting until the node is ready
+        #[arg(long, short)]
+        detach: bool,
         /// How the plan is applied.
         #[command(flatten)]
         apply: ApplyArgs,

@@ -61,7 +61,7 @@ pub use object::{
     RestartPolicy, Role, RolledBackDeploy, STACK_LABEL, Secret, Service, ServiceDrift, SlotKey,
     Stack, StackDeploy, Subnet, Task, TaskHealthCheck, TaskSpec, TaskState, UnfinishedDeploy,
     UpdateConfig, UpdateState, UpdateStatus, Volume, format_resource, rotation, rotation_base_name,
-    summarize_change,
+    summarize_change, uses_slot,
 };
 pub use overlay::{
     NetworkView, PingResult, ProbeOutput, ProbeRun, ProbeTargets, ServiceEntry, ServiceTarget,
@@ -70,7 +70,9 @@ pub use overlay::{
 pub use quorum::{Quorum, VoteLoss, Voter};
 pub use registry::{Manifest, RegistryError};
 pub use relations::{Publisher, Relations};
-pub use scheduling::{Balancer, Rebalancing};
+pub use scheduling::{
+    Balancer, Hindrance, Rebalancing, Slots, is_safe_to_scale_down, occupied_slots,
+};
 pub use scheduling::{
     CapacityLimit, Constraint, EvictionImpact, NoRestart, NodeLossImpact, OldTasks, Overlap,
     PlacementCapacity, Stall, StartFirstConflict, blocked_replacement, constraint_key_and_value,

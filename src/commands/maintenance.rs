@@ -27,7 +27,8 @@ pub(super) async fn node(
     history: History,
     command: &NodeCommand,
 ) -> Result<u8> {
-    let (NodeCommand::Drain { name, apply, .. } | NodeCommand::Activate { name, apply }) = command;
+    let (NodeCommand::Drain { name, apply, .. } | NodeCommand::Activate { name, apply, .. }) =
+        command;
     let mut applier = PlanApplier::new(choice, "node", history, apply)?;
     let mut loaded = tokio::select! {
         biased;
@@ -40,7 +41,9 @@ pub(super) async fn node(
             drain_gracefully(&mut applier, &mut loaded, node).await?
         }
         NodeCommand::Drain { .. } => drain(&mut applier, &mut loaded, node).await?,
-        NodeCommand::Activate { .. } => activate(&mut applier, &mut loaded, node).await?,
+        NodeCommand::Activate { detach, .. } => {
+            activate(&mut applier, &mut loaded, node, !detach && !apply.confirm.dry_run).await?
+        }
     };
     Ok(outcome.code())
 }
@@ -116,11 +119,13 @@ async fn drain_gracefully(
     applier.apply_maintenance(plan, loaded).await
 }
 
-/// Undoes an unfinished drain of the node, and then activates the node.
+/// Undoes an unfinished drain of the node, and then activates the node. If `waits` is set, also
+/// waits for a node that was already active, so that a script can run the command again.
 async fn activate(
     applier: &mut PlanApplier,
     loaded: &mut LoadedCluster,
     node: NodeId,
+    waits: bool,
 ) -> Result<ApplyOutcome> {
     let store = &loaded.store;
     if is_unfinished(&node, store) {
@@ -132,7 +137,13 @@ async fn activate(
         }
     }
     let change = availability(Availability::Active);
-    let outcome = applier.apply_change(|_| Ok(vec![node.into()]), &change).await?;
+    let outcome = applier.apply_change(|_| Ok(vec![node.clone().into()]), &change).await?;
+    if waits && matches!(outcome, ApplyOutcome::Converged | ApplyOutcome::NoChanges) {
+        let waited = applier.wait_until_ready(&node, &loaded.store.node_label(&node)).await?;
+        if waited != ApplyOutcome::Converged {
+            return Ok(waited);
+        }
+    }
     if outcome == ApplyOutcome::Converged
         && let Ok(loaded) = load(&applier.cluster).await
         && let Ok(plan) = MaintenancePlan::rebalance(ClusterNo(0), &[], &loaded.store)

@@ -68,31 +68,34 @@ impl Sim {
     }
 
     /// Returns the slots that a replicated service should have, in ascending order. A scale-down
-    /// removes the slots on the nodes that have the most, and a scale-up fills the lowest gaps.
+    /// removes the slots on the nodes that have the most, and there first those that are not running.
+    /// A scale-up fills the lowest gaps.
     pub fn desired_slots(&self, id: &str) -> Vec<u64> {
         let service = &self.services[id];
         let desired = usize::try_from(replicas(&service.spec)).unwrap_or(usize::MAX);
-        let mut nodes: BTreeMap<u64, Option<&str>> = BTreeMap::new();
+        let mut occupied: BTreeMap<u64, Vec<_>> = BTreeMap::new();
         let tasks = service.tasks.iter().map(|number| &self.tasks[number]);
         for task in tasks.filter(|task| task.desired != SimState::Remove) {
-            let node = nodes.entry(task.slot).or_default();
-            if task.should_run() {
-                *node = task.node.as_deref();
-            }
+            occupied.entry(task.slot).or_default().extend(task.should_run().then_some(task));
         }
-        let mut slots: Vec<u64> = nodes.keys().copied().collect();
+        let mut slots: Vec<u64> = occupied.keys().copied().collect();
         if slots.len() > desired {
+            slots.sort_by_key(|slot| occupied[slot].iter().all(|t| t.state != SimState::Running));
             let mut counts: HashMap<&str, usize> = HashMap::new();
             let mut rank = |node| *counts.entry(node).and_modify(|n| *n += 1).or_insert(1);
-            let mut ranked: Vec<(usize, u64)> = nodes
+            let node_of = |slot: &u64| match occupied[slot][..] {
+                [task] => task.node.as_deref(),
+                _ => None,
+            };
+            let mut ranked: Vec<(usize, u64)> = slots
                 .iter()
-                .map(|(slot, node)| (node.map_or(usize::MAX, &mut rank), *slot))
+                .map(|slot| (node_of(slot).map_or(usize::MAX, &mut rank), *slot))
                 .collect();
-            ranked.sort_unstable();
+            ranked.sort_by_key(|(rank, _)| *rank);
             slots = ranked.into_iter().take(desired).map(|(_, slot)| slot).collect();
         }
         let missing = desired - slots.len();
-        slots.extend((1..).filter(|slot| !nodes.contains_key(slot)).take(missing));
+        slots.extend((1..).filter(|slot| !occupied.contains_key(slot)).take(missing));
         slots.sort_unstable();
         slots
     }

@@ -3,7 +3,7 @@
 use crossterm::event::{KeyCode, KeyModifiers};
 use skep::{
     action::plan::maintenance::Maintenance,
-    cluster::{Availability, Node, Store},
+    cluster::{Availability, Node, Service, Store},
     connect::{Connector, Endpoint},
     demo::Demo,
     session::load_once,
@@ -16,7 +16,13 @@ async fn load(demo: &Demo) -> Store {
 }
 
 fn specs(store: &Store) -> Vec<String> {
-    let mut specs: Vec<String> = store.services().map(|service| service.spec.to_string()).collect();
+    let lasting = |service: &Service| {
+        let mut spec: serde_json::Value = serde_json::from_str(&service.spec).unwrap();
+        // A rebalance moves a service's only task with a forced update.
+        spec["TaskTemplate"]["ForceUpdate"].take();
+        spec.to_string()
+    };
+    let mut specs: Vec<String> = store.services().map(lasting).collect();
     specs.sort_unstable();
     specs
 }

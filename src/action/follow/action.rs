@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{
     Phase, ResolvedOutcome, Rollout,
     canary::{CanaryUndo, step_of_running_canary},
-    node::NodeProgress,
+    node::{NodeProgress, Unready},
     unknown_outcome::{NOT_APPLIED_DETAIL, Resolution},
 };
 use crate::{
@@ -278,6 +278,14 @@ impl ActionTracker {
             Progress::Service { rollout, .. } => rollout.note.as_deref(),
             Progress::Node(node) => node.note.as_deref(),
             Progress::Removal => None,
+        }
+    }
+
+    /// Returns the reason why an activated node accepts no tasks yet.
+    pub fn unready(&self) -> Option<&Unready> {
+        match &self.progress {
+            Progress::Node(node) => node.unready.as_ref(),
+            Progress::Service { .. } | Progress::Removal => None,
         }
     }
 

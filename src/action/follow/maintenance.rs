@@ -5,22 +5,29 @@
 //! the status.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     time::Duration,
 };
+
+use serde_json::Value;
 
 use crate::{
     action::plan::{
         ApprovedPlan, Document, MaintenanceWrite, Outcome, Step, Target,
-        maintenance::{ApprovedMaintenance, Direction, Failure, Goal, Maintenance, Next},
+        maintenance::{
+            ApprovedMaintenance, Direction, Failure, Goal, Maintenance, Next, ServiceState,
+        },
     },
-    cluster::{ServiceId, Store, Timestamp},
+    cluster::{Availability, Mode, ServiceId, Store, Timestamp, same_spec},
+    text::name_list,
 };
 
 /// How long the Swarm may take to create and place tasks after a write.
 const REACTION_TIME: Duration = Duration::from_secs(1);
 /// The delay before a document is read again after it was unreadable or outdated.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How long a missing task may take to start once the tasks that held its resources have stopped.
+const SETTLE_TIME: Duration = Duration::from_secs(3);
 
 /// The state of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +37,8 @@ pub enum MaintenanceStatus {
     Done,
     /// The operation failed and has been undone.
     Undone(Failure),
+    /// No temporary change remains, but services are missing tasks.
+    Degraded(Failure),
     /// The operation could be neither finished nor undone, so temporary changes may remain.
     Interrupted(Failure),
 }
@@ -59,7 +68,13 @@ pub struct MaintenanceTracker {
     written: HashMap<Target, (u64, Timestamp)>,
     /// The objects whose move or drain this tracker has started.
     started: HashSet<Target>,
+    /// The services whose running counts decide the result.
+    affected: BTreeSet<ServiceId>,
+    /// The temporary specs that nobody else may change while the moves are in progress.
+    expected_specs: HashMap<ServiceId, Value>,
     has_drained: bool,
+    /// Since when the writes have been done and the running counts have not been changing.
+    settled_at: Option<Timestamp>,
     /// When the goal's direction was set.
     direction_since: Timestamp,
     progressed_at: Timestamp,
@@ -79,7 +94,10 @@ impl MaintenanceTracker {
             pending: None,
             written: HashMap::new(),
             started: HashSet::new(),
+            affected: BTreeSet::new(),
+            expected_specs: HashMap::new(),
             has_drained: false,
+            settled_at: None,
             direction_since: now,
             progressed_at: now,
             retry_at: now,
@@ -106,11 +124,20 @@ impl MaintenanceTracker {
     /// Returns the services whose tasks must be kept up to date.
     pub fn services(&self, store: &Store) -> Vec<ServiceId> {
         let marked = self.goal.operation.marked_services(store).into_iter();
-        let mut services: Vec<ServiceId> = marked.map(|(service, _)| service.id.clone()).collect();
-        if self.has_drained {
-            services.extend(self.goal.evicted.iter().cloned());
-        }
-        services
+        let mut services = self.affected.clone();
+        services.extend(marked.map(|(service, _)| service.id.clone()));
+        services.into_iter().collect()
+    }
+
+    /// Returns the running counts of the replicated services that the operation has affected, sorted
+    /// by name.
+    pub fn service_states(&self, store: &Store) -> Vec<ServiceState> {
+        let services = self.affected.iter().filter_map(|id| store.service(id));
+        let replicated = services.filter(|service| matches!(service.mode, Mode::Replicated(_)));
+        let mut states: Vec<_> =
+            replicated.map(|service| ServiceState::of(service, store)).collect();
+        states.sort_by(|a, b| a.name.cmp(&b.name));
+        states
     }
 
     /// Starts undoing the operation. Gives up if that is impossible or has already been tried.
@@ -137,12 +164,71 @@ impl MaintenanceTracker {
             let reacted_at = written.map(|(_, at)| at.saturating_add(REACTION_TIME));
             store.tasks_listed_at(service) >= reacted_at.max(Some(self.direction_since))
         };
+        if let Some(name) = self.overwritten_service(store).filter(|_| self.can_be_canceled()) {
+            return Next::Fail(Failure::Overwritten(name));
+        }
         match self.goal.next(store, now, has_current_tasks) {
+            Next::Done
+                if !self
+                    .affected
+                    .iter()
+                    .all(|id| store.service(id).is_none() || has_current_tasks(id)) =>
+            {
+                Next::Wait("the running counts".to_owned())
+            }
             // Someone has reverted the first attempt.
             Next::Write(target, write) if write.is_start() && self.started.contains(&target) => {
                 Next::Fail(Failure::Changed(store.name_of(&target.subject())))
             }
             next => next,
+        }
+    }
+
+    /// Returns the name of a service whose temporary spec someone else has changed.
+    fn overwritten_service(&self, store: &Store) -> Option<String> {
+        self.expected_specs.iter().find_map(|(id, expected)| {
+            let service = store.service(id)?;
+            let spec: Value = serde_json::from_str(&service.spec).ok()?;
+            (!same_spec(&spec, expected)).then(|| service.name.to_string())
+        })
+    }
+
+    /// Takes over the moves and the drain that an interrupted operation has left in the cluster.
+    fn adopt_progress(&mut self, store: &Store) {
+        for (service, _) in self.goal.operation.marked_services(store) {
+            if self.affected.insert(service.id.clone())
+                && let Ok(spec) = serde_json::from_str(&service.spec)
+            {
+                self.expected_specs.insert(service.id.clone(), spec);
+            }
+        }
+        if let (Maintenance::Drain(id), Direction::Finish) =
+            (&self.goal.operation, self.goal.direction)
+        {
+            self.has_drained |=
+                store.node(id).is_some_and(|node| node.availability == Availability::Drain);
+        }
+        if self.has_drained {
+            self.affected.extend(self.goal.evicted.iter().cloned());
+        }
+    }
+
+    /// Sets the final status once the running counts are known. All writes have been made.
+    fn verify(&mut self, store: &Store, now: Timestamp, is_overdue: bool) {
+        let states = self.service_states(store);
+        let names = |test: fn(&ServiceState) -> bool| {
+            let names: Vec<&str> = states.iter().filter(|s| test(s)).map(|s| &*s.name).collect();
+            (!names.is_empty()).then(|| name_list(names))
+        };
+        if let Some(changing) = names(|state| state.is_changing).filter(|_| !is_overdue) {
+            (self.awaited, self.settled_at) = (Some(changing), None);
+        } else if let Some(short) = names(ServiceState::is_short) {
+            if self.settled_at.get_or_insert(now).age(now) >= SETTLE_TIME {
+                self.status = MaintenanceStatus::Degraded(Failure::TasksMissing(short));
+            }
+        } else {
+            self.status =
+                self.failure.clone().map_or(MaintenanceStatus::Done, MaintenanceStatus::Undone);
         }
     }
 
@@ -152,12 +238,10 @@ impl MaintenanceTracker {
         if self.is_finished() || self.pending.is_some() {
             return None;
         }
+        self.adopt_progress(store);
         let is_overdue = self.progressed_at.age(now) >= self.timeout;
         match self.next(store, now) {
-            Next::Done => {
-                self.status =
-                    self.failure.clone().map_or(MaintenanceStatus::Done, MaintenanceStatus::Undone);
-            }
+            Next::Done => self.verify(store, now, is_overdue),
             Next::Fail(failure) => self.fail(failure, now),
             Next::Wait(awaited) if is_overdue => self.fail(Failure::TimedOut(awaited), now),
             Next::Wait(awaited) => self.awaited = Some(awaited),
@@ -212,6 +296,13 @@ impl MaintenanceTracker {
                 self.written.insert(step.target.clone(), (*version, now));
                 (self.progressed_at, self.retry_at) = (now, now);
                 self.has_drained |= write == MaintenanceWrite::DrainNode;
+                if let Some(service) = step.target.service() {
+                    self.affected.insert(service.clone());
+                    match write {
+                        MaintenanceWrite::Restore => self.expected_specs.remove(service),
+                        _ => self.expected_specs.insert(service.clone(), step.after.clone()),
+                    };
+                }
                 if write.is_start() {
                     self.started.insert(step.target.clone());
                     self.goal

@@ -19,6 +19,7 @@ mod verify;
 pub use action::ActionTracker;
 pub use canary::{CanaryStatus, NextStep};
 pub use maintenance::{MaintenanceStatus, MaintenanceTracker};
+pub use node::Unready;
 pub use phase::Phase;
 pub use plan::{PlanEvent, PlanStatus, PlanTracker, Stop, StopCause};
 pub use rollout::Rollout;

@@ -1,13 +1,43 @@
 //! Tracks a node change until the node reaches the requested state.
 
+use std::fmt;
+
 use super::{Phase, phase::later_write_message};
 use crate::{
     action::plan::{NodeChange, NodeChangeState},
     cluster::{
-        EvictionImpact, Node, NodeId, ServiceId, Store, Task, TaskState, Timestamp,
-        running_elsewhere, violates_constraints,
+        Availability, EvictionImpact, Node, NodeId, NodeState, Role, ServiceId, Store, Task,
+        TaskState, Timestamp, running_elsewhere, violates_constraints,
     },
 };
+
+/// The reason why a node can't take over from the next one that is shut down.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Unready {
+    State(NodeState),
+    /// The node is a manager that the other managers can't reach.
+    Unreachable,
+}
+
+impl Unready {
+    /// A manager that returns can be ready several seconds before it is reachable (measured).
+    pub fn of(node: &Node, store: &Store) -> Option<Self> {
+        if node.state != NodeState::Ready {
+            return Some(Self::State(node.state.clone()));
+        }
+        let has_no_vote = node.role == Role::Manager && !store.quorum().has_active_vote(&node.id);
+        has_no_vote.then_some(Self::Unreachable)
+    }
+}
+
+impl fmt::Display for Unready {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::State(state) => write!(f, "not ready ({state})"),
+            Self::Unreachable => f.write_str("not reachable as a manager"),
+        }
+    }
+}
 
 /// The progress of a change to a node's availability, role or labels.
 #[derive(Clone, Debug)]
@@ -18,6 +48,8 @@ pub(super) struct NodeProgress {
     pub to_move: u64,
     /// Lists the services that are left with too few tasks.
     pub note: Option<String>,
+    /// The reason why an activated node accepts no tasks yet.
+    pub unready: Option<Unready>,
     change: NodeChange,
     /// The tasks that are expected to leave the node, by service.
     leaving: Vec<EvictionImpact>,
@@ -27,7 +59,7 @@ pub(super) struct NodeProgress {
 impl NodeProgress {
     pub fn new(change: &NodeChange, leaving: &[EvictionImpact], started_at: Timestamp) -> Self {
         let (change, leaving) = (change.clone(), leaving.to_vec());
-        Self { moved: 0, to_move: 0, note: None, change, leaving, started_at }
+        Self { moved: 0, to_move: 0, note: None, unready: None, change, leaving, started_at }
     }
 
     /// Updates the progress and returns the new phase. `node` is `None` if it has been removed.
@@ -41,11 +73,10 @@ impl NodeProgress {
                 return Phase::Superseded(later_write_message(&difference));
             }
         };
-        if self.update_evacuation(node, store) && is_in_effect {
-            Phase::Done
-        } else {
-            Phase::Converging
-        }
+        let is_done = self.update_evacuation(node, store) && is_in_effect;
+        let activates = self.change == NodeChange::Availability(Availability::Active);
+        self.unready = Unready::of(node, store).filter(|_| activates);
+        if is_done && self.unready.is_none() { Phase::Done } else { Phase::Converging }
     }
 
     /// Updates the task counts. Returns true if all tasks that must leave the node have stopped and

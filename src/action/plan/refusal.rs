@@ -97,6 +97,10 @@ pub enum NoPreviousSpec {
     RolledBack,
     #[error("the engine has not stored one")]
     NotStored,
+    #[error("a drain or a rebalance has replaced it with a temporary spec")]
+    Temporary,
+    #[error("a drain or a rebalance of the service is unfinished")]
+    Moving,
 }
 
 /// An object that was left out of a plan.

@@ -16,9 +16,18 @@ pub struct Config {
     pub labels: Vec<(Arc<str>, Arc<str>)>,
     /// The size of the content in bytes.
     pub size: u64,
+    /// True if the content is a template that refers to the slot number.
+    pub uses_slot: bool,
     pub created: Option<Timestamp>,
     /// The time of the last label change. Everything else in a config is immutable.
     pub updated: Option<Timestamp>,
+}
+
+/// Returns true if a template refers to the slot, which is also part of the task's name.
+pub fn uses_slot(template: &[u8]) -> bool {
+    [".Task.Slot", ".Task.Name"]
+        .iter()
+        .any(|field| memchr::memmem::find(template, field.as_bytes()).is_some())
 }
 
 impl Config {

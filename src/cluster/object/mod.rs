@@ -14,7 +14,7 @@ mod stack;
 mod task;
 mod volume;
 
-pub use config::Config;
+pub use config::{Config, uses_slot};
 pub use container::{Container, ContainerHealth, ContainerPort, ContainerState, Membership};
 pub use drift::{
     Drift, RolledBackDeploy, ServiceDrift, StackDeploy, UnfinishedDeploy, summarize_change,

@@ -16,6 +16,8 @@ pub struct Secret {
     pub labels: Vec<(Arc<str>, Arc<str>)>,
     /// The plugin that provides the content, or `None` if the Swarm stores it.
     pub driver: Option<Arc<str>>,
+    /// True if the content is a template that is expanded for each task.
+    pub is_templated: bool,
     pub created: Option<Timestamp>,
     /// The time of the last label change. Everything else in a secret is immutable.
     pub updated: Option<Timestamp>,

@@ -3,6 +3,8 @@
 //! The scheduler puts each new task into the emptiest branch of the service's spread preferences,
 //! and there on the node with the fewest tasks. A scale-down ignores the preferences and removes
 //! tasks from the nodes that have the most (swarmkit `scheduler` and `orchestrator/replicated`).
+//! Between equally full nodes it removes the new task, so scaling can't move a service's only task.
+//! A start-first update does, because the scheduler counts the old task against its node.
 
 use std::{
     cmp::Reverse,
@@ -13,7 +15,9 @@ use std::{
 use serde_json::Value;
 
 use super::{is_eligible, supports_platform};
-use crate::cluster::{Node, NodeId, PublishMode, Resources, Service, Store, spec::items};
+use crate::cluster::{
+    Availability, Node, NodeId, NodeState, PublishMode, Resources, Service, Store, spec::items,
+};
 
 /// The number of spread preferences that are considered.
 const MAX_PREFERENCES: usize = 8;
@@ -25,6 +29,26 @@ pub struct Rebalancing {
     pub moves: u64,
     /// The number of tasks before and after, on each node where it changes.
     pub changes: BTreeMap<NodeId, (u64, u64)>,
+}
+
+/// The reason why a move that would even out the tasks can't be made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hindrance {
+    /// The move would serve a spread preference, but the scale-down would undo it.
+    Preference,
+    /// The move would even out the nodes, but the scale-down would undo it.
+    ScaleDown,
+    /// The emptier nodes can't hold another task.
+    NoRoom,
+    /// The service may not run on the emptier nodes.
+    Constraints,
+}
+
+impl Hindrance {
+    /// Returns true if an emptier node could take a task.
+    pub fn has_room(self) -> bool {
+        matches!(self, Self::Preference | Self::ScaleDown)
+    }
 }
 
 /// What all services together use on one node.
@@ -80,27 +104,62 @@ impl Spread {
         self.branch_totals().iter().chain([&self.counts]).map(squares).collect()
     }
 
+    /// Returns the key by which the scheduler prefers the lowest node.
+    fn fullness(&self, totals: &[Vec<u64>], node: usize) -> (Vec<u64>, u64, u64) {
+        (self.path(totals, node), self.counts[node], self.others[node])
+    }
+
+    /// Returns the node on which the scheduler would place a task, if `accepts` were its filter.
+    fn emptiest(&self, accepts: impl Fn(usize) -> bool) -> Option<usize> {
+        let totals = self.branch_totals();
+        (0..self.counts.len()).filter(|n| accepts(*n)).min_by_key(|n| self.fullness(&totals, *n))
+    }
+
+    fn has_room(&self, node: usize) -> bool {
+        self.counts[node] < self.limits[node]
+    }
+
+    /// Moves a task from the fullest node to the emptiest that `accepts` it. Returns `None` unless
+    /// that evens out the service, or else the nodes.
+    fn after_direct_move(&self, accepts: impl Fn(usize) -> bool) -> Option<Self> {
+        let totals = self.branch_totals();
+        let with_tasks = (0..self.counts.len()).filter(|n| self.counts[*n] > 0);
+        let from = with_tasks.max_by_key(|n| self.fullness(&totals, *n))?;
+        let to = self.emptiest(accepts)?;
+        let mut after = self.clone();
+        after.counts[from] -= 1;
+        after.counts[to] += 1;
+        let load = |spread: &Self| {
+            [from, to].map(|n| spread.counts[n] + spread.others[n]).into_iter().max()
+        };
+        ((after.imbalance(), load(&after)) < (self.imbalance(), load(self))).then_some(after)
+    }
+
+    /// Scales up by one. Returns false if the new task does not fit.
+    fn add_task(&mut self) -> bool {
+        let Some(node) = self.emptiest(|node| self.has_room(node)) else { return false };
+        self.counts[node] += 1;
+        self.last_slots[node] = u64::MAX;
+        true
+    }
+
+    /// Scales down by one. Among equally full nodes, assumes the worst choice for the preferences.
+    fn remove_task(&mut self) {
+        let totals = self.branch_totals();
+        let key =
+            |n: &usize| (self.counts[*n], Reverse(self.path(&totals, *n)), self.last_slots[*n]);
+        if let Some(node) = (0..self.counts.len()).max_by_key(key) {
+            self.counts[node] -= 1;
+        }
+    }
+
     /// Scales up by `moves` and back down. Returns `None` if the new tasks don't fit.
     fn after(&self, moves: u64) -> Option<Self> {
         let mut spread = self.clone();
-        let nodes = 0..self.counts.len();
-        for _ in 0..moves {
-            let totals = spread.branch_totals();
-            let with_room = nodes.clone().filter(|n| spread.counts[*n] < spread.limits[*n]);
-            let node = with_room
-                .min_by_key(|n| (spread.path(&totals, *n), spread.counts[*n], spread.others[*n]))?;
-            spread.counts[node] += 1;
-            spread.last_slots[node] = u64::MAX;
-        }
-        for _ in 0..moves {
-            // Among equally full nodes, assume the choice that is worst for the preferences.
-            let totals = spread.branch_totals();
-            let node = nodes.clone().max_by_key(|n| {
-                (spread.counts[*n], Reverse(spread.path(&totals, *n)), spread.last_slots[*n])
-            })?;
-            spread.counts[node] -= 1;
-        }
-        Some(spread)
+        (0..moves).all(|_| spread.add_task()).then(|| {
+            (0..moves).for_each(|_| spread.remove_task());
+            spread
+        })
     }
 
     /// Returns the number of single moves after which no further move improves the spread.
@@ -153,7 +212,73 @@ impl<'s> Balancer<'s> {
         let before = self.spread(service);
         let moves = before.useful_moves();
         let after = before.after(moves).filter(|after| after.imbalance() < before.imbalance());
-        let Some(after) = after else { return Rebalancing::default() };
+        after.map_or_else(Rebalancing::default, |after| self.changes(moves, before, after))
+    }
+
+    /// Evens out the nodes with `services`, which each have one task. Returns the moves in the order
+    /// in which they were planned and accounted for.
+    pub fn level_nodes<'a>(&mut self, services: &[&'a Service]) -> Vec<(&'a Service, Rebalancing)> {
+        let mut on_node: HashMap<&NodeId, Vec<&Service>> = HashMap::new();
+        for service in services.iter().rev() {
+            let task = self.store.tasks_of(&service.id).find(|task| task.is_wanted());
+            if let Some(node) = task.and_then(|task| task.node.as_ref()) {
+                on_node.entry(node).or_default().push(service);
+            }
+        }
+        let mut moves = Vec::new();
+        loop {
+            let has_services =
+                |load: &&NodeLoad<'_>| on_node.get(&load.node.id).is_some_and(|s| !s.is_empty());
+            let fullest = self.loads.iter().filter(has_services).max_by_key(|load| load.tasks);
+            let Some(service) = fullest.and_then(|load| on_node.get_mut(&load.node.id)?.pop())
+            else {
+                return moves;
+            };
+            let before = self.spread(service);
+            if let Some(after) = before.after_direct_move(|node| before.has_room(node)) {
+                let rebalancing = self.changes(1, before, after);
+                self.apply(service, &rebalancing);
+                moves.push((service, rebalancing));
+            }
+        }
+    }
+
+    /// Returns what keeps the tasks of `service` uneven once `applied` has been accounted for.
+    pub fn hindrance(&self, service: &Service, applied: &Rebalancing) -> Option<Hindrance> {
+        let spread = self.spread_after(service, applied);
+        let node = |index: usize| self.loads[index].node;
+        let is_active =
+            |n| node(n).state == NodeState::Ready && node(n).availability == Availability::Active;
+        let may_run =
+            |n| is_eligible(service, node(n)) && supports_platform(&service.platforms, node(n));
+        if let Some(after) = spread.after_direct_move(|n| spread.has_room(n)) {
+            let serves_preference =
+                !spread.branches.is_empty() && after.imbalance() < spread.imbalance();
+            Some(if serves_preference { Hindrance::Preference } else { Hindrance::ScaleDown })
+        } else if spread.after_direct_move(may_run).is_some() {
+            Some(Hindrance::NoRoom)
+        } else {
+            spread.after_direct_move(is_active).map(|_| Hindrance::Constraints)
+        }
+    }
+
+    /// Returns how many tasks on other nodes the scale-down at the end of a graceful drain of `node`
+    /// removes, because those nodes are more crowded than the ones that get the replacements.
+    pub fn displaced_by_drain(&self, service: &Service, node: &NodeId) -> u64 {
+        let mut before = self.spread(service);
+        let Some(drained) = self.loads.iter().position(|load| load.node.id == *node) else {
+            return 0;
+        };
+        before.limits[drained] = 0;
+        let moves = std::mem::take(&mut before.counts[drained]);
+        let mut spread = before.clone();
+        // Each task is replaced twice, once by the scale-up and once by the drain.
+        let placed = (0..moves.saturating_mul(2)).take_while(|_| spread.add_task()).count() as u64;
+        (moves..placed).for_each(|_| spread.remove_task());
+        before.counts.iter().zip(spread.counts).map(|(from, to)| from.saturating_sub(to)).sum()
+    }
+
+    fn changes(&self, moves: u64, before: Spread, after: Spread) -> Rebalancing {
         let counts = before.counts.into_iter().zip(after.counts);
         let changes = self.loads.iter().map(|load| load.node.id.clone()).zip(counts);
         Rebalancing { moves, changes: changes.filter(|(_, (from, to))| from != to).collect() }
@@ -175,12 +300,19 @@ impl<'s> Balancer<'s> {
     }
 
     fn spread(&self, service: &Service) -> Spread {
+        self.spread_after(service, &Rebalancing::default())
+    }
+
+    fn spread_after(&self, service: &Service, applied: &Rebalancing) -> Spread {
         let mut on_node: HashMap<&NodeId, (u64, u64)> = HashMap::new();
         for task in self.store.tasks_of(&service.id).filter(|task| task.is_wanted()) {
             if let Some(node) = &task.node {
                 let (count, last_slot) = on_node.entry(node).or_default();
                 (*count, *last_slot) = (*count + 1, task.slot.max(*last_slot));
             }
+        }
+        for (node, (_, count)) in &applied.changes {
+            on_node.entry(node).or_default().0 = *count;
         }
         let own = |load: &NodeLoad<'_>| on_node.get(&load.node.id).copied().unwrap_or_default();
         let (counts, last_slots): (Vec<u64>, Vec<u64>) = self.loads.iter().map(own).unzip();

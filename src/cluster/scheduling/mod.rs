@@ -14,7 +14,7 @@ mod start_first;
 mod unfinished_update;
 mod unschedulable;
 
-pub use balance::{Balancer, Rebalancing};
+pub use balance::{Balancer, Hindrance, Rebalancing};
 pub use capacity::{CapacityLimit, OldTasks, PlacementCapacity, placement_capacity};
 pub use constraint::Constraint;
 pub use drain::{EvictionImpact, running_elsewhere, simulate_eviction, violates_constraints};
@@ -24,7 +24,7 @@ pub use placement::{
 };
 pub use redundancy::{NodeLossImpact, services_at_risk, services_at_risk_on, worst_node_loss};
 pub use restart::{NoRestart, no_restart, no_restart_after_exit};
-pub use scale_down::stopped_by_scaling;
+pub use scale_down::{Slots, is_safe_to_scale_down, occupied_slots, stopped_by_scaling};
 pub use start_first::{
     Stall, StartFirstConflict, blocked_replacement, stalled_update, start_first_conflict,
 };

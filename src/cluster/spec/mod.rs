@@ -23,7 +23,9 @@ pub use self::{
     element_syntax::{ParseElementError, split_assignment},
     field::{Case, Choice, Fallback, Field, Kind, Support, Topic, field_label},
     fingerprint::{TemplateParts, endpoint_fingerprint, template_fingerprint},
-    moving::{DRAIN_LABEL, MOVE_LABEL, MoveMarker, MoveSettings, undo_move, with_move},
+    moving::{
+        DRAIN_LABEL, ForcedUpdate, MOVE_LABEL, MoveMarker, MoveSettings, undo_move, with_move,
+    },
     normalize::{align_notation, normalize_spec, same_field, same_spec},
     path::{child_path, field_names, items, plain_text, select, select_mut},
     stopped::{

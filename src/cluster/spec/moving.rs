@@ -26,17 +26,38 @@ pub struct MoveSettings {
     /// The node that is being drained, or `None` for a rebalance.
     pub drain: Option<NodeId>,
     pub extra_replicas: u64,
-    /// The nodes that a constraint excludes. Their tasks are replaced start-first.
+    /// Set if a start-first update moves the service's only task, which scaling can't do.
+    pub forced_update: Option<ForcedUpdate>,
+    /// The nodes that a constraint excludes. Their tasks are replaced start-first. Only an undo adds
+    /// constraints, but earlier versions of skep also drained with them.
     pub excluded: Vec<NodeId>,
     /// True if new tasks stay pending. The spec then names a platform that no node has, which does
     /// not affect existing tasks (swarmkit `orchestrator/task.go`).
     pub blocks_new_tasks: bool,
+    /// True if the extra replicas remain although skep has tried to withdraw them.
+    pub is_stuck: bool,
+}
+
+/// The state of the update that moves a service with one replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ForcedUpdate {
+    Started,
+    /// `ForceUpdate` has its earlier value again.
+    Reverted,
 }
 
 impl MoveSettings {
     /// Returns true if the move is being undone.
     pub fn is_canceled(&self) -> bool {
-        self.blocks_new_tasks || self.extra_replicas == 0 && self.excluded.is_empty()
+        let moves_tasks = self.extra_replicas > 0
+            || !self.excluded.is_empty()
+            || self.forced_update == Some(ForcedUpdate::Started);
+        self.blocks_new_tasks || !moves_tasks
+    }
+
+    fn replaces_policy(&self) -> bool {
+        !self.excluded.is_empty() || self.forced_update.is_some()
     }
 }
 
@@ -51,6 +72,8 @@ pub struct MoveMarker {
     policy: Value,
     /// The service's own platforms, or null if it has none or they were not replaced.
     platforms: Value,
+    /// The value that a started update has given to `ForceUpdate`.
+    force_update: u64,
     /// True if the service's own spec has no `Placement`.
     adds_placement: bool,
     /// True if the service's own spec has no list of constraints, not even an empty one.
@@ -109,14 +132,28 @@ fn restore_field(object: &mut Map<String, Value>, name: &str, value: Value) {
 
 /// Returns `spec` with `settings` in place of any earlier ones, or `None` if it is malformed.
 pub fn with_move(spec: &Value, settings: &MoveSettings) -> Option<Value> {
+    let earlier = MoveMarker::parse(spec["Labels"][MOVE_LABEL].as_str().unwrap_or_default());
     let mut spec = spec.clone();
     undo_move(&mut spec);
     let replicas = spec.pointer(REPLICAS)?.as_u64()?;
     let mut marker = MoveMarker { settings: settings.clone(), replicas, ..MoveMarker::default() };
     *spec.pointer_mut(REPLICAS)? = marker.temporary_replicas().into();
-    if !settings.excluded.is_empty() {
+    if settings.replaces_policy() {
         let policy = spec.as_object_mut()?.insert("UpdateConfig".into(), start_first_policy());
         marker.policy = policy.unwrap_or_default();
+    }
+    if let Some(update) = settings.forced_update {
+        let current = spec["TaskTemplate"]["ForceUpdate"].as_u64().unwrap_or(0);
+        marker.force_update = match update {
+            ForcedUpdate::Started => current.wrapping_add(1),
+            ForcedUpdate::Reverted if current == earlier.force_update => current.wrapping_sub(1),
+            // Someone else has forced an update since.
+            ForcedUpdate::Reverted => current,
+        };
+        section(&mut spec, "TaskTemplate")?
+            .insert("ForceUpdate".into(), marker.force_update.into());
+    }
+    if !settings.excluded.is_empty() {
         marker.adds_placement = spec["TaskTemplate"]["Placement"].is_null();
         let placement = section(spec.get_mut("TaskTemplate")?, "Placement")?;
         let own = placement.get("Constraints").and_then(Value::as_array);
@@ -135,6 +172,7 @@ pub fn with_move(spec: &Value, settings: &MoveSettings) -> Option<Value> {
 }
 
 /// Removes the temporary changes from `spec`. A field that someone has changed since is preserved.
+/// So is `ForceUpdate`, because the moved task has the new value.
 pub fn undo_move(spec: &mut Value) {
     let labels = spec.get_mut("Labels").and_then(Value::as_object_mut);
     let Some(label) = labels.and_then(|labels| labels.shift_remove(MOVE_LABEL)) else { return };
@@ -144,13 +182,14 @@ pub fn undo_move(spec: &mut Value) {
     {
         *replicas = marker.replicas.into();
     }
-    if marker.settings.excluded.is_empty() {
-        return;
-    }
-    if same_field(Field::at("UpdateConfig"), &spec["UpdateConfig"], &start_first_policy())
+    if marker.settings.replaces_policy()
+        && same_field(Field::at("UpdateConfig"), &spec["UpdateConfig"], &start_first_policy())
         && let Some(fields) = spec.as_object_mut()
     {
         restore_field(fields, "UpdateConfig", marker.policy);
+    }
+    if marker.settings.excluded.is_empty() {
+        return;
     }
     let Some(Value::Object(template)) = spec.get_mut("TaskTemplate") else { return };
     let Some(Value::Object(placement)) = template.get_mut("Placement") else { return };

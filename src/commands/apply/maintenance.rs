@@ -1,6 +1,6 @@
 //! Confirms a graceful drain or a rebalance, and drives it through a session.
 
-use anyhow::{Result, anyhow};
+use anyhow::{Context, Result, anyhow};
 
 use super::{
     ApplyOutcome, Decision, PlanApplier, look_up,
@@ -10,13 +10,13 @@ use super::{
 };
 use crate::{
     action::{
-        follow::{ActionTracker, MaintenanceStatus, MaintenanceTracker},
+        follow::{ActionTracker, MaintenanceStatus, MaintenanceTracker, Unready},
         plan::{
             Outcome, Step,
             maintenance::{Failure, Maintenance, MaintenancePlan},
         },
     },
-    cluster::Store,
+    cluster::{NodeId, Store},
     commands::{output::print_notices, read_swarms::LoadedCluster},
     session::{Command, ConnectionStatus, Event, Token},
     text::{format_duration_exact, shell_quote},
@@ -102,6 +102,38 @@ impl PlanApplier {
         ProgressLog::new(false).print_line(&format!("✓ {}: all tasks have left", step.name));
         Ok(ApplyOutcome::Converged)
     }
+
+    /// Waits until the node is ready and, if it is a manager, reachable.
+    pub async fn wait_until_ready(&mut self, id: &NodeId, name: &str) -> Result<ApplyOutcome> {
+        let mut session = Session::start(session_config(&self.cluster, None, self.history.clone()));
+        let (mut log, mut reported) = (ProgressLog::new(false), None);
+        let timeout = self.runner.options.timeout;
+        let wait = async {
+            loop {
+                next_event(&mut session).await?;
+                if !session.is_current() || !session.store.nodes_known() {
+                    continue;
+                }
+                let node = session.store.node(id).with_context(|| format!("{name} was removed"))?;
+                let Some(state) = Unready::of(node, &session.store) else { return anyhow::Ok(()) };
+                if reported.replace(state.clone()).as_ref() != Some(&state) {
+                    log.print_line(&format!("  waiting for {name}, which is {state}"));
+                }
+            }
+        };
+        let waited = tokio::select! {
+            biased;
+            code = self.signals.next() => return Ok(ApplyOutcome::Interrupted(code)),
+            waited = tokio::time::timeout(timeout, wait) => waited,
+        };
+        waited.map_err(|_| {
+            let state =
+                reported.map_or("its state is unknown".to_owned(), |s| format!("it is {s}"));
+            anyhow!("{name} is active, but {state} after {}", format_duration_exact(timeout))
+        })??;
+        log.print_line(&format!("✓ {name}: ready"));
+        Ok(ApplyOutcome::Converged)
+    }
 }
 
 /// Returns the session's next event, or `None` if there is none for a moment.
@@ -182,11 +214,18 @@ impl MaintenanceRun {
                 return ApplyOutcome::Converged;
             }
             MaintenanceStatus::Undone(failure) => vec![format!("{title} was undone: {failure}")],
+            MaintenanceStatus::Degraded(failure) => match &self.tracker.failure {
+                Some(cause) => vec![format!("{title} was undone ({cause}), but {failure}")],
+                None => vec![format!("{title} has ended, but {failure}")],
+            },
             MaintenanceStatus::Interrupted(failure) => vec![
                 format!("{title} is unfinished: {failure}"),
                 recovery_hint(self.tracker.operation(), store),
             ],
         };
+        for state in self.tracker.service_states(store) {
+            self.log.print_line(&format!("  {state}"));
+        }
         print_notices(&messages);
         ApplyOutcome::Failed
     }

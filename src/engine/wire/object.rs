@@ -2,14 +2,15 @@
 
 use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
-use serde::{Deserialize, Deserializer, de::Visitor};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde::Deserialize;
 
 use super::{
     DecodedList, Labels, Text, WireDriver, WireVersion, check_id, identity::ObjectIdentity, labels,
     list, or_default, parse_leading_value,
 };
 use crate::{
-    cluster::{Config, ConfigId, Network, NetworkId, Secret, SecretId, Subnet},
+    cluster::{Config, ConfigId, Network, NetworkId, Secret, SecretId, Subnet, uses_slot},
     engine::DecodeError,
     text::truncate_message,
 };
@@ -114,28 +115,25 @@ struct WireObjectSpec<'a> {
     labels: Labels<'a>,
     #[serde(borrow, deserialize_with = "or_default")]
     driver: WireDriver<'a>,
-    #[serde(deserialize_with = "or_default")]
-    data: Base64Size,
+    #[serde(borrow, deserialize_with = "or_default")]
+    templating: WireDriver<'a>,
+    /// The content in base64. Only configs include it.
+    #[serde(borrow, deserialize_with = "or_default")]
+    data: Text<'a>,
 }
 
-/// The decoded size of a base64 string. The content itself is discarded.
-#[derive(Default)]
-struct Base64Size(u64);
+impl WireObjectSpec<'_> {
+    fn size(&self) -> u64 {
+        let digits = self.data.bytes().filter(u8::is_ascii_graphic).filter(|b| *b != b'=');
+        digits.count() as u64 * 3 / 4
+    }
 
-impl<'de> Deserialize<'de> for Base64Size {
-    fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
-        struct Base64;
-        impl Visitor<'_> for Base64 {
-            type Value = Base64Size;
-            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("a base64 string")
-            }
-            fn visit_str<E>(self, text: &str) -> Result<Base64Size, E> {
-                let digits = text.bytes().filter(u8::is_ascii_graphic).filter(|b| *b != b'=');
-                Ok(Base64Size(digits.count() as u64 * 3 / 4))
-            }
-        }
-        d.deserialize_str(Base64)
+    fn is_templated(&self) -> bool {
+        !self.templating.name.is_empty()
+    }
+
+    fn uses_slot(&self) -> bool {
+        self.is_templated() && STANDARD.decode(&*self.data).is_ok_and(|content| uses_slot(&content))
     }
 }
 
@@ -178,6 +176,7 @@ pub fn decode_secrets(json: &[u8]) -> Result<DecodedList<Secret>, DecodeError> {
             name: truncate_message(&wire.spec.name).into(),
             labels: labels(&wire.spec.labels),
             driver: (!wire.spec.driver.name.is_empty()).then(|| Arc::from(&*wire.spec.driver.name)),
+            is_templated: wire.spec.is_templated(),
             created: wire.created_at.time(),
             updated: wire.updated_at.time(),
         };
@@ -199,7 +198,8 @@ pub fn decode_configs(json: &[u8]) -> Result<DecodedList<Config>, DecodeError> {
             version: wire.version.index,
             name: truncate_message(&wire.spec.name).into(),
             labels: labels(&wire.spec.labels),
-            size: wire.spec.data.0,
+            size: wire.spec.size(),
+            uses_slot: wire.spec.uses_slot(),
             created: wire.created_at.time(),
             updated: wire.updated_at.time(),
         };

@@ -53,13 +53,25 @@ fn tracker_card(tracker: &MaintenanceTracker, cluster: &Cluster) -> Card {
         (MaintenanceStatus::Undone(cause), _) => {
             ("✗", Slot::Warn, "undone".to_owned(), Some(cause))
         }
+        (MaintenanceStatus::Degraded(cause), _) => {
+            ("✗", Slot::Critical, "tasks missing".to_owned(), Some(cause))
+        }
         (MaintenanceStatus::Interrupted(cause), _) => {
             ("✗", Slot::Critical, "interrupted".to_owned(), Some(cause))
         }
     };
     let awaited = tracker.awaited.as_ref().filter(|_| !tracker.is_finished());
     let awaited = awaited.map(|awaited| format!("waiting for {awaited}"));
-    let details = failure.map(ToString::to_string).into_iter().chain(awaited).collect();
+    let cause = tracker.failure.as_ref().filter(|cause| failure != Some(cause));
+    let mut details: Vec<String> =
+        cause.into_iter().chain(failure).map(ToString::to_string).collect();
+    details.extend(awaited);
+    if tracker.is_finished() && failure.is_some() {
+        let mut states = tracker.service_states(cluster.model.live());
+        states.sort_by_key(|state| !state.is_short());
+        let states: Vec<String> = states.iter().map(ToString::to_string).collect();
+        details.extend((!states.is_empty()).then(|| states.join("; ")));
+    }
     Card { glyph, slot, title: tracker.title().to_owned(), status, details }
 }
 

@@ -259,6 +259,9 @@ fn action_card(
     if let Some(note) = follow.note().filter(|_| follow.phase == Phase::Done) {
         push_detail(note, Slot::Warn);
     }
+    if let Some(state) = follow.unready().filter(|_| follow.phase == Phase::Converging) {
+        push_detail(&format!("waiting for {}, which is {state}", follow.name), Slot::Warn);
+    }
     let demoted = cluster.lost_to_demotion().filter(|_| follow.phase == Phase::Done);
     if demoted.is_some_and(|node| follow.target.node() == Some(&node)) {
         push_detail(DEMOTED_WARNING, Slot::Warn);

@@ -3,23 +3,20 @@
 //! Progress is stored only in the labels of the node and the services. Starting, resuming after a
 //! crash and undoing are therefore the same loop.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::BTreeSet;
 
-use super::Obstacle;
+use super::{
+    Obstacle,
+    service_move::{MoveStep, ServiceMove},
+};
 use crate::{
     action::plan::{MaintenanceWrite, Target},
     cluster::{
         Availability, Mode, Node, NodeId, Service, ServiceId, Store, Task, Timestamp, UpdateStatus,
-        spec::{MoveMarker, MoveSettings},
+        spec::{ForcedUpdate, MoveMarker, MoveSettings},
     },
     text::name_list,
 };
-
-/// How long a replacement may wait for a node.
-const PENDING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Identifies an operation by the labels that it leaves in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,6 +67,14 @@ pub enum Direction {
 pub struct PlannedMove {
     pub service: ServiceId,
     pub tasks: u64,
+    /// True if a forced update moves the service's only task. Otherwise, the service is scaled.
+    pub forces_update: bool,
+}
+
+impl PlannedMove {
+    pub(super) fn by_scaling(service: &ServiceId, tasks: u64) -> Self {
+        Self { service: service.clone(), tasks, forces_update: false }
+    }
 }
 
 /// What the user has approved.
@@ -90,6 +95,20 @@ pub enum Failure {
     /// Holds the name of the node or service.
     #[error("{0} has changed since the plan was made")]
     Changed(String),
+    #[error("someone else has changed {0}")]
+    Overwritten(String),
+    #[error("Swarm began to replace tasks of {0} that the plan did not cover")]
+    TasksReplaced(String),
+    #[error("{0} keeps its extra replicas until you resume or roll back its paused update")]
+    UpdatePaused(String),
+    #[error(
+        "{0} keeps its extra replicas, because Swarm could stop a running task and keep a failing \
+         one. Fix the failing tasks, or scale the service yourself"
+    )]
+    UnsafeScaleDown(String),
+    /// Holds the names of the services.
+    #[error("tasks of {0} are not running")]
+    TasksMissing(String),
     #[error("timed out waiting for {0}")]
     TimedOut(String),
     #[error("{0}")]
@@ -109,19 +128,8 @@ pub enum Next {
     Done,
 }
 
-/// The tasks of a service that should be running, by slot.
-type Slots<'s> = BTreeMap<u64, Vec<&'s Task>>;
-
-fn slots<'s>(service: &Service, store: &'s Store) -> Slots<'s> {
-    let mut slots = Slots::new();
-    for task in store.tasks_of(&service.id).filter(|task| task.is_wanted()) {
-        slots.entry(task.slot).or_default().push(task);
-    }
-    slots
-}
-
-fn has_task_on(service: &ServiceId, node: &NodeId, store: &Store) -> bool {
-    store.tasks_on(node).any(|task| task.service == *service && task.is_wanted())
+fn count_tasks_on(service: &ServiceId, node: &NodeId, store: &Store) -> u64 {
+    store.tasks_on(node).filter(|task| task.service == *service && task.is_wanted()).count() as u64
 }
 
 impl Goal {
@@ -134,19 +142,20 @@ impl Goal {
         has_current_tasks: impl Fn(&ServiceId) -> bool,
     ) -> Next {
         let marked = self.operation.marked_services(store);
-        let (mut write, mut awaited) = (None, Vec::new());
+        let (mut write, mut stuck, mut awaited) = (None, None, Vec::new());
         for (service, marker) in &marked {
-            let step = if !has_current_tasks(&service.id) {
-                Ok(None)
-            } else if self.direction == Direction::Undo || marker.settings.is_canceled() {
-                Ok(cancel_move(service, marker, store))
-            } else {
-                finish_move(service, marker, store, now)
+            let service_move = ServiceMove::new(service, marker, store, now);
+            let step = match self.direction {
+                _ if !has_current_tasks(&service.id) => MoveStep::Wait,
+                Direction::Finish => service_move.finish(),
+                Direction::Undo => service_move.cancel(),
             };
             match step {
-                Err(failure) => return Next::Fail(failure),
-                Ok(None) => awaited.push(&*service.name),
-                Ok(Some(step)) => {
+                MoveStep::Fail(failure) => return Next::Fail(failure),
+                MoveStep::Stuck(failure) => stuck = Some(Next::Fail(failure)),
+                MoveStep::Wait => awaited.push(&*service.name),
+                MoveStep::Ready => {}
+                MoveStep::Write(step) => {
                     write.get_or_insert(Next::Write(service.id.clone().into(), step));
                 }
             }
@@ -157,21 +166,21 @@ impl Goal {
         let wait = (!awaited.is_empty()).then(|| Next::Wait(name_list(awaited)));
         match (&self.operation, self.direction) {
             (Maintenance::Drain(id), Direction::Finish) => match store.node(id) {
-                Some(node) => self.continue_drain(node, wait, store),
+                Some(node) => self.continue_drain(node, wait.or(stuck), store),
                 None => Next::Fail(Failure::Changed(store.node_label(id))),
             },
             // The node stays paused until no constraint excludes it, or the Swarm would evict tasks.
             (Maintenance::Drain(id), Direction::Undo) => {
                 wait.unwrap_or(match store.node(id).is_some_and(Node::has_drain_label) {
                     true => Next::Write(id.clone().into(), MaintenanceWrite::ReleaseNode),
-                    false => Next::Done,
+                    false => stuck.unwrap_or(Next::Done),
                 })
             }
             // Services take turns, because one may need the capacity that another frees.
             (Maintenance::Rebalance, Direction::Finish) => {
-                wait.unwrap_or_else(|| self.start_rebalancing(store))
+                wait.or(stuck).unwrap_or_else(|| self.start_rebalancing(store))
             }
-            (Maintenance::Rebalance, Direction::Undo) => wait.unwrap_or(Next::Done),
+            (Maintenance::Rebalance, Direction::Undo) => wait.or(stuck).unwrap_or(Next::Done),
         }
     }
 
@@ -190,15 +199,18 @@ impl Goal {
         let planned = self.moves.iter().filter_map(|planned| store.service(&planned.service));
         let mut unstarted = planned.filter(|service| {
             let drained = service.move_marker().and_then(|marker| marker.settings.drain);
-            drained.as_ref() != Some(&node.id) && has_task_on(&service.id, &node.id, store)
+            drained.as_ref() != Some(&node.id) && count_tasks_on(&service.id, &node.id, store) > 0
         });
         if let Some(service) = unstarted.next() {
             let is_updating = service.update.as_ref().is_some_and(UpdateStatus::is_unfinished);
             if is_updating || service.move_marker().is_some() {
                 return Next::Fail(Failure::Changed(service.name.to_string()));
             }
-            let (drain, excluded) = (Some(node.id.clone()), vec![node.id.clone()]);
-            let settings = MoveSettings { drain, excluded, ..MoveSettings::default() };
+            let settings = MoveSettings {
+                drain: Some(node.id.clone()),
+                extra_replicas: count_tasks_on(&service.id, &node.id, store),
+                ..MoveSettings::default()
+            };
             return Next::Write(service.id.clone().into(), MaintenanceWrite::Move(settings));
         }
         if let Some(wait) = wait {
@@ -207,7 +219,11 @@ impl Goal {
         // The plan did not cover a task that arrived later, so the drain must not stop it.
         let running = store.tasks_on(&node.id).filter(|t| t.is_wanted() && store.is_running(t));
         let mut services = running.filter_map(|task| store.service(&task.service));
-        match services.find(|service| !self.evicted.contains(&service.id)) {
+        let is_covered = |service: &&Service| {
+            let drained = service.move_marker().and_then(|marker| marker.settings.drain);
+            self.evicted.contains(&service.id) || drained.as_ref() == Some(&node.id)
+        };
+        match services.find(|service| !is_covered(service)) {
             Some(service) => Next::Fail(Failure::Changed(service.name.to_string())),
             None => write(MaintenanceWrite::DrainNode),
         }
@@ -219,95 +235,16 @@ impl Goal {
             .iter()
             .filter_map(|planned| Some((store.service(&planned.service)?, planned)));
         let Some((service, planned)) = moves.next() else { return Next::Done };
-        if Obstacle::to_rebalance(service, store).is_some() {
+        if Obstacle::to_rebalance(service, store).is_some()
+            || planned.forces_update != (service.mode == Mode::Replicated(1))
+        {
             return Next::Fail(Failure::Changed(service.name.to_string()));
         }
-        let settings = MoveSettings { extra_replicas: planned.tasks, ..MoveSettings::default() };
+        let mut settings = MoveSettings::default();
+        match planned.forces_update {
+            true => settings.forced_update = Some(ForcedUpdate::Started),
+            false => settings.extra_replicas = planned.tasks,
+        }
         Next::Write(service.id.clone().into(), MaintenanceWrite::Move(settings))
     }
-}
-
-/// Returns the write that ends a move, or `None` while the replacements are starting.
-fn finish_move(
-    service: &Service,
-    marker: &MoveMarker,
-    store: &Store,
-    now: Timestamp,
-) -> Result<Option<MaintenanceWrite>, Failure> {
-    let name = || service.name.to_string();
-    let failure = |error: &str| Failure::Replacement { service: name(), error: error.to_owned() };
-    let slots = slots(service, store);
-    let is_unschedulable = |task: &&&Task| {
-        let is_overdue = task.created.is_some_and(|at| at.age(now) >= PENDING_TIMEOUT);
-        task.node.is_none() && !task.err.is_empty() && is_overdue
-    };
-    if let Some(task) = slots.values().flatten().find(is_unschedulable) {
-        return Err(failure(&task.err));
-    }
-    let failed = store.tasks_of(&service.id).filter(|task| task.failed());
-    let failed = failed.max_by_key(|task| task.created);
-    let has_one_task_per_slot = slots.values().all(|tasks| tasks.len() == 1);
-    let is_finished = if let Some(node) = &marker.settings.drain {
-        let unfinished = service.update.as_ref().filter(|update| update.is_unfinished());
-        if let Some(paused) = unfinished.filter(|update| !update.is_running()) {
-            let failed = failed.filter(|task| task.created >= paused.started);
-            return Err(failure(failed.map_or(&*paused.message, |task| &*task.err)));
-        }
-        unfinished.is_none() && has_one_task_per_slot && !has_task_on(&service.id, node, store)
-    } else {
-        if service.mode != Mode::Replicated(marker.temporary_replicas()) {
-            return Err(Failure::Changed(name()));
-        }
-        let all_run = has_one_task_per_slot
-            && slots.len() as u64 == marker.temporary_replicas()
-            && slots.values().flatten().all(|task| store.is_running(task));
-        match failed.filter(|task| !all_run && task.created >= service.updated) {
-            Some(task) => return Err(failure(&task.err)),
-            None => all_run,
-        }
-    };
-    Ok(is_finished.then_some(MaintenanceWrite::Restore))
-}
-
-/// Returns the next write that undoes a move, or `None` until the Swarm has reacted to the last.
-///
-/// Restoring the spec at once could stop a running task in favor of a replacement that is not
-/// running. The nodes of such replacements are therefore excluded first, and new tasks are blocked.
-/// In a drain, the engine then drops the replacement and keeps the old task. In a rebalance, the
-/// replacement's slot gets a second task, and a scale-down removes such slots first.
-fn cancel_move(service: &Service, marker: &MoveMarker, store: &Store) -> Option<MaintenanceWrite> {
-    let current = &marker.settings;
-    let is_scaled_up =
-        current.extra_replicas > 0 && service.mode == Mode::Replicated(marker.temporary_replicas());
-    let mut nodes: BTreeSet<NodeId> = BTreeSet::new();
-    for tasks in slots(service, store).values() {
-        let endangers_running_task = match current.drain {
-            Some(_) => tasks.iter().any(|task| store.is_running(task)),
-            None => is_scaled_up && tasks.len() == 1,
-        };
-        if endangers_running_task {
-            let unready = tasks.iter().filter(|task| !store.is_running(task));
-            nodes.extend(unready.filter_map(|task| task.node.clone()));
-        }
-    }
-    let unchanged = MoveSettings { drain: current.drain.clone(), ..MoveSettings::default() };
-    if nodes.is_empty() {
-        // With a step in between, `docker service rollback` can't bring the block back.
-        return Some(match current.blocks_new_tasks {
-            true => MaintenanceWrite::Move(unchanged),
-            false => MaintenanceWrite::Restore,
-        });
-    }
-    if current.blocks_new_tasks {
-        if nodes.iter().all(|node| current.excluded.contains(node)) {
-            return None;
-        }
-        nodes.extend(current.excluded.iter().cloned());
-    }
-    Some(MaintenanceWrite::Move(MoveSettings {
-        extra_replicas: if is_scaled_up { current.extra_replicas } else { 0 },
-        excluded: nodes.into_iter().collect(),
-        blocks_new_tasks: true,
-        ..unchanged
-    }))
 }

@@ -1,16 +1,16 @@
 //! Describes a maintenance plan, for both the TUI and the command line.
 
-use super::{Direction, Maintenance, MaintenancePlan, Obstacle, Treatment};
+use super::{Direction, Maintenance, MaintenancePlan, Obstacle, StartFirst, Treatment};
 use crate::{
     action::plan::{Preview, PreviewLine, Severity},
-    cluster::{EvictionImpact, Rebalancing, Store},
+    cluster::{EvictionImpact, Mode, Rebalancing, Service, Store},
     text::{name_list, pluralize},
 };
 
 impl MaintenancePlan {
     pub fn preview(&self, store: &Store) -> Preview {
         Preview {
-            warnings: self.warnings(),
+            warnings: self.warnings(store),
             not_checked: self.query.describe_gaps(store),
             changes: self.lines(store),
             confirm: (!self.is_empty()).then(|| self.confirm.clone()),
@@ -30,7 +30,7 @@ impl MaintenancePlan {
                 "Removes the extra replicas and restores the specs.".into()
             }
             (Maintenance::Drain(_), _) if self.is_resumed => {
-                "Waits for the remaining replacements, restores the specs and drains the node."
+                "Waits for the remaining replacements, drains the node and restores the specs."
                     .into()
             }
             (Maintenance::Drain(_), _) => {
@@ -38,33 +38,54 @@ impl MaintenancePlan {
                     "Pauses the node, and drains it once the replacements run. {moves} this way."
                 )
             }
-            (Maintenance::Rebalance, _) if self.is_empty() => {
+            (Maintenance::Rebalance, _) if self.is_empty() && self.services.is_empty() => {
                 "No move would spread the tasks more evenly.".into()
             }
+            (Maintenance::Rebalance, _) if self.is_empty() => "No task can be moved.".into(),
             (Maintenance::Rebalance, _) if self.goal.moves.is_empty() => {
                 "Waits for the replacements and restores the specs.".into()
             }
             (Maintenance::Rebalance, _) => {
-                format!("{moves}. Each service is scaled up, and back down once all tasks run.")
+                format!("{moves}, one service at a time. Replacements start first.")
             }
         }
     }
 
     /// Returns the warnings and notes, most severe first.
-    fn warnings(&self) -> Vec<(Severity, String)> {
+    fn warnings(&self, store: &Store) -> Vec<(Severity, String)> {
         let mut warnings: Vec<_> =
             self.risks.iter().map(|risk| (risk.severity(), risk.to_string())).collect();
         let mut notes = Vec::new();
         if self.is_resumed {
             notes.push("Make sure that no other skep is still working on this.".to_owned());
         }
+        let moved = || self.goal.moves.iter().filter_map(|planned| store.service(&planned.service));
+        if moved().any(runs_twice) {
+            notes.push(
+                "If a service must never run twice, add the label skep.overlap=never.".into(),
+            );
+        }
+        if self.goal.moves.iter().any(|planned| planned.forces_update) {
+            notes.push(
+                "Don't deploy a service with one replica while it moves. A deploy stops its old \
+                 task at once."
+                    .into(),
+            );
+        }
+        let has_unknown_template = |service: &Service| {
+            service.configs.iter().any(|config| store.config(config.id.as_str()).is_none())
+                || service.secrets.iter().any(|secret| store.secret(secret.id.as_str()).is_none())
+        };
+        if moved().any(has_unknown_template) {
+            notes.push("Some configs or secrets were not checked for slot templates.".into());
+        }
         if !self.goal.moves.is_empty() {
             notes.push(
                 "If a replacement fails, skep undoes the move and keeps the old task.".into(),
             );
             notes.push(
-                "This replaces the target of 'docker service rollback' for the moved services. \
-                 skep's own rollback still offers their previous versions."
+                "After this, `docker service rollback` won't restore the previous versions of the \
+                 moved services."
                     .into(),
             );
         }
@@ -81,16 +102,19 @@ impl MaintenancePlan {
             "Already in progress",
             "Tasks per node",
             "Moves",
-            "Skipped",
+            "Stays uneven",
         ]
         .map(|heading| (heading, Vec::new()));
         let [evicted, start_first, resumed, nodes, moves, skipped] = &mut sections;
         for service in &self.services {
+            let caveats = || store.service(&service.id).map(caveats).unwrap_or_default();
             let (section, text) = match &service.treatment {
                 Treatment::Evicted(obstacle, impact) => (&mut *evicted, eviction(obstacle, impact)),
-                Treatment::StartFirst(n) => (&mut *start_first, pluralize(*n, "task", "tasks")),
+                Treatment::StartFirst(moved) => (&mut *start_first, count(*moved) + &caveats()),
                 Treatment::Resumed => (&mut *resumed, "has a temporary spec".to_owned()),
-                Treatment::Rebalanced(rebalancing) => (&mut *moves, route(rebalancing, store)),
+                Treatment::Rebalanced(rebalancing) => {
+                    (&mut *moves, route(rebalancing, store) + &caveats())
+                }
                 Treatment::Skipped(obstacle) => (&mut *skipped, obstacle.to_string()),
             };
             section.1.push(format!("{}: {text}", service.name));
@@ -108,9 +132,34 @@ impl MaintenancePlan {
     }
 }
 
+fn runs_twice(service: &Service) -> bool {
+    service.mode == Mode::Replicated(1)
+}
+
+/// Describes what a move means for the service's clients. Only a health check keeps the old task
+/// running until its replacement can serve them.
+fn caveats(service: &Service) -> String {
+    let twice = if runs_twice(service) { ", briefly runs twice" } else { "" };
+    let downtime = match service.health_check {
+        true => "no downtime",
+        false => "requests may fail (no health check in its spec)",
+    };
+    format!("{twice}, {downtime}")
+}
+
+fn count(StartFirst { tasks, displaced }: StartFirst) -> String {
+    let tasks = pluralize(tasks, "task", "tasks");
+    match displaced {
+        0 => tasks,
+        _ => format!("{tasks}, and {} from crowded nodes", pluralize(displaced, "task", "tasks")),
+    }
+}
+
 fn eviction(obstacle: &Obstacle, impact: &EvictionImpact) -> String {
     let outcome = if impact.global {
         "stops on this node"
+    } else if impact.rescheduled() + impact.running_elsewhere == 0 {
+        "stays down"
     } else if impact.has_unschedulable || impact.no_restart.is_some() {
         "stops and is not replaced"
     } else {

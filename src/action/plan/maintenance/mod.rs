@@ -7,9 +7,16 @@ mod goal;
 mod lines;
 mod obstacle;
 mod preview;
+mod rebalance;
+mod service_move;
+mod service_state;
 
 pub use self::{
     goal::{Direction, Failure, Goal, Maintenance, Next, PlannedMove},
     obstacle::Obstacle,
-    preview::{ApprovedMaintenance, MaintenanceError, MaintenancePlan, ServicePreview, Treatment},
+    preview::{
+        ApprovedMaintenance, MaintenanceError, MaintenancePlan, ServicePreview, StartFirst,
+        Treatment,
+    },
+    service_state::ServiceState,
 };

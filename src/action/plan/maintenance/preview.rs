@@ -31,15 +31,24 @@ pub enum MaintenanceError {
 /// What happens to the tasks of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Treatment {
-    /// This many tasks leave the drained node after their replacements have started.
-    StartFirst(u64),
+    /// The tasks leave the drained node after their replacements have started.
+    StartFirst(StartFirst),
     /// The drain stops the tasks as a plain drain does.
     Evicted(Obstacle, EvictionImpact),
     Rebalanced(Rebalancing),
-    /// The service is uneven, but is not rebalanced.
+    /// The service is uneven or is on a crowded node, and stays that way.
     Skipped(Obstacle),
     /// The service already has a temporary spec.
     Resumed,
+}
+
+/// The tasks of one service that a graceful drain replaces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StartFirst {
+    /// The number of tasks on the drained node.
+    pub tasks: u64,
+    /// The number of tasks on crowded nodes that the scale-down removes as well.
+    pub displaced: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +59,7 @@ pub struct ServicePreview {
 }
 
 impl ServicePreview {
-    fn new(service: &Service, treatment: Treatment) -> Self {
+    pub(super) fn new(service: &Service, treatment: Treatment) -> Self {
         Self { id: service.id.clone(), name: service.name.to_string(), treatment }
     }
 }
@@ -61,6 +70,8 @@ pub struct MaintenancePlan {
     cluster: ClusterNo,
     /// The text to type if a typed confirmation is required.
     pub(super) confirm_name: String,
+    /// The services that a rebalance is limited to, or none for all.
+    pub(super) selection: Vec<ServiceId>,
     pub title: String,
     pub goal: Goal,
     /// True if the operation has already left labels in the cluster.
@@ -105,6 +116,7 @@ impl MaintenancePlan {
             },
             title: format!("{prefix}{}", operation.title(store)),
             is_resumed,
+            selection: Vec::new(),
             services: marked.map(|(s, _)| ServicePreview::new(s, Treatment::Resumed)).collect(),
             goal: Goal { operation, direction, moves: Vec::new(), evicted: Vec::new() },
             nodes: Vec::new(),
@@ -155,16 +167,15 @@ impl MaintenancePlan {
         plan.risks.retain(|risk| !is_about_files(risk));
         plan.risks.extend(for_all_tasks.into_iter().filter(is_about_files));
         plan.query = prediction.query;
-        let moved = plan.goal.moves.iter().map(|planned| (planned.service.clone(), id.clone()));
-        plan.assess_moves(moved.collect(), store);
+        plan.assess_moves(id, store);
         Ok(plan)
     }
 
-    /// Adds the risks of moving the tasks of each service away from the node that it is paired with.
-    fn assess_moves(&mut self, moves: Vec<(ServiceId, NodeId)>, store: &Store) {
-        for (service, node) in moves {
-            let Some(service) = store.service(&service) else { continue };
-            let (risks, query) = assess_move(service, &node, store);
+    /// Adds the risks of the planned moves away from `node`.
+    fn assess_moves(&mut self, node: &NodeId, store: &Store) {
+        for service in self.goal.moves.iter().filter_map(|planned| store.service(&planned.service))
+        {
+            let (risks, query) = assess_move(service, node, store);
             self.risks.extend(risks);
             self.query.merge(query);
         }
@@ -177,9 +188,8 @@ impl MaintenancePlan {
     fn add_evictions(&mut self, node: &Node, store: &Store) {
         let resumed: BTreeSet<ServiceId> = self.services.iter().map(|s| s.id.clone()).collect();
         // A move that was being canceled starts over.
-        self.goal
-            .moves
-            .extend(resumed.iter().map(|id| PlannedMove { service: id.clone(), tasks: 0 }));
+        self.goal.moves.extend(resumed.iter().map(|id| PlannedMove::by_scaling(id, 0)));
+        let balancer = Balancer::new(store);
         for impact in simulate_eviction(store, node, |task| !resumed.contains(&task.service)) {
             let Some(service) = store.service(&impact.service) else { continue };
             let treatment = match Obstacle::to_drain(service, &impact, node, store) {
@@ -189,8 +199,11 @@ impl MaintenancePlan {
                 }
                 None => {
                     let tasks = impact.tasks + impact.waiting;
-                    self.goal.moves.push(PlannedMove { service: service.id.clone(), tasks });
-                    Treatment::StartFirst(tasks)
+                    self.goal.moves.push(PlannedMove::by_scaling(&service.id, tasks));
+                    Treatment::StartFirst(StartFirst {
+                        tasks,
+                        displaced: balancer.displaced_by_drain(service, &node.id),
+                    })
                 }
             };
             self.services.push(ServicePreview::new(service, treatment));
@@ -215,43 +228,17 @@ impl MaintenancePlan {
         };
         let mut services: Vec<&Service> = store.services().filter(is_selected).collect();
         services.sort_by(|a, b| a.name.cmp(&b.name));
-        let mut balancer = Balancer::new(store);
-        let before: Vec<u64> = balancer.task_counts().map(|(_, tasks)| tasks).collect();
-        for service in services {
-            let rebalancing = balancer.plan(service);
-            let is_uneven = rebalancing.moves > 0;
-            let treatment = match Obstacle::to_rebalance(service, store) {
-                Some(obstacle) if is_uneven || !selection.is_empty() => {
-                    Treatment::Skipped(obstacle)
-                }
-                None if is_uneven => {
-                    balancer.apply(service, &rebalancing);
-                    let tasks = rebalancing.moves;
-                    plan.goal.moves.push(PlannedMove { service: service.id.clone(), tasks });
-                    Treatment::Rebalanced(rebalancing)
-                }
-                _ => continue,
-            };
-            plan.services.push(ServicePreview::new(service, treatment));
-        }
-        let source = |service: &ServicePreview| {
-            let Treatment::Rebalanced(rebalancing) = &service.treatment else { return None };
-            let (node, _) = rebalancing.changes.iter().find(|(_, (from, to))| to < from)?;
-            Some((service.id.clone(), node.clone()))
-        };
-        plan.assess_moves(plan.services.iter().filter_map(source).collect(), store);
-        let counts = balancer.task_counts().zip(before);
-        plan.nodes = counts.map(|((node, after), before)| (node.clone(), before, after)).collect();
+        plan.selection = selection.to_vec();
+        plan.add_rebalancing(&services, store);
         Ok(plan)
     }
 
     /// Plans the same moves again, once the results of [`Self::query`] are in the store.
     pub fn reassess(&mut self, store: &Store) {
-        let services: Vec<ServiceId> = self.services.iter().map(|s| s.id.clone()).collect();
         let current = match (&self.goal.operation, self.goal.direction) {
             (Maintenance::Drain(id), Direction::Finish) => Self::drain(self.cluster, id, store),
-            (Maintenance::Rebalance, Direction::Finish) if !services.is_empty() => {
-                Self::rebalance(self.cluster, &services, store)
+            (Maintenance::Rebalance, Direction::Finish) => {
+                Self::rebalance(self.cluster, &self.selection, store)
             }
             _ => return,
         };

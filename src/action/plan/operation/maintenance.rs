@@ -12,7 +12,7 @@ use crate::{
     },
     cluster::{
         Availability, Store,
-        spec::{DRAIN_LABEL, MoveSettings, undo_move, with_move},
+        spec::{DRAIN_LABEL, ForcedUpdate, MoveSettings, undo_move, with_move},
     },
 };
 
@@ -36,7 +36,7 @@ impl MaintenanceWrite {
     pub fn is_start(&self) -> bool {
         match self {
             Self::PauseNode => true,
-            Self::Move(settings) => !settings.is_canceled(),
+            Self::Move(settings) => !settings.is_canceled() && !settings.is_stuck,
             Self::DrainNode | Self::ReleaseNode | Self::Restore => false,
         }
     }
@@ -55,10 +55,13 @@ impl Operation for &MaintenanceWrite {
             MaintenanceWrite::ReleaseNode => {
                 ("restore the availability of", "restore availability", Targets::Nodes)
             }
-            MaintenanceWrite::Move(settings) if settings.blocks_new_tasks => {
+            MaintenanceWrite::Move(settings)
+                if settings.blocks_new_tasks
+                    || settings.forced_update == Some(ForcedUpdate::Reverted) =>
+            {
                 ("cancel the replacements for", "cancel move", Targets::Services)
             }
-            MaintenanceWrite::Move(settings) if settings.is_canceled() => {
+            MaintenanceWrite::Move(_) if !self.is_start() => {
                 ("allow new tasks of", "cancel move", Targets::Services)
             }
             MaintenanceWrite::Move(_) => {

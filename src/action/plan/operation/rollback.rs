@@ -10,7 +10,7 @@ use crate::{
         document::missing_references,
         rebase::rebase,
     },
-    cluster::{Store, UpdateState},
+    cluster::{Store, UpdateState, spec::MOVE_LABEL},
 };
 
 fn profile(request: Request) -> Profile {
@@ -44,7 +44,14 @@ impl Operation for Rollback {
     }
 
     fn check(&self, document: &Document, store: &Store) -> Result<(), Refusal> {
+        let is_temporary = |spec: &Value| spec["Labels"].get(MOVE_LABEL).is_some();
+        if is_temporary(&document.spec) {
+            return Err(Refusal::NoPreviousSpec(NoPreviousSpec::Moving));
+        }
         if let Some(previous) = &document.previous {
+            if is_temporary(previous) {
+                return Err(Refusal::NoPreviousSpec(NoPreviousSpec::Temporary));
+            }
             return check_references(previous, store);
         }
         // The engine discards the previous spec when it automatically rolls back a failed update

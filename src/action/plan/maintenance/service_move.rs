@@ -1,0 +1,265 @@
+//! Derives the next write for one service that has a temporary spec.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use super::Failure;
+use crate::{
+    action::plan::MaintenanceWrite,
+    cluster::{
+        Availability, Mode, NodeId, Service, Slots, Store, Task, Timestamp, UpdateStatus,
+        is_safe_to_scale_down, occupied_slots,
+        spec::{ForcedUpdate, MoveMarker, MoveSettings},
+    },
+};
+
+/// How long a replacement may wait for a node.
+const PENDING_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the scheduler may take to place a new task or to reject it.
+const PLACEMENT_TIME: Duration = Duration::from_secs(5);
+
+/// What one service needs next.
+pub(super) enum MoveStep {
+    Write(MaintenanceWrite),
+    Wait,
+    /// The extra replicas are running, so the node can be drained.
+    Ready,
+    /// The operation must be undone.
+    Fail(Failure),
+    /// No write is safe. The other services go on.
+    Stuck(Failure),
+}
+
+pub(super) struct ServiceMove<'s> {
+    service: &'s Service,
+    marker: &'s MoveMarker,
+    slots: Slots<'s>,
+    store: &'s Store,
+    now: Timestamp,
+}
+
+impl<'s> ServiceMove<'s> {
+    pub fn new(
+        service: &'s Service,
+        marker: &'s MoveMarker,
+        store: &'s Store,
+        now: Timestamp,
+    ) -> Self {
+        Self { service, marker, slots: occupied_slots(store, service), store, now }
+    }
+
+    fn name(&self) -> String {
+        self.service.name.to_string()
+    }
+
+    fn tasks(&self) -> impl Iterator<Item = &'s Task> {
+        self.slots.values().flatten().copied()
+    }
+
+    fn runs(&self, task: &Task) -> bool {
+        task.is_wanted() && self.store.is_running(task)
+    }
+
+    fn has_task_on(&self, node: &NodeId) -> bool {
+        self.tasks().any(|task| task.is_wanted() && task.node.as_ref() == Some(node))
+    }
+
+    fn has_one_task_per_slot(&self) -> bool {
+        self.slots.values().all(|tasks| tasks.len() == 1)
+    }
+
+    fn all_run(&self) -> bool {
+        self.has_one_task_per_slot()
+            && self.service.mode == Mode::Replicated(self.slots.len() as u64)
+            && self.tasks().all(|task| self.runs(task))
+    }
+
+    /// Returns true if every slot has a single task, which has the current spec.
+    fn is_up_to_date(&self) -> bool {
+        self.has_one_task_per_slot()
+            && self.tasks().all(|task| task.spec.template == self.service.template)
+    }
+
+    fn is_scaled_up(&self) -> bool {
+        self.marker.settings.extra_replicas > 0
+            && self.service.mode == Mode::Replicated(self.marker.temporary_replicas())
+    }
+
+    fn unfinished_update(&self) -> Option<&'s UpdateStatus> {
+        self.service.update.as_ref().filter(|update| update.is_unfinished())
+    }
+
+    fn is_older_than(&self, task: &Task, age: Duration) -> bool {
+        task.created.is_some_and(|at| at.age(self.now) >= age)
+    }
+
+    /// Returns true while a task is about to get a node, which changes what a scale-down removes.
+    fn is_placing(&self) -> bool {
+        let is_unplaced = |task: &&Task| task.node.is_none() && task.err.is_empty();
+        self.tasks().filter(is_unplaced).any(|task| !self.is_older_than(task, PLACEMENT_TIME))
+    }
+
+    fn can_scale_down(&self) -> bool {
+        is_safe_to_scale_down(self.store, &self.slots, self.marker.replicas)
+    }
+
+    /// Returns the error of a replacement that has failed or that has waited too long for a node.
+    fn replacement_error(&self) -> Option<&'s str> {
+        let is_unschedulable = |task: &&Task| {
+            task.node.is_none() && !task.err.is_empty() && self.is_older_than(task, PENDING_TIMEOUT)
+        };
+        let update = self.unfinished_update();
+        let since = update.map_or(self.service.updated, |update| update.started);
+        let failed = self.store.tasks_of(&self.service.id);
+        let failed = failed.filter(|task| task.failed() && task.created >= since);
+        let task = self.tasks().find(is_unschedulable).or(failed.max_by_key(|task| task.created));
+        let paused = update.filter(|update| !update.is_running());
+        task.map(|task| &*task.err).or(paused.map(|update| &*update.message))
+    }
+
+    /// Waits for the replacements, unless one of them can't start.
+    fn wait_for_replacements(&self) -> MoveStep {
+        self.replacement_error().map_or(MoveStep::Wait, |error| {
+            MoveStep::Fail(Failure::Replacement { service: self.name(), error: error.to_owned() })
+        })
+    }
+
+    /// Returns the next step toward the end of the move.
+    pub fn finish(&self) -> MoveStep {
+        let settings = &self.marker.settings;
+        if settings.is_canceled() {
+            return self.cancel();
+        }
+        if settings.extra_replicas > 0 {
+            return self.finish_scaling();
+        }
+        let has_moved = match &settings.drain {
+            // An earlier version of skep has started this drain with a constraint.
+            Some(node) => {
+                self.unfinished_update().is_none()
+                    && self.has_one_task_per_slot()
+                    && !self.has_task_on(node)
+            }
+            None => self.all_run() && self.is_up_to_date(),
+        };
+        if has_moved {
+            MoveStep::Write(MaintenanceWrite::Restore)
+        } else {
+            self.wait_for_replacements()
+        }
+    }
+
+    fn finish_scaling(&self) -> MoveStep {
+        let drain = self.marker.settings.drain.as_ref();
+        let is_drained = |id: &&NodeId| {
+            self.store.node(id).is_some_and(|node| node.availability == Availability::Drain)
+        };
+        if let Some(node) = drain.filter(is_drained) {
+            return self.finish_after_drain(node);
+        }
+        if !self.is_scaled_up() {
+            return MoveStep::Fail(Failure::Overwritten(self.name()));
+        }
+        // Scaling starts an update only if the engine finds a task's spec outdated.
+        if self.unfinished_update().is_some() {
+            return MoveStep::Fail(Failure::TasksReplaced(self.name()));
+        }
+        if !self.all_run() {
+            return self.wait_for_replacements();
+        }
+        let Some(node) = drain else { return MoveStep::Write(MaintenanceWrite::Restore) };
+        let elsewhere = self.tasks().filter(|task| task.node.as_ref() != Some(node)).count() as u64;
+        match elsewhere >= self.marker.replicas {
+            true => MoveStep::Ready,
+            false => MoveStep::Fail(Failure::Changed(self.name())),
+        }
+    }
+
+    /// Scales down as soon as that is safe. The drain has replaced the node's tasks once more. While
+    /// those replacements are still starting, the scale-down removes them and not an older task.
+    fn finish_after_drain(&self, node: &NodeId) -> MoveStep {
+        if !self.is_scaled_up() || self.unfinished_update().is_some() {
+            self.cancel()
+        } else if self.has_task_on(node) || self.is_placing() {
+            MoveStep::Wait
+        } else if self.can_scale_down() {
+            MoveStep::Write(MaintenanceWrite::Restore)
+        } else if self.replacement_error().is_some() || self.tasks().any(|task| !task.is_wanted()) {
+            self.cancel()
+        } else {
+            MoveStep::Wait
+        }
+    }
+
+    /// Returns the next step toward undoing the move.
+    pub fn cancel(&self) -> MoveStep {
+        let current = &self.marker.settings;
+        match current.forced_update {
+            None => self.withdraw_replacements(),
+            Some(_) if self.is_up_to_date() && self.all_run() => {
+                MoveStep::Write(MaintenanceWrite::Restore)
+            }
+            // The old task is up to date again, so the engine drops its replacement.
+            Some(ForcedUpdate::Started) => MoveStep::Write(MaintenanceWrite::Move(MoveSettings {
+                forced_update: Some(ForcedUpdate::Reverted),
+                ..current.clone()
+            })),
+            Some(ForcedUpdate::Reverted) if self.is_up_to_date() => {
+                MoveStep::Write(MaintenanceWrite::Restore)
+            }
+            Some(ForcedUpdate::Reverted) => MoveStep::Wait,
+        }
+    }
+
+    /// Restoring the spec at once could stop a running task in favor of a replacement that is not
+    /// running. The nodes of such replacements are therefore excluded first, and new tasks are
+    /// blocked. The replacement's slot then gets a second task, and a scale-down removes such slots
+    /// first. If a constraint started the move, the engine drops the replacement instead.
+    fn withdraw_replacements(&self) -> MoveStep {
+        let current = &self.marker.settings;
+        let write = |settings| MoveStep::Write(MaintenanceWrite::Move(settings));
+        let unchanged = MoveSettings { drain: current.drain.clone(), ..MoveSettings::default() };
+        let extra_replicas = if self.is_scaled_up() { current.extra_replicas } else { 0 };
+        if self.is_scaled_up() && !current.blocks_new_tasks {
+            // Any write would restart an update that is not skep's.
+            match self.unfinished_update() {
+                Some(update) if update.is_running() => return MoveStep::Wait,
+                Some(_) => return MoveStep::Stuck(Failure::UpdatePaused(self.name())),
+                None if self.is_placing() => return MoveStep::Wait,
+                None => {}
+            }
+        }
+        let mut nodes = self.nodes_of_unready_replacements();
+        if nodes.is_empty() || current.is_stuck {
+            let is_safe = !self.is_scaled_up() || self.can_scale_down();
+            return match (is_safe, current.blocks_new_tasks) {
+                // With a step in between, `docker service rollback` can't bring the block back.
+                (true, true) => write(unchanged),
+                (true, false) => MoveStep::Write(MaintenanceWrite::Restore),
+                (false, true) => {
+                    write(MoveSettings { extra_replicas, is_stuck: true, ..unchanged })
+                }
+                (false, false) => MoveStep::Stuck(Failure::UnsafeScaleDown(self.name())),
+            };
+        }
+        if current.blocks_new_tasks {
+            if nodes.iter().all(|node| current.excluded.contains(node)) {
+                return MoveStep::Wait;
+            }
+            nodes.extend(current.excluded.iter().cloned());
+        }
+        let excluded = nodes.into_iter().collect();
+        write(MoveSettings { extra_replicas, excluded, blocks_new_tasks: true, ..unchanged })
+    }
+
+    /// Returns the nodes of the tasks that are not running and that could displace a running task.
+    fn nodes_of_unready_replacements(&self) -> BTreeSet<NodeId> {
+        let settings = &self.marker.settings;
+        let is_constraint_move = settings.extra_replicas == 0 && !settings.excluded.is_empty();
+        let endangers_running_task = |tasks: &&Vec<&Task>| match is_constraint_move {
+            true => tasks.iter().any(|task| self.runs(task)),
+            false => self.is_scaled_up() && tasks.len() == 1,
+        };
+        let tasks = self.slots.values().filter(endangers_running_task).flatten();
+        tasks.filter(|task| !self.runs(task)).filter_map(|task| task.node.clone()).collect()
+    }
+}
