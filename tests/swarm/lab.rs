@@ -36,8 +36,13 @@ const MAX_LABS: u32 = 100;
 impl Lab {
     /// Starts the lab, and panics if that is not possible.
     pub fn up() -> Self {
+        Self::with_size([3, 2])
+    }
+
+    /// Like [`Self::up`], with `[managers, workers]` nodes.
+    pub fn with_size(size: [u32; 2]) -> Self {
         let engines = std::env::var("SKEP_ENGINES").unwrap_or_else(|_| DEFAULT_ENGINES.into());
-        Self::launch(&engines, None, [3, 2])
+        Self::launch(&engines, None, size)
     }
 
     /// Starts a separate lab with one manager and one worker.
@@ -133,7 +138,8 @@ impl Lab {
         self.versions().into_iter().find(|(_, v)| retries(v)).map(|(host, _)| host)
     }
 
-    fn script(&self) -> Command {
+    /// Returns a command that runs the lab script on this lab.
+    pub fn script(&self) -> Command {
         let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/swarm/lab"));
         command
             .env("LAB", &self.dir)
@@ -449,7 +455,17 @@ fn lock_lab_dir() -> (u32, PathBuf, File) {
 }
 
 /// Polls until `condition` returns true. Panics after `timeout`.
-pub fn wait(timeout: Duration, description: &str, mut condition: impl FnMut() -> bool) {
+pub fn wait(timeout: Duration, description: &str, condition: impl FnMut() -> bool) {
+    poll(timeout, Duration::from_millis(50), description, condition);
+}
+
+/// Like [`wait`], with `interval` between the checks.
+pub fn poll(
+    timeout: Duration,
+    interval: Duration,
+    description: &str,
+    mut condition: impl FnMut() -> bool,
+) {
     let started_at = Instant::now();
     while !condition() {
         assert!(
@@ -457,6 +473,6 @@ pub fn wait(timeout: Duration, description: &str, mut condition: impl FnMut() ->
             "timed out after {} s waiting until {description}",
             timeout.as_secs()
         );
-        std::thread::sleep(Duration::from_millis(50));
+        std::thread::sleep(interval);
     }
 }

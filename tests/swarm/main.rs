@@ -4,6 +4,7 @@
 //! The suite requires root on Debian or Ubuntu, and installs any missing packages. It is skipped
 //! unless `SKEP_SWARM` is set, in which case it fails if the Swarm can't start. Several runs can
 //! share one machine. Command-line arguments select the scenarios whose titles contain any of them.
+//! If the first argument is `workload`, the [`workload`] suite runs instead of the scenarios.
 //!
 //! Environment variables:
 //!
@@ -11,7 +12,7 @@
 //!   Swarm for ten minutes.
 //! - `SKEP_HALF`: `1` or `2` runs only that half of the scenarios. Scenarios mostly wait, so
 //!   running both halves in parallel takes half the time.
-//! - `SKEP_SEED`: the seed of the differential test. Defaults to 1.
+//! - `SKEP_SEED`: the seed of the differential test and the workload sample. Defaults to 1.
 //! - `SKEP_CASES`: the number of differential test cases. Defaults to 30, or 300 with `full`.
 //! - `SKEP_ENGINES`: the engines to assign to the nodes, round-robin. Each is either a Debian suite
 //!   (`bookworm` for 20.10, `trixie` for 26.1, `sid` for 28.5) or a directory that contains
@@ -58,6 +59,7 @@ mod triage;
 mod tui;
 mod usage;
 mod versions;
+mod workload;
 mod writes;
 
 use std::{
@@ -87,6 +89,9 @@ fn main() -> ExitCode {
     }
     let filters: Vec<String> =
         std::env::args().skip(1).filter(|arg| !arg.starts_with('-')).collect();
+    if let Some(("workload", cells)) = filters.split_first().map(|(name, rest)| (&**name, rest)) {
+        return workload::run(cells);
+    }
     let lab = lab::Lab::up();
     let (mut passed, mut failed) = (0, Vec::new());
     let slow = if is_full() { scenarios::SLOW } else { &[] };

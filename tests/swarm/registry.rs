@@ -19,20 +19,21 @@ use super::{
 
 /// One node for each engine version.
 const NODES: [u32; 3] = [1, 2, 3];
-const LOGIN: &str = "lab:lab-password";
-/// The bcrypt hash of [`LOGIN`].
-const HTPASSWD: &str = "lab:$2b$04$VZe.SLWy98C22NKugRKCaOohUkMmg6ZRM2VF0iQzFf1FEdFDCG9C.\n";
+const USERS: [&str; 2] = ["lab", "ci"];
+const PASSWORD: &str = "lab-password";
+/// The bcrypt hash of [`PASSWORD`].
+const PASSWORD_HASH: &str = "$2b$04$VZe.SLWy98C22NKugRKCaOohUkMmg6ZRM2VF0iQzFf1FEdFDCG9C.";
 
 /// A registry that listens only on the lab's bridge, and that [`NODES`] trust.
-struct Registry<'l> {
+pub struct Registry<'l> {
     lab: &'l Lab,
-    address: String,
+    pub address: String,
     dir: tempfile::TempDir,
     process: Child,
 }
 
 impl<'l> Registry<'l> {
-    fn start(lab: &'l Lab) -> Self {
+    pub fn start(lab: &'l Lab) -> Self {
         let (host, dir) = (lab.address(254), tempfile::tempdir().unwrap());
         let address = format!("{host}:5443");
         let write = |name: &str, text: &str| {
@@ -42,14 +43,13 @@ impl<'l> Registry<'l> {
         let tls = rcgen::generate_simple_self_signed([host]).unwrap();
         let certificate = write("ca.crt", &tls.cert.pem());
         let key = write("key.pem", &tls.signing_key.serialize_pem());
+        let htpasswd = USERS.map(|user| format!("{user}:{PASSWORD_HASH}\n")).concat();
         let settings = json!({
             "version": "0.1",
             "storage": { "filesystem": { "rootdirectory": dir.path().join("data") } },
             "http": { "addr": address, "tls": { "certificate": certificate, "key": key } },
-            "auth": { "htpasswd": { "realm": "lab", "path": write("htpasswd", HTPASSWD) } },
+            "auth": { "htpasswd": { "realm": "lab", "path": write("htpasswd", &htpasswd) } },
         });
-        let logins = json!({ "auths": { &address: { "auth": STANDARD.encode(LOGIN) } } });
-        write("config.json", &logins.to_string());
         let process = Command::new("docker-registry")
             .args(["serve", &write("registry.yml", &settings.to_string())])
             .stdout(Stdio::null())
@@ -57,6 +57,7 @@ impl<'l> Registry<'l> {
             .spawn()
             .expect("failed to start docker-registry");
         let registry = Self { lab, address, dir, process };
+        fs::write(registry.login_file(), registry.docker_config(0)).unwrap();
         // The mount is private to the node, so the host doesn't trust the certificate.
         let trusted = format!("/etc/docker/certs.d/{}", registry.address);
         let script = format!(
@@ -69,6 +70,12 @@ impl<'l> Registry<'l> {
             TcpStream::connect(&registry.address).is_ok()
         });
         registry
+    }
+
+    /// Returns the content of a Docker config file with the login of one of [`USERS`].
+    pub fn docker_config(&self, user: usize) -> String {
+        let auth = STANDARD.encode(format!("{}:{PASSWORD}", USERS[user]));
+        json!({ "auths": { &self.address: { "auth": auth } } }).to_string()
     }
 
     /// Returns the Docker config file that holds the login.

@@ -251,6 +251,14 @@ pub const SLOW: &[(&str, Scenario)] = &[
         "maintenance: an unhealthy replacement is undone and the old task keeps running",
         maintenance::unhealthy_replacement_is_undone,
     ),
+    (
+        "maintenance: a drain that is killed at any step is repaired",
+        maintenance::drain_killed_at_each_step_is_repaired,
+    ),
+    (
+        "maintenance: the loop in the manual reboots every node",
+        maintenance::documented_loop_reboots_every_node,
+    ),
     ("crashes: appear on connected nodes", crashes::appear_on_connected_nodes),
     (
         "monitor: a lost worker and a lost leader are one alert each",

@@ -61,7 +61,7 @@ pub fn plans_match_the_engine(main_lab: &Lab) {
     assert_eq!(mismatches, 0, "reproduce with SKEP_SEED={seed} SKEP_CASES={count}");
 }
 
-fn setting<T: FromStr>(name: &str) -> Option<T> {
+pub fn setting<T: FromStr>(name: &str) -> Option<T> {
     let value = std::env::var(name).ok()?;
     Some(value.parse().unwrap_or_else(|_| panic!("{name} must be a number, not {value}")))
 }

@@ -1,0 +1,150 @@
+//! Runs an operation as a user would: with a command if there is one, and otherwise in the TUI.
+
+use std::{
+    process::{Command, Stdio},
+    time::{Duration, Instant},
+};
+
+use regex::Regex;
+
+use super::{
+    claims::Plan,
+    site::HOME,
+    stack::Stack,
+    table::{Mobility, Operation},
+};
+use crate::tui::{LONG_TIMEOUT, Tui};
+
+const TUI_TIMEOUT: Duration = Duration::from_secs(180);
+/// How long to wait for a task that can't start. The TUI follows it for as long as Swarm retries.
+const FAILING_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// What skep showed and reported.
+pub struct Run {
+    /// The plans, in the order in which they were confirmed.
+    pub plans: Vec<Plan>,
+    pub reported_success: bool,
+    /// All output, for the report of a failed cell.
+    pub transcript: String,
+}
+
+/// Runs the operation of the stack's cell.
+pub fn operate(stack: &Stack<'_>) -> Run {
+    let (service, shape) = (stack.service.as_str(), stack.cell.shape);
+    let node = format!("node{HOME}");
+    // Don't wait long for a task that can't start.
+    let can_start = shape.mobility() != Mobility::Failing;
+    let timeout = if can_start { "--timeout=3m" } else { "--timeout=20s" };
+    match stack.cell.operation {
+        Operation::ForceUpdate => in_tui(stack, "f", None),
+        Operation::ImageUpdate => in_tui(stack, "u", Some(("image:", stack.image(2)))),
+        Operation::Rollback => in_tui(stack, "r", None),
+        Operation::ScaleUp => in_tui(stack, "s", Some(("replicas:", "+1".into()))),
+        Operation::ScaleDown => in_tui(stack, "s", Some(("replicas:", "-1".into()))),
+        Operation::StopAndStart => {
+            let stop = command(stack, &["service", "stop", service, timeout]);
+            assert!(stop.reported_success, "{}", stop.transcript);
+            let start = command(stack, &["service", "start", service, timeout]);
+            Run {
+                plans: stop.plans.into_iter().chain(start.plans).collect(),
+                transcript: stop.transcript + &start.transcript,
+                ..start
+            }
+        }
+        Operation::TaskRestart => command(stack, &["task", "restart", &stack.running()[0].id]),
+        Operation::StackDeploy => {
+            let file = stack.write_file(|service| service["environment"]["RELEASE"] = "2".into());
+            command(stack, &[stack.deploy_args(&file), vec![timeout]].concat())
+        }
+        Operation::PlainDrain => command(stack, &["node", "drain", &node, timeout]),
+        Operation::GracefulDrain | Operation::GracefulDrainDuringDeploy => {
+            command(stack, &["node", "drain", "--graceful", &node, timeout])
+        }
+        Operation::Rebalance | Operation::RebalanceDuringDeploy => {
+            command(stack, &["rebalance", timeout])
+        }
+    }
+}
+
+/// Returns the arguments and the environment that give skep the cell's login and its own state.
+fn settings(stack: &Stack<'_>) -> ([String; 2], [(String, String); 3]) {
+    let config = format!("--config={}", stack.site.config_file().display());
+    let env = ["XDG_STATE_HOME", "XDG_CONFIG_HOME", "DOCKER_CONFIG"];
+    let env = env.map(|name| (name.to_owned(), stack.dir().display().to_string()));
+    ([format!("--host={}", stack.site.lab.endpoint(1)), config], env)
+}
+
+fn command(stack: &Stack<'_>, args: &[&str]) -> Run {
+    let (global, env) = settings(stack);
+    let mut skep = Command::new(env!("CARGO_BIN_EXE_skep"));
+    skep.args(global).args(args).arg("--yes").envs(env).env_remove("DOCKER_AUTH_CONFIG");
+    let output = skep.stdin(Stdio::null()).output().unwrap();
+    let [out, errors] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
+    Run {
+        // A command that passes on a task's output prints its plan to stderr.
+        plans: vec![Plan::parse(out.lines().chain(errors.lines()))],
+        reported_success: output.status.success(),
+        transcript: format!("$ skep {}\n{out}{errors}{}\n", args.join(" "), output.status),
+    }
+}
+
+/// Presses `key` on the service, answers the prompt, confirms the plan and waits for the result.
+fn in_tui(stack: &Stack<'_>, key: &str, prompt: Option<(&str, String)>) -> Run {
+    let ([host, config], env) = settings(stack);
+    let mut tui = Tui::start_with_env(160, 60, &[&host, &config, "--view=services"], &env);
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
+    tui.keys(&format!("/{}\r", stack.service));
+    let replicas = format!("{0}/{0}", stack.cell.shape.replicas);
+    tui.wait_for_line(LONG_TIMEOUT, &["›", &stack.service, &replicas]);
+    tui.keys(key);
+    if let Some((label, answer)) = prompt {
+        tui.wait_for_text(LONG_TIMEOUT, label);
+        tui.keys(&format!("\x15{answer}\r"));
+    }
+    let typed = Regex::new(r#"type "(.+)" to confirm"#).unwrap();
+    let is_open = |screen: &str| screen.contains("y apply") || typed.is_match(screen);
+    tui.wait_until(LONG_TIMEOUT, "the plan is shown", is_open);
+    // A plan that has just changed ignores a confirmation. The last one shown is the one applied.
+    let mut shown = String::new();
+    crate::lab::poll(LONG_TIMEOUT, Duration::from_secs(1), "the plan is confirmed", || {
+        let screen = tui.screen();
+        if !is_open(&screen) {
+            return !shown.is_empty();
+        }
+        match typed.captures(&screen) {
+            Some(name) => tui.keys(&format!("\x15{}\r", &name[1])),
+            None => tui.keys("y"),
+        }
+        shown = screen;
+        false
+    });
+    let has_card = |screen: &str, glyph: &str| {
+        let mut panel = screen.lines().skip_while(|line| !line.contains("╭ Actions "));
+        panel.any(|line| line.starts_with(&format!("│ {glyph} ")))
+    };
+    let result = std::cell::RefCell::default();
+    let (confirmed_at, can_start) =
+        (Instant::now(), stack.cell.shape.mobility() != Mobility::Failing);
+    tui.wait_until(TUI_TIMEOUT, "the action has a result", |screen| {
+        result.replace(screen.to_owned());
+        ["✓", "✗", "!"].iter().any(|glyph| has_card(screen, glyph))
+            || !can_start && confirmed_at.elapsed() > FAILING_TIMEOUT
+    });
+    let (plan, result) = (popup_lines(&shown, "Plan: "), result.into_inner());
+    Run {
+        reported_success: has_card(&result, "✓"),
+        transcript: [&plan[..], &popup_lines(&result, "Actions ")].concat().join("\n"),
+        plans: vec![Plan::parse(plan.iter().map(String::as_str))],
+    }
+}
+
+/// Returns the lines inside the box whose title starts with `title`.
+fn popup_lines(screen: &str, title: &str) -> Vec<String> {
+    let corner = format!("╭ {title}");
+    let mut lines = screen.lines().skip_while(|line| !line.contains(&corner));
+    let (before, _) = lines.next().and_then(|top| top.split_once(&corner)).expect(screen);
+    let rows = lines.map(|line| line.chars().skip(before.chars().count()).collect::<String>());
+    let inside =
+        |row: String| Some(row.strip_prefix("│ ")?.split('│').next()?.trim_end().to_owned());
+    rows.map_while(inside).collect()
+}
