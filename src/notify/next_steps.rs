@@ -1,7 +1,7 @@
 //! Translates a problem's remedies into commands that the reader can paste on a manager.
 
 use crate::{
-    cluster::{NodeId, Service, Store, Subject},
+    cluster::{Mount, NodeId, Overlap, Service, Store, Subject, without_temporary_changes},
     text::is_valid_host,
     triage::{Problem, Remedy},
 };
@@ -11,7 +11,7 @@ const MAX_NEXT_STEPS: usize = 3;
 const MAX_NAME_BYTES: usize = 100;
 
 /// A suggestion, and the command that applies it. The command is empty if the user has to decide
-/// on a value or work on another machine.
+/// on a value, work on another machine, or review a plan first.
 pub(super) type NextStep = (String, String);
 
 /// Returns the first steps for a problem. At least one of them has a command.
@@ -76,6 +76,10 @@ fn service_command(service: &Service, problem: &Problem, remedy: Remedy) -> Opti
         Remedy::Logs => "logs --tail 50".to_owned(),
         Remedy::Tasks => "ps --no-trunc".to_owned(),
         Remedy::Describe => "inspect --pretty".to_owned(),
+        _ if needs_plan(service) => return None,
+        Remedy::Rollback if problem.needs_older_spec || has_temporary_previous_spec(service) => {
+            return None;
+        }
         Remedy::Rollback => "rollback".to_owned(),
         Remedy::Force => "update --force".to_owned(),
         Remedy::Update if is_out_of_memory && service.limits.memory > 0 => {
@@ -84,4 +88,18 @@ fn service_command(service: &Service, problem: &Problem, remedy: Remedy) -> Opti
         _ => return None,
     };
     Some(format!("docker service {action} {name}"))
+}
+
+/// Returns true if replacing the service's tasks can lose data, start a second writer or disturb a
+/// drain. Docker's commands would do so without a warning.
+fn needs_plan(service: &Service) -> bool {
+    let has_data = !service.is_disposable() && service.mounts.iter().any(Mount::holds_data);
+    has_data || service.overlap() == Overlap::Never || service.move_marker().is_some()
+}
+
+/// Returns true if `docker service rollback` would stop the service or bring back a drain's spec.
+fn has_temporary_previous_spec(service: &Service) -> bool {
+    let previous = service.previous.as_deref().and_then(|spec| serde_json::from_str(spec).ok());
+    previous.is_some_and(|spec| without_temporary_changes(&spec) != spec)
+        || service.previous_replicas() == Some(0)
 }

@@ -260,6 +260,7 @@ fn problem(store: &Store, subject: &Subject, at: usize, finding: &Finding) -> Pr
         preceding_change: None,
         remedies: finding.remedies.clone(),
         scale_target: None,
+        needs_older_spec: false,
         related: Vec::new(),
         impact: impact(at, finding),
         resolved_at: None,

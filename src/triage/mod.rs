@@ -135,6 +135,8 @@ pub struct Problem {
     pub remedies: Vec<(Remedy, String)>,
     /// The service that [`Remedy::Scale`] applies to, if it is a dependency of the affected one.
     pub scale_target: Option<ServiceId>,
+    /// True if [`Remedy::Rollback`] has to go further back than Docker's previous spec.
+    pub needs_older_spec: bool,
     /// Other problems that have the same cause.
     pub related: Vec<Arc<Problem>>,
     /// User impact from 0 to 100, including that of the grouped problems.

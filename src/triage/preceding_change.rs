@@ -125,7 +125,7 @@ fn own_change(
     {
         let description = if service.was_auto_rolled_back() {
             describe_rolled_back_update(store, service, started)
-        } else if update.is_rollback() {
+        } else if update.is_rollback() || service.last_write_was_move() {
             String::new()
         } else {
             service.last_changes().join(", ")
@@ -246,10 +246,25 @@ fn spec_was_stable(store: &Store, problem: &Problem, since: Onset) -> bool {
     matches!(problem.family(), Some(Family::Shortage | Family::Exit))
         && !is_incomplete
         && problem.cause != Some("oom-killed")
-        && store
-            .spec_changed_at(service)
+        && template_since(store, service)
             .zip(since.exact())
             .is_some_and(|(changed, since)| changed.nanos_until(since) >= INDIRECT_CHANGE_WINDOW)
+}
+
+/// Returns since when the service has run its current task template, as far as its tasks show. A
+/// scale or a label change does not reset this time.
+fn template_since(store: &Store, service: &Service) -> Option<Timestamp> {
+    let changed_at = store.spec_changed_at(service);
+    if !last_change_kept_tasks(service) {
+        return changed_at;
+    }
+    let created = |is_current: bool| {
+        let tasks = store.tasks_of(&service.id);
+        let tasks = tasks.filter(move |t| (t.spec.template == service.template) == is_current);
+        tasks.filter_map(|task| task.created)
+    };
+    let last_other = created(false).max();
+    created(true).filter(|at| Some(*at) > last_other).chain(changed_at).min()
 }
 
 /// Suggests a rollback if image or placement errors started right after a spec change.
@@ -262,6 +277,7 @@ fn offer_rollback(store: &Store, problem: &mut Problem, since: Onset) {
         && service.can_roll_back()
         && !service.was_rolled_back()
         && !last_change_kept_tasks(service)
+        && !service.last_write_was_move()
         && problem.remedies.iter().all(|(remedy, _)| *remedy != Remedy::Rollback)
     {
         problem.remedies.push((Remedy::Rollback, "restore the previous spec".into()));
@@ -296,15 +312,21 @@ fn qualify_rollback(store: &Store, problem: &mut Problem, since: Onset) {
     let service = problem.subject.service().and_then(|id| store.service(id));
     let Some(((_, description), service)) = offer.zip(service) else { return };
     let cause = problem.cause.and_then(rule).map(|cause| cause.family);
-    if matches!(cause, Some(Family::Exit | Family::Image)) && last_change_kept_tasks(service) {
-        *description = "pick an older spec; the last change did not affect the containers".into();
+    let reason = if service.last_write_was_move() {
+        "pick an older spec; the last change was part of a drain or rebalance"
+    } else if matches!(cause, Some(Family::Exit | Family::Image)) && last_change_kept_tasks(service)
+    {
+        "pick an older spec; the last change did not affect the containers"
     } else if store
         .spec_changed_at(service)
         .is_some_and(|at| is_after(at.add_nanos(-SINGLE_FAILURE_WINDOW), since))
     {
-        *description =
-            "pick an older spec that worked; the failures predate the last change".into();
-    }
+        "pick an older spec that worked; the failures predate the last change"
+    } else {
+        return;
+    };
+    *description = reason.into();
+    problem.needs_older_spec = true;
 }
 
 /// Mentions an earlier update that also did not finish. The problem may date from that update, and
@@ -315,6 +337,7 @@ fn note_earlier_update(store: &Store, problem: &mut Problem, since: Onset) {
     let Some(((_, description), service)) = offer.zip(service) else { return };
     let Some(task) = task_predating_previous_spec(service, store) else { return };
     *description = "pick an older spec if skep has one; the previous spec may fail too".into();
+    problem.needs_older_spec = true;
     if store.spec_changed_at(service).is_some_and(|at| !is_after(at, since)) {
         problem.since = Onset::by(problem.since.at_latest());
     }

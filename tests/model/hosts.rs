@@ -73,7 +73,9 @@ fn repeated_oom_kills_are_reported_although_the_service_is_up() {
     assert_eq!(active_rules(&rolled_back.store()), ["oom-repeated"]);
 
     let mut sim = webhook();
-    sim.load(&leaking);
+    let mut stateless = leaking.clone();
+    stateless.last().mounts.clear();
+    sim.load(&stateless);
     let commands = sim.notices(20).remove(0).alert.commands;
     assert_eq!(commands[0], "docker service update --limit-memory 1024M web");
 

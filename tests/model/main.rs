@@ -9,6 +9,7 @@ mod overlay_fixture;
 
 mod alert_sequences;
 mod alerts;
+mod attribution;
 mod blame;
 mod canary;
 mod causes;

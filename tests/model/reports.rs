@@ -248,6 +248,14 @@ fn task_starts_and_exits_collapse_into_separate_rows() {
     assert!(rows.len() == 2 && rows.iter().all(|row| row.contains("(3 times until ")), "{rows:#?}");
 }
 
+fn spec_with(image: &str) -> serde_json::Value {
+    serde_json::json!({ "TaskTemplate": { "ContainerSpec": { "Image": image } } })
+}
+
+fn template_with(image: &str) -> u64 {
+    skep::cluster::template_fingerprint(&spec_with(image)).unwrap()
+}
+
 /// A spec is not to blame for tasks whose node was powered off.
 #[test]
 fn tasks_lost_with_their_node_do_not_count_against_the_spec() {
@@ -258,7 +266,12 @@ fn tasks_lost_with_their_node_do_not_count_against_the_spec() {
     let count = |history: Vec<Entry>| {
         let mut store = cluster().manager("m1").service("web", 1).store();
         store.load_history(history);
-        failures_after(&store, &"id-of-web".into(), "shop/api:1.8", (ago(1_000).into(), None))
+        failures_after(
+            &store,
+            &"id-of-web".into(),
+            &spec_with("shop/api:1.8"),
+            (ago(1_000).into(), None),
+        )
     };
     let lost = || entry(900, ("node", "n2"), "ready → down", EntryCategory::NodeLost);
     assert_eq!(count(vec![lost(), failed(800, 255), failed(790, 1)]), 1);
@@ -270,17 +283,17 @@ fn failure_counts_against_the_spec_that_its_task_ran() {
     let mut c = cluster().manager("m1").service("web", 1);
     for (age, image) in [(50, "web:2"), (40, "web:2"), (30, "web:1")] {
         c = c.task(1, TaskState::Failed, "task: non-zero exit (3)", age);
-        Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).image = image.into();
+        Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).template = template_with(image);
     }
     // This task ran the previous spec with the same image, and failed after the update.
     c = c.task(1, TaskState::Failed, "task: non-zero exit (3)", 55);
     let old = c.tasks.last_mut().unwrap();
     old.created = Some(ago(500));
-    Arc::make_mut(&mut old.spec).image = "web:2".into();
+    Arc::make_mut(&mut old.spec).template = template_with("web:2");
     let store = c.store();
     let count = |image: &str, until: Option<Timestamp>| {
         let time = (ago(60).into(), until.map(Into::into));
-        failures_after(&store, &"id-of-web".into(), image, time)
+        failures_after(&store, &"id-of-web".into(), &spec_with(image), time)
     };
     assert_eq!((count("web:1", None), count("web:2", None), count("web:3", None)), (1, 2, 0));
     assert_eq!(count("web:2", Some(ago(45))), 1);

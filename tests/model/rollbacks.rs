@@ -274,8 +274,7 @@ fn rolled_back_update_is_not_blamed_for_a_later_failure() {
     let now = problems(&w.cluster.store_at(w.now), w.now, &Thresholds::default());
     assert_eq!(alerts(&now)[0].preceding_change, None);
     // The timeline links the update only to the failure that caused its rollback.
-    let failure_counts: Vec<u32> =
-        consequences(w.store.journal()).values().map(|c| c.failures).collect();
+    let failure_counts: Vec<u32> = consequences(&w.store).values().map(|c| c.failures).collect();
     assert_eq!(failure_counts, [1]);
 }
 

@@ -183,7 +183,10 @@ fn failures_are_attributed_to_the_failed_spec_not_the_restored_one() {
     // starts.
     for (slot, age) in [(1, 585), (2, 583)] {
         swarm = swarm.task(slot, TaskState::Failed, "task: non-zero exit (1)", age);
-        swarm.tasks.last_mut().unwrap().created = Some(ago(585));
+        let task = swarm.tasks.last_mut().unwrap();
+        task.created = Some(ago(585));
+        std::sync::Arc::make_mut(&mut task.spec).template =
+            skep::cluster::template_fingerprint(&bad).unwrap();
     }
     let versions = version_store.load("swarm1", &"api1".into()).unwrap();
     let versions = versions.into_iter().rev().collect();

@@ -105,7 +105,7 @@ impl<'t> ServiceHistory<'t> {
     ///
     /// A slot has recovered if a later task ran much longer than the crashed one, even if that task
     /// has since been moved. It has also recovered if a later task completed its work or ran until
-    /// its node was lost, or if the next task was not a retry.
+    /// its node was lost or restarted, or if the next task was not a retry.
     fn collect_unresolved(
         &self,
         slot: SlotHistory<'_, 't>,
@@ -119,6 +119,8 @@ impl<'t> ServiceHistory<'t> {
             if !crashed.contains(&task.id) {
                 match task.state {
                     TaskState::Complete => return,
+                    // A failed task that is not a crash was ended by its engine.
+                    TaskState::Failed if task.failed() && run_time >= self.limits.grace => return,
                     TaskState::Running if !self.store.is_running(task) => return,
                     TaskState::Running if task.is_wanted() => running = Some(task),
                     _ => longest_run = longest_run.max(run_time),

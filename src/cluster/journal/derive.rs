@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
+use super::maintenance::{has_same_own_labels, is_move, is_paused_for_drain};
 use crate::cluster::{
     Availability, EngineEvent, EntryLevel, Mode, Node, NodeId, NodeState, Reachability, Role,
     Service, ServiceId, Store, Subject, Task, TaskState, Timestamp, changes, differences,
@@ -55,16 +56,18 @@ impl Store {
         }
         if !changed.is_empty() {
             // Making a node active never evicts tasks, so it can't be the cause of a failure.
-            let is_reactivated = changed.len() == 1
-                && before.availability != after.availability
-                && after.availability == Availability::Active;
-            let category =
-                if is_reactivated { EntryCategory::Other } else { EntryCategory::Change };
+            let is_harmless = before.role == after.role
+                && (after.availability == Availability::Active || is_paused_for_drain(after));
+            let category = if is_harmless { EntryCategory::Other } else { EntryCategory::Change };
             record(changed.join(", "), EntryLevel::Note, category);
         }
         if before.labels != after.labels {
             let description = differences(&labels(before), &labels(after)).join(", ");
-            record(description, EntryLevel::Note, EntryCategory::Labels);
+            let category = match has_same_own_labels(before, after) {
+                true => EntryCategory::Other,
+                false => EntryCategory::Labels,
+            };
+            record(description, EntryLevel::Note, category);
         }
         if after.is_leader() && !before.is_leader() {
             record("became the leader".into(), EntryLevel::Note, EntryCategory::Leader);
@@ -99,8 +102,9 @@ impl Store {
             after.update.as_ref().filter(|_| !is_rollback).and_then(|update| update.started);
         let changed_at = started_at.or(after.updated).filter(|changed_at| *changed_at <= at);
         let description = description.join(", ");
+        let is_maintenance = is_move(&before.spec, &after.spec);
         let kind = match (&before.mode, &after.mode) {
-            _ if is_rollback => None,
+            _ if is_rollback || is_maintenance => None,
             (Mode::Replicated(from), Mode::Replicated(0)) if *from > 0 => {
                 Some(DisruptionKind::Stopped(*from))
             }
@@ -117,15 +121,16 @@ impl Store {
                 changed_at.unwrap_or(at),
             ));
         }
-        let text = if is_rollback {
-            format!("rolled back by the engine: {description}")
+        let (text, level, category) = if is_rollback {
+            (
+                format!("rolled back by the engine: {description}"),
+                EntryLevel::Bad,
+                EntryCategory::Other,
+            )
+        } else if is_maintenance {
+            (format!("drain or rebalance: {description}"), EntryLevel::Note, EntryCategory::Other)
         } else {
-            description
-        };
-        let (level, category) = if is_rollback {
-            (EntryLevel::Bad, EntryCategory::Other)
-        } else {
-            (EntryLevel::Note, EntryCategory::Change)
+            (description, EntryLevel::Note, EntryCategory::Change)
         };
         let subject = Subject::Service(after.id.clone());
         self.record_entry(
@@ -229,6 +234,7 @@ impl Store {
             if let Some(started) = update.started
                 && !description.is_empty()
                 && !is_rollback
+                && !service.last_write_was_move()
             {
                 let text = description.join(", ");
                 if service.previous_template.is_some_and(|before| before != service.template) {
@@ -267,7 +273,8 @@ impl Store {
             let at =
                 service.updated.filter(|at| *at > last_recorded.at && service.update.is_none())?;
             let text = service.last_changes().join(", ");
-            (!text.is_empty() && *text != *last_recorded.text).then(|| Entry {
+            let is_new = !text.is_empty() && *text != *last_recorded.text;
+            (is_new && !service.last_write_was_move()).then(|| Entry {
                 seq: 0,
                 kept: false,
                 at,

@@ -1,6 +1,7 @@
 //! The journal, a chronological record of engine events and of the changes that skep observes.
 
 mod derive;
+mod maintenance;
 mod observations;
 mod timeline;
 

@@ -2,9 +2,11 @@
 
 use std::collections::HashMap;
 
+use serde_json::Value;
+
 use crate::cluster::{
-    Entry, EntryCategory, EntryLevel, Journal, ServiceId, SpecStart, Store, Subject, Task,
-    Timestamp,
+    Entry, EntryCategory, EntryLevel, Journal, ServiceId, SpecStart, Store, Subject, TaskId,
+    Timestamp, template_fingerprint,
 };
 
 /// A failure within this many nanoseconds of a change may have been caused by that change.
@@ -16,30 +18,50 @@ const SAME_CHANGE_WINDOW_NANOS: i64 = 15 * 1_000_000_000;
 /// The longest expected delay before skep notices a change, in nanoseconds.
 const DETECTION_DELAY_NANOS: i64 = 2 * 1_000_000_000;
 
+/// The longest time by which the engine's event for a change follows the first task of that change.
+const EVENT_DELAY_NANOS: i64 = 250_000_000;
+
 /// The task failures that followed a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Consequence {
-    /// The number of failures in the service before its next change, within ten minutes.
+    /// The number of tasks that were created after the change and failed within ten minutes of it.
     pub failures: u32,
     /// The time of the first failure.
     pub first: Timestamp,
 }
 
-/// Returns the failures that followed each change, keyed by the change's sequence number.
-pub fn consequences(journal: &Journal) -> HashMap<u64, Consequence> {
-    let mut last_change: HashMap<&ServiceId, &Entry> = HashMap::new();
+/// Returns the earliest time at which each task in the journal is known to have existed. The journal
+/// outlasts the manager's task history.
+fn creation_times(store: &Store) -> HashMap<&TaskId, Timestamp> {
+    let mut times = HashMap::new();
+    for entry in store.journal().iter() {
+        if let Subject::Task(id, _) = &entry.subject {
+            let created = || store.task(id).and_then(|task| task.created).unwrap_or(entry.at);
+            times.entry(id).or_insert_with(created);
+        }
+    }
+    times
+}
+
+/// Returns the failures of the tasks that each change created, keyed by the change's sequence
+/// number. A task that fails after the next change still counts against the spec that it ran.
+pub fn consequences(store: &Store) -> HashMap<u64, Consequence> {
+    let created = creation_times(store);
+    let mut changes: HashMap<&ServiceId, Vec<&Entry>> = HashMap::new();
     let mut consequences: HashMap<u64, Consequence> = HashMap::new();
-    for entry in journal.iter() {
+    for entry in store.journal().iter() {
         match (entry.meaning, &entry.subject) {
             (EntryCategory::Change, Subject::Service(id)) => {
-                last_change.insert(id, entry);
+                changes.entry(id).or_default().push(entry);
             }
             // The engine rolled back the change, so later failures have a different cause.
             (EntryCategory::Other, Subject::Service(id)) if entry.gravity == EntryLevel::Bad => {
-                last_change.remove(id);
+                changes.remove(id);
             }
-            (EntryCategory::Failure, Subject::Task(_, service)) => {
-                let Some(cause) = last_change.get(service) else { continue };
+            (EntryCategory::Failure, Subject::Task(task, service)) => {
+                let created = created.get(task).unwrap_or(&entry.at).add_nanos(EVENT_DELAY_NANOS);
+                let mut earlier = changes.get(service).into_iter().flatten();
+                let Some(cause) = earlier.rfind(|change| change.at <= created) else { continue };
                 if cause.at.nanos_until(entry.at) > ATTRIBUTION_WINDOW_NANOS {
                     continue;
                 }
@@ -54,30 +76,31 @@ pub fn consequences(journal: &Journal) -> HashMap<u64, Consequence> {
     consequences
 }
 
-/// Counts the task failures that can be attributed to the spec with `image` that took effect at
-/// `start`.
+/// Counts the task failures that can be attributed to `spec`, which took effect at `start`.
 ///
 /// Counting stops at the next known spec, at the next change to the service, or after ten minutes.
 /// Tasks that ran a different spec are ignored, even if they failed in that period.
 pub fn failures_after(
     store: &Store,
     service: &ServiceId,
-    image: &str,
+    spec: &Value,
     (start, next): (SpecStart, Option<SpecStart>),
 ) -> u32 {
     let journal = store.journal();
+    let (created, template) = (creation_times(store), template_fingerprint(spec));
     // The first tasks of a spec may be created before skep notices the change.
-    let is_before = |task: &Task, start: SpecStart| {
+    let is_before = |created: Timestamp, start: SpecStart| {
         let margin = if start.is_auto_rollback { 0 } else { DETECTION_DELAY_NANOS };
-        task.created < Some(start.at.add_nanos(-margin))
+        created < start.at.add_nanos(-margin)
     };
     let ran_this_spec = |entry: &Entry| {
         let Subject::Task(id, _) = &entry.subject else { return true };
-        store.task(id).is_none_or(|task| {
-            *task.spec.image == *image
-                && !is_before(task, start)
-                && next.is_none_or(|next| is_before(task, next))
-        })
+        let created = created.get(id).copied().unwrap_or(entry.at);
+        match store.task(id) {
+            Some(task) => Some(task.spec.template) == template && !is_before(created, start),
+            // The manager has pruned the task, so only the time shows which spec it ran.
+            None => created >= start.at,
+        }
     };
     let (since, until) = (start.at, next.map(|next| next.at));
     let later = journal.iter().skip_while(|entry| entry.at < since);

@@ -195,7 +195,8 @@ impl<'a> ServiceContext<'a> {
         // The tasks of a failed update stay relevant for as long as that update is reported.
         let has_failed =
             |update: &UpdateStatus| update.is_rollback() || update.state == UpdateState::Paused;
-        let explains_update = self.service.update.as_ref().is_some_and(has_failed);
+        let explains_update = self.service.update.as_ref().is_some_and(has_failed)
+            && !self.has_problem_after_rollback;
         let looping: HashSet<_> = self.looping.iter().map(|task| &task.id).collect();
         for &task in &self.history.failures {
             let is_resolved = self.is_resolved(task);

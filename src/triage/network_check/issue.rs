@@ -49,10 +49,10 @@ impl IssueKind {
                 "The MTU between the nodes is lower than the network expects. Raise it, or recreate the network with --opt com.docker.network.driver.mtu=N."
             }
             Self::StaleEntry | Self::MissingEntry | Self::StaleDns | Self::VirtualIp => {
-                "The node's service discovery is out of date, which is normal for a minute after any node restarts. If it stays that way, drain and activate the node, or restart its engine."
+                "The node's service discovery is out of date, which is normal for a minute after any node restarts. If it stays that way, run skep node drain and skep node activate. Restarting the engine also works, but stops its containers."
             }
             Self::TaskUnreachable => {
-                "The node may have an outdated route to the task. Replace the task with docker service update --force."
+                "The node may have an outdated route to the task. Replace that task with skep task restart."
             }
         }
     }

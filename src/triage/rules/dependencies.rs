@@ -82,7 +82,7 @@ pub fn address_conflict(s: &ServiceContext<'_>) -> Option<Finding> {
     Some(
         Finding::cause(format!("network setup failed on {}: {detail}", s.hosts(&tasks)))
         .explanation("The engine has already assigned this address or subnet. Either two networks overlap, or the node still holds a removed network.")
-        .remedy(Remedy::Describe, "check the networks, then run docker network ls on that node or restart its engine")
+        .remedy(Remedy::Describe, "check the networks, then run docker network ls on that node. Restarting its engine may help, but stops its containers")
         .remedy(Remedy::Update, "use another network")
             .tasks(s.cx, tasks),
     )
@@ -150,7 +150,7 @@ pub fn disk_full(s: &ServiceContext<'_>) -> Option<Finding> {
         .explanation("A task needs disk space for its image, container files and volumes.")
         .remedy(
             Remedy::Node,
-            "free up space on the node (docker system df, docker system prune), or drain it",
+            "free up space on the node (docker system df, skep prune), or drain it",
         )
         .tasks(s.cx, tasks);
     finding.caused_by = node.filter(|_| is_single_node).map(Subject::Node);

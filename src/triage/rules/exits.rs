@@ -1,9 +1,6 @@
 //! Rules for crash loops and container exit codes.
 
-use std::{
-    collections::{BTreeMap, HashSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use super::service::only_exits_cleanly;
 use crate::{
@@ -168,14 +165,20 @@ fn killed_tasks<'a>(s: &ServiceContext<'a>, limit: impl Fn(u64) -> bool) -> Vec<
     tasks
 }
 
-/// Returns true if a node confirms an OOM kill for any task with the same spec as `tasks`. Earlier
-/// tasks count because the newest one may not have been inspected yet.
+/// Returns true if a node confirms an OOM kill for the latest of `tasks`, which are sorted newest
+/// first. Until that task has been inspected, the preceding crashes of the same spec decide. In a
+/// crash loop any of its kills does, so that the cause does not flap.
 fn is_out_of_memory(s: &ServiceContext<'_>, tasks: &[&Task]) -> bool {
-    let store = s.cx.store;
-    let templates: HashSet<u64> = tasks.iter().map(|task| task.spec.template).collect();
-    let same_spec = |task: &&Task| templates.contains(&task.spec.template);
-    let mut same_spec = store.tasks_of(&s.service.id).filter(same_spec);
-    same_spec.any(|task| store.container_exit(&task.id).is_some_and(|end| end.out_of_memory))
+    let Some(newest) = tasks.first() else { return false };
+    let is_same_incident = |task: &&&Task| {
+        task.spec.template == newest.spec.template
+            && classify(task) == Some(ErrorClass::Exit(137))
+            && (!s.is_resolved(task) || tasks.iter().any(|cited| cited.id == task.id))
+    };
+    let kills = s.history.failures.iter().filter(is_same_incident);
+    let exits = kills.filter_map(|task| s.cx.store.container_exit(&task.id));
+    let deciding = if s.looping.is_empty() { 1 } else { usize::MAX };
+    exits.take(deciding).any(|end| end.out_of_memory)
 }
 
 /// Suggests doubling the memory limit.
@@ -222,7 +225,9 @@ pub fn oom_repeated(s: &ServiceContext<'_>) -> Option<Finding> {
     }
     let limit = kills.first()?.spec.limits.memory;
     let is_inspected = |task: &&Task| s.cx.store.container_exit(&task.id).is_some();
-    let event = match is_out_of_memory(s, &kills) {
+    let is_confirmed =
+        |task: &&Task| s.cx.store.container_exit(&task.id).is_some_and(|end| end.out_of_memory);
+    let event = match kills.iter().any(is_confirmed) {
         true => "ran out of memory",
         // Without a limit, or if the nodes deny it, exit code 137 is some other SIGKILL.
         false if limit == 0 || kills.iter().all(is_inspected) => return None,

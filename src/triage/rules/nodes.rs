@@ -162,7 +162,7 @@ pub fn disk_full(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         Finding::warning(format!("{} {} has no disk space left", role_label(node), node.hostname), since)
             .explanation("The node is out of disk space or inodes. New tasks can't start, and running tasks can't write to disk.")
             .tasks(cx, failed)
-            .remedy(Remedy::Node, "free up space on the node (docker system df, docker system prune)")
+            .remedy(Remedy::Node, "free up space on the node (docker system df, skep prune)")
             .remedy(Remedy::Drain, "drain it until space is available"),
     )
 }
@@ -280,7 +280,7 @@ pub fn cert_expiry(cx: &Context<'_>, node: &Node) -> Option<Finding> {
             earliest,
         )
         .explanation("Nodes renew their certificates at 50-80% of their lifetime, but only while connected.")
-        .remedy(Remedy::Describe, "once it is up, run docker swarm leave on it and docker node rm on a manager, then rejoin it"),
+        .remedy(Remedy::Describe, "only if it stays down after it starts: demote it if it is a manager, run docker swarm leave on it, rejoin it and restore its labels"),
     )
 }
 

@@ -1,6 +1,6 @@
 //! Rules for lost or endangered quorum and for unreachable managers.
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use crate::{
     cluster::{
@@ -13,6 +13,9 @@ use crate::{
 
 /// A manager that stays unreachable this long, across two polls, has missed more than one message.
 const UNREACHABLE_GRACE: Duration = Duration::from_secs(6);
+
+/// The port that a manager listens on unless it is given `--listen-addr`.
+const DEFAULT_RAFT_PORT: u16 = 2377;
 
 /// Returns the quorum, ignoring managers that have only just become unreachable.
 ///
@@ -96,7 +99,7 @@ fn managers_lost(cx: &Context<'_>) -> Option<Finding> {
             quorum.needed(),
             voter_names(&lost)
         );
-        quorum_lost_finding(message, since(cx, &lost), &voter_names(&lost))
+        quorum_lost_finding(cx, message, since(cx, &lost), &voter_names(&lost))
     })
 }
 
@@ -116,7 +119,7 @@ fn leader_lost(cx: &Context<'_>, leaderless: &Leaderless) -> Option<Finding> {
     let since = Onset::By(leaderless.since);
     if total == 0 {
         let message = "quorum lost: the Swarm has no leader, and manager details are unavailable";
-        return Some(quorum_lost_finding(message.into(), since, "the other managers"));
+        return Some(quorum_lost_finding(cx, message.into(), since, "the other managers"));
     }
     let verb = if response_count == 1 { "responds" } else { "respond" };
     let responder_names = match responding.is_empty() {
@@ -152,16 +155,52 @@ fn leader_lost(cx: &Context<'_>, leaderless: &Leaderless) -> Option<Finding> {
         leaderless.needed()
     );
     Some(quorum_lost_finding(
+        cx,
         message,
         since,
         if others.is_empty() { "the lost managers" } else { &others },
     ))
 }
 
-fn quorum_lost_finding(message: String, since: impl Into<Onset>, lost_managers: &str) -> Finding {
+fn quorum_lost_finding(
+    cx: &Context<'_>,
+    message: String,
+    since: impl Into<Onset>,
+    lost_managers: &str,
+) -> Finding {
     Finding::critical(message, since)
         .explanation("Without a majority of managers, Swarm can't schedule, scale or replace tasks. Running tasks keep running.")
-        .remedy(Remedy::Node, format!("check the other managers. If one has a leader, this is a network partition. Otherwise, bring {lost_managers} back. Only if that is impossible, run docker swarm init --force-new-cluster on one manager"))
+        .remedy(Remedy::Node, format!("check the other managers. If one has a leader, this is a network partition. Otherwise, bring {lost_managers} back. {}", forced_recovery(cx)))
+}
+
+/// Describes the last resort. Forcing a manager that is only partitioned overrides the healthy
+/// majority. Without `--advertise-addr`, a host with two interfaces stops its manager and its tasks,
+/// and then fails. That flag comes first, so that a truncated command is harmless.
+fn forced_recovery(cx: &Context<'_>) -> String {
+    let (manager, address) = match surviving_manager(cx) {
+        Some((name, address)) if address.port() == DEFAULT_RAFT_PORT => (name, address.to_string()),
+        Some((name, address)) => (name, format!("{address} --listen-addr {address}")),
+        None => ("one manager", "<its IP address>".to_owned()),
+    };
+    format!(
+        "Only if the others are gone for good, not just unreachable, run this on {manager}, which restarts its tasks: docker swarm init --advertise-addr {address} --force-new-cluster"
+    )
+}
+
+/// Returns the name and the Raft address of a manager that still responds.
+fn surviving_manager<'a>(cx: &Context<'a>) -> Option<(&'a str, SocketAddr)> {
+    let reports = cx.store.leaderless().into_iter().flat_map(|status| &status.responding);
+    let reported = reports.filter_map(|report| {
+        let (_, address) = report.managers.iter().find(|(id, _)| *id == report.id)?;
+        Some((&*report.name, address.parse::<SocketAddr>().ok()?))
+    });
+    let connected = || {
+        let node = cx.store.node(&(&*cx.store.info().manager_id).into())?;
+        Some((&*node.hostname, node.manager.as_ref()?.addr.parse::<SocketAddr>().ok()?))
+    };
+    let is_usable =
+        |(name, address): &(&str, SocketAddr)| !name.is_empty() && !address.ip().is_unspecified();
+    reported.filter(is_usable).min().or_else(|| connected().filter(is_usable))
 }
 
 /// Reports that losing one more manager would break quorum. Users are not affected yet, but this is

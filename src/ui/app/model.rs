@@ -196,7 +196,7 @@ impl Model {
         let journal = self.store().journal();
         let key = Some((journal.next_seq(), journal.iter().len()));
         if self.consequences_key != key {
-            self.consequences = consequences(journal);
+            self.consequences = consequences(self.store());
             self.consequences_key = key;
         }
     }

@@ -50,6 +50,8 @@ pub struct RollbackTarget {
     pub missing_references: Vec<String>,
     /// How long the spec was active, if it has been replaced and both times are known exactly.
     pub active_duration: Option<Duration>,
+    /// Like `active_duration`, but includes the adjacent specs that have the same task template.
+    pub template_duration: Option<Duration>,
     /// When the next spec took effect.
     pub next: Option<SpecStart>,
     /// Whether the next change restored the preceding spec.
@@ -64,9 +66,9 @@ impl RollbackTarget {
         self.next.is_some_and(|next| next.is_auto_rollback)
     }
 
-    /// Returns how long the spec was active, if that was too short for its tasks to start.
+    /// Returns how long the task template was active, if that was too short for its tasks to start.
     pub fn brief_duration(&self) -> Option<Duration> {
-        self.active_duration.filter(|lasted| *lasted < MIN_RUN_TIME && !self.has_failed())
+        self.template_duration.filter(|lasted| *lasted < MIN_RUN_TIME && !self.has_failed())
     }
 }
 
@@ -145,6 +147,7 @@ impl ServiceHistory {
             changes: describe_differences(current, spec),
             missing_references: missing_references(spec, store),
             active_duration: version.and_then(|version| self.active_duration(version)),
+            template_duration: version.and_then(|version| self.template_duration(version)),
             next: version.and_then(|version| Some(self.newer(version)?.start())),
             is_undone: version.is_some_and(|version| reverted.contains(&version.version)),
             is_policy_only: is_same_except_policy(spec, current),
@@ -189,6 +192,17 @@ impl ServiceHistory {
     fn active_duration(&self, version: &SpecVersion) -> Option<Duration> {
         let newer = self.newer(version)?;
         (version.exactly && newer.exactly).then(|| version.at.age(newer.at))
+    }
+
+    /// Returns how long tasks ran the template of `version`. A scale does not interrupt them.
+    fn template_duration(&self, version: &SpecVersion) -> Option<Duration> {
+        let is_same =
+            |other: &&SpecVersion| other.spec["TaskTemplate"] == version.spec["TaskTemplate"];
+        let older = self.versions.iter().filter(|other| other.version <= version.version);
+        let first = older.take_while(is_same).last()?;
+        let mut newer = self.versions.iter().rev().filter(|other| other.version > version.version);
+        let end = newer.find(|other| !is_same(other))?;
+        (first.exactly && end.exactly).then(|| first.at.age(end.at))
     }
 }
 

@@ -87,7 +87,7 @@ impl VersionsPopup {
             let since = entry.version.as_ref().filter(|version| version.exactly);
             let failures = since.zip(document.target.service());
             let failures = failures.map_or(0, |(version, id)| {
-                failures_after(store, id, &entry.image, (version.start(), entry.next))
+                failures_after(store, id, &version.spec, (version.start(), entry.next))
             });
             VersionRow::for_service(document, entry).with_failures(failures)
         });
@@ -102,7 +102,7 @@ impl VersionsPopup {
         let rows = deploys.into_iter().map(|past| {
             let time = (past.deploy.at.into(), past.until.map(Into::into));
             let failures = past.services.iter().filter_map(|service| {
-                Some(failures_after(store, service.id.as_ref()?, service.image(), time))
+                Some(failures_after(store, service.id.as_ref()?, &service.spec, time))
             });
             let failures = failures.sum();
             VersionRow::for_stack(past).with_failures(failures)
