@@ -68,7 +68,7 @@ use crate::{
     },
     demo,
     session::LogQuery,
-    state::{self, History, SpecHistory},
+    state::{self, History, Retention, SpecHistory},
     text::parse_ago,
 };
 
@@ -316,5 +316,9 @@ fn history(file: &ConfigFile, demo: Option<&demo::Demo>) -> History {
         timeline: demo.is_none().then(|| dir.join("timeline")),
         audit: dir.join("audit.jsonl"),
         versions: SpecHistory::new(file.history.specs.then(|| dir.join("versions"))),
+        retention: Retention {
+            max_age: file.history.retention,
+            max_bytes: file.history.max_size_mib.saturating_mul(1 << 20),
+        },
     }
 }

@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Result, anyhow};
 
 use crate::{
-    cluster::{Delta, Leaderless, MAX_ELECTION_TIME, Store, Timestamp},
+    cluster::{Delta, Leaderless, MAX_ELECTION_TIME, Period, Store, Timestamp},
     commands::{
         ClusterSnapshot,
         container_exits::add_container_exits,
@@ -181,11 +181,15 @@ async fn read_cluster(
             Watcher::with_store(store, endpoint.to_string(), thresholds.clone(), at, skew);
         if let Some(history) = history.cloned() {
             let swarm = watcher.store().info().id.to_string();
+            let retained = Period { from: history.retention.start(at), to: at };
             let load = tokio::task::spawn_blocking(move || history.load(&swarm, at));
+            let events = manager.engine.past_events(retained).await;
             let past = load.await.unwrap_or_default();
             // A report includes the problems that were muted in the TUI.
             watcher.handle_event(Event::History(past.entries, Vec::new()));
             watcher.handle_event(Event::Onsets(past.onsets));
+            watcher.handle_event(Event::Watched(past.watched));
+            watcher.store_mut().replay_events(&events);
             snapshots.notices.extend(past.read_errors);
         }
         let age = started_at.elapsed();

@@ -136,11 +136,20 @@ impl Default for WallConfig {
 pub struct HistoryConfig {
     /// Stores previous service specs for rollbacks.
     pub specs: bool,
+    /// How long the timeline is retained.
+    #[serde(deserialize_with = "super::triage::duration")]
+    pub retention: std::time::Duration,
+    /// The size limit of each Swarm's timeline.
+    pub max_size_mib: u64,
 }
 
 impl Default for HistoryConfig {
     fn default() -> Self {
-        Self { specs: true }
+        Self {
+            specs: true,
+            retention: std::time::Duration::from_secs(7 * 86_400),
+            max_size_mib: 256,
+        }
     }
 }
 

@@ -12,10 +12,14 @@ use super::{
     lists::encode_json,
     wire::decode_event,
 };
-use crate::cluster::{EngineEvent, ServiceId, TaskId, Timestamp};
+use crate::cluster::{EngineEvent, Period, ServiceId, TaskId, Timestamp};
 
 /// The timeout for the response headers, which the engine sends before any event occurs.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time limit for reading the stored events.
+const PAST_EVENTS_TIMEOUT: Duration = Duration::from_secs(5);
+/// The number of events that an engine stores, including those of its own containers.
+const MAX_PAST_EVENTS: usize = 256;
 /// The maximum size of one event. A longer line means that the stream is invalid.
 const MAX_EVENT_BYTES: usize = 4 << 20;
 /// The maximum length of an ID in a container event. Swarm IDs have 25 characters.
@@ -54,6 +58,33 @@ impl Engine {
         let filters = encode_json(&json!({ "scope": ["swarm"] }));
         let (secs, nanos) = since.secs_and_nanos();
         self.open_events(&format!("/events?since={secs}.{nanos:09}&filters={filters}")).await
+    }
+
+    /// Returns the Swarm events of `period` that the engine still has in memory. They are optional,
+    /// so an error or a timeout only shortens the list.
+    pub async fn past_events(&self, period: Period) -> Vec<EngineEvent> {
+        let filters = encode_json(&json!({ "scope": ["swarm"] }));
+        let [since, until] = [period.from, period.to].map(|at| {
+            let (secs, nanos) = at.max(Timestamp::from_secs(1)).secs_and_nanos();
+            format!("{secs}.{nanos:09}")
+        });
+        let path = format!("/events?until={until}&since={since}&filters={filters}");
+        let mut events = Vec::new();
+        let read = async {
+            let mut stream = self.open_events(&path).await?;
+            while events.len() < MAX_PAST_EVENTS
+                && let Some(batch) = stream.next().await?
+            {
+                events.extend(batch);
+            }
+            Result::<()>::Ok(())
+        };
+        if let Ok(Err(error)) = tokio::time::timeout(PAST_EVENTS_TIMEOUT, read).await {
+            tracing::debug!(%error, "failed to read the stored events");
+        }
+        events.retain(|event| period.contains(event.at));
+        events.truncate(MAX_PAST_EVENTS);
+        events
     }
 
     /// Opens the stream of task exits on this engine's node, which may be a worker.

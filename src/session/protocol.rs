@@ -24,10 +24,10 @@ use crate::{
         },
     },
     cluster::{
-        Container, ContainerExit, ContainerId, CurrentSpec, Delta, Drift, Entry, Leaderless,
-        NetworkId, NodeFacts, NodeId, NodeQuery, ProblemOnset, RolledBackDeploy, SampleBatch,
-        SampleTarget, Service, ServiceId, StoredImage, StoredVolume, SwarmSettings, TaskId,
-        Timestamp,
+        Container, ContainerExit, ContainerId, CurrentSpec, Delta, Drift, EngineEvent, Entry,
+        Leaderless, NetworkId, NodeFacts, NodeId, NodeQuery, Period, ProblemOnset,
+        RolledBackDeploy, SampleBatch, SampleTarget, Service, ServiceId, StoredImage, StoredVolume,
+        SwarmSettings, TaskId, Timestamp,
     },
     connect::Transport,
     engine::{DecodedList, LogFrame},
@@ -204,6 +204,8 @@ pub enum Command {
     StoreMuted(Vec<SuppressedProblem>),
     /// Stores the start times of the open problems.
     StoreOnsets(Vec<ProblemOnset>),
+    /// Stores a period in which skep was watching.
+    StoreWatched(Period),
     /// Reads the last lines of a task's log to show as evidence.
     LastLines(TaskId),
     /// Replaces the set of nodes whose engines stay connected and whose metrics are refreshed.
@@ -329,6 +331,10 @@ pub enum Event {
     History(Vec<Entry>, Vec<SuppressedProblem>),
     /// The stored start times of problems.
     Onsets(Vec<ProblemOnset>),
+    /// The stored periods in which skep was watching.
+    Watched(Vec<Period>),
+    /// The events that the engine has stored from before this session.
+    PastEvents(Vec<EngineEvent>),
     /// The requested last lines of a task's log, or the reason that they are unavailable.
     LastLines(TaskId, Result<Vec<LogFrame>, String>),
     /// The access status and host metrics of a node.

@@ -284,6 +284,7 @@ mod tests {
                 timeline: None,
                 audit: "/nowhere/audit".into(),
                 versions: crate::state::SpecHistory::default(),
+                retention: crate::state::Retention::default(),
             },
             user: String::new(),
             budget: crate::session::Budget::default(),

@@ -79,6 +79,7 @@ mod tests {
             timeline: Some(dir.path().join("timeline")),
             audit: "none".into(),
             versions: SpecHistory::default(),
+            retention: crate::state::Retention::default(),
         };
         let files_for = |stack: &str, file: &str| DeployedFiles {
             stack: stack.into(),
@@ -98,8 +99,12 @@ mod tests {
         assert_eq!(history.deployed_files("swarm2").unwrap(), []);
         let file = dir.path().join("timeline/swarm1").join(NAME);
         assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
-        let demo =
-            History { timeline: None, audit: "none".into(), versions: SpecHistory::default() };
+        let demo = History {
+            timeline: None,
+            audit: "none".into(),
+            versions: SpecHistory::default(),
+            retention: crate::state::Retention::default(),
+        };
         demo.store_deployed_files("swarm1", &files_for("shop", "/x.yml")).unwrap();
         assert_eq!(demo.deployed_files("swarm1").unwrap(), []);
     }

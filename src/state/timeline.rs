@@ -1,8 +1,8 @@
-//! Persists the last 24 hours of each Swarm's timeline and its muted problems, so that restarting
+//! Persists each Swarm's timeline and its muted problems, so that restarting
 //! skep during an incident loses nothing.
 //!
 //! The timeline has one file per hour, such as `timeline/<swarm>/2026-11-21T14.jsonl`, with one
-//! entry per line. Files older than a day are removed when a new hour starts. Actions performed
+//! entry per line. The [`Retention`] is enforced when a new hour starts. Actions performed
 //! through skep are loaded from the audit file instead.
 
 use std::{
@@ -24,12 +24,13 @@ use super::{
     versions::SpecHistory,
 };
 use crate::{
-    cluster::{Entry, EntryCategory, EntryLevel, Journal, ProblemOnset, Subject, Timestamp},
+    cluster::{
+        Entry, EntryCategory, EntryLevel, Journal, Period, ProblemOnset, Subject, Timestamp,
+    },
     triage::SuppressedProblem,
 };
 
-/// How long timeline entries are retained, in nanoseconds.
-const RETENTION_NANOS: i64 = 24 * 3_600 * 1_000_000_000;
+const DAY_NANOS: i64 = 24 * 3_600 * 1_000_000_000;
 /// A problem that was last seen within this time is assumed to have continued.
 const MAX_PROBLEM_GAP: Duration = Duration::from_secs(15 * 60);
 /// Identical entries within this time are one event that several skep processes observed.
@@ -50,6 +51,27 @@ pub struct History {
     pub audit: PathBuf,
     /// The spec history of services.
     pub versions: SpecHistory,
+    pub retention: Retention,
+}
+
+/// The limits of one Swarm's timeline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    pub max_age: Duration,
+    pub max_bytes: u64,
+}
+
+impl Default for Retention {
+    fn default() -> Self {
+        Self { max_age: Duration::from_secs(7 * 86_400), max_bytes: 256 << 20 }
+    }
+}
+
+impl Retention {
+    /// Returns the time of the oldest entry that is retained.
+    pub fn start(self, now: Timestamp) -> Timestamp {
+        now.add_nanos(-i64::try_from(self.max_age.as_nanos()).unwrap_or(i64::MAX))
+    }
 }
 
 /// The history of a Swarm, as loaded from disk.
@@ -61,6 +83,8 @@ pub struct LoadedHistory {
     pub muted: Vec<SuppressedProblem>,
     /// The start times of problems that were recently open.
     pub onsets: Vec<ProblemOnset>,
+    /// The periods in which skep was watching, oldest first.
+    pub watched: Vec<Period>,
     /// An error message for each unreadable file. The remaining files are still loaded.
     pub read_errors: Vec<String>,
 }
@@ -106,8 +130,11 @@ impl History {
         let mut loaded = LoadedHistory::default();
         let mut entries = Vec::new();
         if let Some(dir) = self.dir(swarm) {
+            loaded.watched = loaded.unwrap_or_record(self.watched(&dir, now));
             for file in hour_files(&dir).into_iter().rev() {
+                // The journal has no room for more, so a long retention does not slow down startup.
                 if entries.len() >= Journal::MAX_ENTRIES {
+                    loaded.watched = after_file(std::mem::take(&mut loaded.watched), &file);
                     break;
                 }
                 let lines = read_lines(&file, MAX_HOUR_FILE_SIZE);
@@ -125,7 +152,7 @@ impl History {
         }
         entries.append(&mut loaded.unwrap_or_record(self.actions(swarm)));
         entries.retain(|e: &Entry| {
-            e.at >= now.add_nanos(-RETENTION_NANOS) && e.at <= now.add_nanos(RETENTION_NANOS)
+            e.at >= self.retention.start(now) && e.at <= now.add_nanos(DAY_NANOS)
         });
         entries.sort_by_key(|e| e.at);
         let mut entries = deduplicate(entries);
@@ -165,7 +192,7 @@ impl History {
         let own_lines = lines.filter(|line| line["who"].as_str() == Some(user));
         let dated =
             own_lines.filter_map(|line| Some((Timestamp::parse(line["at"].as_str()?)?, line)));
-        dated.filter(|(at, _)| *at >= now.add_nanos(-RETENTION_NANOS)).collect()
+        dated.filter(|(at, _)| *at >= now.add_nanos(-DAY_NANOS)).collect()
     }
 
     /// Appends entries to the timeline.
@@ -184,7 +211,7 @@ impl History {
         for (hour, text) in by_hour {
             let file = dir.join(format!("{hour}.jsonl"));
             if file.symlink_metadata().is_err() {
-                prune(&dir, now);
+                self.prune(swarm, &dir, now)?;
             }
             append_lines_within(&file, &text, MAX_HOUR_FILE_SIZE)?;
         }
@@ -216,6 +243,46 @@ impl History {
         self.replace(swarm, ONSETS_FILE, onsets)
     }
 
+    /// Adds a period in which skep was watching to those that any process has stored.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read or written.
+    pub fn store_watched(&self, swarm: &str, period: Period, now: Timestamp) -> io::Result<()> {
+        let Some(dir) = self.dir(swarm) else { return Ok(()) };
+        let mut periods = self.watched(&dir, now)?;
+        periods.push(period);
+        self.replace(swarm, WATCHED_FILE, &Period::merge(periods))
+    }
+
+    fn watched(&self, dir: &Path, now: Timestamp) -> io::Result<Vec<Period>> {
+        let text = read_text(&dir.join(WATCHED_FILE), MAX_LIST_FILE_SIZE)?;
+        let mut periods = starting_at(format::read_all(&text), self.retention.start(now));
+        periods.retain(|period| period.to <= now.add_nanos(DAY_NANOS));
+        Ok(Period::merge(periods))
+    }
+
+    /// Removes the files that are too old or dated more than a day ahead by a wrong clock, and then
+    /// the oldest files that exceed the size limit. Their time no longer counts as watched.
+    fn prune(&self, swarm: &str, dir: &Path, now: Timestamp) -> io::Result<()> {
+        let [first, last] = [self.retention.start(now), now.add_nanos(DAY_NANOS)]
+            .map(|at| dir.join(format!("{}.jsonl", hour(at))));
+        let (mut total, mut newest_oversize) = (0_u64, None);
+        for file in hour_files(dir).into_iter().rev() {
+            if (&first..=&last).contains(&&file) {
+                total = total.saturating_add(file.symlink_metadata().map_or(0, |meta| meta.len()));
+                if total <= self.retention.max_bytes {
+                    continue;
+                }
+                newest_oversize.get_or_insert_with(|| file.clone());
+            }
+            if let Err(error) = fs::remove_file(&file) {
+                tracing::warn!(%error, path = %file.display(), "cannot remove an old timeline file");
+            }
+        }
+        let Some(file) = newest_oversize else { return Ok(()) };
+        self.replace(swarm, WATCHED_FILE, &after_file(self.watched(dir, now)?, &file))
+    }
+
     fn replace<T: Serialize>(&self, swarm: &str, file: &str, records: &[T]) -> io::Result<()> {
         let Some(dir) = self.dir(swarm) else { return Ok(()) };
         ensure_private_dir(&dir)?;
@@ -245,6 +312,7 @@ fn deduplicate(entries: Vec<Entry>) -> Vec<Entry> {
 }
 
 const MUTED_FILE: &str = "quieted.json";
+const WATCHED_FILE: &str = "watched.json";
 const ONSETS_FILE: &str = "beginnings.json";
 
 /// Formats the UTC hour of a timestamp, such as `2026-11-21T14`.
@@ -260,17 +328,18 @@ fn hour_files(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Removes files that are more than a day old, or dated more than a day ahead by a wrong clock.
-fn prune(dir: &Path, now: Timestamp) {
-    let bounds = [now.add_nanos(-RETENTION_NANOS), now.add_nanos(RETENTION_NANOS)]
-        .map(|at| format!("{}.jsonl", hour(at)));
-    let is_retained = |name: &str| *bounds[0] <= *name && *name <= *bounds[1];
-    for file in hour_files(dir) {
-        if file.file_name().is_some_and(|name| !is_retained(&name.to_string_lossy()))
-            && let Err(error) = fs::remove_file(&file)
-        {
-            tracing::warn!(%error, path = %file.display(), "cannot remove an old timeline file");
-        }
+/// Returns the parts of `periods` from `start` on.
+fn starting_at(periods: Vec<Period>, start: Timestamp) -> Vec<Period> {
+    let periods = periods.into_iter().filter(|period| period.to >= start);
+    periods.map(|period| Period { from: period.from.max(start), ..period }).collect()
+}
+
+/// Returns the parts of `periods` that follow the hour of a timeline file.
+fn after_file(periods: Vec<Period>, file: &Path) -> Vec<Period> {
+    let hour = file.file_stem().unwrap_or_default().to_string_lossy();
+    match Timestamp::parse(&format!("{hour}:00:00Z")) {
+        Some(start) => starting_at(periods, start.add_nanos(DAY_NANOS / 24)),
+        None => periods,
     }
 }
 
@@ -296,17 +365,18 @@ mod tests {
     }
 
     #[test]
-    fn history_is_retained_for_one_day() {
+    fn history_is_retained_for_a_week() {
         let dir = tempfile::tempdir().unwrap();
         let history = History {
             timeline: Some(dir.path().join("timeline")),
             audit: dir.path().join("audit.jsonl"),
             versions: SpecHistory::default(),
+            retention: Retention::default(),
         };
         let now = Timestamp::from(jiff::Timestamp::now());
-        let old = now.add_nanos(-2 * RETENTION_NANOS);
+        let old = now.add_nanos(-8 * DAY_NANOS);
         // Simulate a clock that runs ahead.
-        let ahead = now.add_nanos(2 * RETENTION_NANOS);
+        let ahead = now.add_nanos(2 * DAY_NANOS);
         history.append("swarm1", &[entry(old, "long ago"), entry(ahead, "then")], now).unwrap();
         let hostile = "lost again\u{9b}2J\u{7f}\u{202e}";
         history
@@ -380,6 +450,7 @@ mod tests {
             timeline: Some(dir.path().into()),
             audit: "none".into(),
             versions: SpecHistory::default(),
+            retention: Retention::default(),
         };
         let now = Timestamp::from_secs(2_000_000_000);
         history.append("swarm1", &[entry(now, "lost")], now).unwrap();
@@ -401,6 +472,7 @@ mod tests {
             timeline: Some(dir.path().into()),
             audit: "none".into(),
             versions: SpecHistory::default(),
+            retention: Retention::default(),
         };
         let now = Timestamp::from_secs(2_000_000_000);
         let seen = |millis: i64, text| entry(now.add_nanos(millis * 1_000_000), text);
@@ -423,6 +495,7 @@ mod tests {
             timeline: Some(dir.path().into()),
             audit: "none".into(),
             versions: SpecHistory::default(),
+            retention: Retention::default(),
         };
         let now = Timestamp::from_secs(2_000_000_000);
         let seen = |task: &str, millis: i64, text| Entry {
@@ -457,6 +530,7 @@ mod tests {
             timeline: None,
             audit: dir.path().join("audit.jsonl"),
             versions: SpecHistory::default(),
+            retention: Retention::default(),
         };
         let now = Timestamp::from_secs(2_000_000_000);
         let line = |service: &str, version: u32, result: &str| {
@@ -502,11 +576,12 @@ mod tests {
             timeline: Some(dir.path().into()),
             audit: "none".into(),
             versions: SpecHistory::default(),
+            retention: Retention::default(),
         };
         let now = Timestamp::from_secs(2_000_000_000);
         let stored = vec![ProblemOnset {
             key: "trouble s1".into(),
-            since: now.add_nanos(-RETENTION_NANOS),
+            since: now.add_nanos(-DAY_NANOS),
             exactly: true,
             seen: now,
         }];

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Mutex};
 
 use super::{DeployedFiles, History};
 use crate::{
-    cluster::{CurrentSpec, Entry, ProblemOnset, RolledBackDeploy, Timestamp},
+    cluster::{CurrentSpec, Entry, Period, ProblemOnset, RolledBackDeploy, Timestamp},
     triage::SuppressedProblem,
 };
 
@@ -25,6 +25,8 @@ pub enum Record {
     Muted(Vec<SuppressedProblem>),
     /// The start times of open problems.
     Onsets(Vec<ProblemOnset>),
+    /// A period in which skep was watching.
+    Watched(Period),
     /// Specs that became current.
     Specs(Vec<CurrentSpec>),
     /// A deploy that was undone.
@@ -62,6 +64,7 @@ impl HistoryWriter {
                     Record::Entries(entries) => history.append(&swarm, entries, now),
                     Record::Muted(muted) => history.store_muted(&swarm, muted),
                     Record::Onsets(onsets) => history.store_onsets(&swarm, onsets),
+                    Record::Watched(period) => history.store_watched(&swarm, *period, now),
                     Record::Specs(specs) => {
                         let _turn = (specs.len() > 1).then(|| SPEC_BATCH_LOCK.lock());
                         history.versions.add(&swarm, specs, now)
@@ -102,8 +105,12 @@ mod tests {
         std::fs::write(&blocking_file, "").unwrap();
         let audit = dir.path().join("audit.jsonl");
         let (error_sender, error_receiver) = std::sync::mpsc::channel();
-        let history =
-            History { timeline: Some(blocking_file), audit, versions: SpecHistory::default() };
+        let history = History {
+            timeline: Some(blocking_file),
+            audit,
+            versions: SpecHistory::default(),
+            retention: crate::state::Retention::default(),
+        };
         let writer = HistoryWriter::new(history, move |message| drop(error_sender.send(message)));
         let now = Timestamp::from(jiff::Timestamp::now());
         writer.enqueue("s", Record::Entries(Vec::new()), now);

@@ -9,8 +9,8 @@ use std::{
 use super::{Onset, Problem, Remedy, Severity, describe_inexact_onset};
 use crate::{
     cluster::{
-        Entry, EntryCategory, EntryLevel, NodeState, ServiceId, StatePart, Store, Subject, TaskId,
-        Timestamp, describe_clock_skew,
+        Entry, EntryCategory, EntryLevel, NodeState, Period, ServiceId, StatePart, Store, Subject,
+        TaskId, Timestamp, describe_clock_skew,
     },
     text::{clean, format_duration, pluralize, truncate_message},
 };
@@ -42,6 +42,8 @@ pub type LogTails = HashMap<TaskId, Result<Vec<(Timestamp, String)>, String>>;
 
 /// The maximum number of timeline rows. The oldest rows are dropped first.
 const MAX_TIMELINE_ROWS: usize = 500;
+/// The maximum number of unobserved periods to list. The oldest are dropped first.
+const MAX_GAPS: usize = 20;
 /// The maximum number of task logs to fetch. The worst problems take priority.
 const MAX_LOGS: usize = 20;
 
@@ -393,11 +395,33 @@ impl Incident<'_> {
         }
     }
 
+    /// Lists the periods for which the timeline may be incomplete.
+    fn gaps(&self, out: &mut String) {
+        let gaps = self.store.unobserved(Period { from: self.since, to: self.now });
+        if gaps.is_empty() {
+            return;
+        }
+        let _ = writeln!(
+            out,
+            "skep was not watching in these periods, or no longer has its record of them. Events may be missing, because the manager retains only its last 256 events and a few tasks.\n"
+        );
+        let omitted = gaps.len().saturating_sub(MAX_GAPS);
+        if omitted > 0 {
+            let _ = writeln!(out, "- {}", pluralize(omitted, "earlier period", "earlier periods"));
+        }
+        for gap in &gaps[omitted..] {
+            let (from, to) = (gap.from.format_date_time(), gap.to.format_date_time());
+            let _ = writeln!(out, "- {from} to {to} ({})", format_duration(gap.duration()));
+        }
+        out.push('\n');
+    }
+
     fn timeline(&self, out: &mut String) {
         let is_included = |e: &&Entry| e.gravity != EntryLevel::Quiet && e.at >= self.since;
         let rows = rows(self.store.journal().iter().filter(is_included));
         let all: usize = rows.iter().map(|row| row.occurrences).sum();
         let _ = writeln!(out, "\n## Timeline\n");
+        self.gaps(out);
         if all > rows.len() {
             let _ = writeln!(
                 out,

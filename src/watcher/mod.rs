@@ -18,7 +18,10 @@ use std::{borrow::Cow, collections::HashMap, sync::Arc, time::Duration};
 pub use self::connection::{Connection, ConnectionState};
 use self::{connection::ConnectionHistory, exit_requests::ExitRequests};
 use crate::{
-    cluster::{Delta, EntryLevel, Leaderless, MAX_ELECTION_TIME, NodeId, Store, Task, Timestamp},
+    cluster::{
+        Delta, EngineEvent, EntryLevel, Leaderless, MAX_ELECTION_TIME, NodeId, Period, Store, Task,
+        Timestamp,
+    },
     session::{Command, ConnectionStatus, Event, Generation, NodeAccessStatus},
     text::format_duration_exact,
     triage::{ActiveSilences, Problem, Quiet, Severity, Thresholds, Triage, rank},
@@ -26,6 +29,9 @@ use crate::{
 
 /// The time without updates after which the data is stale. Nodes are polled every three seconds.
 const STALE_AFTER: Duration = Duration::from_secs(6);
+
+/// How often the period in which skep has been watching is stored.
+const STORE_WATCHED_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The overall health of a cluster, ordered from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,6 +76,10 @@ pub struct Watcher {
     exit_requests: ExitRequests,
     /// True if problems or nodes have changed since exit details were last requested.
     needs_exit_details: bool,
+    /// The engine's stored events, until the lists have loaded and show which of them are new.
+    past_events: Vec<EngineEvent>,
+    /// The end of the last watched period that was stored.
+    watched_until: Option<Timestamp>,
     commands: Vec<Command>,
 }
 
@@ -87,6 +97,8 @@ impl Watcher {
             node_status_revision: 0,
             exit_requests: ExitRequests::default(),
             needs_exit_details: false,
+            past_events: Vec::new(),
+            watched_until: None,
             commands: Vec::new(),
         }
     }
@@ -142,6 +154,8 @@ impl Watcher {
                 self.triage.restore_suppressed(suppressed);
             }
             Event::Onsets(onsets) => self.store.load_onsets(onsets),
+            Event::Watched(periods) => self.store.add_watched(&periods),
+            Event::PastEvents(events) => self.past_events = events,
             Event::Node(node, status) => self.set_node_status(node, *status),
             Event::ContainerExited(task, exit) => {
                 self.store.apply(Delta::ContainerExited(task, exit), manager_now);
@@ -237,6 +251,7 @@ impl Watcher {
             self.needs_exit_details |= changed;
             return changed;
         }
+        self.record_watching(now);
         let changed = self.triage.update(&mut self.store, now);
         if std::mem::take(&mut self.needs_exit_details) || changed {
             self.request_exit_details();
@@ -246,6 +261,25 @@ impl Watcher {
             self.commands.extend(onsets.map(Command::StoreOnsets));
         }
         changed
+    }
+
+    /// Records that the data is current at `now`, once the earlier periods have been loaded.
+    fn record_watching(&mut self, now: Timestamp) {
+        let Some(watched) = self.store.watched().filter(|_| self.store.is_loaded()) else { return };
+        if watched.last().is_none_or(|last| last.to.age(now).max(now.age(last.to)).as_secs() > 0) {
+            self.store.add_watched(&[Period { from: now, to: now }]);
+        }
+        if !self.past_events.is_empty() {
+            self.store.replay_events(&std::mem::take(&mut self.past_events));
+        }
+        let is_due = self.watched_until.is_none_or(|at| at.age(now) >= STORE_WATCHED_INTERVAL);
+        if is_due {
+            let mut periods = self.store.watched().into_iter().flatten();
+            let start =
+                periods.rfind(|period| period.from <= now).map_or(now, |period| period.from);
+            let from = self.watched_until.replace(now).unwrap_or(now).max(start);
+            self.commands.push(Command::StoreWatched(Period { from, to: now }));
+        }
     }
 
     /// Returns true if [`Self::update_problems`] has deferred some of its work.

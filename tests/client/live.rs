@@ -96,6 +96,7 @@ impl HeadlessUi {
                     timeline: None,
                     audit: dir.path().join("audit.jsonl"),
                     versions: SpecHistory::default(),
+                    retention: skep::state::Retention::default(),
                 },
                 user: "tester".into(),
             });

@@ -132,6 +132,7 @@ fn a_program_that_aborts() {
                 timeline: None,
                 audit: "/dev/null".into(),
                 versions: SpecHistory::default(),
+                retention: skep::state::Retention::default(),
             },
             user: "tester".into(),
         };

@@ -414,6 +414,7 @@ fn alerts_stored_by_the_release_load_whole_and_resolve() {
         timeline: Some(dir.path().join("timeline")),
         audit: dir.path().join("audit.jsonl"),
         versions: SpecHistory::new(None),
+        retention: skep::state::Retention::default(),
     };
     let routes: Vec<RouteState> = history.alerts("prod").unwrap();
     history.store_alerts("prod", &routes).unwrap();

@@ -330,6 +330,7 @@ fn history(dir: &Path) -> History {
         timeline: Some(dir.join("timeline")),
         audit: dir.join("none.jsonl"),
         versions: SpecHistory::default(),
+        retention: skep::state::Retention::default(),
     }
 }
 
@@ -456,9 +457,14 @@ fn golden_files_of_every_version_are_read() {
         assert_eq!(loaded.entries, written.collect::<Vec<_>>(), "{version}");
         assert_eq!(loaded.muted, muted_problems(), "{version}");
         let audit = golden_path(version).join("audit.jsonl");
-        let actions = History { timeline: None, audit, versions: SpecHistory::default() }
-            .load("swarm1", NOW)
-            .entries;
+        let actions = History {
+            timeline: None,
+            audit,
+            versions: SpecHistory::default(),
+            retention: skep::state::Retention::default(),
+        }
+        .load("swarm1", NOW)
+        .entries;
         let lines: Vec<String> =
             actions.iter().map(|e| format!("{} {}", e.name, e.description())).collect();
         let scaled = "web scale: docker service scale web=3 by ann";

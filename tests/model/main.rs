@@ -15,6 +15,7 @@ mod canary;
 mod causes;
 mod cleanup;
 mod completed_work;
+mod coverage;
 mod crash_loops;
 mod decoding;
 mod deploys;

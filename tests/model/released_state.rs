@@ -68,6 +68,7 @@ fn open_state() -> (TempDir, History) {
         timeline: Some(dir.path().join("timeline")),
         audit: dir.path().join("audit.jsonl"),
         versions: SpecHistory::new(Some(dir.path().join("versions"))),
+        retention: skep::state::Retention::default(),
     };
     (dir, history)
 }

@@ -135,8 +135,13 @@ fn shell_session_is_audited_and_loaded_into_history() {
     assert_eq!(names(&lines[0]), start_fields, "fields may be added but never renamed");
     assert_eq!(names(&lines[1])[start_fields.len()..], ["ended", "exit", "detail"]);
     assert_eq!((&lines[1]["action"], &lines[1]["exit"]), (&"shell".into(), &7.into()));
-    let history = History { timeline: None, audit: path, versions: SpecHistory::default() }
-        .load("swarm1", now);
+    let history = History {
+        timeline: None,
+        audit: path,
+        versions: SpecHistory::default(),
+        retention: skep::state::Retention::default(),
+    }
+    .load("swarm1", now);
     let entries: Vec<_> =
         history.entries.iter().map(|e| (&*e.name, &*e.text, e.who.as_deref())).collect();
     let host = &shell.host;

@@ -145,3 +145,46 @@ fn event_without_logs_leaves_no_log_open() {
         assert!(screen.contains("Logs of web"), "{screen}");
     }
 }
+
+#[test]
+fn steps_of_a_starting_task_are_one_row_until_its_service_is_selected() {
+    let mut c = cluster().manager("m1").service("web", 2);
+    c.tasks.pop();
+    let mut driver = Driver::new(&c, true);
+    c = c.task(2, TaskState::New, "", 0);
+    for (list, state) in (2..).zip([TaskState::Accepted, TaskState::Preparing, TaskState::Ready]) {
+        let task = c.tasks.last_mut().unwrap();
+        (task.state, task.version) = (state, task.version + 1);
+        driver.advance_secs(1);
+        driver.send_deltas(c.deltas(list));
+    }
+    driver.keys("5");
+    let screen = driver.screen(80, 24);
+    assert_eq!(screen.matches("web.2").count(), 1, "{screen}");
+    assert!(screen.contains("preparing → ready"), "{screen}");
+    driver.keys("T");
+    assert_eq!(driver.screen(80, 24).matches("web.2").count(), 3);
+}
+
+#[test]
+fn author_and_unobserved_time_are_visible_at_80_columns() {
+    let mut driver = Driver::new(&with_failures(&[3_000]), true);
+    let action = Entry {
+        seq: 0,
+        kept: true,
+        at: ago(20),
+        kind: "action".into(),
+        name: "web".into(),
+        text: "update: docker service update --image registry.example.com/shop/web:1.9 web".into(),
+        subject: Subject::Other,
+        gravity: EntryLevel::Note,
+        meaning: EntryCategory::Action,
+        who: Some("ann".into()),
+    };
+    driver.send(Event::History(vec![action], Vec::new()));
+    let watched = [(3_000, 2_000), (800, 0)];
+    let watched = watched.map(|(from, to)| skep::cluster::Period { from: ago(from), to: ago(to) });
+    driver.send(Event::Watched(watched.into()));
+    driver.keys("5");
+    insta::assert_snapshot!("events_with_a_gap", driver.screen(80, 24));
+}

@@ -279,7 +279,12 @@ impl HeadlessSession {
             allow_multiple_swarms: false,
             shell: None,
             grant,
-            history: History { timeline: None, audit, versions: SpecHistory::default() },
+            history: History {
+                timeline: None,
+                audit,
+                versions: SpecHistory::default(),
+                retention: skep::state::Retention::default(),
+            },
             user: "tester".into(),
         };
         Self { sessions: Sessions::start(vec![config], Vec::new()), store: Store::default() }

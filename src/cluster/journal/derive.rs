@@ -328,11 +328,7 @@ impl Store {
     pub(in crate::cluster) fn record_event(&mut self, event: EngineEvent) {
         // Node and service changes are recorded from the lists. Events that repeat the same
         // information are skipped to avoid duplicate entries.
-        let subject = match &*event.kind {
-            "service" => Subject::Service(ServiceId::from(event.id.clone())),
-            "node" => Subject::Node(NodeId::from(event.id.clone())),
-            _ => Subject::Other,
-        };
+        let subject = event_subject(&event);
         let update_only = &*event.action == "update";
         // Users can't update networks. These events come from a new leader rewriting all of them.
         if matches!(&*event.kind, "node" | "network") && update_only {
@@ -348,18 +344,7 @@ impl Store {
         {
             return;
         }
-        // An automatic rollback follows an update state. A manual rollback has no previous state.
-        let is_manual = event.attribute("updatestate.old").is_empty();
-        let level = match event.attribute("updatestate.new") {
-            "rollback_started" if is_manual => EntryLevel::Note,
-            "paused" | "rollback_paused" | "rollback_started" => EntryLevel::Bad,
-            "completed" | "rollback_completed" => EntryLevel::Good,
-            _ => EntryLevel::Note,
-        };
-        let name = match event.attribute("name") {
-            "" => event.id.chars().take(12).collect(),
-            name => name.to_owned(),
-        };
+        let (level, name) = (event_level(&event), event_name(&event));
         let category = match (&*event.kind, update_only) {
             ("service", true) => EntryCategory::Update,
             // A removed object needs no change history.
@@ -380,9 +365,35 @@ fn labels(node: &Node) -> Value {
     json!({ "Labels": pairs.collect::<Map<_, _>>() })
 }
 
+pub(super) fn event_subject(event: &EngineEvent) -> Subject {
+    match &*event.kind {
+        "service" => Subject::Service(ServiceId::from(event.id.clone())),
+        "node" => Subject::Node(NodeId::from(event.id.clone())),
+        _ => Subject::Other,
+    }
+}
+
+pub(super) fn event_level(event: &EngineEvent) -> EntryLevel {
+    // An automatic rollback follows an update state. A manual rollback has no previous state.
+    let is_manual = event.attribute("updatestate.old").is_empty();
+    match event.attribute("updatestate.new") {
+        "rollback_started" if is_manual => EntryLevel::Note,
+        "paused" | "rollback_paused" | "rollback_started" => EntryLevel::Bad,
+        "completed" | "rollback_completed" => EntryLevel::Good,
+        _ => EntryLevel::Note,
+    }
+}
+
+pub(super) fn event_name(event: &EngineEvent) -> String {
+    match event.attribute("name") {
+        "" => event.id.chars().take(12).collect(),
+        name => name.to_owned(),
+    }
+}
+
 /// Describes an event, such as `created` or `update completed`. Returns an empty string for a spec
 /// change, because the service list has the details.
-fn event_text(event: &EngineEvent) -> String {
+pub(super) fn event_text(event: &EngineEvent) -> String {
     match (&*event.action, event.attribute("updatestate.new")) {
         ("update", "") if &*event.kind == "service" => String::new(),
         ("update", "") => "updated".into(),

@@ -1,8 +1,10 @@
 //! The journal, a chronological record of engine events and of the changes that skep observes.
 
+mod coverage;
 mod derive;
 mod maintenance;
 mod observations;
+mod replay;
 mod timeline;
 
 use std::{
@@ -16,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::{ConfigId, ContainerId, NetworkId, NodeId, SecretId, ServiceId, TaskId, Timestamp};
 use crate::text::truncate_message;
 
+pub use coverage::Period;
 pub use observations::{
     Disruption, DisruptionKind, NodeObservations, Observations, PastChange, ProblemOnset,
 };

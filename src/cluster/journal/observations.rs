@@ -8,7 +8,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{Entry, EntryCategory, Subject};
+use super::{Entry, EntryCategory, Period, Subject};
 use crate::cluster::{
     MAX_LEADER_FAILOVER_TIME, NetworkId, NodeId, Service, ServiceId, Task, Timestamp, UpdateState,
     endpoint_fingerprint,
@@ -48,6 +48,8 @@ pub struct Observations {
     /// A counter that increases whenever a disruption starts or ends.
     disruption_revision: u64,
     onsets: Option<HashMap<String, ProblemOnset>>,
+    /// The periods in which skep was watching, oldest first, once they have been loaded.
+    pub(super) watched: Option<Vec<Period>>,
     removed: HashMap<ServiceId, VecDeque<Task>>,
     /// The endpoint history of services whose ports changed in an unfinished update. Each item has
     /// the time when an endpoint spec took effect (unknown for the first) and its fingerprint.

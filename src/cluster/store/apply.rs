@@ -155,6 +155,13 @@ impl Store {
         }
     }
 
+    /// Adds past entries that are only shown, and are not evidence for any rule.
+    pub(in crate::cluster) fn merge_entries(&mut self, past: Vec<Entry>) {
+        if !past.is_empty() && self.journal.merge_history(past) {
+            self.bump_revision(DataKind::Journal);
+        }
+    }
+
     fn set_cluster_info(&mut self, mut info: ClusterInfo, at: Timestamp) {
         self.unavailable = UnavailableParts::default();
         self.forget_peers();

@@ -14,7 +14,7 @@ use tokio::{sync::mpsc, task::JoinSet};
 
 use crate::{
     action::{audit::Audit, execute::Executor},
-    cluster::{Leaderless, NodeId, ServiceId},
+    cluster::{Leaderless, NodeId, Period, ServiceId, Timestamp},
     connect::{Connector, CredentialStore, NodeSettings, SshPrompts},
     engine::{Engine, EngineError, Probe, TaskExit},
     grant::{ClusterNo, ShellGrant, WriteGrant},
@@ -368,14 +368,16 @@ impl Actor {
         }
     }
 
-    /// Sends the stored history to the UI, once per Swarm.
-    fn load_history(&mut self) {
+    /// Sends the stored history to the UI, once per Swarm. If there is any, the engine's events up to
+    /// `live_since` follow, to fill the gaps.
+    fn load_history(&mut self, engine: &Engine, live_since: Option<Timestamp>) {
         if self.history_loaded_for == self.swarm {
             return;
         }
         self.history_loaded_for.clone_from(&self.swarm);
         let (history, out) = (self.config.history.clone(), self.out.clone());
         let Some(swarm) = self.swarm.clone() else { return };
+        let (engine, retention) = (engine.clone(), history.retention);
         tokio::spawn(async move {
             let load = tokio::task::spawn_blocking(move || {
                 (
@@ -390,6 +392,12 @@ impl Actor {
                 let entries = past.with_gaps(wall_clock());
                 let _ = out.send(Event::Onsets(past.onsets)).await;
                 let _ = out.send(Event::History(entries, past.muted)).await;
+                let has_history = !past.watched.is_empty() || !past.entries.is_empty();
+                let _ = out.send(Event::Watched(past.watched)).await;
+                if let Some(to) = live_since.filter(|_| has_history) {
+                    let events = engine.past_events(Period { from: retention.start(to), to }).await;
+                    let _ = out.send(Event::PastEvents(events)).await;
+                }
             }
         });
     }
@@ -509,7 +517,7 @@ impl Actor {
         })
         .await;
         self.report_managers().await;
-        self.load_history();
+        self.load_history(&engine, watch.events_since());
         self.persist_specs(&mut watch);
         watch.watch(self.watched.clone());
         // An endpoint that denies Swarm events denies container events too.

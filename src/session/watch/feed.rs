@@ -66,6 +66,11 @@ impl Feed {
         Ok((Self { engine, since, skew, state, recent, backoff }, forbidden_reason))
     }
 
+    /// Returns the time of the oldest event that the stream can deliver.
+    pub fn since(&self) -> Timestamp {
+        self.since
+    }
+
     /// Returns true if the stream is currently open.
     pub fn is_open(&self) -> bool {
         matches!(self.state, FeedState::Open(..))

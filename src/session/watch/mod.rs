@@ -56,7 +56,7 @@ use crate::session::{
 use crate::{
     cluster::{
         CurrentSpec, Delta, ListId, ListScope, NetworkId, Node, NodeId, Service, ServiceId,
-        StatePart,
+        StatePart, Timestamp,
     },
     engine::{DecodedList, Engine, EngineError, Probe, ResponseCost, ServiceReader, TaskExit},
 };
@@ -284,6 +284,11 @@ impl Watch {
     /// Returns true if the node list is forbidden or too large.
     pub fn lacks_nodes(&self) -> bool {
         self.refusals.retry_at(RequestKind::Nodes).is_some()
+    }
+
+    /// Returns when the event stream started, or `None` if it is forbidden.
+    pub fn events_since(&self) -> Option<Timestamp> {
+        (!self.lacks_events()).then(|| self.feed.since())
     }
 
     /// Returns true if the event stream is forbidden.

@@ -45,6 +45,8 @@ impl Workspace<'_> {
             | Event::Usage(_)
             | Event::History(..)
             | Event::Onsets(_)
+            | Event::Watched(_)
+            | Event::PastEvents(_)
             | Event::Node(..)
             | Event::ContainerExited(..)
             | Event::Samples(_)

@@ -2,7 +2,7 @@
 
 pub(in crate::ui) mod filter;
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
 use ratatui::{
     Frame,
@@ -11,7 +11,9 @@ use ratatui::{
 };
 
 use crate::{
-    cluster::{Consequence, Entry, EntryLevel, Subject, Timestamp, failures},
+    cluster::{
+        Consequence, Entry, EntryLevel, Period, Store, Subject, TaskState, Timestamp, failures,
+    },
     config::Slot,
     ui::{
         app::{cluster::Cluster, trend},
@@ -84,11 +86,37 @@ const COLUMNS: &[Column<Entry>] = &[
                 Slot::Warn,
             ),
             None => Cell::new(e.description(), slot(e))
-                .with_short_form(|_| exit_code_first(&e.description())),
+                .with_short_form(move |width| short_description(e, width)),
         },
         key: |e, _| Key::text(&*e.text),
     },
 ];
+
+/// Shortens an entry's description to `width` without losing its author or exit code.
+fn short_description(entry: &Entry, width: usize) -> String {
+    let Some(user) = &entry.who else { return exit_code_first(&entry.description()) };
+    let author = format!(" by {}", text::truncate(&text::clean(user), width / 2));
+    let width = width.saturating_sub(text::width(&author));
+    format!("{}{author}", text::truncate(&text::clean(&entry.text), width))
+}
+
+/// Returns the routine task states to hide, by sequence number. A task that is still starting keeps
+/// the row of its latest step.
+fn routine_steps(store: &Store) -> HashSet<u64> {
+    let (mut seen, mut hidden) = (HashSet::new(), HashSet::new());
+    for entry in store.journal().iter().rev() {
+        let Subject::Task(id, _) = &entry.subject else { continue };
+        let is_latest = seen.insert(id);
+        let is_starting = || {
+            let task = store.task(id).filter(|task| task.is_wanted());
+            task.is_some_and(|task| task.state != TaskState::Running && !task.state.is_terminal())
+        };
+        if entry.gravity == EntryLevel::Quiet && !(is_latest && is_starting()) {
+            hidden.insert(entry.seq);
+        }
+    }
+    hidden
+}
 
 /// Moves the exit code in an engine error to the front of `text`, where truncation can't remove it.
 ///
@@ -172,13 +200,24 @@ impl Screen for Events {
         if !has_expired_rows && self.table.is_fresh(model.journal_cache_key(), now) {
             return;
         }
+        // The view of a single object has room for every step.
+        let hidden = match self.filter.object {
+            None => routine_steps(model.store()),
+            Some(_) => HashSet::new(),
+        };
         let rows = journal
             .iter()
+            .filter(|e| !hidden.contains(&e.seq))
             .filter(|e| self.filter.passes(e, model.now))
             .filter(|e| text.passes(search_texts(e).into_iter()))
             .map(|e| EventRow(e.key()))
             .collect();
-        self.table.set_rows(rows, journal.iter().len(), model.journal_cache_key(), now);
+        self.table.set_rows(
+            rows,
+            journal.iter().len() - hidden.len(),
+            model.journal_cache_key(),
+            now,
+        );
     }
 
     fn invalidate(&mut self) {
@@ -382,12 +421,24 @@ impl Events {
             format!(" {failures} in the last {period_label}, peak {rate}/min")
         };
         let slot = if total == 0 { Slot::Dim } else { Slot::Warn };
+        let from = now.add_nanos(-nanos);
+        let gaps = cluster.model.store().unobserved(Period { from, to: now });
+        let unobserved = match gaps.iter().map(|gap| gap.duration()).sum::<Duration>() {
+            time if time.as_secs() == 0 => String::new(),
+            time => format!(" ({} not watched)", text::format_age(time)),
+        };
+        let is_unobserved = |bar: usize| {
+            let middle = from.add_nanos(nanos / (2 * bar_count as i64) * (2 * bar as i64 + 1));
+            gaps.iter().any(|gap| gap.contains(middle))
+        };
         let line = Line::from(vec![
             Span::styled(label, cluster.style(slot)),
+            Span::styled(unobserved, cluster.style(Slot::Dim)),
             Span::styled("   < > time range", cluster.style(Slot::Dim)),
         ]);
         frame.render_widget(line, Rect { height: 1, ..area });
-        let bars = counts.iter().map(|n| match n {
+        let bars = counts.iter().enumerate().map(|(bar, n)| match n {
+            0 if is_unobserved(bar) => Span::raw(" "),
             0 => Span::styled("·", cluster.style(Slot::Dim)),
             n => {
                 let height = (*n as usize * 8).div_ceil(peak.max(1) as usize).clamp(1, 8);

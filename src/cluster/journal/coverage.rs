@@ -1,0 +1,105 @@
+//! The periods in which some skep process was watching the Swarm. At any other time, the absence of
+//! journal entries means nothing.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Entry, EntryCategory, EntryLevel, Journal, Subject};
+use crate::{
+    cluster::{Store, Timestamp},
+    text::format_duration,
+};
+
+/// A shorter interruption is not a gap. This exceeds the interval at which periods are stored, so a
+/// process that is still running leaves no gap.
+const MIN_GAP: Duration = Duration::from_secs(45);
+/// The maximum number of periods. The oldest are dropped, and then count as unobserved.
+const MAX_PERIODS: usize = 2_000;
+
+/// A span of time on the manager's clock. The field names are part of the on-disk format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Period {
+    pub from: Timestamp,
+    pub to: Timestamp,
+}
+
+impl Period {
+    pub fn duration(self) -> Duration {
+        self.from.age(self.to)
+    }
+
+    pub fn contains(self, at: Timestamp) -> bool {
+        (self.from..=self.to).contains(&at)
+    }
+
+    /// Sorts `periods`, and joins those that have no gap between them.
+    pub fn merge(mut periods: Vec<Self>) -> Vec<Self> {
+        periods.retain(|period| period.from <= period.to);
+        periods.sort_unstable();
+        periods.dedup_by(|later, earlier| {
+            let is_adjacent = earlier.to.age(later.from) < MIN_GAP;
+            if is_adjacent {
+                earlier.to = earlier.to.max(later.to);
+            }
+            is_adjacent
+        });
+        periods.drain(..periods.len().saturating_sub(MAX_PERIODS));
+        periods
+    }
+}
+
+/// Returns the entry that marks the end of a gap. It is derived from the periods and never stored.
+fn gap_entry(gap: Period) -> Entry {
+    let (duration, from) = (format_duration(gap.duration()), gap.from.format_date_time());
+    Entry {
+        seq: 0,
+        kept: true,
+        at: gap.to,
+        kind: "skep".into(),
+        name: "history".into(),
+        text: format!("not watching for {duration}, since {from}").into(),
+        subject: Subject::Other,
+        gravity: EntryLevel::Note,
+        meaning: EntryCategory::Other,
+        who: None,
+    }
+}
+
+impl Store {
+    /// Adds periods in which skep was watching, and marks the gaps between them in the journal.
+    pub fn add_watched(&mut self, periods: &[Period]) {
+        let known = self.observations.watched.take().unwrap_or_default();
+        let merged = Period::merge([known.as_slice(), periods].concat());
+        if merged.len() != known.len() {
+            let gaps = merged.windows(2).map(|pair| Period { from: pair[0].to, to: pair[1].from });
+            self.merge_entries(gaps.map(gap_entry).collect());
+        }
+        self.observations.watched = Some(merged);
+    }
+
+    /// Returns the periods in which skep was watching, or `None` until they have been loaded.
+    pub fn watched(&self) -> Option<&[Period]> {
+        self.observations.watched.as_deref()
+    }
+
+    /// Returns the parts of `period` that skep has no complete record of, oldest first. That
+    /// includes the time before the oldest entry of a full journal.
+    pub fn unobserved(&self, period: Period) -> Vec<Period> {
+        let Some(watched) = self.watched() else { return Vec::new() };
+        let mut entries = self.journal().iter();
+        let is_full = entries.len() >= Journal::MAX_ENTRIES;
+        let oldest = entries.next().filter(|_| is_full).map(|entry| entry.at);
+        let (mut gaps, mut from) = (Vec::new(), period.from);
+        for covered in watched.iter().filter(|covered| Some(covered.to) >= oldest) {
+            let start = oldest.map_or(covered.from, |oldest| oldest.max(covered.from));
+            gaps.push(Period { from, to: start.min(period.to) });
+            from = from.max(covered.to);
+        }
+        if watched.last().is_none_or(|last| last.to.age(period.to) >= MIN_GAP) {
+            gaps.push(Period { from, to: period.to });
+        }
+        gaps.retain(|gap| gap.from < gap.to);
+        gaps
+    }
+}
