@@ -65,7 +65,7 @@ pub use object::{
 };
 pub use overlay::{
     NetworkView, PingResult, ProbeOutput, ProbeRun, ProbeTargets, ServiceEntry, ServiceTarget,
-    TaskTarget, VipResult, peer_networks,
+    StandaloneContainer, TaskTarget, VipResult, peer_networks,
 };
 pub use quorum::{Quorum, VoteLoss, Voter};
 pub use registry::{Manifest, RegistryError};

@@ -26,7 +26,10 @@ use crate::{
     connect::{ClusterSelection, ClusterTarget, SshPrompts},
     engine::Engine,
     grant::{ClusterNo, ShellGrant},
-    session::{NodeEngines, OpenShells, ShellStarter, check_networks, missing_lists, run_probes},
+    session::{
+        NodeEngines, OpenShells, ShellStarter, add_standalone_containers, check_networks,
+        missing_lists, run_probes,
+    },
     state::History,
     triage::network_check::{LineStyle, NetworkReport, NetworkResult, NetworkStatus},
     ui::ExitSignals,
@@ -53,7 +56,10 @@ pub(super) async fn run(
         return Err(error).exit_code(READ_ONLY);
     }
     let loaded = load_cluster(&cluster, async |_: &Engine| ()).await;
-    let (loaded, ()) = loaded.map_err(Error::msg).exit_code(UNKNOWN)?;
+    let (mut loaded, ()) = loaded.map_err(Error::msg).exit_code(UNKNOWN)?;
+    if args.probe {
+        add_standalone_containers(&mut loaded.store, &loaded.engine).await.exit_code(UNKNOWN)?;
+    }
     let store = &loaded.store;
     if let Some(missing) = missing_lists(store) {
         return Err(anyhow!(missing)).exit_code(UNKNOWN);

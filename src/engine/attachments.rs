@@ -10,7 +10,7 @@ use super::{
     gate::Limits,
     lists::{encode_json, percent_encode},
 };
-use crate::cluster::{AttachedContainer, NetworkInUse};
+use crate::cluster::{AttachedContainer, NetworkInUse, StandaloneContainer};
 
 /// Maximum number of containers that are looked up and named for one network.
 const MAX_CONTAINERS: usize = 10;
@@ -23,10 +23,7 @@ impl Engine {
     /// # Errors
     /// Fails if the tasks can't be listed.
     pub async fn network_in_use(&self, id: &str) -> Result<Option<NetworkInUse>> {
-        // The Swarm has a hidden task for each such container, which is listed only with this filter.
-        let filters =
-            encode_json(&json!({ "runtime": ["attachment"], "desired-state": ["running"] }));
-        let tasks = self.json(&format!("/tasks?filters={filters}")).await?;
+        let tasks = self.attachment_tasks().await?;
         let attached: Vec<(&Value, &str, &Value)> = items(&tasks)
             .filter_map(|task| {
                 let container = task["Spec"]["NetworkAttachmentSpec"]["ContainerID"].as_str()?;
@@ -54,6 +51,34 @@ impl Engine {
         }
         let omitted = attached.len() - containers.len();
         Ok(Some(NetworkInUse { network, containers, omitted }))
+    }
+
+    /// Returns the running standalone containers on all overlay networks.
+    ///
+    /// # Errors
+    /// Fails if the tasks can't be listed.
+    pub async fn standalone_containers(&self) -> Result<Vec<StandaloneContainer>> {
+        let container = |task: &Value, link: &Value| {
+            task["Spec"]["NetworkAttachmentSpec"]["ContainerID"].as_str()?;
+            let (address, _) = link["Addresses"][0].as_str()?.split_once('/')?;
+            Some(StandaloneContainer {
+                network: link["Network"]["ID"].as_str()?.into(),
+                node: task["NodeID"].as_str()?.into(),
+                address: address.parse().ok()?,
+            })
+        };
+        let tasks = self.attachment_tasks().await?;
+        let running = items(&tasks).filter(|task| task["Status"]["State"] == "running");
+        let links = running
+            .flat_map(|task| items(&task["NetworksAttachments"]).map(move |link| (task, link)));
+        Ok(links.filter_map(|(task, link)| container(task, link)).collect())
+    }
+
+    /// Lists the hidden task that the Swarm has for each standalone container on its networks.
+    async fn attachment_tasks(&self) -> Result<Value> {
+        let filters =
+            encode_json(&json!({ "runtime": ["attachment"], "desired-state": ["running"] }));
+        self.json(&format!("/tasks?filters={filters}")).await
     }
 
     async fn json(&self, path: &str) -> Result<Value> {

@@ -43,7 +43,10 @@ pub use connection::{
 pub use content::read_content;
 pub use logs::ends::read_log_tails;
 pub use logs::{LogEvent, LogLine, LogQuery, ReadLogsError, read_logs};
-pub use network::{NetworkCheckError, add_peer_lists, check_networks, missing_lists, run_probes};
+pub use network::{
+    NetworkCheckError, add_peer_lists, add_standalone_containers, check_networks, missing_lists,
+    run_probes,
+};
 pub use nodes::facts::read_node_facts;
 pub use nodes::storage::{NodeReads, load_retained_images, read_images};
 pub use nodes::{NodeAccess, NodeAccessError, NodeAccessStatus, NodeEngines};

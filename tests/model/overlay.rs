@@ -195,3 +195,65 @@ fn probe_plan_needs_confirmation_and_passes_only_plain_names() {
     let command = approved.shell(0, None).unwrap().plan().argv();
     assert_eq!(command[4..], ["1422", "ping 10.9.0.1", "ping 10.9.0.2", "ping 10.9.0.3"]);
 }
+
+#[test]
+fn network_is_only_partly_tested_until_every_path_was_probed() {
+    let mut c = overlay_cluster();
+    c.last().vips.clear();
+    let (store, views) = (c.store(), vec![view(&c, &ALL); 3]);
+    let verdict = |views: &[NetworkView], runs: Option<&[ProbeRun]>| {
+        let result = diagnose(&store, views, runs);
+        (result.status, result.is_partly_tested)
+    };
+    let mut runs = probes(&c, |_, _| "ok", [RECORDS; 3]);
+    assert_eq!(verdict(&views, Some(&runs)), (NetworkStatus::Healthy, false));
+    assert_eq!(verdict(&views, None), (NetworkStatus::Healthy, true));
+    assert_eq!(verdict(&views[..2], Some(&runs)), (NetworkStatus::Healthy, true));
+    runs[2].output = Err("no ping".into());
+    assert_eq!(verdict(&views, Some(&runs)), (NetworkStatus::Healthy, true));
+}
+
+fn container_on(host: &str, number: u8) -> skep::cluster::StandaloneContainer {
+    let address = [10, 9, 0, number].into();
+    skep::cluster::StandaloneContainer { network: back(), node: node(host), address }
+}
+
+#[test]
+fn missing_ipvs_is_an_issue_only_if_a_virtual_ip_is_needed() {
+    let found = |c: &Cluster, has_client: bool| {
+        let mut store = c.store();
+        store.set_standalone_containers(Vec::from_iter(has_client.then(|| container_on("m1", 50))));
+        let mut runs = probes(c, |_, _| "ok", [RECORDS; 3]);
+        runs[1].output.as_mut().unwrap().lacks_ipvs = true;
+        let result = diagnose(&store, &vec![view(c, &ALL); 3], Some(&runs));
+        issues(&result) == [(IssueKind::NoIpvs, "n2")]
+    };
+    assert!(ProbeOutput::parse("no-ipvs\nend\n").unwrap().lacks_ipvs);
+    let mut c = overlay_cluster();
+    assert!(found(&c, true));
+    assert!(!found(&c, false), "nothing else is on the network");
+    c.last().endpoint_mode = skep::cluster::EndpointMode::RoundRobin;
+    assert!(!found(&c, true));
+    let mut c = overlay_cluster().port(8080);
+    c.networks[0].ingress = true;
+    assert!(found(&c, false));
+}
+
+#[test]
+fn node_with_only_a_standalone_container_is_probed() {
+    let mut c = overlay_cluster();
+    let views = vec![NetworkView { peers: peers(&ALL), ..view(&c, &[1, 2]) }; 3];
+    let mut runs =
+        probes(&c, |_, to| if to == 3 { "lost" } else { "ok" }, ["10.9.0.1 10.9.0.2"; 3]);
+    runs.pop();
+    c.tasks.pop();
+    let mut store = c.store();
+    store.set_standalone_containers(vec![container_on("n3", 3)]);
+    let targets = Arc::new(ProbeTargets::new(&store, &c.networks[0]));
+    assert!(targets.arguments().contains(&"ping 10.9.0.3".to_owned()));
+    runs.iter_mut().for_each(|run| run.targets = Arc::clone(&targets));
+    let result = diagnose(&store, &views, Some(&runs));
+    assert_eq!(issues(&result), [(IssueKind::DataPathBlocked, "n3")]);
+    store.set_standalone_containers(Vec::new());
+    assert_eq!(issues(&diagnose(&store, &views, Some(&runs))), [], "the container has stopped");
+}

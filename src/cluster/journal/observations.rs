@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Entry, EntryCategory, Period, Subject};
 use crate::cluster::{
-    MAX_LEADER_FAILOVER_TIME, NetworkId, NodeId, Service, ServiceId, Task, Timestamp, UpdateState,
-    endpoint_fingerprint,
+    MAX_LEADER_FAILOVER_TIME, NetworkId, NodeId, Service, ServiceId, StandaloneContainer, Task,
+    Timestamp, UpdateState, endpoint_fingerprint,
 };
 
 /// The maximum number of items in each history list.
@@ -50,6 +50,8 @@ pub struct Observations {
     onsets: Option<HashMap<String, ProblemOnset>>,
     /// The periods in which skep was watching, oldest first, once they have been loaded.
     pub(super) watched: Option<Vec<Period>>,
+    /// The standalone containers that a network check has found.
+    pub(in crate::cluster) standalone: Vec<StandaloneContainer>,
     removed: HashMap<ServiceId, VecDeque<Task>>,
     /// The endpoint history of services whose ports changed in an unfinished update. Each item has
     /// the time when an endpoint spec took effect (unknown for the first) and its fingerprint.

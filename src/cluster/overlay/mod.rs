@@ -36,6 +36,14 @@ pub struct ServiceEntry {
     pub address: IpAddr,
 }
 
+/// A container that belongs to no service, with its address on an overlay network.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StandaloneContainer {
+    pub network: NetworkId,
+    pub node: NodeId,
+    pub address: IpAddr,
+}
+
 impl ServiceEntry {
     pub fn task_id(&self) -> TaskId {
         self.name.rsplit('.').next().unwrap_or_default().into()
@@ -101,10 +109,23 @@ impl Store {
         tasks.filter(|task| self.is_serving(task) && task.address_on(network).is_some())
     }
 
+    /// Records the standalone containers, which only a network check reads from the manager.
+    pub fn set_standalone_containers(&mut self, containers: Vec<StandaloneContainer>) {
+        self.observations.standalone = containers;
+    }
+
+    pub fn standalone_containers<'s>(
+        &'s self,
+        network: &'s NetworkId,
+    ) -> impl Iterator<Item = &'s StandaloneContainer> {
+        self.observations.standalone.iter().filter(move |container| container.network == *network)
+    }
+
     /// Returns the ready nodes that must be peers of `network`, sorted by name.
     pub fn network_members(&self, network: &Network) -> Vec<&Node> {
-        let hosts: HashSet<&NodeId> =
+        let mut hosts: HashSet<&NodeId> =
             self.serving_tasks(&network.id).filter_map(|task| task.node.as_ref()).collect();
+        hosts.extend(self.standalone_containers(&network.id).map(|container| &container.node));
         let is_member = |node: &&Node| {
             node.state == NodeState::Ready && (network.ingress || hosts.contains(&node.id))
         };

@@ -6,10 +6,13 @@ use std::{
     sync::Arc,
 };
 
+use super::StandaloneContainer;
 use crate::cluster::{EndpointMode, Network, NetworkId, NodeId, Service, ServiceId, Store, TaskId};
 
 /// The maximum number of tasks that one probe pings.
 const MAX_TASKS: usize = 128;
+/// The maximum number of standalone containers that one probe pings.
+const MAX_CONTAINERS: usize = 32;
 /// The maximum number of services whose names and virtual IPs one probe tests.
 const MAX_SERVICES: usize = 16;
 
@@ -26,6 +29,8 @@ pub struct ProbeTargets {
     /// The size of the largest packet that the network sends between nodes.
     pub mtu: u16,
     pub tasks: Vec<TaskTarget>,
+    /// One standalone container on each node that has no task on the network.
+    pub containers: Vec<StandaloneContainer>,
     pub services: Vec<ServiceTarget>,
     /// The numbers of tasks and of services that exceed the limits.
     pub omitted: (usize, usize),
@@ -67,6 +72,10 @@ impl ProbeTargets {
         tasks.sort_by_cached_key(|task| {
             *counts.entry(task.node.clone()).and_modify(|count| *count += 1).or_default()
         });
+        let mut containers: Vec<_> = store.standalone_containers(&network.id).cloned().collect();
+        let mut hosts: BTreeSet<NodeId> = tasks.iter().map(|task| task.node.clone()).collect();
+        containers.retain(|container| hosts.insert(container.node.clone()));
+        containers.truncate(MAX_CONTAINERS);
         // The ingress network has no DNS names.
         let users = store.relations().on_network(&network.id).iter().filter(|_| !network.ingress);
         let mut services: Vec<ServiceTarget> =
@@ -81,6 +90,7 @@ impl ProbeTargets {
             network: network.id.clone(),
             mtu: mtu.filter(|mtu| *mtu > PING_OVERHEAD).unwrap_or(DEFAULT_MTU),
             tasks,
+            containers,
             services,
             omitted,
             version: store.tasks().map(|task| task.version).max().unwrap_or_default(),
@@ -91,6 +101,7 @@ impl ProbeTargets {
     pub fn arguments(&self) -> Vec<String> {
         let mut arguments = vec![(self.mtu - PING_OVERHEAD).to_string()];
         arguments.extend(self.tasks.iter().map(|task| format!("ping {}", task.address)));
+        arguments.extend(self.containers.iter().map(|c| format!("ping {}", c.address)));
         for service in &self.services {
             arguments.push(format!("name {}", service.name));
             arguments.push(format!("name {}", service.tasks_name()));
@@ -147,7 +158,7 @@ pub enum VipResult {
     Lost,
     /// The kernel has no IPVS, which implements virtual IPs.
     NoIpvs,
-    /// The direct connection to a task failed too, or the image has no suitable `nc`.
+    /// The direct connection to a task failed too, or the image has neither `nc` nor Bash.
     NoListener,
 }
 
@@ -158,6 +169,8 @@ pub struct ProbeOutput {
     /// The addresses that each name resolved to.
     pub names: HashMap<String, BTreeSet<IpAddr>>,
     pub vips: HashMap<IpAddr, VipResult>,
+    /// True if the node's kernel has no IPVS.
+    pub lacks_ipvs: bool,
 }
 
 impl ProbeOutput {
@@ -193,6 +206,7 @@ impl ProbeOutput {
                     let addresses = addresses.filter(|address| !address.is_loopback());
                     output.names.insert((*name).to_owned(), addresses.map(IpAddr::V4).collect());
                 }
+                ["no-ipvs"] => output.lacks_ipvs = true,
                 ["end"] => return Some(output),
                 _ => {}
             }

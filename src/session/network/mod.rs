@@ -52,10 +52,11 @@ pub async fn check_networks(
     let mut confirmed: Option<BTreeSet<Discrepancy>> = None;
     let mut surveys = 0;
     loop {
-        let (store, _) = load(&manager, &info).await?;
+        let (mut store, _) = load(&manager, &info).await?;
         if let Some(missing) = missing_lists(&store) {
             return Err(NetworkCheckError::Incomplete(missing));
         }
+        add_standalone_containers(&mut store, &manager).await?;
         let mut survey = Survey::new(&store, networks, read_views(&store, engines, networks).await);
         let mut found = survey.discrepancies();
         found.retain(|item| confirmed.as_ref().is_none_or(|earlier| earlier.contains(item)));
@@ -67,6 +68,20 @@ pub async fn check_networks(
         confirmed = Some(found);
         tokio::time::sleep(SURVEY_INTERVAL).await;
     }
+}
+
+/// Adds the standalone containers to `store`. Only an attachable network can have any.
+///
+/// # Errors
+/// Fails if the manager can't list them.
+pub async fn add_standalone_containers(
+    store: &mut Store,
+    manager: &Engine,
+) -> Result<(), EngineError> {
+    if store.networks().any(|network| network.attachable) {
+        store.set_standalone_containers(manager.standalone_containers().await?);
+    }
+    Ok(())
 }
 
 /// Describes the lists that a network check needs but that could not be read.

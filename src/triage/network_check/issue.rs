@@ -17,6 +17,8 @@ pub enum IssueKind {
     StaleDns,
     /// A task doesn't reply, although others on its node do.
     TaskUnreachable,
+    /// A service needs a virtual IP on a node whose kernel has no IPVS.
+    NoIpvs,
     /// A virtual IP rejects connections that the service's tasks accept.
     VirtualIp,
 }
@@ -32,6 +34,7 @@ impl IssueKind {
             Self::MissingEntry => "missing-entry",
             Self::StaleDns => "stale-dns",
             Self::TaskUnreachable => "task-unreachable",
+            Self::NoIpvs => "no-ipvs",
             Self::VirtualIp => "virtual-ip",
         }
     }
@@ -50,6 +53,9 @@ impl IssueKind {
             }
             Self::StaleEntry | Self::MissingEntry | Self::StaleDns | Self::VirtualIp => {
                 "The node's service discovery is out of date, which is normal for a minute after any node restarts. If it stays that way, run skep node drain and skep node activate. Restarting the engine also works, but stops its containers."
+            }
+            Self::NoIpvs => {
+                "Virtual IPs and the routing mesh need the ip_vs kernel module. For an LXC guest, load it on the host. Otherwise, use endpoint mode dnsrr and publish ports in host mode."
             }
             Self::TaskUnreachable => {
                 "The node may have an outdated route to the task. Replace that task with skep task restart."

@@ -128,6 +128,14 @@ impl<'s> Survey<'s> {
         } else {
             NetworkStatus::Healthy
         };
+        let has_unprobed_path = |from: &&'s NodeId| {
+            let mut others = members.iter().filter(|to| *to != from);
+            others.any(|to| !paths.has(from, to, PathState::Ok))
+        };
+        let is_partly_tested = !untested.is_empty()
+            || nodes_read < members.len()
+            || members.iter().any(has_unprobed_path)
+            || (runs.is_none() && store.serving_tasks(&network.id).next().is_some());
         let describe = |(reason, subjects): (String, BTreeSet<String>)| {
             format!("{}: {reason}", name_list(subjects.iter().map(String::as_str)))
         };
@@ -135,6 +143,7 @@ impl<'s> Survey<'s> {
             id: network.id.clone(),
             name: network.name.to_string(),
             status,
+            is_partly_tested,
             tasks: store.serving_tasks(&network.id).count(),
             nodes: members.iter().map(|node| store.node_label(node)).collect(),
             nodes_read,

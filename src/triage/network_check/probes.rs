@@ -6,7 +6,8 @@ use std::{collections::BTreeSet, net::IpAddr};
 use super::{diagnosis::Diagnosis, issue::IssueKind, paths::PathState};
 use crate::{
     cluster::{
-        NodeId, PingResult, ProbeOutput, ProbeRun, ProbeTargets, ServiceTarget, TaskId, VipResult,
+        EndpointMode, NodeId, PingResult, ProbeOutput, ProbeRun, ProbeTargets, PublishMode,
+        Service, ServiceTarget, StandaloneContainer, TaskId, VipResult,
     },
     text::pluralize,
 };
@@ -43,7 +44,11 @@ impl<'s> Diagnosis<'s> {
         for &(node, targets, output) in &finished {
             self.add_names(node, targets, output);
             self.add_vips(node, targets, output);
+            if output.lacks_ipvs {
+                self.add_missing_ipvs(node);
+            }
         }
+        self.add_untested_paths(&covered);
         if let Some((_, targets, _)) = finished.first() {
             for (count, singular, plural) in
                 [(targets.omitted.0, "task", "tasks"), (targets.omitted.1, "service", "services")]
@@ -59,6 +64,45 @@ impl<'s> Diagnosis<'s> {
             hosts.iter().all(|b| (a == *b && hosts.len() > 1) || covered.contains(&(a, *b)))
         };
         hosts.iter().all(|host| is_covered(host))
+    }
+
+    /// Lists the published ports, which no probe connects to, and the nodes with standalone containers
+    /// that no probe has reached.
+    fn add_untested_paths(&mut self, covered: &BTreeSet<(&NodeId, &NodeId)>) {
+        let (store, network) = (self.store, self.network);
+        for service in self.services().filter(|service| network.ingress && uses_mesh(service)) {
+            let subject = format!("published ports of {}", service.name);
+            self.not_tested(subject, "skep does not connect through the routing mesh");
+        }
+        for container in store.standalone_containers(&network.id) {
+            if !covered.iter().any(|(_, node)| **node == container.node) {
+                let subject = format!("containers on {}", store.node_label(&container.node));
+                self.not_tested(subject, "no probe was sent to them");
+            }
+        }
+    }
+
+    /// Returns the network's services that have a serving task.
+    fn services(&self) -> impl Iterator<Item = &'s Service> + use<'s> {
+        let store = self.store;
+        let ids = store.relations().on_network(&self.network.id).iter();
+        let ids = ids.filter(move |id| store.tasks_of(id).any(|task| store.is_serving(task)));
+        ids.filter_map(move |id| store.service(id))
+    }
+
+    /// Reports the services that can't be reached on a node without IPVS. A virtual IP is needed if
+    /// it is behind a published port, or if the network has other clients.
+    fn add_missing_ipvs(&mut self, node: &NodeId) {
+        let has_clients = self.services().count() > 1
+            || self.store.standalone_containers(&self.network.id).next().is_some();
+        let needs_vip = |service: &&Service| match self.network.ingress {
+            true => uses_mesh(service),
+            false => has_clients && service.endpoint_mode != EndpointMode::RoundRobin,
+        };
+        let mut names: Vec<String> =
+            self.services().filter(needs_vip).map(|service| service.name.to_string()).collect();
+        names.sort();
+        self.add_issue(IssueKind::NoIpvs, node, "has no IPVS, so it can't route to", &names);
     }
 
     fn is_serving(&self, task: &TaskId) -> bool {
@@ -84,8 +128,15 @@ impl<'s> Diagnosis<'s> {
         let (mut tested, mut unreachable) = (Vec::new(), Vec::new());
         for node in self.paths.nodes.clone() {
             let tasks = targets.tasks.iter().filter(|t| t.node == *node && self.is_serving(&t.id));
-            let results: Vec<(&TaskId, PingResult)> = tasks
-                .filter_map(|task| Some((&task.id, *output.pings.get(&task.address)?)))
+            let is_attached = |container: &&StandaloneContainer| {
+                store.standalone_containers(&targets.network).any(|current| current == *container)
+            };
+            let containers =
+                targets.containers.iter().filter(|c| c.node == *node).filter(is_attached);
+            let results: Vec<(Option<&TaskId>, PingResult)> = tasks
+                .map(|task| (Some(&task.id), task.address))
+                .chain(containers.map(|container| (None, container.address)))
+                .filter_map(|(task, address)| Some((task, *output.pings.get(&address)?)))
                 .collect();
             if results.is_empty() {
                 continue;
@@ -99,7 +150,7 @@ impl<'s> Diagnosis<'s> {
                 PathState::NoReply
             } else if lost > 0 {
                 let ids = results.iter().filter(|(_, result)| *result == PingResult::Lost);
-                let tasks = ids.filter_map(|(id, _)| store.task(id));
+                let tasks = ids.filter_map(|(id, _)| store.task((*id)?));
                 unreachable.extend(tasks.map(|task| store.task_name(task)));
                 PathState::Partial
             } else if count(PingResult::Ok) == 0 {
@@ -169,11 +220,16 @@ impl<'s> Diagnosis<'s> {
                     continue;
                 }
                 Some(VipResult::NoIpvs) => "the kernel has no IPVS, which virtual IPs need",
-                Some(VipResult::NoListener) => "nc -z can't connect to a task either",
+                Some(VipResult::NoListener) => "a direct connection to a task failed too",
                 None => "no TCP port is published",
             };
             self.not_tested(format!("virtual IP of {}", service.name), reason);
         }
         self.add_issue(IssueKind::VirtualIp, source, "can't connect to the virtual IP of", &broken);
     }
+}
+
+/// Returns true if `service` publishes a port through the routing mesh.
+fn uses_mesh(service: &Service) -> bool {
+    service.ports.iter().any(|port| port.mode != PublishMode::Host)
 }

@@ -50,6 +50,8 @@ pub struct NetworkResult {
     pub id: NetworkId,
     pub name: String,
     pub status: NetworkStatus,
+    /// True if a relevant path, name or virtual IP was not tested.
+    pub is_partly_tested: bool,
     /// The number of running tasks.
     pub tasks: usize,
     /// The names of the network's nodes.
@@ -119,7 +121,11 @@ impl NetworkReport {
 
 impl NetworkResult {
     fn summary(&self) -> String {
-        let (name, status) = (&self.name, self.status.id());
+        let name = &self.name;
+        let status = match self.status {
+            NetworkStatus::Healthy if self.is_partly_tested => "partly tested",
+            status => status.id(),
+        };
         if self.nodes.is_empty() {
             return format!("{name}: {status} (no running tasks)");
         }

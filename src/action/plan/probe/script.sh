@@ -5,7 +5,12 @@ shift
 has() { command -v "$1" >/dev/null; }
 retry() { for _ in 1 2 3; do "$@" >/dev/null 2>&1 && return; done; }
 reach() { retry ping -c 1 -W 1 -s "$1" "$2"; }
-connect() { retry nc -z -w 1 "$1" "$2"; }
+# A minimal BusyBox has no nc -z, and some images have only Bash.
+case $(nc -h 2>&1) in
+  *-z*) connect() { retry nc -z -w 1 "$1" "$2"; } ;;
+  *BusyBox*) connect() { retry nc -w 1 "$1" "$2" -e true; } ;;
+  *) connect() { retry timeout 1 bash -c ': <"/dev/tcp/$0/$1"' "$1" "$2"; } ;;
+esac
 ping_task() {
   if ! reach 56 "$1"; then echo lost; elif reach "$large" "$1"; then echo ok; else echo small; fi
 }
@@ -26,6 +31,7 @@ run() {
   esac
 }
 reach 56 127.0.0.1 || exit 127
+[ -e /proc/net/ip_vs ] || echo no-ipvs
 count=0
 for test; do
   run $test &
