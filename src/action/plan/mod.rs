@@ -249,7 +249,7 @@ pub struct Plan {
 /// [`Plan::approve`] can create it.
 #[derive(Clone, Debug)]
 pub struct ApprovedPlan {
-    plan: Plan,
+    plan: Box<Plan>,
 }
 
 impl ApprovedPlan {
@@ -430,7 +430,7 @@ impl Plan {
         if self.is_empty() {
             Err(ApprovalError::NotConfirmed)
         } else {
-            Ok(ApprovedPlan { plan: self })
+            Ok(ApprovedPlan { plan: Box::new(self) })
         }
     }
 }

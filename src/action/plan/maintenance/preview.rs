@@ -307,6 +307,6 @@ impl ApprovedMaintenance {
         store: &Store,
     ) -> ApprovedPlan {
         let change = Change::Maintenance(write);
-        ApprovedPlan { plan: Plan::new(self.cluster, &[document], &change, store) }
+        ApprovedPlan { plan: Box::new(Plan::new(self.cluster, &[document], &change, store)) }
     }
 }
