@@ -34,10 +34,12 @@ pub struct NodeFacts {
     pub pulls: BTreeMap<Arc<str>, Pull>,
 }
 
-/// The images and containers on one node.
+/// The images, volumes and containers on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeContents {
     pub images: Vec<StoredImage>,
+    /// The names of the volumes.
+    pub volumes: BTreeSet<Arc<str>>,
     /// The containers by ID, including stopped ones.
     pub containers: HashMap<Arc<str>, ContainerStorage>,
 }

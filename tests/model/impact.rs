@@ -6,8 +6,8 @@ use std::{sync::Arc, time::Duration};
 use serde_json::{Value, json};
 use skep::{
     action::plan::{
-        Change, ConfirmMode, Document, Fix, NodeChange, OverlapCause, Plan, Refusal, Risk, ScaleTo,
-        Severity, StackPlan, Starts,
+        Change, ConfirmMode, Document, Fix, NodeChange, OverlapCause, Plan, Recording, Refusal,
+        Risk, ScaleTo, Severity, StackObject, StackPlan, StackWarning, Starts, WriteTarget,
         maintenance::MaintenancePlan,
         task::{TaskPlan, TaskRequest, TaskWarning},
     },
@@ -20,7 +20,7 @@ use skep::{
 
 use crate::{
     cluster_fixture::{Cluster, NOW, cluster},
-    stacks::recording,
+    stacks::{recording, write},
 };
 
 const IMAGE: &str = "db:1";
@@ -76,7 +76,7 @@ impl Setup {
             filesystem: "".into(),
         };
         let service = self.cluster.last();
-        service.image = IMAGE.into();
+        (service.image, service.spec) = (IMAGE.into(), spec.to_string().into());
         service.mode = Mode::Replicated(spec["Mode"]["Replicated"]["Replicas"].as_u64().unwrap());
         service.mounts = list("/TaskTemplate/ContainerSpec/Mounts").iter().map(mount).collect();
         service.constraints =
@@ -377,8 +377,9 @@ fn start_pins_a_service_to_the_node_that_its_stop_recorded() {
     let plan = stopped.plan(&Change::Start);
     let after = &plan.steps[0].after;
     assert_eq!(after["TaskTemplate"]["Placement"]["Constraints"], json!(["node.hostname==w1"]));
-    assert_eq!(after["Labels"], json!({ "skep.pin": "node.hostname==w1" }));
+    assert_eq!(after["Labels"], json!({ "skep.start.constraint": "node.hostname==w1" }));
     assert_eq!(plan.confirm, ConfirmMode::Yes);
+    assert!(plan.steps[0].command.contains("node.hostname==w1"), "the pin must not be masked");
 
     // Writing the spec from the Compose file removes the pin without replacing the task.
     let started = running.clone().with_spec(after.clone());
@@ -408,4 +409,64 @@ fn start_fails_while_the_node_with_the_data_is_unavailable() {
             setup.spec
         );
     }
+}
+
+impl Setup {
+    /// Returns the risks of a deploy that adds the service `renamed`, with the spec of `db` after
+    /// `edit`.
+    fn risks_of_new_service(&self, edit: impl FnOnce(&mut Value)) -> Vec<Risk> {
+        let mut spec = self.spec.clone();
+        spec["Name"] = "renamed".into();
+        edit(&mut spec);
+        let created = write(StackObject::Service, WriteTarget::New("new".into()), spec);
+        let recording = Recording { writes: vec![created], ..Recording::default() };
+        let mut plan = StackPlan::new(ClusterNo(0), &recording, &self.store());
+        let risk = |warning| match warning {
+            StackWarning::Service(warning) => Some(warning.risk),
+            _ => None,
+        };
+        plan.changes.remove(0).warnings.into_iter().filter_map(risk).collect()
+    }
+}
+
+#[test]
+fn renamed_service_must_not_start_next_to_the_old_one() {
+    let setup = Setup::new(1, &[volume()]).pinned();
+    let second =
+        Risk::SecondServer { service: "renamed".into(), other: "db".into(), mount: "data".into() };
+    assert_eq!(setup.risks_of_new_service(|_| {}), [second]);
+    for (field, value) in [("Image", json!("backup:1")), ("Args", json!(["dump"]))] {
+        let sidecar = |spec: &mut Value| spec["TaskTemplate"]["ContainerSpec"][field] = value;
+        assert_eq!(setup.risks_of_new_service(sidecar), [], "{field}");
+    }
+    assert_eq!(setup.after(&Change::Stop).risks_of_new_service(|_| {}), []);
+}
+
+#[test]
+fn new_service_is_warned_away_from_nodes_that_lack_its_existing_volume() {
+    let mut setup = Setup::new(1, &[volume()]).images("m1", Vec::new()).images("w1", Vec::new());
+    setup.cluster.tasks.clear();
+    assert_eq!(setup.risks_of_new_service(|_| {}), []);
+    setup.facts.nodes.get_mut(&NodeId::from("id-of-w1")).unwrap().volumes.insert("data".into());
+    let risks = setup.risks_of_new_service(|_| {});
+    let [Risk::VolumeExistsElsewhere { pin, .. }] = risks.as_slice() else { panic!("{risks:?}") };
+    assert_eq!(pin.as_deref(), Some("node.hostname==w1"));
+    assert_eq!(setup.pinned().risks_of_new_service(|_| {}), []);
+}
+
+#[test]
+fn replacing_moving_or_removing_the_volume_of_a_service_is_a_danger() {
+    let setup = Setup::new(1, &[volume()]).pinned();
+    let with_mounts = |mounts: Value| {
+        let mut spec = setup.spec.clone();
+        spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = mounts;
+        setup.risks(&Change::Restore(Box::new(spec)))
+    };
+    let other = |source, target| json!({ "Type": "volume", "Source": source, "Target": target });
+    let lost =
+        Risk::VolumeUnmounted { service: "db".into(), volume: "data".into(), path: "/data".into() };
+    for mounts in [json!([]), json!([other("new", "/data")]), json!([other("data", "/new")])] {
+        assert_eq!(with_mounts(mounts), std::slice::from_ref(&lost));
+    }
+    assert_eq!(with_mounts(json!([volume(), other("logs", "/logs")])), []);
 }

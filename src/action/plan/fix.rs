@@ -25,9 +25,12 @@ impl Fix {
     /// Returns the value that this fix writes for `risk`, or `None` if it does not help.
     fn value_for(self, risk: &Risk) -> Option<&str> {
         match (self, risk) {
-            (Self::Pin, Risk::VolumeMayMove { pin, .. } | Risk::ImageUnavailable { pin, .. }) => {
-                pin.as_deref()
-            }
+            (
+                Self::Pin,
+                Risk::VolumeMayMove { pin, .. }
+                | Risk::VolumeExistsElsewhere { pin, .. }
+                | Risk::ImageUnavailable { pin, .. },
+            ) => pin.as_deref(),
             (Self::Pin, Risk::PinRemoved { pin, .. }) => Some(pin),
             (Self::StopFirst, Risk::CopiesOverlap { cause: OverlapCause::StartFirst, .. }) => {
                 Some("stop-first")

@@ -27,8 +27,8 @@ pub enum Refusal {
     #[error("it has 0 replicas, but skep did not stop it. Scale it instead")]
     UnknownReplicas,
     #[error(
-        "its data is on {node}, which is {state}. To start it on another node without the data, \
-         run 'skep service start --no-pin'"
+        "its data is on {node}, which is {state}. Make that node available first. To start \
+         without the data, use the start command with --no-pin"
     )]
     DataNodeUnavailable { node: String, state: &'static str },
     #[error("the service does not run a container")]

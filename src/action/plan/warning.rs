@@ -105,6 +105,25 @@ pub enum Risk {
         /// The other nodes on which earlier tasks used the volume.
         other_copies: Vec<String>,
     },
+    /// A service no longer has the volume with its data at `path`.
+    VolumeUnmounted {
+        service: String,
+        volume: String,
+        path: String,
+    },
+    /// A service gets a volume that exists only on `nodes`, and may start on another node.
+    VolumeExistsElsewhere {
+        service: String,
+        volume: String,
+        nodes: Vec<String>,
+        pin: Option<String>,
+    },
+    /// A service starts the same program as `other`, on storage that `other` had to itself.
+    SecondServer {
+        service: String,
+        other: String,
+        mount: String,
+    },
     /// The change removes the constraint that a start added.
     PinRemoved {
         service: String,
@@ -364,6 +383,9 @@ impl Risk {
         match self {
             Self::VolumeMayMove { service, .. }
             | Self::PinRemoved { service, .. }
+            | Self::VolumeUnmounted { service, .. }
+            | Self::VolumeExistsElsewhere { service, .. }
+            | Self::SecondServer { service, .. }
             | Self::DataNodeRecorded { service, .. }
             | Self::StartPins { service, .. }
             | Self::CopiesOverlap { service, .. }
@@ -389,6 +411,9 @@ impl Risk {
             | Self::ImageUnavailable { .. }
             | Self::TagMoved { .. }
             | Self::PinRemoved { .. }
+            | Self::VolumeUnmounted { .. }
+            | Self::VolumeExistsElsewhere { .. }
+            | Self::SecondServer { .. }
             | Self::DownUntilStarted
             | Self::VolumeMayMove { .. }
             | Self::UpdateCausesOutage
@@ -510,6 +535,17 @@ impl Risk {
                     "{service} uses the local volume {volume} and starts empty if it moves.{hint}"
                 )
             }
+            Self::VolumeUnmounted { service, volume, path } => format!(
+                "{service} no longer finds its data in {path}. The data stays in the volume {volume}."
+            ),
+            Self::VolumeExistsElsewhere { service, volume, nodes, pin } => format!(
+                "{service} may start empty, because the local volume {volume} exists only on {}.{}",
+                list(nodes),
+                pin.as_ref().map(|pin| format!(" Pin it with {pin}.")).unwrap_or_default()
+            ),
+            Self::SecondServer { service, other, mount } => format!(
+                "{service} and {other} may write to {mount} at once and corrupt it. Stop {other} first."
+            ),
             Self::PinRemoved { service, volume, pin } => format!(
                 "{service} loses its pin to the local volume {volume}, and starts empty if it moves. \
                  Keep the constraint {pin}."

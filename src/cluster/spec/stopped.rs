@@ -18,7 +18,7 @@ pub const STOPPED_CONSTRAINT: &str = "node.id==skep.stopped";
 /// The service label that holds the ID of the node with a stopped service's local data.
 pub const STOPPED_NODE_LABEL: &str = "skep.stopped.node";
 /// The service label that holds the constraint that a start added.
-pub const PIN_LABEL: &str = "skep.pin";
+pub const PIN_LABEL: &str = "skep.start.constraint";
 
 const REPLICAS: &str = "/Mode/Replicated/Replicas";
 

@@ -75,7 +75,7 @@ impl Engine {
         Ok(summaries.iter().map(in_use).collect())
     }
 
-    /// Lists the images on this node, and the image and volumes of each container.
+    /// Lists the images and volumes on this node, and the image and volumes of each container.
     ///
     /// # Errors
     /// Fails if a request fails or a response is invalid.
@@ -83,7 +83,11 @@ impl Engine {
         let list =
             |docker: Docker| async move { docker.list_images(None::<ListImagesOptions>).await };
         let images = self.call(LIST_TIMEOUT, Limits::BUFFERED, list);
-        let (images, containers) = tokio::try_join!(images, self.container_summaries())?;
+        let list =
+            |docker: Docker| async move { docker.list_volumes(None::<ListVolumesOptions>).await };
+        let volumes = self.call(LIST_TIMEOUT, Limits::BUFFERED, list);
+        let (images, volumes, containers) =
+            tokio::try_join!(images, volumes, self.container_summaries())?;
         let storage = |container: ContainerSummary| {
             // Only volumes have names.
             let volumes = container.mounts.into_iter().flatten().filter(|mount| {
@@ -96,6 +100,7 @@ impl Engine {
         };
         Ok(NodeContents {
             images: images.iter().map(stored_image).collect(),
+            volumes: volumes.volumes.into_iter().flatten().map(|v| v.name.into()).collect(),
             containers: containers.into_iter().filter_map(storage).collect(),
         })
     }

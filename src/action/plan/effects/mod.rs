@@ -8,6 +8,7 @@ mod cause;
 mod eviction;
 mod failures;
 mod interrupted_updates;
+mod mounts;
 mod moved_tag;
 pub(super) mod node;
 mod overlap;
@@ -46,6 +47,7 @@ fn predict(service: &Service, cause: Cause<'_>, store: &Store) -> Prediction {
             prediction
                 .risks
                 .extend(volumes::updated_bind_mount_risk(update, service, &updated, store));
+            prediction.absorb(mounts::predict_mounts(Some(service), &updated, update.after, store));
             prediction.absorb(update.turnover(service, &updated, store).assess(store));
             if update.profile.rollout == RolloutRole::EarlierSpec && update.replaces_tasks() {
                 let before = &update.document.spec;

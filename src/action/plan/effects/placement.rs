@@ -147,6 +147,8 @@ pub(in crate::action::plan) fn predict_new_service(
     };
     let mut prediction =
         Prediction { unplaced: unplaced(&room, &new), summary, risks, ..Prediction::default() };
+    let recreated = store.service(&new.id);
+    prediction.absorb(super::mounts::predict_mounts(recreated, &new, spec, store));
     let starts = (replicas(spec) != Some(0)).then_some(Starts::Additions);
     let is_image_resolved = new.image.contains('@');
     prediction.absorb(
