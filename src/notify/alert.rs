@@ -45,6 +45,8 @@ pub struct Alert {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Level {
     Warning,
+    /// Some replicas are missing, which is worse than a warning about a service that is complete.
+    Degraded,
     Critical,
     Outage,
 }
@@ -52,6 +54,7 @@ pub(super) enum Level {
 impl Alert {
     pub(super) fn level(&self) -> Level {
         match self.severity {
+            AlertSeverity::Warning if self.rule == "service-below" => Level::Degraded,
             AlertSeverity::Warning => Level::Warning,
             AlertSeverity::Critical if self.is_down || self.rule == "service-down" => Level::Outage,
             AlertSeverity::Critical => Level::Critical,

@@ -1,7 +1,7 @@
 //! Notifies one target whenever the state that it subscribed to changes in one cluster.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     time::Duration,
 };
 
@@ -36,9 +36,10 @@ pub struct AlertTracker {
     /// When each condition that is not open yet was first seen.
     #[serde(skip)]
     pending: HashMap<String, Timestamp>,
-    /// When each problem was last grouped under another problem that is open or muted.
+    /// When each problem was last grouped under another problem that is open or muted, and the key
+    /// of that problem.
     #[serde(skip)]
-    grouped_at: HashMap<String, Timestamp>,
+    grouped_at: HashMap<String, (Timestamp, String)>,
     #[serde(skip)]
     resent_at: Option<Timestamp>,
     #[serde(skip)]
@@ -50,7 +51,7 @@ impl AlertTracker {
     pub fn update(&mut self, seen: &Observation, policy: &Policy, now: Timestamp) -> Vec<Notice> {
         self.resolved.retain(|_, resolved| resolved.at.age(now) < RECURRENCE_WINDOW);
         let present = seen.by_key();
-        self.grouped_at.retain(|key, at| {
+        self.grouped_at.retain(|key, (at, _)| {
             // Once a problem has recovered, its return is a new outage and must not wait.
             let has_recovered = seen.is_complete
                 && !present.contains_key(key.as_str())
@@ -92,6 +93,15 @@ impl AlertTracker {
         now: Timestamp,
     ) -> Vec<Notice> {
         let mut notices = Vec::new();
+        // Until its services have recovered or have alerts of their own, an alert stands for them.
+        let is_unreported = |condition: &&Condition| {
+            condition.matches(&policy.filter)
+                && !condition.is_muted_for(policy)
+                && !self.open.contains_key(&condition.alert.key)
+        };
+        let unreported = seen.conditions.iter().filter(is_unreported);
+        let recovering: HashSet<&String> =
+            unreported.filter_map(|c| Some(&self.grouped_at.get(&c.alert.key)?.1)).collect();
         self.open.retain(|key, open| {
             let condition = present.get(key.as_str()).copied();
             if let Some(is_muted) = condition.map(|condition| condition.is_muted_for(policy)) {
@@ -105,6 +115,7 @@ impl AlertTracker {
                 return true;
             }
             match (open.observe(current, policy, now), subscribed) {
+                (Some(Change::Resolved(_)), _) if recovering.contains(key) => {}
                 (Some(Change::Resolved(at)), _) => {
                     let remaining = condition.map(|condition| condition.alert.message.clone());
                     notices.push(Notice {
@@ -147,7 +158,7 @@ impl AlertTracker {
                 self.open.insert(key.clone(), open);
             }
             let grouped = condition.grouped.iter().map(|grouped| grouped.alert.key.clone());
-            self.grouped_at.extend(grouped.map(|key| (key, now)));
+            self.grouped_at.extend(grouped.map(|member| (member, (now, key.clone()))));
         }
         // A manager that is often slow must not keep restarting the delay of other problems.
         if !seen.is_complete {

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use super::{Problem, Severity};
-use crate::cluster::{DataKind, NodeId, Silence, SilenceScope, Store, Subject, Timestamp};
+use crate::cluster::{
+    DataKind, Node, NodeId, Silence, SilenceScope, Store, Subject, Timestamp, is_eligible,
+    unmet_constraint,
+};
 
 /// The silences that are in effect.
 #[derive(Debug, Default)]
@@ -53,7 +56,22 @@ impl ActiveSilences {
                     && selects_object(&silence.scope, store, subject)
             })
         };
-        find(&problem.subject).or_else(|| {
+        let for_missing_node = || {
+            let service = problem.subject.service().and_then(|id| store.service(id))?;
+            let wanted = || store.tasks_of(&service.id).filter(|task| task.is_wanted());
+            let lacks_only_nodes = problem.rule == "service-below"
+                && !problem.is_service_down()
+                && wanted().any(|task| task.node.is_none())
+                && wanted().all(|task| task.node.is_none() || store.is_running(task));
+            // Replicas are expected to wait while a node that could run them is drained or down.
+            let is_missing = |node: &&Node| {
+                lacks_only_nodes
+                    && !is_eligible(service, node)
+                    && unmet_constraint(&service.constraints, node).is_none()
+            };
+            store.nodes().filter(is_missing).find_map(|node| find(&Subject::Node(node.id.clone())))
+        };
+        find(&problem.subject).or_else(for_missing_node).or_else(|| {
             // Quorum is expected to be at risk while a manager reboots.
             let quorum = (problem.rule == "quorum-risk").then(|| store.quorum())?;
             let lost = quorum.lost().into_iter().map(|voter| Subject::Node(voter.node.id.clone()));

@@ -175,9 +175,27 @@ fn dead_node_is_one_alert_even_if_its_services_recover_slowly() {
     assert_eq!(sim.run(&with_services_on_worker(worker_down()), 120), one(OPEN, "lost id-of-w1"));
     let mut recovering = with_services_on_worker(healthy());
     recovering.tasks.iter_mut().for_each(|task| task.state = TaskState::Preparing);
-    assert_eq!(sim.run(&recovering, 100), one(RESOLVED, "lost id-of-w1"));
-    // Services that don't recover are reported after all.
-    assert_eq!(sim.wait(60).iter().filter(|(is_open, _)| *is_open).count(), 50);
+    assert_eq!(sim.run(&recovering, 100), [], "the services are still down");
+    // Services that don't recover are reported after all, and take the place of the node's alert.
+    let (opened, resolved): (Vec<_>, Vec<_>) =
+        sim.wait(60).into_iter().partition(|(is_open, _)| *is_open);
+    assert_eq!((opened.len(), resolved), (50, one(RESOLVED, "lost id-of-w1")));
+}
+
+#[test]
+fn missing_replicas_are_sent_at_once_even_if_the_cause_is_flapping() {
+    let mut sim = webhook();
+    let rolled_back =
+        healthy().service("web", 2).update(UpdateState::RollbackCompleted, "rolled back");
+    for c in [
+        with_exits(healthy(), "web", 2, 1, 3),
+        with_exits(healthy(), "web", 2, 1, 137),
+        with_exits(healthy(), "web", 2, 1, 3),
+        rolled_back,
+    ] {
+        assert_eq!(sim.run(&c, 60).len(), 1);
+    }
+    assert_eq!(sim.run(&with_failing(healthy(), "web", 2, 1), 20).len(), 1);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Tests how silences are read, which problems they cover, and their effect on alerts.
 
 use skep::{
-    cluster::{Availability, Delta, Leaderless, NodeState, Silence, UpdateState},
+    cluster::{Availability, Delta, Leaderless, NodeState, Silence, TaskState, UpdateState},
     config::CONNECTION_RULE,
     triage::{Severity, Thresholds, problems},
 };
@@ -85,6 +85,20 @@ fn node_silence_covers_missing_replicas_but_not_a_service_that_is_down() {
     assert_eq!(active(&silenced(outage.clone(), &[W1])), ["w1"]);
     assert_eq!(active(&silenced(outage.clone(), &[("rules", "node-down")])), ["w1"]);
     assert_eq!(active(&silenced(outage, &[W1, ("stacks", "shop")])), [""; 0]);
+}
+
+#[test]
+fn node_silence_covers_replicas_that_fit_nowhere_after_a_drain() {
+    let error = "no suitable node (max replicas per node limit exceed)";
+    let mut c = healthy().service("web", 5);
+    c.last().max_per_node = 1;
+    c.tasks.retain(|task| task.node != Some("id-of-w1".into()));
+    let slot = (1..=5).find(|slot| c.tasks.iter().all(|task| task.slot != *slot)).unwrap();
+    c = c.task(slot, TaskState::Pending, error, 600);
+    c.tasks.last_mut().unwrap().node = None;
+    c.nodes[3].availability = Availability::Drain;
+    assert_eq!(active(&silenced(c.clone(), &[("nodes", "w2")])), ["web"]);
+    assert_eq!(active(&silenced(c, &[W1])), [""; 0]);
 }
 
 #[test]
