@@ -470,3 +470,20 @@ fn replacing_moving_or_removing_the_volume_of_a_service_is_a_danger() {
     }
     assert_eq!(with_mounts(json!([volume(), other("logs", "/logs")])), []);
 }
+
+#[test]
+fn anonymous_volume_is_a_danger_only_without_other_replicas() {
+    let anonymous = [json!({ "Type": "volume", "Target": "/data" })];
+    let severity = |replicas| Setup::new(replicas, &anonymous).risks(&Change::Force)[0].severity();
+    assert_eq!([severity(1), severity(3)], [Severity::Danger, Severity::Caution]);
+}
+
+#[test]
+fn mistyped_overlap_label_is_reported() {
+    let risks = |value| Setup::new(1, &[]).label("skep.overlap", value).risks(&Change::Force);
+    assert_eq!(
+        risks("Never"),
+        [Risk::UnknownLabelValue { service: "db".into(), value: "Never".into() }]
+    );
+    assert_eq!(risks("never"), []);
+}

@@ -124,6 +124,11 @@ pub enum Risk {
         other: String,
         mount: String,
     },
+    /// The label `skep.overlap` has a value that skep ignores.
+    UnknownLabelValue {
+        service: String,
+        value: String,
+    },
     /// The change removes the constraint that a start added.
     PinRemoved {
         service: String,
@@ -152,6 +157,8 @@ pub enum Risk {
     AnonymousVolumeLost {
         service: String,
         paths: Vec<String>,
+        /// True if the service has no other replica that could hold the data.
+        is_only_copy: bool,
     },
     /// Nodes that may get a new task lack its image and can't pull it.
     ImageUnavailable {
@@ -383,6 +390,7 @@ impl Risk {
         match self {
             Self::VolumeMayMove { service, .. }
             | Self::PinRemoved { service, .. }
+            | Self::UnknownLabelValue { service, .. }
             | Self::VolumeUnmounted { service, .. }
             | Self::VolumeExistsElsewhere { service, .. }
             | Self::SecondServer { service, .. }
@@ -404,13 +412,15 @@ impl Risk {
             Self::CopiesOverlap { cause: OverlapCause::SlowStop, .. }
             | Self::ImageUnavailable { starts: Starts::Additions, .. }
             | Self::TagMoved { earlier_build: None, .. }
-            | Self::AnonymousVolumeLost { .. } => Severity::Caution,
+            | Self::UnknownLabelValue { .. }
+            | Self::AnonymousVolumeLost { is_only_copy: false, .. } => Severity::Caution,
 
             Self::AllReplicasStop
             | Self::CopiesOverlap { .. }
             | Self::ImageUnavailable { .. }
             | Self::TagMoved { .. }
             | Self::PinRemoved { .. }
+            | Self::AnonymousVolumeLost { .. }
             | Self::VolumeUnmounted { .. }
             | Self::VolumeExistsElsewhere { .. }
             | Self::SecondServer { .. }
@@ -546,6 +556,9 @@ impl Risk {
             Self::SecondServer { service, other, mount } => format!(
                 "{service} and {other} may write to {mount} at once and corrupt it. Stop {other} first."
             ),
+            Self::UnknownLabelValue { service, value } => format!(
+                "The label skep.overlap={value} of {service} is ignored. Use never or allow."
+            ),
             Self::PinRemoved { service, volume, pin } => format!(
                 "{service} loses its pin to the local volume {volume}, and starts empty if it moves. \
                  Keep the constraint {pin}."
@@ -571,7 +584,7 @@ impl Risk {
                 };
                 format!("Two copies of {service} may {consequence}. {advice}")
             }
-            Self::AnonymousVolumeLost { service, paths } => format!(
+            Self::AnonymousVolumeLost { service, paths, .. } => format!(
                 "{service} loses its data in {}. An anonymous volume does not outlast its task. Use \
                  a named volume.",
                 list(paths)

@@ -65,6 +65,11 @@ impl Service {
         }
     }
 
+    /// Returns the value of the overlap label if it has no meaning, as after a typo.
+    pub fn unknown_overlap_value(&self) -> Option<&str> {
+        self.label(OVERLAP_LABEL).filter(|_| self.overlap() == Overlap::Unspecified)
+    }
+
     /// Returns true if the service is labeled as having no data worth a warning.
     pub fn is_disposable(&self) -> bool {
         self.label(DISPOSABLE_LABEL) == Some("true")

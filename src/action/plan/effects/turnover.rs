@@ -44,7 +44,13 @@ impl<'a> Turnover<'a> {
     /// Returns the risks, and the lookups that they depend on.
     pub fn assess(&self, store: &Store) -> Prediction {
         let mut query = NodeQuery::default();
-        let risks = [self.anonymous_volumes(store, &mut query), self.image(store, &mut query)];
+        let unknown = self.service.unknown_overlap_value().filter(|_| !self.stopping.is_empty());
+        let label = unknown.map(|value| Risk::UnknownLabelValue {
+            service: self.service.name.to_string(),
+            value: value.to_owned(),
+        });
+        let risks =
+            [label, self.anonymous_volumes(store, &mut query), self.image(store, &mut query)];
         Prediction { risks: risks.into_iter().flatten().collect(), query, ..Prediction::default() }
     }
 
@@ -75,6 +81,7 @@ impl<'a> Turnover<'a> {
         (!paths.is_empty()).then(|| Risk::AnonymousVolumeLost {
             service: self.service.name.to_string(),
             paths: paths.into_iter().map(str::to_owned).collect(),
+            is_only_copy: running_tasks(self.service, store).len() == 1,
         })
     }
 

@@ -57,8 +57,7 @@ impl NodeOperation for SetAvailability<'_> {
         let summary = match self.0 {
             Availability::Pause => "no tasks are affected; new tasks go to other nodes".into(),
             _ => format!(
-                "{}; the node accepts new tasks. Tasks that moved away return only when their \
-                 service is redeployed",
+                "{}; the node accepts new tasks. Tasks that moved away don't return by themselves",
                 prediction.summary
             ),
         };
