@@ -47,7 +47,15 @@ fn predict(service: &Service, cause: Cause<'_>, store: &Store) -> Prediction {
             prediction
                 .risks
                 .extend(volumes::updated_bind_mount_risk(update, service, &updated, store));
-            prediction.absorb(mounts::predict_mounts(Some(service), &updated, update.after, store));
+            // The document may be newer than the store.
+            let current =
+                Service { mounts: mounts::mounts_of(&update.document.spec), ..service.clone() };
+            prediction.absorb(mounts::predict_mounts(
+                Some(&current),
+                &updated,
+                update.after,
+                store,
+            ));
             prediction.absorb(update.turnover(service, &updated, store).assess(store));
             if update.profile.rollout == RolloutRole::EarlierSpec && update.replaces_tasks() {
                 let before = &update.document.spec;

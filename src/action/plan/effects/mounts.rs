@@ -21,8 +21,7 @@ pub(super) fn predict_mounts(
     if updated.is_disposable() || updated.mode.is_job() {
         return prediction;
     }
-    let mounts: Vec<Mount> =
-        items(&after["TaskTemplate"]["ContainerSpec"]["Mounts"]).iter().map(mount).collect();
+    let mounts = mounts_of(after);
     let name = || updated.name.to_string();
     for old in current.into_iter().flat_map(Service::exclusive_mounts) {
         let is_kept = |new: &Mount| new.source == old.source && new.target == old.target;
@@ -48,6 +47,10 @@ pub(super) fn predict_mounts(
         }
     }
     prediction
+}
+
+pub(super) fn mounts_of(spec: &Value) -> Vec<Mount> {
+    items(&spec["TaskTemplate"]["ContainerSpec"]["Mounts"]).iter().map(mount).collect()
 }
 
 fn mount(spec: &Value) -> Mount {
