@@ -20,7 +20,7 @@ pub struct Alert {
     pub message: String,
     /// When the problem began at the latest, on the manager's clock.
     pub since: Option<Timestamp>,
-    /// False if the problem may have begun before `since`.
+    /// False if the problem might have started before `since`.
     #[serde(default)]
     pub is_since_exact: bool,
     /// True if a service is down although another rule, such as `update-paused`, reports it.

@@ -107,8 +107,8 @@ impl StackRequest {
         }
     }
 
-    /// Returns the preview of `plan`, which was built for this request. `rotate_hint` tells the
-    /// user how to create a new version of a changed config.
+    /// Returns the preview of `plan`, which was built for this request. `rotate_hint` explains
+    /// how to create a new version of a changed config.
     pub fn preview(&self, plan: &StackPlan, rotate_hint: &str) -> Preview {
         let is_canary = plan.monitor().is_some();
         // Docker has no equivalent for a rotation, a rollback of a whole stack or a canary rollout.

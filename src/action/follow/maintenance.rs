@@ -70,7 +70,7 @@ pub struct MaintenanceTracker {
     started: HashSet<Target>,
     /// The services whose running counts decide the result.
     affected: BTreeSet<ServiceId>,
-    /// The temporary specs that nobody else may change while the moves are in progress.
+    /// The temporary specs that other clients must not change while the moves are in progress.
     expected_specs: HashMap<ServiceId, Value>,
     has_drained: bool,
     /// Since when the writes have been done and the running counts have not been changing.

@@ -24,7 +24,7 @@ pub enum Violation {
     TasksStopped { stopped: usize, announced: usize },
     #[error("skep reported success with {running} of {desired} tasks running")]
     FalseSuccess { running: usize, desired: usize },
-    #[error("the operation is harmless, but its plan says: {0}")]
+    #[error("the operation is harmless, but its plan warns: {0}")]
     FalseAlarm(String),
     #[error("the operation is harmless, but it failed")]
     Failed,

@@ -86,7 +86,7 @@ impl Obstacle {
         own.or(config.map(Self::SlotConfig)).or(secret.map(Self::TemplatedSecret))
     }
 
-    /// Returns the reason why a replacement must not run beside the old task.
+    /// Returns the reason why a replacement must not run at the same time as the old task.
     fn of_overlap(service: &Service) -> Option<Self> {
         match service.overlap() {
             Overlap::Never => Some(Self::NeverOverlaps),

@@ -22,7 +22,7 @@ impl StackAction {
 }
 
 impl StackPlan {
-    /// Returns the preview. `rotate_hint` tells the user how to create a new version of a config.
+    /// Returns the preview. `rotate_hint` explains how to create a new version of a config.
     pub fn preview(&self, title: String, rotate_hint: &str) -> Preview {
         let prefix = if self.is_standalone() { "Blocked" } else { "Deploy blocked" };
         let blocker = |blocker: &Blocker| match blocker {
