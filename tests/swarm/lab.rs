@@ -41,8 +41,20 @@ impl Lab {
 
     /// Like [`Self::up`], with `[managers, workers]` nodes.
     pub fn with_size(size: [u32; 2]) -> Self {
-        let engines = std::env::var("SKEP_ENGINES").unwrap_or_else(|_| DEFAULT_ENGINES.into());
-        Self::launch(&engines, None, size)
+        Self::launch(&configured_engines(), None, size)
+    }
+
+    /// Like [`Self::with_size`], with one more worker that is a virtual machine. It has the next
+    /// free number, and Debian's kernel with IPVS and cgroup v2.
+    ///
+    /// Only that node can route virtual IPs and the routing mesh, to tasks on any node. It is
+    /// emulated and slow, so use it only in the tests of [`crate::is_full`]. The methods that enter
+    /// a node's namespaces or signal its engine don't work on it.
+    pub fn with_vm([managers, workers]: [u32; 2]) -> Self {
+        let configured = configured_engines();
+        let engines = configured.split_whitespace().cycle().take((managers + workers) as usize);
+        let engines = engines.chain(["vm"]).collect::<Vec<_>>().join(" ");
+        Self::launch(&engines, None, [managers, workers + 1])
     }
 
     /// Starts a separate lab with one manager and one worker.
@@ -428,6 +440,10 @@ impl Drop for Lab {
         self.run(&["down"]);
         let _ = std::fs::remove_dir_all(&self.dir);
     }
+}
+
+fn configured_engines() -> String {
+    std::env::var("SKEP_ENGINES").unwrap_or_else(|_| DEFAULT_ENGINES.into())
 }
 
 /// Returns true if a line in the `TASK` format shows a task that is in its desired state.
