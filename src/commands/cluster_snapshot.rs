@@ -6,7 +6,7 @@ use crate::{
     cluster::{Since, StatePart, Store, Timestamp},
     connect::Endpoint,
     triage::{
-        Problem, Thresholds,
+        Problem, RuleId, Thresholds,
         incident::{Incident, LogTails},
         rank,
     },
@@ -82,7 +82,7 @@ impl ClusterSnapshot {
     /// If the Swarm has no leader, returns a message explaining why nothing could be listed.
     pub fn leaderless_reason(&self) -> Option<String> {
         self.store.leaderless()?;
-        let quorum_lost = self.problems.iter().find(|p| p.rule == "quorum-lost");
+        let quorum_lost = self.problems.iter().find(|p| p.rule == RuleId::QuorumLost);
         Some(quorum_lost.map_or("the Swarm has no leader".into(), |p| p.message.clone()))
     }
 
@@ -97,8 +97,9 @@ impl ClusterSnapshot {
 
     /// Keeps only the problems found by `rules`, including those grouped under another problem.
     pub fn retain_rules(&mut self, rules: &[String]) {
-        let is_selected =
-            |p: &Arc<Problem>| rules.iter().any(|r| r == p.rule || Some(r.as_str()) == p.cause);
+        let is_selected = |p: &Arc<Problem>| {
+            p.cause.iter().chain([&p.rule]).any(|id| rules.iter().any(|rule| rule == id.as_str()))
+        };
         let all = std::mem::take(&mut self.problems);
         self.problems = all
             .into_iter()

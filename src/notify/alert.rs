@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     cluster::Timestamp,
     config::AlertSeverity,
-    triage::{Role, rule},
+    triage::{Role, RuleId, rule},
 };
 
 /// A problem as it is reported to a target. All text is sanitized and of bounded length.
@@ -52,11 +52,17 @@ pub(super) enum Level {
 }
 
 impl Alert {
+    pub(super) fn has_rule(&self, rule: RuleId) -> bool {
+        self.rule == rule.as_str()
+    }
+
     pub(super) fn level(&self) -> Level {
         match self.severity {
-            AlertSeverity::Warning if self.rule == "service-below" => Level::Degraded,
+            AlertSeverity::Warning if self.has_rule(RuleId::ServiceBelow) => Level::Degraded,
             AlertSeverity::Warning => Level::Warning,
-            AlertSeverity::Critical if self.is_down || self.rule == "service-down" => Level::Outage,
+            AlertSeverity::Critical if self.is_down || self.has_rule(RuleId::ServiceDown) => {
+                Level::Outage
+            }
             AlertSeverity::Critical => Level::Critical,
         }
     }
@@ -65,7 +71,11 @@ impl Alert {
     /// that keep changing. The rules that describe the stages of losing a node all count as one.
     pub(super) fn diagnosis(&self) -> String {
         let symptom = rule(&self.rule).filter(|rule| rule.role == Role::Symptom);
-        format!("{} {}", symptom.map_or("", |rule| rule.id), self.cause.as_deref().unwrap_or(""))
+        format!(
+            "{} {}",
+            symptom.map_or("", |rule| rule.id.as_str()),
+            self.cause.as_deref().unwrap_or("")
+        )
     }
 
     /// Returns the description of each next step, and its command if it has one.

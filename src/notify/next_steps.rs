@@ -3,7 +3,7 @@
 use crate::{
     cluster::{Mount, NodeId, Overlap, Service, Store, Subject, without_temporary_changes},
     text::is_valid_host,
-    triage::{Problem, Remedy},
+    triage::{Problem, Remedy, RuleId},
 };
 
 const MAX_NEXT_STEPS: usize = 3;
@@ -37,7 +37,7 @@ pub(super) fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {
 fn command(store: &Store, problem: &Problem, remedy: Remedy) -> Option<String> {
     match (&problem.subject, remedy) {
         // The managers can't list nodes without quorum.
-        (_, Remedy::Node) if problem.rule == "quorum-lost" => Some("docker info".to_owned()),
+        (_, Remedy::Node) if problem.rule == RuleId::QuorumLost => Some("docker info".to_owned()),
         (_, Remedy::Events) => Some("skep report".to_owned()),
         (Subject::Node(id), _) => node_command(store, problem, id, remedy),
         (_, Remedy::Node) => Some("docker node ls".to_owned()),
@@ -55,7 +55,8 @@ fn node_command(store: &Store, problem: &Problem, id: &NodeId, remedy: Remedy) -
     let hostname = store.hostname(id);
     let is_unique = store.nodes().filter(|node| &*node.hostname == hostname).count() == 1;
     let node = plain_name(is_unique.then_some(hostname).into_iter().chain([id.as_str()]))?;
-    let is_about_disk = matches!(problem.rule, "disk-full" | "node-disk-low" | "node-disk-filling");
+    let is_about_disk =
+        matches!(problem.rule, RuleId::DiskFull | RuleId::NodeDiskLow | RuleId::NodeDiskFilling);
     Some(match remedy {
         Remedy::Node | Remedy::Describe if is_about_disk => format!("skep prune --node {node}"),
         Remedy::Describe | Remedy::Tasks => format!("docker node ps {node}"),
@@ -71,7 +72,8 @@ fn node_command(store: &Store, problem: &Problem, id: &NodeId, remedy: Remedy) -
 
 fn service_command(service: &Service, problem: &Problem, remedy: Remedy) -> Option<String> {
     let name = plain_name([&*service.name, service.id.as_str()])?;
-    let is_out_of_memory = problem.rule == "oom-repeated" || problem.cause == Some("oom-killed");
+    let is_out_of_memory =
+        problem.rule == RuleId::OomRepeated || problem.cause == Some(RuleId::OomKilled);
     let action = match remedy {
         Remedy::Logs => "logs --tail 50".to_owned(),
         Remedy::Tasks => "ps --no-trunc".to_owned(),

@@ -10,13 +10,12 @@ use crate::{
     cluster::{Store, Subject, TaskId, Timestamp},
     config::{AlertFilter, AlertSeverity, CONNECTION_RULE},
     text::{clean, format_age, truncate_middle},
-    triage::{Problem, Quiet, Role, Severity, SuppressedProblem, incident::evidence_task, rule},
+    triage::{Problem, Quiet, Role, RuleId, Severity, SuppressedProblem, incident::evidence_task},
     watcher::Watcher,
 };
 
 /// The extra time that a lost connection must last, so that a failover raises no alert.
 const FAILOVER_TIME: Duration = Duration::from_secs(20);
-const QUORUM_LOST: &str = "quorum-lost";
 const MAX_TEXT_BYTES: usize = 600;
 const MAX_RELATED: usize = 5;
 
@@ -53,7 +52,8 @@ impl Member {
         let allows = |list: &[String], value: Option<&str>| {
             list.is_empty() || list.iter().any(|item| Some(item.as_str()) == value)
         };
-        let affects_all_stacks = matches!(self.rule, QUORUM_LOST | CONNECTION_RULE);
+        let affects_all_stacks =
+            [RuleId::QuorumLost.as_str(), CONNECTION_RULE].contains(&self.rule);
         self.severity >= filter.severity
             && (allows(&filter.rules, Some(self.rule)) || allows(&filter.rules, self.cause))
             && (affects_all_stacks || allows(&filter.stacks, self.stack.as_deref()))
@@ -102,14 +102,17 @@ impl Observation {
         let is_current = watcher.is_live() && watcher.store().is_loaded();
         // Lost quorum is the only problem that can be diagnosed without current data.
         let problems = watcher.problems().iter().filter(|problem| {
-            problem.resolved_at.is_none() && (is_current || problem.rule == QUORUM_LOST)
+            problem.resolved_at.is_none() && (is_current || problem.rule == RuleId::QuorumLost)
         });
         let mut conditions: Vec<Condition> =
             problems.filter_map(|problem| problem_condition(watcher, problem, mutes)).collect();
         let connection = connection_condition(watcher);
         let is_complete = is_current && connection.is_none();
         if let Some(connection) = connection {
-            match conditions.iter_mut().find(|condition| condition.alert.rule == QUORUM_LOST) {
+            match conditions
+                .iter_mut()
+                .find(|condition| condition.alert.has_rule(RuleId::QuorumLost))
+            {
                 Some(quorum) => {
                     quorum.members.extend(connection.members.iter().cloned());
                     quorum.grouped.push(connection);
@@ -126,15 +129,16 @@ impl Observation {
             let host = store.usage().host(&node.id).filter(|h| node.is_up() && h.is_current(now));
             let has_disk = host.is_some_and(|host| host.machine.disk.is_some());
             for (rule, is_measured) in [
-                ("node-memory-low", host.is_some_and(|h| h.machine.available_memory.is_some())),
-                ("node-disk-low", has_disk),
+                (RuleId::NodeMemoryLow, host.is_some_and(|h| h.machine.available_memory.is_some())),
+                (RuleId::NodeDiskLow, has_disk),
                 (
-                    "node-disk-filling",
+                    RuleId::NodeDiskFilling,
                     has_disk && host.is_some_and(|h| h.disk_trend.growth().is_some()),
                 ),
             ] {
                 if !is_measured {
-                    self.unmeasured.insert(Problem::key_of(rule, &Subject::Node(node.id.clone())));
+                    self.unmeasured
+                        .insert(Problem::key_of(rule.as_str(), &Subject::Node(node.id.clone())));
                 }
             }
         }
@@ -182,9 +186,11 @@ pub(super) fn bounded(text: &str) -> String {
 /// share a key, so they are one alert. Lost quorum is always an alert of its own.
 fn alert_key(problem: &Problem) -> String {
     let node = match (problem.rule, problem.related.as_slice()) {
-        (QUORUM_LOST, _) => return QUORUM_LOST.to_owned(),
-        ("quorum-risk", [manager]) => Some(&manager.subject),
-        ("node-down" | "node-disconnected" | "manager-unreachable", _) => Some(&problem.subject),
+        (RuleId::QuorumLost, _) => return RuleId::QuorumLost.to_string(),
+        (RuleId::QuorumRisk, [manager]) => Some(&manager.subject),
+        (RuleId::NodeDown | RuleId::NodeDisconnected | RuleId::ManagerUnreachable, _) => {
+            Some(&problem.subject)
+        }
         _ => None,
     };
     match node {
@@ -213,8 +219,8 @@ fn problem_condition(
     let is_silenced = watcher.silences().covering(store, problem).is_some();
     let member = |problem: &Problem| {
         Some(Member {
-            rule: problem.rule,
-            cause: problem.cause,
+            rule: problem.rule.as_str(),
+            cause: problem.cause.map(RuleId::as_str),
             severity: alert_severity(problem)?,
             stack: alert.stack.clone(),
             is_silenced,
@@ -222,7 +228,7 @@ fn problem_condition(
     };
     let (mut members, mut grouped) = (Vec::from_iter(member(problem)), Vec::new());
     for related in &problem.related {
-        let is_cause = rule(related.rule).is_some_and(|rule| rule.role == Role::Cause);
+        let is_cause = related.rule.rule().role == Role::Cause;
         if is_cause || alert_key(related) == alert.key {
             members.extend(member(related));
         } else if let Some(mut condition) = problem_condition(watcher, related, mutes) {
@@ -244,7 +250,7 @@ fn problem_alert(store: &Store, problem: &Problem) -> Option<Alert> {
     let (next_steps, commands) = steps.map(|(text, command)| (bounded(&text), command)).unzip();
     Some(Alert {
         key: alert_key(problem),
-        rule: problem.rule.to_owned(),
+        rule: problem.rule.to_string(),
         severity,
         object: bounded(&problem.object),
         stack: stack_of(store, &problem.subject).map(bounded),
@@ -252,7 +258,7 @@ fn problem_alert(store: &Store, problem: &Problem) -> Option<Alert> {
         since: problem.since.at_latest(),
         is_since_exact: problem.since.exact().is_some(),
         is_down: problem.is_service_down(),
-        cause: problem.cause.map(str::to_owned),
+        cause: problem.cause.map(|cause| cause.to_string()),
         explanation: bounded(&problem.explanation),
         preceding_change: change.map(|change| (change.at, bounded(&change.text))),
         next_steps,

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 
-use super::{Problem, Severity, urgency::rank};
+use super::{Problem, RuleId, Severity, urgency::rank};
 use crate::cluster::Timestamp;
 
 /// How long a problem counts as new.
@@ -34,7 +34,7 @@ pub(super) struct Detection {
     /// The highest severity seen during this occurrence.
     max_severity: Severity,
     /// The rules that have reported the problem during this occurrence.
-    rules: Vec<&'static str>,
+    rules: Vec<RuleId>,
 }
 
 impl Detection {

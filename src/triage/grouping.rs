@@ -9,11 +9,11 @@ use std::{
 };
 
 use super::{
-    Family, Onset, PrecedingChange, Problem, Remedy, Role, Severity,
+    Family, Onset, PrecedingChange, Problem, Remedy, Role, RuleId, Severity,
     context::format_names,
     preceding_change::{annotate_with_changes, attribution, describe_disruption},
     rule::Finding,
-    rules::{RULES, rule, service::REPLACEMENT_STARTING},
+    rules::{RULES, service::REPLACEMENT_STARTING},
 };
 use crate::cluster::{
     Disruption, DisruptionKind, Mode, Service, ServiceId, Store, Subject, Timestamp,
@@ -197,7 +197,7 @@ fn stopped_service_problem(
     }
     finding.evidence = related.iter().filter_map(|p| p.evidence.first().cloned()).take(8).collect();
     finding.impact = related.iter().map(|p| p.impact).max();
-    let at = RULES.iter().position(|rule| rule.id == "service-down").unwrap_or_default();
+    let at = RuleId::ServiceDown as usize;
     let mut problem = problem(store, subject, at, &finding);
     let text = format!("{}{}", event.text, attribution(store, subject, event.at));
     problem.preceding_change = Some(PrecedingChange { at: event.at, text });
@@ -342,7 +342,7 @@ fn symptoms(
         caused_by = cause.caused_by.clone().or(caused_by);
     } else if caused_by.is_none()
         && !store.tasks_unavailable()
-        && matches!(main.rule, "service-down" | "service-below")
+        && matches!(main.rule, RuleId::ServiceDown | RuleId::ServiceBelow)
         && !main.message.ends_with(REPLACEMENT_STARTING)
     {
         main.message += ": tasks are not starting";
@@ -359,18 +359,19 @@ fn symptoms(
 
 /// Groups problems under the node, quorum or network problem that explains them.
 fn group_by_root_cause(heads: Vec<UngroupedProblem>) -> Vec<Arc<Problem>> {
-    const NODE_FAILURE_RULES: [&str; 3] = ["node-down", "node-disconnected", "disk-full"];
+    const NODE_FAILURE_RULES: [RuleId; 3] =
+        [RuleId::NodeDown, RuleId::NodeDisconnected, RuleId::DiskFull];
     // These findings describe the same incident when their node is lost.
-    const NODE_SIDE_EFFECT_RULES: [&str; 3] =
-        ["manager-unreachable", "cert-expiry", "node-flapping"];
+    const NODE_SIDE_EFFECT_RULES: [RuleId; 3] =
+        [RuleId::ManagerUnreachable, RuleId::CertExpiry, RuleId::NodeFlapping];
     let lost: HashMap<Subject, usize> = heads
         .iter()
         .enumerate()
         .filter(|(_, head)| NODE_FAILURE_RULES.contains(&head.problem.rule))
         .map(|(at, head)| (head.problem.subject.clone(), at))
         .collect();
-    let quorum = heads.iter().position(|h| h.problem.family() == Some(Family::Quorum));
-    let leaderless = heads.iter().position(|h| h.problem.rule == "quorum-lost");
+    let quorum = heads.iter().position(|h| h.problem.family() == Family::Quorum);
+    let leaderless = heads.iter().position(|h| h.problem.rule == RuleId::QuorumLost);
     let mut parent_of: Vec<Option<usize>> = vec![None; heads.len()];
     for (at, UngroupedProblem { problem, caused_by, .. }) in heads.iter().enumerate() {
         if NODE_FAILURE_RULES.contains(&problem.rule) {
@@ -382,7 +383,7 @@ fn group_by_root_cause(heads: Vec<UngroupedProblem>) -> Vec<Arc<Problem>> {
             .then(|| lost.get(&problem.subject))
             .flatten();
         parent_of[at] = blamed.or(same).copied();
-        if parent_of[at].is_none() && problem.rule == "manager-unreachable" {
+        if parent_of[at].is_none() && problem.rule == RuleId::ManagerUnreachable {
             parent_of[at] = quorum;
         }
         if parent_of[at].is_none() && is_waiting_without_cause(problem) {
@@ -390,7 +391,9 @@ fn group_by_root_cause(heads: Vec<UngroupedProblem>) -> Vec<Arc<Problem>> {
         }
     }
     // Report a full network under the service that cannot get an address on it.
-    for (at, full) in heads.iter().enumerate().filter(|(_, h)| h.problem.rule == "network-full") {
+    for (at, full) in
+        heads.iter().enumerate().filter(|(_, h)| h.problem.rule == RuleId::NetworkFull)
+    {
         let lacks = |(_, head): &(usize, &UngroupedProblem)| {
             head.caused_by.as_ref() == Some(&full.problem.subject)
         };
@@ -416,14 +419,14 @@ fn group_by_root_cause(heads: Vec<UngroupedProblem>) -> Vec<Arc<Problem>> {
             head.severity = head.severity.max(problem.severity);
             head.impact = head.impact.max(problem.impact);
             // List the steps that restore quorum before those for a single node.
-            if problem.family() == Some(Family::Quorum) {
+            if problem.family() == Family::Quorum {
                 head.remedies.splice(0..0, problem.remedies.iter().cloned());
             }
             head.related.push(problem);
         }
     }
     let has_consequences =
-        |p: &Problem| NODE_FAILURE_RULES.contains(&p.rule) || p.family() == Some(Family::Quorum);
+        |p: &Problem| NODE_FAILURE_RULES.contains(&p.rule) || p.family() == Family::Quorum;
     let all =
         remaining.into_iter().zip(consequences_offset).filter_map(|(head, at)| Some((head?, at)));
     let mut all: Vec<(Arc<Problem>, usize)> = all.collect();
@@ -436,14 +439,14 @@ fn group_by_root_cause(heads: Vec<UngroupedProblem>) -> Vec<Arc<Problem>> {
             let summary = consequences(&head.related);
             head.message.insert_str(*consequences_offset, &summary);
             let state = match head.rule {
-                "node-down" => "is down",
-                "disk-full" => "has no disk space left",
+                RuleId::NodeDown => "is down",
+                RuleId::DiskFull => "has no disk space left",
                 _ => "is disconnected",
             };
             if !summary.is_empty() {
                 head.brief = format!(" {state}{summary}");
             }
-        } else if head.rule == "quorum-lost" {
+        } else if head.rule == RuleId::QuorumLost {
             head.message += &consequences(&head.related);
         }
     }
@@ -453,8 +456,9 @@ fn group_by_root_cause(heads: Vec<UngroupedProblem>) -> Vec<Arc<Problem>> {
 /// Returns true if a service is missing tasks or updating slowly, with no known cause other than
 /// waiting tasks. Lost quorum explains this, because no task starts without a leader.
 fn is_waiting_without_cause(problem: &Problem) -> bool {
-    let shortage_rules = ["service-down", "service-below", "global-missing", "update-slow"];
-    let cause = problem.cause.and_then(rule);
+    let shortage_rules =
+        [RuleId::ServiceDown, RuleId::ServiceBelow, RuleId::GlobalMissing, RuleId::UpdateSlow];
+    let cause = problem.cause.map(RuleId::rule);
     shortage_rules.contains(&problem.rule)
         && cause.is_none_or(|cause| cause.family == Family::Waiting)
 }
@@ -462,7 +466,7 @@ fn is_waiting_without_cause(problem: &Problem) -> bool {
 /// Returns the remedy for a service that can only run on the lost node.
 fn pinned_service_remedy(problem: &Problem) -> Option<(Remedy, String)> {
     let mut candidates =
-        problem.remedies.iter().filter(|_| problem.cause == Some("no-node-available"));
+        problem.remedies.iter().filter(|_| problem.cause == Some(RuleId::NoNodeAvailable));
     let (_, description) = candidates.find(|(remedy, _)| *remedy == Remedy::Node)?;
     Some((Remedy::Node, format!("{description} ({} can't run anywhere else)", problem.object)))
 }
@@ -471,17 +475,17 @@ fn pinned_service_remedy(problem: &Problem) -> Option<(Remedy, String)> {
 /// `; shop_db is down; 3 services are missing replicas`.
 fn consequences(related: &[Arc<Problem>]) -> String {
     // Also match a symptom that was grouped under an update problem of the same service.
-    let matches_rule = |p: &Problem, rule: &str| {
+    let matches_rule = |p: &Problem, rule: RuleId| {
         p.rule == rule || p.related.iter().any(|f| f.rule == rule && f.subject == p.subject)
     };
-    let objects_with_rule = |rule: &str| -> Vec<&str> {
+    let objects_with_rule = |rule: RuleId| -> Vec<&str> {
         related.iter().filter(|p| matches_rule(p, rule)).map(|p| &*p.object).collect()
     };
     let mut text = String::new();
-    if related.iter().any(|p| p.rule == "quorum-risk") {
+    if related.iter().any(|p| p.rule == RuleId::QuorumRisk) {
         text += "; quorum at risk: can't lose another manager";
     }
-    let down = objects_with_rule("service-down");
+    let down = objects_with_rule(RuleId::ServiceDown);
     if !down.is_empty() {
         text += &format!(
             "; {} {} down",
@@ -489,8 +493,8 @@ fn consequences(related: &[Arc<Problem>]) -> String {
             if down.len() == 1 { "is" } else { "are" }
         );
     }
-    let short =
-        objects_with_rule("service-below").len() + objects_with_rule("global-missing").len();
+    let short = objects_with_rule(RuleId::ServiceBelow).len()
+        + objects_with_rule(RuleId::GlobalMissing).len();
     if short > 0 {
         text += &format!("; {} missing replicas", pluralize(short, "service is", "services are"));
     }

@@ -30,7 +30,7 @@ pub use blast_radius::{BlastRadius, ServiceImpact, blast_radius};
 pub use context::{Context, ServiceContext};
 pub use onset::Onset;
 pub use rule::{Evidence, Family, Role, Rule};
-pub use rules::{RULES, rule};
+pub use rules::{RULES, RuleId, rule};
 pub use silences::ActiveSilences;
 pub use stored_onsets::describe_inexact_onset;
 pub use thresholds::{GRACE, Thresholds};
@@ -109,7 +109,7 @@ pub struct PrecedingChange {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     /// The ID of the rule that reported the problem.
-    pub rule: &'static str,
+    pub rule: RuleId,
     /// The highest severity among the grouped findings.
     pub severity: Severity,
     /// The affected object.
@@ -124,7 +124,7 @@ pub struct Problem {
     /// When the problem started.
     pub since: Onset,
     /// The ID of the rule that identified the cause.
-    pub cause: Option<&'static str>,
+    pub cause: Option<RuleId>,
     /// An explanation of the probable cause, in full sentences.
     pub explanation: String,
     /// Supporting facts, such as tasks with their exact errors and exit codes.
@@ -154,9 +154,8 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// Returns the family of the problem's rule, or `None` if the rule ID is unknown.
-    pub fn family(&self) -> Option<Family> {
-        rule(self.rule).map(|rule| rule.family)
+    pub fn family(&self) -> Family {
+        self.rule.rule().family
     }
 
     /// Returns true if the problem is an open warning or critical problem that has not been
@@ -173,7 +172,7 @@ impl Problem {
     /// Returns true if the affected service is down, even if another symptom leads the problem.
     pub fn is_service_down(&self) -> bool {
         let own = self.related.iter().filter(|related| related.subject == self.subject);
-        own.map(|related| related.rule).chain([self.rule]).any(|rule| rule == "service-down")
+        own.map(|related| related.rule).chain([self.rule]).any(|rule| rule == RuleId::ServiceDown)
     }
 
     /// Returns a key that identifies the problem over time.
@@ -181,11 +180,11 @@ impl Problem {
     /// All symptoms of a service share a key, so the problem keeps its identity when the worst
     /// symptom changes. The same applies when quorum goes from at risk to lost.
     pub fn key(&self) -> String {
-        let kind = match (self.rule, rule(self.rule).map(|r| r.role)) {
-            ("quorum-risk" | "quorum-lost", _) => "quorum",
-            ("node-disconnected" | "node-down", _) => "lost",
-            (_, Some(Role::Symptom)) => "trouble",
-            (rule, _) => rule,
+        let kind = match (self.rule, self.rule.rule().role) {
+            (RuleId::QuorumRisk | RuleId::QuorumLost, _) => "quorum",
+            (RuleId::NodeDisconnected | RuleId::NodeDown, _) => "lost",
+            (_, Role::Symptom) => "trouble",
+            (rule, _) => rule.as_str(),
         };
         Self::key_of(kind, &self.subject)
     }

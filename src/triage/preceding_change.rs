@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{Family, Onset, PrecedingChange, Problem, Remedy, Severity, context::nanos, rule};
+use super::{Family, Onset, PrecedingChange, Problem, Remedy, RuleId, Severity, context::nanos};
 use crate::cluster::{
     Disruption, DisruptionKind, EntryCategory, Mode, PastChange, Service, ServiceId, Store,
     Subject, Task, Timestamp, UpdateStatus, task_predating_previous_spec, unmet_constraint,
@@ -25,7 +25,8 @@ const SINGLE_FAILURE_WINDOW: i64 = 10 * 1_000_000_000;
 const MIN_HEALTHY_TIME: Duration = Duration::from_secs(30);
 
 /// Causes that may originate in another service, because the process starts and then fails.
-const DEPENDENCY_CAUSES: [&str; 4] = ["exit-code", "exit-zero", "unhealthy", "stuck-starting"];
+const DEPENDENCY_CAUSES: [RuleId; 4] =
+    [RuleId::ExitCode, RuleId::ExitZero, RuleId::Unhealthy, RuleId::StuckStarting];
 
 /// Returns true if `change` happened after the problem started, allowing for clock skew.
 pub(super) fn is_after(change: Timestamp, since: Onset) -> bool {
@@ -108,7 +109,7 @@ fn own_change(
     problem: &Problem,
     since: Onset,
 ) -> Option<(Timestamp, Subject, Arc<str>)> {
-    if ["disk-full", "node-down", "node-disconnected"].contains(&problem.rule) {
+    if [RuleId::DiskFull, RuleId::NodeDown, RuleId::NodeDisconnected].contains(&problem.rule) {
         return None;
     }
     let own = store
@@ -243,9 +244,9 @@ fn spec_was_stable(store: &Store, problem: &Problem, since: Onset) -> bool {
     let Subject::Service(id) = &problem.subject else { return false };
     let Some(service) = store.service(id) else { return false };
     let is_incomplete = service.update.as_ref().is_some_and(UpdateStatus::is_unfinished);
-    matches!(problem.family(), Some(Family::Shortage | Family::Exit))
+    matches!(problem.family(), Family::Shortage | Family::Exit)
         && !is_incomplete
-        && problem.cause != Some("oom-killed")
+        && problem.cause != Some(RuleId::OomKilled)
         && template_since(store, service)
             .zip(since.exact())
             .is_some_and(|(changed, since)| changed.nanos_until(since) >= INDIRECT_CHANGE_WINDOW)
@@ -270,7 +271,7 @@ fn template_since(store: &Store, service: &Service) -> Option<Timestamp> {
 /// Suggests a rollback if image or placement errors started right after a spec change.
 fn offer_rollback(store: &Store, problem: &mut Problem, since: Onset) {
     let Some(service) = problem.subject.service().and_then(|id| store.service(id)) else { return };
-    let cause = problem.cause.and_then(rule).map(|cause| cause.family);
+    let cause = problem.cause.map(RuleId::rule).map(|cause| cause.family);
     let both = store.spec_changed_at(service).zip(since.exact());
     if matches!(cause, Some(Family::Image | Family::Placement))
         && both.is_some_and(|(changed, since)| changed.nanos_until(since).abs() <= ACTION_WINDOW)
@@ -286,7 +287,7 @@ fn offer_rollback(store: &Store, problem: &mut Problem, since: Onset) {
 
 /// Mentions the last change made after the problem started, which may explain why it persists.
 fn note_later_change(store: &Store, problem: &mut Problem, since: Onset) {
-    if problem.cause.is_none() || problem.rule == "update-rolled-back" {
+    if problem.cause.is_none() || problem.rule == RuleId::UpdateRolledBack {
         return;
     }
     let last = store
@@ -311,7 +312,7 @@ fn qualify_rollback(store: &Store, problem: &mut Problem, since: Onset) {
     let offer = problem.remedies.iter_mut().find(|(remedy, _)| *remedy == Remedy::Rollback);
     let service = problem.subject.service().and_then(|id| store.service(id));
     let Some(((_, description), service)) = offer.zip(service) else { return };
-    let cause = problem.cause.and_then(rule).map(|cause| cause.family);
+    let cause = problem.cause.map(RuleId::rule).map(|cause| cause.family);
     let reason = if service.last_write_was_move() {
         "pick an older spec; the last change was part of a drain or rebalance"
     } else if matches!(cause, Some(Family::Exit | Family::Image)) && last_change_kept_tasks(service)

@@ -1,6 +1,6 @@
 //! Types for rules and their findings. The rules are listed in [`super::rules::RULES`].
 
-use super::{Context, Onset, Remedy, ServiceContext, Severity};
+use super::{Context, Onset, Remedy, RuleId, ServiceContext, Severity};
 use crate::cluster::{Node, Subject, Task, TaskId, Timestamp};
 
 /// Determines how a rule's findings are grouped into problems.
@@ -70,8 +70,7 @@ pub enum Check {
 }
 
 pub struct Rule {
-    /// The rule ID. It must never change, because monitoring and config files refer to it.
-    pub id: &'static str,
+    pub id: RuleId,
     pub family: Family,
     /// The highest severity that the rule can report.
     pub severity: Severity,

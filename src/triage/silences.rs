@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Problem, Severity};
+use super::{Problem, RuleId, Severity};
 use crate::cluster::{
     DataKind, Node, NodeId, Silence, SilenceScope, Store, Subject, Timestamp, is_eligible,
     unmet_constraint,
@@ -59,7 +59,7 @@ impl ActiveSilences {
         let for_missing_node = || {
             let service = problem.subject.service().and_then(|id| store.service(id))?;
             let wanted = || store.tasks_of(&service.id).filter(|task| task.is_wanted());
-            let lacks_only_nodes = problem.rule == "service-below"
+            let lacks_only_nodes = problem.rule == RuleId::ServiceBelow
                 && !problem.is_service_down()
                 && wanted().any(|task| task.node.is_none())
                 && wanted().all(|task| task.node.is_none() || store.is_running(task));
@@ -73,7 +73,7 @@ impl ActiveSilences {
         };
         find(&problem.subject).or_else(for_missing_node).or_else(|| {
             // Quorum is expected to be at risk while a manager reboots.
-            let quorum = (problem.rule == "quorum-risk").then(|| store.quorum())?;
+            let quorum = (problem.rule == RuleId::QuorumRisk).then(|| store.quorum())?;
             let lost = quorum.lost().into_iter().map(|voter| Subject::Node(voter.node.id.clone()));
             lost.map(|node| find(&node)).collect::<Option<Vec<_>>>()?.pop()
         })
@@ -88,7 +88,7 @@ impl Problem {
         match &self.subject {
             Subject::Node(id) => scope.nodes.push(store.hostname(id).to_owned()),
             Subject::Service(_) | Subject::Task(..) => scope.services.push(self.object.clone()),
-            _ => return SilenceScope { rules: vec![self.rule.to_owned()], ..scope },
+            _ => return SilenceScope { rules: vec![self.rule.to_string()], ..scope },
         }
         let down = self.related.iter().filter(|p| p.subject != self.subject && p.is_service_down());
         scope.services.extend(down.map(|problem| problem.object.clone()));
@@ -101,10 +101,10 @@ fn contains(list: &[String], name: &str) -> bool {
 }
 
 fn selects_rule(scope: &SilenceScope, problem: &Problem) -> bool {
-    let is_listed = |rule: &str| contains(&scope.rules, rule);
+    let is_listed = |rule: RuleId| contains(&scope.rules, rule.as_str());
     // A service that is down is reported under its failed update, if it has one. Silencing the
     // rule of that update must not hide the outage.
-    let rule = if problem.is_service_down() { "service-down" } else { problem.rule };
+    let rule = if problem.is_service_down() { RuleId::ServiceDown } else { problem.rule };
     scope.rules.is_empty() || is_listed(rule) || problem.cause.is_some_and(is_listed)
 }
 

@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{Onset, Problem, Severity};
+use super::{Onset, Problem, RuleId, Severity};
 use crate::{
     cluster::{ProblemOnset, Store, Subject, Timestamp},
     text::format_age,
@@ -59,7 +59,7 @@ pub(super) fn stored_onset(store: &Store, problem: &Problem) -> Onset {
     let stored = store.observations().onset(&problem.key());
     let service = problem.subject.service().and_then(|id| store.service(id));
     let rollback =
-        service.filter(|s| s.was_auto_rolled_back() && problem.rule != "update-rolled-back");
+        service.filter(|s| s.was_auto_rolled_back() && problem.rule != RuleId::UpdateRolledBack);
     let rollback = rollback.and_then(|service| service.update.as_ref()?.completed);
     let stored = stored.filter(|stored| rollback.is_none_or(|rollback| stored.since > rollback));
     stored.map_or(Onset::Unknown, Onset::from)

@@ -3,10 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    Family, Onset, Problem, Quiet, Severity,
+    Family, Onset, Problem, Quiet, RuleId, Severity,
     detection::Detection,
     preceding_change::{is_after, preceding_change},
-    rule,
     stored_onsets::stored_onset,
 };
 use crate::cluster::{Silence, Store, Subject, Task, Timestamp, UpdateState};
@@ -20,17 +19,16 @@ const MAX_RECOVERY_TIME: Duration = Duration::from_secs(60);
 /// The tolerance for comparing timestamps from different clocks.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(5);
 /// The ID of the rule that reports an automatic rollback.
-const ROLLED_BACK_RULE: &str = "update-rolled-back";
 
 /// Identifies a cause by its rule ID, the exit code and task template (for `exit-code` only), and
 /// the time of the preceding change.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct CauseIdentity(&'static str, Option<(Option<i64>, u64)>, Option<Timestamp>);
+struct CauseIdentity(RuleId, Option<(Option<i64>, u64)>, Option<Timestamp>);
 
 impl CauseIdentity {
     fn from_problem(problem: &Problem, store: &Store) -> Option<Self> {
         let rule = problem.cause?;
-        let seen = problem.evidence.iter().filter(|_| rule == "exit-code");
+        let seen = problem.evidence.iter().filter(|_| rule == RuleId::ExitCode);
         let task = seen.filter_map(|evidence| store.task(evidence.task.as_ref()?)).next();
         let task = task.map(|task| (task.exit_code, task.spec.template));
         Some(Self(rule, task, problem.preceding_change.as_ref().map(|before| before.at)))
@@ -42,7 +40,7 @@ impl CauseIdentity {
 #[derive(Clone, Copy)]
 struct FailureMode {
     /// The cause's rule ID and the exit code.
-    cause: (&'static str, Option<i64>),
+    cause: (RuleId, Option<i64>),
     /// The highest severity seen. A service that is down counts as critical, even in its first
     /// minute.
     worst: Severity,
@@ -54,8 +52,8 @@ impl FailureMode {
         let CauseIdentity(rule, task, _) = CauseIdentity::from_problem(problem, store)?;
         let cause = (rule, task.and_then(|(code, _)| code));
         let worst =
-            if problem.rule == "service-down" { Severity::Critical } else { problem.severity };
-        (is_explained(problem) && problem.rule != ROLLED_BACK_RULE).then_some(Self {
+            if problem.rule == RuleId::ServiceDown { Severity::Critical } else { problem.severity };
+        (is_explained(problem) && problem.rule != RuleId::UpdateRolledBack).then_some(Self {
             cause,
             worst,
             since: problem.since,
@@ -106,7 +104,7 @@ impl Recurrence {
 fn is_rollback_only(problem: &Problem, store: &Store) -> bool {
     let Subject::Service(id) = &problem.subject else { return false };
     let is_rolled_back = |state: &UpdateState| *state == UpdateState::RollbackCompleted;
-    problem.rule == ROLLED_BACK_RULE
+    problem.rule == RuleId::UpdateRolledBack
         && store.service(id).is_some_and(|service| {
             service.update.as_ref().is_some_and(|update| is_rolled_back(&update.state))
                 && store.service_progress(service).is_satisfied()
@@ -147,7 +145,7 @@ fn weight(problem: &Problem) -> (Severity, bool, u8) {
 
 /// Returns true if the problem has a known cause other than waiting tasks.
 fn is_explained(problem: &Problem) -> bool {
-    problem.cause.and_then(rule).is_some_and(|cause| cause.family != Family::Waiting)
+    problem.cause.map(RuleId::rule).is_some_and(|cause| cause.family != Family::Waiting)
 }
 
 /// A problem and its history.
@@ -200,8 +198,8 @@ impl TrackedProblem {
         if start.is_none() && self.is_continuation(&problem, now) {
             self.resolved_since = None;
         }
-        let is_new_incident = self.is_rollback_only && problem.rule != ROLLED_BACK_RULE;
-        self.is_rollback_only = problem.rule == ROLLED_BACK_RULE
+        let is_new_incident = self.is_rollback_only && problem.rule != RuleId::UpdateRolledBack;
+        self.is_rollback_only = problem.rule == RuleId::UpdateRolledBack
             && (self.is_rollback_only || is_rollback_only(&problem, store));
         let cause = CauseIdentity::from_problem(&problem, store);
         let is_recurrence = self.resolved_since.take().is_some() || is_new_incident;
@@ -242,7 +240,7 @@ impl TrackedProblem {
         if let Some(now) = FailureMode::from_problem(&problem, store) {
             let previous = self.failure_mode.filter(|previous| previous.continues_as(now));
             self.failure_mode = Some(FailureMode { since: now.since, ..previous.unwrap_or(now) });
-        } else if problem.rule == ROLLED_BACK_RULE {
+        } else if problem.rule == RuleId::UpdateRolledBack {
             self.failure_mode = None;
         }
         // Keep the existing `Arc` when nothing changed, so that the cached result stays valid.

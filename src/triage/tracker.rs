@@ -9,7 +9,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Context, Onset, Problem, ServiceContext, Severity, Thresholds,
+    Context, Onset, Problem, RuleId, ServiceContext, Severity, Thresholds,
     detection::rank_new_first,
     grouping::{RuleFindings, SubjectProblems, group_findings},
     rule::Check,
@@ -171,7 +171,8 @@ impl Triage {
             * i64::try_from(self.problems.len().saturating_sub(UNTHROTTLED_PROBLEMS)).unwrap_or(0);
         // A problem that groups a stopped service with its dependents also depends on the time and
         // on that service's replica count.
-        let has_dependents = |p: &Arc<Problem>| p.rule == "service-down" && p.affected_count() > 0;
+        let has_dependents =
+            |p: &Arc<Problem>| p.rule == RuleId::ServiceDown && p.affected_count() > 0;
         self.stale |= is_new_second && self.problems.iter().any(has_dependents);
         let may_rebuild =
             self.rebuilt_at.is_none_or(|rebuilt_at| rebuilt_at.nanos_until(now) >= min_interval)
@@ -268,7 +269,8 @@ impl Triage {
     fn evaluate(&mut self, store: &Store, now: Timestamp, subject: Subject) {
         let context = Context::new(store, now, &self.thresholds);
         let ignored = |id: &str| self.thresholds.ignore.contains(id);
-        let enabled_rules = || RULES.iter().enumerate().filter(|(_, rule)| !ignored(rule.id));
+        let enabled_rules =
+            || RULES.iter().enumerate().filter(|(_, rule)| !ignored(rule.id.as_str()));
         let mut findings: RuleFindings = Vec::new();
         match &subject {
             Subject::Service(id) => {
@@ -309,8 +311,9 @@ impl Triage {
         }
         self.schedule(&subject, context.clock.take_next_check());
         // When a node has disk space again, re-evaluate the services that were failing on it.
-        let is_full =
-            |findings: &RuleFindings| findings.iter().any(|(at, _)| RULES[*at].id == "disk-full");
+        let is_full = |findings: &RuleFindings| {
+            findings.iter().any(|(at, _)| RULES[*at].id == RuleId::DiskFull)
+        };
         if self.findings.get(&subject).is_some_and(|(findings, _)| is_full(findings))
             && !is_full(&findings)
         {
@@ -493,6 +496,6 @@ impl Triage {
 
 /// Returns a fingerprint that changes when an acknowledged problem needs attention again.
 fn fingerprint(problem: &Problem) -> String {
-    let cause = problem.cause.unwrap_or("");
+    let cause = problem.cause.map_or("", RuleId::as_str);
     format!("{} {} {cause}", problem.rule, problem.severity.as_str())
 }

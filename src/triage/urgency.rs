@@ -35,7 +35,7 @@ impl Problem {
             consequences: Reverse(self.affected_count()),
             may_be_secondary: may_be_caused_by_dependency(self),
         };
-        (urgency, &self.object, self.rule)
+        (urgency, &self.object, self.rule.as_str())
     }
 
     /// Returns the number of grouped problems that affect other objects.

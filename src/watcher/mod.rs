@@ -24,7 +24,7 @@ use crate::{
     },
     session::{Command, ConnectionStatus, Event, Generation, NodeAccessStatus},
     text::format_duration_exact,
-    triage::{ActiveSilences, Problem, Quiet, Severity, Thresholds, Triage, rank},
+    triage::{ActiveSilences, Problem, Quiet, RuleId, Severity, Thresholds, Triage, rank},
 };
 
 /// The time without updates after which the data is stale. Nodes are polled every three seconds.
@@ -425,7 +425,7 @@ impl Watcher {
     pub fn disconnect_reason(&self) -> Option<Cow<'_, str>> {
         let ConnectionState::Lost { reason, .. } = &self.connection.state else { return None };
         let Some(leaderless) = self.leaderless() else { return Some(reason.into()) };
-        if let Some(quorum) = self.active_problems().find(|p| p.rule == "quorum-lost") {
+        if let Some(quorum) = self.active_problems().find(|p| p.rule == RuleId::QuorumLost) {
             return Some((&quorum.message).into());
         }
         if leaderless.since.age(self.manager_now()) < MAX_ELECTION_TIME {

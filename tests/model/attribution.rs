@@ -11,7 +11,7 @@ use skep::{
         SpecVersion, Store, Subject, TaskState, UpdateState, consequences, failures_after,
         spec::{MoveSettings, with_move},
     },
-    triage::{Problem, Remedy, Thresholds, problems},
+    triage::{Problem, Remedy, RuleId, Thresholds, problems},
 };
 
 use crate::{
@@ -106,7 +106,7 @@ fn exit(out_of_memory: bool) -> ContainerExit {
 fn outage_after_a_reboot_is_not_blamed_on_an_earlier_oom_kill() {
     let (_, store) = after_old_oom_kill("task: non-zero exit (255)", true);
     let found = problems(&store, NOW, &Thresholds::default());
-    assert!(found.iter().all(|problem| problem.cause != Some("oom-killed")), "{found:#?}");
+    assert!(found.iter().all(|problem| problem.cause != Some(RuleId::OomKilled)), "{found:#?}");
 }
 
 #[test]

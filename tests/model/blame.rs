@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use skep::{
     cluster::{Availability, Mode, NodeState, Task, TaskState, UpdateState},
-    triage::{Problem, Remedy, Severity, Thresholds, problems},
+    triage::{Problem, Remedy, RuleId, Severity, Thresholds, problems},
 };
 
 use crate::{
@@ -154,7 +154,7 @@ fn lost_node_with_pinned_service_suggests_restoring_it_or_labeling_another() {
     let new: &mut Task = c.tasks.last_mut().unwrap();
     (new.node, new.spec) = (None, spec);
     let problem = most_urgent_problem(&c);
-    assert_eq!(problem.rule, "node-down");
+    assert_eq!(problem.rule, RuleId::NodeDown);
     let hint = "bring the node back, or add the label to another node (db can't run anywhere else)";
     assert_eq!(problem.remedies[0], (Remedy::Node, hint.into()), "{problem:?}");
 }
@@ -252,7 +252,7 @@ fn stopped_service_with_its_own_symptom_is_one_problem() {
     fail_dependents(&mut c, 5);
     let problem = most_urgent_problem(&c);
     assert_eq!((problem.object.as_str(), problem.affected_count()), ("shop_db", 2));
-    assert!(problem.related.iter().any(|p| p.rule == "update-rolled-back"), "{problem:#?}");
+    assert!(problem.related.iter().any(|p| p.rule == RuleId::UpdateRolledBack), "{problem:#?}");
 }
 
 #[test]
@@ -337,7 +337,7 @@ fn node_label_change_is_not_blamed_for_unrelated_problems() {
         w.advance(60).iter().find(|p| p.object == "auth").expect("auth should be down").clone();
     assert_eq!(
         (problem.cause, &problem.preceding_change),
-        (Some("unhealthy"), &None),
+        (Some(RuleId::Unhealthy), &None),
         "{problem:?}"
     );
     // The node goes down after its labels were changed.
@@ -346,7 +346,7 @@ fn node_label_change_is_not_blamed_for_unrelated_problems() {
     w.advance(5);
     w.set_node_state("n2", NodeState::Down);
     let problem = w.advance(5)[0].clone();
-    assert_eq!((problem.rule, &problem.preceding_change), ("node-down", &None));
+    assert_eq!((problem.rule, &problem.preceding_change), (RuleId::NodeDown, &None));
 }
 
 /// The manager marks a running task as rejected when its node stops meeting the constraints
@@ -383,13 +383,13 @@ fn detailed_pull_error_takes_precedence_over_no_such_image() {
     let mut c = c.task(1, TaskState::Preparing, new, 60).task(2, TaskState::Rejected, old, 5);
     assert_eq!(
         most_urgent_problem(&c).cause,
-        Some("registry-unreachable"),
+        Some(RuleId::RegistryUnreachable),
         "{}",
         most_urgent_problem(&c).message
     );
     c.tasks.remove(0);
     let problem = most_urgent_problem(&c);
-    assert_eq!(problem.cause, Some("image-missing"));
+    assert_eq!(problem.cause, Some(RuleId::ImageMissing));
     assert!(
         problem.explanation.contains("the registry may be unreachable"),
         "{}",
@@ -473,10 +473,10 @@ fn disk_full_problem_resolves_once_a_task_starts_on_the_node() {
         Arc::make_mut(&mut task.spec).restart.delay = std::time::Duration::from_secs(60);
     }
     w.cluster = c;
-    let active = |all: &[Arc<Problem>]| -> Vec<&'static str> {
+    let active = |all: &[Arc<Problem>]| -> Vec<RuleId> {
         all.iter().filter(|p| p.needs_attention()).map(|p| p.rule).collect()
     };
-    assert_eq!(active(w.advance(29)), ["disk-full"]);
+    assert_eq!(active(w.advance(29)), [RuleId::DiskFull]);
     let mut running_task = w.cluster.tasks[0].clone();
     (running_task.id, running_task.state, running_task.desired) =
         ("new".into(), TaskState::Running, TaskState::Running);
@@ -484,7 +484,7 @@ fn disk_full_problem_resolves_once_a_task_starts_on_the_node() {
         ("".into(), Some(ago(-34)), Some(ago(-33)));
     (running_task.updated, running_task.container) = (running_task.since, Some("c0ffee".into()));
     w.cluster.tasks.push(running_task);
-    assert_eq!(active(w.advance(6)), ["disk-full"], "the new task may still fail");
+    assert_eq!(active(w.advance(6)), [RuleId::DiskFull], "the new task may still fail");
     for secs in [4, 1, 20] {
         assert_eq!(active(w.advance(secs)), [""; 0]);
     }
@@ -492,7 +492,7 @@ fn disk_full_problem_resolves_once_a_task_starts_on_the_node() {
     let stopped = w.cluster.tasks.last_mut().unwrap();
     (stopped.state, stopped.desired) = (TaskState::Shutdown, TaskState::Shutdown);
     (stopped.since, stopped.updated, stopped.version) = (Some(w.now), Some(w.now), 900);
-    assert!(!active(w.advance(1)).contains(&"disk-full"));
+    assert!(!active(w.advance(1)).contains(&RuleId::DiskFull));
 }
 
 /// The engine prepares the next task in advance. If that task is rejected, it is replaced only
@@ -633,6 +633,6 @@ fn down_service_with_a_specific_cause_is_listed_first() {
         c = c.task(1, TaskState::Failed, "task: non-zero exit (1)", age);
     }
     let all = problems(&c.store(), NOW, &Thresholds::default());
-    let down = all.iter().filter(|p| p.rule == "service-down");
+    let down = all.iter().filter(|p| p.rule == RuleId::ServiceDown);
     assert_eq!(down.map(|p| &*p.object).collect::<Vec<_>>(), ["db", "api"]);
 }

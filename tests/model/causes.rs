@@ -9,7 +9,7 @@ use skep::{
         Service, Task, TaskId, TaskState, UpdateState,
     },
     engine::{TaskReader, decode_nodes, decode_service},
-    triage::{Problem, Severity, Thresholds, problems},
+    triage::{Problem, RuleId, Severity, Thresholds, problems},
 };
 
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
@@ -32,15 +32,15 @@ enum Reason {
     Volume,
 }
 
-const REASONS: [(Reason, &str, &str); 8] = [
-    (Reason::Unavailable, "# not available for new tasks", "no-node-available"),
-    (Reason::Resources, "insufficient resources on #", "no-node-resources"),
-    (Reason::Plugin, "missing plugin on #", "no-node-plugin"),
-    (Reason::Constraint, "scheduling constraints not satisfied on #", "no-node-constraint"),
-    (Reason::Platform, "unsupported platform on #", "no-node-platform"),
-    (Reason::Port, "host-mode port already in use on #", "no-node-port"),
-    (Reason::MaxPerNode, "max replicas per node limit exceed", "no-node-max"),
-    (Reason::Volume, "cannot fulfill requested CSI volume mounts on #", "no-node-volume"),
+const REASONS: [(Reason, &str, RuleId); 8] = [
+    (Reason::Unavailable, "# not available for new tasks", RuleId::NoNodeAvailable),
+    (Reason::Resources, "insufficient resources on #", RuleId::NoNodeResources),
+    (Reason::Plugin, "missing plugin on #", RuleId::NoNodePlugin),
+    (Reason::Constraint, "scheduling constraints not satisfied on #", RuleId::NoNodeConstraint),
+    (Reason::Platform, "unsupported platform on #", RuleId::NoNodePlatform),
+    (Reason::Port, "host-mode port already in use on #", RuleId::NoNodePort),
+    (Reason::MaxPerNode, "max replicas per node limit exceed", RuleId::NoNodeMax),
+    (Reason::Volume, "cannot fulfill requested CSI volume mounts on #", RuleId::NoNodeVolume),
 ];
 
 /// Returns how far a node rejected for `reason` is from being able to run the task. Nodes that were
@@ -131,7 +131,7 @@ fn with_rejected_nodes(rejections: &[&[Reason]]) -> Cluster {
     c
 }
 
-fn cause(c: &Cluster) -> (Option<&'static str>, String) {
+fn cause(c: &Cluster) -> (Option<RuleId>, String) {
     let reported = all_problems(c);
     let problem = reported.iter().find(|p| p.object == "web").expect("a problem of web");
     (problem.cause, problem.message.clone())
@@ -152,7 +152,7 @@ fn cause_comes_from_the_nodes_closest_to_being_eligible() {
             // A node running the service's own task has the port in use, which is checked first.
             let both = [majority, minority].contains(&Reason::Port)
                 && [majority, minority].contains(&Reason::MaxPerNode);
-            let expected = if both { "no-node-port" } else { expected };
+            let expected = if both { RuleId::NoNodePort } else { expected };
             assert_eq!(
                 cause,
                 Some(expected),
@@ -189,7 +189,7 @@ fn two_reasons_on_the_only_eligible_node_are_both_reported() {
 fn constraint_that_no_node_meets_is_the_primary_cause() {
     let reasons: &[Reason] = &[Reason::Constraint, Reason::Resources];
     let (cause, message) = cause(&with_rejected_nodes(&[reasons; 4]));
-    assert_eq!(cause, Some("no-node-constraint"));
+    assert_eq!(cause, Some(RuleId::NoNodeConstraint));
     assert_eq!(
         message,
         "web 0/9: no node meets node.labels.disk==ssd; also, on every node, resources are insufficient"
@@ -202,7 +202,7 @@ fn engine_message_is_used_when_the_model_cannot_explain_the_rejection() {
     let mut c = with_rejected_nodes(&[port; 4]);
     c.tasks.truncate(1);
     let (cause, message) = cause(&c);
-    assert_eq!(cause, Some("no-node-port"));
+    assert_eq!(cause, Some(RuleId::NoNodePort));
     assert!(message.ends_with("no suitable node (host-mode port already in use on 4 nodes)"));
 }
 
@@ -232,7 +232,7 @@ fn generic_resources_count_toward_capacity() {
     let reported = all_problems(&c);
     let more =
         reported.iter().find(|p| p.object == "more").expect("the service should be reported");
-    assert_eq!(more.cause, Some("no-node-resources"));
+    assert_eq!(more.cause, Some(RuleId::NoNodeResources));
     assert_eq!(
         more.message,
         "more 0/1: no node has 3 NVIDIA-GPU to reserve (best: n1 has 2 left of 2 NVIDIA-GPU)"
@@ -251,12 +251,16 @@ fn generic_resources_count_toward_capacity() {
     c.services.pop();
     set_gpus(&mut c.nodes[0], 0);
     let reported = all_problems(&c);
-    let full =
-        reported.iter().find(|p| p.rule == "capacity-full").expect("capacity-full should fire");
+    let full = reported
+        .iter()
+        .find(|p| p.rule == RuleId::CapacityFull)
+        .expect("capacity-full should fire");
     assert_eq!(full.severity, Severity::Advice);
     assert!(full.message.starts_with("100% of NVIDIA-GPU (4 of 4) reserved"), "{}", full.message);
-    let spare =
-        reported.iter().find(|p| p.rule == "capacity-spare").expect("capacity-spare should fire");
+    let spare = reported
+        .iter()
+        .find(|p| p.rule == RuleId::CapacitySpare)
+        .expect("capacity-spare should fire");
     assert!(spare.message.contains("4 NVIDIA-GPU reserved there)"), "{}", spare.message);
 }
 
@@ -349,7 +353,7 @@ fn job_progress_counts_only_the_latest_run() {
     );
     let c = c.task(2, TaskState::Failed, "task: non-zero exit (5)", 4);
     let reported = all_problems(&c);
-    assert_eq!((reported[0].rule, reported[0].cause), ("job-failed", Some("exit-code")));
+    assert_eq!((reported[0].rule, reported[0].cause), (RuleId::JobFailed, Some(RuleId::ExitCode)));
     assert!(
         reported[0].message.starts_with("job nightly 0 of 2 done: 1 failed task"),
         "{}",
@@ -402,10 +406,10 @@ fn failed_task_is_explained_by_its_own_spec() {
     // The task's memory limit counts, even if the service's limit was since removed or added.
     let mut c = rolled_back("task: non-zero exit (137)", TaskState::Failed);
     c.last().limits = Resources::default();
-    assert_eq!(all_problems(&c)[0].cause, Some("oom-killed"));
+    assert_eq!(all_problems(&c)[0].cause, Some(RuleId::OomKilled));
     c.last().limits.memory = 1 << 30;
     Arc::make_mut(&mut c.tasks[0].spec).limits = Resources::default();
-    assert_eq!(all_problems(&c)[0].cause, Some("killed"));
+    assert_eq!(all_problems(&c)[0].cause, Some(RuleId::Killed));
 }
 
 /// Returns the problem for a service whose tasks failed with `err`, after a node has reported `end`
@@ -500,7 +504,7 @@ fn global_service_port_conflict_names_the_service_using_the_port() {
     let task = &mut c.tasks[pending_index];
     (task.state, task.err) = (TaskState::Pending, "host-mode port already in use on 1 node".into());
     let (cause, message) = cause(&c);
-    assert_eq!(cause, Some("no-node-port"), "{message}");
+    assert_eq!(cause, Some(RuleId::NoNodePort), "{message}");
     assert!(message.contains("host port 9100 is in use by proxy on "), "{message}");
 }
 
@@ -519,7 +523,7 @@ fn outage_starts_at_the_last_failure_if_that_task_ran_for_a_while() {
     let problem = all_problems(&c).remove(0);
     assert_eq!(
         (problem.rule, problem.since.exact()),
-        ("service-down", Some(ago(5))),
+        (RuleId::ServiceDown, Some(ago(5))),
         "{problem:?}"
     );
 }
@@ -533,5 +537,5 @@ fn failed_tasks_without_a_creation_time_are_still_diagnosed() {
         c = c.task(1, TaskState::Failed, "task: non-zero exit (3)", age);
         c.tasks.last_mut().unwrap().created = None;
     }
-    assert_eq!(cause(&c).0, Some("exit-code"));
+    assert_eq!(cause(&c).0, Some(RuleId::ExitCode));
 }

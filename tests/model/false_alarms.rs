@@ -9,7 +9,7 @@ use skep::{
         RestartCondition, RestartPolicy, Service, Store, TaskHealthCheck, TaskSpec, TaskState,
         UpdateState, classify_idle_slots,
     },
-    triage::{Problem, Severity, Thresholds, problems},
+    triage::{Problem, RuleId, Severity, Thresholds, problems},
 };
 
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
@@ -42,7 +42,7 @@ fn all_problems(c: &Cluster) -> Vec<Arc<Problem>> {
     problems(&c.store(), NOW, &Thresholds::default())
 }
 
-fn alerts(c: &Cluster) -> Vec<(&'static str, Severity, String)> {
+fn alerts(c: &Cluster) -> Vec<(RuleId, Severity, String)> {
     let all = all_problems(c).into_iter().filter(|p| p.severity > Severity::Advice);
     all.map(|p| (p.rule, p.severity, p.message.clone())).collect()
 }
@@ -84,7 +84,10 @@ fn one_shot_service_whose_last_run_failed_is_reported() {
         300,
     );
     let reported = all_problems(&c);
-    assert_eq!((reported[0].rule, reported[0].cause), ("service-down", Some("attempts-used-up")));
+    assert_eq!(
+        (reported[0].rule, reported[0].cause),
+        (RuleId::ServiceDown, Some(RuleId::AttemptsUsedUp))
+    );
     assert_eq!(c.store().health().missing, 1);
     // The service is degraded, not down, if its other replicas completed.
     let c = one_shot(RestartCondition::None, 3)
@@ -92,7 +95,7 @@ fn one_shot_service_whose_last_run_failed_is_reported() {
         .task(2, TaskState::Complete, "", 900)
         .task(3, TaskState::Failed, EXIT, 300);
     let reported = alerts(&c);
-    assert_eq!((reported.len(), reported[0].0), (1, "service-below"));
+    assert_eq!((reported.len(), reported[0].0), (1, RuleId::ServiceBelow));
     assert!(reported[0].2.starts_with("backup 0/3, 2 done: exit 1"), "{reported:?}");
     assert_eq!(c.store().health().missing, 1);
 }
@@ -108,7 +111,7 @@ fn service_that_exhausted_its_restart_attempts_is_reported_down() {
         let reported = all_problems(&c);
         assert_eq!(
             (reported[0].rule, reported[0].cause),
-            ("service-down", Some("attempts-used-up"))
+            (RuleId::ServiceDown, Some(RuleId::AttemptsUsedUp))
         );
         assert!(reported[0].message.contains("all 2 restart attempts are used up"), "{reported:?}");
     }
@@ -182,12 +185,12 @@ fn periodic_service_waiting_for_its_next_run_is_not_reported() {
     assert_eq!(store.service_progress(first_service(&store)).idle.next_run, Some(ago(60 - 86_400)));
     // A failed run is reported for as long as it is the most recent run.
     let c = with_waiting_task(cron().task(1, TaskState::Failed, EXIT, 3_600), 1, 3_600);
-    assert_eq!(alerts(&c)[0].0, "service-down");
+    assert_eq!(alerts(&c)[0].0, RuleId::ServiceDown);
     // The previous task has just exited and the next one does not exist yet.
     assert_eq!(alerts(&cron().task(1, TaskState::Complete, "", 1)), []);
     // The next run is overdue.
     let c = with_waiting_task(cron().task(1, TaskState::Complete, "", 90_000), 1, 90_000);
-    assert_eq!(alerts(&c)[0].0, "service-down");
+    assert_eq!(alerts(&c)[0].0, RuleId::ServiceDown);
 }
 
 #[test]
@@ -195,7 +198,7 @@ fn server_that_exits_zero_is_reported_down() {
     // The restart delay is the engine's default, so the service is not meant to run periodically.
     let c = with_policy("web", 1, RestartCondition::Any, Duration::from_secs(5));
     let c = with_waiting_task(c.task(1, TaskState::Complete, "", 300), 1, 300);
-    assert_eq!(alerts(&c)[0].0, "service-down");
+    assert_eq!(alerts(&c)[0].0, RuleId::ServiceDown);
 }
 
 /// Builds a service whose tasks each ran for `run_secs` seconds and exited with code 0, five seconds
@@ -217,11 +220,11 @@ fn repeatedly_exiting(condition: RestartCondition, delay: u64, run_secs: i64) ->
 fn repeated_zero_exits_are_critical_only_for_services_with_ports() {
     let c = repeatedly_exiting(RestartCondition::Any, 5, 1);
     let all = all_problems(&c);
-    let reported = all.iter().find(|p| p.rule == "service-down").unwrap();
+    let reported = all.iter().find(|p| p.rule == RuleId::ServiceDown).unwrap();
     let expected = "web keeps exiting: exits with code 0 and restarts";
-    assert_eq!((reported.cause, &*reported.message), (Some("exit-zero"), expected));
+    assert_eq!((reported.cause, &*reported.message), (Some(RuleId::ExitZero), expected));
     assert_eq!(reported.severity, Severity::Advice, "the exits may be intentional");
-    let folded = reported.related.iter().find(|p| p.rule == "crash-loop").unwrap();
+    let folded = reported.related.iter().find(|p| p.rule == RuleId::CrashLoop).unwrap();
     assert!(
         folded.message.ends_with("at least 4 exits in 18s, all with exit 0"),
         "{}",
@@ -231,7 +234,10 @@ fn repeated_zero_exits_are_critical_only_for_services_with_ports() {
     // check may be stopping it.
     let server = repeatedly_exiting(RestartCondition::Any, 5, 60).port(8080);
     let reported = all_problems(&server);
-    assert_eq!((reported[0].cause, reported[0].severity), (Some("exit-zero"), Severity::Critical));
+    assert_eq!(
+        (reported[0].cause, reported[0].severity),
+        (Some(RuleId::ExitZero), Severity::Critical)
+    );
     // Long-running work that repeats is fine, even with the default restart delay.
     assert_eq!(alerts(&repeatedly_exiting(RestartCondition::Any, 5, 60)), []);
     assert_eq!(alerts(&repeatedly_exiting(RestartCondition::Any, 3_600, 1)), []);
@@ -256,7 +262,7 @@ fn short_periodic_work_gets_a_stable_verdict_when_run_times_vary() {
             c.task(1, TaskState::Running, "", 0)
         };
         assert_eq!(alerts(&c), [], "{run_times:?}");
-        all_problems(&c).iter().find(|p| p.rule == "service-down").map(|p| p.message.clone())
+        all_problems(&c).iter().find(|p| p.rule == RuleId::ServiceDown).map(|p| p.message.clone())
     };
     let baseline = verdict(&[3, 3, 3, 3], true);
     assert!(baseline.is_some());
@@ -289,7 +295,7 @@ fn tasks_orphaned_by_a_removed_node_are_not_reported() {
         alerts(&c)
     };
     assert_eq!(orphaned("Task belonged to a node that has been deleted"), []);
-    assert_eq!(orphaned("Task was orphaned")[0].0, "orphaned-tasks");
+    assert_eq!(orphaned("Task was orphaned")[0].0, RuleId::OrphanedTasks);
 }
 
 /// Builds a single-replica service whose task has been in `state` for `age` seconds.
@@ -305,9 +311,12 @@ fn starting_task_gets_a_grace_period() {
     assert_eq!(alerts(&starting(TaskState::Starting, 110)), []);
     assert_eq!(
         all_problems(&starting(TaskState::Preparing, 130))[0].cause,
-        Some("stuck-preparing")
+        Some(RuleId::StuckPreparing)
     );
-    assert_eq!(all_problems(&starting(TaskState::Starting, 130))[0].cause, Some("stuck-starting"));
+    assert_eq!(
+        all_problems(&starting(TaskState::Starting, 130))[0].cause,
+        Some(RuleId::StuckStarting)
+    );
     // The grace period covers the time that the task's health check allows.
     let slow = |age: i64| {
         let mut c = starting(TaskState::Starting, age);
@@ -317,7 +326,7 @@ fn starting_task_gets_a_grace_period() {
         c
     };
     assert_eq!(alerts(&slow(380)), []);
-    assert_eq!(all_problems(&slow(400))[0].cause, Some("stuck-starting"));
+    assert_eq!(all_problems(&slow(400))[0].cause, Some(RuleId::StuckStarting));
     // The message mentions a health check only if the spec has one. Whether the image defines one
     // is unknown.
     let message_and_reason = |check| {
@@ -344,7 +353,7 @@ fn starting_task_gets_a_grace_period() {
     let message_and_reason = all_problems(&c);
     assert_eq!(
         (message_and_reason[0].rule, message_and_reason[0].cause),
-        ("service-down", Some("registry-unreachable"))
+        (RuleId::ServiceDown, Some(RuleId::RegistryUnreachable))
     );
 }
 
@@ -357,7 +366,7 @@ fn host_port_conflict_is_ignored_just_after_the_previous_task_stopped() {
         c.task(1, TaskState::Shutdown, "", age).task(1, TaskState::Pending, port, 12)
     };
     assert_eq!(alerts(&after(3)), []);
-    assert_eq!(all_problems(&after(40))[0].rule, "service-down");
+    assert_eq!(all_problems(&after(40))[0].rule, RuleId::ServiceDown);
 }
 
 /// A stop-first update creates the new task at the same time as it asks the old task to stop.
@@ -400,7 +409,7 @@ fn task_on_a_drained_node_may_use_its_stop_grace_period() {
         alerts(&c)
     };
     assert_eq!(drained(590), []);
-    assert_eq!(drained(700)[0].0, "task-on-drained");
+    assert_eq!(drained(700)[0].0, RuleId::TaskOnDrained);
 }
 
 /// The engine leaves the task on the node until its delay has passed, then starts it elsewhere.
@@ -418,7 +427,7 @@ fn task_waiting_for_its_next_run_may_stay_on_a_drained_node() {
     };
     assert_eq!(alerts(&drained(3_600)), []);
     let late: Vec<_> = alerts(&drained(90_000)).iter().map(|alert| alert.0).collect();
-    assert_eq!(late, ["service-down", "task-on-drained"], "the run is overdue");
+    assert_eq!(late, [RuleId::ServiceDown, RuleId::TaskOnDrained], "the run is overdue");
     // The run became due a moment ago, so the task is about to be moved.
     let mut c = drained(86_405);
     let due = c.tasks.last_mut().unwrap();
@@ -443,8 +452,9 @@ fn stale_task_on_a_lost_node_does_not_count_as_a_run() {
         let missing = store.service_progress(first_service(&store));
         (missing.shortfall(), missing.idle.next_run)
     };
-    let only_node_is_reported =
-        |c: &Cluster| alerts(c).into_iter().filter(|alert| alert.0 != "node-down").count() == 0;
+    let only_node_is_reported = |c: &Cluster| {
+        alerts(c).into_iter().filter(|alert| alert.0 != RuleId::NodeDown).count() == 0
+    };
     // The task was waiting on the lost node, and its replacement is waiting now.
     let waited = with_waiting_task(with_stale_task(cron(), TaskState::Ready, 3_599), 1, 60);
     assert_eq!(next_run(&waited), (0, Some(ago(60 - 86_400))));
@@ -481,7 +491,7 @@ fn replacement_for_a_task_on_a_lost_node_gets_a_grace_period() {
             spec(&mut c).health = TaskHealthCheck::Defined(check);
         }
         let folded = all_problems(&c).into_iter().flat_map(|p| p.related.clone());
-        folded.map(|p| p.rule).filter(|rule| *rule == "service-below").count()
+        folded.map(|p| p.rule).filter(|rule| *rule == RuleId::ServiceBelow).count()
     };
     assert_eq!(replaced(Some(60)), 0);
     assert_eq!(replaced(Some(300)), 1, "the grace period has expired");
@@ -503,9 +513,13 @@ fn tasks_stopped_by_an_engine_restart_are_not_failures() {
     };
     for err in ["task: non-zero exit (255)", "No such container: web.1.kkag4y6sode3mbu8slb0zx1vw"] {
         assert_eq!(restarted(err, false), [], "{err}");
-        assert_eq!(restarted(err, true)[0].0, "service-down", "other tasks kept running: {err}");
+        assert_eq!(
+            restarted(err, true)[0].0,
+            RuleId::ServiceDown,
+            "other tasks kept running: {err}"
+        );
     }
-    assert_eq!(restarted(EXIT, false)[0].0, "service-down");
+    assert_eq!(restarted(EXIT, false)[0].0, RuleId::ServiceDown);
 }
 
 /// The task's exit is reported together with the node's update, once a leader is elected.
@@ -640,7 +654,7 @@ fn service_that_failed_initially_recovers_once_its_tasks_stay_up() {
         c.task(1, TaskState::Running, "", age).task(2, TaskState::Running, "", age)
     };
     assert!(alerts(&after(1))[0].2.starts_with("web is crash-looping (2/2 running)"));
-    assert_eq!(alerts(&after(10))[0].0, "crash-loop");
+    assert_eq!(alerts(&after(10))[0].0, RuleId::CrashLoop);
     assert_eq!(alerts(&after(20)), []);
 }
 
@@ -664,7 +678,7 @@ fn nodes_in_unknown_state_are_eligible_for_a_global_service() {
     for (state, is_nowhere) in [(NodeState::Unknown, false), (NodeState::Down, true)] {
         c.nodes.iter_mut().for_each(|node| node.state = state.clone());
         assert_eq!(
-            all_problems(&c).iter().any(|p| p.rule == "global-nowhere"),
+            all_problems(&c).iter().any(|p| p.rule == RuleId::GlobalNowhere),
             is_nowhere,
             "{state}"
         );

@@ -28,8 +28,8 @@ use skep::{
     grant::ClusterNo,
     state::{History, SpecHistory},
     triage::{
-        Evidence, Onset, PrecedingChange, Problem, Quiet, RULES, Rule, Severity, SuppressedProblem,
-        Thresholds,
+        Evidence, Onset, PrecedingChange, Problem, Quiet, RULES, Rule, RuleId, Severity,
+        SuppressedProblem, Thresholds,
     },
     ui::{
         Keymap,
@@ -107,12 +107,12 @@ fn sample_snapshot() -> ClusterSnapshot {
     );
     let base = Problem::clone(snapshot.problems.first().expect("a node is down"));
     let folded = Problem {
-        rule: "service-down",
+        rule: RuleId::ServiceDown,
         severity: Severity::Critical,
         object: "shop_api".into(),
         message: "shop_api 0/1: task: non-zero exit (3)".into(),
         since: Onset::Unknown,
-        cause: Some("exit-code"),
+        cause: Some(RuleId::ExitCode),
         explanation: "the program ended by itself".into(),
         evidence: vec![Evidence {
             at: Some(ago(12)),
@@ -126,7 +126,7 @@ fn sample_snapshot() -> ClusterSnapshot {
         ..base.clone()
     };
     snapshot.problems = vec![Arc::new(Problem {
-        rule: "node-down",
+        rule: RuleId::NodeDown,
         severity: Severity::Critical,
         object: "node-3".into(),
         message: "node-3 is down".into(),
@@ -315,7 +315,7 @@ fn golden_keys_of_muted_problems() {
     };
     let name = "quieted_keys.json";
     let mut all: serde_json::Map<String, Value> =
-        RULES.iter().map(|rule| (rule.id.to_owned(), keys(rule))).collect();
+        RULES.iter().map(|rule| (rule.id.to_string(), keys(rule))).collect();
     if !should_update_golden() {
         // Rules added since the golden file was written have no stored keys to preserve.
         let expected = fs::read_to_string(golden_path(name)).unwrap();

@@ -6,7 +6,7 @@ use skep::{
     cluster::{Delta, Disk, Machine, NodeId, Store, TaskState, UpdateState},
     monitor::{HostPoller, MAX_CONCURRENT_POLLS},
     session::{NodeAccess, NodeAccessStatus},
-    triage::{Thresholds, problems},
+    triage::{RuleId, Thresholds, problems},
 };
 
 use crate::{
@@ -42,7 +42,7 @@ pub fn killed_at(minutes: &[i64]) -> Cluster {
     c.task(1, TaskState::Running, "", minutes[minutes.len() - 1] * 60 - 3)
 }
 
-fn active_rules(store: &Store) -> Vec<&'static str> {
+fn active_rules(store: &Store) -> Vec<RuleId> {
     let all = problems(store, NOW, &Thresholds::default());
     all.iter().filter(|problem| problem.needs_attention()).map(|problem| problem.rule).collect()
 }
@@ -52,7 +52,7 @@ fn only_sustained_growth_that_fills_the_disk_soon_is_reported() {
     let is_reported = |minutes, free_mib| {
         let mut store = healthy().store();
         record_disk(&mut store, &"id-of-w1".into(), minutes, free_mib);
-        active_rules(&store) == ["node-disk-filling"]
+        active_rules(&store) == [RuleId::NodeDiskFilling]
     };
     assert!(is_reported(20, |n| 100_000 - 500 * n), "full in three hours");
     assert!(!is_reported(10, |n| 100_000 - 500 * n), "too few readings");
@@ -66,11 +66,11 @@ fn only_sustained_growth_that_fills_the_disk_soon_is_reported() {
 #[test]
 fn repeated_oom_kills_are_reported_although_the_service_is_up() {
     let leaking = killed_at(&[250, 170, 100]);
-    assert_eq!(active_rules(&leaking.store()), ["oom-repeated"]);
+    assert_eq!(active_rules(&leaking.store()), [RuleId::OomRepeated]);
     let mut rolled_back = leaking.clone().update(UpdateState::RollbackCompleted, "due to failure");
     let update = rolled_back.last().update.as_mut().unwrap();
     (update.started, update.completed) = (Some(ago(36_000)), Some(ago(35_990)));
-    assert_eq!(active_rules(&rolled_back.store()), ["oom-repeated"]);
+    assert_eq!(active_rules(&rolled_back.store()), [RuleId::OomRepeated]);
 
     let mut sim = webhook();
     let mut stateless = leaking.clone();
@@ -80,13 +80,17 @@ fn repeated_oom_kills_are_reported_although_the_service_is_up() {
     assert_eq!(commands[0], "docker service update --limit-memory 1024M web");
 
     let fresh = problems(&killed_at(&[250, 170, 1]).store(), NOW, &Thresholds::default());
-    assert_eq!((fresh[0].rule, fresh[0].cause), ("oom-repeated", None), "the cause stays the same");
+    assert_eq!(
+        (fresh[0].rule, fresh[0].cause),
+        (RuleId::OomRepeated, None),
+        "the cause stays the same"
+    );
 
     let (mut updated, mut unlimited) = (leaking.clone(), leaking);
     updated.last().template += 1;
     unlimited.tasks.iter_mut().for_each(|task| Arc::make_mut(&mut task.spec).limits.memory = 0);
     for harmless in [killed_at(&[170, 100]), killed_at(&[900, 500, 100]), updated, unlimited] {
-        assert!(!active_rules(&harmless.store()).contains(&"oom-repeated"));
+        assert!(!active_rules(&harmless.store()).contains(&RuleId::OomRepeated));
     }
 }
 
@@ -122,7 +126,7 @@ fn unreachable_node_is_logged_once_and_retried_less_and_less_often() {
     }
     assert_eq!(minutes, [0, 2, 6, 14, 30, 60, 90]);
     assert!(
-        matches!(&lines[..], [line] if line.contains("node-disk-low") && line.contains("denied"))
+        matches!(&lines[..], [line] if line.contains(RuleId::NodeDiskLow.as_str()) && line.contains("denied"))
     );
 }
 

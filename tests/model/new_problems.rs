@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use skep::{
     cluster::{NodeState, ProblemOnset, TaskState, UpdateState},
-    triage::{Problem, Quiet, Thresholds, Triage, problems},
+    triage::{Problem, Quiet, RuleId, Thresholds, Triage, problems},
 };
 
 use crate::{
@@ -77,7 +77,7 @@ fn paused_update_of_an_already_degraded_service_is_new() {
     service.update.as_mut().unwrap().started = Some(now);
     let all = w.advance(1).to_vec();
     let first = active_problems(&all)[0];
-    assert_eq!((&*first.object, first.rule), ("shop", "update-paused"), "{all:?}");
+    assert_eq!((&*first.object, first.rule), ("shop", RuleId::UpdatePaused), "{all:?}");
     assert!(first.is_new(w.now), "the update has just paused");
 }
 

@@ -11,7 +11,7 @@ use skep::{
     commands::shell_grant,
     grant::ClusterNo,
     triage::{
-        Thresholds,
+        RuleId, Thresholds,
         network_check::{IssueKind, NetworkResult, NetworkStatus, PathState, Survey},
         problems,
     },
@@ -37,7 +37,7 @@ fn read_peers(store: &mut Store, numbers: &[u8], times: &[Timestamp]) {
 
 fn reported(store: &Store) -> Vec<Subject> {
     let all = problems(store, NOW, &Thresholds::default());
-    all.iter().filter(|p| p.rule == "peer-missing").map(|p| p.subject.clone()).collect()
+    all.iter().filter(|p| p.rule == RuleId::PeerMissing).map(|p| p.subject.clone()).collect()
 }
 
 fn reported_after_two_lists(c: &Cluster, numbers: &[u8]) -> Vec<Subject> {

@@ -7,7 +7,7 @@ use skep::{
     cluster::{
         Availability, Mode, Node, Port, PublishMode, TaskState, UpdateState, stalled_update,
     },
-    triage::{Problem, Remedy, Thresholds, problems},
+    triage::{Problem, Remedy, RuleId, Thresholds, problems},
 };
 
 use crate::{
@@ -139,7 +139,7 @@ fn task_waiting_for_an_unscheduled_predecessor_is_explained() {
     c.tasks[0].node = None;
     c.tasks[1].desired = TaskState::Ready;
     let problem = most_urgent_problem(&c);
-    assert_eq!(problem.rule, "service-down");
+    assert_eq!(problem.rule, RuleId::ServiceDown);
     assert!(
         problem.explanation.contains("waits up to a minute if that task was never scheduled"),
         "{problem:?}"

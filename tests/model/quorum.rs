@@ -11,7 +11,9 @@ use skep::{
     },
     commands::{ClusterSnapshot, Verdict, check, snapshot_json, snapshot_text},
     grant::ClusterNo,
-    triage::{Onset, Problem, Remedy, Severity, Thresholds, Triage, blast_radius, problems},
+    triage::{
+        Onset, Problem, Remedy, RuleId, Severity, Thresholds, Triage, blast_radius, problems,
+    },
 };
 
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
@@ -89,15 +91,16 @@ fn replaced_voter_is_lost_even_though_it_looks_reachable() {
     assert!(quorum.has_active_vote(&"id-of-m3-now".into()));
 
     let reported = all_problems(&c);
-    let risk = reported.iter().find(|p| p.rule == "quorum-risk").expect("quorum-risk should fire");
+    let risk =
+        reported.iter().find(|p| p.rule == RuleId::QuorumRisk).expect("quorum-risk should fire");
     assert_eq!(
         risk.message,
         "quorum at risk: 3 of 4 managers reachable, can't lose another (lost: stale entry id-of-m3 of m3)"
     );
     assert!(risk.remedies[0].1.starts_with("demote stale entry id-of-m3"), "{:?}", risk.remedies);
     let folded = &risk.related[0];
-    assert_eq!((folded.rule, folded.remedies[0].0), ("manager-unreachable", Remedy::Demote));
-    for rule in ["node-down", "managers-even", "node-left-behind"] {
+    assert_eq!((folded.rule, folded.remedies[0].0), (RuleId::ManagerUnreachable, Remedy::Demote));
+    for rule in [RuleId::NodeDown, RuleId::ManagersEven, RuleId::NodeLeftBehind] {
         assert!(!reported.iter().any(|p| p.rule == rule), "{rule}");
     }
 }
@@ -119,7 +122,7 @@ fn down_manager_is_lost_regardless_of_raft_reachability() {
     let c = down(three_manager_cluster(), 2);
     assert_eq!(c.store().health().reachable, 2);
     let reported = all_problems(&c);
-    assert_eq!(reported[0].rule, "node-down");
+    assert_eq!(reported[0].rule, RuleId::NodeDown);
     assert!(reported[0].message.contains("quorum at risk"), "{}", reported[0].message);
     let sentences = blast_radius(&c.store(), &c.nodes[1]).describe();
     assert_eq!(sentences[0], "quorum is lost: 1 of 3 managers left, 2 needed");
@@ -181,7 +184,7 @@ fn stale_entry_of_a_rejoined_host_is_only_advice() {
     assert!(alerts.is_empty(), "{alerts:?}");
     let advice = reported
         .iter()
-        .find(|p| p.rule == "node-left-behind")
+        .find(|p| p.rule == RuleId::NodeLeftBehind)
         .expect("node-left-behind should fire");
     assert_eq!(
         advice.message,
@@ -193,7 +196,7 @@ fn stale_entry_of_a_rejoined_host_is_only_advice() {
     for change in changes {
         let mut c = c.clone();
         change(c.nodes.last_mut().unwrap());
-        assert_eq!(all_problems(&c)[0].rule, "node-down");
+        assert_eq!(all_problems(&c)[0].rule, RuleId::NodeDown);
     }
 }
 
@@ -204,7 +207,8 @@ fn former_manager_without_a_vote_can_be_removed() {
     c.nodes[2].manager = None;
     let offers_removal = |c: &Cluster| {
         let reported = all_problems(c);
-        let down = reported.iter().find(|p| p.rule == "node-down").expect("node-down should fire");
+        let down =
+            reported.iter().find(|p| p.rule == RuleId::NodeDown).expect("node-down should fire");
         down.remedies.iter().any(|(remedy, _)| *remedy == Remedy::Delete)
     };
     assert!(
@@ -242,13 +246,13 @@ fn briefly_unreachable_manager_is_not_reported() {
     let quorum_rules = |store: &Store, now| {
         let reported = problems(store, now, &Thresholds::default());
         let is_quorum_rule =
-            |p: &&Arc<Problem>| ["quorum-risk", "manager-unreachable"].contains(&p.rule);
+            |p: &&Arc<Problem>| [RuleId::QuorumRisk, RuleId::ManagerUnreachable].contains(&p.rule);
         reported.iter().filter(is_quorum_rule).map(|p| p.rule).collect::<Vec<_>>()
     };
     assert!(quorum_rules(&store, ago(-14)).is_empty());
     assert_eq!(
         quorum_rules(&store, ago(-15)),
-        ["quorum-risk"],
+        [RuleId::QuorumRisk],
         "manager-unreachable should be grouped under it"
     );
     // A manager whose heartbeats have also stopped is reported immediately.
@@ -278,7 +282,7 @@ fn leaderless(silent: usize, since: i64) -> Delta {
 }
 
 fn quorum_lost_problem(store: &Store, now: Timestamp) -> Option<Arc<Problem>> {
-    problems(store, now, &Thresholds::default()).into_iter().find(|p| p.rule == "quorum-lost")
+    problems(store, now, &Thresholds::default()).into_iter().find(|p| p.rule == RuleId::QuorumLost)
 }
 
 #[test]
@@ -312,7 +316,7 @@ fn quorum_is_lost_immediately_if_all_managers_were_queried_and_too_few_respond()
     let mut store = three_manager_cluster().store();
     store.apply(leaderless(2, 0), NOW);
     let reported = problems(&store, NOW, &Thresholds::default());
-    assert_eq!(reported[0].rule, "quorum-lost");
+    assert_eq!(reported[0].rule, RuleId::QuorumLost);
     assert_eq!(
         reported[0].message,
         "quorum lost: no leader, 1 of 3 managers responds (m1), 2 needed; no response from m2, m3"
@@ -385,11 +389,11 @@ fn service_waiting_for_a_leader_is_grouped_under_lost_quorum() {
         let reported = active_problems(state.clone(), "");
         let [quorum] = reported.as_slice() else { panic!("{state}: {reported:?}") };
         assert!(quorum.message.ends_with("; 1 service is missing replicas"), "{}", quorum.message);
-        assert!(quorum.related.iter().any(|p| p.rule == "service-below"), "{state}");
+        assert!(quorum.related.iter().any(|p| p.rule == RuleId::ServiceBelow), "{state}");
     }
     let reported = active_problems(TaskState::Failed, "task: non-zero exit (3)");
-    let rules: Vec<&str> = reported.iter().map(|p| p.rule).collect();
-    assert_eq!(rules, ["quorum-lost", "service-below"]);
+    let rules: Vec<RuleId> = reported.iter().map(|p| p.rule).collect();
+    assert_eq!(rules, [RuleId::QuorumLost, RuleId::ServiceBelow]);
 }
 
 /// A manager may return a stale node list in which no manager is the leader.
@@ -468,6 +472,10 @@ fn quorum_risk_ranks_above_a_service_that_never_ran() {
         });
         all_problems(&c).iter().map(|p| p.rule).take(2).collect::<Vec<_>>()
     };
-    assert_eq!(top_rules(60), ["quorum-risk", "service-down"]);
-    assert_eq!(top_rules(86_400), ["service-down", "quorum-risk"], "the service had users");
+    assert_eq!(top_rules(60), [RuleId::QuorumRisk, RuleId::ServiceDown]);
+    assert_eq!(
+        top_rules(86_400),
+        [RuleId::ServiceDown, RuleId::QuorumRisk],
+        "the service had users"
+    );
 }

@@ -7,7 +7,7 @@ use skep::{
     action::plan::{Change, ConfirmMode, Document, Plan, Risk},
     cluster::{Port, PublishMode, Resources, Subject, TaskState, UpdateState},
     grant::ClusterNo,
-    triage::{Onset, Problem, Remedy, Severity, Thresholds, problems},
+    triage::{Onset, Problem, Remedy, RuleId, Severity, Thresholds, problems},
 };
 
 use crate::{
@@ -196,7 +196,7 @@ fn stuck_start_first_update_suggests_stop_first() {
     let full = stuck(max, "no suitable node (max replicas per node limit exceed)");
     for c in [host, oversized, full] {
         let problem = most_urgent_problem(&c);
-        assert_eq!(problem.rule, "update-stuck", "{problem:?}");
+        assert_eq!(problem.rule, RuleId::UpdateStuck, "{problem:?}");
         let (remedy, hint) = &problem.remedies[0];
         assert_eq!(*remedy, Remedy::Update, "{problem:?}");
         assert_eq!(hint, "set the update order to stop-first to unblock the update");
@@ -222,9 +222,9 @@ fn recent_rollback_takes_precedence_over_missing_replicas() {
         most_urgent_problem(&c)
     };
     let recent = problem_after(60);
-    assert_eq!((recent.rule, recent.severity), ("update-rolled-back", Severity::Warning));
+    assert_eq!((recent.rule, recent.severity), (RuleId::UpdateRolledBack, Severity::Warning));
     assert!(recent.message.starts_with("web 1/2: update rolled back"), "{}", recent.message);
-    assert_eq!(problem_after(3_600).rule, "service-below");
+    assert_eq!(problem_after(3_600).rule, RuleId::ServiceBelow);
 }
 
 #[test]

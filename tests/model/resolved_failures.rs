@@ -8,7 +8,7 @@ use skep::{
     cluster::{
         Availability, Mode, NodeState, RestartCondition, RestartPolicy, TaskState, UpdateState,
     },
-    triage::{Severity, Thresholds, problems},
+    triage::{RuleId, Severity, Thresholds, problems},
 };
 
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
@@ -54,7 +54,7 @@ fn running(failures: i64, uptime: i64) -> Cluster {
     c
 }
 
-fn alerts(c: &Cluster) -> Vec<(&'static str, Severity, String)> {
+fn alerts(c: &Cluster) -> Vec<(RuleId, Severity, String)> {
     let all = problems(&c.store(), NOW, &Thresholds::default());
     let serious = all.into_iter().filter(|p| p.severity > Severity::Advice);
     serious.map(|p| (p.rule, p.severity, p.message.clone())).collect()
@@ -79,7 +79,7 @@ fn replicas_that_each_fail_once_are_not_a_crash_loop() {
     let reported = alerts(&starting_service(7, 1));
     assert_eq!(
         (reported.len(), reported[0].0, reported[0].1),
-        (1, "service-down", Severity::Warning)
+        (1, RuleId::ServiceDown, Severity::Warning)
     );
     assert!(reported[0].2.starts_with("api 0/3: exit 1"), "{reported:?}");
     for (age, failures) in [(16, 2), (25, 3), (55, 4)] {
@@ -134,7 +134,7 @@ fn task_that_outlives_the_failed_tasks_counts_as_stable() {
         assert!(down.1 == Severity::Critical && down.2.contains("is crash-looping"), "{down:?}");
         for uptime in 6..20 {
             let after = alerts_for(uptime, 3_600);
-            let is_down = after.iter().any(|(rule, ..)| *rule == "service-down");
+            let is_down = after.iter().any(|(rule, ..)| *rule == RuleId::ServiceDown);
             assert!(!is_down, "{failures} failures, {uptime} s after them: {after:?}");
         }
         for uptime in 0..20 {
@@ -197,7 +197,7 @@ fn lost_node_does_not_revive_startup_failures() {
     (node.state, node.updated, node.manager) = (NodeState::Down, Some(ago(3)), None);
     let c = task(c, 3, TaskState::Preparing, 2, 2);
     let rules: Vec<_> = alerts(&c).into_iter().map(|s| s.0).collect();
-    assert_eq!(rules, ["node-down"]);
+    assert_eq!(rules, [RuleId::NodeDown]);
 }
 
 /// After an engine restart, a node reports the exits of all its old tasks with new timestamps.
@@ -244,7 +244,7 @@ fn work_that_completes_after_retries_is_not_reported() {
     let mut c = new_service(3, 60);
     c.last().mode = Mode::ReplicatedJob { concurrent: 1, total: 3 };
     c = task(c, 1, TaskState::Failed, 58, 50);
-    assert_eq!(alerts(&task(c.clone(), 1, TaskState::Starting, 50, 45))[0].0, "job-failed");
+    assert_eq!(alerts(&task(c.clone(), 1, TaskState::Starting, 50, 45))[0].0, RuleId::JobFailed);
     c = task(c, 1, TaskState::Complete, 50, 20);
     let mut c = task(c, 2, TaskState::Running, 20, 19);
     for task in &mut c.tasks {
@@ -374,7 +374,7 @@ fn service_scaled_up_from_zero_gets_the_grace_period_of_a_new_service() {
         c = retry(c, 1, age - 4);
         let all = problems(&c.store(), NOW, &Thresholds::default());
         let down =
-            all.iter().find(|p| p.rule == "service-down").expect("api should be down").clone();
+            all.iter().find(|p| p.rule == RuleId::ServiceDown).expect("api should be down").clone();
         assert_eq!(down.since.exact(), Some(ago(age - 4)), "{down:?}");
         down.severity
     };
@@ -400,7 +400,10 @@ fn updated_in_a_loop(failed_since: i64, uptime: i64) -> Cluster {
 fn update_resolves_a_crash_loop_only_once_new_tasks_outlive_the_failed_ones() {
     for failed_since in [0, 1] {
         let reported = alerts(&updated_in_a_loop(failed_since, 3));
-        assert!(matches!(reported[..], [("crash-loop", Severity::Warning, _)]), "{reported:?}");
+        assert!(
+            matches!(reported[..], [(RuleId::CrashLoop, Severity::Warning, _)]),
+            "{reported:?}"
+        );
         assert!(
             reported[0].2.starts_with("api 3/3 now, but may still be crash-looping"),
             "{reported:?}"
@@ -430,8 +433,8 @@ fn failing_slowly(replicas: u64, failures: i64, uptime: i64) -> Cluster {
 
 fn is_too_early(c: &Cluster) -> bool {
     let reported = alerts(c);
-    let is_expected = |(rule, severity, message): &(&str, Severity, String)| {
-        (*rule, *severity) == ("crash-loop", Severity::Warning)
+    let is_expected = |(rule, severity, message): &(RuleId, Severity, String)| {
+        (*rule, *severity) == (RuleId::CrashLoop, Severity::Warning)
             && message.starts_with("api 2/2 now, but may fail again")
     };
     assert!(reported.iter().all(is_expected), "{reported:?}");

@@ -4,13 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use skep::{
     cluster::{Availability, HealthCheck, Mode, RestartCondition, TaskHealthCheck, TaskState},
-    triage::{Onset, Severity, Thresholds, problems},
+    triage::{Onset, RuleId, Severity, Thresholds, problems},
 };
 
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
 
 const EVICTED: &str = "assigned node no longer meets constraints";
-const DOWN: [(&str, Option<&str>); 1] = [("service-down", Some("attempts-used-up"))];
+const DOWN: [(RuleId, Option<RuleId>); 1] = [(RuleId::ServiceDown, Some(RuleId::AttemptsUsedUp))];
 
 /// Returns a cluster with one service that has no tasks yet.
 fn service(replicas: u64, condition: RestartCondition, max_attempts: u64) -> Cluster {
@@ -31,7 +31,7 @@ fn exited(c: Cluster, lifetime: i64, health: TaskHealthCheck) -> Cluster {
 }
 
 /// Returns the rule and the cause of every warning and critical problem.
-fn findings(c: &Cluster) -> Vec<(&'static str, Option<&'static str>)> {
+fn findings(c: &Cluster) -> Vec<(RuleId, Option<RuleId>)> {
     let all = problems(&c.store(), NOW, &Thresholds::default());
     all.iter().filter(|p| p.severity != Severity::Advice).map(|p| (p.rule, p.cause)).collect()
 }

@@ -7,7 +7,7 @@ use skep::{
         Delta, EntryCategory, ListId, ListScope, Store, TaskState, UpdateState, UpdateStatus,
         consequences,
     },
-    triage::{Onset, Problem, Remedy, Severity, Thresholds, Triage, problems},
+    triage::{Onset, Problem, Remedy, RuleId, Severity, Thresholds, Triage, problems},
 };
 
 use crate::{
@@ -109,7 +109,7 @@ fn failed_update_is_reported_once_with_its_changes() {
     triage.update(&mut store, ago(43));
     let all = triage.problems();
     let reported = alerts(all);
-    assert_eq!((reported.len(), reported[0].rule), (1, "update-rolled-back"), "{reported:?}");
+    assert_eq!((reported.len(), reported[0].rule), (1, RuleId::UpdateRolledBack), "{reported:?}");
     assert_eq!(reported[0].occurrences, 1, "the failure and the rollback are one incident");
     assert_eq!(
         reported[0].since,
@@ -142,7 +142,7 @@ fn failed_update_is_reconstructed_from_tasks_if_skep_starts_later() {
     let c = rolled_back(with_failed_task(before_update()));
     let all = problems(&c.store(), NOW, &Thresholds::default());
     let reported = alerts(&all);
-    assert_eq!((reported.len(), reported[0].rule), (1, "update-rolled-back"));
+    assert_eq!((reported.len(), reported[0].rule), (1, RuleId::UpdateRolledBack));
     assert_eq!(reported[0].since, Onset::At(ago(50)));
     let change = reported[0].preceding_change.as_ref().unwrap();
     assert_eq!((change.text.as_str(), change.at), ("image lab/app:1.0 → lab/app:1.1", ago(60)));
@@ -176,7 +176,7 @@ fn manual_rollback_is_recorded_as_a_change() {
 }
 
 /// Returns the rule and message of the only problem more severe than advice.
-fn only_alert(c: &Cluster) -> (&'static str, String) {
+fn only_alert(c: &Cluster) -> (RuleId, String) {
     let all = problems(&c.store(), NOW, &Thresholds::default());
     let reported = alerts(&all);
     assert_eq!(reported.len(), 1, "{reported:?}");
@@ -190,16 +190,19 @@ fn failure_after_a_rollback_is_not_reported_as_its_cause() {
     let reverted = rolled_back(with_failed_task(before_update()));
     assert_eq!(
         only_alert(&reverted),
-        ("update-rolled-back", format!("web 2/2: {ROLLBACK_SUMMARY}"))
+        (RuleId::UpdateRolledBack, format!("web 2/2: {ROLLBACK_SUMMARY}"))
     );
     for err in ["task: non-zero exit (137)", "task: non-zero exit (1)", "No such container: x"] {
         // The failed task was restarted.
         let c = reverted.clone().task(1, TaskState::Failed, err, 20);
-        assert_eq!(only_alert(&c), ("update-rolled-back", format!("web 2/2: {ROLLBACK_SUMMARY}")));
+        assert_eq!(
+            only_alert(&c),
+            (RuleId::UpdateRolledBack, format!("web 2/2: {ROLLBACK_SUMMARY}"))
+        );
     }
     // A task that was not restarted is a separate problem, even if no task is left running.
     let killed = "killed (exit 137)";
-    for (remaining, rule) in [(1, "service-below"), (0, "service-down")] {
+    for (remaining, rule) in [(1, RuleId::ServiceBelow), (0, RuleId::ServiceDown)] {
         let mut c = reverted.clone();
         c.tasks.retain(|t| t.state != TaskState::Running || t.slot > 2 - remaining);
         for slot in 1..=2 - remaining {
@@ -223,7 +226,7 @@ fn rollback_stays_reported_while_the_service_is_degraded() {
         let c = c.task(2, TaskState::Preparing, "", 2);
         assert_eq!(
             only_alert(&c),
-            ("update-rolled-back", "web: update rolled back".into()),
+            (RuleId::UpdateRolledBack, "web: update rolled back".into()),
             "{age}"
         );
     }
@@ -237,7 +240,7 @@ fn rolled_back_update_is_not_blamed_for_a_later_failure() {
     w.cluster.tasks.retain(|t| t.slot != 1 || t.state == TaskState::Failed);
     w.advance(1);
     w.cluster = rolled_back(w.cluster.clone()).task(1, TaskState::Running, "", 46);
-    assert_eq!(alerts(w.advance(1))[0].rule, "update-rolled-back");
+    assert_eq!(alerts(w.advance(1))[0].rule, RuleId::UpdateRolledBack);
     w.advance(300);
     // One replica fails first.
     let exit = "task: non-zero exit (1)";
@@ -253,7 +256,7 @@ fn rolled_back_update_is_not_blamed_for_a_later_failure() {
     let problem = alerts(w.advance(3))[0].clone();
     assert_eq!(
         (problem.rule, problem.since, &problem.preceding_change),
-        ("service-below", Onset::At(ago(-303)), &None)
+        (RuleId::ServiceBelow, Onset::At(ago(-303)), &None)
     );
     // The manager retains only the last four tasks of each slot.
     w.cluster.tasks.clear();
@@ -265,7 +268,7 @@ fn rolled_back_update_is_not_blamed_for_a_later_failure() {
     let problem = alerts(w.advance(30))[0].clone();
     assert_eq!(
         (problem.rule, problem.occurrences, &problem.preceding_change),
-        ("service-down", 1, &None),
+        (RuleId::ServiceDown, 1, &None),
         "{problem:?}"
     );
     let since = problem.since.exact().expect("the start was observed");
@@ -297,7 +300,7 @@ fn unrelated_old_failures_are_not_reported_as_the_cause_of_a_rollback() {
         c = c.task(slot, TaskState::Failed, "task: non-zero exit (1)", 300);
         c = c.task(slot, TaskState::Starting, "", 1);
     }
-    assert_eq!(only_alert(&c), ("update-rolled-back", "web: update rolled back".into()));
+    assert_eq!(only_alert(&c), (RuleId::UpdateRolledBack, "web: update rolled back".into()));
 }
 
 /// Someone rolled back a bad update, and the manager has since pruned that update's tasks.
@@ -317,7 +320,7 @@ fn rollback_is_not_offered_to_a_spec_that_was_rolled_back() {
         }
         let all = problems(&c.store(), NOW, &Thresholds::default());
         let problem = alerts(&all)[0];
-        assert_eq!(problem.cause, Some("exit-code"), "{problem:?}");
+        assert_eq!(problem.cause, Some(RuleId::ExitCode), "{problem:?}");
         problem.remedies.iter().any(|(remedy, _)| *remedy == Remedy::Rollback)
     };
     assert!(offers_rollback(false));
@@ -331,7 +334,7 @@ fn rollback_stays_reported_at_the_moment_it_completes() {
     let update = c.last().update.as_mut().unwrap();
     (update.message, update.completed) = ("rollback completed".into(), Some(ago(1)));
     let all = problems(&c.store_at(ago(3)), NOW, &Thresholds::default());
-    assert_eq!(alerts(&all).first().map(|p| p.rule), Some("update-rolled-back"));
+    assert_eq!(alerts(&all).first().map(|p| p.rule), Some(RuleId::UpdateRolledBack));
 }
 
 #[test]
@@ -344,7 +347,7 @@ fn rollback_of_an_unschedulable_spec_is_an_outage_until_a_task_runs() {
     c.last().previous = Some(spec("1.1"));
     let problems_for = |c: &Cluster| problems(&c.store(), NOW, &Thresholds::default());
     let down = alerts(&problems_for(&c)).first().map(|p| (p.rule, p.since.exact()));
-    assert_eq!(down, Some(("service-down", c.tasks[0].created)));
+    assert_eq!(down, Some((RuleId::ServiceDown, c.tasks[0].created)));
     // The pending task stays listed, but is ignored during the next update.
     let later = problems_for(&c.task(1, TaskState::Shutdown, "", 2));
     assert!(alerts(&later).is_empty(), "{later:?}");
@@ -373,7 +376,7 @@ fn update_is_not_blamed_if_the_service_failed_the_same_way_before() {
         c.tasks.retain(|task| task.spec.template == 77);
         watched.cluster = c;
         let problem = alerts(watched.advance(30))[0].clone();
-        assert_eq!(problem.rule, "update-paused");
+        assert_eq!(problem.rule, RuleId::UpdatePaused);
         assert_eq!(problem.preceding_change.is_some(), problem.since != since, "{problem:?}");
         let text =
             problem.preceding_change.as_ref().map_or(&problem.explanation, |change| &change.text);
@@ -399,7 +402,7 @@ fn rollback_is_offered_if_the_new_image_cannot_be_pulled() {
         c = c.task(1, TaskState::Rejected, &format!("failed to resolve reference: {err}"), 20);
         Arc::make_mut(&mut c.tasks[0].spec).template = 77;
         let all = problems(&c.store(), NOW, &Thresholds::default());
-        assert_eq!(alerts(&all)[0].cause, Some("registry-unreachable"));
+        assert_eq!(alerts(&all)[0].cause, Some(RuleId::RegistryUnreachable));
         alerts(&all)[0].remedies.iter().any(|(remedy, _)| *remedy == Remedy::Rollback)
     };
     assert!(!offers_rollback(900), "the service has run since the update");

@@ -10,7 +10,7 @@ use skep::{
         Resources, RestartCondition, Role, StatePart, Store, Subject, Task, TaskId, TaskSpec,
         TaskState, UpdateState,
     },
-    triage::{Problem, RULES, Remedy, Severity, Thresholds, problems},
+    triage::{Problem, RULES, Remedy, RuleId, Severity, Thresholds, problems},
 };
 
 use crate::{
@@ -167,121 +167,121 @@ fn moved_with_volume(end: TaskState) -> Cluster {
 
 /// Returns each rule's ID, a scenario that triggers it, and text that its message must contain.
 #[allow(clippy::too_many_lines, reason = "one table")]
-fn cases() -> Vec<(&'static str, Scenario, &'static str)> {
+fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
     let prefix = "no suitable node";
     let exit = |code: i64| format!("task: non-zero exit ({code})");
     let failed_update = "update rolled back due to failure or early termination of task x";
     let updating = |c: Cluster| c.update(UpdateState::Updating, "update in progress");
     vec![
-        ("quorum-lost", with(healthy_cluster(), |c| { set_reachability(c, 1, Reachability::Unreachable); set_reachability(c, 2, Reachability::Unreachable); }).into(), "1 of 3 managers reachable, 2 needed (lost: m2, m3)"),
-        ("memory-near-limit", usage::rule_scenario().into(), "95% of its 100 MiB memory limit"),
-        ("node-disk-filling", usage::rule_scenario().into(), "runs out of disk space in about 3h"),
-        ("oom-repeated", crate::hosts::killed_at(&[250, 170, 100]).into(), "3 times in 2h"),
-        ("cpu-throttled", usage::rule_scenario().into(), "its limit of 0.5 CPU"),
-        ("node-memory-low", usage::rule_scenario().into(), "512 MiB of 8 GiB"),
-        ("node-disk-low", usage::rule_scenario().into(), "1 GiB of 50 GiB"),
-        ("quorum-risk", with(healthy_cluster(), |c| set_reachability(c, 2, Reachability::Unreachable)).into(), "can't lose another (lost: m3)"),
-        ("manager-unreachable", with(healthy_cluster().manager("m5").manager("m6"), |c| set_reachability(c, 2, Reachability::Unreachable)).into(), "4 of 5 managers left"),
-        ("role-pending", with(healthy_cluster(), |c| { c.nodes[3].role = Role::Manager; c.nodes[3].updated = Some(ago(90)); }).into(), "n4 should be a manager but is still a worker"),
-        ("leader-changes", Scenario(healthy_cluster(), vec![100, 200, 300].into_iter().map(|time| event(time, Subject::Other, EntryCategory::Leader, "became the leader")).map(|mut e| { e.text = format!("{}{}", e.text, e.at.nanos()).into(); e }).collect()), "the leader changed 3 times in 10m (current leader: m1)"),
-        ("managers-even", healthy_cluster().manager("m5").into(), "4 managers tolerate 1 failure, the same as 3"),
-        ("node-never-joined", with(healthy_cluster().node("n5"), |c| { c.nodes[4].state = NodeState::Unknown; c.nodes[4].engine = "".into(); }).into(), "node entry n5 never joined"),
-        ("manager-single", cluster().manager("m1").node("n2").service("web", 2).into(), "one manager for 2 nodes"),
-        ("node-left-behind", with(healthy_cluster().down("n4", "").node("n4"), |c| { c.nodes[4].id = "id-of-n4-now".into(); c.nodes[4].created = Some(ago(60)); }).into(), "stale entry id-of-n4 of n4 remains after the node rejoined as id-of-n4-now"),
-        ("manager-load", with(healthy_cluster(), |c| { spec(&mut c.tasks[0]).reserved.memory = 6 << 30; }).into(), "75% of its memory"),
-        ("engine-skew", with(healthy_cluster(), |c| c.nodes[3].engine = "20.10.24".into()).into(), "28.5.2 on m1, m2, m3; 20.10.24 on n4"),
-        ("ca-rotation", with(healthy_cluster(), |c| { for n in &mut c.nodes[..3] { n.trust_root_fingerprint = 2; n.updated = Some(ago(3_600)); } }).into(), "n4 still trusts the old root"),
-        ("node-down", healthy_cluster().down("n4", "heartbeat failure").into(), "node n4 is down (heartbeat failure); 1 service is missing replicas; 1 task affected"),
-        ("node-disconnected", with(healthy_cluster(), |c| { c.nodes[3].state = NodeState::Disconnected; c.nodes[3].updated = Some(ago(60)); }).into(), "node n4 is disconnected"),
-        ("node-flapping", { let c = healthy_cluster(); let id = node_subject(&c, 3); Scenario(c, vec![60, 200, 400].into_iter().map(|time| event(time, id.clone(), EntryCategory::NodeLost, &format!("lost {time}"))).collect()) }, "node n4 went down 3 times in 15m"),
-        ("cert-expiry", with(healthy_cluster().down("n4", ""), |c| { c.nodes[3].created = Some(ago(400 * 86_400)); c.nodes[3].updated = Some(ago(30 * 86_400)); }).into(), "may have expired: offline for 30d, certificates last 90d"),
-        ("clock-skew", with(healthy_cluster(), |c| { for t in c.tasks.iter_mut().filter(|t| t.node.as_ref().is_some_and(|n| n.as_str() == "id-of-n4")) { t.since = t.updated.map(|time| time.add_nanos(42_000_000_000)); } }).into(), "n4's clock is at least 42s ahead of the leader's"),
-        ("task-on-drained", with(healthy_cluster(), |c| { c.nodes[3].availability = Availability::Drain; c.nodes[3].updated = Some(ago(300)); }).into(), "1 task is still on drained node n4"),
-        ("node-paused", with(healthy_cluster(), |c| c.nodes[3].availability = Availability::Pause).into(), "n4 is paused: it keeps its 1 task but gets no new ones"),
-        ("service-down", failing(&exit(3)).into(), "web 0/4: exit 3"),
-        ("service-below", pending("").into(), "web 3/4: 1 task stuck in pending"),
-        ("global-missing", with(healthy_cluster(), |c| { c.last().mode = Mode::Global; for t in &mut c.tasks { t.slot = 0; } c.tasks.pop(); }).into(), "web is missing on"),
-        ("orphaned-tasks", healthy_cluster().task(9, TaskState::Orphaned, "", 90_000).into(), "web has 1 orphaned task"),
-        ("job-failed", with(without_tasks(), |c| c.last().mode = Mode::ReplicatedJob { concurrent: 1, total: 3 }).task(1, TaskState::Failed, &exit(5), 30).into(), "job web 0 of 3 done: 1 failed task, no longer retrying"),
-        ("attempts-used-up", with(failing(&exit(1)), |c| { spec(&mut c.tasks[0]).restart.condition = RestartCondition::None; }).into(), "not restarted because its restart policy is none"),
-        ("crash-loop", healthy_cluster().task(1, TaskState::Failed, &exit(3), 10).task(1, TaskState::Failed, &exit(3), 20).task(1, TaskState::Failed, &exit(4), 30).into(), "web (4/4 running) had 3 failures in 20s, exit codes 3 ×2, 4 ×1, different errors"),
-        ("update-paused", healthy_cluster().update(UpdateState::Paused, "update paused due to failure or early termination of task x").into(), "web's update is paused (4/4 running)"),
-        ("update-paused-done", with(healthy_cluster().update(UpdateState::Paused, "update paused due to failure or early termination of task x"), |c| { let template = c.last().template; for t in &mut c.tasks { (t.state, t.desired, t.created) = (TaskState::Complete, TaskState::Shutdown, Some(ago(125))); let s = spec(t); s.restart.condition = RestartCondition::None; s.template = template; } }).into(), "web: Docker shows the update as paused, but all tasks completed"),
-        ("global-nowhere", with(without_tasks(), |c| { c.last().mode = Mode::Global; c.last().constraints = vec!["node.labels.gpu==yes".into()]; }).into(), "web is not running on any node: no node meets node.labels.gpu==yes"),
-        ("rollback-paused", healthy_cluster().update(UpdateState::RollbackPaused, "rollback paused due to failure or early termination of task x").into(), "web's rollback is paused (4/4 running)"),
-        ("update-rolled-back", healthy_cluster().update(UpdateState::RollbackCompleted, failed_update).into(), "web 4/4: update rolled back"),
-        ("update-stuck", stuck_start_first_update(60).into(), "update stuck: the old task holds host port 8080 until the new one runs"),
-        ("update-slow", with(updating(healthy_cluster()), |c| c.last().update.as_mut().unwrap().started = Some(ago(3_600))).into(), "updating for 1h, 4 tasks updated so far"),
-        ("update-endless", with(updating(without_tasks()), |c| c.last().update_config.on_failure = FailureAction::Continue).task(1, TaskState::Failed, &exit(1), 10).task(2, TaskState::Failed, &exit(1), 12).into(), "update is continuing, but all new tasks are failing"),
-        ("oom-killed", failing(&exit(137)).into(), "killed (exit 137), possibly at its memory limit of 512 MiB"),
-        ("killed", with(failing(&exit(137)), |c| c.last().limits = Resources::default()).remade().into(), "killed (exit 137) with no memory limit set"),
-        ("unhealthy", failing("task: non-zero exit (143): dockerexec: unhealthy container").into(), "its health check failed"),
-        ("terminated", failing(&exit(143)).into(), "terminated (exit 143)"),
-        ("command-failed", failing("starting container failed: failed to create task for container: failed to create shim task: OCI runtime create failed: runc create failed: unable to start container process: exec: \"/app\": stat /app: no such file or directory: unknown").into(), "/app not found"),
-        ("start-failed", failing("starting container failed: unable to find user nosuchuser: no matching entries in passwd file").into(), "failed to start: unable to find user nosuchuser"),
-        ("exit-code", failing(&exit(3)).into(), "exit 3"),
-        ("exit-zero", (1..4).fold(healthy_cluster(), |c, i| c.task(1, TaskState::Complete, "", i * 6)).into(), "exits with code 0 and restarts"),
-        ("image-missing", rejected("No such image: shop/api:1.8").into(), "image shop/api:1.8 not found on"),
-        ("registry-auth", rejected("pull access denied for shop/api, repository does not exist or may require 'docker login'").into(), "the registry denied access"),
-        ("registry-limit", rejected("toomanyrequests: You have reached your pull rate limit").into(), "rate limit reached"),
-        ("registry-unreachable", rejected("Get \"https://reg/v2/\": dial tcp: lookup reg: i/o timeout").into(), "can't reach the registry"),
-        ("image-platform", rejected("no matching manifest for linux/arm64/v8 in the manifest list entries").into(), "has the wrong platform for"),
-        ("digest-drift", with(healthy_cluster(), |c| { spec(&mut c.tasks[0]).image = "a:1@sha256:0123456789".into(); spec(&mut c.tasks[1]).image = "a:1@sha256:9876543210".into(); }).into(), "1 task with 01234567, 1 task with 98765432"),
-        ("image-latest", with(healthy_cluster(), |c| { c.last().image = "shop/api:latest".into(); c.last().created = Some(ago(60 * 86_400)); }).into(), "web has run shop/api:latest without an update for 60d"),
-        ("bind-missing", rejected("invalid mount config for type \"bind\": bind source path does not exist: /srv/data").into(), "bind mount source /srv/data does not exist on"),
-        ("secret-missing", rejected("secret db_password not found").into(), "secret missing: secret db_password not found"),
-        ("config-missing", rejected("config reference nginx not found").into(), "config missing"),
-        ("network-missing", rejected("network back not found").into(), "network missing: network back not found"),
-        ("volume-failed", rejected("error while mounting volume '/var/lib/docker/volumes/x': failed to mount local volume: no such file").into(), "volume mount failed on"),
-        ("address-exhaustion", waiting(TaskState::New, "", 60).into(), "network back is out of addresses (10.9.0.0/29 has 5), 1 task waiting"),
-        ("address-conflict", rejected("failed to allocate gateway (10.255.0.1): Address already in use").into(), "network setup failed on m3: failed to allocate gateway (10.255.0.1): Address already in use"),
-        ("disk-full", rejected("write /data/containers/d0/.tmp-config.json: no space left on device").into(), "manager m3 has no disk space left; web is down"),
-        ("no-disk-space", rejected("write /data/containers/d0/.tmp-config.json: no space left on device").into(), "web 0/4: no disk space left on m3"),
-        ("task-error", rejected("invalid CapAdd: unknown capability: \"CAP_NOSUCH\"").into(), "web 0/4: invalid CapAdd: unknown capability: \"CAP_NOSUCH\""),
-        ("port-taken", failing("starting container failed: driver failed programming external connectivity: Bind for 0.0.0.0:80 failed: port is already allocated").into(), "port already in use on"),
-        ("no-node-constraint", with(pending(&format!("{prefix} (scheduling constraints not satisfied on 4 nodes)")), |c| c.last().constraints = vec!["node.labels.zone==mars".into()]).remade().into(), "no node meets node.labels.zone==mars"),
-        ("no-node-resources", with(pending(&format!("{prefix} (insufficient resources on 4 nodes)")), |c| c.last().reserved.memory = 999 << 30).remade().into(), "no node has 999 GiB of memory to reserve (best: "),
-        ("no-node-port", with(pending(&format!("{prefix} (host-mode port already in use on 4 nodes)")), |c| { publish_port(c, PublishMode::Host); run_on_every_node(c); }).remade().into(), "host port 8080 is in use by its own tasks"),
-        ("no-node-max", with(pending(&format!("{prefix} (max replicas per node limit exceed)")), |c| { c.last().max_per_node = 1; run_on_every_node(c); }).remade().into(), "limit of 1 per node on 4 nodes allows 4 of 5 replicas"),
-        ("no-node-platform", with(pending(&format!("{prefix} (unsupported platform on 4 nodes)")), |c| c.last().platforms = vec![Platform { os: "linux".into(), arch: "arm64".into() }]).remade().into(), "the image is built for linux/arm64, but the nodes are linux/x86_64"),
-        ("no-node-plugin", with(pending(&format!("{prefix} (missing plugin on 4 nodes)")), |c| c.last().log_driver = Some("splunk".into())).remade().into(), "no node has volume driver nfs and log driver splunk"),
-        ("no-node-volume", pending(&format!("{prefix} (cannot fulfill requested CSI volume mounts on 4 nodes)")).into(), "no node can reach its CSI volume"),
-        ("no-node-available", with(pending(&format!("{prefix} (4 nodes not available for new tasks)")), |c| for n in &mut c.nodes { n.availability = Availability::Pause; }).into(), "no eligible node is available: m1 is paused"),
-        ("stuck-new", waiting(TaskState::New, "", 60).into(), "1 task stuck in new"),
-        ("stuck-allocated", waiting(TaskState::Allocated, "", 60).into(), "1 task stuck in allocated"),
-        ("stuck-pending", waiting(TaskState::Pending, "", 60).into(), "1 task stuck in pending"),
-        ("stuck-assigned", waiting(TaskState::Accepted, "", 60).into(), "1 task stuck in assigned on"),
-        ("stuck-preparing", waiting(TaskState::Preparing, "", 300).into(), "1 task stuck in preparing (image pull or volume setup) on"),
-        ("stuck-starting", waiting(TaskState::Starting, "", 300).into(), "1 task stuck in starting on"),
-        ("all-on-one", with(healthy_cluster(), |c| { let first_node = c.nodes[0].id.clone(); for t in &mut c.tasks { t.node = Some(first_node.clone()); } }).into(), "web: all 4 replicas are on m1, although 3 other nodes could run them"),
-        ("unbalanced", { let mut c = healthy_cluster(); for _ in 0..4 { c = c.service("more", 3); } c.tasks.retain(|t| t.node.as_ref().is_none_or(|n| n.as_str() != "id-of-n4")); let id = node_subject(&c, 3); Scenario(c, vec![event(900, id, EntryCategory::NodeBack, "back")]) }, "n4 is back but runs 0 tasks, while other nodes average 4"),
-        ("pinned", with(healthy_cluster(), |c| c.last().mounts = vec![Mount { kind: "volume".into(), source: "data".into(), target: "/d".into(), read_only: false, driver: "".into(), filesystem: "".into() }]).into(), "web uses the local volume data"),
-        ("volume-left", moved_with_volume(TaskState::Shutdown).into(), "volume data is on"),
-        ("single-replica", with(cluster().manager("m1").manager("m2").manager("m3").service("web", 1), |c| publish_port(c, PublishMode::Ingress)).into(), "web is published and has only one replica"),
-        ("half-on-one", with(healthy_cluster(), |c| { let first_node = c.nodes[0].id.clone(); for t in &mut c.tasks[..3] { t.node = Some(first_node.clone()); } }).into(), "web drops to 1 of 4 replicas if m1 fails"),
-        ("secret-gone", with(healthy_cluster(), |c| c.absent.push((StatePart::Secrets, "id-of-db_password"))).into(), "web refers to secret db_password, which does not exist"),
-        ("config-gone", with(healthy_cluster(), |c| { c.last().configs = ["a", "b"].map(|n| Reference { id: n.into(), name: n.into() }).into(); c.absent.extend([(StatePart::Configs, "a"), (StatePart::Configs, "b")]); }).into(), "web refers to configs a, b, which do not exist"),
-        ("network-gone", with(healthy_cluster(), |c| c.absent.push((StatePart::Networks, "id-of-back"))).into(), "web refers to network id-of-back, which does not exist"),
-        ("drain-unfinished", with(healthy_cluster(), |c| { c.nodes[3].labels = vec![("skep.drain".into(), "active".into())]; c.nodes[3].updated = Some(ago(400)); }).into(), "the graceful drain of n4 is unfinished"),
-        ("move-unfinished", with(healthy_cluster(), |c| { c.last().labels = vec![("skep.move".into(), "{}".into())]; c.last().updated = Some(ago(400)); }).into(), "web has a temporary spec"),
-        ("peer-missing", overlay_cluster().into(), "n3 is cut off from the overlay networks: port 7946"),
-        ("network-full", with(healthy_cluster().network("back", "10.9.0.0/28"), fill_back_network).into(), "network back: 9 of 10 addresses are in use (10.9.0.0/28)"),
-        ("port-twice", with(healthy_cluster().port(8080).service("api", 4), |c| publish_port(c, PublishMode::Host)).into(), "port 8080/tcp is published by api, web"),
-        ("stack-versions", with(healthy_cluster().service("shop_web", 2).service("shop_api", 2), |c| c.last().image = "shop/api:1.9".into()).into(), "stack shop runs multiple versions of shop/api: 1.8 (shop_web) and 1.9 (shop_api)"),
-        ("stack-drift", with(healthy_cluster().service("shop_web", 2), |c| c.drifts.push(drift("TaskTemplate.ContainerSpec.Image", ago(120)))).into(), "shop has drifted: web: image web:1 → web:2 (ann: update image)"),
-        ("deploy-unfinished", with(healthy_cluster().service("shop_web", 2), |c| c.drifts.push(unfinished(ago(120)))).into(), "shop: the deploy by ann stopped after 1 of 2 changes; possibly not applied: update shop_web"),
-        ("secret-unused", healthy_cluster().secret("db_password").secret("old-1").secret("old-2").into(), "2 secrets are not used by any service: old-1, old-2"),
-        ("config-unused", healthy_cluster().config("nginx").into(), "1 config is not used by any service: nginx"),
-        ("network-unused", healthy_cluster().network("back", "10.9.0.0/24").network("front", "10.9.1.0/24").into(), "1 network is not used by any service: front"),
-        ("capacity-full", with(healthy_cluster(), |c| for t in &mut c.tasks { spec(t).reserved.memory = 15 << 29; }).into(), "93% of memory (30 GiB of 32 GiB) reserved"),
-        ("capacity-spare", with(healthy_cluster(), |c| for t in &mut c.tasks { spec(t).reserved.memory = 5 << 30; }).into(), "1 task can't be rescheduled (0.25 CPU and 5 GiB reserved there)"),
-        ("start-first-data", with(healthy_cluster().service("db", 1), |c| c.last().update_config.order = "start-first".into()).into(), "db updates start-first, so two copies write to data at once"),
-        ("no-health-check", with(healthy_cluster(), |c| { c.last().health_check = false; publish_port(c, PublishMode::Ingress); }).into(), "web has no health check in its spec"),
-        ("no-limits", with(healthy_cluster(), |c| c.last().limits = Resources::default()).into(), "web has no memory limit"),
+        (RuleId::QuorumLost, with(healthy_cluster(), |c| { set_reachability(c, 1, Reachability::Unreachable); set_reachability(c, 2, Reachability::Unreachable); }).into(), "1 of 3 managers reachable, 2 needed (lost: m2, m3)"),
+        (RuleId::MemoryNearLimit, usage::rule_scenario().into(), "95% of its 100 MiB memory limit"),
+        (RuleId::NodeDiskFilling, usage::rule_scenario().into(), "runs out of disk space in about 3h"),
+        (RuleId::OomRepeated, crate::hosts::killed_at(&[250, 170, 100]).into(), "3 times in 2h"),
+        (RuleId::CpuThrottled, usage::rule_scenario().into(), "its limit of 0.5 CPU"),
+        (RuleId::NodeMemoryLow, usage::rule_scenario().into(), "512 MiB of 8 GiB"),
+        (RuleId::NodeDiskLow, usage::rule_scenario().into(), "1 GiB of 50 GiB"),
+        (RuleId::QuorumRisk, with(healthy_cluster(), |c| set_reachability(c, 2, Reachability::Unreachable)).into(), "can't lose another (lost: m3)"),
+        (RuleId::ManagerUnreachable, with(healthy_cluster().manager("m5").manager("m6"), |c| set_reachability(c, 2, Reachability::Unreachable)).into(), "4 of 5 managers left"),
+        (RuleId::RolePending, with(healthy_cluster(), |c| { c.nodes[3].role = Role::Manager; c.nodes[3].updated = Some(ago(90)); }).into(), "n4 should be a manager but is still a worker"),
+        (RuleId::LeaderChanges, Scenario(healthy_cluster(), vec![100, 200, 300].into_iter().map(|time| event(time, Subject::Other, EntryCategory::Leader, "became the leader")).map(|mut e| { e.text = format!("{}{}", e.text, e.at.nanos()).into(); e }).collect()), "the leader changed 3 times in 10m (current leader: m1)"),
+        (RuleId::ManagersEven, healthy_cluster().manager("m5").into(), "4 managers tolerate 1 failure, the same as 3"),
+        (RuleId::NodeNeverJoined, with(healthy_cluster().node("n5"), |c| { c.nodes[4].state = NodeState::Unknown; c.nodes[4].engine = "".into(); }).into(), "node entry n5 never joined"),
+        (RuleId::ManagerSingle, cluster().manager("m1").node("n2").service("web", 2).into(), "one manager for 2 nodes"),
+        (RuleId::NodeLeftBehind, with(healthy_cluster().down("n4", "").node("n4"), |c| { c.nodes[4].id = "id-of-n4-now".into(); c.nodes[4].created = Some(ago(60)); }).into(), "stale entry id-of-n4 of n4 remains after the node rejoined as id-of-n4-now"),
+        (RuleId::ManagerLoad, with(healthy_cluster(), |c| { spec(&mut c.tasks[0]).reserved.memory = 6 << 30; }).into(), "75% of its memory"),
+        (RuleId::EngineSkew, with(healthy_cluster(), |c| c.nodes[3].engine = "20.10.24".into()).into(), "28.5.2 on m1, m2, m3; 20.10.24 on n4"),
+        (RuleId::CaRotation, with(healthy_cluster(), |c| { for n in &mut c.nodes[..3] { n.trust_root_fingerprint = 2; n.updated = Some(ago(3_600)); } }).into(), "n4 still trusts the old root"),
+        (RuleId::NodeDown, healthy_cluster().down("n4", "heartbeat failure").into(), "node n4 is down (heartbeat failure); 1 service is missing replicas; 1 task affected"),
+        (RuleId::NodeDisconnected, with(healthy_cluster(), |c| { c.nodes[3].state = NodeState::Disconnected; c.nodes[3].updated = Some(ago(60)); }).into(), "node n4 is disconnected"),
+        (RuleId::NodeFlapping, { let c = healthy_cluster(); let id = node_subject(&c, 3); Scenario(c, vec![60, 200, 400].into_iter().map(|time| event(time, id.clone(), EntryCategory::NodeLost, &format!("lost {time}"))).collect()) }, "node n4 went down 3 times in 15m"),
+        (RuleId::CertExpiry, with(healthy_cluster().down("n4", ""), |c| { c.nodes[3].created = Some(ago(400 * 86_400)); c.nodes[3].updated = Some(ago(30 * 86_400)); }).into(), "may have expired: offline for 30d, certificates last 90d"),
+        (RuleId::ClockSkew, with(healthy_cluster(), |c| { for t in c.tasks.iter_mut().filter(|t| t.node.as_ref().is_some_and(|n| n.as_str() == "id-of-n4")) { t.since = t.updated.map(|time| time.add_nanos(42_000_000_000)); } }).into(), "n4's clock is at least 42s ahead of the leader's"),
+        (RuleId::TaskOnDrained, with(healthy_cluster(), |c| { c.nodes[3].availability = Availability::Drain; c.nodes[3].updated = Some(ago(300)); }).into(), "1 task is still on drained node n4"),
+        (RuleId::NodePaused, with(healthy_cluster(), |c| c.nodes[3].availability = Availability::Pause).into(), "n4 is paused: it keeps its 1 task but gets no new ones"),
+        (RuleId::ServiceDown, failing(&exit(3)).into(), "web 0/4: exit 3"),
+        (RuleId::ServiceBelow, pending("").into(), "web 3/4: 1 task stuck in pending"),
+        (RuleId::GlobalMissing, with(healthy_cluster(), |c| { c.last().mode = Mode::Global; for t in &mut c.tasks { t.slot = 0; } c.tasks.pop(); }).into(), "web is missing on"),
+        (RuleId::OrphanedTasks, healthy_cluster().task(9, TaskState::Orphaned, "", 90_000).into(), "web has 1 orphaned task"),
+        (RuleId::JobFailed, with(without_tasks(), |c| c.last().mode = Mode::ReplicatedJob { concurrent: 1, total: 3 }).task(1, TaskState::Failed, &exit(5), 30).into(), "job web 0 of 3 done: 1 failed task, no longer retrying"),
+        (RuleId::AttemptsUsedUp, with(failing(&exit(1)), |c| { spec(&mut c.tasks[0]).restart.condition = RestartCondition::None; }).into(), "not restarted because its restart policy is none"),
+        (RuleId::CrashLoop, healthy_cluster().task(1, TaskState::Failed, &exit(3), 10).task(1, TaskState::Failed, &exit(3), 20).task(1, TaskState::Failed, &exit(4), 30).into(), "web (4/4 running) had 3 failures in 20s, exit codes 3 ×2, 4 ×1, different errors"),
+        (RuleId::UpdatePaused, healthy_cluster().update(UpdateState::Paused, "update paused due to failure or early termination of task x").into(), "web's update is paused (4/4 running)"),
+        (RuleId::UpdatePausedDone, with(healthy_cluster().update(UpdateState::Paused, "update paused due to failure or early termination of task x"), |c| { let template = c.last().template; for t in &mut c.tasks { (t.state, t.desired, t.created) = (TaskState::Complete, TaskState::Shutdown, Some(ago(125))); let s = spec(t); s.restart.condition = RestartCondition::None; s.template = template; } }).into(), "web: Docker shows the update as paused, but all tasks completed"),
+        (RuleId::GlobalNowhere, with(without_tasks(), |c| { c.last().mode = Mode::Global; c.last().constraints = vec!["node.labels.gpu==yes".into()]; }).into(), "web is not running on any node: no node meets node.labels.gpu==yes"),
+        (RuleId::RollbackPaused, healthy_cluster().update(UpdateState::RollbackPaused, "rollback paused due to failure or early termination of task x").into(), "web's rollback is paused (4/4 running)"),
+        (RuleId::UpdateRolledBack, healthy_cluster().update(UpdateState::RollbackCompleted, failed_update).into(), "web 4/4: update rolled back"),
+        (RuleId::UpdateStuck, stuck_start_first_update(60).into(), "update stuck: the old task holds host port 8080 until the new one runs"),
+        (RuleId::UpdateSlow, with(updating(healthy_cluster()), |c| c.last().update.as_mut().unwrap().started = Some(ago(3_600))).into(), "updating for 1h, 4 tasks updated so far"),
+        (RuleId::UpdateEndless, with(updating(without_tasks()), |c| c.last().update_config.on_failure = FailureAction::Continue).task(1, TaskState::Failed, &exit(1), 10).task(2, TaskState::Failed, &exit(1), 12).into(), "update is continuing, but all new tasks are failing"),
+        (RuleId::OomKilled, failing(&exit(137)).into(), "killed (exit 137), possibly at its memory limit of 512 MiB"),
+        (RuleId::Killed, with(failing(&exit(137)), |c| c.last().limits = Resources::default()).remade().into(), "killed (exit 137) with no memory limit set"),
+        (RuleId::Unhealthy, failing("task: non-zero exit (143): dockerexec: unhealthy container").into(), "its health check failed"),
+        (RuleId::Terminated, failing(&exit(143)).into(), "terminated (exit 143)"),
+        (RuleId::CommandFailed, failing("starting container failed: failed to create task for container: failed to create shim task: OCI runtime create failed: runc create failed: unable to start container process: exec: \"/app\": stat /app: no such file or directory: unknown").into(), "/app not found"),
+        (RuleId::StartFailed, failing("starting container failed: unable to find user nosuchuser: no matching entries in passwd file").into(), "failed to start: unable to find user nosuchuser"),
+        (RuleId::ExitCode, failing(&exit(3)).into(), "exit 3"),
+        (RuleId::ExitZero, (1..4).fold(healthy_cluster(), |c, i| c.task(1, TaskState::Complete, "", i * 6)).into(), "exits with code 0 and restarts"),
+        (RuleId::ImageMissing, rejected("No such image: shop/api:1.8").into(), "image shop/api:1.8 not found on"),
+        (RuleId::RegistryAuth, rejected("pull access denied for shop/api, repository does not exist or may require 'docker login'").into(), "the registry denied access"),
+        (RuleId::RegistryLimit, rejected("toomanyrequests: You have reached your pull rate limit").into(), "rate limit reached"),
+        (RuleId::RegistryUnreachable, rejected("Get \"https://reg/v2/\": dial tcp: lookup reg: i/o timeout").into(), "can't reach the registry"),
+        (RuleId::ImagePlatform, rejected("no matching manifest for linux/arm64/v8 in the manifest list entries").into(), "has the wrong platform for"),
+        (RuleId::DigestDrift, with(healthy_cluster(), |c| { spec(&mut c.tasks[0]).image = "a:1@sha256:0123456789".into(); spec(&mut c.tasks[1]).image = "a:1@sha256:9876543210".into(); }).into(), "1 task with 01234567, 1 task with 98765432"),
+        (RuleId::ImageLatest, with(healthy_cluster(), |c| { c.last().image = "shop/api:latest".into(); c.last().created = Some(ago(60 * 86_400)); }).into(), "web has run shop/api:latest without an update for 60d"),
+        (RuleId::BindMissing, rejected("invalid mount config for type \"bind\": bind source path does not exist: /srv/data").into(), "bind mount source /srv/data does not exist on"),
+        (RuleId::SecretMissing, rejected("secret db_password not found").into(), "secret missing: secret db_password not found"),
+        (RuleId::ConfigMissing, rejected("config reference nginx not found").into(), "config missing"),
+        (RuleId::NetworkMissing, rejected("network back not found").into(), "network missing: network back not found"),
+        (RuleId::VolumeFailed, rejected("error while mounting volume '/var/lib/docker/volumes/x': failed to mount local volume: no such file").into(), "volume mount failed on"),
+        (RuleId::AddressExhaustion, waiting(TaskState::New, "", 60).into(), "network back is out of addresses (10.9.0.0/29 has 5), 1 task waiting"),
+        (RuleId::AddressConflict, rejected("failed to allocate gateway (10.255.0.1): Address already in use").into(), "network setup failed on m3: failed to allocate gateway (10.255.0.1): Address already in use"),
+        (RuleId::DiskFull, rejected("write /data/containers/d0/.tmp-config.json: no space left on device").into(), "manager m3 has no disk space left; web is down"),
+        (RuleId::NoDiskSpace, rejected("write /data/containers/d0/.tmp-config.json: no space left on device").into(), "web 0/4: no disk space left on m3"),
+        (RuleId::TaskError, rejected("invalid CapAdd: unknown capability: \"CAP_NOSUCH\"").into(), "web 0/4: invalid CapAdd: unknown capability: \"CAP_NOSUCH\""),
+        (RuleId::PortTaken, failing("starting container failed: driver failed programming external connectivity: Bind for 0.0.0.0:80 failed: port is already allocated").into(), "port already in use on"),
+        (RuleId::NoNodeConstraint, with(pending(&format!("{prefix} (scheduling constraints not satisfied on 4 nodes)")), |c| c.last().constraints = vec!["node.labels.zone==mars".into()]).remade().into(), "no node meets node.labels.zone==mars"),
+        (RuleId::NoNodeResources, with(pending(&format!("{prefix} (insufficient resources on 4 nodes)")), |c| c.last().reserved.memory = 999 << 30).remade().into(), "no node has 999 GiB of memory to reserve (best: "),
+        (RuleId::NoNodePort, with(pending(&format!("{prefix} (host-mode port already in use on 4 nodes)")), |c| { publish_port(c, PublishMode::Host); run_on_every_node(c); }).remade().into(), "host port 8080 is in use by its own tasks"),
+        (RuleId::NoNodeMax, with(pending(&format!("{prefix} (max replicas per node limit exceed)")), |c| { c.last().max_per_node = 1; run_on_every_node(c); }).remade().into(), "limit of 1 per node on 4 nodes allows 4 of 5 replicas"),
+        (RuleId::NoNodePlatform, with(pending(&format!("{prefix} (unsupported platform on 4 nodes)")), |c| c.last().platforms = vec![Platform { os: "linux".into(), arch: "arm64".into() }]).remade().into(), "the image is built for linux/arm64, but the nodes are linux/x86_64"),
+        (RuleId::NoNodePlugin, with(pending(&format!("{prefix} (missing plugin on 4 nodes)")), |c| c.last().log_driver = Some("splunk".into())).remade().into(), "no node has volume driver nfs and log driver splunk"),
+        (RuleId::NoNodeVolume, pending(&format!("{prefix} (cannot fulfill requested CSI volume mounts on 4 nodes)")).into(), "no node can reach its CSI volume"),
+        (RuleId::NoNodeAvailable, with(pending(&format!("{prefix} (4 nodes not available for new tasks)")), |c| for n in &mut c.nodes { n.availability = Availability::Pause; }).into(), "no eligible node is available: m1 is paused"),
+        (RuleId::StuckNew, waiting(TaskState::New, "", 60).into(), "1 task stuck in new"),
+        (RuleId::StuckAllocated, waiting(TaskState::Allocated, "", 60).into(), "1 task stuck in allocated"),
+        (RuleId::StuckPending, waiting(TaskState::Pending, "", 60).into(), "1 task stuck in pending"),
+        (RuleId::StuckAssigned, waiting(TaskState::Accepted, "", 60).into(), "1 task stuck in assigned on"),
+        (RuleId::StuckPreparing, waiting(TaskState::Preparing, "", 300).into(), "1 task stuck in preparing (image pull or volume setup) on"),
+        (RuleId::StuckStarting, waiting(TaskState::Starting, "", 300).into(), "1 task stuck in starting on"),
+        (RuleId::AllOnOne, with(healthy_cluster(), |c| { let first_node = c.nodes[0].id.clone(); for t in &mut c.tasks { t.node = Some(first_node.clone()); } }).into(), "web: all 4 replicas are on m1, although 3 other nodes could run them"),
+        (RuleId::Unbalanced, { let mut c = healthy_cluster(); for _ in 0..4 { c = c.service("more", 3); } c.tasks.retain(|t| t.node.as_ref().is_none_or(|n| n.as_str() != "id-of-n4")); let id = node_subject(&c, 3); Scenario(c, vec![event(900, id, EntryCategory::NodeBack, "back")]) }, "n4 is back but runs 0 tasks, while other nodes average 4"),
+        (RuleId::Pinned, with(healthy_cluster(), |c| c.last().mounts = vec![Mount { kind: "volume".into(), source: "data".into(), target: "/d".into(), read_only: false, driver: "".into(), filesystem: "".into() }]).into(), "web uses the local volume data"),
+        (RuleId::VolumeLeft, moved_with_volume(TaskState::Shutdown).into(), "volume data is on"),
+        (RuleId::SingleReplica, with(cluster().manager("m1").manager("m2").manager("m3").service("web", 1), |c| publish_port(c, PublishMode::Ingress)).into(), "web is published and has only one replica"),
+        (RuleId::HalfOnOne, with(healthy_cluster(), |c| { let first_node = c.nodes[0].id.clone(); for t in &mut c.tasks[..3] { t.node = Some(first_node.clone()); } }).into(), "web drops to 1 of 4 replicas if m1 fails"),
+        (RuleId::SecretGone, with(healthy_cluster(), |c| c.absent.push((StatePart::Secrets, "id-of-db_password"))).into(), "web refers to secret db_password, which does not exist"),
+        (RuleId::ConfigGone, with(healthy_cluster(), |c| { c.last().configs = ["a", "b"].map(|n| Reference { id: n.into(), name: n.into() }).into(); c.absent.extend([(StatePart::Configs, "a"), (StatePart::Configs, "b")]); }).into(), "web refers to configs a, b, which do not exist"),
+        (RuleId::NetworkGone, with(healthy_cluster(), |c| c.absent.push((StatePart::Networks, "id-of-back"))).into(), "web refers to network id-of-back, which does not exist"),
+        (RuleId::DrainUnfinished, with(healthy_cluster(), |c| { c.nodes[3].labels = vec![("skep.drain".into(), "active".into())]; c.nodes[3].updated = Some(ago(400)); }).into(), "the graceful drain of n4 is unfinished"),
+        (RuleId::MoveUnfinished, with(healthy_cluster(), |c| { c.last().labels = vec![("skep.move".into(), "{}".into())]; c.last().updated = Some(ago(400)); }).into(), "web has a temporary spec"),
+        (RuleId::PeerMissing, overlay_cluster().into(), "n3 is cut off from the overlay networks: port 7946"),
+        (RuleId::NetworkFull, with(healthy_cluster().network("back", "10.9.0.0/28"), fill_back_network).into(), "network back: 9 of 10 addresses are in use (10.9.0.0/28)"),
+        (RuleId::PortTwice, with(healthy_cluster().port(8080).service("api", 4), |c| publish_port(c, PublishMode::Host)).into(), "port 8080/tcp is published by api, web"),
+        (RuleId::StackVersions, with(healthy_cluster().service("shop_web", 2).service("shop_api", 2), |c| c.last().image = "shop/api:1.9".into()).into(), "stack shop runs multiple versions of shop/api: 1.8 (shop_web) and 1.9 (shop_api)"),
+        (RuleId::StackDrift, with(healthy_cluster().service("shop_web", 2), |c| c.drifts.push(drift("TaskTemplate.ContainerSpec.Image", ago(120)))).into(), "shop has drifted: web: image web:1 → web:2 (ann: update image)"),
+        (RuleId::DeployUnfinished, with(healthy_cluster().service("shop_web", 2), |c| c.drifts.push(unfinished(ago(120)))).into(), "shop: the deploy by ann stopped after 1 of 2 changes; possibly not applied: update shop_web"),
+        (RuleId::SecretUnused, healthy_cluster().secret("db_password").secret("old-1").secret("old-2").into(), "2 secrets are not used by any service: old-1, old-2"),
+        (RuleId::ConfigUnused, healthy_cluster().config("nginx").into(), "1 config is not used by any service: nginx"),
+        (RuleId::NetworkUnused, healthy_cluster().network("back", "10.9.0.0/24").network("front", "10.9.1.0/24").into(), "1 network is not used by any service: front"),
+        (RuleId::CapacityFull, with(healthy_cluster(), |c| for t in &mut c.tasks { spec(t).reserved.memory = 15 << 29; }).into(), "93% of memory (30 GiB of 32 GiB) reserved"),
+        (RuleId::CapacitySpare, with(healthy_cluster(), |c| for t in &mut c.tasks { spec(t).reserved.memory = 5 << 30; }).into(), "1 task can't be rescheduled (0.25 CPU and 5 GiB reserved there)"),
+        (RuleId::StartFirstData, with(healthy_cluster().service("db", 1), |c| c.last().update_config.order = "start-first".into()).into(), "db updates start-first, so two copies write to data at once"),
+        (RuleId::NoHealthCheck, with(healthy_cluster(), |c| { c.last().health_check = false; publish_port(c, PublishMode::Ingress); }).into(), "web has no health check in its spec"),
+        (RuleId::NoLimits, with(healthy_cluster(), |c| c.last().limits = Resources::default()).into(), "web has no memory limit"),
     ]
 }
 
-fn find<'p>(all: &'p [Arc<Problem>], rule: &str) -> Option<&'p Arc<Problem>> {
+fn find<'p>(all: &'p [Arc<Problem>], rule: RuleId) -> Option<&'p Arc<Problem>> {
     all.iter()
         .flat_map(|p| std::iter::once(p).chain(&p.related))
         .find(|p| p.rule == rule || p.cause == Some(rule))
@@ -294,10 +294,10 @@ fn every_rule_fires_in_its_scenario() {
     for (rule, scenario, expected) in cases() {
         let mut store = scenario.store();
         usage::add_samples_for(rule, &mut store);
-        if rule == "peer-missing" {
+        if rule == RuleId::PeerMissing {
             overlay::lose_peer(&mut store);
         }
-        if rule == "address-exhaustion" {
+        if rule == RuleId::AddressExhaustion {
             tiny_network(&mut store);
         }
         let all = problems(&store, NOW, &thresholds);
@@ -319,13 +319,13 @@ fn every_rule_fires_in_its_scenario() {
 fn disposable_service_may_leave_its_volume_behind() {
     let mut c = moved_with_volume(TaskState::Shutdown);
     c.last().labels = vec![("skep.disposable".into(), "true".into())];
-    assert!(find(&problems(&c.store(), NOW, &Thresholds::default()), "volume-left").is_none());
+    assert!(find(&problems(&c.store(), NOW, &Thresholds::default()), RuleId::VolumeLeft).is_none());
 }
 
 #[test]
 fn every_rule_has_a_scenario_and_none_fires_in_a_healthy_swarm() {
-    let tested: BTreeSet<&str> = cases().iter().map(|(rule, _, _)| *rule).collect();
-    let all: BTreeSet<&str> = RULES.iter().map(|rule| rule.id).collect();
+    let tested: BTreeSet<&str> = cases().iter().map(|(rule, _, _)| rule.as_str()).collect();
+    let all: BTreeSet<&str> = RULES.iter().map(|rule| rule.id.as_str()).collect();
     assert_eq!(tested, all);
     assert_eq!(RULES.len(), all.len(), "rule IDs should be unique");
     assert!(all.len() >= 40);
@@ -345,7 +345,7 @@ fn recently_demoted_manager_is_not_reported_as_lost() {
     assert_eq!(problems_after(2), []);
     let late = problems_after(60);
     assert!(
-        find(&late, "quorum-risk").is_some(),
+        find(&late, RuleId::QuorumRisk).is_some(),
         "a manager that never leaves should be reported: {late:?}"
     );
 }
@@ -364,7 +364,7 @@ fn canceled_task_start_is_not_reported_as_the_cause() {
     ] {
         let swarm = swarm.clone().task(1, TaskState::Rejected, error, 0);
         let found = problems(&swarm.store(), NOW, &Thresholds::default());
-        assert_eq!(found[0].cause, Some("no-node-constraint"), "{error}: {:?}", found[0]);
+        assert_eq!(found[0].cause, Some(RuleId::NoNodeConstraint), "{error}: {:?}", found[0]);
     }
 }
 
@@ -378,10 +378,10 @@ fn role_change_gets_a_minute_to_take_effect() {
         problems(&swarm.store(), NOW, &Thresholds::default())
     };
     let same_version = healthy_cluster().nodes[0].engine.clone();
-    assert!(find(&promoted(5, &same_version), "role-pending").is_none());
+    assert!(find(&promoted(5, &same_version), RuleId::RolePending).is_none());
     let remedy = |engine: &str| {
         let all = promoted(120, engine);
-        find(&all, "role-pending").expect("role-pending should fire").remedies[0].1.clone()
+        find(&all, RuleId::RolePending).expect("role-pending should fire").remedies[0].1.clone()
     };
     assert_eq!(remedy(&same_version), "restart the engine on n4");
     assert!(remedy("29.0.1").ends_with("restart the engine on m1, m2, m3, one node at a time"));
@@ -389,7 +389,7 @@ fn role_change_gets_a_minute_to_take_effect() {
         (c.nodes[2].role, c.nodes[2].updated) = (Role::Worker, Some(ago(120)));
     });
     let all = problems(&demoted.store(), NOW, &Thresholds::default());
-    let found = find(&all, "role-pending").expect("role-pending should fire");
+    let found = find(&all, RuleId::RolePending).expect("role-pending should fire");
     assert!(
         found.message == "m3 should be a worker but is still a manager"
             && found.explanation.contains("quorum")
@@ -400,7 +400,7 @@ fn role_change_gets_a_minute_to_take_effect() {
 fn ignored_rule_never_fires() {
     for (rule, scenario, _) in cases() {
         let mut thresholds = Thresholds::default();
-        thresholds.ignore.insert(rule.into());
+        thresholds.ignore.insert(rule.to_string());
         let found = problems(&scenario.store(), NOW, &thresholds);
         assert!(find(&found, rule).is_none(), "{rule}");
     }
@@ -451,7 +451,7 @@ fn node_that_stays_unknown_after_an_election_is_reported() {
             (node.state, node.updated) = (NodeState::Unknown, Some(ago(age)));
         }
         let all = problems(&c.store(), NOW, &Thresholds::default());
-        let found = find(&all, "node-disconnected").map(|found| found.message.as_str());
+        let found = find(&all, RuleId::NodeDisconnected).map(|found| found.message.as_str());
         assert_eq!(
             found.is_some_and(|message| message.contains("is not reporting")),
             is_reported,
@@ -468,7 +468,7 @@ fn node_in_an_unrecognized_state_is_reported() {
         let mut c = healthy_cluster();
         (c.nodes[3].state, c.nodes[3].updated) = (NodeState::from_api(state), Some(ago(60)));
         let all = problems(&c.store(), NOW, &Thresholds::default());
-        let found = find(&all, "node-disconnected").unwrap();
+        let found = find(&all, RuleId::NodeDisconnected).unwrap();
         assert_eq!((found.severity, &*found.message), (Severity::Warning, expected));
     }
 }
@@ -484,7 +484,7 @@ fn pending_task_that_would_fit_again_is_reported_as_not_retried() {
     c.tasks.remove(index);
     c.last().mode = Mode::Replicated(4);
     let all = problems(&c.remade().store(), NOW, &Thresholds::default());
-    let found = find(&all, "no-node-max").unwrap();
+    let found = find(&all, RuleId::NoNodeMax).unwrap();
     assert!(found.message.contains("the scheduler has not retried"), "{}", found.message);
 }
 
@@ -492,15 +492,15 @@ fn pending_task_that_would_fit_again_is_reported_as_not_retried() {
 fn periodic_work_is_not_reported_for_leaving_a_volume_behind() {
     let problems_after =
         |end| problems(&moved_with_volume(end).store(), NOW, &Thresholds::default());
-    assert!(find(&problems_after(TaskState::Shutdown), "volume-left").is_some());
-    assert!(find(&problems_after(TaskState::Complete), "volume-left").is_none());
+    assert!(find(&problems_after(TaskState::Shutdown), RuleId::VolumeLeft).is_some());
+    assert!(find(&problems_after(TaskState::Complete), RuleId::VolumeLeft).is_none());
 }
 
 #[test]
 fn volume_left_behind_is_reported_even_if_the_old_task_failed() {
     let volume_message = |c: &Cluster| {
         let all = problems(&c.store(), NOW, &Thresholds::default());
-        find(&all, "volume-left").map(|found| found.message.clone())
+        find(&all, RuleId::VolumeLeft).map(|found| found.message.clone())
     };
     // The old node returns and reports that the task failed when the node went down.
     let mut c = moved_with_volume(TaskState::Failed);
@@ -536,7 +536,7 @@ fn volume_location_is_remembered_after_tasks_are_removed() {
     }
     let remedies = |store: &Store| {
         let all = problems(store, NOW, &Thresholds::default());
-        find(&all, "volume-left").map(|found| found.remedies.clone()).unwrap_or_default()
+        find(&all, RuleId::VolumeLeft).map(|found| found.remedies.clone()).unwrap_or_default()
     };
     assert!(
         matches!(remedies(&store).as_slice(), [(Remedy::Update, _), ..]),
@@ -571,7 +571,7 @@ fn data_is_located_on_the_original_node_not_on_nodes_passed_through() {
             end += time;
         }
         let all = problems(&c.store(), NOW, &Thresholds::default());
-        let found = find(&all, "volume-left").unwrap();
+        let found = find(&all, RuleId::VolumeLeft).unwrap();
         let pins = found.remedies.iter().filter(|(remedy, _)| *remedy == Remedy::Update);
         (found.message.clone(), pins.map(|(_, hint)| hint.clone()).collect::<String>())
     };
@@ -616,14 +616,15 @@ fn elections_after_lost_managers_are_not_reported() {
     let problems_after = |history: Vec<Entry>| {
         problems(&Scenario(c.clone(), history).store(), NOW, &Thresholds::default())
     };
-    assert!(find(&problems_after(elections.clone()), "leader-changes").is_some());
+    assert!(find(&problems_after(elections.clone()), RuleId::LeaderChanges).is_some());
     assert!(
-        find(&problems_after([elections.clone(), losses].concat()), "leader-changes").is_none()
+        find(&problems_after([elections.clone(), losses].concat()), RuleId::LeaderChanges)
+            .is_none()
     );
     // The manager was unreachable, but returned before it was marked as down.
     let unreachable = three_events(105, &lost, EntryCategory::ManagerLost).to_vec();
     let reported = problems_after([elections, unreachable].concat());
-    let reason = &find(&reported, "leader-changes").unwrap().explanation;
+    let reason = &find(&reported, RuleId::LeaderChanges).unwrap().explanation;
     assert!(reason.starts_with("The other managers temporarily could not reach m2"), "{reason}");
 }
 

@@ -3,7 +3,7 @@
 use skep::{
     cluster::{Availability, Delta, Leaderless, NodeState, Silence, TaskState, UpdateState},
     config::CONNECTION_RULE,
-    triage::{Severity, Thresholds, problems},
+    triage::{RuleId, Severity, Thresholds, problems},
 };
 
 use crate::{
@@ -116,7 +116,7 @@ fn manager_silence_covers_quorum_at_risk_but_not_lost_quorum() {
     assert_eq!(sim.run(&c, 5), []);
     let at_risk = unreachable(c, 2);
     assert_eq!(sim.run(&at_risk, 60), []);
-    assert_eq!(sim.watcher.problems()[0].rule, "quorum-risk");
+    assert_eq!(sim.watcher.problems()[0].rule, RuleId::QuorumRisk);
     assert_eq!(sim.run(&at_risk.down("m3", "heartbeat failure"), 60), []);
     sim.disconnect(Some(Box::new(Leaderless { since: NOW, responding: vec![], unresponsive: 2 })));
     assert_eq!(sim.wait(60), one(OPEN, "quorum-lost"));
@@ -175,8 +175,8 @@ fn silences_affect_neither_one_shot_checks_nor_unused_configs() {
     let mut c = silenced(worker_down(), &[W1]);
     c.configs[0].created = Some(ago(3 * 86_400));
     let all = problems(&c.store(), NOW, &Thresholds::default());
-    assert!(all[0].rule == "node-down" && all[0].needs_attention());
-    assert!(all.iter().all(|problem| problem.rule != "config-unused"));
+    assert!(all[0].rule == RuleId::NodeDown && all[0].needs_attention());
+    assert!(all.iter().all(|problem| problem.rule != RuleId::ConfigUnused));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use skep::{
         UpdateState,
     },
     triage::{
-        Onset, Problem, Quiet, Remedy, Severity, Thresholds, Triage, blast_radius,
+        Onset, Problem, Quiet, Remedy, RuleId, Severity, Thresholds, Triage, blast_radius,
         describe_inexact_onset, problems,
     },
 };
@@ -21,7 +21,7 @@ fn all_problems(cluster: &Cluster) -> Vec<Arc<Problem>> {
     problems(&cluster.store(), NOW, &Thresholds::default())
 }
 
-fn rules_and_severities(cluster: &Cluster) -> Vec<(&'static str, Severity)> {
+fn rules_and_severities(cluster: &Cluster) -> Vec<(RuleId, Severity)> {
     all_problems(cluster).into_iter().map(|p| (p.rule, p.severity)).collect()
 }
 
@@ -35,14 +35,14 @@ fn lost_node_groups_the_services_it_affected() {
     let node_id = c.nodes[3].id.clone();
     c.tasks.last_mut().unwrap().node = Some(node_id);
     let reported = all_problems(&c);
-    assert_eq!(reported.iter().map(|p| p.rule).collect::<Vec<_>>(), ["node-down"]);
+    assert_eq!(reported.iter().map(|p| p.rule).collect::<Vec<_>>(), [RuleId::NodeDown]);
     assert_eq!(
         reported[0].message,
         "node n4 is down (heartbeat failure); db is down; 1 service is missing replicas; 2 tasks affected"
     );
     assert_eq!(reported[0].brief, " is down; db is down; 1 service is missing replicas");
     let folded: Vec<_> = reported[0].related.iter().map(|p| (p.rule, &*p.object)).collect();
-    assert_eq!(folded, [("service-down", "db"), ("service-below", "web")]);
+    assert_eq!(folded, [(RuleId::ServiceDown, "db"), (RuleId::ServiceBelow, "web")]);
     assert!(reported[0].impact > 90, "the node problem should inherit the impact of the outage");
 }
 
@@ -52,7 +52,7 @@ fn service_with_its_own_failure_is_not_grouped_under_a_lost_node() {
     c.tasks.retain(|t| t.slot != 4);
     c = c.task(4, TaskState::Failed, "task: non-zero exit (3)", 30);
     let rules: Vec<_> = all_problems(&c).iter().map(|p| (p.rule, p.cause)).collect();
-    assert_eq!(rules, [("node-down", None), ("service-below", Some("exit-code"))]);
+    assert_eq!(rules, [(RuleId::NodeDown, None), (RuleId::ServiceBelow, Some(RuleId::ExitCode))]);
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn failure_before_a_node_was_lost_is_not_blamed_for_the_missing_replica() {
     c.tasks[on_n4].since = Some(ago(120));
     c = c.task(slot, TaskState::Failed, "task: non-zero exit (255)", 130);
     c = c.task(slot, TaskState::Ready, "", 1);
-    assert_eq!(rules_and_severities(&c), [("node-down", Severity::Critical)]);
+    assert_eq!(rules_and_severities(&c), [(RuleId::NodeDown, Severity::Critical)]);
     // A failure after the node was lost is reported separately.
     c = c.task(slot, TaskState::Failed, "task: non-zero exit (255)", 5);
     assert_eq!(rules_and_severities(&c).len(), 2);
@@ -90,7 +90,7 @@ fn lost_manager_and_quorum_risk_are_one_problem() {
     assert_eq!(reported[0].remedies[0], (Remedy::Node, hint.to_owned()));
     assert!(reported[0].remedies.iter().any(|(remedy, _)| *remedy == Remedy::Describe));
     let folded: Vec<_> = reported[0].related.iter().map(|p| p.rule).collect();
-    assert!(folded.contains(&"quorum-risk") && folded.contains(&"manager-unreachable"));
+    assert!(folded.contains(&RuleId::QuorumRisk) && folded.contains(&RuleId::ManagerUnreachable));
 }
 
 #[test]
@@ -220,14 +220,14 @@ fn manual_rollback_is_not_a_problem() {
     let automatic = healthy_cluster().update(UpdateState::RollbackCompleted, "rollback completed");
     assert_eq!(
         rules_and_severities(&automatic),
-        [("update-rolled-back", Severity::Warning)],
+        [(RuleId::UpdateRolledBack, Severity::Warning)],
         "an automatic rollback is a warning"
     );
     let mut old = automatic.clone();
     old.last().update.as_mut().unwrap().completed = Some(ago(90_000));
     assert_eq!(
         rules_and_severities(&old),
-        [("update-rolled-back", Severity::Advice)],
+        [(RuleId::UpdateRolledBack, Severity::Advice)],
         "a day-old rollback is only advice"
     );
     let mut manual = automatic;
@@ -245,10 +245,13 @@ fn advice_from_one_rule_is_grouped_and_listed_last() {
     c = c.down("n4", "");
     let reported = all_problems(&c);
     let last = reported.last().unwrap();
-    assert_eq!((last.rule, last.severity, last.related.len()), ("no-limits", Severity::Advice, 3));
+    assert_eq!(
+        (last.rule, last.severity, last.related.len()),
+        (RuleId::NoLimits, Severity::Advice, 3)
+    );
     assert_eq!(last.message, "3 services without a memory limit: a, b, c");
     assert_eq!(last.brief, "", "the group has no single subject");
-    assert_eq!(reported[0].rule, "node-down");
+    assert_eq!(reported[0].rule, RuleId::NodeDown);
 }
 
 #[test]
@@ -276,7 +279,7 @@ fn preceding_change_is_reported_with_its_author() {
     }
     apply_task_list(&mut store, tasks, 9, NOW);
     let problem = &problems(&store, NOW, &Thresholds::default())[0];
-    assert_eq!((problem.rule, problem.cause), ("service-down", Some("exit-code")));
+    assert_eq!((problem.rule, problem.cause), (RuleId::ServiceDown, Some(RuleId::ExitCode)));
     let before = problem.preceding_change.as_ref().unwrap();
     assert_eq!(before.text, "image shop/api:1.8 → shop/api:1.9 (by ann, through skep)");
     assert_eq!(before.at, ago(30));
@@ -357,7 +360,7 @@ fn flapping_service_is_one_problem_until_it_stays_up() {
     };
     let mut w = Simulation::new(looping(0));
     let first = w.advance(1)[0].clone();
-    assert_eq!((first.rule, first.severity), ("service-down", Severity::Critical));
+    assert_eq!((first.rule, first.severity), (RuleId::ServiceDown, Severity::Critical));
     assert_eq!(first.message, "web is crash-looping (0/1 running): exit 3, 3 failures");
     // A new task runs briefly.
     w.cluster = looping(0).task(1, TaskState::Running, "", 0);
@@ -369,7 +372,10 @@ fn flapping_service_is_one_problem_until_it_stays_up() {
     assert_eq!(alerts[0].since, first.since, "the start time should not change");
     // The task has outlived the failed ones, so the service is up but not yet proven stable.
     let recovering = w.advance(3);
-    assert_eq!((recovering[0].rule, recovering[0].severity), ("crash-loop", Severity::Warning));
+    assert_eq!(
+        (recovering[0].rule, recovering[0].severity),
+        (RuleId::CrashLoop, Severity::Warning)
+    );
     assert!(w.advance(12)[0].resolved_at.is_some(), "the task stayed up");
 }
 
@@ -384,11 +390,11 @@ fn quorum_risk_escalates_to_lost_quorum_as_one_problem() {
     };
     make_unreachable(&mut w, 1);
     assert!(w.advance(1).is_empty(), "a single missed message should not be reported");
-    assert_eq!(w.advance(15)[0].rule, "quorum-risk");
+    assert_eq!(w.advance(15)[0].rule, RuleId::QuorumRisk);
     make_unreachable(&mut w, 2);
     w.advance(1);
     let reported = w.advance(15);
-    assert_eq!(reported[0].rule, "quorum-lost");
+    assert_eq!(reported[0].rule, RuleId::QuorumLost);
     assert!(
         reported.iter().all(|p| p.resolved_at.is_none()),
         "nothing should be resolved: {reported:?}"
@@ -406,8 +412,8 @@ fn lost_quorum_is_reported_within_seconds() {
     let node = &mut w.cluster.nodes[1];
     node.manager.as_mut().expect("a manager").reachability = Reachability::Unreachable;
     node.version += 1;
-    assert!(w.advance(1).iter().all(|p| p.rule != "quorum-lost"));
-    assert_eq!(w.advance(6)[0].rule, "quorum-lost");
+    assert!(w.advance(1).iter().all(|p| p.rule != RuleId::QuorumLost));
+    assert_eq!(w.advance(6)[0].rule, RuleId::QuorumLost);
 }
 
 /// A new leader was elected because the old one stopped responding, which rules out a single missed
@@ -427,7 +433,7 @@ fn lost_leader_puts_quorum_at_risk_immediately() {
         node.version += 1;
     }
     let first = w.advance(12)[0].clone();
-    assert_eq!((first.rule, first.since), ("quorum-risk", Onset::At(lost)));
+    assert_eq!((first.rule, first.since), (RuleId::QuorumRisk, Onset::At(lost)));
 }
 
 #[test]
@@ -471,7 +477,7 @@ fn acknowledged_problem_stays_silent_until_it_worsens() {
     w.cluster = healthy_cluster().task(4, TaskState::Failed, "task: non-zero exit (3)", 5);
     w.cluster.tasks.retain(|t| t.slot != 4 || t.state == TaskState::Failed);
     let problem = w.advance(1)[0].clone();
-    assert_eq!(problem.rule, "service-below");
+    assert_eq!(problem.rule, RuleId::ServiceBelow);
     w.triage.suppress(&problem, Some(Quiet::Acknowledged), w.now);
     assert!(!w.advance(1)[0].needs_attention());
     // The acknowledgment survives a restart.
@@ -485,7 +491,7 @@ fn acknowledged_problem_stays_silent_until_it_worsens() {
     // The problem becomes worse than it was when acknowledged.
     w.cluster.tasks.retain(|t| t.state == TaskState::Failed);
     let worse = &w.advance(1)[0];
-    assert!(worse.rule == "service-down" && worse.needs_attention());
+    assert!(worse.rule == RuleId::ServiceDown && worse.needs_attention());
 }
 
 #[test]
@@ -510,7 +516,7 @@ fn missing_replica_gets_a_grace_period() {
     assert!(w.advance(5).is_empty());
     assert_eq!(
         w.advance(11)[0].rule,
-        "service-below",
+        RuleId::ServiceBelow,
         "the problem should appear without any new data"
     );
 }
@@ -536,7 +542,7 @@ fn crash_loop_keeps_its_start_time_when_its_task_moves() {
     let last = c.tasks.last_mut().unwrap();
     (last.state, last.err, last.exit_code) = (TaskState::Shutdown, "".into(), None);
     c = c.task(4, TaskState::Running, "", 20);
-    assert_eq!(rules_and_severities(&c), [("service-below", Severity::Warning)]);
+    assert_eq!(rules_and_severities(&c), [(RuleId::ServiceBelow, Severity::Warning)]);
     c.tasks.last_mut().unwrap().since = Some(ago(200));
     assert_eq!(rules_and_severities(&c), [], "the task stayed up");
 }
@@ -552,7 +558,7 @@ fn stopping_task_does_not_count_as_staying_up() {
             c = c.task(slot, TaskState::Rejected, "No such image: shop/api:9", age);
         }
     }
-    assert_eq!(rules_and_severities(&c)[0], ("service-down", Severity::Critical));
+    assert_eq!(rules_and_severities(&c)[0], (RuleId::ServiceDown, Severity::Critical));
 }
 
 #[test]
@@ -569,7 +575,7 @@ fn old_failure_is_not_blamed_for_a_task_that_is_moving() {
     c.tasks.last_mut().unwrap().created = Some(ago(150));
     c.tasks.last_mut().unwrap().since = Some(ago(149));
     let problem = &all_problems(&c)[0];
-    assert_eq!((problem.rule, problem.cause), ("service-below", Some("stuck-preparing")));
+    assert_eq!((problem.rule, problem.cause), (RuleId::ServiceBelow, Some(RuleId::StuckPreparing)));
 }
 
 #[test]
@@ -596,7 +602,7 @@ fn stored_history_counts_toward_node_flapping() {
     nodes[3].version += 1;
     store.apply(Delta::Nodes(nodes), NOW);
     let reported = problems(&store, NOW, &thresholds);
-    assert!(reported[0].related.iter().any(|p| p.rule == "node-flapping"));
+    assert!(reported[0].related.iter().any(|p| p.rule == RuleId::NodeFlapping));
 }
 
 /// Applies random changes and checks after each step that both evaluations agree.
@@ -657,8 +663,9 @@ fn incremental_triage_matches_a_full_evaluation() {
         w.advance(pause);
         // Findings that count the tasks of other objects may lag by a few seconds.
         w.advance(6);
-        let summarize =
-            |p: &Arc<Problem>| (p.key(), p.rule, p.severity, p.cause, p.message.clone());
+        let summarize = |p: &Arc<Problem>| {
+            (p.key(), p.rule.as_str(), p.severity, p.cause.map(RuleId::as_str), p.message.clone())
+        };
         let mut incremental: Vec<_> =
             w.triage.problems().iter().filter(|p| p.resolved_at.is_none()).map(summarize).collect();
         let mut fresh: Vec<_> =

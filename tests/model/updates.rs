@@ -8,7 +8,7 @@ use skep::{
         Delta, EngineEvent, EntryLevel, FailureAction, NodeState, RestartCondition, RestartPolicy,
         TaskState, UpdateState,
     },
-    triage::{Severity, Thresholds, problems},
+    triage::{RuleId, Severity, Thresholds, problems},
 };
 
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
@@ -47,9 +47,9 @@ fn blaming_last_task(mut c: Cluster) -> Cluster {
 }
 
 /// Returns the reported problems, without the advice that every fixture triggers.
-fn alerts(c: &Cluster) -> Vec<(&'static str, Severity, String)> {
+fn alerts(c: &Cluster) -> Vec<(RuleId, Severity, String)> {
     let all = problems(&c.store(), NOW, &Thresholds::default());
-    let is_update_advice = |rule: &str| rule == "update-paused-done";
+    let is_update_advice = |rule: RuleId| rule == RuleId::UpdatePausedDone;
     let all = all.into_iter().filter(|p| p.severity > Severity::Advice || is_update_advice(p.rule));
     all.map(|p| (p.rule, p.severity, p.message.clone())).collect()
 }
@@ -74,7 +74,7 @@ fn update_paused_by_completed_work_is_only_advice() {
             let [(rule, severity, message)] = &reported[..] else {
                 panic!("{condition} {state}: {reported:?}")
             };
-            assert_eq!((*rule, *severity), ("update-paused-done", Severity::Advice));
+            assert_eq!((*rule, *severity), (RuleId::UpdatePausedDone, Severity::Advice));
             let expected =
                 format!("migrate: Docker shows the update as {state}, but all tasks completed");
             assert_eq!(*message, expected);
@@ -90,7 +90,7 @@ fn update_paused_by_a_failure_or_server_exit_is_critical_while_tasks_are_missing
     assert!(!alerts(&failed).is_empty());
     let c = updated(RestartCondition::Any, 5, 1, UpdateState::Paused);
     let c = blaming_last_task(with_task(c, 1, TaskState::Complete, 120, true));
-    assert_eq!((alerts(&c)[0].0, alerts(&c)[0].1), ("update-paused", Severity::Critical));
+    assert_eq!((alerts(&c)[0].0, alerts(&c)[0].1), (RuleId::UpdatePaused, Severity::Critical));
     let mut just_restarted = with_task(c.clone(), 1, TaskState::Running, 3, true);
     just_restarted.last().updated = Some(ago(4));
     assert_eq!(
@@ -99,7 +99,10 @@ fn update_paused_by_a_failure_or_server_exit_is_critical_while_tasks_are_missing
         "the new task may fail like the previous one"
     );
     let server = with_task(c, 1, TaskState::Running, 110, true);
-    assert_eq!((alerts(&server)[0].0, alerts(&server)[0].1), ("update-paused", Severity::Warning));
+    assert_eq!(
+        (alerts(&server)[0].0, alerts(&server)[0].1),
+        (RuleId::UpdatePaused, Severity::Warning)
+    );
 }
 
 /// A service is read before its tasks, so a failure is reported only once the task's exit is known.
@@ -137,8 +140,8 @@ fn stopped_update_is_judged_by_how_its_task_exited() {
 #[test]
 fn update_paused_by_a_drain_does_not_blame_the_spec() {
     let paused = [
-        (UpdateState::Paused, "update-paused", "resume the update"),
-        (UpdateState::RollbackPaused, "rollback-paused", "resume the rollback"),
+        (UpdateState::Paused, RuleId::UpdatePaused, "resume the update"),
+        (UpdateState::RollbackPaused, RuleId::RollbackPaused, "resume the rollback"),
     ];
     for (state, rule, resume_hint) in paused {
         let c = updated(RestartCondition::Any, 5, 1, state);
@@ -165,7 +168,7 @@ fn paused_update_reports_how_many_tasks_have_not_run_the_new_spec() {
     let c = blaming_last_task(with_task(c, 1, TaskState::Complete, 120, true));
     let reported = alerts(&c);
     assert_eq!(reported.len(), 1, "{reported:?}");
-    assert_eq!((reported[0].0, reported[0].1), ("update-paused", Severity::Warning));
+    assert_eq!((reported[0].0, reported[0].1), (RuleId::UpdatePaused, Severity::Warning));
     assert_eq!(
         reported[0].2,
         "migrate 0/3, 3 done: update paused, 2 of 3 have not run the new spec"
@@ -181,7 +184,7 @@ fn rollback_caused_by_completed_work_mentions_the_zero_exit() {
     let update = c.last().update.as_mut().unwrap();
     (update.message, update.completed) = ("rollback completed".into(), Some(ago(118)));
     let expected = "migrate 0/1, 1 done: update rolled back although its tasks exited with code 0";
-    assert_eq!(alerts(&c), [("update-rolled-back", Severity::Warning, expected.to_owned())]);
+    assert_eq!(alerts(&c), [(RuleId::UpdateRolledBack, Severity::Warning, expected.to_owned())]);
 }
 
 #[test]
@@ -198,7 +201,7 @@ fn failed_update_is_reported_while_it_is_being_rolled_back() {
     };
     let failed = rolling_back("update rolled back due to failure or early termination of task x");
     let expected = "web 4/4: update failed, rolling back: exit 1";
-    assert_eq!(failed, [("update-rolled-back", Severity::Warning, expected.to_owned())]);
+    assert_eq!(failed, [(RuleId::UpdateRolledBack, Severity::Warning, expected.to_owned())]);
     assert_eq!(rolling_back("rollback in progress"), [], "a manual rollback is not a problem");
 }
 
@@ -219,7 +222,7 @@ fn slow_crash_loop_keeps_its_severity_between_failures() {
         let reported = alerts(&c);
         assert_eq!(
             (reported[0].0, reported[0].1),
-            ("service-down", Severity::Critical),
+            (RuleId::ServiceDown, Severity::Critical),
             "{phase} {reported:?}"
         );
         assert!(
@@ -240,13 +243,17 @@ fn update_whose_tasks_all_fail_is_reported_in_every_phase_of_the_loop() {
     };
     for phase in 0..6 {
         let all = alerts_for(UpdateState::Completed, phase, 58);
-        assert_eq!((all.len(), all[0].0), (1, "update-endless"), "{phase} {all:?}");
+        assert_eq!((all.len(), all[0].0), (1, RuleId::UpdateEndless), "{phase} {all:?}");
         assert!(all[0].2.contains(": update completed, but all new tasks are failing"), "{all:?}");
-        assert_eq!(alerts_for(UpdateState::Updating, phase, 58)[0].0, "update-endless", "{phase}");
+        assert_eq!(
+            alerts_for(UpdateState::Updating, phase, 58)[0].0,
+            RuleId::UpdateEndless,
+            "{phase}"
+        );
         // After an hour, it is no longer known whether the tasks failed from the start.
         assert_eq!(
             alerts_for(UpdateState::Completed, phase, 3_600)[0].0,
-            "service-down",
+            RuleId::ServiceDown,
             "{phase}"
         );
     }
@@ -287,7 +294,7 @@ fn crash_loop_with_tasks_that_run_for_minutes_keeps_its_severity() {
         for phase in (0..run_secs + 5).step_by(9) {
             let reported = alerts(&crash_loop(replicas, run_secs, phase));
             let first = reported.first().map(|s| (s.0, s.1));
-            let expected = Some(("service-down", Severity::Critical));
+            let expected = Some((RuleId::ServiceDown, Severity::Critical));
             assert_eq!(
                 first, expected,
                 "{replicas} replicas running for {run_secs} s, at {phase}: {reported:?}"
@@ -313,7 +320,8 @@ fn slow_crash_loop_is_detected_before_task_history_is_full() {
             c.last().created = Some(ago(6 * run_secs));
             let reported = alerts(&c);
             assert_eq!(
-                reported[0].0, "service-down",
+                reported[0].0,
+                RuleId::ServiceDown,
                 "{retained} tasks that ran for {run_secs} s, at {phase}: {reported:?}"
             );
         }
@@ -363,7 +371,7 @@ fn old_failure_is_not_blamed_for_an_outage_caused_by_a_lost_node() {
     (c.nodes[3].state, c.nodes[3].updated) = (NodeState::Down, Some(ago(3)));
     let c = with_task(c, 1, TaskState::Preparing, 2, true);
     let rules: Vec<_> = alerts(&c).into_iter().map(|s| s.0).collect();
-    assert_eq!(rules, ["node-down"]);
+    assert_eq!(rules, [RuleId::NodeDown]);
 }
 
 /// The outage that began when the new spec failed continues while the old spec is starting.
@@ -378,7 +386,7 @@ fn service_stays_down_until_a_task_runs_again() {
         let c = with_task(cluster(), 1, TaskState::Failed, 20, false).update(state.clone(), "");
         let c = with_task(c, 1, TaskState::Starting, 8, true);
         let down: Vec<_> = alerts(&c).into_iter().map(|s| (s.0, s.1)).collect();
-        assert_eq!(down, [("service-down", Severity::Critical)], "{state:?}");
+        assert_eq!(down, [(RuleId::ServiceDown, Severity::Critical)], "{state:?}");
         let c = with_task(cluster().update(state.clone(), ""), 1, TaskState::Starting, 8, true);
         assert_eq!(alerts(&c), [], "{state:?}: a normal start gets a grace period");
     }
@@ -400,7 +408,7 @@ fn service_that_failed_twice_on_startup_is_down_until_a_task_runs_longer() {
             }
             let c = with_task(c, 1, TaskState::Running, uptime, true);
             let rules: Vec<_> = alerts(&c).into_iter().map(|s| (s.0, s.1)).collect();
-            let down = [("service-down", Severity::Critical)];
+            let down = [(RuleId::ServiceDown, Severity::Critical)];
             let expected = if uptime > 2 * run_secs { &[][..] } else { &down[..] };
             assert!(
                 rules.starts_with(expected) && rules.is_empty() == expected.is_empty(),
@@ -471,7 +479,7 @@ fn new_task_in_a_slot_that_never_failed_counts_as_healthy() {
 fn paused_update_is_reported_consistently_while_it_lasts() {
     let start_and_severity = |c: &Cluster| {
         let all = problems(&c.store(), NOW, &Thresholds::default());
-        let paused = all.iter().find(|p| p.rule == "update-paused").unwrap();
+        let paused = all.iter().find(|p| p.rule == RuleId::UpdatePaused).unwrap();
         (paused.since.exact(), paused.severity)
     };
     let mut c = updated(RestartCondition::Any, 5, 1, UpdateState::Paused);
@@ -500,7 +508,7 @@ fn update_that_cannot_pull_its_image_is_reported_while_old_tasks_run() {
     };
     assert_eq!(updating(20), []);
     let reported = updating(40);
-    assert_eq!((reported[0].0, reported[0].1), ("update-stuck", Severity::Warning));
+    assert_eq!((reported[0].0, reported[0].1), (RuleId::UpdateStuck, Severity::Warning));
     let message = "migrate 1/1: update stuck: ";
     assert!(
         reported[0].2.starts_with(message) && reported[0].2.contains("registry"),

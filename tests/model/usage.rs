@@ -7,7 +7,7 @@ use skep::{
         Delta, Disk, Machine, Measurement, Metric, NodeState, Sample, SampleBatch, SampleSource,
         Store, Subject, Task, Timestamp, USAGE_HISTORY_LEN,
     },
-    triage::{Thresholds, Triage, problems},
+    triage::{RuleId, Thresholds, Triage, problems},
 };
 
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
@@ -45,35 +45,35 @@ fn web(c: &Cluster) -> Subject {
     Subject::Service(c.services[0].id.clone())
 }
 
-fn is_reported(store: &Store, rule: &str) -> bool {
+fn is_reported(store: &Store, rule: RuleId) -> bool {
     problems(store, NOW, &Thresholds::default()).iter().any(|problem| problem.rule == rule)
 }
 
 /// Adds the samples that make `rule` fire, if it is one of the usage rules.
-pub fn add_samples_for(rule: &str, store: &mut Store) {
+pub fn add_samples_for(rule: RuleId, store: &mut Store) {
     let Some(task) = store.tasks().find(|task| task.node.is_some()).cloned() else { return };
     let mut host = |machine| {
         store.apply(Delta::Machine(task.node.clone().unwrap(), Arc::new(machine)), NOW);
     };
     match rule {
-        "node-memory-low" => {
+        RuleId::NodeMemoryLow => {
             host(Machine {
                 memory: Some(8 << 30),
                 available_memory: Some(1 << 29),
                 ..Machine::default()
             });
         }
-        "node-disk-low" => {
+        RuleId::NodeDiskLow => {
             host(Machine {
                 disk: Some(Disk { total: 50 << 30, free: 1 << 30 }),
                 ..Machine::default()
             });
         }
-        "node-disk-filling" => {
+        RuleId::NodeDiskFilling => {
             crate::hosts::record_disk(store, &task.node.unwrap(), 20, |n| 100_000 - 500 * n);
         }
-        "memory-near-limit" => record(store, &task, memory(95.0), NOW),
-        "cpu-throttled" => {
+        RuleId::MemoryNearLimit => record(store, &task, memory(95.0), NOW),
+        RuleId::CpuThrottled => {
             (0..=3).rev().for_each(|n| record(store, &task, throttled(80.0), ago(n * 10)));
         }
         _ => {}
@@ -150,7 +150,10 @@ fn memory_finding_follows_the_samples_and_expires() {
     let (mut store, mut triage) = (c.store(), Triage::new(Thresholds::default()));
     let mut is_open_at = |store: &mut Store, at| {
         triage.update(store, at);
-        triage.problems().iter().any(|p| p.rule == "memory-near-limit" && p.resolved_at.is_none())
+        triage
+            .problems()
+            .iter()
+            .any(|p| p.rule == RuleId::MemoryNearLimit && p.resolved_at.is_none())
     };
     record(&mut store, &c.tasks[0], memory(85.0), NOW);
     assert!(!is_open_at(&mut store, NOW));
@@ -167,7 +170,7 @@ fn brief_or_interrupted_throttling_is_not_reported() {
     for (age, percent) in [(50, 90.0), (40, 90.0), (30, 10.0), (20, 90.0), (10, 90.0), (0, 90.0)] {
         record(&mut store, &c.tasks[0], throttled(percent), ago(age));
     }
-    assert!(!is_reported(&store, "cpu-throttled"));
+    assert!(!is_reported(&store, RuleId::CpuThrottled));
 }
 
 #[test]
@@ -177,5 +180,7 @@ fn large_disk_with_plenty_of_space_is_not_reported() {
     let disk = Some(Disk { total: 4 << 40, free: 200 << 30 });
     let machine = Arc::new(Machine { disk, memory: Some(8 << 30), ..Machine::default() });
     store.apply(Delta::Machine(c.nodes[0].id.clone(), machine), NOW);
-    assert!(!is_reported(&store, "node-disk-low") && !is_reported(&store, "node-memory-low"));
+    assert!(
+        !is_reported(&store, RuleId::NodeDiskLow) && !is_reported(&store, RuleId::NodeMemoryLow)
+    );
 }

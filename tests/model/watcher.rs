@@ -5,7 +5,7 @@ use std::time::Duration;
 use skep::{
     cluster::{ClusterInfo, Delta},
     session::{Command, ConnectionStatus, Event, Generation},
-    triage::{Quiet, Thresholds},
+    triage::{Quiet, RuleId, Thresholds},
     watcher::{ClusterHealth, Notification, Watcher},
 };
 
@@ -40,17 +40,17 @@ fn watcher_of(cluster: &Cluster) -> Watcher {
     watcher
 }
 
-fn active_rules(watcher: &Watcher) -> Vec<&'static str> {
+fn active_rules(watcher: &Watcher) -> Vec<RuleId> {
     watcher.active_problems().map(|problem| problem.rule).collect()
 }
 
 #[test]
 fn problem_opens_and_resolves_as_updates_arrive() {
     let mut watcher = watcher_of(&cluster_with_a_down_node());
-    assert_eq!(active_rules(&watcher), ["node-down"]);
+    assert_eq!(active_rules(&watcher), [RuleId::NodeDown]);
     watcher.set_now(ago(-2));
     send_state(&mut watcher, 2, &healthy_cluster());
-    let node_down = watcher.problems().iter().find(|problem| problem.rule == "node-down");
+    let node_down = watcher.problems().iter().find(|problem| problem.rule == RuleId::NodeDown);
     assert_eq!(node_down.and_then(|problem| problem.resolved_at), Some(ago(-2)));
 }
 

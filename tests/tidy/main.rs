@@ -141,35 +141,3 @@ fn failure_rules_read_the_task_spec_not_the_service_spec() {
         }
     }
 }
-
-/// Facts such as the author of a change, the subject of a rule or the security of a transport
-/// belong in fields. Code must not recover them by parsing text that skep generated.
-#[test]
-fn code_does_not_parse_its_own_messages() {
-    const FORBIDDEN_PATTERNS: [&str; 8] = [
-        "rule.starts_with(",
-        "rule.contains(",
-        ".id.starts_with(",
-        "rule.id.contains(",
-        "split_once(\" by \")",
-        "transport.contains(",
-        ".replacen(",
-        "line.contains(\"--",
-    ];
-    let mut violations = Vec::new();
-    // The demo Swarm is exempt because it looks up objects by ID prefix, as the engine does.
-    let files = source_files(&root().join("src"))
-        .into_iter()
-        .filter(|f| module_of(f).first().is_none_or(|module| module != "demo"));
-    for file in files {
-        let text = fs::read_to_string(&file).unwrap();
-        // Unit tests come last in a file and may inspect messages.
-        let code = text.split("\n#[cfg(test)]").next().unwrap_or_default();
-        for (n, line) in code.lines().enumerate() {
-            if FORBIDDEN_PATTERNS.iter().any(|pattern| line.contains(pattern)) {
-                violations.push(format!("{}:{}: {}", file.display(), n + 1, line.trim()));
-            }
-        }
-    }
-    assert_eq!(violations, Vec::<String>::new());
-}

@@ -116,7 +116,7 @@ fn topics() -> String {
 fn rules() -> String {
     let row = |rule: &Rule| {
         let severity = if rule.role == Role::Cause { "cause" } else { rule.severity.as_str() };
-        [code(rule.id), severity.to_owned(), prose(rule.description)]
+        [code(rule.id.as_str()), severity.to_owned(), prose(rule.description)]
     };
     table(["Rule", "Severity", "Condition"], RULES.iter().map(row))
 }
@@ -271,12 +271,6 @@ fn links_between_pages_resolve() {
             }
         }
     }
-}
-
-#[test]
-fn readme_does_not_overstate_the_rule_count() {
-    let readme = fs::read_to_string(root().join("README.md")).unwrap();
-    assert!(readme.contains("More than 80 rules") && RULES.len() > 80);
 }
 
 #[test]

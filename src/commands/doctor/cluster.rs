@@ -13,7 +13,7 @@ use crate::{
     engine::{Engine, EngineError},
     session::{NodeEngines, connect_and_probe},
     text::{format_elapsed, name_list, pluralize},
-    triage::problems,
+    triage::{RuleId, problems},
 };
 
 /// How long an endpoint or a node gets to respond, including the SSH login.
@@ -196,7 +196,7 @@ fn versions(loaded: &LoadedCluster) -> Check {
 fn clocks(loaded: &LoadedCluster, file: &ConfigFile) -> Check {
     let found = problems(&loaded.store, loaded.at, &file.triage.thresholds());
     let all = found.iter().flat_map(|problem| std::iter::once(problem).chain(&problem.related));
-    let skewed = all.filter(|problem| problem.rule == "clock-skew").count();
+    let skewed = all.filter(|problem| problem.rule == RuleId::ClockSkew).count();
     let local = describe_clock_skew(loaded.probe.skew)
         .map(|skew| format!("this machine is {skew}, compared with the manager"));
     let nodes = pluralize(skewed, "node differs", "nodes differ");

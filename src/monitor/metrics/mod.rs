@@ -13,7 +13,7 @@ use crate::{
     config::MonitorConfig,
     notify::{is_muted, stack_of},
     session::Reachability,
-    triage::{Severity, SuppressedProblem},
+    triage::{RuleId, Severity, SuppressedProblem},
     watcher::Watcher,
 };
 
@@ -119,7 +119,7 @@ impl ClusterMetrics {
         let is_recent = has_recent_data(watcher);
         // Managers without a leader deliver no data, but they keep confirming the lost quorum.
         let is_known =
-            |rule: &str| is_recent || (rule == "quorum-lost" && watcher.leaderless().is_some());
+            |rule| is_recent || (rule == RuleId::QuorumLost && watcher.leaderless().is_some());
         let mut totals = BTreeMap::from(
             [Severity::Advice, Severity::Warning, Severity::Critical]
                 .map(|severity| (severity, 0_u32)),
@@ -134,11 +134,11 @@ impl ClusterMetrics {
             *totals.entry(problem.severity).or_default() += 1;
             if problem.severity > Severity::Advice {
                 let labels = labels(&[
-                    ("rule", problem.rule),
+                    ("rule", problem.rule.as_str()),
                     ("severity", problem.severity.as_str()),
                     ("object", problem.object.as_str()),
                     ("stack", stack_of(watcher.store(), &problem.subject).unwrap_or_default()),
-                    ("cause", problem.cause.unwrap_or_default()),
+                    ("cause", problem.cause.map_or("", RuleId::as_str)),
                 ]);
                 *series.entry(labels).or_default() += 1;
             }

@@ -20,16 +20,36 @@ pub mod stuck;
 pub mod update;
 pub mod usage;
 
+use std::fmt;
+
+use serde::{Serialize, Serializer};
+
 use super::{
     Severity,
     rule::{Check, Family, Role, Rule},
 };
 
 macro_rules! rules {
-    ($($id:literal, $family:ident, $severity:ident, $role:ident, $impact:literal, $check:ident($path:path), $description:literal;)*) => {
+    ($($variant:ident = $id:literal, $family:ident, $severity:ident, $role:ident, $impact:literal, $check:ident($path:path), $description:literal;)*) => {
+        /// Identifies a rule.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        pub enum RuleId {
+            $($variant),*
+        }
+
+        impl RuleId {
+            /// Returns the public ID. It must never change, because monitoring and config files
+            /// refer to it.
+            pub const fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $id),*
+                }
+            }
+        }
+
         /// All rules. Causes are listed in order of precedence, most specific first.
         pub const RULES: &[Rule] = &[$(Rule {
-            id: $id,
+            id: RuleId::$variant,
             family: Family::$family,
             severity: Severity::$severity,
             role: Role::$role,
@@ -41,118 +61,136 @@ macro_rules! rules {
 }
 
 rules! {
-    "quorum-lost", Quorum, Critical, Standalone, 100, Swarm(quorum::lost), "too few managers are reachable for quorum, so nothing can be changed or rescheduled";
-    "service-down", Shortage, Critical, Symptom, 95, Service(service::down), "a service has no running tasks although it should";
-    "rollback-paused", Update, Critical, Symptom, 85, Service(update::rollback_paused), "an update failed, and its rollback failed too";
-    "update-paused", Update, Critical, Symptom, 80, Service(update::paused), "an update paused partway because its tasks failed";
-    "quorum-risk", Quorum, Critical, Standalone, 75, Swarm(quorum::risk), "losing one more manager would break quorum";
-    "node-down", NodeLoss, Critical, Standalone, 70, Node(nodes::down), "a node is down; the problems it causes are grouped under it";
-    "node-disconnected", NodeLoss, Critical, Standalone, 70, Node(nodes::disconnected), "a node lost its connection to the manager";
-    "update-endless", Update, Critical, Symptom, 68, Service(update::continuing_despite_failures), "an update with failure action continue is running or has completed, but all new tasks fail";
-    "update-stuck", Update, Warning, Symptom, 62, Service(update::stuck), "an update is stuck because its new task has an error or can't be scheduled, for example next to the old task with start-first";
-    "disk-full", Node, Warning, Standalone, 61, Node(nodes::disk_full), "tasks are failing because their node is out of disk space";
-    "service-below", Shortage, Warning, Symptom, 60, Service(service::below), "a service has fewer running tasks than desired";
-    "peer-missing", Node, Warning, Standalone, 58, Shared(overlay::peer_missing), "a node runs tasks on overlay networks but is missing from their peers, usually because port 7946 is blocked";
-    "global-missing", Tasks, Warning, Symptom, 55, Service(service::global_missing), "a global service has no task on an eligible node";
-    "job-failed", Job, Warning, Symptom, 50, Service(jobs::failed), "a job has failing tasks or no attempts left";
-    "crash-loop", Exit, Warning, Symptom, 50, Service(exits::crash_loop), "tasks fail repeatedly, even if one is running at every check; shows the rate, exit codes and whether the errors match";
-    "oom-repeated", Exit, Warning, Symptom, 49, Service(exits::oom_repeated), "tasks were killed for lack of memory three times in six hours, even if each was replaced quickly";
-    "update-rolled-back", Update, Warning, Symptom, 48, Service(update::rolled_back), "an update failed and triggered an automatic rollback";
-    "update-slow", Update, Warning, Symptom, 45, Service(update::slow), "an update is taking much longer than its settings suggest";
-    "leader-changes", Manager, Warning, Standalone, 44, Swarm(managers::leader_changes), "the leader keeps changing although no manager went down";
-    "node-flapping", Node, Warning, Standalone, 43, Node(nodes::flapping), "a node went down several times in a short period";
-    "manager-unreachable", Manager, Warning, Standalone, 42, Node(quorum::unreachable), "a manager is unreachable or otherwise unable to vote";
-    "role-pending", Manager, Warning, Standalone, 41, Node(managers::role_pending), "a node's promotion or demotion has not taken effect";
-    "cert-expiry", Node, Warning, Standalone, 40, Node(nodes::cert_expiry), "a node has been offline for so long that its certificate may have expired";
-    "clock-skew", Node, Warning, Standalone, 38, Node(nodes::clock_skew), "a node's clock differs from the leader's";
-    "ca-rotation", Manager, Warning, Standalone, 36, Swarm(managers::ca_rotation), "a root CA rotation is stuck, so nodes trust different root certificates";
-    "memory-near-limit", Capacity, Warning, Standalone, 35, Service(usage::memory_near_limit), "a sampled task is close to its memory limit";
-    "node-memory-low", Node, Warning, Standalone, 35, Node(usage::node_memory_low), "a node's host metrics show little available memory";
-    "node-disk-low", Node, Warning, Standalone, 35, Node(usage::node_disk_low), "a node's host metrics show little free space for Docker's data";
-    "node-disk-filling", Node, Warning, Standalone, 35, Node(usage::node_disk_filling), "at its recent rate of growth, the disk with Docker's data is full within four hours";
-    "drain-unfinished", Node, Warning, Standalone, 34, Node(maintenance::drain_unfinished), "a graceful drain has paused a node and made no progress for five minutes";
-    "move-unfinished", Tasks, Warning, Standalone, 34, Service(maintenance::move_unfinished), "a service has had the temporary spec of a rebalance or drain for five minutes";
-    "task-on-drained", Node, Warning, Standalone, 34, Node(nodes::task_on_drained), "tasks remain on a drained node";
-    "orphaned-tasks", Tasks, Warning, Standalone, 32, Service(service::orphaned), "tasks were orphaned on a lost node and may still be running there";
-    "secret-gone", Dependency, Warning, Standalone, 31, Service(objects::secret_gone), "a service refers to a secret that does not exist";
-    "config-gone", Dependency, Warning, Standalone, 31, Service(objects::config_gone), "a service refers to a config that does not exist";
-    "network-gone", Dependency, Warning, Standalone, 31, Service(objects::network_gone), "a service refers to a network that does not exist";
-    "network-full", Dependency, Warning, Standalone, 31, Shared(objects::network_full), "a network is almost out of addresses";
-    "port-twice", Dependency, Warning, Standalone, 30, Swarm(objects::port_conflict), "several services publish the same routing mesh port";
-    "digest-drift", Image, Warning, Standalone, 30, Service(image::digest_drift), "a service's tasks run different digests of the same tag";
-    "volume-left", Dependency, Warning, Standalone, 29, Service(spread::volume_left), "a single-replica service moved away from the data in its local volume";
-    "cpu-throttled", Capacity, Warning, Standalone, 28, Service(usage::cpu_throttled), "a sampled task is being slowed down by its CPU limit";
-    "capacity-full", Capacity, Warning, Standalone, 28, Swarm(capacity::full), "almost all CPU or memory is reserved";
+    QuorumLost = "quorum-lost", Quorum, Critical, Standalone, 100, Swarm(quorum::lost), "too few managers are reachable for quorum, so nothing can be changed or rescheduled";
+    ServiceDown = "service-down", Shortage, Critical, Symptom, 95, Service(service::down), "a service has no running tasks although it should";
+    RollbackPaused = "rollback-paused", Update, Critical, Symptom, 85, Service(update::rollback_paused), "an update failed, and its rollback failed too";
+    UpdatePaused = "update-paused", Update, Critical, Symptom, 80, Service(update::paused), "an update paused partway because its tasks failed";
+    QuorumRisk = "quorum-risk", Quorum, Critical, Standalone, 75, Swarm(quorum::risk), "losing one more manager would break quorum";
+    NodeDown = "node-down", NodeLoss, Critical, Standalone, 70, Node(nodes::down), "a node is down; the problems it causes are grouped under it";
+    NodeDisconnected = "node-disconnected", NodeLoss, Critical, Standalone, 70, Node(nodes::disconnected), "a node lost its connection to the manager";
+    UpdateEndless = "update-endless", Update, Critical, Symptom, 68, Service(update::continuing_despite_failures), "an update with failure action continue is running or has completed, but all new tasks fail";
+    UpdateStuck = "update-stuck", Update, Warning, Symptom, 62, Service(update::stuck), "an update is stuck because its new task has an error or can't be scheduled, for example next to the old task with start-first";
+    DiskFull = "disk-full", Node, Warning, Standalone, 61, Node(nodes::disk_full), "tasks are failing because their node is out of disk space";
+    ServiceBelow = "service-below", Shortage, Warning, Symptom, 60, Service(service::below), "a service has fewer running tasks than desired";
+    PeerMissing = "peer-missing", Node, Warning, Standalone, 58, Shared(overlay::peer_missing), "a node runs tasks on overlay networks but is missing from their peers, usually because port 7946 is blocked";
+    GlobalMissing = "global-missing", Tasks, Warning, Symptom, 55, Service(service::global_missing), "a global service has no task on an eligible node";
+    JobFailed = "job-failed", Job, Warning, Symptom, 50, Service(jobs::failed), "a job has failing tasks or no attempts left";
+    CrashLoop = "crash-loop", Exit, Warning, Symptom, 50, Service(exits::crash_loop), "tasks fail repeatedly, even if one is running at every check; shows the rate, exit codes and whether the errors match";
+    OomRepeated = "oom-repeated", Exit, Warning, Symptom, 49, Service(exits::oom_repeated), "tasks were killed for lack of memory three times in six hours, even if each was replaced quickly";
+    UpdateRolledBack = "update-rolled-back", Update, Warning, Symptom, 48, Service(update::rolled_back), "an update failed and triggered an automatic rollback";
+    UpdateSlow = "update-slow", Update, Warning, Symptom, 45, Service(update::slow), "an update is taking much longer than its settings suggest";
+    LeaderChanges = "leader-changes", Manager, Warning, Standalone, 44, Swarm(managers::leader_changes), "the leader keeps changing although no manager went down";
+    NodeFlapping = "node-flapping", Node, Warning, Standalone, 43, Node(nodes::flapping), "a node went down several times in a short period";
+    ManagerUnreachable = "manager-unreachable", Manager, Warning, Standalone, 42, Node(quorum::unreachable), "a manager is unreachable or otherwise unable to vote";
+    RolePending = "role-pending", Manager, Warning, Standalone, 41, Node(managers::role_pending), "a node's promotion or demotion has not taken effect";
+    CertExpiry = "cert-expiry", Node, Warning, Standalone, 40, Node(nodes::cert_expiry), "a node has been offline for so long that its certificate may have expired";
+    ClockSkew = "clock-skew", Node, Warning, Standalone, 38, Node(nodes::clock_skew), "a node's clock differs from the leader's";
+    CaRotation = "ca-rotation", Manager, Warning, Standalone, 36, Swarm(managers::ca_rotation), "a root CA rotation is stuck, so nodes trust different root certificates";
+    MemoryNearLimit = "memory-near-limit", Capacity, Warning, Standalone, 35, Service(usage::memory_near_limit), "a sampled task is close to its memory limit";
+    NodeMemoryLow = "node-memory-low", Node, Warning, Standalone, 35, Node(usage::node_memory_low), "a node's host metrics show little available memory";
+    NodeDiskLow = "node-disk-low", Node, Warning, Standalone, 35, Node(usage::node_disk_low), "a node's host metrics show little free space for Docker's data";
+    NodeDiskFilling = "node-disk-filling", Node, Warning, Standalone, 35, Node(usage::node_disk_filling), "at its recent rate of growth, the disk with Docker's data is full within four hours";
+    DrainUnfinished = "drain-unfinished", Node, Warning, Standalone, 34, Node(maintenance::drain_unfinished), "a graceful drain has paused a node and made no progress for five minutes";
+    MoveUnfinished = "move-unfinished", Tasks, Warning, Standalone, 34, Service(maintenance::move_unfinished), "a service has had the temporary spec of a rebalance or drain for five minutes";
+    TaskOnDrained = "task-on-drained", Node, Warning, Standalone, 34, Node(nodes::task_on_drained), "tasks remain on a drained node";
+    OrphanedTasks = "orphaned-tasks", Tasks, Warning, Standalone, 32, Service(service::orphaned), "tasks were orphaned on a lost node and may still be running there";
+    SecretGone = "secret-gone", Dependency, Warning, Standalone, 31, Service(objects::secret_gone), "a service refers to a secret that does not exist";
+    ConfigGone = "config-gone", Dependency, Warning, Standalone, 31, Service(objects::config_gone), "a service refers to a config that does not exist";
+    NetworkGone = "network-gone", Dependency, Warning, Standalone, 31, Service(objects::network_gone), "a service refers to a network that does not exist";
+    NetworkFull = "network-full", Dependency, Warning, Standalone, 31, Shared(objects::network_full), "a network is almost out of addresses";
+    PortTwice = "port-twice", Dependency, Warning, Standalone, 30, Swarm(objects::port_conflict), "several services publish the same routing mesh port";
+    DigestDrift = "digest-drift", Image, Warning, Standalone, 30, Service(image::digest_drift), "a service's tasks run different digests of the same tag";
+    VolumeLeft = "volume-left", Dependency, Warning, Standalone, 29, Service(spread::volume_left), "a single-replica service moved away from the data in its local volume";
+    CpuThrottled = "cpu-throttled", Capacity, Warning, Standalone, 28, Service(usage::cpu_throttled), "a sampled task is being slowed down by its CPU limit";
+    CapacityFull = "capacity-full", Capacity, Warning, Standalone, 28, Swarm(capacity::full), "almost all CPU or memory is reserved";
 
-    "no-disk-space", Dependency, Warning, Cause, 0, Service(dependencies::disk_full), "tasks fail because the disk is full";
-    "bind-missing", Dependency, Warning, Cause, 0, Service(dependencies::bind_missing), "a bind mount's source path does not exist on the node";
-    "secret-missing", Dependency, Warning, Cause, 0, Service(dependencies::secret_missing), "a secret is not available on the node";
-    "config-missing", Dependency, Warning, Cause, 0, Service(dependencies::config_missing), "a config is not available on the node";
-    "network-missing", Dependency, Warning, Cause, 0, Service(dependencies::network_missing), "a network is not available on the node";
-    "volume-failed", Dependency, Warning, Cause, 0, Service(dependencies::volume_failed), "a volume can't be mounted";
-    "address-exhaustion", Address, Warning, Cause, 0, Service(dependencies::address_exhaustion), "a network is out of addresses";
-    "address-conflict", Address, Warning, Cause, 0, Service(dependencies::address_conflict), "a network's address or subnet conflicts with another on the node";
-    "registry-auth", Image, Warning, Cause, 0, Service(image::registry_auth), "the registry rejects the node's credentials";
-    "registry-limit", Image, Warning, Cause, 0, Service(image::registry_limit), "the registry's rate limit was reached";
-    "registry-unreachable", Image, Warning, Cause, 0, Service(image::registry_unreachable), "the node can't reach the registry";
-    "image-platform", Image, Warning, Cause, 0, Service(image::platform), "the image was not built for the node's platform";
-    "image-missing", Image, Warning, Cause, 0, Service(image::missing), "the image was not found on some or all nodes";
-    "oom-killed", Exit, Warning, Cause, 0, Service(exits::oom_killed), "exit 137 with a memory limit, usually an OOM kill";
-    "killed", Exit, Warning, Cause, 0, Service(exits::killed), "exit 137 without a memory limit";
-    "unhealthy", Exit, Warning, Cause, 0, Service(exits::unhealthy), "the container was stopped because its health check failed";
-    "terminated", Exit, Warning, Cause, 0, Service(exits::terminated), "exit 143: the container received SIGTERM";
-    "command-failed", Exit, Warning, Cause, 0, Service(exits::command_failed), "exit 126 or 127: the command can't be run";
-    "start-failed", Exit, Warning, Cause, 0, Service(exits::start_failed), "the container can't be started";
-    "port-taken", Dependency, Warning, Cause, 0, Service(dependencies::port_taken), "another process on the node is using the port";
-    "no-node-constraint", Placement, Warning, Cause, 0, Service(placement::constraint), "no node meets the constraints; shows the failing constraint and each node's value";
-    "no-node-resources", Placement, Warning, Cause, 0, Service(placement::resources), "no node has enough unreserved resources; shows each node's shortfall";
-    "no-node-port", Placement, Warning, Cause, 0, Service(placement::port), "a host port is in use on every eligible node";
-    "no-node-max", Placement, Warning, Cause, 0, Service(placement::max_per_node), "the service has more replicas than max-replicas-per-node allows";
-    "no-node-platform", Placement, Warning, Cause, 0, Service(placement::platform), "no node matches the image's platform";
-    "no-node-plugin", Placement, Warning, Cause, 0, Service(placement::plugin), "no node has the volume, network or log plugin";
-    "no-node-volume", Placement, Warning, Cause, 0, Service(placement::volume), "no node can reach the CSI volume";
-    "no-node-available", Placement, Warning, Cause, 0, Service(placement::unavailable), "all eligible nodes are down, paused or drained";
-    "attempts-used-up", Job, Warning, Cause, 0, Service(jobs::attempts_used_up), "the restart policy allows no further restarts";
-    "exit-code", Exit, Warning, Cause, 0, Service(exits::exit_code), "the process exited with any other non-zero code";
-    "exit-zero", Exit, Warning, Cause, 0, Service(exits::exit_zero), "the process keeps exiting with code 0 although its restart policy expects it to keep running";
-    "task-error", Exit, Warning, Cause, 0, Service(exits::unrecognized_error), "an engine error that no other rule recognizes, quoted verbatim";
-    "stuck-new", Waiting, Warning, Cause, 0, Service(stuck::new), "tasks are waiting for network addresses";
-    "stuck-pending", Waiting, Warning, Cause, 0, Service(stuck::pending), "tasks are waiting to be scheduled";
-    "stuck-allocated", Waiting, Warning, Cause, 0, Service(stuck::allocated), "tasks have addresses but have not reached the scheduler";
-    "stuck-assigned", Waiting, Warning, Cause, 0, Service(stuck::assigned), "tasks are waiting for their node to start them";
-    "stuck-preparing", Waiting, Warning, Cause, 0, Service(stuck::preparing), "tasks are stuck in `preparing`, usually on an image pull";
-    "stuck-starting", Waiting, Warning, Cause, 0, Service(stuck::starting), "tasks are stuck in `starting` because the health check has not passed or the container has not started";
+    NoDiskSpace = "no-disk-space", Dependency, Warning, Cause, 0, Service(dependencies::disk_full), "tasks fail because the disk is full";
+    BindMissing = "bind-missing", Dependency, Warning, Cause, 0, Service(dependencies::bind_missing), "a bind mount's source path does not exist on the node";
+    SecretMissing = "secret-missing", Dependency, Warning, Cause, 0, Service(dependencies::secret_missing), "a secret is not available on the node";
+    ConfigMissing = "config-missing", Dependency, Warning, Cause, 0, Service(dependencies::config_missing), "a config is not available on the node";
+    NetworkMissing = "network-missing", Dependency, Warning, Cause, 0, Service(dependencies::network_missing), "a network is not available on the node";
+    VolumeFailed = "volume-failed", Dependency, Warning, Cause, 0, Service(dependencies::volume_failed), "a volume can't be mounted";
+    AddressExhaustion = "address-exhaustion", Address, Warning, Cause, 0, Service(dependencies::address_exhaustion), "a network is out of addresses";
+    AddressConflict = "address-conflict", Address, Warning, Cause, 0, Service(dependencies::address_conflict), "a network's address or subnet conflicts with another on the node";
+    RegistryAuth = "registry-auth", Image, Warning, Cause, 0, Service(image::registry_auth), "the registry rejects the node's credentials";
+    RegistryLimit = "registry-limit", Image, Warning, Cause, 0, Service(image::registry_limit), "the registry's rate limit was reached";
+    RegistryUnreachable = "registry-unreachable", Image, Warning, Cause, 0, Service(image::registry_unreachable), "the node can't reach the registry";
+    ImagePlatform = "image-platform", Image, Warning, Cause, 0, Service(image::platform), "the image was not built for the node's platform";
+    ImageMissing = "image-missing", Image, Warning, Cause, 0, Service(image::missing), "the image was not found on some or all nodes";
+    OomKilled = "oom-killed", Exit, Warning, Cause, 0, Service(exits::oom_killed), "exit 137 with a memory limit, usually an OOM kill";
+    Killed = "killed", Exit, Warning, Cause, 0, Service(exits::killed), "exit 137 without a memory limit";
+    Unhealthy = "unhealthy", Exit, Warning, Cause, 0, Service(exits::unhealthy), "the container was stopped because its health check failed";
+    Terminated = "terminated", Exit, Warning, Cause, 0, Service(exits::terminated), "exit 143: the container received SIGTERM";
+    CommandFailed = "command-failed", Exit, Warning, Cause, 0, Service(exits::command_failed), "exit 126 or 127: the command can't be run";
+    StartFailed = "start-failed", Exit, Warning, Cause, 0, Service(exits::start_failed), "the container can't be started";
+    PortTaken = "port-taken", Dependency, Warning, Cause, 0, Service(dependencies::port_taken), "another process on the node is using the port";
+    NoNodeConstraint = "no-node-constraint", Placement, Warning, Cause, 0, Service(placement::constraint), "no node meets the constraints; shows the failing constraint and each node's value";
+    NoNodeResources = "no-node-resources", Placement, Warning, Cause, 0, Service(placement::resources), "no node has enough unreserved resources; shows each node's shortfall";
+    NoNodePort = "no-node-port", Placement, Warning, Cause, 0, Service(placement::port), "a host port is in use on every eligible node";
+    NoNodeMax = "no-node-max", Placement, Warning, Cause, 0, Service(placement::max_per_node), "the service has more replicas than max-replicas-per-node allows";
+    NoNodePlatform = "no-node-platform", Placement, Warning, Cause, 0, Service(placement::platform), "no node matches the image's platform";
+    NoNodePlugin = "no-node-plugin", Placement, Warning, Cause, 0, Service(placement::plugin), "no node has the volume, network or log plugin";
+    NoNodeVolume = "no-node-volume", Placement, Warning, Cause, 0, Service(placement::volume), "no node can reach the CSI volume";
+    NoNodeAvailable = "no-node-available", Placement, Warning, Cause, 0, Service(placement::unavailable), "all eligible nodes are down, paused or drained";
+    AttemptsUsedUp = "attempts-used-up", Job, Warning, Cause, 0, Service(jobs::attempts_used_up), "the restart policy allows no further restarts";
+    ExitCode = "exit-code", Exit, Warning, Cause, 0, Service(exits::exit_code), "the process exited with any other non-zero code";
+    ExitZero = "exit-zero", Exit, Warning, Cause, 0, Service(exits::exit_zero), "the process keeps exiting with code 0 although its restart policy expects it to keep running";
+    TaskError = "task-error", Exit, Warning, Cause, 0, Service(exits::unrecognized_error), "an engine error that no other rule recognizes, quoted verbatim";
+    StuckNew = "stuck-new", Waiting, Warning, Cause, 0, Service(stuck::new), "tasks are waiting for network addresses";
+    StuckPending = "stuck-pending", Waiting, Warning, Cause, 0, Service(stuck::pending), "tasks are waiting to be scheduled";
+    StuckAllocated = "stuck-allocated", Waiting, Warning, Cause, 0, Service(stuck::allocated), "tasks have addresses but have not reached the scheduler";
+    StuckAssigned = "stuck-assigned", Waiting, Warning, Cause, 0, Service(stuck::assigned), "tasks are waiting for their node to start them";
+    StuckPreparing = "stuck-preparing", Waiting, Warning, Cause, 0, Service(stuck::preparing), "tasks are stuck in `preparing`, usually on an image pull";
+    StuckStarting = "stuck-starting", Waiting, Warning, Cause, 0, Service(stuck::starting), "tasks are stuck in `starting` because the health check has not passed or the container has not started";
 
-    "managers-even", Manager, Advice, Advice, 20, Swarm(managers::even_count), "an even number of managers, which adds no fault tolerance";
-    "node-never-joined", Node, Advice, Advice, 20, Node(nodes::never_joined), "node entries left by an interrupted join";
-    "manager-single", Manager, Advice, Advice, 19, Swarm(managers::single_manager), "a multi-node Swarm with only one manager";
-    "node-left-behind", Node, Advice, Advice, 19, Node(quorum::stale_entry), "stale entries of hosts that rejoined the Swarm";
-    "capacity-spare", Capacity, Advice, Advice, 18, Swarm(capacity::no_spare_capacity), "not enough spare capacity to lose the node with the most reservations";
-    "manager-load", Manager, Advice, Advice, 17, Node(managers::load), "managers that also run heavy workloads";
-    "engine-skew", Manager, Advice, Advice, 16, Swarm(managers::engine_skew), "nodes run different engine versions";
-    "node-paused", Node, Advice, Advice, 15, Node(nodes::paused), "paused nodes, which keep their tasks but get no new ones";
-    "global-nowhere", Spread, Advice, Advice, 16, Service(spread::global_nowhere), "global services whose constraints no available node meets";
-    "all-on-one", Spread, Advice, Advice, 14, Service(spread::all_on_one), "services with all replicas on one node";
-    "unbalanced", Spread, Advice, Advice, 13, Node(spread::unbalanced), "nodes that are nearly empty after coming back";
-    "pinned", Spread, Advice, Advice, 12, Service(spread::pinned), "services tied to one node by a local volume or constraints";
-    "half-on-one", Spread, Advice, Advice, 12, Service(spread::half_on_one), "services with more than half of their replicas on one node";
-    "stack-versions", Image, Advice, Advice, 12, Shared(objects::stack_versions), "stacks that run multiple versions of one image";
-    "stack-drift", Spec, Advice, Advice, 13, Shared(objects::stack_drift), "stacks that have changed since their last deploy";
-    "deploy-unfinished", Spec, Advice, Advice, 14, Shared(objects::deploy_unfinished), "skep deploys that were interrupted or failed partway";
-    "single-replica", Spread, Advice, Advice, 11, Service(spread::single_replica), "services with only one replica";
-    "secret-unused", Dependency, Advice, Advice, 7, Swarm(objects::secret_unused), "unused secrets that are more than a day old";
-    "config-unused", Dependency, Advice, Advice, 7, Swarm(objects::config_unused), "unused configs that are more than a day old";
-    "network-unused", Dependency, Advice, Advice, 7, Swarm(objects::network_unused), "unused networks that are more than a day old";
-    "start-first-data", Spec, Advice, Advice, 15, Service(advice::start_first_with_data), "services whose start-first updates run two copies on the same data";
-    "no-health-check", Spec, Advice, Advice, 10, Service(advice::no_health_check), "published services with no health check in their spec";
-    "no-limits", Spec, Advice, Advice, 9, Service(advice::no_limits), "services without a memory limit";
-    "update-paused-done", Update, Advice, Advice, 9, Service(update::paused_when_done), "updates that Docker shows as paused only because their tasks completed";
-    "image-latest", Image, Advice, Advice, 8, Service(advice::image_latest), "services that have run the latest tag for a long time without an update";
+    ManagersEven = "managers-even", Manager, Advice, Advice, 20, Swarm(managers::even_count), "an even number of managers, which adds no fault tolerance";
+    NodeNeverJoined = "node-never-joined", Node, Advice, Advice, 20, Node(nodes::never_joined), "node entries left by an interrupted join";
+    ManagerSingle = "manager-single", Manager, Advice, Advice, 19, Swarm(managers::single_manager), "a multi-node Swarm with only one manager";
+    NodeLeftBehind = "node-left-behind", Node, Advice, Advice, 19, Node(quorum::stale_entry), "stale entries of hosts that rejoined the Swarm";
+    CapacitySpare = "capacity-spare", Capacity, Advice, Advice, 18, Swarm(capacity::no_spare_capacity), "not enough spare capacity to lose the node with the most reservations";
+    ManagerLoad = "manager-load", Manager, Advice, Advice, 17, Node(managers::load), "managers that also run heavy workloads";
+    EngineSkew = "engine-skew", Manager, Advice, Advice, 16, Swarm(managers::engine_skew), "nodes run different engine versions";
+    NodePaused = "node-paused", Node, Advice, Advice, 15, Node(nodes::paused), "paused nodes, which keep their tasks but get no new ones";
+    GlobalNowhere = "global-nowhere", Spread, Advice, Advice, 16, Service(spread::global_nowhere), "global services whose constraints no available node meets";
+    AllOnOne = "all-on-one", Spread, Advice, Advice, 14, Service(spread::all_on_one), "services with all replicas on one node";
+    Unbalanced = "unbalanced", Spread, Advice, Advice, 13, Node(spread::unbalanced), "nodes that are nearly empty after coming back";
+    Pinned = "pinned", Spread, Advice, Advice, 12, Service(spread::pinned), "services tied to one node by a local volume or constraints";
+    HalfOnOne = "half-on-one", Spread, Advice, Advice, 12, Service(spread::half_on_one), "services with more than half of their replicas on one node";
+    StackVersions = "stack-versions", Image, Advice, Advice, 12, Shared(objects::stack_versions), "stacks that run multiple versions of one image";
+    StackDrift = "stack-drift", Spec, Advice, Advice, 13, Shared(objects::stack_drift), "stacks that have changed since their last deploy";
+    DeployUnfinished = "deploy-unfinished", Spec, Advice, Advice, 14, Shared(objects::deploy_unfinished), "skep deploys that were interrupted or failed partway";
+    SingleReplica = "single-replica", Spread, Advice, Advice, 11, Service(spread::single_replica), "services with only one replica";
+    SecretUnused = "secret-unused", Dependency, Advice, Advice, 7, Swarm(objects::secret_unused), "unused secrets that are more than a day old";
+    ConfigUnused = "config-unused", Dependency, Advice, Advice, 7, Swarm(objects::config_unused), "unused configs that are more than a day old";
+    NetworkUnused = "network-unused", Dependency, Advice, Advice, 7, Swarm(objects::network_unused), "unused networks that are more than a day old";
+    StartFirstData = "start-first-data", Spec, Advice, Advice, 15, Service(advice::start_first_with_data), "services whose start-first updates run two copies on the same data";
+    NoHealthCheck = "no-health-check", Spec, Advice, Advice, 10, Service(advice::no_health_check), "published services with no health check in their spec";
+    NoLimits = "no-limits", Spec, Advice, Advice, 9, Service(advice::no_limits), "services without a memory limit";
+    UpdatePausedDone = "update-paused-done", Update, Advice, Advice, 9, Service(update::paused_when_done), "updates that Docker shows as paused only because their tasks completed";
+    ImageLatest = "image-latest", Image, Advice, Advice, 8, Service(advice::image_latest), "services that have run the latest tag for a long time without an update";
 }
 
-/// Looks up a rule by its ID.
+impl RuleId {
+    pub fn rule(self) -> &'static Rule {
+        &RULES[self as usize]
+    }
+}
+
+impl fmt::Display for RuleId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
+impl Serialize for RuleId {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.as_str())
+    }
+}
+
+/// Looks up a rule by its public ID.
 pub fn rule(id: &str) -> Option<&'static Rule> {
-    RULES.iter().find(|rule| rule.id == id)
+    RULES.iter().find(|rule| rule.id.as_str() == id)
 }
 
 #[cfg(test)]
@@ -171,7 +209,8 @@ mod tests {
             ("service-", Family::Shortage),
             ("address-", Family::Address),
         ] {
-            let matching: Vec<&Rule> = RULES.iter().filter(|r| r.id.starts_with(prefix)).collect();
+            let matching: Vec<&Rule> =
+                RULES.iter().filter(|r| r.id.as_str().starts_with(prefix)).collect();
             assert!(
                 !matching.is_empty() && matching.iter().all(|r| r.family == family),
                 "{prefix}"

@@ -6,7 +6,7 @@ use crate::{
     grant::ClusterNo,
     session::{Reachability, Transport},
     text::format_elapsed,
-    triage::{Severity, Urgency},
+    triage::{RuleId, Severity, Urgency},
     ui::{app::cluster::Cluster, screen::problems::format, table::Row, widget::text},
     watcher::{ClusterHealth, ConnectionState},
 };
@@ -226,17 +226,17 @@ pub(super) fn problem_rows(cluster: &Cluster) -> Vec<ClusterProblem> {
         name: cluster.settings.name.clone(),
         severity: p.severity,
         urgency: p.urgency().0,
-        rule: p.rule,
+        rule: p.rule.as_str(),
         object: p.object.clone(),
         message: p.message.clone(),
         brief: p.brief.clone(),
-        is_prioritized: p.is_new(cluster.model.now) || p.rule == "quorum-lost",
+        is_prioritized: p.is_new(cluster.model.now) || p.rule == RuleId::QuorumLost,
         since: format::since(p, cluster.model.now),
         subject: p.subject.clone(),
     };
     // Quorum loss is already listed as a problem, so don't add a row for the lost connection.
     let has_quorum_problem = cluster.watcher().leaderless().is_some()
-        && cluster.active_problems().any(|p| p.rule == "quorum-lost");
+        && cluster.active_problems().any(|p| p.rule == RuleId::QuorumLost);
     let connection_row = match &cluster.connection().state {
         ConnectionState::Lost { reason, .. } if !has_quorum_problem => Some(ClusterProblem {
             cluster: cluster.no,

@@ -202,7 +202,7 @@ pub(in crate::ui) fn detail_lines(
     }
     // Skip the subject's own replica shortage, because the message already includes the counts.
     let is_own_shortage =
-        |f: &&Problem| f.subject == problem.subject && f.family() == Some(Family::Shortage);
+        |f: &&Problem| f.subject == problem.subject && f.family() == Family::Shortage;
     let related: Vec<&Problem> =
         problem.related.iter().map(|f| &**f).filter(|f| !is_own_shortage(f)).collect();
     for (i, related) in related.iter().enumerate().take(30) {

@@ -3,7 +3,7 @@
 use crate::{
     cluster::{Subject, Timestamp},
     config::Slot,
-    triage::{Problem, Quiet, Severity},
+    triage::{Problem, Quiet, RuleId, Severity},
     ui::{app::cluster::Cluster, widget::text},
 };
 
@@ -68,8 +68,8 @@ pub(in crate::ui) const SEARCH_FIELDS: &str =
 pub fn search_texts(problem: &Problem, now: Timestamp) -> Vec<&str> {
     let mut texts = vec![
         problem.severity.as_str(),
-        problem.rule,
-        problem.cause.unwrap_or(""),
+        problem.rule.as_str(),
+        problem.cause.map_or("", RuleId::as_str),
         &problem.object,
         &problem.message,
         &problem.explanation,

@@ -9,7 +9,7 @@ use std::{
 use crate::{
     cluster::Timestamp,
     grant::ClusterNo,
-    triage::{Problem, Severity},
+    triage::{Problem, RuleId, Severity},
     ui::{
         app::{Effect, cluster::Cluster},
         screen::wall::{WallPage, WallSettings},
@@ -84,7 +84,7 @@ impl Alarms {
                 self.findings.insert(key, disconnect);
             }
             for problem in cluster.active_problems().filter(|p| p.severity == Severity::Critical) {
-                let key = (no, problem.rule, problem.object.clone());
+                let key = (no, problem.rule.as_str(), problem.object.clone());
                 let mut finding = finding(cluster, problem, now);
                 match previous.remove(&key) {
                     Some(existing) => finding.carry_over(&existing),
@@ -158,7 +158,7 @@ fn finding(cluster: &Cluster, problem: &Problem, now: Timestamp) -> Finding {
     // Incomplete data can't confirm a finding. Quorum loss is the exception, because no other data
     // arrives while it lasts.
     let is_confirmed = cluster.is_live() && cluster.model.live().is_loaded();
-    let is_confirmed = is_confirmed || problem.rule == "quorum-lost";
+    let is_confirmed = is_confirmed || problem.rule == RuleId::QuorumLost;
     Finding {
         cluster: cluster.settings.name.clone(),
         message: problem.message.clone(),
@@ -178,7 +178,7 @@ fn disconnect_finding(cluster: &Cluster, now: Timestamp) -> Option<Finding> {
     let is_lost = matches!(cluster.connection().state, ConnectionState::Lost { .. });
     let is_explained = || {
         cluster.watcher().leaderless().is_some()
-            || cluster.active_problems().any(|problem| problem.rule == "quorum-lost")
+            || cluster.active_problems().any(|problem| problem.rule == RuleId::QuorumLost)
     };
     is_lost.then(|| Finding {
         cluster: cluster.settings.name.clone(),
