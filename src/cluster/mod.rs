@@ -64,8 +64,9 @@ pub use object::{
     summarize_change, uses_slot,
 };
 pub use overlay::{
-    NetworkView, PingResult, ProbeOutput, ProbeRun, ProbeTargets, ServiceEntry, ServiceTarget,
-    StandaloneContainer, TaskTarget, VipResult, peer_networks,
+    ConnectResult, NetworkView, PingResult, PortRun, PortTargets, ProbeOutput, ProbeRun,
+    ProbeTargets, PublishedPort, ServiceEntry, ServiceTarget, StandaloneContainer, TaskTarget,
+    VipResult, peer_networks,
 };
 pub use quorum::{Quorum, VoteLoss, Voter};
 pub use registry::{Manifest, RegistryError};

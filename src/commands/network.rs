@@ -22,13 +22,13 @@ use crate::{
         plan::{ApprovedProbes, ProbePlan},
     },
     cli::{ConfirmArgs, NetworkCheckArgs},
-    cluster::{Network, NetworkId, NodeId, ProbeRun, Store},
+    cluster::{Network, NetworkId, NodeId, Store},
     connect::{ClusterSelection, ClusterTarget, SshPrompts},
     engine::Engine,
     grant::{ClusterNo, ShellGrant},
     session::{
-        NodeEngines, OpenShells, ShellStarter, add_standalone_containers, check_networks,
-        missing_lists, run_probes,
+        NodeEngines, OpenShells, ProbeResults, ShellStarter, add_standalone_containers,
+        check_networks, missing_lists, run_probes,
     },
     state::History,
     triage::network_check::{LineStyle, NetworkReport, NetworkResult, NetworkStatus},
@@ -136,7 +136,7 @@ async fn confirm(
     cluster: &ClusterTarget,
     yes: bool,
 ) -> Result<ApprovedProbes> {
-    let yes = yes || plan.probes.is_empty();
+    let yes = yes || plan.is_empty();
     if yes {
         print_notices(&[plan.summary()]);
     }
@@ -152,7 +152,7 @@ async fn confirm(
 }
 
 /// Runs the probes, and meanwhile removes any that an earlier run left behind.
-async fn probe(starter: &ShellStarter, approved: &ApprovedProbes) -> Vec<ProbeRun> {
+async fn probe(starter: &ShellStarter, approved: &ApprovedProbes) -> ProbeResults {
     let (warnings, runs) = tokio::join!(starter.clean_up(), run_probes(starter, approved));
     print_notices(&warnings);
     runs
@@ -172,7 +172,7 @@ fn to_text(report: &NetworkReport) -> String {
     if report.networks.is_empty() {
         out += "The Swarm has no overlay networks.\n";
     } else if !report.is_probed {
-        out += "No packets were sent. To test port 4789, the MTU and DNS, add --probe.\n";
+        out += "No packets were sent. To test port 4789, the MTU, DNS and published ports, add --probe.\n";
     }
     out
 }
@@ -206,6 +206,20 @@ fn network_json(network: &NetworkResult) -> Value {
             "hint": issue.kind.hint(),
         }));
     }
+    let mut ports = Vec::new();
+    for port in &network.ports {
+        for (node, state) in network.nodes.iter().zip(&port.states) {
+            let Some(state) = state else { continue };
+            ports.push(json!({
+                "service": port.service,
+                "published": port.published,
+                "target": port.target,
+                "mode": if port.is_mesh { "ingress" } else { "host" },
+                "node": node,
+                "state": state.id(),
+            }));
+        }
+    }
     json!({
         "id": network.id.as_str(),
         "name": network.name,
@@ -215,6 +229,7 @@ fn network_json(network: &NetworkResult) -> Value {
         "nodes_read": network.nodes_read,
         "issues": issues,
         "paths": paths,
+        "ports": ports,
         "not_tested": network.untested,
     })
 }

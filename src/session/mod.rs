@@ -44,8 +44,8 @@ pub use content::read_content;
 pub use logs::ends::read_log_tails;
 pub use logs::{LogEvent, LogLine, LogQuery, ReadLogsError, read_logs};
 pub use network::{
-    NetworkCheckError, add_peer_lists, add_standalone_containers, check_networks, missing_lists,
-    run_probes,
+    NetworkCheckError, ProbeResults, add_peer_lists, add_standalone_containers, check_networks,
+    missing_lists, run_probes,
 };
 pub use nodes::facts::read_node_facts;
 pub use nodes::storage::{NodeReads, load_retained_images, read_images};

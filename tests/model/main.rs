@@ -41,6 +41,7 @@ mod pending_tasks;
 mod placement_changes;
 mod plans;
 mod predictions;
+mod published_ports;
 mod quorum;
 mod registries;
 mod registry_auth;

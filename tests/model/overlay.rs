@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use skep::{
-    action::plan::{Confirmation, ProbePlan},
+    action::plan::{Confirmation, ProbeId, ProbePlan},
     cluster::{
         Delta, NetworkView, NodeState, ProbeOutput, ProbeRun, ProbeTargets, ServiceEntry, Store,
         Subject, TaskState, Timestamp,
@@ -192,7 +192,7 @@ fn probe_plan_needs_confirmation_and_passes_only_plain_names() {
     assert_eq!(plan.probes.len(), 3);
     assert!(plan.clone().approve(&grant, &Confirmation::Yes).is_err());
     let approved = plan.approve(&grant, &Confirmation::Typed("probe".into())).unwrap();
-    let command = approved.shell(0, None).unwrap().plan().argv();
+    let command = approved.shell(ProbeId::Network(0), None).unwrap().plan().argv();
     assert_eq!(command[4..], ["1422", "ping 10.9.0.1", "ping 10.9.0.2", "ping 10.9.0.3"]);
 }
 

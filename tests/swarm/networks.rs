@@ -141,3 +141,36 @@ pub fn blocked_gossip_port_is_reported_but_a_lost_node_is_not(lab: &Lab) {
     wait_quietly_for("ready");
     wait(TIMEOUT, "node5 has rejoined", || overlay.skep(&["network", "check"]).0 == 0);
 }
+
+pub fn probe_explains_why_a_published_port_is_dead(lab: &Lab) {
+    let ssh = Ssh::new(&[lab]);
+    let config = config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
+    let services = [
+        ("works", 8101, "httpd -f -p 80"),
+        ("loopback", 8102, "httpd -f -p 127.0.0.1:80"),
+        ("elsewhere", 8103, "httpd -f -p 3000"),
+        ("silent", 8104, "sleep 100000"),
+    ];
+    for (name, port, command) in services {
+        let create = format!(
+            "service create --detach --no-resolve-image --name {name} --stop-grace-period 0s \
+             --constraint node.hostname==node4 --publish mode=host,published={port},target=80 \
+             lab/app:1.0 {command}"
+        );
+        lab.docker(1, &create.split(' ').collect::<Vec<_>>());
+    }
+    services.iter().for_each(|(name, ..)| lab.wait_for_replicas(name, "1"));
+    let check = ["network", "check", "ingress", "--probe", "--yes", "--json"];
+    let (code, text) =
+        ssh.skep(&[&["--config", &config, "-H", &lab.endpoint(1)], &check[..]].concat());
+    let json = serde_json::Deserializer::from_str(&text).into_iter::<Value>().next();
+    let json = json.and_then(Result::ok).unwrap_or_else(|| panic!("{text}"));
+    let fields = |list: &str, field: &str| -> Vec<Value> {
+        json["networks"][0][list].as_array().unwrap().iter().map(|v| v[field].clone()).collect()
+    };
+    assert_eq!(fields("ports", "state"), ["ok", "failed", "failed", "failed"], "{text}");
+    assert_eq!(fields("ports", "node"), ["node4"; 4]);
+    // A node that an earlier scenario restarted may still be missing from the peers.
+    let causes = ["not-listening", "bound-address", "wrong-target-port"].map(Value::from);
+    assert!(code == 2 && fields("issues", "kind").ends_with(&causes), "{text}");
+}

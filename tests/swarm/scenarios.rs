@@ -138,6 +138,10 @@ pub const ALL: &[(&str, Scenario)] = &[
         "networks: a probe finds a blocked data port and a low MTU",
         networks::probe_finds_a_blocked_data_port_and_a_low_mtu,
     ),
+    (
+        "networks: a probe explains why a published port is dead",
+        networks::probe_explains_why_a_published_port_is_dead,
+    ),
     ("objects: external changes appear within a second", objects::changes_appear_within_a_second),
     (
         "nodes: drain, label, promote, demote and remove apply as planned",

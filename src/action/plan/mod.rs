@@ -61,7 +61,7 @@ pub use operation::{
 pub use outcome::Outcome;
 pub use plugin::{ApprovedPlugin, PluginPlan, PluginRefusal};
 pub use preview::{ObjectChange, Preview, PreviewLine};
-pub use probe::{ApprovedProbes, PlannedProbe, ProbePlan, TooManyProbes};
+pub use probe::{ApprovedProbes, PlannedProbe, ProbeId, ProbePlan, TooManyProbes};
 use rebase::rebase;
 pub use refusal::{NoPreviousSpec, Refusal, Skipped};
 pub use resolved_image::ResolvedImage;

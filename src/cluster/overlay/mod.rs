@@ -3,6 +3,7 @@
 //! Managers assign addresses, but the nodes exchange them by gossip on port 7946. A node's view of a
 //! network can therefore differ from the manager's task list, which still looks healthy.
 
+mod ports;
 mod probe;
 
 use std::{
@@ -10,6 +11,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
+pub use self::ports::{ConnectResult, PortRun, PortTargets, PublishedPort};
 pub use self::probe::{
     PingResult, ProbeOutput, ProbeRun, ProbeTargets, ServiceTarget, TaskTarget, VipResult,
 };

@@ -2,11 +2,11 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    net::{IpAddr, Ipv4Addr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::Arc,
 };
 
-use super::StandaloneContainer;
+use super::{ConnectResult, StandaloneContainer, ports::parse_socket};
 use crate::cluster::{EndpointMode, Network, NetworkId, NodeId, Service, ServiceId, Store, TaskId};
 
 /// The maximum number of tasks that one probe pings.
@@ -162,7 +162,7 @@ pub enum VipResult {
     NoListener,
 }
 
-/// The results that the probe script printed.
+/// The results that a probe script printed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProbeOutput {
     pub pings: HashMap<IpAddr, PingResult>,
@@ -171,6 +171,10 @@ pub struct ProbeOutput {
     pub vips: HashMap<IpAddr, VipResult>,
     /// True if the node's kernel has no IPVS.
     pub lacks_ipvs: bool,
+    pub ports: HashMap<u32, ConnectResult>,
+    /// True if the host that ran the script does not have the node's address.
+    pub is_foreign_address: bool,
+    pub listeners: Vec<SocketAddr>,
 }
 
 impl ProbeOutput {
@@ -206,6 +210,17 @@ impl ProbeOutput {
                     let addresses = addresses.filter(|address| !address.is_loopback());
                     output.names.insert((*name).to_owned(), addresses.map(IpAddr::V4).collect());
                 }
+                ["port", port, result] => {
+                    let result = match *result {
+                        "ok" => ConnectResult::Forwarded,
+                        "local" => ConnectResult::Local,
+                        "failed" => ConnectResult::Failed,
+                        _ => return None,
+                    };
+                    output.ports.insert(port.parse().ok()?, result);
+                }
+                ["listen", socket] => output.listeners.push(parse_socket(socket)?),
+                ["foreign-address"] => output.is_foreign_address = true,
                 ["no-ipvs"] => output.lacks_ipvs = true,
                 ["end"] => return Some(output),
                 _ => {}

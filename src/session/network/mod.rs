@@ -10,14 +10,17 @@ use std::{
 
 use futures_util::{StreamExt, future::join_all, stream};
 
-pub use self::{peers::add_peer_lists, probe::run_probes};
+pub use self::{
+    peers::add_peer_lists,
+    probe::{ProbeResults, run_probes},
+};
 use super::{
     clock::wall_clock,
     load::load,
     nodes::{NodeEngines, storage::MAX_CONCURRENT_NODES},
 };
 use crate::{
-    cluster::{NetworkId, Node, NodeId, ProbeRun, StatePart, Store},
+    cluster::{NetworkId, Node, NodeId, StatePart, Store},
     engine::{Engine, EngineError},
     triage::network_check::{Discrepancy, NetworkReport, NodeViews, Survey},
 };
@@ -46,7 +49,7 @@ pub async fn check_networks(
     mut manager: Engine,
     engines: &NodeEngines,
     networks: &[NetworkId],
-    probes: Option<Vec<ProbeRun>>,
+    probes: Option<ProbeResults>,
 ) -> Result<NetworkReport, NetworkCheckError> {
     let info = manager.probe(wall_clock).await?;
     let mut confirmed: Option<BTreeSet<Discrepancy>> = None;
@@ -63,7 +66,8 @@ pub async fn check_networks(
         surveys += 1;
         if found.is_empty() || surveys == SURVEYS {
             survey.unresponsive = unresponsive(&manager, &store, survey.suspects(&found)).await;
-            return Ok(survey.report(&found, probes.as_deref()));
+            survey.ports = probes.as_ref().and_then(|probes| probes.ports.as_ref());
+            return Ok(survey.report(&found, probes.as_ref().map(|probes| &*probes.networks)));
         }
         confirmed = Some(found);
         tokio::time::sleep(SURVEY_INTERVAL).await;

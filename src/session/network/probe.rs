@@ -1,12 +1,13 @@
 //! Runs approved network probes and collects their output.
 
-use std::{sync::Arc, time::Duration};
+use std::{process::Stdio, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
 
 use crate::{
-    action::plan::{ApprovedProbes, ApprovedShell},
-    cluster::{ProbeOutput, ProbeRun},
+    action::plan::{ApprovedProbes, ApprovedShell, ProbeId},
+    cluster::{NodeId, PortRun, ProbeOutput, ProbeRun},
+    connect::Transport,
     engine::TerminalSize,
     session::shell::{ShellError, ShellIo, ShellOutcome, ShellOutput, ShellStarter},
     text::format_duration,
@@ -19,8 +20,15 @@ const MAX_OUTPUT_BYTES: usize = 1 << 20;
 /// The script's exit code if it can't use `ping`, and a shell's if a program is missing.
 const MISSING_TOOL: i64 = 127;
 
+/// The results of a probe plan.
+#[derive(Clone, Debug)]
+pub struct ProbeResults {
+    pub(super) networks: Vec<ProbeRun>,
+    pub(super) ports: Option<PortRun>,
+}
+
 /// Runs all probes. A probe that can't run yields the reason instead of results.
-pub async fn run_probes(starter: &ShellStarter, approved: &ApprovedProbes) -> Vec<ProbeRun> {
+pub async fn run_probes(starter: &ShellStarter, approved: &ApprovedProbes) -> ProbeResults {
     let mut runs = Vec::new();
     for (index, probe) in approved.probes().iter().enumerate() {
         runs.push(async move {
@@ -28,27 +36,81 @@ pub async fn run_probes(starter: &ShellStarter, approved: &ApprovedProbes) -> Ve
                 targets: Arc::clone(&probe.targets),
                 node: probe.node.clone(),
                 source: probe.source.clone(),
-                output: run_probe(starter, approved, index).await,
+                output: run_probe(starter, approved, ProbeId::Network(index)).await,
             }
         });
     }
-    stream::iter(runs).buffered(MAX_CONCURRENT_PROBES).collect().await
+    let networks = stream::iter(runs).buffered(MAX_CONCURRENT_PROBES).collect().await;
+    ProbeResults { networks, ports: probe_ports(starter, approved).await }
+}
+
+async fn probe_ports(starter: &ShellStarter, approved: &ApprovedProbes) -> Option<PortRun> {
+    let targets = approved.ports()?.clone();
+    let (mut connects, mut reads) = (Vec::new(), Vec::new());
+    for node in targets.nodes.keys() {
+        connects.push(async move { (node.clone(), probe_node(starter, approved, node).await) });
+    }
+    let nodes = stream::iter(connects).buffer_unordered(MAX_CONCURRENT_PROBES).collect().await;
+    for (index, shell) in approved.listeners().iter().enumerate() {
+        reads.push(async move {
+            let output = run_probe(starter, approved, ProbeId::Listeners(index)).await.ok()?;
+            Some((shell.service.clone(), output.listeners))
+        });
+    }
+    let listeners: Vec<_> =
+        stream::iter(reads).buffer_unordered(MAX_CONCURRENT_PROBES).collect().await;
+    Some(PortRun { targets, nodes, listeners: listeners.into_iter().flatten().collect() })
+}
+
+/// Connects to the published ports from the host of `node`.
+async fn probe_node(
+    starter: &ShellStarter,
+    approved: &ApprovedProbes,
+    node: &NodeId,
+) -> Result<ProbeOutput, String> {
+    let command = approved.node_command(node).ok_or("the node has no reachable IPv4 address")?;
+    let engine = starter.nodes.engine(node).await.map_err(|error| error.reason)?;
+    let text = match engine.connector().run(&command).await {
+        Some(result) => result.map_err(|error| error.to_string())?,
+        None if engine.connector().transport() == Transport::Local => run_locally(&command).await?,
+        None => return Err("this needs SSH access to the node".into()),
+    };
+    match ProbeOutput::parse(&text) {
+        None => Err("the host did not run the probe".into()),
+        Some(output) if output.is_foreign_address => {
+            Err("the host that skep reaches does not have the node's address".into())
+        }
+        Some(output) if output.ports.is_empty() => Err("the host has neither nc nor Bash".into()),
+        Some(output) => Ok(output),
+    }
+}
+
+async fn run_locally(command: &str) -> Result<String, String> {
+    let mut shell = tokio::process::Command::new("sh");
+    shell.args(["-c", command]).stdin(Stdio::null()).kill_on_drop(true);
+    let output = tokio::time::timeout(TIMEOUT, shell.output()).await;
+    let output = output.map_err(|_| timed_out())?.map_err(|e| format!("can't start sh: {e}"))?;
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+fn timed_out() -> String {
+    format!("the probe took more than {}", format_duration(TIMEOUT))
 }
 
 /// Runs the script in the task's own container, or else in the first debug container that can.
 async fn run_probe(
     starter: &ShellStarter,
     approved: &ApprovedProbes,
-    index: usize,
+    id: ProbeId,
 ) -> Result<ProbeOutput, String> {
-    let in_task = approved.shell(index, None)?;
+    let in_task = approved.shell(id, None)?;
     if let Some(output) = run_script(starter, &in_task).await? {
         return Ok(output);
     }
     let problem = format!("{} can't run sh and ping", in_task.plan().name);
     let images = starter.debug_image_candidates(in_task.plan()).await;
     for image in images.map_err(|error| format!("{problem}, and {error}"))? {
-        if let Some(output) = run_script(starter, &approved.shell(index, Some(image))?).await? {
+        if let Some(output) = run_script(starter, &approved.shell(id, Some(image))?).await? {
             return Ok(output);
         }
     }
@@ -78,7 +140,7 @@ async fn run_script(
         None
     };
     let outcome = tokio::time::timeout(TIMEOUT, read).await;
-    match outcome.map_err(|_| format!("the probe took more than {}", format_duration(TIMEOUT)))? {
+    match outcome.map_err(|_| timed_out())? {
         Some(ShellOutcome::NotStarted(_) | ShellOutcome::Exited(Some(MISSING_TOOL))) => Ok(None),
         Some(ShellOutcome::Lost(reason)) => Err(reason),
         _ => match ProbeOutput::parse(&String::from_utf8_lossy(&text)) {

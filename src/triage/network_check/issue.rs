@@ -21,6 +21,16 @@ pub enum IssueKind {
     NoIpvs,
     /// A virtual IP rejects connections that the service's tasks accept.
     VirtualIp,
+    /// A service publishes a port, but its task listens on no TCP port that could be meant.
+    NotListening,
+    /// The task listens on the target port, but not on all its addresses.
+    BoundAddress,
+    /// The task listens on another port than the target port.
+    WrongTargetPort,
+    /// A node does not forward a routing mesh port to a server that works.
+    BrokenMesh,
+    /// A published port rejects connections for an unknown reason.
+    PortUnreachable,
 }
 
 impl IssueKind {
@@ -36,6 +46,11 @@ impl IssueKind {
             Self::TaskUnreachable => "task-unreachable",
             Self::NoIpvs => "no-ipvs",
             Self::VirtualIp => "virtual-ip",
+            Self::NotListening => "not-listening",
+            Self::BoundAddress => "bound-address",
+            Self::WrongTargetPort => "wrong-target-port",
+            Self::BrokenMesh => "broken-mesh",
+            Self::PortUnreachable => "port-unreachable",
         }
     }
 
@@ -56,6 +71,17 @@ impl IssueKind {
             }
             Self::NoIpvs => {
                 "Virtual IPs and the routing mesh need the ip_vs kernel module. For an LXC guest, load it on the host. Otherwise, use endpoint mode dnsrr and publish ports in host mode."
+            }
+            Self::NotListening => {
+                "The server has not opened its port. See the service's logs, or stop publishing the port."
+            }
+            Self::BoundAddress => "Configure the server to listen on 0.0.0.0.",
+            Self::WrongTargetPort => "Change the target port, or the port that the server uses.",
+            Self::BrokenMesh => {
+                "Fix the issues above first, if there are any. Otherwise, a firewall reload may have removed Docker's iptables rules. Drain the node and restart its engine to restore them."
+            }
+            Self::PortUnreachable => {
+                "Check that the server listens on the target port, and that the node's firewall allows the published port."
             }
             Self::TaskUnreachable => {
                 "The node may have an outdated route to the task. Replace that task with skep task restart."

@@ -3,6 +3,7 @@
 mod diagnosis;
 mod issue;
 mod paths;
+mod ports;
 mod probes;
 mod report;
 mod views;
@@ -13,11 +14,12 @@ use self::{diagnosis::Diagnosis, paths::Paths};
 pub use self::{
     issue::{IssueKind, NetworkIssue},
     paths::PathState,
+    ports::{PortResult, PortState},
     report::{LineStyle, NetworkReport, NetworkResult, NetworkStatus},
     views::Discrepancy,
 };
 use crate::{
-    cluster::{Network, NetworkId, NetworkView, NodeId, ProbeRun, Store},
+    cluster::{Network, NetworkId, NetworkView, NodeId, PortRun, ProbeRun, Store},
     text::name_list,
 };
 
@@ -31,12 +33,20 @@ pub struct Survey<'s> {
     views: BTreeMap<NodeId, NodeViews>,
     /// The nodes that are still listed as ready but have stopped responding.
     pub unresponsive: BTreeSet<NodeId>,
+    /// The test of the published ports, which is reported under the ingress network.
+    pub ports: Option<&'s PortRun>,
 }
 
 impl<'s> Survey<'s> {
     pub fn new(store: &'s Store, networks: &[NetworkId], views: Vec<(NodeId, NodeViews)>) -> Self {
         let networks = networks.iter().filter_map(|id| store.network(id.as_str())).collect();
-        Self { store, networks, views: views.into_iter().collect(), unresponsive: BTreeSet::new() }
+        Self {
+            store,
+            networks,
+            views: views.into_iter().collect(),
+            unresponsive: BTreeSet::new(),
+            ports: None,
+        }
     }
 
     /// Returns the view of a node that has joined `network`.
@@ -116,10 +126,14 @@ impl<'s> Survey<'s> {
         }
         diagnosis.add_missing_entries(found);
         let is_probe_complete = runs.is_none_or(|runs| diagnosis.add_probes(runs));
+        let ports = self.ports.filter(|_| network.ingress);
+        let ports = ports.map(|run| diagnosis.add_ports(run)).unwrap_or_default();
         diagnosis.add_path_issues();
 
         let Diagnosis { paths, mut issues, untested, .. } = diagnosis;
-        issues.sort_by_key(|issue| issue.kind);
+        // The probe in a task and the probe on its host both detect missing IPVS.
+        issues.sort_by(|a, b| (a.kind, &a.node).cmp(&(b.kind, &b.node)));
+        issues.dedup();
         let is_unread = nodes_read == 0 && !members.is_empty();
         let status = if !issues.is_empty() {
             NetworkStatus::Unhealthy
@@ -148,6 +162,7 @@ impl<'s> Survey<'s> {
             nodes: members.iter().map(|node| store.node_label(node)).collect(),
             nodes_read,
             paths: paths.matrix(),
+            ports,
             issues,
             untested: untested.into_iter().map(describe).collect(),
         }

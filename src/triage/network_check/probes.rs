@@ -66,14 +66,9 @@ impl<'s> Diagnosis<'s> {
         hosts.iter().all(|host| is_covered(host))
     }
 
-    /// Lists the published ports, which no probe connects to, and the nodes with standalone containers
-    /// that no probe has reached.
+    /// Lists the nodes with standalone containers that no probe has reached.
     fn add_untested_paths(&mut self, covered: &BTreeSet<(&NodeId, &NodeId)>) {
         let (store, network) = (self.store, self.network);
-        for service in self.services().filter(|service| network.ingress && uses_mesh(service)) {
-            let subject = format!("published ports of {}", service.name);
-            self.not_tested(subject, "skep does not connect through the routing mesh");
-        }
         for container in store.standalone_containers(&network.id) {
             if !covered.iter().any(|(_, node)| **node == container.node) {
                 let subject = format!("containers on {}", store.node_label(&container.node));
@@ -92,7 +87,7 @@ impl<'s> Diagnosis<'s> {
 
     /// Reports the services that can't be reached on a node without IPVS. A virtual IP is needed if
     /// it is behind a published port, or if the network has other clients.
-    fn add_missing_ipvs(&mut self, node: &NodeId) {
+    pub(super) fn add_missing_ipvs(&mut self, node: &NodeId) {
         let has_clients = self.services().count() > 1
             || self.store.standalone_containers(&self.network.id).next().is_some();
         let needs_vip = |service: &&Service| match self.network.ingress {

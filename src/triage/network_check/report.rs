@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{issue::NetworkIssue, paths::PathState};
+use super::{issue::NetworkIssue, paths::PathState, ports::PortResult};
 use crate::{
     cluster::NetworkId,
     text::{clean, pluralize, truncate_end},
@@ -14,7 +14,9 @@ const MAX_MATRIX_NODES: usize = 32;
 const MAX_NAME_LEN: usize = 32;
 /// The maximum number of unreadable nodes that the text names.
 const MAX_UNREADABLE_SHOWN: usize = 8;
-const CORNER_LABEL: &str = "from/to";
+
+/// The text of a matrix cell and its explanation, or `None` if the cell does not apply.
+type Cell = Option<(&'static str, &'static str)>;
 
 /// The health of a network, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,6 +62,8 @@ pub struct NetworkResult {
     pub nodes_read: usize,
     /// The path from each node to each node, in the order of `nodes`.
     pub paths: Vec<Vec<PathState>>,
+    /// The published ports. Only a probed ingress network has any.
+    pub ports: Vec<PortResult>,
     pub issues: Vec<NetworkIssue>,
     /// Descriptions of what could not be tested, with the reasons.
     pub untested: Vec<String>,
@@ -98,9 +102,12 @@ impl NetworkReport {
             let is_probed = self.is_probed && network.tasks > 0;
             let is_informative = is_probed || network.status == NetworkStatus::Unhealthy;
             if is_informative && (2..=MAX_MATRIX_NODES).contains(&network.nodes.len()) {
-                lines.extend(network.matrix_lines(width));
+                lines.extend(network.path_matrix(width));
             }
-            if self.is_probed && !is_probed {
+            if !network.ports.is_empty() && network.nodes.len() <= MAX_MATRIX_NODES {
+                lines.extend(network.port_matrix(width));
+            }
+            if self.is_probed && !is_probed && network.ports.is_empty() {
                 let text =
                     "Not probed: there is no task to probe from. Only the peers were compared.";
                 lines.push((LineStyle::Note, text.to_owned()));
@@ -134,28 +141,50 @@ impl NetworkResult {
         format!("{name}: {status} ({tasks}, {} of {nodes} read)", self.nodes_read)
     }
 
-    fn matrix_lines(&self, width: usize) -> Vec<(LineStyle, String)> {
+    fn path_matrix(&self, width: usize) -> Vec<(LineStyle, String)> {
+        let rows = self.nodes.iter().zip(&self.paths).enumerate().map(|(from, (name, states))| {
+            let cells = states.iter().enumerate().map(|(to, state)| {
+                (from != to || *state != PathState::NotTested).then(|| state.legend())
+            });
+            (name.clone(), cells.collect())
+        });
+        self.matrix("from/to", &rows.collect::<Vec<_>>(), width)
+    }
+
+    fn port_matrix(&self, width: usize) -> Vec<(LineStyle, String)> {
+        let rows = self.ports.iter().map(|port| {
+            let mode = if port.is_mesh { "" } else { " (host)" };
+            let cells = port.states.iter().map(|state| state.map(|state| state.legend()));
+            (format!("{}{mode} {}", port.published, port.service), cells.collect())
+        });
+        self.matrix("port", &rows.collect::<Vec<_>>(), width)
+    }
+
+    /// Lays out labeled rows that have one cell for each node, followed by a legend.
+    fn matrix(
+        &self,
+        corner: &str,
+        body: &[(String, Vec<Cell>)],
+        width: usize,
+    ) -> Vec<(LineStyle, String)> {
         let shorten = |name: &String| truncate_end(&clean(name), MAX_NAME_LEN);
+        let longest = |names: &[String]| names.iter().map(|name| name.chars().count()).max();
         let names: Vec<String> = self.nodes.iter().map(shorten).collect();
-        let longest = names.iter().map(|name| name.chars().count()).max().unwrap_or_default();
-        let (first, cell) = (longest.max(CORNER_LABEL.len()), longest.max(4) + 2);
+        let labels: Vec<String> = body.iter().map(|(label, _)| shorten(label)).collect();
+        let first = longest(&labels).unwrap_or_default().max(corner.len());
+        let cell = longest(&names).unwrap_or_default().max(4) + 2;
         let columns = (width.saturating_sub(first) / cell).max(1);
         let mut legend = BTreeSet::new();
         let mut rows = Vec::new();
         for start in (0..names.len()).step_by(columns) {
             let headings = names.iter().skip(start).take(columns);
             let headings: String = headings.map(|name| format!("{name:>cell$}")).collect();
-            rows.extend([String::new(), format!("{CORNER_LABEL:first$}{headings}")]);
-            for (from, (name, states)) in names.iter().zip(&self.paths).enumerate() {
-                let mut row = format!("{name:first$}");
-                for (to, state) in states.iter().enumerate().skip(start).take(columns) {
-                    let label = if from == to && *state == PathState::NotTested {
-                        "-"
-                    } else {
-                        legend.insert(state.legend());
-                        state.legend().0
-                    };
-                    row += &format!("{label:>cell$}");
+            rows.extend([String::new(), format!("{corner:first$}{headings}")]);
+            for (label, (_, cells)) in labels.iter().zip(body) {
+                let mut row = format!("{label:first$}");
+                for entry in cells.iter().skip(start).take(columns) {
+                    legend.extend(*entry);
+                    row += &format!("{:>cell$}", entry.map_or("-", |(text, _)| text));
                 }
                 rows.push(row);
             }

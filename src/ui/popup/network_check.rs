@@ -71,7 +71,7 @@ impl NetworkCheckPopup {
         let network =
             store.network(self.network.as_str()).ok_or("This network no longer exists.")?;
         let plan = ProbePlan::new(grant, &[network], store).map_err(|error| error.to_string())?;
-        if plan.probes.is_empty() {
+        if plan.is_empty() {
             return Err("A probe needs a running task on this network.".into());
         }
         Ok(ProbeReview { plan, network: self.name.clone() })

@@ -10,12 +10,14 @@ use super::{
     ShellPlan,
 };
 use crate::{
-    cluster::{Network, NodeId, ProbeTargets, Store, Task, TaskId},
+    cluster::{Network, NodeId, PortTargets, ProbeTargets, Store, Task, TaskId},
     grant::{ClusterNo, ShellGrant},
     text::{name_list, pluralize},
 };
 
-const SCRIPT: &str = include_str!("script.sh");
+const SCRIPT: &str = concat!(include_str!("connect.sh"), include_str!("script.sh"));
+const NODE_SCRIPT: &str = concat!(include_str!("connect.sh"), include_str!("node.sh"));
+const LISTENERS_SCRIPT: &str = include_str!("listeners.sh");
 /// The maximum number of probes in a plan. There is one for each node of each network.
 const MAX_PROBES: usize = 256;
 /// The word that confirms a probe on a production cluster.
@@ -26,6 +28,10 @@ const CONFIRMATION_WORD: &str = "probe";
 pub struct ProbePlan {
     cluster: ClusterNo,
     pub probes: Vec<PlannedProbe>,
+    /// The published ports to test, if the plan includes the ingress network.
+    ports: Option<PortTargets>,
+    /// For each service with such a port, the command that lists the sockets of one task.
+    listeners: Vec<ShellPlan>,
     /// For each network, a sentence that describes its probes.
     pub descriptions: Vec<String>,
     pub confirm: ConfirmMode,
@@ -40,6 +46,13 @@ pub struct PlannedProbe {
     pub source: TaskId,
     /// The command, or the reason that the task can't run commands.
     pub shell: Result<ShellPlan, String>,
+}
+
+/// Identifies a command that runs in a task, by its index in the plan.
+#[derive(Clone, Copy, Debug)]
+pub enum ProbeId {
+    Network(usize),
+    Listeners(usize),
 }
 
 /// The plan would have too many probes.
@@ -108,7 +121,33 @@ impl ProbePlan {
                 });
             }
         }
-        Ok(Self { cluster: grant.cluster(), probes, descriptions, confirm })
+        let has_ingress = networks.iter().any(|network| network.ingress);
+        let ports = has_ingress.then(|| PortTargets::new(store)).filter(|t| !t.ports.is_empty());
+        let mut listeners = Vec::new();
+        if let Some(targets) = &ports {
+            let command = ["sh", "-c", LISTENERS_SCRIPT].map(str::to_owned);
+            for service in targets.services() {
+                let tasks = store.tasks_of(service).filter(|task| store.is_serving(task));
+                let oldest = tasks.min_by_key(|task| (task.since, &task.id));
+                let shell =
+                    oldest.and_then(|t| ShellPlan::new(grant, t, command.to_vec(), store).ok());
+                listeners.extend(shell.map(|mut shell| {
+                    shell.confirm = confirm.clone();
+                    shell
+                }));
+            }
+            descriptions.push(format!(
+                "Connect to {} from each node's host, and list the listening sockets in {}.",
+                pluralize(targets.ports.len(), "published port", "published ports"),
+                name_list(listeners.iter().map(|shell| shell.name.as_str())),
+            ));
+        }
+        Ok(Self { cluster: grant.cluster(), probes, ports, listeners, descriptions, confirm })
+    }
+
+    /// Returns true if there is nothing to probe.
+    pub fn is_empty(&self) -> bool {
+        self.probes.is_empty() && self.ports.is_none()
     }
 
     pub fn preview(&self, title: &str) -> Preview {
@@ -123,7 +162,8 @@ impl ProbePlan {
 
     pub fn summary(&self) -> String {
         let probes = pluralize(self.probes.len(), "probe", "probes");
-        format!("Run {probes}, one on each node of a network. No service is changed.")
+        let ports = if self.ports.is_some() { ", and test the published ports" } else { "" };
+        format!("Run {probes}, one on each node of a network{ports}. No service is changed.")
     }
 
     /// Approves the plan for execution.
@@ -155,17 +195,35 @@ impl ApprovedProbes {
         &self.plan.probes
     }
 
-    /// Returns the command of the probe at `index`. If `debug_image` is set, the command runs in a
-    /// debug container.
+    pub fn ports(&self) -> Option<&PortTargets> {
+        self.plan.ports.as_ref()
+    }
+
+    pub fn listeners(&self) -> &[ShellPlan] {
+        &self.plan.listeners
+    }
+
+    /// Returns the shell command that connects to the published ports on `node`'s host, or `None`
+    /// if the node has no usable address. The command contains only an address and numbers.
+    pub fn node_command(&self, node: &NodeId) -> Option<String> {
+        let targets = self.ports()?;
+        let address = (*targets.nodes.get(node)?)?;
+        let ports = targets.ports.iter().filter(|port| port.nodes.contains(node));
+        let ports: Vec<String> = ports.map(|port| port.published.to_string()).collect();
+        Some(format!("set -- {address} {}\n{NODE_SCRIPT}", ports.join(" ")))
+    }
+
+    /// Returns the command of a probe. If `debug_image` is set, the command runs in a debug
+    /// container.
     ///
     /// # Errors
     /// Returns the reason that the probe can't run.
-    pub fn shell(
-        &self,
-        index: usize,
-        debug_image: Option<String>,
-    ) -> Result<ApprovedShell, String> {
-        let mut shell = self.plan.probes.get(index).ok_or("not part of the plan")?.shell.clone()?;
+    pub fn shell(&self, id: ProbeId, debug_image: Option<String>) -> Result<ApprovedShell, String> {
+        let shell = match id {
+            ProbeId::Network(index) => self.plan.probes.get(index).map(|probe| probe.shell.clone()),
+            ProbeId::Listeners(index) => self.plan.listeners.get(index).cloned().map(Ok),
+        };
+        let mut shell = shell.ok_or("not part of the plan")??;
         shell.debug_image = debug_image;
         shell.approve(&self.grant, &self.confirmation).map_err(|error| error.to_string())
     }

@@ -1,16 +1,8 @@
 # Arguments: the payload size of a large ping, followed by one word for each test.
-set -f
 large=$1
 shift
-has() { command -v "$1" >/dev/null; }
 retry() { for _ in 1 2 3; do "$@" >/dev/null 2>&1 && return; done; }
 reach() { retry ping -c 1 -W 1 -s "$1" "$2"; }
-# A minimal BusyBox has no nc -z, and some images have only Bash.
-case $(nc -h 2>&1) in
-  *-z*) connect() { retry nc -z -w 1 "$1" "$2"; } ;;
-  *BusyBox*) connect() { retry nc -w 1 "$1" "$2" -e true; } ;;
-  *) connect() { retry timeout 1 bash -c ': <"/dev/tcp/$0/$1"' "$1" "$2"; } ;;
-esac
 ping_task() {
   if ! reach 56 "$1"; then echo lost; elif reach "$large" "$1"; then echo ok; else echo small; fi
 }
@@ -19,8 +11,8 @@ resolve() {
 }
 connect_vip() {
   if [ ! -e /proc/net/ip_vs ]; then echo no-ipvs
-  elif ! connect "$3" "$2"; then echo no-listener
-  elif connect "$1" "$2"; then echo ok
+  elif ! retry connect "$3" "$2"; then echo no-listener
+  elif retry connect "$1" "$2"; then echo ok
   else echo lost; fi
 }
 run() {
