@@ -1,4 +1,5 @@
-//! Compares how soon skep and `watch -n2 docker service ls` show a killed task in a quiet Swarm.
+//! Compares how soon skep and `watch -n2 docker service ls` show a killed task, both in a quiet
+//! Swarm and during an incident.
 //!
 //! Both watch the same kills. A kill counts as shown once the service's row has fewer running than
 //! desired tasks.
@@ -18,17 +19,33 @@ use super::{
     ratio,
 };
 
-/// The number of kills per location. Each one hits a different service.
+/// The number of kills per location and scenario. Each one hits a different service.
 const TRIALS: usize = 7;
-/// Time for the previous task to be replaced and for skep's polling to slow down again.
-const SETTLE_TIME: Duration = Duration::from_secs(35);
 /// A kill that is not shown within this time counts as taking this long.
 const MAX_DETECTION_TIME: Duration = Duration::from_secs(10);
 /// The pause between two runs of `watch -n2`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
+#[derive(Clone, Copy)]
+pub enum Scenario {
+    /// Each killed task is replaced, and polling slows down again before the next kill.
+    Quiet,
+    /// Another task is killed every few seconds.
+    Incident,
+}
+
+impl Scenario {
+    /// Returns the time before a kill. It varies so that kills don't stay in step with polling.
+    fn pause(self) -> Duration {
+        Duration::from_millis(match self {
+            Self::Quiet => fastrand::u64(35_000..40_000),
+            Self::Incident => fastrand::u64(2_000..5_000),
+        })
+    }
+}
+
 /// Measures detection on a simulated Swarm with 20 services.
-pub fn simulated() {
+pub fn simulated(scenario: Scenario) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let _context = runtime.enter();
     let size = Size { nodes: 5, services: 20, tasks: 100, stacks: 1, networks: 1, churn: 0.0 };
@@ -36,7 +53,7 @@ pub fn simulated() {
     let options = Options { scenario: String::new(), size: Some(size), seed: 1, faults };
     let demo = Demo::start(&scratch_dir().join("crashes.sock"), options).unwrap();
     for location in [TaskLocation::Manager, TaskLocation::OtherNode] {
-        measure("simulated", location, demo.socket(), || {
+        measure("simulated", scenario, location, demo.socket(), || {
             (demo.kill_task(location).expect("a task to kill"), Instant::now())
         });
     }
@@ -44,13 +61,18 @@ pub fn simulated() {
 
 /// Measures detection on a real Swarm, which `tests/bench/table real` sets up. Kills containers on
 /// the manager, and on the node behind `SKEP_BENCH_WORKER_SOCKET` if that is set.
-pub fn real() {
+pub fn real(scenario: Scenario) {
     let Some(manager) = real_engine() else { return };
     let mut killed = Vec::new();
-    measure("real", TaskLocation::Manager, &manager, || kill_container(&manager, &mut killed));
+    measure("real", scenario, TaskLocation::Manager, &manager, || {
+        kill_container(&manager, &mut killed)
+    });
     if let Some(worker) = std::env::var_os("SKEP_BENCH_WORKER_SOCKET") {
-        killed.clear();
-        measure("real", TaskLocation::OtherNode, &manager, || {
+        // During an incident, a service that was hit may still lack its task.
+        if matches!(scenario, Scenario::Quiet) {
+            killed.clear();
+        }
+        measure("real", scenario, TaskLocation::OtherNode, &manager, || {
             kill_container(Path::new(&worker), &mut killed)
         });
     }
@@ -108,6 +130,7 @@ fn detection_time(
 
 fn measure(
     swarm_kind: &str,
+    scenario: Scenario,
     location: TaskLocation,
     socket: &Path,
     mut kill: impl FnMut() -> (String, Instant),
@@ -116,17 +139,23 @@ fn measure(
         TaskLocation::Manager => "a connected node",
         TaskLocation::OtherNode => "another node",
     };
-    let label =
-        format!("{swarm_kind}: time to show a crash on {place} / `watch -n2 docker service ls`");
+    let state = match scenario {
+        Scenario::Quiet => "quiet",
+        Scenario::Incident => "incident",
+    };
+    let label = format!(
+        "{swarm_kind}, {state}: time to show a crash on {place} / `watch -n2 docker service ls`"
+    );
     if docker(socket, &["service", "ls"]).is_none() {
         return println!("| {label} | | skipped: the docker CLI is missing or failed |");
     }
     let skep = Skep::start(socket, &["--view", "services"]);
     skep.wait_for(skep.started_at, "a live connection", |s| s.contains("● live"));
+    // Let the polling slow down after the initial load.
+    std::thread::sleep(Duration::from_secs(25));
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for trial in 0..TRIALS {
-        // Vary the pause, so that the kills don't stay in step with skep's polling.
-        std::thread::sleep(SETTLE_TIME + Duration::from_millis(fastrand::u64(0..5_000)));
+        std::thread::sleep(scenario.pause());
         let (service, killed_at) = kill();
         // Spread the kills evenly over the interval of `watch`.
         let next_refresh = WATCH_INTERVAL.mul_f64((trial as f64 + 0.5) / TRIALS as f64);

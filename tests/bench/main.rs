@@ -46,6 +46,7 @@ use skep::{
 };
 
 use cluster_fixture::{Cluster, NOW, cluster};
+use crashes::Scenario;
 use driver::Driver;
 
 /// Calls `run` `runs` times and returns the median duration.
@@ -377,6 +378,7 @@ fn main() {
     }
     if is_selected("logs") {
         logs();
+        tables::huge_log_line();
     }
     if is_selected("largest") {
         scale::largest();
@@ -397,8 +399,10 @@ fn main() {
     for (name, benchmark) in [
         ("quiet-real", cost::quiet_real as fn()),
         ("changed-real", cost::changed_real),
-        ("crashes", crashes::simulated),
-        ("crashes-real", crashes::real),
+        ("crashes", || crashes::simulated(Scenario::Quiet)),
+        ("crashes-real", || crashes::real(Scenario::Quiet)),
+        ("incident", || crashes::simulated(Scenario::Incident)),
+        ("incident-real", || crashes::real(Scenario::Incident)),
         ("usage-real", usage::engine_cpu),
         ("outages", outages::outages),
         ("pending", cost::pending),

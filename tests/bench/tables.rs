@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use ratatui::{Terminal, backend::TestBackend};
 use skep::{
     cluster::{Delta, ListId, ListScope, Store, Task, TaskState},
-    ui::draw,
+    session::{Command, Event, LogFrame, Output},
+    ui::{Effect, draw},
 };
 
 use super::{
@@ -158,4 +159,24 @@ pub fn history() {
         &format!("{:.1} ms of 33 ms", ms(latency)),
     );
     measure_table(&mut driver, &mut terminal, "100,000 slots with 400,000 old tasks");
+}
+
+/// Measures the slowest key in a log that has lines of several megabytes.
+pub fn huge_log_line() {
+    let mut driver = Driver::new(&cluster().manager("m1").service("web", 1), false);
+    driver.keys("2l");
+    let request = driver.effects.iter().rev().find_map(|effect| match effect {
+        Effect::Session(_, Command::Logs(token, tasks)) => Some((*token, tasks[0].source.clone())),
+        _ => None,
+    });
+    let (token, task) = request.unwrap();
+    for line in ["x".repeat(3 << 20), format!("{{\"msg\":\"{}\"}}", "y".repeat(900_000))] {
+        let frame = LogFrame { at: Some(ago(5)), output: Output::Stdout, text: line.into_bytes() };
+        driver.send(Event::Lines(token, task.clone(), vec![frame]));
+    }
+    let mut terminal = Terminal::new(TestBackend::new(200, 60)).unwrap();
+    let keys = ["<space>", "w", "<enter>", "<enter>", "w", "/y<enter>", "/<esc>"];
+    let slowest = slowest_key(&mut driver, &mut terminal, &keys);
+    let label = "slowest key in a log with a 3 MiB line / one frame";
+    print_row(label, ratio(slowest, FRAME), &format!("{:.1} ms", ms(slowest)));
 }

@@ -2,19 +2,14 @@
 //! view that wraps a whole message, or scans it more than a few times, takes minutes on these
 //! inputs.
 
-use skep::{
-    cluster::{Availability, TaskState},
-    session::{Command, Event, LogFrame, Output},
-    ui::Effect,
-};
+use skep::cluster::{Availability, TaskState};
 
 use crate::{
-    cluster_fixture::{Cluster, ago, cluster},
+    cluster_fixture::{Cluster, cluster},
     driver::Driver,
     views::document,
 };
 
-const LOG_LINE_LEN: usize = 3 << 20;
 /// Large enough to take minutes if a view rescans the text repeatedly.
 const FIELD_LEN: usize = 1 << 19;
 
@@ -55,24 +50,5 @@ fn huge_fields_do_not_slow_down_any_view() {
         driver.keys("<esc>:no ");
         driver.keys(&text[..20]);
         driver.screen(80, 24);
-    }
-}
-
-#[test]
-fn multi_megabyte_log_line_does_not_slow_down_the_log_view() {
-    let mut driver = Driver::new(&huge("short"), false);
-    driver.keys("2l");
-    let request = driver.effects.iter().rev().find_map(|e| match e {
-        Effect::Session(_, Command::Logs(token, tasks)) => Some((*token, tasks[0].source.clone())),
-        _ => None,
-    });
-    let (token, task) = request.unwrap();
-    for line in ["x".repeat(LOG_LINE_LEN), format!("{{\"msg\":\"{}\"}}", "y".repeat(900_000))] {
-        let frame = LogFrame { at: Some(ago(5)), output: Output::Stdout, text: line.into_bytes() };
-        driver.send(Event::Lines(token, task.clone(), vec![frame]));
-        for keys in ["", "<space>", "w", "<enter>", "<enter>", "w", "/y<enter>", "/<esc>"] {
-            driver.keys(keys);
-            driver.screen(200, 60);
-        }
     }
 }

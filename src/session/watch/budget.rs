@@ -220,7 +220,11 @@ impl Pacer {
     pub fn update_interval(&mut self, idle_time: Duration, now: Instant) {
         let idle_fraction = (idle_time.as_secs_f64() / IDLE_AFTER.as_secs_f64()).min(1.0);
         let slowdown = self.schedule.idle.as_secs_f64() / self.schedule.active.as_secs_f64();
-        let desired_interval = self.schedule.active.mul_f64(slowdown.powf(idle_fraction));
+        self.set_interval(self.schedule.active.mul_f64(slowdown.powf(idle_fraction)), now);
+    }
+
+    /// Sets the desired interval. A shorter interval also advances the next request.
+    pub fn set_interval(&mut self, desired_interval: Duration, now: Instant) {
         if desired_interval < self.desired_interval {
             self.due =
                 self.due.min((self.last_sent + desired_interval).max(self.paid_until).max(now));

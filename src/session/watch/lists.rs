@@ -74,7 +74,7 @@ pub(in crate::session) struct ServiceTaskCounts {
     pub completed: u64,
 }
 
-const RECENT_FAILURE_WINDOW: Duration = Duration::from_secs(120);
+pub(super) const RECENT_FAILURE_WINDOW: Duration = Duration::from_secs(120);
 const RECENT_PROGRESS_WINDOW: Duration = Duration::from_secs(15);
 
 impl ServiceTaskCounts {

@@ -140,7 +140,7 @@ pub(in crate::session) struct Watch {
     last_external_change: Option<Instant>,
     /// The size in bytes of the latest service list with task counts.
     service_list_bytes: u64,
-    /// Whether the full budget is available, because of a recent key press or external change.
+    /// Whether the full budget is available, because of a recent key press, change or failure.
     has_full_budget: bool,
     /// The fastest response time so far. It approximates network latency, which does not count as
     /// load on the manager.

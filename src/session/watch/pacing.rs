@@ -27,6 +27,8 @@ const fn schedule(active: u64, idle: u64, max_interval: u64, weight: f64) -> Pol
 /// The pulse finds crashes on nodes that skep is not connected to. The idle interval equals
 /// Docker's default restart delay, which is how long a crashed task is missing from the counts.
 pub(super) const PULSE: PollSchedule = schedule(2_000, 5_000, 60, 0.2);
+/// The pulse's interval after a task has failed, when more failures are likely.
+const INCIDENT_PULSE_INTERVAL: Duration = Duration::from_secs(1);
 /// Changed services are fetched within two seconds, no matter how busy the manager is.
 const CHANGED: PollSchedule = schedule(2_000, 5_000, 2, 0.2);
 const NODES: PollSchedule = schedule(3_000, 30_000, 60, 0.1);
@@ -113,8 +115,8 @@ impl Watch {
 
     /// Distributes the budget among the request kinds.
     ///
-    /// Without recent key presses or external changes, the budget is capped below the cost of
-    /// `watch docker service ls`. Crash-looping and pending tasks do not lift the cap.
+    /// Without recent key presses, external changes or task failures, the budget is capped below
+    /// the cost of `watch docker service ls`.
     pub(super) fn rebalance_budget(&mut self, now: Instant) {
         let share = if self.feed.is_open() {
             IDLE_BASELINE_SHARE
@@ -124,8 +126,10 @@ impl Watch {
         let idle_rate = self.service_list_bytes as f64 / BASELINE_INTERVAL_SECS * share;
         let has_recent_change =
             self.last_external_change.is_some_and(|at| now.duration_since(at) < IDLE_AFTER);
-        let has_full_budget =
-            self.is_user_active(now) || has_recent_change || self.service_list_bytes == 0;
+        let has_full_budget = self.is_user_active(now)
+            || has_recent_change
+            || self.hot_services.has_recent_failure(now)
+            || self.service_list_bytes == 0;
         let (rate, min_bytes) = if has_full_budget {
             (self.budget.rate, 0)
         } else {
@@ -182,6 +186,9 @@ impl Watch {
         }
         if !self.feed.is_open() {
             self.pacer(RequestKind::Pulse).update_interval(Duration::ZERO, now);
+        }
+        if self.hot_services.has_recent_failure(now) {
+            self.pacer(RequestKind::Pulse).set_interval(INCIDENT_PULSE_INTERVAL, now);
         }
         if self.feed.is_forbidden() {
             // Without events, polling is the only way to detect changes to these objects.

@@ -101,6 +101,7 @@ impl Watch {
             self.record_activity(surprise, now);
         }
         let surprise = self.hot_services.update_tasks(summary, is_sweep, now);
+        self.rebalance_budget(now);
         self.record_activity(surprise, now);
         if !starting.is_empty() {
             starting.iter().for_each(|id| self.hot_services.mark_changed(id, now));

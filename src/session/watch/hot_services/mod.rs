@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::lists::{ServiceTaskCounts, TaskListSummary};
+use super::lists::{RECENT_FAILURE_WINDOW, ServiceTaskCounts, TaskListSummary};
 use crate::cluster::{Node, NodeId, Service, ServiceId};
 
 /// How long a service stays hot after a change.
@@ -63,6 +63,8 @@ pub(in crate::session) struct HotServices {
     pub is_user_active: bool,
     /// Nodes that are down. Their tasks remain in the last reported state.
     down_nodes: HashSet<NodeId>,
+    /// When a task list last showed a new failure or a crash loop.
+    last_failure: Option<Instant>,
 }
 
 /// The version and task counts of a service in the latest service list.
@@ -259,6 +261,13 @@ impl HotServices {
     ) -> Surprise {
         let mut surprise = Surprise::NONE;
         let task_counts = |id: &ServiceId| summary.counts.get(id).copied().unwrap_or_default();
+        let has_new_failure = summary.counts.iter().any(|(id, counts)| {
+            let before = self.known.get(id).and_then(|known| known.task_counts);
+            counts.is_crash_looping() || counts.failed > before.map_or(0, |before| before.failed)
+        });
+        if has_new_failure {
+            self.last_failure = Some(now);
+        }
         if is_sweep {
             self.known.iter_mut().for_each(|(id, known)| known.record_fetch(task_counts(id), now));
         }
@@ -313,6 +322,11 @@ impl HotServices {
     /// Returns true if no service is hot, whether on screen or not.
     pub fn is_quiet(&self, now: Instant) -> bool {
         !self.known.values().any(|known| known.is_hot(&self.down_nodes, now))
+    }
+
+    /// Returns true if a task of any service has failed recently.
+    pub fn has_recent_failure(&self, now: Instant) -> bool {
+        self.last_failure.is_some_and(|at| now.duration_since(at) < RECENT_FAILURE_WINDOW)
     }
 
     /// Marks all services as changed after a node event, since any of them may have lost a task.
