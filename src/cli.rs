@@ -7,11 +7,15 @@ use clap::{
     builder::{BoolishValueParser, PossibleValue, PossibleValuesParser},
 };
 
-use crate::{commands::help::TOPICS, config::FailOn};
+use crate::{
+    commands::help::{TOPICS, help_template},
+    config::FailOn,
+};
 
 /// A terminal UI for live Docker Swarm operation.
 #[derive(Debug, Parser)]
 #[command(name = "skep", version = env!("SKEP_VERSION"), about, disable_help_subcommand = true)]
+#[command(help_template = help_template(&CliCommand::augment_subcommands(clap::Command::new(""))))]
 pub struct Cli {
     /// Docker daemon to connect to: unix:///path, tcp://host:port, ssh://user@host or one of
     /// Docker's short forms (host:2375, :2375, unix://, /path). Repeat it to add more managers of

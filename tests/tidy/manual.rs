@@ -110,7 +110,11 @@ fn table<const N: usize>(header: [&str; N], rows: impl IntoIterator<Item = [Stri
 
 fn topics() -> String {
     let link = |name| format!("[{name}](docs/{name}.md)");
-    table(["Topic", "Contents"], TOPICS.iter().map(|topic| [link(topic.name), prose(topic.about)]))
+    let tables = TOPICS.chunk_by(|a, b| a.group == b.group).map(|topics| {
+        let rows = topics.iter().map(|topic| [link(topic.name), prose(topic.about)]);
+        table([topics[0].group, "Contents"], rows)
+    });
+    tables.collect::<Vec<_>>().join("\n")
 }
 
 fn rules() -> String {

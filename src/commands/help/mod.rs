@@ -1,12 +1,16 @@
 //! `skep help TOPIC`: the pages in `docs/`, embedded in the binary and rendered as plain text.
 
+mod command_list;
 mod layout;
 mod markdown;
 
+pub use self::command_list::help_template;
 use self::layout::Page;
 
 /// A page of the manual.
 pub struct Topic {
+    /// The heading that the page is listed under.
+    pub group: &'static str,
     /// The name on the command line. The page is `docs/NAME.md`.
     pub name: &'static str,
     /// Other names that select the page.
@@ -17,55 +21,71 @@ pub struct Topic {
 }
 
 macro_rules! topics {
-    ($($name:literal $(| $alias:literal)* => $about:literal,)*) => {
-        &[$(Topic {
+    ($($group:literal: { $($name:literal $(| $alias:literal)* => $about:literal,)* })*) => {
+        &[$($(Topic {
+            group: $group,
             name: $name,
             aliases: &[$($alias),*],
             about: $about,
             markdown: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/", $name, ".md")),
-        }),*]
+        },)*)*]
     };
 }
 
 /// All pages of the manual, in reading order.
 pub const TOPICS: &[Topic] = topics! {
-    "getting-started" => "A tour of the demo, and your first connection",
-    "install" => "Platforms, packages, the container image and completions",
-    "connect" => "Endpoints, SSH, TLS, failover and multiple clusters",
-    "doctor" => "Checking your setup, and reporting a bug",
-    "views" => "The views, filters and the command palette",
-    "keys" => "Key bindings and how to change them",
-    "switching" | "k9s" => "Coming from k9s, lazydocker or the docker CLI",
-    "plugins" => "Running your own commands on the selection",
-    "rules" => "The problems that skep detects",
-    "plans" => "Scaling, updating, rolling back and draining",
-    "editing" => "Changing a service's settings, and creating a service",
-    "maintenance" | "rebalance" => "Draining and rebalancing without downtime",
-    "stacks" => "Planning and deploying Compose files, and drift",
-    "secrets" | "configs" => "Creating and rotating secrets and configs",
-    "rollouts" => "Canary rollouts",
-    "logs" => "Reading, searching and saving logs",
-    "shell" => "Running a shell or a command in a task",
-    "tasks" | "run" | "cp" => "Restarting a task, one-off commands and copying files",
-    "nodes" => "Node access, host metrics and containers",
-    "networks" => "Diagnosing overlay networks",
-    "usage" => "CPU and memory, skep top and Prometheus",
-    "images" | "prune" => "Images, volumes and freeing disk space",
-    "registries" => "Digests, private images and checking for updates",
-    "swarm" => "Swarm settings, join tokens and unlocking a manager",
-    "wall" => "The wall display and its alert hook",
-    "monitor" | "notify" => "Notifications, and running skep monitor as a service",
-    "silences" | "silence" => "Silence the alerts for planned work",
-    "metrics" => "Prometheus metrics, alert rules and the Grafana dashboard",
-    "scripting" => "Health checks, snapshots and incident reports",
-    "config" => "Settings, themes and the state directory",
-    "flags" => "All commands and flags",
-    "exit-codes" => "Exit codes of each command",
-    "json" => "JSON output and the audit log format",
-    "security" => "What skep sends, runs, stores and masks",
-    "limits" => "Known limitations, size limits and timeouts",
-    "performance" | "costs" => "Measurements and how to reproduce them",
-    "architecture" => "Layers, data flow and design decisions",
+    "First steps": {
+        "getting-started" => "A tour of the demo, and your first connection",
+        "install" => "Platforms, packages, the container image and completions",
+        "upgrade" => "Upgrading skep, and what stays compatible",
+        "connect" => "Endpoints, SSH, TLS, failover and multiple clusters",
+        "doctor" => "Checking your setup, and reporting a bug",
+        "switching" | "k9s" => "Coming from k9s, lazydocker or the docker CLI",
+    }
+    "The interface": {
+        "views" => "The views, filters and the command palette",
+        "keys" => "Key bindings and how to change them",
+        "plugins" => "Running your own commands on the selection",
+        "wall" => "The wall display and its alert hook",
+    }
+    "Finding problems": {
+        "rules" => "The problems that skep detects",
+        "logs" => "Reading, searching and saving logs",
+        "usage" => "CPU and memory, skep top and Prometheus",
+        "nodes" => "Node access, host metrics and containers",
+        "networks" => "Diagnosing overlay networks",
+        "shell" => "Running a shell or a command in a task",
+    }
+    "Making changes": {
+        "plans" => "Scaling, updating, rolling back and draining",
+        "editing" => "Changing a service's settings, and creating a service",
+        "rollouts" => "Canary rollouts",
+        "stacks" => "Planning and deploying Compose files, and drift",
+        "secrets" | "configs" => "Creating and rotating secrets and configs",
+        "registries" => "Digests, private images and checking for updates",
+        "tasks" | "run" | "cp" => "Restarting a task, one-off commands and copying files",
+    }
+    "Maintenance": {
+        "maintenance" | "rebalance" => "Draining and rebalancing without downtime",
+        "images" | "prune" => "Images, volumes and freeing disk space",
+        "swarm" => "Swarm settings, join tokens and unlocking a manager",
+    }
+    "Monitoring and scripts": {
+        "monitor" | "notify" => "Notifications, and running skep monitor as a service",
+        "silences" | "silence" => "Silence the alerts for planned work",
+        "metrics" => "Prometheus metrics, alert rules and the Grafana dashboard",
+        "scripting" => "Health checks, snapshots and incident reports",
+    }
+    "Reference": {
+        "config" => "Settings, themes and the state directory",
+        "flags" => "All commands and flags",
+        "exit-codes" => "Exit codes of each command",
+        "json" => "JSON output and the audit log format",
+        "security" => "What skep sends, runs, stores and masks",
+        "limits" => "Known limitations, size limits and timeouts",
+        "performance" | "costs" => "Measurements and how to reproduce them",
+        "architecture" => "Layers, data flow and design decisions",
+    }
 };
 
 /// Renders the named topic, or the list of topics if `name` is `None`.
@@ -78,12 +98,14 @@ pub fn help(name: Option<&str>) -> Option<String> {
 }
 
 fn topic_list() -> String {
-    let header = vec!["Topic".to_owned(), "Contents".to_owned()];
-    let rows = TOPICS.iter().map(|topic| vec![topic.name.to_owned(), topic.about.to_owned()]);
     let mut page = Page::default();
     page.title("The skep manual");
     page.paragraph("Run `skep help TOPIC` to read a page.");
-    page.table(&std::iter::once(header).chain(rows).collect::<Vec<_>>());
+    for topics in TOPICS.chunk_by(|a, b| a.group == b.group) {
+        let header = vec![topics[0].group.to_owned(), "Contents".to_owned()];
+        let rows = topics.iter().map(|topic| vec![topic.name.to_owned(), topic.about.to_owned()]);
+        page.table(&std::iter::once(header).chain(rows).collect::<Vec<_>>());
+    }
     page.paragraph("In the UI, press `?` to list the keys for the current view.");
     page.into_string()
 }

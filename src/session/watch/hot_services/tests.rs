@@ -309,3 +309,18 @@ fn exit_ends_the_quiet_until_the_service_has_settled() {
     assert!(!services.is_quiet(start), "a service on screen counts too");
     assert!(services.is_quiet(start + HOT_DURATION));
 }
+
+#[test]
+fn failure_counts_as_recent_for_a_while_but_a_completed_task_does_not() {
+    let (mut services, start) = (HotServices::default(), Instant::now());
+    services.update_services(&service_list(1, 0), start);
+    let mut is_recent_after = |counts: ServiceTaskCounts, now| {
+        let counts = [("s000".into(), counts)].into();
+        services.update_tasks(TaskListSummary { counts, ..TaskListSummary::default() }, true, now);
+        services.has_recent_failure(now)
+    };
+    let completed = ServiceTaskCounts { completed: 3, ..ServiceTaskCounts::default() };
+    assert!(!is_recent_after(completed, start));
+    assert!(is_recent_after(ServiceTaskCounts { failed: 1, ..completed }, start));
+    assert!(!is_recent_after(completed, start + RECENT_FAILURE_WINDOW));
+}
