@@ -146,3 +146,36 @@ async fn prometheus_replaces_the_stats_requests() {
     assert!((web["cpu_percent"].as_f64().unwrap() - 50.0).abs() < 1.0, "{web}");
     assert_eq!(stats_requests(&demo), 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prometheus_queries_stay_below_the_limit_of_victoria_metrics() {
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("demo.sock");
+    let _demo = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"))
+        .args(["demo-serve", "--nodes", "3", "--services", "10", "--tasks", "450", "--socket"])
+        .arg(&socket)
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    let (lengths, mut received) = tokio::sync::mpsc::unbounded_channel();
+    let respond = move |form: String| {
+        let _ = lengths.send(percent_encoding::percent_decode_str(&form).count());
+        std::future::ready(r#"{"data":{"result":[]}}"#)
+    };
+    let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let config = dir.path().join("skep.toml");
+    std::fs::write(&config, format!("prometheus = 'http://{}'", server.local_addr().unwrap()))
+        .unwrap();
+    tokio::spawn(axum::serve(server, axum::Router::new().fallback(respond)).into_future());
+    let started_at = Instant::now();
+    while tokio::net::UnixStream::connect(&socket).await.is_err() {
+        assert!(started_at.elapsed() < Duration::from_secs(90), "the demo did not start");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    let host = format!("unix://{}", socket.display());
+    top(&["--config", config.to_str().unwrap(), "-H", &host]).await;
+    let lengths: Vec<usize> = std::iter::from_fn(|| received.try_recv().ok()).collect();
+    assert!(lengths.len() > 1 && lengths.iter().all(|length| *length <= 16 << 10), "{lengths:?}");
+}

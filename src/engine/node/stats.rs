@@ -109,13 +109,18 @@ impl WireStats {
     fn into_counters(self) -> Option<ContainerCounters> {
         let read_at = Timestamp::parse(&self.read)?;
         let (cpu, memory) = (self.cpu_stats, self.memory_stats);
+        let is_cgroup_v2 = memory.stats.as_ref().is_some_and(|stats| {
+            stats.inactive_file.is_some() && stats.total_inactive_file.is_none()
+        });
+        // cgroup v2 lists no device until the container's first I/O.
+        let block_io = self.blkio_stats.io_service_bytes_recursive.or(is_cgroup_v2.then(Vec::new));
         let cache = memory.stats.and_then(|s| s.total_inactive_file.or(s.inactive_file));
         let without_cache = |usage| usage - cache.filter(|cache| *cache < usage).unwrap_or(0);
         let network = self.networks.map(|interfaces| {
             let (received, sent) = (interfaces.values(), interfaces.values());
             [sum(received.map(|i| i.rx_bytes)), sum(sent.map(|i| i.tx_bytes))]
         });
-        let disk = self.blkio_stats.io_service_bytes_recursive.map(|entries| {
+        let disk = block_io.map(|entries| {
             ["read", "write"].map(|op| {
                 sum(entries.iter().filter(|e| e.op.eq_ignore_ascii_case(op)).map(|e| e.value))
             })

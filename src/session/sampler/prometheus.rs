@@ -18,7 +18,11 @@ use crate::{
 
 /// The label in which cAdvisor reports a container's task ID.
 const TASK_LABEL: &str = "container_label_com_docker_swarm_task_id";
-const TASKS_PER_QUERY: usize = 500;
+/// Limits a query to about 13 KiB. VictoriaMetrics rejects more than 16 KiB by default.
+const TASKS_PER_QUERY: usize = 200;
+/// The number of leading characters by which a query selects a task. The query repeats the list ten
+/// times, and the rare series of another task with the same prefix is ignored.
+const ID_PREFIX_LEN: usize = 4;
 const MAX_RESPONSE_BYTES: u64 = 8 << 20;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The age in seconds at which a series is ignored. cAdvisor sets its own timestamps, and
@@ -121,8 +125,9 @@ fn round_error(reason: &str, hint: &str) -> RoundError {
 fn query(targets: &[SampleTarget]) -> String {
     // IDs come from the cluster, so only those that can't alter the query are included.
     let ids = targets.iter().map(|target| target.task.as_str());
+    let ids = ids.map(|id| id.get(..ID_PREFIX_LEN).unwrap_or(id));
     let ids: Vec<&str> = ids.filter(|id| id.bytes().all(|b| b.is_ascii_alphanumeric())).collect();
-    let selector = format!("{{{TASK_LABEL}=~\"{}\",{TASK_LABEL}!=\"\"}}", ids.join("|"));
+    let selector = format!("{{{TASK_LABEL}=~\"({}).*\",{TASK_LABEL}!=\"\"}}", ids.join("|"));
     // `max` merges the copies from several scrape jobs. `sum` adds up CPUs, interfaces and devices.
     let per_task = |series: String| {
         format!("sum by ({TASK_LABEL}) (max by ({TASK_LABEL}, cpu, interface, device) ({series}))")
