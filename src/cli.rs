@@ -138,6 +138,15 @@ pub enum CliCommand {
         #[arg(long)]
         json: bool,
     },
+    /// Show what fills each node's disk
+    Df {
+        /// Measure only this node (can be repeated)
+        #[arg(long = "node", value_name = "NAME")]
+        nodes: Vec<String>,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
     /// Remove images that no service, rollback or container needs from the nodes
     Prune(PruneArgs),
     /// Diagnose overlay networks
@@ -471,12 +480,15 @@ pub struct PruneArgs {
     /// Prune only this node (can be repeated)
     #[arg(long = "node", value_name = "NAME")]
     pub nodes: Vec<String>,
-    /// Keep images that are newer than this, such as 12h or 30d
+    /// Keep images and build cache that are newer than this, such as 12h or 30d
     #[arg(long, value_name = "TIME", default_value = "7d")]
     pub older_than: String,
     /// Also remove images that may not exist in any registry
     #[arg(long)]
     pub include_local: bool,
+    /// Also remove the build cache
+    #[arg(long)]
+    pub build_cache: bool,
     /// How the plan is confirmed.
     #[command(flatten)]
     pub confirm: ConfirmArgs,

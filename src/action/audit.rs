@@ -116,6 +116,7 @@ impl From<&Removal> for AuditRecord {
         match &removal.object {
             StoredObject::Image(image) => record("image").with("image_id", &*image.id),
             StoredObject::Volume(_) => record("volume"),
+            StoredObject::BuildCache { .. } => record("cache"),
         }
     }
 }

@@ -5,7 +5,7 @@ use super::{
     plan::cleanup::{ApprovedCleanup, Removal, RemovalOutcome, RemovalReport, StoredObject},
 };
 use crate::{
-    cluster::AuditResult,
+    cluster::{AuditResult, StoredImage},
     engine::{Engine, EngineError},
 };
 
@@ -28,7 +28,7 @@ impl CleanupExecutor {
     }
 
     /// Sends the removal at `index` to `engine`, which must be the engine of the removal's node.
-    /// The request is never repeated.
+    /// No request is repeated.
     pub async fn remove(&self, engine: &Engine, index: usize) -> RemovalReport {
         let Some(removal) = self.removals().get(index) else {
             let outcome = RemovalOutcome::Rejected("not part of the plan".into());
@@ -54,7 +54,11 @@ impl CleanupExecutor {
 
 async fn send(engine: &Engine, object: &StoredObject) -> RemovalOutcome {
     let result = match object {
-        StoredObject::Image(image) => engine.remove_image(&image.id).await,
+        StoredObject::Image(image) => match remove_image(engine, image).await {
+            Ok(outcome) => return outcome,
+            Err(error) => Err(error),
+        },
+        StoredObject::BuildCache { unused_for, .. } => engine.prune_build_cache(*unused_for).await,
         StoredObject::Volume(volume) => engine.remove_volume(&volume.name).await,
     };
     let Err(error) = result else { return RemovalOutcome::Removed };
@@ -72,6 +76,41 @@ async fn send(engine: &Engine, object: &StoredObject) -> RemovalOutcome {
     }
 }
 
+/// Removes the image's extra names one at a time, and then the image by ID.
+///
+/// The engine removes a name even if a container uses the image, and a build can move a name to
+/// another image. The image is therefore read again before each name is removed.
+async fn remove_image(
+    engine: &Engine,
+    planned: &StoredImage,
+) -> Result<RemovalOutcome, EngineError> {
+    let conflict = |reason: &str| Ok(RemovalOutcome::Conflict(reason.into()));
+    let mut unsent: Vec<&str> = planned.names().collect();
+    if !planned.extra_names().is_empty() {
+        loop {
+            let images = match engine.images_in_use().await {
+                Ok(images) => images,
+                Err(error) => return Ok(RemovalOutcome::Rejected(error.to_string())),
+            };
+            let Some(current) = images.iter().find(|entry| entry.image.id == planned.id) else {
+                return Ok(RemovalOutcome::Removed);
+            };
+            if !current.containers.is_empty() {
+                return conflict("a container has started to use this image");
+            }
+            let extra_names = current.image.extra_names();
+            let Some(name) = extra_names.first() else { break };
+            let has_new_tag = current.image.tags.iter().any(|tag| !planned.tags.contains(tag));
+            if has_new_tag || !unsent.contains(name) {
+                return conflict("the image's names have changed since the plan");
+            }
+            unsent.retain(|other| other != name);
+            engine.remove_image(name).await?;
+        }
+    }
+    engine.remove_image(&planned.id).await.map(|()| RemovalOutcome::Removed)
+}
+
 /// Returns true if the engine confirms that `object` no longer exists.
 async fn is_gone(engine: &Engine, object: &StoredObject) -> bool {
     match object {
@@ -83,5 +122,7 @@ async fn is_gone(engine: &Engine, object: &StoredObject) -> bool {
             let listed = engine.stored_volumes(false).await;
             listed.is_ok_and(|volumes| volumes.iter().all(|other| other.name != volume.name))
         }
+        // The engine may still be pruning.
+        StoredObject::BuildCache { .. } => false,
     }
 }

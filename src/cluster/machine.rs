@@ -33,6 +33,9 @@ pub struct Machine {
     pub pressure: Pressures,
     /// Size and free space of the file system that holds Docker's root directory.
     pub disk: Option<Disk>,
+    /// The file system that holds containerd's root directory, if the node uses the containerd
+    /// image store and that file system is not [`Self::disk`].
+    pub containerd_disk: Option<Disk>,
     /// The reason why the missing details could not be read.
     pub read_error: Option<Arc<str>>,
 }
@@ -55,6 +58,18 @@ pub struct Disk {
 }
 
 impl Machine {
+    /// Returns the disks with Docker's and with containerd's root directory.
+    pub fn disks(&self) -> [Option<Disk>; 2] {
+        [self.disk, self.containerd_disk]
+    }
+
+    /// Returns the disk with the smallest share of free space.
+    pub fn fullest_disk(&self) -> Option<Disk> {
+        let free_ppm =
+            |disk: &Disk| u128::from(disk.free) * 1_000_000 / u128::from(disk.total.max(1));
+        self.disks().into_iter().flatten().min_by_key(free_ppm)
+    }
+
     /// Returns the host's versions in the order that [`super::version_matrix`] expects.
     pub fn versions(&self) -> [Option<&str>; 5] {
         [&self.engine, &self.kernel, &self.os, &self.storage, &self.cgroup].map(Option::as_deref)

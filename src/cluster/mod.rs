@@ -9,6 +9,7 @@ mod attachments;
 mod audit_result;
 mod clock;
 mod delta;
+mod disk_usage;
 mod history;
 mod ids;
 mod journal;
@@ -37,6 +38,10 @@ pub use attachments::{AttachedContainer, NetworkInUse};
 pub use audit_result::AuditResult;
 pub use clock::Clock;
 pub use delta::{ClusterInfo, Delta, EngineEvent, ListId, ListScope};
+pub use disk_usage::{
+    CacheRecord, DiskScope, DiskUsage, LARGE_LOG_BYTES, LogOwner, LogUsage, NodeDiskUsage,
+    sum_bytes,
+};
 pub use history::{
     Crash, CrashLimits, CrashLoop, IdleSlots, IdleState, OBSERVATION_PERIOD, RECENT_WINDOW,
     ServiceHistory, SlotHistory, TaskHistory, classify_idle_slots, confirmed_crash_loop,

@@ -46,14 +46,27 @@ impl StoredImage {
         }
     }
 
-    /// Returns true if the image has several tags or belongs to several repositories. The engine
-    /// doesn't remove such an image by ID without force.
-    pub fn has_several_names(&self) -> bool {
-        let tagged = self.tags.iter().filter_map(|name| name.rsplit_once(':'));
-        let pinned = self.digests.iter().filter_map(|name| name.split_once('@'));
-        let mut repositories = tagged.chain(pinned).map(|(repository, _)| repository);
-        let first = repositories.next();
-        self.tags.len() > 1 || repositories.any(|repository| Some(repository) != first)
+    /// Returns the tags, and then the names with a digest.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.tags.iter().chain(&self.digests).map(|name| &**name)
+    }
+
+    /// Returns the names that must be removed before the engine removes the image by ID without
+    /// force. That requires a single repository and at most one tag.
+    pub fn extra_names(&self) -> Vec<&str> {
+        let mut distinct: Vec<&str> = Vec::new();
+        for name in self.names() {
+            let (repository, tag) = split_name(name);
+            // The engine removes a name with a digest along with the tags of its repository.
+            let covers = |other: &&str| {
+                let (other_repository, other_tag) = split_name(other);
+                other_repository == repository && (tag.is_none() || tag == other_tag)
+            };
+            if !distinct.iter().any(covers) {
+                distinct.push(name);
+            }
+        }
+        distinct.into_iter().skip(1).collect()
     }
 
     /// Returns the number of bytes that removing only this image frees.
@@ -80,9 +93,19 @@ pub fn reference_key(reference: &str) -> String {
     for prefix in ["docker.io/", "index.docker.io/", "library/"] {
         name = name.strip_prefix(prefix).unwrap_or(name);
     }
+    let (repository, tag) = split_name(name);
+    format!("{repository}:{}", tag.unwrap_or("latest"))
+}
+
+/// Splits a name into its repository and its tag, and ignores its digest. The containerd store has
+/// names with both a tag and a digest.
+fn split_name(name: &str) -> (&str, Option<&str>) {
+    let name = name.split_once('@').map_or(name, |(name, _)| name);
     // A colon before the last slash introduces the registry's port, not a tag.
-    let has_tag = name.rsplit('/').next().is_some_and(|last| last.contains(':'));
-    if has_tag { name.to_owned() } else { format!("{name}:latest") }
+    match name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')) {
+        Some((repository, tag)) => (repository, Some(tag)),
+        None => (name, None),
+    }
 }
 
 /// Returns true if `reference` is an image ID, which names no registry.

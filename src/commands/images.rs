@@ -4,6 +4,7 @@ use anyhow::{Error, Result, anyhow};
 use serde_json::{Value, json};
 
 use super::{
+    df::print_findings,
     error::{UNKNOWN, USAGE, WithExitCode},
     output::{print, print_notices},
     read_swarms::{LoadedCluster, load_cluster, single_cluster},
@@ -11,10 +12,10 @@ use super::{
 };
 use crate::{
     action::plan::cleanup::{KeepReason, KeepRules, PruneOptions, SwarmImage},
-    cluster::{Disk, NodeId, NodeListings, Store, StoredImage},
+    cluster::{Disk, DiskUsage, NodeDiskUsage, NodeId, NodeListings, Store, StoredImage},
     connect::{ClusterSelection, ClusterTarget},
     engine::Engine,
-    session::{NodeEngines, load_retained_images, read_images},
+    session::{NodeEngines, load_retained_images, read_disk_usage, read_images},
     state::SpecHistory,
     text::{clean, format_age, format_bytes, name_list},
 };
@@ -26,6 +27,8 @@ pub(super) struct Inventory {
     /// The nodes that were queried, sorted by name.
     pub nodes: Vec<NodeId>,
     pub listings: NodeListings<StoredImage>,
+    /// The build cache and the logs of the nodes that responded.
+    pub usage: NodeDiskUsage,
     pub rules: KeepRules,
 }
 
@@ -55,8 +58,12 @@ impl Inventory {
         )
         .await;
         let listings: NodeListings<StoredImage> = reads.join_all().await.into_iter().collect();
+        let responsive = listings.iter().filter(|(_, images)| images.is_ok());
+        let responsive = responsive.map(|(node, _)| node.clone()).collect();
+        let reads = read_disk_usage(&engines, responsive, options.disk_scope());
+        let usage = reads.join_all().await.into_iter().collect();
         let rules = KeepRules::new(store, &listings, &retained, options, cluster.at);
-        let inventory = Self { cluster, engines, nodes, listings, rules };
+        let inventory = Self { cluster, engines, nodes, listings, usage, rules };
         if inventory.listings.values().all(|listing| listing.is_err()) {
             print_notices(&inventory.errors());
             return Err(anyhow!("no node could be read")).exit_code(UNKNOWN);
@@ -70,6 +77,10 @@ impl Inventory {
 
     fn error_of(&self, node: &NodeId) -> Option<&String> {
         self.listings.get(node)?.as_ref().err()
+    }
+
+    fn usage_of(&self, node: &NodeId) -> Option<&DiskUsage> {
+        self.usage.get(node)?.as_ref().ok()
     }
 
     fn reclaimable_on(&self, node: &NodeId) -> Option<u64> {
@@ -129,6 +140,11 @@ pub(super) async fn run(choice: ClusterSelection, history: &SpecHistory, json: b
             image_table(&inventory, &images),
             node_table(&inventory, &disks)
         ))?;
+        for node in &inventory.nodes {
+            if let Some(usage) = inventory.usage.get(node) {
+                print_findings(&inventory.cluster.store.node_label(node), usage)?;
+            }
+        }
         print_notices(&inventory.errors());
     }
     let Some(missing) = inventory.rules.missing_specs() else { return Ok(0) };
@@ -136,10 +152,12 @@ pub(super) async fn run(choice: ClusterSelection, history: &SpecHistory, json: b
     Ok(UNKNOWN)
 }
 
+/// Returns the disk that holds the node's images.
 async fn read_disk(inventory: &Inventory, node: &NodeId) -> Option<Disk> {
     // Don't log in again to a node that has just failed.
     inventory.images_on(node)?;
-    inventory.engines.status(node).await.machine?.disk
+    let machine = inventory.engines.status(node).await.machine?;
+    machine.containerd_disk.or(machine.disk)
 }
 
 fn image_table(inventory: &Inventory, images: &[SwarmImage]) -> String {
@@ -163,13 +181,15 @@ fn image_table(inventory: &Inventory, images: &[SwarmImage]) -> String {
 }
 
 fn node_table(inventory: &Inventory, disks: &[Option<Disk>]) -> String {
-    let header = ["NODE", "IMAGES", "RECLAIMABLE", "DISK FREE"];
+    let header = ["NODE", "IMAGES", "RECLAIMABLE", "BUILD CACHE", "LOGS", "DISK FREE"];
     let mut rows = vec![header.map(str::to_owned).to_vec()];
     for (node, disk) in inventory.nodes.iter().zip(disks) {
         let cells = [
             Some(clean(&inventory.cluster.store.node_label(node)).into_owned()),
             inventory.images_on(node).map(|images| images.len().to_string()),
             inventory.reclaimable_on(node).map(format_bytes),
+            inventory.usage_of(node).and_then(DiskUsage::build_cache_size).map(format_bytes),
+            inventory.usage_of(node).and_then(DiskUsage::log_size).map(format_bytes),
             disk.map(|disk| format_bytes(disk.free)),
         ];
         rows.push(cells.map(|cell| cell.unwrap_or_else(|| "?".to_owned())).to_vec());

@@ -8,6 +8,7 @@ mod container_exits;
 mod content;
 mod contexts;
 mod demo_serve;
+mod df;
 mod doctor;
 mod error;
 mod exec;
@@ -230,6 +231,7 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         Some(CliCommand::Images { outdated: false, json }) => {
             images::run(choice, &history(&file, demo.as_ref()).versions, *json).await
         }
+        Some(CliCommand::Df { nodes, json }) => df::run(choice, nodes, *json).await,
         Some(CliCommand::Prune(args)) => {
             prune::run(choice, history(&file, demo.as_ref()), args).await
         }

@@ -1,4 +1,4 @@
-//! `skep prune`: removes the images that the Swarm no longer needs from its nodes.
+//! `skep prune`: removes the images that the Swarm no longer needs, and optionally the build cache.
 
 use std::io::{IsTerminal, Write};
 
@@ -19,6 +19,7 @@ use crate::{
     action::{
         audit::Audit,
         cleanup::CleanupExecutor,
+        plan::Severity,
         plan::cleanup::{
             ApprovedCleanup, CleanupPlan, CleanupProgress, PruneOptions, RemovalOutcome,
             StoredObject,
@@ -50,19 +51,30 @@ pub(super) async fn run(
         })
         .exit_code(USAGE)?;
     let grant = grant_for(&cluster, args.confirm, cleanup_grant)?;
-    let options = PruneOptions { older_than, include_local: args.include_local };
+    let options = PruneOptions {
+        older_than,
+        include_local: args.include_local,
+        build_cache: args.build_cache,
+    };
     let inventory = Inventory::read(&cluster, &history.versions, &args.nodes, options).await?;
-    let Inventory { cluster: loaded, nodes, listings, rules, .. } = &inventory;
+    let Inventory { cluster: loaded, nodes, listings, usage, rules, .. } = &inventory;
     let plan = CleanupPlan::prune(ClusterNo(0), nodes, listings, rules, &loaded.store)
         .context("can't tell which images are needed")
-        .exit_code(UNKNOWN)?;
+        .exit_code(UNKNOWN)?
+        .with_disk_usage(nodes, usage, rules, &loaded.store);
+    let mut preview = plan.preview();
+    if !args.build_cache && !plan.notes.kept_cache.is_empty() {
+        preview
+            .warnings
+            .push((Severity::Note, "Add --build-cache to prune the build cache.".into()));
+    }
     let reviewer = Reviewer {
         output: if args.json { PlanOutput::Hidden } else { PlanOutput::Stdout },
         refusal: "nothing was removed".into(),
         ..Reviewer::new(&cluster, args.confirm)
     };
     let approve = |grant: &_, answer: &_| plan.clone().approve(grant, answer);
-    let progress = match reviewer.review(&plan.preview(), grant.as_ref(), approve).await? {
+    let progress = match reviewer.review(&preview, grant.as_ref(), approve).await? {
         Some(approved) => {
             Some(apply(approved, &inventory, Audit::new(history.audit, whoami())).await)
         }
@@ -108,19 +120,30 @@ async fn apply(approved: ApprovedCleanup, inventory: &Inventory, audit: Audit) -
 /// Returns the plan as JSON, with the results if it was applied. Fields may be added but never
 /// renamed.
 fn to_json(plan: &CleanupPlan, progress: Option<&CleanupProgress>) -> Value {
-    let mut removals = Vec::new();
+    let (mut removals, mut build_cache) = (Vec::new(), Vec::new());
     for (index, removal) in plan.removals.iter().enumerate() {
-        let StoredObject::Image(image) = &removal.object else { continue };
         let outcome = progress.and_then(|progress| progress.outcome(index));
-        removals.push(json!({
-            "node": removal.host,
-            "node_id": removal.node.as_str(),
-            "id": image.id,
-            "name": image.label(),
-            "size_bytes": removal.size(),
-            "result": outcome.map(RemovalOutcome::id),
-            "error": outcome.and_then(RemovalOutcome::error),
-        }));
+        let (result, error) =
+            (outcome.map(RemovalOutcome::id), outcome.and_then(RemovalOutcome::error));
+        match &removal.object {
+            StoredObject::Image(image) => removals.push(json!({
+                "node": removal.host,
+                "node_id": removal.node.as_str(),
+                "id": image.id,
+                "name": image.label(),
+                "size_bytes": removal.size(),
+                "result": result,
+                "error": error,
+            })),
+            StoredObject::BuildCache { size, .. } => build_cache.push(json!({
+                "node": removal.host,
+                "node_id": removal.node.as_str(),
+                "size_bytes": size,
+                "result": result,
+                "error": error,
+            })),
+            StoredObject::Volume(_) => {}
+        }
     }
     let mut kept = Vec::new();
     for image in &plan.kept {
@@ -140,6 +163,7 @@ fn to_json(plan: &CleanupPlan, progress: Option<&CleanupProgress>) -> Value {
     }
     json!({
         "remove": removals,
+        "build_cache": build_cache,
         "keep": kept,
         "skipped": skipped,
         "reclaimable_bytes": plan.reclaimable(),

@@ -195,6 +195,8 @@ pub(super) struct Sim {
     pub image_behaviors: HashMap<String, ImageBehavior>,
     /// The names of the images that have been removed from the manager's node.
     pub removed_images: HashSet<String>,
+    /// The IDs of the build cache records that have been pruned.
+    pub removed_cache: HashSet<&'static str>,
     /// The names of the volumes that have been removed from the manager's node.
     pub removed_volumes: HashSet<String>,
     /// The files of the containers that have been accessed, by container ID.
@@ -238,6 +240,7 @@ impl Sim {
             dirty: HashSet::new(),
             image_behaviors: HashMap::new(),
             removed_images: HashSet::new(),
+            removed_cache: HashSet::new(),
             removed_volumes: HashSet::new(),
             files: HashMap::new(),
             execs: BTreeMap::new(),

@@ -1,4 +1,4 @@
-//! The images and volumes on the manager's node, which uses the classic image store.
+//! The images, volumes and build cache on the manager's node, which uses the classic image store.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +10,11 @@ use serde_json::{Value, json};
 
 use super::{
     containers::{self, image_id},
-    http::response::{ApiResult, api_error, build_response, ok},
+    http::{
+        query::Query,
+        response::{ApiResult, api_error, build_response, ok},
+    },
+    render,
     sim::{SECOND, Sim},
     story::DAY,
 };
@@ -35,6 +39,8 @@ const MIRRORED_NAME: &str = "mirror:5000/edge/proxy:1.24";
 const PARENT_IMAGE: &str = "edge/proxy:1.25";
 /// The age in days of the images that tasks and containers use.
 const DEFAULT_AGE_DAYS: i64 = 30;
+/// The build cache records, as (ID, days since their last use).
+const BUILD_CACHE: [(&str, i64); 3] = [("k3v9x2", 60), ("p8d4m1", 21), ("z5t7q6", 2)];
 /// A volume that no service mounts.
 const LEFTOVER_VOLUME: &str = "shop_db_data_old";
 
@@ -62,6 +68,10 @@ fn images(sim: &Sim) -> BTreeMap<String, i64> {
     images
 }
 
+fn has_mirrored_name(sim: &Sim, name: &str) -> bool {
+    name == IMAGE_IN_TWO_REPOSITORIES && !sim.removed_images.contains(MIRRORED_NAME)
+}
+
 fn image_json(sim: &Sim, name: &str, age_days: i64) -> Value {
     let (mut tags, mut digests) = (Vec::new(), Vec::new());
     if name.contains('@') {
@@ -73,7 +83,7 @@ fn image_json(sim: &Sim, name: &str, age_days: i64) -> Value {
             digests.push(format!("{repository}@{}", image_id(&format!("manifest of {name}"))));
         }
     }
-    if name == IMAGE_IN_TWO_REPOSITORIES {
+    if has_mirrored_name(sim, name) {
         tags.push(MIRRORED_NAME);
     }
     json!({
@@ -99,6 +109,9 @@ pub(super) fn list_images(sim: &Sim) -> ApiResult {
 /// Handles `DELETE /images/{id}`, without force.
 pub(super) fn remove_image(sim: &mut Sim, encoded_id: &str) -> ApiResult {
     let id = percent_encoding::percent_decode_str(encoded_id).decode_utf8_lossy().into_owned();
+    if id == MIRRORED_NAME && sim.removed_images.insert(id.clone()) {
+        return Ok(ok(&json!([{ "Untagged": id }])));
+    }
     let Some(name) = images(sim).into_keys().find(|name| image_id(name) == id) else {
         return Err(api_error(404, format!("No such image: {id}")));
     };
@@ -109,7 +122,7 @@ pub(super) fn remove_image(sim: &mut Sim, encoded_id: &str) -> ApiResult {
     if containers::used_images(sim).contains(&name) {
         return Err(conflict("image is being used by a container"));
     }
-    if name == IMAGE_IN_TWO_REPOSITORIES {
+    if has_mirrored_name(sim, &name) {
         return Err(conflict("image is referenced in multiple repositories"));
     }
     if name == PARENT_IMAGE && !sim.removed_images.contains(LOCAL_IMAGE) {
@@ -145,7 +158,27 @@ pub(super) fn list_volumes(sim: &Sim) -> ApiResult {
     Ok(ok(&json!({ "Volumes": found, "Warnings": null })))
 }
 
-/// Handles `GET /system/df`. Only volumes are reported.
+/// Returns the ID and the time of the last use of each build cache record.
+fn build_cache(sim: &Sim) -> Vec<(&'static str, i64)> {
+    let records = BUILD_CACHE.into_iter().filter(|(id, _)| !sim.removed_cache.contains(id));
+    records.map(|(id, days)| (id, sim.story_started_at - days * DAY)).collect()
+}
+
+/// Handles `POST /build/prune`. It supports only an `until` filter in seconds.
+pub(super) fn prune_build_cache(sim: &mut Sim, query: &Query) -> ApiResult {
+    let filters: Value = serde_json::from_str(query.get("filters").unwrap_or("{}"))
+        .map_err(|error| api_error(400, error.to_string()))?;
+    let until = filters["until"].as_object().and_then(|values| values.keys().next());
+    let seconds = until.map_or(Some(0), |until| until.strip_suffix('s')?.parse::<i64>().ok());
+    let seconds = seconds.ok_or_else(|| api_error(400, "invalid until filter".to_owned()))?;
+    let old = build_cache(sim).into_iter().filter(|(_, at)| (sim.now - at) / SECOND >= seconds);
+    let deleted: Vec<&str> = old.map(|(id, _)| id).collect();
+    let reclaimed: u64 = deleted.iter().map(|id| size_of_object(id)).sum();
+    sim.removed_cache.extend(deleted.iter().copied());
+    Ok(ok(&json!({ "CachesDeleted": deleted, "SpaceReclaimed": reclaimed })))
+}
+
+/// Handles `GET /system/df`.
 pub(super) fn disk_usage(sim: &Sim) -> ApiResult {
     let used = containers::used_volumes(sim);
     let mut found = Vec::new();
@@ -155,7 +188,18 @@ pub(super) fn disk_usage(sim: &Sim) -> ApiResult {
         volume["UsageData"] = json!({ "Size": size_of_object(&name), "RefCount": references });
         found.push(volume);
     }
-    Ok(ok(&json!({ "Volumes": found })))
+    let images = images(sim).into_iter().map(|(name, age)| image_json(sim, &name, age));
+    let containers = containers::used_images(sim).into_iter();
+    let containers = containers.map(|image| json!({ "SizeRw": size_of_object(&image) / 64 }));
+    let cache = build_cache(sim).into_iter().map(
+        |(id, at)| json!({ "ID": id, "Size": size_of_object(id), "LastUsedAt": render::time(at) }),
+    );
+    Ok(ok(&json!({
+        "Images": Value::from_iter(images),
+        "Containers": Value::from_iter(containers),
+        "Volumes": found,
+        "BuildCache": Value::from_iter(cache),
+    })))
 }
 
 /// Handles `DELETE /volumes/{name}`.

@@ -133,7 +133,7 @@ impl Observation {
                 (RuleId::NodeDiskLow, has_disk),
                 (
                     RuleId::NodeDiskFilling,
-                    has_disk && host.is_some_and(|h| h.disk_trend.growth().is_some()),
+                    has_disk && host.is_some_and(|h| h.disk_trends[0].growth().is_some()),
                 ),
             ] {
                 if !is_measured {

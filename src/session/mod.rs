@@ -48,7 +48,7 @@ pub use network::{
     missing_lists, run_probes,
 };
 pub use nodes::facts::read_node_facts;
-pub use nodes::storage::{NodeReads, load_retained_images, read_images};
+pub use nodes::storage::{NodeReads, load_retained_images, read_disk_usage, read_images};
 pub use nodes::{NodeAccess, NodeAccessError, NodeAccessStatus, NodeEngines};
 pub use plugins::{PluginOutcome, PluginProcess, PluginReport};
 pub use probe::{ProbeError, describe_endpoint};

@@ -24,10 +24,10 @@ use crate::{
         },
     },
     cluster::{
-        Container, ContainerExit, ContainerId, CurrentSpec, Delta, Drift, EngineEvent, Entry,
-        Leaderless, NetworkId, NodeFacts, NodeId, NodeQuery, Period, ProblemOnset,
-        RolledBackDeploy, SampleBatch, SampleTarget, Service, ServiceId, StoredImage, StoredVolume,
-        SwarmSettings, TaskId, Timestamp,
+        Container, ContainerExit, ContainerId, CurrentSpec, Delta, DiskScope, DiskUsage, Drift,
+        EngineEvent, Entry, Leaderless, NetworkId, NodeFacts, NodeId, NodeQuery, Period,
+        ProblemOnset, RolledBackDeploy, SampleBatch, SampleTarget, Service, ServiceId, StoredImage,
+        StoredVolume, SwarmSettings, TaskId, Timestamp,
     },
     connect::Transport,
     engine::{DecodedList, LogFrame},
@@ -117,7 +117,10 @@ pub struct FollowedLog {
 #[derive(Debug)]
 pub enum StorageRequest {
     /// Lists the images on `nodes`, and those in the spec histories of `services`.
-    Images { nodes: Vec<NodeId>, services: Vec<ServiceId> },
+    /// With a `disk` scope, it also measures the nodes that respond.
+    Images { nodes: Vec<NodeId>, services: Vec<ServiceId>, disk: Option<DiskScope> },
+    /// Measures everything that Docker stores on a node.
+    DiskUsage(NodeId),
     /// Lists the volumes on `nodes`, and optionally measures them.
     Volumes { nodes: Vec<NodeId>, with_sizes: bool },
     /// Runs the lookups of a plan.
@@ -135,6 +138,8 @@ pub enum StorageEvent {
     Images(NodeId, Result<Vec<StoredImage>, String>),
     /// The volumes on a node, or the reason that they cannot be listed.
     Volumes(NodeId, Result<Vec<StoredVolume>, String>),
+    /// The disk usage of a node, or the reason that it cannot be measured.
+    DiskUsage(NodeId, DiskScope, Result<DiskUsage, String>),
     /// The results of a plan's lookups. This is the only response to their request.
     Facts(NodeFacts),
     /// The outcome of one removal.

@@ -61,11 +61,13 @@ async fn prune_removes_by_id_and_continues_after_a_conflict() {
     let (code, json) = run_json(&demo, &["prune", "--yes"]).await;
     assert_eq!(code, 1, "{json:#}");
     assert_eq!(named(&json["remove"], "edge/proxy:1.25")["result"], "conflict");
-    assert_eq!(named(&json["keep"], "edge/proxy:1.24")["reason"], "several-names");
+    assert_eq!(named(&json["remove"], "edge/proxy:1.24")["result"], "removed");
     // This image is older, so its removal comes after the conflict.
     assert_eq!(named(&json["remove"], "postgres:15")["result"], "removed");
     assert!(!json["skipped"].as_array().unwrap().is_empty());
-    let writes = writes(&demo);
+    let (by_name, writes): (Vec<String>, Vec<String>) =
+        writes(&demo).into_iter().partition(|write| write.contains("/images/mirror"));
+    assert_eq!(by_name.len(), 1, "only the second name of edge/proxy:1.24 is removed by name");
     assert_eq!(writes.len(), json["remove"].as_array().unwrap().len());
     for write in &writes {
         assert!(write.starts_with("DELETE ") && write.contains("/images/sha256"), "{write}");
@@ -145,4 +147,25 @@ async fn volume_is_measured_removed_by_name_and_audited() {
     live.wait_for("Done: remove volume").await;
     assert_eq!(writes(&demo).len(), 1);
     assert_eq!(audit_results(&live, "volume", "shop_db_data_old"), ["sent", "taken"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn df_measures_the_build_cache_that_a_prune_frees() {
+    let (demo, _dir) = serve("calm", &[]);
+    let cache = async || {
+        let (code, json) = run_json(&demo, &["df", "--node", "mgr-1"]).await;
+        let node = &json["nodes"][0];
+        assert!(code == 0 && node["images_bytes"].as_u64() > Some(0), "{json:#}");
+        assert!(node["logs_bytes"].is_null() && node["error"].is_string(), "{json:#}");
+        node["build_cache_bytes"].as_u64().unwrap()
+    };
+    let before = cache().await;
+    run_json(&demo, &["prune", "--yes"]).await;
+    assert_eq!(cache().await, before);
+    let (_, json) = run_json(&demo, &["prune", "--yes", "--build-cache"]).await;
+    assert_eq!(json["build_cache"][0]["result"], "removed", "{json:#}");
+    let after = cache().await;
+    assert_eq!(json["build_cache"][0]["size_bytes"], before - after);
+    assert!(after > 0, "the recent record should stay");
+    assert_eq!(run_json(&demo, &["df", "--node", "mgr-2"]).await.0, 3);
 }

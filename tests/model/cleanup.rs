@@ -12,8 +12,8 @@ use skep::{
         },
     },
     cluster::{
-        Availability, NodeId, NodeListings, Service, ServiceId, SpecVersion, StoredImage,
-        StoredVolume, TaskState,
+        Availability, CacheRecord, DiskUsage, LogOwner, LogUsage, NodeDiskUsage, NodeId,
+        NodeListings, Service, ServiceId, SpecVersion, StoredImage, StoredVolume, TaskState,
     },
     commands::cleanup_grant,
     grant::ClusterNo,
@@ -171,7 +171,8 @@ fn debug_recent_and_local_images_are_kept() {
     let reasons = |scene: &Scene| images.each_ref().map(|image| scene.rules().reason(image));
     let (debug, recent) = (Some(KeepReason::DebugImage), Some(KeepReason::Recent));
     assert_eq!(reasons(&scene), [debug, recent, recent, Some(KeepReason::Local)]);
-    scene.options = PruneOptions { older_than: Duration::ZERO, include_local: true };
+    scene.options =
+        PruneOptions { older_than: Duration::ZERO, include_local: true, build_cache: false };
     assert_eq!(reasons(&scene), [debug, None, recent, None]);
 }
 
@@ -248,4 +249,67 @@ fn progress_counts_only_removed_images_as_freed() {
     }
     assert!(progress.is_finished() && !progress.is_success());
     assert_eq!((progress.freed(), progress.failures().len()), (70, 1));
+}
+
+#[test]
+fn only_names_that_prevent_a_removal_by_id_are_removed_first() {
+    let extra = |tags: &[&str], digests: &[&str]| {
+        let names = |names: &[&str]| names.iter().map(|name| (*name).into()).collect();
+        let image = StoredImage { tags: names(tags), digests: names(digests), ..image("1", "") };
+        image.extra_names().join(" ")
+    };
+    assert_eq!(extra(&[], &["r:5000/app:1@sha256:1", "r:5000/app@sha256:1"]), "");
+    assert_eq!(extra(&["app:1"], &["app:1@sha256:1", "app@sha256:1"]), "");
+    assert_eq!(extra(&[], &["app:1@sha256:1", "app:2@sha256:1"]), "app:2@sha256:1");
+    assert_eq!(extra(&["app:1", "r:5000/app:1"], &["r:5000/app@sha256:1"]), "r:5000/app:1");
+    assert_eq!(extra(&["app:1"], &["r:5000/app@sha256:1"]), "r:5000/app@sha256:1");
+}
+
+#[test]
+fn image_with_two_tags_is_kept_if_a_spec_needs_either() {
+    let image = StoredImage { tags: vec!["app:1".into(), "r/app:1".into()], ..image("1", "") };
+    assert_eq!(Scene::new("r/app:1").rules().reason(&image), Some(KeepReason::CurrentSpec));
+    assert_eq!(Scene::new("r/app:2").rules().reason(&image), None);
+}
+
+#[test]
+fn build_cache_is_pruned_only_on_request_and_only_if_old_and_unused() {
+    let record = |size, days: i64, is_in_use| CacheRecord {
+        size,
+        is_in_use,
+        last_used: Some(ago(days * DAY)),
+    };
+    let log = |name: &str, needs_rotation| LogUsage {
+        owner: LogOwner::Service(name.into()),
+        size: 1 << 30,
+        needs_rotation,
+    };
+    let measured = DiskUsage {
+        images: None,
+        volumes: None,
+        writable_layers: None,
+        build_cache: Some(vec![record(1, 30, false), record(20, 1, false), record(300, 30, true)]),
+        logs: Ok(vec![log("web", true), log("rotated", false)]),
+    };
+    let usage =
+        NodeDiskUsage::from([(node("m1"), Ok(measured)), (node("n2"), Err("denied".into()))]);
+    let mut scene = Scene::new("app:9");
+    scene.list("m1", vec![image("1", "app:1")]);
+    scene.list("n2", vec![image("1", "app:1")]);
+    let plan = |scene: &Scene| {
+        let (nodes, store) = ([node("m1"), node("n2")], scene.swarm.store());
+        scene.plan(&["m1", "n2"]).unwrap().with_disk_usage(&nodes, &usage, &scene.rules(), &store)
+    };
+    let images_only = plan(&scene);
+    assert_eq!(removed(&images_only), ["m1 app:1", "n2 app:1"]);
+    assert_eq!(images_only.notes.kept_cache, [("m1".to_owned(), 321)]);
+    assert_eq!(images_only.notes.unrotated_logs, [("m1".to_owned(), log("web", true))]);
+    assert_eq!(images_only.notes.unmeasured, ["n2"]);
+
+    scene.options.build_cache = true;
+    let with_cache = plan(&scene);
+    assert_eq!(removed(&with_cache), ["m1 app:1", "m1 build cache"]);
+    assert_eq!(with_cache.reclaimable(), Some(71));
+    assert_eq!(with_cache.notes.kept_cache, [("m1".to_owned(), 320)]);
+    assert_eq!(with_cache.skipped[0].node, node("n2"));
 }

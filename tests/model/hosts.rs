@@ -64,6 +64,22 @@ fn only_sustained_growth_that_fills_the_disk_soon_is_reported() {
 }
 
 #[test]
+fn containerd_disk_is_checked_like_the_data_directory() {
+    let rules = |free_mib: fn(u64) -> u64| {
+        let mut store = healthy().store();
+        for minute in 0..=20 {
+            let containerd_disk = machine(free_mib(minute)).disk;
+            let host = Arc::new(Machine { containerd_disk, ..Machine::clone(&machine(400_000)) });
+            store.apply(Delta::Machine("id-of-w1".into(), host), ago((20 - minute) as i64 * 60));
+        }
+        active_rules(&store)
+    };
+    assert_eq!(rules(|_| 1_000), [RuleId::NodeDiskLow]);
+    assert_eq!(rules(|n| 100_000 - 500 * n), [RuleId::NodeDiskFilling]);
+    assert!(rules(|_| 100_000).is_empty());
+}
+
+#[test]
 fn repeated_oom_kills_are_reported_although_the_service_is_up() {
     let leaking = killed_at(&[250, 170, 100]);
     assert_eq!(active_rules(&leaking.store()), [RuleId::OomRepeated]);

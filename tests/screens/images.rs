@@ -2,7 +2,9 @@
 
 use skep::{
     action::plan::cleanup::{CleanupPlan, RemovalOutcome, RemovalReport},
-    cluster::{NodeId, StoredImage, StoredVolume},
+    cluster::{
+        CacheRecord, DiskScope, DiskUsage, LogOwner, LogUsage, NodeId, StoredImage, StoredVolume,
+    },
     session::{Command, Event, StorageEvent, StorageRequest, Token},
     ui::Effect,
 };
@@ -148,6 +150,39 @@ fn prune_shows_its_plan_and_then_its_progress() {
     respond(&mut driver, vec![StorageEvent::Removal(report)]);
     assert_line(&driver, 80, &["▰ 1/1"]);
     assert_line(&driver, 80, &["shop/api:1.2", "has two names"]);
+}
+
+#[test]
+fn prune_plan_has_the_options_of_the_command() {
+    let respond_with_everything = |driver: &mut Driver| {
+        let recent = StoredImage { date: Some(ago(2 * 86_400)), ..image("recent:1") };
+        let local = StoredImage { is_from_registry: false, ..image("local:1") };
+        let cache = CacheRecord { size: 157 << 20, is_in_use: false, last_used: None };
+        let owner = LogOwner::Service("shop_api".into());
+        let usage = DiskUsage {
+            images: None,
+            volumes: None,
+            writable_layers: None,
+            build_cache: Some(vec![cache]),
+            logs: Ok(vec![LogUsage { owner, size: 102 << 20, needs_rotation: true }]),
+        };
+        let images = StorageEvent::Images(node("m1"), Ok(vec![recent, local]));
+        respond(
+            driver,
+            vec![images, StorageEvent::DiskUsage(node("m1"), DiskScope::Quick, Ok(usage))],
+        );
+    };
+    let mut driver = driver(false);
+    driver.keys(":images<enter>K");
+    respond_with_everything(&mut driver);
+    assert_line(&driver, 80, &["Nothing to remove"]);
+    assert_line(&driver, 80, &["157 MiB on m1"]);
+    assert_line(&driver, 80, &["shop_api", "102 MiB"]);
+    driver.keys("<tab>B");
+    respond_with_everything(&mut driver);
+    driver.keys("L3 items<enter>");
+    let names = Vec::from_iter(applied(&driver).unwrap().removals.iter().map(|r| r.name()));
+    assert_eq!(names, ["recent:1", "local:1", "build cache"]);
 }
 
 #[test]

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use skep::{
-    cluster::{Disk, Machine, NodeId},
+    cluster::{Disk, DiskScope, DiskUsage, Machine, NodeId},
     grant::ClusterNo,
-    session::{Command, Event, NodeAccess, NodeAccessStatus},
+    session::{Command, Event, NodeAccess, NodeAccessStatus, StorageEvent, StorageRequest},
     ui::{Effect, OpenCluster},
 };
 
@@ -53,6 +53,13 @@ fn seen(driver: &mut Driver, node: NodeId, machine: Machine) {
     driver.send(Event::Node(node, Box::new(seen)));
 }
 
+#[track_caller]
+fn assert_line(driver: &Driver, expected: &[&str]) {
+    let screen = driver.screen(80, 60);
+    let line = screen.lines().any(|line| expected.iter().all(|word| line.contains(word)));
+    assert!(line, "{expected:?}: {screen}");
+}
+
 #[test]
 fn only_nodes_being_viewed_are_connected() {
     let c = nodes();
@@ -96,11 +103,6 @@ fn node_page_shows_access_status_and_marks_unknown_metrics() {
     let c = nodes();
     let mut driver = Driver::new(&c, true);
     driver.keys("3jd");
-    let assert_line = |driver: &Driver, expected: &[&str]| {
-        let screen = driver.screen(80, 60);
-        let line = screen.lines().any(|line| expected.iter().all(|word| line.contains(word)));
-        assert!(line, "{expected:?}: {screen}");
-    };
     assert_line(&driver, &["access", "connecting"]);
     let reason = "ssh://n2: no \u{1b}[2Jroute".to_owned();
     let reach = NodeAccess::Unreachable { reason, hint: "say how to log in".into() };
@@ -125,6 +127,36 @@ fn node_page_shows_access_status_and_marks_unknown_metrics() {
     seen(&mut driver, id(&c, 1), bare);
     assert_line(&driver, &["memory used", "? of 8 GiB"]);
     assert_line(&driver, &["unavailable", "over tcp"]);
+}
+
+#[test]
+fn node_page_measures_the_disk_on_request() {
+    let c = nodes();
+    let mut driver = Driver::new(&c, true);
+    let request = |driver: &Driver| {
+        driver.effects.iter().find_map(|effect| match effect {
+            Effect::Session(_, Command::Storage(token, StorageRequest::DiskUsage(node))) => {
+                Some((*token, node.clone()))
+            }
+            _ => None,
+        })
+    };
+    driver.keys("3d");
+    assert!(request(&driver).is_none());
+    driver.keys("S");
+    let (token, node) = request(&driver).unwrap();
+    seen(&mut driver, node.clone(), machine("6.1.0"));
+    let usage = DiskUsage {
+        images: Some(3 << 30),
+        volumes: Some(0),
+        writable_layers: Some(0),
+        build_cache: Some(Vec::new()),
+        logs: Err("no root".into()),
+    };
+    let event = StorageEvent::DiskUsage(node, DiskScope::Full, Ok(usage));
+    driver.send(Event::Storage(token, Box::new(event)));
+    assert_line(&driver, &["images", "3 GiB"]);
+    assert_line(&driver, &["container logs", "?"]);
 }
 
 #[test]

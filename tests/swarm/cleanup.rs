@@ -1,4 +1,6 @@
-//! Tests `skep prune` on all engine versions.
+//! Tests `skep prune` and `skep df` on all engine versions and both image stores.
+
+use std::{fs, process::Command};
 
 use serde_json::Value;
 
@@ -6,6 +8,7 @@ use super::{
     lab::{Lab, wait},
     node_reach::config,
     reach::Ssh,
+    registry::Registry,
     tui::LONG_TIMEOUT,
 };
 
@@ -40,19 +43,20 @@ fn has_crash_log(lab: &Lab) -> bool {
     String::from_utf8_lossy(&logs).contains("last-words")
 }
 
+/// Runs skep with `--json`, and returns its exit code and output.
+fn run_json(ssh: &Ssh, config: &str, lab: &Lab, args: &[&str]) -> (i32, Value) {
+    let endpoint = lab.endpoint(1);
+    let (code, text) =
+        ssh.skep(&[&["--config", config, "-H", &endpoint], args, &["--json"]].concat());
+    // Messages on stderr follow the JSON.
+    let json = serde_json::Deserializer::from_str(&text).into_iter::<Value>().next();
+    (code, json.and_then(Result::ok).unwrap_or_else(|| panic!("{text}")))
+}
+
 pub fn prune_preserves_rollbacks_and_logs(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
     let config = config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
-    let endpoint = lab.endpoint(1);
-    let prune = |flags: &[&str]| {
-        let mut args =
-            vec!["--config", config.as_str(), "-H", endpoint.as_str(), "prune", "--json"];
-        args.extend(flags);
-        let (code, text) = ssh.skep(&args);
-        // Messages on stderr follow the JSON.
-        let json = serde_json::Deserializer::from_str(&text).into_iter::<Value>().next();
-        (code, json.and_then(Result::ok).unwrap_or_else(|| panic!("{text}")))
-    };
+    let prune = |flags: &[&str]| run_json(&ssh, &config, lab, &[&["prune"], flags].concat());
     import_images(lab);
     // No container ever runs the previous image, so only its spec protects it.
     service(
@@ -93,7 +97,8 @@ pub fn prune_preserves_rollbacks_and_logs(lab: &Lab) {
     }
     for node in NODES {
         for tag in TAGS {
-            assert_eq!(has_image(lab, node, tag), tag != "unused", "{tag} on node{node}");
+            let is_needed = !["unused", "twice"].contains(&tag);
+            assert_eq!(has_image(lab, node, tag), is_needed, "{tag} on node{node}");
         }
     }
     assert!(has_crash_log(lab), "a crashed task should keep its log");
@@ -108,7 +113,94 @@ pub fn prune_preserves_rollbacks_and_logs(lab: &Lab) {
         for tag in TAGS {
             lab.try_docker(node, &["image", "rm", "--force", &format!("prune/app:{tag}")]);
         }
-        lab.try_docker(node, &["image", "rm", "prune/copy:twice"]);
+    }
+    ssh.assert_no_leftovers();
+}
+
+/// Builds an image with BuildKit and removes it, which leaves only its cache. It calls the API,
+/// because the CLI would need the buildx plugin.
+fn fill_build_cache(lab: &Lab, node: u32) {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("Dockerfile"), "FROM scratch\nCOPY data /\n").unwrap();
+    fs::write(dir.path().join("data"), vec![1; 4 << 20]).unwrap();
+    let script = format!(
+        "tar -c . | curl -sSf --unix-socket {} -H content-type:application/x-tar --data-binary @- \
+         'http://docker/build?version=2&t=cached:1'",
+        lab.path(&format!("n{node}/docker.sock")).display()
+    );
+    let built = Command::new("sh").args(["-c", &script]).current_dir(&dir).output().unwrap();
+    assert!(built.status.success(), "{built:?}");
+    lab.docker(node, &["image", "rm", "cached:1"]);
+}
+
+pub fn finds_and_frees_disk_space(lab: &Lab) {
+    const MANAGERS: [u32; 3] = [1, 2, 3];
+    let (ssh, registry) = (Ssh::new(&[lab]), Registry::start(lab));
+    let config = config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
+    let skep = |line: &str| {
+        let line = format!("{line} --node node1 --node node2 --node node3");
+        let (code, json) = run_json(&ssh, &config, lab, &Vec::from_iter(line.split(' ')));
+        assert_eq!(code, 0, "{json:#}");
+        json
+    };
+
+    // Swarm pulls the same build by two tags, and records each with its digest.
+    let tags = ["1", "latest"].map(|tag| format!("{}/disks/app:{tag}", registry.address));
+    let digest = registry.push(&tags[0], "old");
+    let login = registry.config_dir();
+    for (name, tag) in ["pulled1", "pulled2"].into_iter().zip(&tags) {
+        let line = format!(
+            "--config {login} service create --detach --no-resolve-image --with-registry-auth \
+             --name {name} --mode global --constraint node.role==manager --stop-grace-period 0s \
+             {tag}@{digest} sleep 100000"
+        );
+        lab.docker(1, &Vec::from_iter(line.split_whitespace()));
+        lab.wait_for_replicas(name, "3");
+    }
+    lab.docker(1, &["service", "rm", "pulled1", "pulled2"]);
+
+    // Both services write 55 MB of logs, but only one has no limit.
+    let chatter = "yes $(seq -s, 2000) | head -n 6200; echo finished; sleep 100000";
+    for (name, flags) in
+        [("chatty", ""), ("rotated", "--log-driver json-file --log-opt max-size=1g")]
+    {
+        let line = format!(
+            "service create --detach --no-resolve-image --name {name} --stop-grace-period 0s \
+             --constraint node.hostname==node3 {flags} lab/app:1.0 sh -c"
+        );
+        lab.docker(1, &Vec::from_iter(line.split_whitespace().chain([chatter])));
+    }
+    MANAGERS.into_iter().for_each(|node| fill_build_cache(lab, node));
+    let mut usage = Value::Null;
+    wait(LONG_TIMEOUT, "both logs are large", || {
+        usage = skep("df");
+        usage["nodes"][2]["logs"][1]["size_bytes"].as_u64() > Some(50 << 20)
+    });
+    for log in usage["nodes"][2]["logs"].as_array().unwrap() {
+        assert_eq!(log["needs_rotation"], log["name"] == "chatty", "{log}");
+    }
+    for node in usage["nodes"].as_array().unwrap() {
+        assert!(node["build_cache_bytes"].as_u64() > Some(4 << 20), "{node:#}");
+        assert!(node["images_bytes"].as_u64() > Some(1 << 20), "{node:#}");
+    }
+    lab.docker(1, &["service", "rm", "chatty", "rotated"]);
+    wait(LONG_TIMEOUT, "the containers are gone", || {
+        MANAGERS.iter().all(|node| lab.docker(*node, &["ps", "-aqf", "name=pulled"]).is_empty())
+    });
+
+    let plan = skep("prune --dry-run --build-cache");
+    assert_eq!(plan["build_cache"], Value::Array(Vec::new()), "the cache is recent");
+    let result = skep("prune --yes --build-cache --older-than 0s");
+    assert_eq!(result["build_cache"].as_array().unwrap().len(), 3, "{result:#}");
+    for node in skep("df")["nodes"].as_array().unwrap() {
+        assert_eq!(node["build_cache_bytes"], 0, "{node:#}");
+    }
+    for node in MANAGERS {
+        let images = lab.docker(node, &["image", "ls", "--format", "{{.Repository}}"]);
+        assert!(
+            !images.contains("disks/app") && images.contains("lab/app"),
+            "node{node}: {images}"
+        );
     }
     ssh.assert_no_leftovers();
 }

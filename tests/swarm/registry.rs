@@ -83,11 +83,15 @@ impl<'l> Registry<'l> {
         self.dir.path().join("config.json")
     }
 
+    /// Returns the directory to pass to `docker --config` for the login.
+    pub fn config_dir(&self) -> String {
+        self.dir.path().display().to_string()
+    }
+
     /// Pushes a new build as `image`, and leaves no copy on the node. Returns its digest.
-    fn push(&self, image: &str, build: &str) -> String {
+    pub fn push(&self, image: &str, build: &str) -> String {
         import(self.lab, image, build);
-        let config = self.dir.path().display().to_string();
-        let output = self.lab.docker(1, &["--config", &config, "push", image]);
+        let output = self.lab.docker(1, &["--config", &self.config_dir(), "push", image]);
         self.lab.docker(1, &["image", "rm", image]);
         output.split_whitespace().rfind(|word| word.starts_with("sha256:")).unwrap().to_owned()
     }

@@ -84,7 +84,8 @@ impl TaskUsage {
 pub struct HostUsage {
     pub machine: Arc<Machine>,
     pub at: Timestamp,
-    pub disk_trend: DiskTrend,
+    /// The trend of each of [`Machine::disks`].
+    pub disk_trends: [DiskTrend; 2],
 }
 
 impl HostUsage {
@@ -167,11 +168,13 @@ impl UsageSamples {
     }
 
     pub(super) fn record_host(&mut self, node: NodeId, machine: Arc<Machine>, at: Timestamp) {
-        let mut disk_trend = self.hosts.remove(&node).map(|h| h.disk_trend).unwrap_or_default();
-        if let Some(disk) = machine.disk {
-            disk_trend.record(disk, at);
+        let mut disk_trends = self.hosts.remove(&node).map(|h| h.disk_trends).unwrap_or_default();
+        for (trend, disk) in disk_trends.iter_mut().zip(machine.disks()) {
+            if let Some(disk) = disk {
+                trend.record(disk, at);
+            }
         }
-        self.hosts.insert(node, HostUsage { machine, at, disk_trend });
+        self.hosts.insert(node, HostUsage { machine, at, disk_trends });
     }
 
     pub(super) fn set_error(&mut self, source: SampleSource, error: Option<SampleError>) {

@@ -67,7 +67,7 @@ pub const TOPICS: &[Topic] = topics! {
     }
     "Maintenance": {
         "maintenance" | "rebalance" => "Draining and rebalancing without downtime",
-        "images" | "prune" => "Images, volumes and freeing disk space",
+        "images" | "prune" | "df" => "Images, volumes and freeing disk space",
         "swarm" => "Swarm settings, join tokens and unlocking a manager",
     }
     "Monitoring and scripts": {

@@ -146,6 +146,8 @@ pub fn node_json(row: &NodeRow) -> Value {
         "mem_available": machine.available_memory,
         "disk_total": machine.disk.map(|disk| disk.total),
         "disk_free": machine.disk.map(|disk| disk.free),
+        "containerd_disk_total": machine.containerd_disk.map(|disk| disk.total),
+        "containerd_disk_free": machine.containerd_disk.map(|disk| disk.free),
         "uptime_s": machine.uptime.map(|time| time.as_secs()),
     })
 }

@@ -52,7 +52,7 @@ fn row(line: &NodeRow) -> Vec<String> {
         access,
         machine.load.map_or_else(unknown, |load| format!("{:.2}", load[0])),
         free(machine.available_memory, memory),
-        free(machine.disk.map(|disk| disk.free), machine.disk.map(|disk| disk.total)),
+        free(machine.fullest_disk().map(|d| d.free), machine.fullest_disk().map(|d| d.total)),
         machine.uptime.map_or_else(unknown, format_age),
     ]
 }

@@ -125,6 +125,9 @@ async fn route(
         ("DELETE", ["volumes", name]) => {
             return storage::remove_volume(&mut shared.sim_mut(), name);
         }
+        ("POST", ["build", "prune"]) => {
+            return storage::prune_build_cache(&mut shared.sim_mut(), query);
+        }
         ("GET", ["system", "df"]) => return storage::disk_usage(&shared.sim()),
         ("POST", ["exec", id, "start"]) => {
             return containers::exec::start(&shared.sim(), id, upgrade);

@@ -11,7 +11,7 @@ pub(super) enum Access {
     ReadWrite,
     /// Also allows exec sessions, file copies and debug containers, but no other writes.
     Shell,
-    /// Also allows removing images and volumes, but no other writes.
+    /// Also allows removing images, volumes and the build cache, but no other writes.
     Cleanup,
 }
 
@@ -99,8 +99,11 @@ pub const ALLOWED_SHELL_REQUESTS: &[(Method, &str)] = &[
 ];
 
 /// The additional requests that a cleanup grant allows.
-pub const ALLOWED_CLEANUP_REQUESTS: &[(Method, &str)] =
-    &[(Method::DELETE, "/images/{id}"), (Method::DELETE, "/volumes/{id}")];
+pub const ALLOWED_CLEANUP_REQUESTS: &[(Method, &str)] = &[
+    (Method::DELETE, "/images/{id}"),
+    (Method::DELETE, "/volumes/{id}"),
+    (Method::POST, "/build/prune"),
+];
 
 /// Returns true if `access` permits the request.
 pub(super) fn is_allowed(access: Access, method: &Method, path: &str) -> bool {
@@ -133,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_cleanup_removes_images_and_volumes_and_nothing_prunes() {
+    fn only_cleanup_removes_images_and_volumes_and_only_the_build_cache_is_pruned() {
         for access in [Access::ReadOnly, Access::ReadWrite, Access::Shell, Access::Cleanup] {
             for path in ["/v1.41/images/sha256%3Aab", "/v1.41/volumes/data"] {
                 let expected = access == Access::Cleanup;
@@ -145,7 +148,8 @@ mod tests {
             }
             for kind in ["images", "volumes", "containers", "networks", "build"] {
                 let path = format!("/v1.41/{kind}/prune");
-                assert!(!is_allowed(access, &Method::POST, &path), "{access:?} {path}");
+                let expected = access == Access::Cleanup && kind == "build";
+                assert_eq!(is_allowed(access, &Method::POST, &path), expected, "{access:?} {path}");
             }
         }
         for path in ["/v1.41/services/a", "/v1.41/containers/a"] {

@@ -1,33 +1,75 @@
 //! Collects host metrics that the engine doesn't report, either locally or with one SSH command.
 
-use std::{fmt::Write, path::Path, time::Duration};
+use std::{collections::HashMap, fmt::Write, path::Path, process::Stdio, time::Duration};
 
 use super::NodeInfo;
-use crate::cluster::{Disk, Machine};
+use crate::{
+    cluster::{Disk, Machine},
+    connect::Endpoint,
+    engine::Engine,
+};
 
 /// The files to read, relative to `/proc`.
 const PROC_FILES: [&str; 6] =
     ["loadavg", "uptime", "meminfo", "pressure/cpu", "pressure/memory", "pressure/io"];
 /// The number of lines to read from each file, which covers all the values needed.
 const LINES_PER_FILE: usize = 5;
+const CONTAINERD_CONFIG: &str = "/etc/containerd/config.toml";
+const DEFAULT_CONTAINERD_ROOT: &str = "/var/lib/containerd";
+/// Prints the top-level `root` of containerd's config file.
+const PRINT_CONTAINERD_ROOT: &str = r#"sed -n "/^ *\[/q; s/^ *root *= *.\([^\"']*\).*/\1/p""#;
+/// Prints the KiB in the log files of each container in the current directory, largest first.
+const PRINT_LOG_SIZES: &str = "du -k ./*/*.log* ./*/local-logs/*.log* 2>/dev/null \
+    | awk '{size[substr($2, 3, 12)] += $1} END {for (id in size) printf \"%.0f %s\\n\", size[id], id}' \
+    | sort -rn | head -n 2000";
+/// The timeout for a command on the local host.
+const LOCAL_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Builds the shell command that prints the metrics on a remote host. Disk usage is skipped if
-/// `root` contains characters that the shell would interpret.
-pub(super) fn command(root: &str) -> String {
+/// Returns Docker's root directory, unless it contains characters that the shell would interpret.
+fn shell_safe_root(info: &NodeInfo) -> Option<&str> {
+    let is_shell_safe = |c: char| c.is_ascii_alphanumeric() || "._-+@/".contains(c);
+    Some(info.root.as_str()).filter(|root| root.starts_with('/') && root.chars().all(is_shell_safe))
+}
+
+/// Builds the shell command that prints the metrics on a remote host.
+pub(super) fn command(info: &NodeInfo) -> String {
     let files = PROC_FILES.join(" ");
     let mut command = format!(
         "for f in {files}; do echo \"@$f\"; head -n {LINES_PER_FILE} /proc/$f 2>/dev/null; done; echo @df"
     );
-    let is_shell_safe = |c: char| c.is_ascii_alphanumeric() || "._-+@/".contains(c);
-    if root.starts_with('/') && root.chars().all(is_shell_safe) {
+    if let Some(root) = shell_safe_root(info) {
         let _ = write!(command, "; df -Pk {root} 2>/dev/null");
+    }
+    if info.uses_containerd_root {
+        let _ = write!(
+            command,
+            "; echo @containerd; r=$({PRINT_CONTAINERD_ROOT} {CONTAINERD_CONFIG} 2>/dev/null); \
+             df -Pk \"${{r:-{DEFAULT_CONTAINERD_ROOT}}}\" 2>/dev/null"
+        );
     }
     command
 }
 
-/// Collects the local host's metrics in the format that [`command`] prints. Returns `None` if the
-/// engine behind `socket` runs on another host.
-pub(super) async fn collect_local(socket: &Path, info: &NodeInfo) -> Option<String> {
+/// Runs a shell command on the host of an engine that is not behind a local socket.
+pub(super) async fn run_remote(engine: &Engine, command: &str) -> Result<String, String> {
+    match engine.connector().run(command).await {
+        Some(result) => result.map_err(|error| error.to_string()),
+        None => Err("host metrics are not available over TCP".into()),
+    }
+}
+
+async fn run_local(command: &str) -> Result<String, String> {
+    let mut shell = tokio::process::Command::new("sh");
+    shell.args(["-c", command]).stdin(Stdio::null()).kill_on_drop(true);
+    match tokio::time::timeout(LOCAL_TIMEOUT, shell.output()).await {
+        Ok(Ok(output)) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        Ok(Err(error)) => Err(format!("cannot start sh: {error}")),
+        Err(_) => Err("the command timed out".into()),
+    }
+}
+
+/// Checks that the engine behind `socket` runs on this host.
+async fn check_local(socket: &Path, info: &NodeInfo) -> Result<(), String> {
     let read_kernel_value =
         |name: &str| std::fs::read_to_string(format!("/proc/sys/kernel/{name}"));
     let is_same = |name: &str, expected: &str| {
@@ -36,21 +78,61 @@ pub(super) async fn collect_local(socket: &Path, info: &NodeInfo) -> Option<Stri
     let kernel = info.machine.kernel.as_deref().unwrap_or_default();
     let is_local = is_same("osrelease", kernel)
         && (is_same("hostname", &info.hostname) || is_engine(socket).await);
-    if !is_local {
-        return None;
-    }
+    if is_local { Ok(()) } else { Err("the engine behind this socket runs on another host".into()) }
+}
+
+/// Collects the local host's metrics in the format that [`command`] prints. It starts no process,
+/// because skep's container image has no shell.
+pub(super) async fn collect_local(socket: &Path, info: &NodeInfo) -> Result<String, String> {
+    check_local(socket, info).await?;
     let mut output = String::new();
     for file in PROC_FILES {
         let text = std::fs::read_to_string(format!("/proc/{file}")).unwrap_or_default();
         let lines: Vec<&str> = text.lines().take(LINES_PER_FILE).collect();
         let _ = writeln!(output, "@{file}\n{}", lines.join("\n"));
     }
-    if let Ok(stats) = rustix::fs::statvfs(&*info.root) {
-        let blocks = |n: u64| u128::from(n) * u128::from(stats.f_frsize) / 1024;
-        let (total, free) = (blocks(stats.f_blocks), blocks(stats.f_bavail));
-        let _ = writeln!(output, "@df\n- {total} - {free} 0% /");
+    let containerd_root = info.uses_containerd_root.then(local_containerd_root);
+    for (name, path) in [("df", Some(&info.root)), ("containerd", containerd_root.as_ref())] {
+        if let Some(Ok(stats)) = path.map(|path| rustix::fs::statvfs(path.as_str())) {
+            let blocks = |n: u64| u128::from(n) * u128::from(stats.f_frsize) / 1024;
+            let (total, free) = (blocks(stats.f_blocks), blocks(stats.f_bavail));
+            let _ = writeln!(output, "@{name}\n{} {total} - {free} 0% /", stats.f_fsid);
+        }
     }
-    Some(output)
+    Ok(output)
+}
+
+fn local_containerd_root() -> String {
+    let text = std::fs::read_to_string(CONTAINERD_CONFIG).unwrap_or_default();
+    let config: toml::Table = toml::from_str(&text).unwrap_or_default();
+    config.get("root").and_then(toml::Value::as_str).unwrap_or(DEFAULT_CONTAINERD_ROOT).to_owned()
+}
+
+/// Returns the bytes in each container's log files, by short ID. The engine doesn't report them.
+pub(super) async fn log_sizes(
+    engine: &Engine,
+    info: &NodeInfo,
+) -> Result<HashMap<String, u64>, String> {
+    let root =
+        shell_safe_root(info).ok_or("the path of Docker's data directory is not supported")?;
+    let command = format!(
+        "echo; cd {root}/containers 2>/dev/null && test -r . && echo @logs && {PRINT_LOG_SIZES}"
+    );
+    let output = match engine.endpoint() {
+        Endpoint::Unix(socket) => {
+            check_local(socket, info).await?;
+            run_local(&command).await?
+        }
+        _ => run_remote(engine, &command).await?,
+    };
+    if !output.lines().any(|line| line == "@logs") {
+        return Err(format!("only root can read them. Run: sudo du -hd1 {root}/containers"));
+    }
+    let entry = |line: &str| {
+        let (kilobytes, id) = line.split_once(' ')?;
+        Some((id.to_owned(), kilobytes.parse::<u64>().ok()?.checked_mul(1024)?))
+    };
+    Ok(section(&output, "logs").filter_map(entry).collect())
 }
 
 /// Returns true if the process listening on `socket` is dockerd, or systemd for socket activation.
@@ -97,12 +179,17 @@ pub(super) fn parse_metrics(output: &str, machine: &mut Machine) -> bool {
     machine.pressure.cpu = pressure("pressure/cpu");
     machine.pressure.memory = pressure("pressure/memory");
     machine.pressure.io = pressure("pressure/io");
-    machine.disk = section("df").find_map(parse_df_line);
+    let [docker, containerd] = ["df", "containerd"].map(|s| section(s).find_map(parse_df_line));
+    let identity = |(device, disk): (&str, Disk)| (device.to_owned(), disk.total);
+    let is_separate = containerd.map(identity) != docker.map(identity);
+    machine.disk = docker.map(|(_, disk)| disk);
+    machine.containerd_disk = containerd.filter(|_| is_separate).map(|(_, disk)| disk);
     machine.load.is_some() || machine.available_memory.is_some() || machine.disk.is_some()
 }
 
-/// Parses a `df` line such as `/dev/sda1 1024000 300000 724000 30% /`. Names may contain spaces.
-fn parse_df_line(line: &str) -> Option<Disk> {
+/// Parses a `df` line such as `/dev/sda1 1024000 300000 724000 30% /` into a device and its
+/// disk. Names may contain spaces.
+fn parse_df_line(line: &str) -> Option<(&str, Disk)> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let percent = fields.iter().rposition(|w| {
         w.strip_suffix('%').is_some_and(|n| n.chars().all(|c| c.is_ascii_digit()))
@@ -111,7 +198,7 @@ fn parse_df_line(line: &str) -> Option<Disk> {
         let n: u64 = fields.get(percent.checked_sub(before)?)?.parse().ok()?;
         n.checked_mul(1024)
     };
-    Some(Disk { total: kilobytes(3)?, free: kilobytes(1)? })
+    Some((*fields.first()?, Disk { total: kilobytes(3)?, free: kilobytes(1)? }))
 }
 
 #[cfg(test)]
@@ -142,7 +229,20 @@ mod tests {
     }
 
     #[test]
+    fn containerd_disk_is_reported_only_if_it_is_another_file_system() {
+        let separate = Some(Disk { total: 2_048, free: 1_024 });
+        for (line, expected) in
+            [("/dev/my disk 1000 301 699 30% /", None), ("/dev/sdb 2 1 1 50% /", separate)]
+        {
+            let mut machine = Machine::default();
+            assert!(parse_metrics(&format!("{SAMPLE_OUTPUT}@containerd\n{line}"), &mut machine));
+            assert_eq!(machine.containerd_disk, expected, "{line}");
+        }
+    }
+
+    #[test]
     fn df_is_skipped_when_root_is_not_shell_safe() {
+        let command = |root: &str| command(&NodeInfo { root: root.into(), ..NodeInfo::default() });
         assert!(command("/var/lib/docker").ends_with("df -Pk /var/lib/docker 2>/dev/null"));
         for root in ["/a b", "/$(id)", "a", "", "/a;b", "/a'b", "-x"] {
             let command = command(root);

@@ -3,6 +3,7 @@
 
 mod archive;
 mod containers;
+mod disk_usage;
 mod host_metrics;
 mod stats;
 mod storage;
@@ -25,6 +26,9 @@ use crate::{
 /// The timeout for a liveness check.
 const PING_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// The default socket of containerd.
+const SYSTEM_CONTAINERD: &str = "/run/containerd/containerd.sock";
+
 /// The identity of the node that an engine runs on.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NodeInfo {
@@ -35,6 +39,9 @@ pub struct NodeInfo {
     pub machine: Machine,
     /// The engine's root directory.
     root: String,
+    /// True if the images are in the root directory of the host's own containerd, which Docker's
+    /// `data-root` does not move.
+    uses_containerd_root: bool,
 }
 
 /// The fields of `/info` that describe the node.
@@ -49,6 +56,8 @@ struct WireNodeInfo {
     os_type: String,
     architecture: String,
     driver: String,
+    driver_status: Option<Vec<Vec<String>>>,
+    containerd: Option<WireContainerd>,
     cgroup_version: String,
     docker_root_dir: String,
     #[serde(rename = "NCPU")]
@@ -64,7 +73,21 @@ struct WireSwarmInfo {
     node_id: String,
 }
 
+#[derive(Deserialize, Default)]
+#[serde(rename_all = "PascalCase", default)]
+struct WireContainerd {
+    address: String,
+}
+
 impl WireNodeInfo {
+    /// A containerd that dockerd starts itself has another socket, and stores its data in Docker's
+    /// root. Engines before 27 don't report the socket.
+    fn uses_containerd_root(&self) -> bool {
+        let mut status = self.driver_status.iter().flatten().flatten();
+        status.any(|value| value.starts_with("io.containerd.snapshotter."))
+            && self.containerd.as_ref().is_none_or(|c| c.address.ends_with(SYSTEM_CONTAINERD))
+    }
+
     fn into_node_info(self) -> NodeInfo {
         let text = |text: &str| (!text.is_empty()).then(|| Arc::from(&*truncate_message(text)));
         let machine = Machine {
@@ -79,6 +102,7 @@ impl WireNodeInfo {
             memory: Some(self.mem_total).filter(|n| *n > 0),
             ..Machine::default()
         };
+        let uses_containerd_root = self.uses_containerd_root();
         let id = self.swarm.map(|swarm| swarm.node_id).unwrap_or_default();
         NodeInfo {
             node: Some(id)
@@ -87,6 +111,7 @@ impl WireNodeInfo {
             hostname: truncate_message(&self.name).into(),
             machine,
             root: self.docker_root_dir,
+            uses_containerd_root,
         }
     }
 }
@@ -114,13 +139,8 @@ impl Engine {
             return machine;
         }
         let result = match self.endpoint() {
-            Endpoint::Unix(path) => host_metrics::collect_local(path, info)
-                .await
-                .ok_or_else(|| "the engine behind this socket runs on another host".into()),
-            _ => match self.connector().run(&host_metrics::command(&info.root)).await {
-                Some(result) => result.map_err(|e| e.to_string()),
-                None => Err("host metrics are not available over TCP".into()),
-            },
+            Endpoint::Unix(path) => host_metrics::collect_local(path, info).await,
+            _ => host_metrics::run_remote(self, &host_metrics::command(info)).await,
         };
         match result {
             Ok(output) if host_metrics::parse_metrics(&output, &mut machine) => {}

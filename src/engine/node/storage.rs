@@ -1,7 +1,7 @@
 //! Lists and removes the images and volumes on a node.
 //!
-//! Objects are removed one at a time and never with force. The engine's prune endpoints don't know
-//! what a Swarm still needs, so they are not on the allow-list.
+//! Objects are removed one at a time and never with force. The engine's prune endpoints for images
+//! and volumes don't know what a Swarm still needs, so they are not on the allow-list.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -13,7 +13,6 @@ use bollard::{
         RemoveVolumeOptions,
     },
 };
-use serde::Deserialize;
 
 use crate::{
     cluster::{ContainerStorage, ImageInUse, NodeContents, StoredImage, StoredVolume, Timestamp},
@@ -27,7 +26,7 @@ use crate::{
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for measuring or deleting data, for which the engine visits every file.
-const DISK_TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl Engine {
     /// Lists the images on this node, with the number of containers that use each.
@@ -120,7 +119,7 @@ impl Engine {
         }
     }
 
-    async fn container_summaries(&self) -> Result<Vec<ContainerSummary>> {
+    pub(super) async fn container_summaries(&self) -> Result<Vec<ContainerSummary>> {
         let options = ListContainersOptions { all: true, ..ListContainersOptions::default() };
         let list = |docker: Docker| async move { docker.list_containers(Some(options)).await };
         self.call(LIST_TIMEOUT, Limits::BUFFERED, list).await
@@ -155,23 +154,13 @@ impl Engine {
             .collect())
     }
 
-    /// Measures the volumes. bollard can't be used, because it decodes only the response format of
-    /// API 1.52 and later.
-    async fn volume_sizes(&self) -> Result<HashMap<String, u64>> {
-        let path = "/system/df?type=volume&verbose=1";
-        let body = self.get(path, DISK_TIMEOUT, Limits::BUFFERED).await?.read_body().await?;
-        let usage: WireDiskUsage = serde_json::from_slice(&body)
-            .map_err(|error| self.invalid_response("/system/df", &error.to_string()))?;
-        Ok(usage.into_sizes())
-    }
-
-    /// Removes an image. `id` must be an ID, because removing a name can succeed while the image is
-    /// in use.
+    /// Removes an image by ID, or one of its names. The engine removes a name even while the image
+    /// is in use, so the caller must check that first.
     ///
     /// # Errors
     /// Fails without a cleanup grant, or if the engine rejects the request.
-    pub async fn remove_image(&self, id: &str) -> Result<()> {
-        let id = percent_encode(id);
+    pub async fn remove_image(&self, id_or_name: &str) -> Result<()> {
+        let id = percent_encode(id_or_name);
         let remove = |docker: Docker| async move {
             docker.remove_image(&id, None::<RemoveImageOptions>, None).await
         };
@@ -225,46 +214,6 @@ fn real_names(names: &[String]) -> impl Iterator<Item = Arc<str>> {
     names.iter().filter(|name| !name.starts_with("<none>")).map(|name| Arc::from(name.as_str()))
 }
 
-/// The response to `GET /system/df`, in the formats before and after API 1.52.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct WireDiskUsage {
-    volumes: Option<Vec<WireVolume>>,
-    #[serde(alias = "VolumesUsage")]
-    volume_usage: Option<WireVolumeUsage>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct WireVolumeUsage {
-    items: Option<Vec<WireVolume>>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct WireVolume {
-    name: String,
-    usage_data: Option<WireUsageData>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct WireUsageData {
-    /// The size in bytes, or -1 if the driver can't measure it.
-    size: i64,
-}
-
-impl WireDiskUsage {
-    fn into_sizes(self) -> HashMap<String, u64> {
-        let volumes = self.volume_usage.and_then(|usage| usage.items).or(self.volumes);
-        let sizes = volumes.unwrap_or_default().into_iter().filter_map(|volume| {
-            let size = u64::try_from(volume.usage_data?.size).ok()?;
-            Some((volume.name, size))
-        });
-        sizes.collect()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -297,18 +246,5 @@ mod tests {
         assert_eq!(pulled.digests.len(), 1);
         assert!(!image("sha256:aa", &["app:1"], &["app@sha256:aa"]).is_from_registry);
         assert!(!image("sha256:aa", &[], &["sha256:aa"]).is_from_registry);
-    }
-
-    #[test]
-    fn volume_sizes_are_read_from_both_response_formats() {
-        let items = r#"[{"Name":"a","UsageData":{"Size":7}},{"Name":"b","UsageData":{"Size":-1}}]"#;
-        for json in [
-            format!(r#"{{"Volumes":{items}}}"#),
-            format!(r#"{{"VolumeUsage":{{"Items":{items}}}}}"#),
-            format!(r#"{{"VolumesUsage":{{"TotalCount":2}},"Volumes":{items}}}"#),
-        ] {
-            let usage: WireDiskUsage = serde_json::from_str(&json).unwrap();
-            assert_eq!(usage.into_sizes(), HashMap::from([("a".to_owned(), 7)]), "{json}");
-        }
     }
 }

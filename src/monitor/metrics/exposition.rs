@@ -55,6 +55,8 @@ families! {
     NodeMemoryAvailable, gauge, "skep_node_memory_available_bytes", "The memory that is available on a node.";
     NodeDisk, gauge, "skep_node_disk_size_bytes", "The size of the file system with Docker's data.";
     NodeDiskFree, gauge, "skep_node_disk_free_bytes", "The free space on the file system with Docker's data.";
+    NodeContainerdDisk, gauge, "skep_node_containerd_disk_size_bytes", "The size of containerd's file system, if it is separate.";
+    NodeContainerdDiskFree, gauge, "skep_node_containerd_disk_free_bytes", "The free space on containerd's file system, if it is separate.";
     NodeLoad, gauge, "skep_node_load1", "The load average of a node over one minute.";
     NodeMeasured, gauge, "skep_node_host_metrics_up", "1 if the memory and disk usage of a node are known.";
     ManagerReachable, gauge, "skep_manager_reachable", "1 if the manager counts toward quorum.";

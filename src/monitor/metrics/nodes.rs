@@ -79,6 +79,8 @@ impl NodeMetrics {
                 (Family::NodeMemoryAvailable, machine.available_memory),
                 (Family::NodeDisk, machine.disk.map(|disk| disk.total)),
                 (Family::NodeDiskFree, machine.disk.map(|disk| disk.free)),
+                (Family::NodeContainerdDisk, machine.containerd_disk.map(|disk| disk.total)),
+                (Family::NodeContainerdDiskFree, machine.containerd_disk.map(|disk| disk.free)),
             ] {
                 if let Some(bytes) = bytes {
                     out.add(family, &[cluster, labels], bytes);

@@ -7,11 +7,13 @@ use crate::{
         cleanup::CleanupExecutor,
         plan::cleanup::{ApprovedCleanup, RemovalOutcome, RemovalReport},
     },
+    cluster::{DiskScope, NodeId},
     engine::Engine,
     session::{
+        NodeEngines,
         cleanup::start_cleanup,
         nodes::facts::read_node_facts,
-        nodes::storage::{load_retained_images, read_images, read_volumes},
+        nodes::storage::{load_retained_images, read_disk_usage, read_images, read_volumes},
         outbox::{EventSender, UiClosed},
         protocol::{Event, StorageEvent, StorageRequest, Token},
     },
@@ -27,18 +29,27 @@ impl Actor {
     ) {
         let out = self.out.clone();
         match request {
-            StorageRequest::Images { nodes, services } => {
+            StorageRequest::Images { nodes, services, disk } => {
+                let engines = self.nodes.clone();
                 let mut reads = read_images(&self.nodes, nodes);
                 let (history, swarm) = self.spec_history();
                 let load = load_retained_images(history, swarm, services, self.debug_image.clone());
                 tokio::spawn(async move {
                     send(&out, token, StorageEvent::Retained(load.await)).await?;
+                    let mut responsive = Vec::new();
                     while let Some(read) = reads.join_next().await {
                         let Ok((node, images)) = read else { continue };
+                        responsive.extend(images.is_ok().then(|| node.clone()));
                         send(&out, token, StorageEvent::Images(node, images)).await?;
                     }
-                    send(&out, token, StorageEvent::Finished).await
+                    match disk {
+                        Some(scope) => measure(engines, responsive, scope, out, token).await,
+                        None => send(&out, token, StorageEvent::Finished).await,
+                    }
                 });
+            }
+            StorageRequest::DiskUsage(node) => {
+                tokio::spawn(measure(self.nodes.clone(), vec![node], DiskScope::Full, out, token));
             }
             StorageRequest::Volumes { nodes, with_sizes } => {
                 let mut reads = read_volumes(&self.nodes, nodes, with_sizes);
@@ -80,6 +91,22 @@ impl Actor {
             send(&out, token, StorageEvent::Finished).await
         });
     }
+}
+
+/// Reports the disk usage of `nodes`, and finishes the request.
+async fn measure(
+    engines: NodeEngines,
+    nodes: Vec<NodeId>,
+    scope: DiskScope,
+    out: EventSender,
+    token: Token,
+) -> Result<(), UiClosed> {
+    let mut reads = read_disk_usage(&engines, nodes, scope);
+    while let Some(read) = reads.join_next().await {
+        let Ok((node, usage)) = read else { continue };
+        send(&out, token, StorageEvent::DiskUsage(node, scope, usage)).await?;
+    }
+    send(&out, token, StorageEvent::Finished).await
 }
 
 /// Reports that none of the plan's removals was sent.

@@ -7,9 +7,9 @@ use tokio::{sync::Semaphore, task::JoinSet};
 use super::NodeEngines;
 use crate::{
     action::plan::cleanup::RetainedImages,
-    cluster::{ImageInUse, NodeId, ServiceId, StoredImage, StoredVolume},
+    cluster::{DiskScope, DiskUsage, ImageInUse, NodeId, ServiceId, StoredImage, StoredVolume},
     engine::{Engine, EngineError},
-    session::jobs::catch_panic,
+    session::{clock::wall_clock, jobs::catch_panic},
     state::SpecHistory,
 };
 
@@ -43,14 +43,26 @@ pub(in crate::session) fn read_volumes(
     read_each(engines, nodes, read)
 }
 
+/// Starts measuring the disk usage of `nodes`.
+pub fn read_disk_usage(
+    engines: &NodeEngines,
+    nodes: Vec<NodeId>,
+    scope: DiskScope,
+) -> JoinSet<(NodeId, Result<DiskUsage, String>)> {
+    read_each(engines, nodes, move |mut engine: Engine| async move {
+        let info = engine.node_info(wall_clock).await?;
+        engine.disk_usage(&info, scope).await
+    })
+}
+
 fn read_each<T, F>(
     engines: &NodeEngines,
     nodes: Vec<NodeId>,
     read: impl FnOnce(Engine) -> F + Copy + Send + 'static,
-) -> NodeReads<T>
+) -> JoinSet<(NodeId, Result<T, String>)>
 where
     T: Send + 'static,
-    F: Future<Output = Result<Vec<T>, EngineError>> + Send + 'static,
+    F: Future<Output = Result<T, EngineError>> + Send + 'static,
 {
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_NODES));
     let mut reads = JoinSet::new();

@@ -19,6 +19,9 @@ const ENOUGH_FREE_DISK: u64 = 20 << 30;
 /// A disk is reported if its recent growth would fill it within this time.
 const FILL_HORIZON: Duration = Duration::from_secs(4 * 3_600);
 
+/// Names the directory on each of a host's disks.
+const DISK_CONTENTS: [&str; 2] = ["Docker's data directory", "containerd's root directory"];
+
 /// Returns the service's running tasks that have a recent sample.
 fn sampled_tasks<'a>(s: &ServiceContext<'a>) -> impl Iterator<Item = (&'a Task, &'a TaskUsage)> {
     let sampled = |task: &&'a Task| Some((*task, s.cx.store.usage().task(&task.id)?));
@@ -87,27 +90,32 @@ pub fn node_memory_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
 
 pub fn node_disk_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let host = host(cx, node)?;
-    let disk = host.machine.disk.filter(|disk| disk.free < ENOUGH_FREE_DISK)?;
-    is_nearly_full(cx, disk.free, disk.total).then(|| {
+    host.machine.disks().into_iter().zip(DISK_CONTENTS).find_map(|(disk, directory)| {
+        let disk = disk.filter(|d| d.free < ENOUGH_FREE_DISK && is_nearly_full(cx, d.free, d.total))?;
         let amount = format!("{} of {} free", format_bytes(disk.free), format_bytes(disk.total));
-        Finding::warning(format!("{} is low on disk space ({amount})", node.hostname), Onset::Unknown)
-            .explanation("Image pulls and new tasks fail when the disk with Docker's data directory is full. Old images and container logs are the usual cause.")
+        let finding = Finding::warning(format!("{} is low on disk space ({amount})", node.hostname), Onset::Unknown)
+            .explanation(format!("Image pulls and new tasks fail when the disk with {directory} is full. Old images and container logs are the usual cause."))
             .fact(host.at, amount)
-            .remedy(Remedy::Describe, "see what uses the space")
+            .remedy(Remedy::Describe, "see what uses the space");
+        Some(finding)
     })
 }
 
 /// Reports a disk that keeps filling fast, however much of it is still free.
 pub fn node_disk_filling(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let host = host(cx, node)?;
-    let (free, growth) = (host.machine.disk?.free, host.disk_trend.growth()?);
-    let time_left = Duration::try_from_secs_f64(free as f64 / growth).ok()?;
+    let disks = host.machine.disks().into_iter().zip(&host.disk_trends).zip(DISK_CONTENTS);
+    let forecasts = disks.filter_map(|((disk, trend), directory)| {
+        let (free, growth) = (disk?.free, trend.growth()?);
+        Some((Duration::try_from_secs_f64(free as f64 / growth).ok()?, free, growth, directory))
+    });
+    let (time_left, free, growth, directory) = forecasts.min_by_key(|forecast| forecast.0)?;
     (time_left <= FILL_HORIZON).then(|| {
         let time_left = format_duration(Duration::from_secs(time_left.as_secs().max(60) / 60 * 60));
         let hourly = format_bytes((growth * 3_600.0) as u64);
         let amount = format!("{} free, growing by {hourly} per hour", format_bytes(free));
         Finding::warning(format!("{} runs out of disk space in about {time_left} ({amount})", node.hostname), Onset::Unknown)
-            .explanation("The disk with Docker's data directory has been filling steadily. A container log without rotation is the usual cause.")
+            .explanation(format!("The disk with {directory} has been filling steadily. A container log without rotation is the usual cause."))
             .fact(host.at, amount)
             .remedy(Remedy::Describe, "see what uses the space")
             .remedy(Remedy::Tasks, "find the task that writes the data")

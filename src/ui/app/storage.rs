@@ -4,7 +4,10 @@ use std::{collections::HashMap, time::Duration};
 
 use crate::{
     action::plan::cleanup::{KeepRules, MissingSpecs, PruneOptions, RetainedImages, SwarmImage},
-    cluster::{DataKind, NodeId, NodeListings, Store, StoredImage, StoredVolume, Timestamp},
+    cluster::{
+        DataKind, DiskUsage, NodeDiskUsage, NodeId, NodeListings, Store, StoredImage, StoredVolume,
+        Timestamp,
+    },
     text::pluralize,
 };
 
@@ -67,11 +70,22 @@ pub(in crate::ui) struct ImageOverview {
     pub missing_specs: Option<MissingSpecs>,
 }
 
+/// A full measurement of a node that the user has requested.
+#[derive(Debug)]
+pub(in crate::ui) enum DiskMeasurement {
+    InProgress,
+    /// The result, and its time on the manager's clock.
+    Finished(Result<DiskUsage, String>, Timestamp),
+}
+
 /// What is known about the disk usage of a cluster's nodes.
 #[derive(Debug, Default)]
 pub(in crate::ui) struct Storage {
     pub images: Listings<StoredImage>,
     pub volumes: Listings<StoredVolume>,
+    /// The build cache and the logs, as read for the latest prune.
+    pub prune_usage: NodeDiskUsage,
+    pub disk_measurements: HashMap<NodeId, DiskMeasurement>,
     retained: RetainedImages,
     /// When the volumes were last measured, on the manager's clock.
     pub measured_at: Option<Timestamp>,
@@ -111,9 +125,8 @@ impl Storage {
         self.volumes.requested_at.clear();
     }
 
-    /// Returns the rules for a prune with the default options.
-    pub fn keep_rules(&self, store: &Store, now: Timestamp) -> KeepRules {
-        KeepRules::new(store, &self.images.by_node, &self.retained, PruneOptions::default(), now)
+    pub fn prune_rules(&self, store: &Store, options: PruneOptions, now: Timestamp) -> KeepRules {
+        KeepRules::new(store, &self.images.by_node, &self.retained, options, now)
     }
 
     /// Rebuilds the overview if the images, services or nodes have changed.
@@ -124,7 +137,7 @@ impl Storage {
             return;
         }
         self.images.by_node.retain(|node, _| store.node(node).is_some());
-        let rules = self.keep_rules(store, now);
+        let rules = self.prune_rules(store, PruneOptions::default(), now);
         let reclaimable = self.images.by_node.iter().filter_map(|(node, listing)| {
             Some((node.clone(), rules.reclaimable(listing.as_ref().ok()?)?))
         });

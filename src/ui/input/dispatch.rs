@@ -381,6 +381,8 @@ impl Workspace<'_> {
             | ActionKind::PinToNode
             | ActionKind::UseStopFirst
             | ActionKind::UseEarlierBuild
+            | ActionKind::PruneLocal
+            | ActionKind::PruneBuildCache
             | ActionKind::Apply
             | ActionKind::ToggleDiff => {}
         }

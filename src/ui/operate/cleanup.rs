@@ -7,13 +7,16 @@ use super::{
     operations::{CleanupOperation, PendingOperation},
 };
 use crate::{
-    action::plan::cleanup::{ApprovedCleanup, CleanupPlan, CleanupProgress},
-    cluster::{NodeId, Subject},
+    action::plan::cleanup::{ApprovedCleanup, CleanupPlan, CleanupProgress, PruneOptions},
+    cluster::{DiskScope, NodeId, Subject},
     session::{Command, StorageEvent, StorageRequest, Token},
     text::pluralize,
     ui::{
-        app::cluster::Cluster,
-        popup::{Popup, review::CleanupReview},
+        app::{cluster::Cluster, storage::DiskMeasurement},
+        popup::{
+            Popup,
+            review::{CleanupReview, PruneReview},
+        },
     },
 };
 
@@ -36,9 +39,16 @@ impl Operator<'_> {
         if nodes.is_empty() {
             nodes.extend(self.cluster.model.live().nodes().map(|node| node.id.clone()));
         }
+        self.prune_nodes(nodes, PruneOptions::default());
+    }
+
+    /// Reads `nodes`, and then plans their prune.
+    pub(in crate::ui) fn prune_nodes(&mut self, nodes: Vec<NodeId>, options: PruneOptions) {
         let description = format!("the images on {}", pluralize(nodes.len(), "node", "nodes"));
-        let token = self.wait("Reading", description, PendingOperation::Prune(nodes.clone()));
-        self.cluster.request_images(token, nodes);
+        let token =
+            self.wait("Reading", description, PendingOperation::Prune(nodes.clone(), options));
+        self.cluster.model.storage.prune_usage.clear();
+        self.cluster.request_images(token, nodes, Some(options.disk_scope()));
     }
 
     /// Plans the removal of the selected volume from one of the nodes that have it.
@@ -85,6 +95,13 @@ impl Operator<'_> {
             StorageEvent::Volumes(node, volumes) => {
                 self.cluster.model.storage.set_volumes(node, volumes);
             }
+            StorageEvent::DiskUsage(node, DiskScope::Full, usage) => {
+                let measurement = DiskMeasurement::Finished(usage, self.cluster.manager_now());
+                self.cluster.model.storage.disk_measurements.insert(node, measurement);
+            }
+            StorageEvent::DiskUsage(node, _, usage) => {
+                self.cluster.model.storage.prune_usage.insert(node, usage);
+            }
             StorageEvent::Facts(facts) => self.handle_node_facts(token, facts),
             StorageEvent::Removal(report) => {
                 let cleanup = self.cluster.operations.cleanup.as_mut();
@@ -93,7 +110,9 @@ impl Operator<'_> {
                 }
             }
             StorageEvent::Finished => match self.finish_waiting(token) {
-                Some(PendingOperation::Prune(nodes)) => self.open_prune_plan(&nodes),
+                Some(PendingOperation::Prune(nodes, options)) => {
+                    self.open_prune_plan(nodes, options)
+                }
                 Some(PendingOperation::RemoveVolume(name, nodes)) => {
                     self.open_volume_plans(&name, &nodes);
                 }
@@ -102,11 +121,9 @@ impl Operator<'_> {
         }
     }
 
-    fn open_prune_plan(&mut self, nodes: &[NodeId]) {
-        let (store, storage) = (self.cluster.model.live(), &self.cluster.model.storage);
-        let rules = storage.keep_rules(store, self.cluster.manager_now());
-        match CleanupPlan::prune(self.cluster.no, nodes, &storage.images.by_node, &rules, store) {
-            Ok(plan) => self.review(CleanupReview { plan, alternatives: Vec::new() }, None),
+    fn open_prune_plan(&mut self, nodes: Vec<NodeId>, options: PruneOptions) {
+        match PruneReview::new(self.cluster, nodes, options) {
+            Ok(review) => self.review(review, None),
             Err(missing) => self.cluster.show_sticky_toast(format!("Can't prune: {missing}")),
         }
     }
@@ -186,13 +203,16 @@ impl Cluster {
         let nodes = self.model.storage.images.take_due(nodes, now);
         if !nodes.is_empty() {
             let token = self.new_token();
-            self.request_images(token, nodes);
+            self.request_images(token, nodes, None);
         }
     }
 
-    fn request_images(&mut self, token: Token, nodes: Vec<NodeId>) {
+    fn request_images(&mut self, token: Token, nodes: Vec<NodeId>, disk: Option<DiskScope>) {
         let services = self.model.live().services().map(|service| service.id.clone()).collect();
-        self.send_command(Command::Storage(token, StorageRequest::Images { nodes, services }));
+        self.send_command(Command::Storage(
+            token,
+            StorageRequest::Images { nodes, services, disk },
+        ));
     }
 
     /// Reads the volumes of the accessible nodes that have not been read recently.
@@ -203,6 +223,16 @@ impl Cluster {
             let request = StorageRequest::Volumes { nodes, with_sizes: false };
             let token = self.new_token();
             self.send_command(Command::Storage(token, request));
+        }
+    }
+
+    /// Measures everything that Docker stores on a node.
+    pub(in crate::ui) fn measure_disk(&mut self, node: NodeId) {
+        let measurements = &mut self.model.storage.disk_measurements;
+        let previous = measurements.insert(node.clone(), DiskMeasurement::InProgress);
+        if !matches!(previous, Some(DiskMeasurement::InProgress)) {
+            let token = self.new_token();
+            self.send_command(Command::Storage(token, StorageRequest::DiskUsage(node)));
         }
     }
 

@@ -266,7 +266,7 @@ impl Operator<'_> {
             | PendingOperation::CheckTags
             | PendingOperation::Deferred(_)
             | PendingOperation::Shell(_)
-            | PendingOperation::Prune(_)
+            | PendingOperation::Prune(..)
             | PendingOperation::RemoveVolume(..) => {}
         }
     }

@@ -7,7 +7,9 @@ use crate::{
         follow::{ActionTracker, MaintenanceTracker, PlanTracker},
         plan::maintenance::Maintenance,
         plan::{
-            Change, OriginalPolicy, Plan, ShellPlan, cleanup::CleanupProgress, overrides_original,
+            Change, OriginalPolicy, Plan, ShellPlan,
+            cleanup::{CleanupProgress, PruneOptions},
+            overrides_original,
         },
     },
     cluster::{NodeId, Store, Subject, Timestamp},
@@ -94,7 +96,7 @@ pub(in crate::ui) enum PendingOperation {
     /// Hands the terminal to a shell.
     Shell(Box<ShellPlan>),
     /// Plans a prune of these nodes.
-    Prune(Vec<NodeId>),
+    Prune(Vec<NodeId>, PruneOptions),
     /// Plans the removal of the named volume from one of these nodes.
     RemoveVolume(Arc<str>, Vec<NodeId>),
 }

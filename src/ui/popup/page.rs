@@ -127,6 +127,12 @@ impl PopupBehavior for Page {
                     return Reaction::stay_and(move |host| host.compare(&[id]));
                 }
             }
+            ActionKind::MeasureVolumes => {
+                let Some(node) = self.node() else {
+                    return toast("Open a node's page to measure its disk.");
+                };
+                return Reaction::stay_and(move |host| host.cluster_mut().measure_disk(node));
+            }
             ActionKind::Shell => {
                 let subject = self.subject();
                 if let Some(id) = subject.and_then(|subject| cluster.model.task_of(&subject)) {

@@ -285,9 +285,12 @@ pub const COLUMNS: &[Column<Node>] = &[
         max: 14,
         drop_priority: 12,
         align_right: true,
-        cell: |n, c| machine(n, c, |m| m.disk.map(|disk| free_bytes_cell(disk.free, disk.total))),
+        cell: |n, c| {
+            machine(n, c, |m| m.fullest_disk().map(|disk| free_bytes_cell(disk.free, disk.total)))
+        },
         key: |n, c| {
-            let disk = c.node_status(&n.id).and_then(|status| status.machine.as_ref()?.disk);
+            let disk =
+                c.node_status(&n.id).and_then(|status| status.machine.as_ref()?.fullest_disk());
             Key::Number(disk.map_or(i64::MAX, |disk| disk.free as i64))
         },
     },

@@ -9,8 +9,8 @@ use std::{
 use serde_json::Value;
 
 use crate::cluster::{
-    NodeId, NodeListings, Service, ServiceId, SpecVersion, Store, StoredImage, Task, Timestamp,
-    reference_key,
+    CacheRecord, DiskScope, NodeId, NodeListings, Service, ServiceId, SpecVersion, Store,
+    StoredImage, Task, Timestamp, reference_key,
 };
 
 /// The number of distinct images that are kept from each service's spec history.
@@ -19,15 +19,28 @@ const HISTORY_DEPTH: usize = 3;
 /// The user's choices for a prune.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PruneOptions {
-    /// Images that are newer than this are kept.
+    /// Images and build cache records that are newer than this are kept.
     pub older_than: Duration,
     /// Whether to remove images that may not exist in any registry.
     pub include_local: bool,
+    /// Whether to prune the build cache as well.
+    pub build_cache: bool,
+}
+
+impl PruneOptions {
+    /// Returns what must be measured on the nodes to plan the prune.
+    pub fn disk_scope(self) -> DiskScope {
+        if self.build_cache { DiskScope::BuildCache } else { DiskScope::Quick }
+    }
 }
 
 impl Default for PruneOptions {
     fn default() -> Self {
-        Self { older_than: Duration::from_secs(7 * 86_400), include_local: false }
+        Self {
+            older_than: Duration::from_secs(7 * 86_400),
+            include_local: false,
+            build_cache: false,
+        }
     }
 }
 
@@ -67,8 +80,6 @@ pub enum KeepReason {
     Recent,
     /// The image may not exist in any registry.
     Local,
-    /// The engine would remove the image only with force.
-    SeveralNames,
     /// Some specs are unreadable, and one of them may need the image.
     Unverified,
 }
@@ -84,7 +95,6 @@ impl KeepReason {
             Self::DebugImage => "debug-image",
             Self::Recent => "recent",
             Self::Local => "local",
-            Self::SeveralNames => "several-names",
             Self::Unverified => "unverified",
         }
     }
@@ -98,7 +108,6 @@ impl KeepReason {
             Self::DebugImage => "debug image",
             Self::Recent => "recent",
             Self::Local => "may be local only",
-            Self::SeveralNames => "has several names",
             Self::Unverified => "specs unreadable",
         }
     }
@@ -249,8 +258,17 @@ impl KeepRules {
             .reason(image)
             .or(is_recent.then_some(KeepReason::Recent))
             .or(is_local.then_some(KeepReason::Local))
-            .or(image.has_several_names().then_some(KeepReason::SeveralNames))
             .or(self.missing.is_some().then_some(KeepReason::Unverified))
+    }
+
+    pub fn options(&self) -> PruneOptions {
+        self.options
+    }
+
+    /// Returns true if a prune removes the build cache record.
+    pub fn removes_cache(&self, record: &CacheRecord) -> bool {
+        let is_old = record.last_used.is_none_or(|at| at.age(self.now) >= self.options.older_than);
+        self.options.build_cache && is_old && !record.is_in_use
     }
 
     /// Returns the sorted names of the services whose specs refer to `image`.

@@ -8,7 +8,7 @@ use crate::text::format_bytes;
 pub enum RemovalOutcome {
     /// The object no longer exists.
     Removed,
-    /// The object is in use or has several names, so it was kept.
+    /// The object is in use or has changed since the plan, so it was kept.
     Conflict(String),
     /// The request was rejected or not sent. Nothing was changed.
     Rejected(String),

@@ -1,11 +1,17 @@
 //! The plan that lists what to remove from each node, and what stays.
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
-use super::keep::{KeepReason, KeepRules, MissingSpecs};
+use super::{
+    disk_notes::DiskNotes,
+    keep::{KeepReason, KeepRules, MissingSpecs},
+};
 use crate::{
     action::plan::{ApprovalError, ConfirmMode, Confirmation, Preview, PreviewLine, Severity},
-    cluster::{NodeId, NodeListings, Store, StoredImage, StoredVolume},
+    cluster::{
+        CacheRecord, NodeDiskUsage, NodeId, NodeListings, Store, StoredImage, StoredVolume,
+        sum_bytes,
+    },
     grant::{CleanupGrant, ClusterNo},
     text::{format_bytes, name_list, pluralize, shell_quote},
 };
@@ -15,6 +21,11 @@ use crate::{
 pub enum StoredObject {
     Image(StoredImage),
     Volume(StoredVolume),
+    /// The build cache records that have not been used for some time, and their size in bytes.
+    BuildCache {
+        unused_for: Duration,
+        size: u64,
+    },
 }
 
 /// The removal of one object from one node.
@@ -32,6 +43,7 @@ impl Removal {
         match &self.object {
             StoredObject::Image(image) => image.label(),
             StoredObject::Volume(volume) => volume.name.to_string(),
+            StoredObject::BuildCache { .. } => "build cache".into(),
         }
     }
 
@@ -40,13 +52,24 @@ impl Removal {
         match &self.object {
             StoredObject::Image(image) => Some(image.unique_size()),
             StoredObject::Volume(volume) => volume.size,
+            StoredObject::BuildCache { size, .. } => Some(*size),
         }
     }
 
     /// Returns the equivalent command to run on the node.
     pub fn command(&self) -> String {
         match &self.object {
-            StoredObject::Image(image) => format!("docker image rm {}", shell_quote(&image.id)),
+            StoredObject::Image(image) => {
+                let names = image.extra_names().into_iter().chain([&*image.id]).map(shell_quote);
+                format!("docker image rm {}", Vec::from_iter(names).join(" "))
+            }
+            StoredObject::BuildCache { unused_for, .. } => {
+                let until = match unused_for.as_secs() {
+                    seconds if seconds % 3_600 == 0 => format!("{}h", seconds / 3_600),
+                    seconds => format!("{seconds}s"),
+                };
+                format!("docker builder prune --all --filter until={until}")
+            }
             StoredObject::Volume(volume) => {
                 format!("docker volume rm {}", shell_quote(&volume.name))
             }
@@ -115,6 +138,7 @@ pub struct CleanupPlan {
     pub kept: Vec<KeptImage>,
     pub skipped: Vec<SkippedNode>,
     pub warnings: Vec<CleanupWarning>,
+    pub notes: DiskNotes,
     pub confirm: ConfirmMode,
 }
 
@@ -155,7 +179,7 @@ impl CleanupPlan {
             nodes.iter().map(|node| (store.node_label(node), node)).collect();
         hosts.sort();
         hosts.dedup();
-        let (mut removals, mut skipped, mut local_count) = (Vec::new(), Vec::new(), 0_usize);
+        let (mut removals, mut skipped) = (Vec::new(), Vec::new());
         let mut kept: BTreeMap<(KeepReason, String, Arc<str>), KeptImage> = BTreeMap::new();
         for (host, node) in hosts {
             let images = match listings.get(node) {
@@ -170,7 +194,6 @@ impl CleanupPlan {
             // The engine lists the newest first, so an image is removed before its base image.
             for image in images {
                 let Some(reason) = rules.reason(image) else {
-                    local_count += usize::from(!image.is_from_registry);
                     let object = StoredObject::Image(image.clone());
                     removals.push(Removal { node: node.clone(), host: host.clone(), object });
                     continue;
@@ -193,13 +216,77 @@ impl CleanupPlan {
             kept: kept.into_values().collect(),
             skipped,
             warnings: Vec::new(),
+            notes: DiskNotes::default(),
             confirm: ConfirmMode::Yes,
         };
-        if local_count > 0 {
-            plan.warnings.push(CleanupWarning::LocalImages(local_count));
-            plan.confirm = ConfirmMode::Type(count_objects(&plan.removals));
-        }
+        plan.warn_about_local_images();
         Ok(plan)
+    }
+
+    /// Adds the build cache of `nodes` to a prune, if `rules` remove it, and notes what else takes
+    /// up space there.
+    #[must_use]
+    pub fn with_disk_usage(
+        mut self,
+        nodes: &[NodeId],
+        usage: &NodeDiskUsage,
+        rules: &KeepRules,
+        store: &Store,
+    ) -> Self {
+        let options = rules.options();
+        let mut measured = Vec::from_iter(usage.iter().filter_map(|(node, usage)| {
+            let is_skipped = self.skipped.iter().any(|skipped| skipped.node == *node);
+            (nodes.contains(node) && !is_skipped).then(|| (store.node_label(node), node, usage))
+        }));
+        measured.sort_by(|a, b| a.0.cmp(&b.0));
+        for (host, node, usage) in measured {
+            if !usage.as_ref().is_ok_and(|usage| usage.logs.is_ok()) {
+                self.notes.unmeasured.push(host.clone());
+            }
+            let usage = match usage {
+                Ok(usage) => usage,
+                Err(error) if options.build_cache => {
+                    let reason = format!("its build cache can't be measured: {error}");
+                    self.skipped.push(SkippedNode { node: node.clone(), host, reason });
+                    self.removals.retain(|removal| removal.node != *node);
+                    continue;
+                }
+                Err(_) => continue,
+            };
+            let logs = usage.unrotated_logs().map(|log| (host.clone(), log.clone()));
+            self.notes.unrotated_logs.extend(logs);
+            let (removed, kept): (Vec<&CacheRecord>, Vec<&CacheRecord>) =
+                usage.build_cache.iter().flatten().partition(|record| rules.removes_cache(record));
+            let size = |records: &[&CacheRecord]| sum_bytes(records.iter().map(|r| r.size));
+            if size(&kept) > 0 {
+                self.notes.kept_cache.push((host.clone(), size(&kept)));
+            }
+            if !removed.is_empty() {
+                let (unused_for, size) = (options.older_than, size(&removed));
+                let object = StoredObject::BuildCache { unused_for, size };
+                self.removals.push(Removal { node: node.clone(), host, object });
+            }
+        }
+        if options.build_cache {
+            self.title = "prune images and build cache".into();
+            self.notes.is_cache_pruned = true;
+        }
+        // The sort is stable, so each node's build cache follows the images that share its data.
+        self.removals.sort_by(|a, b| (&a.host, &a.node).cmp(&(&b.host, &b.node)));
+        self.warn_about_local_images();
+        self
+    }
+
+    /// Requires a typed confirmation if a prune removes images that can't be pulled again.
+    fn warn_about_local_images(&mut self) {
+        let is_local = |removal: &&Removal| matches!(&removal.object, StoredObject::Image(image) if !image.is_from_registry);
+        (self.warnings, self.confirm) = match self.removals.iter().filter(is_local).count() {
+            0 => (Vec::new(), ConfirmMode::Yes),
+            count => (
+                vec![CleanupWarning::LocalImages(count)],
+                ConfirmMode::Type(count_objects(&self.removals)),
+            ),
+        };
     }
 
     /// Plans the removal of one volume from one node. The user must type the volume's name.
@@ -233,6 +320,7 @@ impl CleanupPlan {
             kept: Vec::new(),
             skipped: Vec::new(),
             warnings,
+            notes: DiskNotes::default(),
             confirm: ConfirmMode::Type(volume.name.to_string()),
         })
     }
@@ -240,15 +328,17 @@ impl CleanupPlan {
     pub fn preview(&self) -> Preview {
         let dangers = self.warnings.iter().map(|warning| (Severity::Danger, warning.to_string()));
         let skipped = self.skipped.iter().map(|node| (Severity::Caution, node.to_string()));
-        Preview {
+        let mut preview = Preview {
             warnings: dangers.chain(skipped).collect(),
             changes: self.lines(),
-            commands: self.command().into_iter().collect(),
+            commands: self.commands(),
             confirm: (!self.removals.is_empty()).then(|| self.confirm.clone()),
             confirm_name: Some(count_objects(&self.removals)),
             verb: "remove",
             ..Preview::new(&self.title, &self.summary())
-        }
+        };
+        self.notes.add_to(&mut preview);
+        preview
     }
 
     /// Returns the removals of each node.
@@ -283,8 +373,12 @@ impl CleanupPlan {
             let (host, size) = (&removals[0].host, size_suffix(total_size(removals)));
             lines.push(PreviewLine::Heading(format!("Remove from {host}{size}")));
             for removal in removals {
+                let mut names = vec![removal.name()];
+                if let StoredObject::Image(image) = &removal.object {
+                    names.extend(image.tags.iter().skip(1).map(ToString::to_string));
+                }
                 let size = size_suffix(removal.size());
-                lines.push(PreviewLine::Removed(format!("{}{size}", removal.name())));
+                lines.push(PreviewLine::Removed(format!("{}{size}", names.join(", "))));
             }
         }
         for images in self.kept.chunk_by(|a, b| a.reason == b.reason) {
@@ -302,13 +396,17 @@ impl CleanupPlan {
         lines
     }
 
-    /// Returns the equivalent command to run on each node, or `None` if the plan is empty.
-    pub fn command(&self) -> Option<String> {
-        match self.removals.as_slice() {
-            [] => None,
-            [removal] => Some(format!("{}  # on {}", removal.command(), removal.host)),
-            _ => Some("docker image rm ID  # for each image, on its node".into()),
+    /// Returns the equivalent commands to run on the nodes.
+    fn commands(&self) -> Vec<String> {
+        if let [removal] = self.removals.as_slice() {
+            return vec![format!("{}  # on {}", removal.command(), removal.host)];
         }
+        let image = self.removals.iter().find(|r| matches!(r.object, StoredObject::Image(_)));
+        let cache =
+            self.removals.iter().find(|r| matches!(r.object, StoredObject::BuildCache { .. }));
+        let image = image.map(|_| "docker image rm ID  # for each image, on its node".to_owned());
+        let cache = cache.map(|removal| format!("{}  # on each node", removal.command()));
+        image.into_iter().chain(cache).collect()
     }
 
     /// Approves the plan for execution.
@@ -332,12 +430,16 @@ impl CleanupPlan {
     }
 }
 
-/// Formats the number of removals, such as `3 images`. A plan removes only one kind of object.
+/// Formats the number of removals, such as `3 images`.
 pub(super) fn count_objects(removals: &[Removal]) -> String {
-    match removals.first().map(|removal| &removal.object) {
-        Some(StoredObject::Volume(_)) => pluralize(removals.len(), "volume", "volumes"),
-        _ => pluralize(removals.len(), "image", "images"),
-    }
+    let mut nouns = Vec::from_iter(removals.iter().map(|removal| match removal.object {
+        StoredObject::Image(_) => "image",
+        StoredObject::Volume(_) => "volume",
+        StoredObject::BuildCache { .. } => "build cache",
+    }));
+    nouns.dedup();
+    let noun = if let [noun] = nouns[..] { noun } else { "item" };
+    pluralize(removals.len(), noun, &format!("{noun}s"))
 }
 
 /// Returns the bytes that `removals` free, or `None` if any size is unknown.

@@ -105,6 +105,8 @@ pub enum ActionKind {
     PinToNode,
     UseStopFirst,
     UseEarlierBuild,
+    PruneLocal,
+    PruneBuildCache,
     Apply,
     ToggleDiff,
 }

@@ -79,6 +79,22 @@ pub(super) fn actions() -> Vec<Action> {
             Nothing,
         ))),
         mutating(overridable(row(
+            ActionKind::PruneLocal,
+            "prune-local",
+            &["L", "Ctrl-n"],
+            "in a prune, include images that may not exist in any registry",
+            &[Plan],
+            Nothing,
+        ))),
+        mutating(overridable(row(
+            ActionKind::PruneBuildCache,
+            "prune-build-cache",
+            &["B", "Ctrl-k"],
+            "in a prune, include the build cache",
+            &[Plan],
+            Nothing,
+        ))),
+        mutating(overridable(row(
             ActionKind::ShowPlan,
             "show-plan",
             &["Ctrl-s"],

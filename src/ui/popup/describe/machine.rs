@@ -5,12 +5,16 @@ use crate::{
     config::Slot,
     session::NodeAccess,
     ui::{
+        app::storage::DiskMeasurement,
+        input::actions::ActionKind,
         popup::describe::PageBuilder,
         screen::nodes::usage_color,
         widget::{bar::bar, text},
     },
 };
 
+/// The number of logs that are listed below their total.
+const MAX_LISTED_LOGS: usize = 3;
 /// Labels for the entries of [`Machine::versions`] that follow the engine version.
 const VERSION_LABELS: [&str; 4] = ["kernel", "OS", "storage", "cgroup"];
 
@@ -50,6 +54,40 @@ impl PageBuilder<'_> {
             return;
         };
         self.host_metrics(node, machine);
+        self.disk_usage(node);
+    }
+
+    /// Adds what fills the node's disk, once the user has asked for it to be measured.
+    fn disk_usage(&mut self, node: &Node) {
+        let (cluster, key) = (self.cluster, self.key(ActionKind::MeasureVolumes));
+        let (usage, at) = match cluster.model.storage.disk_measurements.get(&node.id) {
+            None => {
+                let hint = format!("Press {key} to see what fills the disk.");
+                return self.styled_field("", hint, Slot::Dim);
+            }
+            Some(DiskMeasurement::InProgress) => {
+                return self.styled_field("", "Measuring the disk usage…", Slot::Dim);
+            }
+            Some(DiskMeasurement::Finished(usage, at)) => (usage, *at),
+        };
+        self.heading(&format!("Disk usage ({} ago)", cluster.model.age(Some(at))));
+        let usage = match usage {
+            Ok(usage) => usage,
+            Err(reason) => return self.styled_field("unavailable", reason, Slot::Warn),
+        };
+        for (name, size) in usage.sizes() {
+            self.field(name, size.map_or_else(|| "?".to_owned(), text::format_bytes));
+        }
+        if let Err(reason) = &usage.logs {
+            self.styled_field("", reason, Slot::Dim);
+        }
+        for log in usage.logs.iter().flatten().take(MAX_LISTED_LOGS) {
+            let line = format!("{} from {}", text::format_bytes(log.size), log.owner.name());
+            self.styled_field("", line, Slot::Dim);
+        }
+        for log in usage.unrotated_logs() {
+            self.styled_field("advice", log.rotation_advice(&node.hostname), Slot::Warn);
+        }
     }
 
     fn host_metrics(&mut self, node: &Node, machine: &Machine) {
@@ -76,6 +114,9 @@ impl PageBuilder<'_> {
         self.field("pressure", value.join(", "));
         let disk = machine.disk;
         self.usage_bar("disk used", disk.map(|d| d.free), disk.map(|d| d.total));
+        if let Some(disk) = machine.containerd_disk {
+            self.usage_bar("containerd disk", Some(disk.free), Some(disk.total));
+        }
         if let Some(reason) = &machine.read_error {
             self.styled_field("unavailable", reason, Slot::Dim);
         }

@@ -3,6 +3,7 @@
 
 mod change;
 mod maintenance;
+mod prune;
 mod simple;
 mod stack;
 
@@ -11,6 +12,7 @@ use std::fmt::Debug;
 pub(in crate::ui) use self::{
     change::ChangeReview,
     maintenance::MaintenanceReview,
+    prune::PruneReview,
     simple::{CleanupReview, PluginReview, ProbeReview, TaskReview},
     stack::StackReview,
 };

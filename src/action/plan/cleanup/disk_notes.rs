@@ -1,0 +1,38 @@
+//! The data besides images that a prune leaves on the nodes.
+
+use crate::{
+    action::plan::{Preview, PreviewLine, Severity},
+    cluster::LogUsage,
+    text::{format_bytes, name_list},
+};
+
+/// The build cache and the logs that remain after a prune. Each entry starts with a node's name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DiskNotes {
+    /// The bytes of build cache that stay.
+    pub kept_cache: Vec<(String, u64)>,
+    /// True if the build cache is pruned, so that only recent records stay.
+    pub is_cache_pruned: bool,
+    pub unrotated_logs: Vec<(String, LogUsage)>,
+    /// The nodes whose logs could not be measured.
+    pub unmeasured: Vec<String>,
+}
+
+impl DiskNotes {
+    pub(super) fn add_to(&self, preview: &mut Preview) {
+        for (host, log) in &self.unrotated_logs {
+            preview.warnings.push((Severity::Note, log.rotation_advice(host)));
+        }
+        if !self.unmeasured.is_empty() {
+            let hosts = name_list(self.unmeasured.iter().map(String::as_str));
+            preview.not_checked = Some(format!("Not checked: the container logs on {hosts}."));
+        }
+        if !self.kept_cache.is_empty() {
+            let kind = if self.is_cache_pruned { "recent build cache" } else { "build cache" };
+            preview.changes.push(PreviewLine::Heading(format!("Keep: {kind}")));
+        }
+        for (host, size) in &self.kept_cache {
+            preview.changes.push(PreviewLine::Kept(format!("{} on {host}", format_bytes(*size))));
+        }
+    }
+}
