@@ -24,7 +24,7 @@ pub struct Lab {
 }
 
 /// The engines of nodes 1, 2, … unless `SKEP_ENGINES` overrides them.
-const DEFAULT_ENGINES: &str = "bookworm trixie sid bookworm trixie";
+const DEFAULT_ENGINES: &str = "bookworm trixie sid+containerd bookworm trixie";
 
 /// A Go template for the task list that is printed after a scenario fails.
 const TASK: &str =

@@ -4,7 +4,8 @@
 //! The suite requires root on Debian or Ubuntu, and installs any missing packages. It is skipped
 //! unless `SKEP_SWARM` is set, in which case it fails if the Swarm can't start. Several runs can
 //! share one machine. Command-line arguments select the scenarios whose titles contain any of them.
-//! If the first argument is `workload`, the [`workload`] suite runs instead of the scenarios.
+//! If the first argument is `workload`, the [`workload`] suite runs instead of the scenarios. If it
+//! is `mesh`, that suite sends its requests through the routing mesh of a virtual machine.
 //!
 //! Environment variables:
 //!
@@ -17,6 +18,7 @@
 //! - `SKEP_ENGINES`: the engines to assign to the nodes, round-robin. Each is either a Debian suite
 //!   (`bookworm` for 20.10, `trixie` for 26.1, `sid` for 28.5) or a directory that contains
 //!   dockerd, docker-proxy and runc, which run with sid's containerd. Engine 29 requires runc 1.2.
+//!   The suffix `+containerd` selects the containerd image store.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests may panic and print to stdout")]
 
@@ -59,6 +61,7 @@ mod triage;
 mod tui;
 mod usage;
 mod versions;
+mod virtual_machine;
 mod workload;
 mod writes;
 
@@ -89,8 +92,10 @@ fn main() -> ExitCode {
     }
     let filters: Vec<String> =
         std::env::args().skip(1).filter(|arg| !arg.starts_with('-')).collect();
-    if let Some(("workload", cells)) = filters.split_first().map(|(name, rest)| (&**name, rest)) {
-        return workload::run(cells);
+    match filters.split_first().map(|(name, rest)| (&**name, rest)) {
+        Some(("workload", cells)) => return workload::run(cells, workload::Route::HostPorts),
+        Some(("mesh", cells)) => return workload::run(cells, workload::Route::Mesh),
+        _ => {}
     }
     let lab = lab::Lab::up();
     let (mut passed, mut failed) = (0, Vec::new());

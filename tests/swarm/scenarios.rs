@@ -215,6 +215,10 @@ pub const ALL: &[(&str, Scenario)] = &[
         "usage: CPU matches the cgroup counters, and page cache is not counted",
         usage::matches_the_cgroup_counters,
     ),
+    (
+        "disks: prunes pulled images and the build cache, and finds a large log",
+        cleanup::finds_and_frees_disk_space,
+    ),
     ("usage: a lost node turns stale", usage::lost_node_turns_stale),
     (
         "node access: confirms OOM kills and shows health check output",
@@ -250,6 +254,10 @@ pub const ALL: &[(&str, Scenario)] = &[
 
 /// Slow scenarios, which run only with `SKEP_SWARM=full`.
 pub const SLOW: &[(&str, Scenario)] = &[
+    (
+        "virtual machine: usage and OOM kills on cgroup v2, and containerd's own disk",
+        crate::virtual_machine::reads_cgroup_v2_and_the_containerd_disk,
+    ),
     ("ssh: measures the overhead", reach::measures_ssh_overhead),
     (
         "maintenance: an unhealthy replacement is undone and the old task keeps running",

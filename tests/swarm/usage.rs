@@ -12,9 +12,8 @@ use super::{
     tui::LONG_TIMEOUT,
 };
 
-/// Writes 64 MiB to a volume, which stays in the page cache, and then keeps one core busy.
-const WORKLOAD: &str =
-    "head -c 67108864 /dev/zero > /data/file; echo > /ready; while :; do :; done";
+/// Signals that the task is ready, and then keeps one core busy.
+pub const BUSY_LOOP: &str = "echo > /ready; while :; do :; done";
 /// Prints the container's CPU time: `usage_usec N ...` with cgroup v2, or nanoseconds with v1.
 const READ_CPU_TIME: &str =
     "cat /sys/fs/cgroup/cpuacct/cpuacct.usage 2>/dev/null || cat /sys/fs/cgroup/cpu.stat";
@@ -33,26 +32,43 @@ pub fn matches_the_cgroup_counters(lab: &Lab) {
     let create = "service create --detach --no-resolve-image --name busy --mode global \
         --constraint node.role==manager --limit-cpu 0.1 --stop-grace-period 1s \
         --mount type=volume,target=/data lab/app:1.0 sh -c";
-    lab.docker(1, &create.split_whitespace().chain([WORKLOAD]).collect::<Vec<_>>());
+    // The file stays in the page cache.
+    let script = format!("head -c 67108864 /dev/zero > /data/file; {BUSY_LOOP}");
+    lab.docker(1, &create.split_whitespace().chain([script.as_str()]).collect::<Vec<_>>());
     lab.wait_for_replicas("busy", "3");
-    let containers = [1, 2, 3].map(|node| (node, lab.docker(node, &["ps", "-qf", "name=busy"])));
+    cpu_matches_the_cgroups(lab, &[1, 2, 3], || {
+        let (code, text) =
+            ssh.skep(&["--config", &config_path, "-H", &lab.endpoint(1), "top", "--json"]);
+        assert_eq!(code, 0, "{text}");
+        text
+    });
+    lab.docker(1, &["service", "rm", "busy"]);
+    ssh.assert_no_leftovers();
+}
+
+/// Compares the output of `top` with the counters of the global service `busy` on `nodes`, and
+/// checks that its memory excludes the page cache.
+pub fn cpu_matches_the_cgroups(lab: &Lab, nodes: &[u32], top: impl Fn() -> String) {
+    let container = |node: &u32| (*node, lab.docker(*node, &["ps", "-qf", "name=busy"]));
+    let containers: Vec<(u32, String)> = nodes.iter().map(container).collect();
     wait(LONG_TIMEOUT, "the files to be written", || {
         let is_ready = |(node, id): &(u32, String)| {
             lab.try_docker(*node, &["exec", id, "ls", "/ready"]).status.success()
         };
         containers.iter().all(is_ready)
     });
-    let read_all =
-        || containers.each_ref().map(|(node, id)| (cpu_seconds(lab, *node, id), Instant::now()));
+    let read_all = || {
+        Vec::from_iter(
+            containers.iter().map(|(node, id)| (cpu_seconds(lab, *node, id), Instant::now())),
+        )
+    };
     // skep's interval lies within the longer one that is measured here, so the two agree only when
     // the load is steady. A busy host can disturb a single attempt.
     wait(LONG_TIMEOUT, "CPU to be within 10% of the cgroup counters", || {
         let before = read_all();
-        let (code, text) =
-            ssh.skep(&["--config", &config_path, "-H", &lab.endpoint(1), "top", "--json"]);
-        assert_eq!(code, 0, "{text}");
+        let text = top();
         let json: Value = serde_json::from_str(&text).unwrap_or_else(|e| panic!("{e}: {text}"));
-        before.iter().zip(read_all()).zip(1..).all(|((before, after), node)| {
+        before.iter().zip(read_all()).zip(nodes).all(|((before, after), node)| {
             let name = format!("busy.node{node}");
             let task =
                 json["tasks"].as_array().unwrap().iter().find(|t| t["name"] == *name).unwrap();
@@ -61,8 +77,6 @@ pub fn matches_the_cgroup_counters(lab: &Lab) {
             (task["cpu_percent"].as_f64().unwrap() / expected - 1.0).abs() < 0.1
         })
     });
-    lab.docker(1, &["service", "rm", "busy"]);
-    ssh.assert_no_leftovers();
 }
 
 pub fn lost_node_turns_stale(lab: &Lab) {

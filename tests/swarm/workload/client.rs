@@ -2,6 +2,7 @@
 //!
 //! The lab's kernel may lack IPVS, and with it the routing mesh. The clients therefore act as their
 //! own load balancer, and connect to the host ports of the tasks that Swarm reports as running.
+//! With a virtual machine in the lab, they connect only to the mesh, and never retry a request.
 
 use std::{
     collections::BTreeSet,
@@ -52,9 +53,14 @@ impl<'s> Client<'s> {
     pub fn run_until(&mut self, is_done: impl Fn(&Self) -> bool) {
         while !is_done(self) {
             self.sent += 1;
-            let others = std::iter::once_with(|| self.stack.running()).flatten();
+            let mesh = self.stack.mesh_address();
+            let others = std::iter::once_with(|| match mesh {
+                Some(address) => vec![address],
+                None => self.stack.running().iter().map(|task| task.address).collect(),
+            });
+            let last = self.server.take().filter(|_| mesh.is_none());
             let mut servers =
-                self.server.take().into_iter().chain(others.map(|task| (task.address, None)));
+                last.into_iter().chain(others.flatten().map(|address| (address, None)));
             self.server = servers.find_map(|(address, connection)| {
                 Some((address, self.send(address, connection).ok()?))
             });

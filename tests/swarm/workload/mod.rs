@@ -10,6 +10,9 @@
 //! The arguments after `workload` select the cells whose names contain any of them, such as
 //! `rollback/` or `/db-shared`. Without any, `SKEP_SWARM=full` runs the whole table, and
 //! `SKEP_SWARM=1` runs the sample that `SKEP_SEED` selects.
+//!
+//! With `mesh` in place of `workload`, only the nginx cells run, and a virtual machine routes their
+//! requests. Without further arguments, these are the harmless cells of [`MESH_SHAPES`].
 
 mod claims;
 mod client;
@@ -47,12 +50,27 @@ const BATCH_SIZE: usize = 8;
 /// The number of shapes in the sample of each operation.
 const SAMPLE_SIZE: usize = 3;
 
-pub fn run(filters: &[String]) -> ExitCode {
-    let cells = select(filters);
+/// The shapes that the routing mesh must keep available.
+const MESH_SHAPES: [&str; 2] = ["/web-1-start-first", "/web-3"];
+
+/// How requests reach the tasks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Route {
+    /// The clients connect to the host ports of the running tasks.
+    HostPorts,
+    /// The clients connect to a published port on a node that runs no task.
+    Mesh,
+}
+
+pub fn run(filters: &[String], route: Route) -> ExitCode {
+    let cells = match route {
+        Route::HostPorts => select(filters),
+        Route::Mesh => select_for_mesh(filters),
+    };
     assert!(!cells.is_empty(), "no cell matches {filters:?}");
     let started_at = Instant::now();
-    let lab = Lab::with_size([1, 2]);
-    let site = Site::prepare(&lab);
+    let lab = if route == Route::Mesh { Lab::with_vm([1, 2]) } else { Lab::with_size([1, 2]) };
+    let site = Site::prepare(&lab, route);
     let failed = Mutex::new(Vec::new());
     let run_batch = |batch: &[&Cell]| {
         let result = catch_unwind(AssertUnwindSafe(|| run_together(&site, batch)));
@@ -102,6 +120,15 @@ fn select(filters: &[String]) -> Vec<Cell> {
         cells.filter(is_cheap).take(SAMPLE_SIZE).cloned()
     };
     OPERATIONS.into_iter().flat_map(|(_, operation)| sample(operation)).collect()
+}
+
+fn select_for_mesh(filters: &[String]) -> Vec<Cell> {
+    let mut cells = if filters.is_empty() { table::cells() } else { select(filters) };
+    cells.retain(|cell| {
+        let is_default = cell.is_harmless() && MESH_SHAPES.iter().any(|s| cell.name.ends_with(s));
+        cell.shape.storage.is_none() && (is_default || !filters.is_empty())
+    });
+    cells
 }
 
 /// Groups the cells that can share one run of their operation. A service that makes the operation

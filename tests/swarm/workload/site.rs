@@ -11,14 +11,18 @@ use std::{
 
 use serde_json::Value;
 
+use super::Route;
 use crate::{lab::Lab, registry::Registry};
 
 pub const NODES: [u32; 3] = [1, 2, 3];
 /// The node that pinned services run on, and that the drains empty.
 pub const HOME: u32 = 3;
+/// The virtual machine through which requests enter the routing mesh.
+pub const MESH_NODE: u32 = 4;
 
 pub struct Site<'l> {
     pub lab: &'l Lab,
+    pub route: Route,
     pub registry: Registry<'l>,
     /// The memory of one node, in bytes.
     pub memory: u64,
@@ -27,7 +31,7 @@ pub struct Site<'l> {
 }
 
 impl<'l> Site<'l> {
-    pub fn prepare(lab: &'l Lab) -> Self {
+    pub fn prepare(lab: &'l Lab, route: Route) -> Self {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/swarm/workload/images");
         let built = Command::new(script).arg(lab.path("images")).output().unwrap();
         let errors = String::from_utf8_lossy(&built.stderr);
@@ -35,6 +39,7 @@ impl<'l> Site<'l> {
         let node_id = |node| lab.docker(node, &["info", "--format", "{{.Swarm.NodeID}}"]);
         let site = Self {
             lab,
+            route,
             registry: Registry::start(lab),
             memory: lab.docker(1, &["info", "--format", "{{.MemTotal}}"]).parse().unwrap(),
             node_ids: NODES.map(node_id).into(),
@@ -48,7 +53,12 @@ impl<'l> Site<'l> {
         });
         let endpoint =
             |node| format!("[nodes.node{node}]\nendpoint = \"{}\"\n", lab.endpoint(node));
-        fs::write(site.config_file(), NODES.map(endpoint).concat()).unwrap();
+        let mut config = NODES.map(endpoint).concat();
+        if route == Route::Mesh {
+            site.set_availability(&[MESH_NODE], "drain");
+            config += &endpoint(MESH_NODE);
+        }
+        fs::write(site.config_file(), config).unwrap();
         site
     }
 

@@ -5,12 +5,14 @@ use std::{fs, net::SocketAddr, path::PathBuf, time::Duration};
 use serde_json::{Value, json};
 
 use super::{
-    site::{HOME, NODES, Site},
+    Route,
+    site::{HOME, MESH_NODE, NODES, Site},
     table::{Cell, Image, Operation, Storage},
 };
 use crate::lab::poll;
 
 const FIRST_HOST_PORT: usize = 20_000;
+const FIRST_MESH_PORT: usize = 21_000;
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
@@ -133,6 +135,10 @@ impl<'s> Stack<'s> {
         if shape.has_host_port {
             service["ports"][0]["published"] = (FIRST_HOST_PORT + self.cell.number).into();
         }
+        if let Some(address) = self.mesh_address() {
+            let port = json!({ "mode": "ingress", "target": 80, "published": address.port() });
+            service["ports"].as_array_mut().unwrap().push(port);
+        }
         if shape.fills_node {
             let memory = (self.site.memory / 3 * 2).to_string();
             service["deploy"]["resources"] = json!({ "reservations": { "memory": memory } });
@@ -201,6 +207,12 @@ impl<'s> Stack<'s> {
         let filters = json!({ "service": [self.service] });
         let tasks = self.site.get(&format!("/tasks?filters={filters}"));
         tasks.as_array().cloned().unwrap_or_default()
+    }
+
+    /// Returns the service's address in the routing mesh, if the requests take that route.
+    pub fn mesh_address(&self) -> Option<SocketAddr> {
+        let (host, port) = (self.site.lab.address(MESH_NODE), FIRST_MESH_PORT + self.cell.number);
+        (self.site.route == Route::Mesh).then(|| format!("{host}:{port}").parse().unwrap())
     }
 
     pub fn running(&self) -> Vec<RunningTask> {
