@@ -222,6 +222,8 @@ fn to_json(inventory: &Inventory, images: &[SwarmImage], disks: &[Option<Disk>])
             "hostname": inventory.cluster.store.hostname(node),
             "images": inventory.images_on(node).map(|images| images.len()),
             "reclaimable_bytes": inventory.reclaimable_on(node),
+            "build_cache_bytes": inventory.usage_of(node).and_then(DiskUsage::build_cache_size),
+            "logs_bytes": inventory.usage_of(node).and_then(DiskUsage::log_size),
             "disk_free_bytes": disk.map(|disk| disk.free),
             "error": inventory.error_of(node),
         }));

@@ -2,7 +2,12 @@
 
 use std::time::Duration;
 
-use bollard::{Docker, models::ImageSummary, query_parameters::ListImagesOptions};
+use bollard::{
+    Docker,
+    models::{ImageConfig, ImageInspectMetadata, ImageSummary},
+    query_parameters::ListImagesOptions,
+};
+use serde::Deserialize;
 
 use super::{client::Engine, error::Result, gate::Limits, lists::percent_encode};
 use crate::text::truncate_message;
@@ -46,6 +51,15 @@ impl From<ImageSummary> for Image {
     }
 }
 
+/// The part of `GET /images/{id}/json` that skep uses. bollard's type requires `RootFS.Type`, which
+/// the containerd store can omit.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct ImageDetails {
+    config: Option<ImageConfig>,
+    pub metadata: Option<ImageInspectMetadata>,
+}
+
 impl Engine {
     /// Lists the images on the node, newest first.
     ///
@@ -65,10 +79,16 @@ impl Engine {
     /// # Errors
     /// Fails if the request fails or the node does not have the image.
     pub async fn image_entrypoint(&self, image: &str) -> Result<Vec<String>> {
-        let name = percent_encode(image);
-        let inspect = |docker: Docker| async move { docker.inspect_image(&name).await };
-        let image = self.call(REQUEST_TIMEOUT, Limits::OPTIONAL, inspect).await?;
+        let image = self.image_details(image).await?;
         Ok(image.config.and_then(|config| config.entrypoint).unwrap_or_default())
+    }
+
+    /// Inspects an image on this node.
+    pub(super) async fn image_details(&self, image: &str) -> Result<ImageDetails> {
+        let path = format!("/images/{}/json", percent_encode(image));
+        let body = self.get(&path, REQUEST_TIMEOUT, Limits::OPTIONAL).await?.read_body().await?;
+        serde_json::from_slice(&body)
+            .map_err(|error| self.invalid_response("/images/{id}/json", &error.to_string()))
     }
 
     /// Lists the images on the node, newest first, excluding the image that `container` runs.

@@ -36,7 +36,7 @@ impl Engine {
     ///
     /// ```ignore
     /// let id = percent_encode(id);
-    /// let inspect = |docker: Docker| async move { docker.inspect_image(&id).await };
+    /// let inspect = |docker: Docker| async move { docker.inspect_container(&id, None).await };
     /// let image = self.call(TIMEOUT, Limits::OPTIONAL, inspect).await?;
     /// ```
     pub(super) async fn call<T, F>(

@@ -106,9 +106,7 @@ impl Engine {
 
     /// Returns when an image was last pulled or tagged, or `None` if the engine doesn't know.
     async fn last_tag_time(&self, id: &str) -> Result<Option<Timestamp>> {
-        let id = percent_encode(id);
-        let inspect = |docker: Docker| async move { docker.inspect_image(&id).await };
-        match self.call(LIST_TIMEOUT, Limits::OPTIONAL, inspect).await {
+        match self.image_details(id).await {
             Ok(image) => {
                 let time = image.metadata.and_then(|metadata| metadata.last_tag_time);
                 Ok(time.and_then(|time| Timestamp::parse(&time)))
