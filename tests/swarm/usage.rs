@@ -67,14 +67,17 @@ pub fn cpu_matches_the_cgroups(lab: &Lab, nodes: &[u32], top: impl Fn() -> Strin
     wait(LONG_TIMEOUT, "CPU to be within 10% of the cgroup counters", || {
         let before = read_all();
         let text = top();
-        let json: Value = serde_json::from_str(&text).unwrap_or_else(|e| panic!("{e}: {text}"));
+        // Messages on stderr follow the JSON.
+        let json = serde_json::Deserializer::from_str(&text).into_iter::<Value>().next();
+        let json = json.and_then(Result::ok).unwrap_or_else(|| panic!("{text}"));
         before.iter().zip(read_all()).zip(nodes).all(|((before, after), node)| {
             let name = format!("busy.node{node}");
             let task =
                 json["tasks"].as_array().unwrap().iter().find(|t| t["name"] == *name).unwrap();
-            assert!(task["memory_bytes"].as_u64().unwrap() < 16 << 20, "counts page cache: {task}");
+            assert!(task["memory_bytes"].as_u64() < Some(16 << 20), "counts page cache: {task}");
             let expected = (after.0 - before.0) / (after.1 - before.1).as_secs_f64() * 100.0;
-            (task["cpu_percent"].as_f64().unwrap() / expected - 1.0).abs() < 0.1
+            task["cpu_percent"].as_f64().is_some_and(|cpu| (cpu / expected - 1.0).abs() < 0.1)
+                && task["memory_bytes"].is_u64()
         })
     });
 }

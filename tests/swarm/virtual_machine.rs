@@ -1,6 +1,8 @@
 //! Tests a node that resembles a fresh installation: cgroup v2, and the containerd image store on
 //! its own file system.
 
+use std::time::Duration;
+
 use serde_json::Value;
 
 use super::{
@@ -11,6 +13,7 @@ use super::{
 };
 
 const VM: u32 = 2;
+const SLOW_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Runs all checks on one virtual machine, because it is slow to boot.
 pub fn reads_cgroup_v2_and_the_containerd_disk(_: &Lab) {
@@ -30,11 +33,17 @@ pub fn reads_cgroup_v2_and_the_containerd_disk(_: &Lab) {
         lab.docker(1, &line.split_whitespace().chain([script]).collect::<Vec<_>>());
     };
 
+    // The first logins can time out, until the node has cached the programs that they start.
+    let mut node = Value::Null;
+    wait(SLOW_TIMEOUT, "the node's disks are measured", || {
+        let text = skep(&["nodes", "--json"]);
+        let json: Value = serde_json::from_str(&text).unwrap_or_else(|e| panic!("{e}: {text}"));
+        let mut nodes = json["nodes"].as_array().unwrap().iter();
+        node = nodes.find(|node| node["hostname"] == "node2").unwrap().clone();
+        println!("        node2: {} {}", node["reach"], node["why"]);
+        node["disk_total"].is_u64()
+    });
     // The sizes are those in the `vm` script.
-    let text = skep(&["nodes", "--json"]);
-    let json: Value = serde_json::from_str(&text).unwrap_or_else(|e| panic!("{e}: {text}"));
-    let mut nodes = json["nodes"].as_array().unwrap().iter();
-    let node = nodes.find(|node| node["hostname"] == "node2").unwrap();
     assert_eq!([&node["disk_total"], &node["containerd_disk_total"]], [512 << 20, 768 << 20]);
 
     // The node's volumes are in memory, so this task reads a file from the host to fill its cache.
@@ -42,6 +51,7 @@ pub fn reads_cgroup_v2_and_the_containerd_disk(_: &Lab) {
     std::fs::write(lab.path("vm/big"), vec![0; 32 << 20]).unwrap();
     let script = format!("cat /file > /dev/null; {BUSY_LOOP}");
     create("busy", &format!("--limit-cpu 0.1 --mount {mount}"), &script);
+    wait(SLOW_TIMEOUT, "the task runs", || !lab.docker(VM, &["ps", "-qf", "name=busy"]).is_empty());
     lab.wait_for_replicas("busy", "1");
     cpu_matches_the_cgroups(lab, &[VM], || skep(&["top", "--json"]));
 
@@ -63,7 +73,7 @@ pub fn reads_cgroup_v2_and_the_containerd_disk(_: &Lab) {
     let has_line = |report: &str, name: &str, expected: &str| {
         report.lines().any(|line| line.contains(name) && line.contains(expected))
     };
-    wait(3 * LONG_TIMEOUT, "both exits are reported", || {
+    wait(SLOW_TIMEOUT, "both exits are reported", || {
         report = skep(&["check"]);
         has_line(&report, "hog", "out of memory") && has_line(&report, "killed", "137")
     });

@@ -17,6 +17,8 @@ use super::{postgres::Connection, stack::Stack};
 const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a running PostgreSQL task may take to accept connections.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the virtual machine may take to set up a published port.
+const MESH_TIMEOUT: Duration = Duration::from_secs(180);
 
 pub fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     let timeout = Duration::from_secs(20);
@@ -43,9 +45,9 @@ impl<'s> Client<'s> {
     pub fn start(stack: &'s Stack<'s>) -> Self {
         let mut client = Self { stack, server: None, sent: 0, acknowledged: Vec::new(), failed: 0 };
         let started_at = Instant::now();
-        client.run_until(|client| {
-            !client.acknowledged.is_empty() || started_at.elapsed() > STARTUP_TIMEOUT
-        });
+        let timeout = stack.mesh_address().map_or(STARTUP_TIMEOUT, |_| MESH_TIMEOUT);
+        client
+            .run_until(|client| !client.acknowledged.is_empty() || started_at.elapsed() > timeout);
         assert!(!client.acknowledged.is_empty(), "{} does not respond", stack.cell.name);
         Self { failed: 0, ..client }
     }

@@ -12,7 +12,7 @@
 //! `SKEP_SWARM=1` runs the sample that `SKEP_SEED` selects.
 //!
 //! With `mesh` in place of `workload`, only the nginx cells run, and a virtual machine routes their
-//! requests. Without further arguments, these are the harmless cells of [`MESH_SHAPES`].
+//! requests. Without further arguments, these are [`MESH_CELLS`].
 
 mod claims;
 mod client;
@@ -50,8 +50,14 @@ const BATCH_SIZE: usize = 8;
 /// The number of shapes in the sample of each operation.
 const SAMPLE_SIZE: usize = 3;
 
-/// The shapes that the routing mesh must keep available.
-const MESH_SHAPES: [&str; 2] = ["/web-1-start-first", "/web-3"];
+/// The cells in which the routing mesh must not lose a request.
+const MESH_CELLS: [&str; 5] = [
+    "force-update/web-3",
+    "image-update/web-1-start-first",
+    "scale-down/web-3",
+    "graceful-drain/web-1",
+    "rebalance/web-3",
+];
 
 /// How requests reach the tasks.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -82,10 +88,11 @@ pub fn run(filters: &[String], route: Route) -> ExitCode {
         cells.iter().partition(|cell| cell.operation.is_node_wide());
     let queue = Mutex::new(independent.into_iter());
     let next = || queue.lock().unwrap().next();
-    in_parallel(0..PARALLEL_CELLS, |_| {
-        std::iter::from_fn(next).for_each(|cell| run_batch(&[cell]))
-    });
-    for batch in batches(node_wide) {
+    // The virtual machine drops out of the gossip if it has to set up several services at once.
+    let (threads, batch_size) =
+        if route == Route::Mesh { (1, 1) } else { (PARALLEL_CELLS, BATCH_SIZE) };
+    in_parallel(0..threads, |_| std::iter::from_fn(next).for_each(|cell| run_batch(&[cell])));
+    for batch in batches(node_wide, batch_size) {
         // A rebalance moves a service's only task only if its node is fuller than another.
         let is_rebalance = batch[0].operation.is_rebalance();
         if is_rebalance {
@@ -124,20 +131,20 @@ fn select(filters: &[String]) -> Vec<Cell> {
 
 fn select_for_mesh(filters: &[String]) -> Vec<Cell> {
     let mut cells = if filters.is_empty() { table::cells() } else { select(filters) };
-    cells.retain(|cell| {
-        let is_default = cell.is_harmless() && MESH_SHAPES.iter().any(|s| cell.name.ends_with(s));
-        cell.shape.storage.is_none() && (is_default || !filters.is_empty())
+    cells.retain(|cell| match filters {
+        [] => MESH_CELLS.contains(&cell.name.as_str()),
+        _ => cell.shape.storage.is_none(),
     });
     cells
 }
 
 /// Groups the cells that can share one run of their operation. A service that makes the operation
 /// fail is kept apart from those for which it must succeed.
-fn batches(mut cells: Vec<&Cell>) -> Vec<Vec<&Cell>> {
+fn batches(mut cells: Vec<&Cell>, size: usize) -> Vec<Vec<&Cell>> {
     let key = |cell: &Cell| (cell.operation as usize, cell.shape.mobility());
     cells.sort_by_key(|cell| key(cell));
     let groups = cells.chunk_by(|a, b| key(a) == key(b));
-    groups.flat_map(|group| group.chunks(BATCH_SIZE)).map(<[_]>::to_vec).collect()
+    groups.flat_map(|group| group.chunks(size)).map(<[_]>::to_vec).collect()
 }
 
 fn in_parallel<T: Send, R: Send>(
