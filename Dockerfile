@@ -5,7 +5,7 @@
 #
 # The image has no ssh and no docker CLI, so it supports neither ssh:// endpoints nor stack deploys.
 FROM scratch
-ARG TARGET=x86_64-unknown-linux-gnu
+ARG TARGET=x86_64-unknown-linux-musl
 COPY target/$TARGET/release/skep /skep
 # `.ci/release image` puts the CA certificates in target/image-root. The brackets make it optional.
 COPY LICENSE target/image-roo[t] /

@@ -45,3 +45,8 @@ pub mod text;
 pub mod triage;
 pub mod ui;
 pub mod watcher;
+
+/// Replaces musl's allocator. It is declared in the library so that the benchmarks use it too.
+#[cfg(target_env = "musl")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -1,4 +1,4 @@
-# The checks from .ci/run that don't require root. The real-Swarm suite runs on a separate machine.
+# Runs the checks of .ci/run, and builds each target that is released.
 name: ci
 on: [push, pull_request]
 permissions:
@@ -18,6 +18,38 @@ jobs:
         env:
           RUSTDOCFLAGS: -D warnings
       - run: cargo test --locked
+  swarm:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    # The lab takes Engine 20.10 from Debian 12, and its nodes need a /tmp that is not an overlay.
+    container:
+      image: rust:bookworm
+      options: --privileged --init --cgroupns host
+      volumes:
+        - /mnt/lab:/tmp
+        - /lib/modules:/lib/modules:ro
+    steps:
+      - uses: actions/checkout@v4
+      - run: chmod 1777 /tmp && apt-get update && apt-get install --yes kmod
+      - run: .ci/run swarm
+  targets:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { target: x86_64-unknown-linux-musl, runner: ubuntu-24.04 }
+          - { target: aarch64-unknown-linux-musl, runner: ubuntu-24.04-arm }
+          - { target: x86_64-apple-darwin, runner: macos-15-intel }
+          - { target: aarch64-apple-darwin, runner: macos-15 }
+    runs-on: ${{ matrix.runner }}
+    env:
+      TARGET: ${{ matrix.target }}
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install stable --profile minimal --target "$TARGET"
+      - if: runner.os == 'Linux'
+        run: sudo apt-get update && sudo apt-get install --yes musl-tools
+      - run: cargo run --locked --target "$TARGET" -- --demo calm check
   msrv:
     runs-on: ubuntu-latest
     steps:

@@ -54,7 +54,8 @@ fn dependency_licenses_are_allowed() {
     };
     let allowed = strings(&deny["licenses"]["allow"]);
     let mut command = Command::new(env!("CARGO"));
-    command.args(["metadata", "--locked", "--offline", "--format-version", "1"]);
+    // This downloads the dependencies that only other targets use.
+    command.args(["metadata", "--locked", "--format-version", "1"]);
     for target in strings(&deny["graph"]["targets"]) {
         command.args(["--filter-platform", &target]);
     }
