@@ -324,5 +324,11 @@ fn task_images<'s>(store: &'s Store, listings: &NodeListings<StoredImage>) -> Ha
         !task.state.is_terminal()
             || task.container.is_some() && !task.node.as_ref().is_some_and(was_read)
     };
-    store.tasks().filter(|task| may_have_container(task)).map(|task| &*task.spec.image).collect()
+    // Tasks share their specs, and comparing addresses is much cheaper than hashing image names.
+    let mut seen = hashbrown::HashSet::new();
+    let tasks = store.tasks().filter(|task| may_have_container(task));
+    tasks
+        .filter(|task| seen.insert(Arc::as_ptr(&task.spec)))
+        .map(|task| &*task.spec.image)
+        .collect()
 }
