@@ -1,8 +1,8 @@
 //! Compact capital letters that are legible from across a room.
 //!
-//! A letter is five pixels high and usually three wide. A pixel is one column wide and half a row
-//! high, so twenty letters fit in 80 columns. The font in `big_text` needs twice that width for
-//! square pixels.
+//! A letter is five pixels high and usually three wide. At scale 1, a pixel is one column wide and
+//! half a row high, which is too coarse to read. Where [`MIN_SCALE`] doesn't fit, callers use plain
+//! bold text.
 
 use ratatui::{buffer::Buffer, layout::Rect, style::Style};
 
@@ -10,6 +10,10 @@ use super::text;
 
 /// The height of a line at scale 1, in rows. This includes a gap of half a row above the letters.
 pub const HEIGHT: u16 = 3;
+/// The smallest scale at which the letters are easier to read than plain bold text.
+pub const MIN_SCALE: u16 = 2;
+/// The height of a line at [`MIN_SCALE`].
+pub const MIN_HEIGHT: u16 = HEIGHT * MIN_SCALE;
 /// The width of most letters, including the gap after them.
 const TYPICAL_ADVANCE: u16 = 4;
 /// Names are not shortened to fewer characters than this.
@@ -105,45 +109,33 @@ pub fn fit_names(names: &[&str], columns: u16, scale: u16) -> Option<Vec<String>
     lengths.map(|len| text::shorten_names(names, len)).find(all_fit)
 }
 
-/// Wraps `text` between words into at most `max_lines` lines. If words are left over, the last line
-/// ends with an ellipsis.
-pub fn wrap(text: &str, columns: u16, scale: u16, max_lines: usize) -> Vec<String> {
-    let mut words = text.split_whitespace().peekable();
+/// Wraps `text` between words at [`MIN_SCALE`]. Returns `None` if it needs more than `max_lines`.
+fn wrap(text: &str, columns: u16, max_lines: usize) -> Option<Vec<String>> {
     let mut lines: Vec<String> = Vec::new();
-    while lines.len() < max_lines
-        && let Some(first) = words.next()
-    {
-        let mut line: String =
-            first.chars().take(columns.into()).map(|c| glyph(c).map_or('?', |_| c)).collect();
-        while let Some(word) = words.next_if(|word| fits(&format!("{line} {word}"), columns, scale))
-        {
-            line = format!("{line} {word}");
-        }
-        let is_cut = lines.len() + 1 == max_lines && words.peek().is_some();
-        if is_cut || !fits(&line, columns, scale) {
-            while !fits(&format!("{line}…"), columns, scale) && !line.is_empty() {
-                line.truncate(
-                    line.rfind(' ').or(line.char_indices().last().map(|c| c.0)).unwrap_or(0),
-                );
+    for word in text.split_whitespace() {
+        let word: String = word.chars().map(|c| glyph(c).map_or('?', |_| c)).collect();
+        let has_free_line = lines.len() < max_lines;
+        match lines.last_mut() {
+            Some(line) if fits(&format!("{line} {word}"), columns, MIN_SCALE) => {
+                *line = format!("{line} {word}");
             }
-            line = format!("{}…", line.trim_end_matches([',', ':', ';']));
+            _ if has_free_line && fits(&word, columns, MIN_SCALE) => lines.push(word),
+            _ => return None,
         }
-        lines.push(line);
     }
-    lines
+    Some(lines)
 }
 
-/// Like [`wrap`], but leaves out whole clauses at the end rather than stopping within one.
-pub fn wrap_clauses(text: &str, columns: u16, scale: u16, max_lines: usize) -> Vec<String> {
+/// Wraps as many whole clauses of `text` as fit in `max_lines` lines at [`MIN_SCALE`]. Returns no
+/// lines if the first clause doesn't fit.
+pub fn wrap_clauses(text: &str, columns: u16, max_lines: usize) -> Vec<String> {
     let text = text::prefix(text, usize::from(columns) * max_lines);
     let boundaries = text.rmatch_indices(' ').map(|(at, _)| at).filter(|at| {
         text[..*at].ends_with([',', ':', ';', '.']) || text[at + 1..].starts_with('(')
     });
     let clauses = boundaries.map(|at| text[..at].trim_end_matches([',', ':', ';', '.']));
-    let is_complete = |lines: &Vec<String>| lines.last().is_some_and(|line| !line.ends_with('…'));
-    let mut candidates =
-        std::iter::once(text).chain(clauses).map(|part| wrap(part, columns, scale, max_lines));
-    candidates.find(is_complete).unwrap_or_else(|| wrap(text, columns, scale, max_lines))
+    let mut candidates = std::iter::once(text).chain(clauses);
+    candidates.find_map(|part| wrap(part, columns, max_lines)).unwrap_or_default()
 }
 
 /// Draws one line of text at the top left of `area`, with each pixel enlarged by `scale`.

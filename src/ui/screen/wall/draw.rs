@@ -238,13 +238,14 @@ fn draw_disconnected(
         big_text::draw("LOST", scale, place, frame.buffer_mut(), style);
         y += height + 1;
         let rows = area.bottom().saturating_sub(y + LOST_DETAIL_ROWS);
-        let max_lines = if cluster.settings.appearance.ascii { 0 } else { rows / caption::HEIGHT };
+        let max_lines =
+            if cluster.settings.appearance.ascii { 0 } else { rows / caption::MIN_HEIGHT };
         // The endpoint would use up the room for the cause, and is shown below anyway.
         let cause = reason.strip_prefix(&format!("{endpoint}: ")).unwrap_or(&reason);
-        for line in caption::wrap_clauses(cause, area.width, 1, max_lines.into()) {
-            let place = Rect { y, height: caption::HEIGHT, ..area };
-            caption::draw_centered(&line, 1, place, frame.buffer_mut(), style);
-            y += caption::HEIGHT;
+        for line in caption::wrap_clauses(cause, area.width, max_lines.into()) {
+            let place = Rect { y, height: caption::MIN_HEIGHT, ..area };
+            caption::draw_centered(&line, caption::MIN_SCALE, place, frame.buffer_mut(), style);
+            y += caption::MIN_HEIGHT;
         }
         y += 1;
     }
@@ -298,7 +299,7 @@ pub(in crate::ui) fn draw_all_clear(
     let fits = |scale: &u16| {
         scale * caption::HEIGHT < area.height / 2 && caption::fits(headline, area.width, *scale)
     };
-    if let Some(scale) = (1..=4).rev().find(fits) {
+    if let Some(scale) = (caption::MIN_SCALE..=4).rev().find(fits) {
         let height = scale * caption::HEIGHT;
         let above = Rect { y: place.y - height - 1, height, ..area };
         caption::draw_centered(headline, scale, above, frame.buffer_mut(), style);

@@ -75,7 +75,7 @@ impl ProblemBlock {
     /// Returns the block's height, including the blank row below it.
     fn height(&self) -> u16 {
         let name = if self.large { big_text::NAME_HEIGHT } else { 0 };
-        name + self.reason.len() as u16 * caption::HEIGHT + self.lines.len() as u16 + 1
+        name + self.reason.len() as u16 * caption::MIN_HEIGHT + self.lines.len() as u16 + 1
     }
 }
 
@@ -121,9 +121,15 @@ pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) 
             y += big_text::NAME_HEIGHT;
         }
         for line in &block.reason {
-            let rect = Rect { y, height: caption::HEIGHT, ..area }.intersection(area);
-            caption::draw(line, 1, rect, frame.buffer_mut(), cluster.style(Slot::Text));
-            y += caption::HEIGHT;
+            let rect = Rect { y, height: caption::MIN_HEIGHT, ..area }.intersection(area);
+            caption::draw(
+                line,
+                caption::MIN_SCALE,
+                rect,
+                frame.buffer_mut(),
+                cluster.style(Slot::Text),
+            );
+            y += caption::MIN_HEIGHT;
         }
         for line in &block.lines {
             frame.render_widget(line, Rect { y, height: 1, ..area }.intersection(area));
@@ -155,10 +161,9 @@ fn enlarge(blocks: &mut [ProblemBlock], problems: &[&Problem], total: usize, are
                 break;
             }
             block.large = true;
-            if free >= name_rows + caption::HEIGHT {
-                let lines = block.reason.len() + 1;
-                block.reason = caption::wrap_clauses(&reason(problem), area.width, 1, lines);
-            }
+            let lines = block.reason.len() as u16 + (free - name_rows) / caption::MIN_HEIGHT;
+            let lines = usize::from(lines.min(reason_lines));
+            block.reason = caption::wrap_clauses(&reason(problem), area.width, lines);
         }
     }
 }

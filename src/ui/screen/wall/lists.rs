@@ -84,17 +84,12 @@ fn draw_large_tiles(
     // When space is short, only unhealthy items get a tile.
     let some = (1..=unhealthy.min(tiles.len())).rev().map(|count| (count, upper, lower));
     let all = (tiles.len() == total).then_some((total, area, Rect { height: 0, ..area }));
-    // A legible name for what is wrong matters more than a tile for everything.
-    for large_captions in [true, false] {
-        for (count, place, rest) in all.into_iter().chain(some.clone()) {
-            let layout = match large_captions {
-                true => TileLayout::with_large_captions(cluster, &tiles[..count], place),
-                false => Some(TileLayout::with_small_captions(&tiles[..count], place)),
-            };
-            if let Some(layout) = layout.filter(TileLayout::is_large) {
-                layout.draw(cluster, frame);
-                return (count, rest);
-            }
+    for (count, place, rest) in all.into_iter().chain(some) {
+        let layout = TileLayout::with_large_captions(cluster, &tiles[..count], place)
+            .unwrap_or_else(|| TileLayout::with_small_captions(&tiles[..count], place));
+        if layout.is_large() {
+            layout.draw(cluster, frame);
+            return (count, rest);
         }
     }
     (0, area)
@@ -348,12 +343,11 @@ fn draw_cluster(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         ),
     ];
     let area = Rect { y: area.y + banner_height, height: area.height - banner_height, ..area };
-    if banner_height == 0 || area.height < caption::HEIGHT + 2 {
+    let max_lines = usize::from(banner_height > 0 && area.height >= caption::MIN_HEIGHT + 2);
+    let Some(line) = caption::wrap_clauses(&status, area.width, max_lines).pop() else {
         return draw_lines(frame, area, lines);
-    }
-    for line in caption::wrap_clauses(&status, area.width, 1, 1) {
-        caption::draw(&line, 1, area, frame.buffer_mut(), cluster.style(slot));
-    }
-    let (y, height) = (area.y + caption::HEIGHT, area.height - caption::HEIGHT);
+    };
+    caption::draw(&line, caption::MIN_SCALE, area, frame.buffer_mut(), cluster.style(slot));
+    let (y, height) = (area.y + caption::MIN_HEIGHT, area.height - caption::MIN_HEIGHT);
     draw_lines(frame, Rect { y, height, ..area }, lines);
 }

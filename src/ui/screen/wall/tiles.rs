@@ -51,7 +51,8 @@ impl<'t> TileLayout<'t> {
         }
         let names: Vec<&str> = tiles.iter().map(|tile| tile.caption.as_str()).collect();
         let layouts = Self::column_counts(tiles, area).flat_map(|columns| {
-            (1..=MAX_CAPTION_SCALE).map(move |scale| Self::new(tiles, area, columns, scale))
+            (caption::MIN_SCALE..=MAX_CAPTION_SCALE)
+                .map(move |scale| Self::new(tiles, area, columns, scale))
         });
         // At twice the scale of a number, a caption is as large as that number.
         let balanced = layouts.filter(|layout| layout.caption_scale <= 2 * layout.scale);
@@ -144,7 +145,14 @@ impl<'t> TileLayout<'t> {
                 caption::draw_centered(name, self.caption_scale, place, frame.buffer_mut(), style);
                 y += place.height;
             }
-            for line in self.lines(tile) {
+            for (index, mut line) in self.lines(tile).into_iter().enumerate() {
+                // Without large letters, the first line serves as the caption.
+                if index == 0 && self.captions.is_empty() {
+                    if line.style == cluster.style(Slot::Dim) {
+                        line.style = cluster.style(Slot::Text);
+                    }
+                    line.style = line.style.add_modifier(Modifier::BOLD);
+                }
                 let line_width = (line.width() as u16).min(width.saturating_sub(1));
                 frame.render_widget(line, centered(line_width, y, 1));
                 y += 1;
