@@ -43,7 +43,7 @@ fn row(line: &NodeRow) -> Vec<String> {
         _ => unknown(),
     };
     let access = match &line.details.access {
-        NodeAccess::Ssh { jump: true, .. } => "ssh, manager".to_owned(),
+        NodeAccess::Ssh { jump: true, .. } => "ssh via manager".to_owned(),
         access => access.label().to_owned(),
     };
     let memory = machine.memory.or(Some(line.node.memory).filter(|n| *n > 0));
@@ -162,7 +162,7 @@ mod tests {
         }
         let has = |parts: &[&str]| text.lines().any(|line| parts.iter().all(|w| line.contains(w)));
         assert!(has(&["mgr-1", "local", "0.50", "8/23.5 GiB", "50.5/252 GiB", "3d"]), "{text}");
-        assert!(has(&["a-host-name-that-ha…", "ssh, manager", " ? "]), "{text}");
+        assert!(has(&["a-host-name-that-ha…", "ssh via manager", " ? "]), "{text}");
         assert!(has(&["!20.10.24+dfs", "!5.15.0", "!Red Hat", "!devicemapper", "!1"]), "{text}");
         assert!(has(&["28.5.2 ", "Debian 12 ", "overlay2", " 2 "]), "{text}");
         assert!(has(&["wrk-2", "none", "?"]) && has(&["wrk-2: no", "route"]), "{text}");
