@@ -49,6 +49,8 @@ const SCREENSHOTS: &[Screenshot] = &[
     screenshot("describe", (100, 44), 31.0, "2/shop_api\r~d", 1.0),
     screenshot("drain", (100, 30), 6.0, "3jjj~D", 1.0),
     screenshot("problems", (120, 36), 50.0, "7", 1.5),
+    screenshot("usage", (140, 36), 1.0, "%~~~~~~j", 50.0),
+    screenshot("map", (140, 42), 1.0, "M~~~~\t\t", 50.0),
     screenshot("stacks", (120, 20), 50.0, "9", 1.0),
     screenshot("networks", (120, 20), 10.0, ":networks\r", 1.0),
     screenshot("events", (120, 36), 50.0, "5V", 1.0),

@@ -109,8 +109,8 @@ pub use time::{Since, Timestamp, describe_clock_skew};
 pub use unavailable::{StatePart, UnavailableParts};
 pub use usage::{
     DiskTrend, HostUsage, MAX_SAMPLED_NODES, MAX_SAMPLED_TASKS, Measurement, Metric,
-    SAMPLE_STALE_AFTER, Sample, SampleBatch, SampleError, SampleSource, SampleTarget, TaskUsage,
-    USAGE_HISTORY_LEN, USAGE_HISTORY_STEP, UsageSamples, UsageTotal,
+    SAMPLE_STALE_AFTER, Sample, SampleBatch, SampleError, SamplePace, SampleSource, SampleTarget,
+    TaskUsage, USAGE_HISTORY_LEN, USAGE_HISTORY_STEP, UsageSamples, UsageTotal,
 };
 pub use versions::{
     VERSION_HEADINGS, VersionCell, VersionRow, majority_versions, version_matrix, version_widths,

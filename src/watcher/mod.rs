@@ -19,8 +19,8 @@ pub use self::connection::{Connection, ConnectionState};
 use self::{connection::ConnectionHistory, exit_requests::ExitRequests};
 use crate::{
     cluster::{
-        Delta, EngineEvent, EntryLevel, Leaderless, MAX_ELECTION_TIME, NodeId, Period, Store, Task,
-        Timestamp,
+        Delta, EngineEvent, EntryLevel, Leaderless, MAX_ELECTION_TIME, Machine, NodeId, Period,
+        Store, Task, Timestamp,
     },
     session::{Command, ConnectionStatus, Event, Generation, NodeAccessStatus},
     text::format_duration_exact,
@@ -365,6 +365,11 @@ impl Watcher {
     /// Returns a node's reachability and host details, if the node has been probed.
     pub fn node_status(&self, node: &NodeId) -> Option<&NodeAccessStatus> {
         self.node_status.get(node)
+    }
+
+    /// Returns the host details of the nodes that have been read.
+    pub fn machines(&self) -> impl Iterator<Item = &Machine> {
+        self.node_status.values().filter_map(|status| status.machine.as_deref())
     }
 
     /// Returns a counter that increases whenever the status of a node changes.

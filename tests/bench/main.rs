@@ -373,6 +373,9 @@ fn main() {
     if is_selected("history") {
         tables::history();
     }
+    if is_selected("open-nodes") {
+        scale::open_nodes();
+    }
     if is_selected("idle") {
         idle_bytes();
     }

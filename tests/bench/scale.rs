@@ -103,3 +103,25 @@ pub fn largest() {
     let bytes_per_sec = (skep.bytes_written() - bytes) as f64 / 5.0;
     println!("| 500 task changes per second: terminal output | | {bytes_per_sec:.0} B/s |");
 }
+
+/// Measures the time from the key press to the first frame of Nodes, with 5,000 nodes.
+pub fn open_nodes() {
+    let server = DemoServer::start(LARGEST);
+    let mut times = Vec::new();
+    for _ in 0..7 {
+        let mut skep = Skep::start(&server.socket, &["--view", "events"]);
+        skep.wait_for(skep.started_at, "all tasks to load", all_tasks_loaded);
+        std::thread::sleep(Duration::from_secs(3));
+        let started_at = Instant::now();
+        skep.keys("3");
+        times.push(skep.wait_for(started_at, "the node list", |s| s.contains("AVAIL")));
+    }
+    times.sort();
+    let (median, worst) = (times[times.len() / 2], times[times.len() - 1]);
+    let detail = format!("median {:.1} ms, max {:.1} ms", ms(median), ms(worst));
+    print_row(
+        "open Nodes with 5,000 nodes / 16 ms",
+        ratio(median, Duration::from_millis(16)),
+        &detail,
+    );
+}

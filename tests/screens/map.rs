@@ -1,7 +1,7 @@
 //! The cluster map, as a view and as a page of the wall.
 
 use crossterm::event::KeyCode;
-use skep::cluster::TaskState;
+use skep::{action::plan::Target, cluster::TaskState, session::Command, ui::Effect};
 
 use crate::{
     cluster_fixture::{Cluster, cluster, shop},
@@ -55,7 +55,7 @@ fn arrow_keys_move_between_columns() {
 fn map_and_wall_draw_at_any_size() {
     for cluster in [shop(), large_cluster(), cluster()] {
         let mut driver = Driver::new(&cluster, false);
-        for keys in ["M", "G", "w", "j", "j", "j", "j", "j", "j", "j"] {
+        for keys in ["M", "G", "<tab>", "w", "j", "j", "j", "j", "j", "j", "j"] {
             driver.keys(keys);
             for (width, height) in
                 [(1, 1), (22, 7), (22, 60), (60, 9), (61, 13), (250, 9), (250, 70)]
@@ -64,4 +64,67 @@ fn map_and_wall_draw_at_any_size() {
             }
         }
     }
+}
+
+/// Returns two nodes that run `api` and `web`, and a task of `web` that has no node.
+fn with_pending_task() -> Cluster {
+    let c = cluster().manager("a").node("b").service("api", 2).service("web", 2);
+    let mut c = c.task(3, TaskState::Pending, "no suitable node", 60);
+    c.tasks.last_mut().unwrap().node = None;
+    c
+}
+
+#[test]
+fn tab_visits_every_task_and_highlights_its_service() {
+    let mut driver = Driver::new(&with_pending_task(), false);
+    driver.keys("M");
+    for summary in ["api.1 on a", "web.2 on a", "api.2 on b", "web.1 on b", "web.3: no", "api.1 on"]
+    {
+        driver.keys("<tab>");
+        let screen = driver.screen(80, 24);
+        assert!(screen.contains(summary), "{summary}: {screen}");
+    }
+    driver.keys("<s-tab><s-tab>");
+    insta::assert_snapshot!("map_task_80x24", driver.screen(80, 24));
+    driver.keys("<esc>");
+    assert!(driver.screen(80, 24).contains(" b: 2 running"));
+}
+
+#[test]
+fn actions_apply_to_the_selected_task_or_to_its_node() {
+    let c = with_pending_task();
+    for (key, expected) in [
+        ("f", Target::Service(c.services[0].id.clone())),
+        ("D", Target::Node(c.nodes[1].id.clone())),
+    ] {
+        let mut driver = Driver::new(&c, false);
+        driver.keys("M<tab><tab><tab>");
+        driver.keys(key);
+        let targets = driver.effects.iter().rev().find_map(|effect| match effect {
+            Effect::Session(_, Command::Documents(_, targets)) => Some(targets.clone()),
+            _ => None,
+        });
+        assert_eq!(targets, Some(vec![expected]));
+    }
+}
+
+#[test]
+fn crowded_node_shows_services_and_then_cells() {
+    let by_service = cluster().manager("a").service("web", 150);
+    let as_cells = (0..150).fold(cluster().manager("a"), |c, n| c.service(&format!("svc{n}"), 1));
+    for (c, expected) in [(by_service, "web ×150"), (as_cells, "██ ██ ██")] {
+        let mut driver = Driver::new(&c, false);
+        driver.keys("M");
+        let screen = driver.screen(80, 24);
+        assert!(screen.contains(expected), "{screen}");
+    }
+}
+
+#[test]
+fn selected_service_is_highlighted_among_two_hundred_nodes() {
+    let mut driver = Driver::new(&large_cluster().service("db", 3), false);
+    driver.keys("Mjjjjj<tab>");
+    let screen = driver.screen(160, 45);
+    assert!(screen.contains("db.") && screen.contains("on 3 nodes"), "{screen}");
+    assert_eq!(screen.lines().skip(1).collect::<String>().matches('●').count(), 3, "{screen}");
 }

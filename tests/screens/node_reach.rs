@@ -70,32 +70,47 @@ fn only_nodes_being_viewed_are_connected() {
     driver.keys("<esc>3");
     driver.screen(120, 40);
     driver.advance_secs(1);
-    assert_eq!(
-        requested_nodes(&driver),
-        Some(vec![id(&c, 0).to_string()]),
-        "the list should need only the connected manager"
-    );
-    driver.keys("jd");
+    assert_eq!(requested_nodes(&driver).map(|nodes| nodes.len()), Some(3));
+    driver.keys("j1<tab>d");
     driver.advance_secs(1);
-    let mut both = vec![id(&c, 0).to_string(), id(&c, 1).to_string()];
-    both.sort();
-    assert_eq!(requested_nodes(&driver), Some(both), "opening a node's page should add that node");
-    driver.keys("<esc>1");
+    assert_eq!(requested_nodes(&driver), Some(vec![id(&c, 1).to_string()]));
+    driver.keys("<esc>");
     driver.advance_secs(1);
     assert_eq!(requested_nodes(&driver), Some(Vec::new()));
 }
 
 #[test]
-fn nodes_view_connects_to_all_rows_when_node_access_is_configured() {
+fn volumes_are_read_on_all_nodes_without_configuration() {
+    let mut driver = Driver::new(&nodes(), true);
+    driver.keys(":volumes<enter>");
+    let read = driver.effects.iter().find_map(|effect| match effect {
+        Effect::Session(_, Command::Storage(_, StorageRequest::Volumes { nodes, .. })) => {
+            Some(nodes.len())
+        }
+        _ => None,
+    });
+    assert_eq!(read, Some(3));
+}
+
+#[test]
+fn hint_for_an_unreadable_node_stays_until_a_retry_succeeds() {
     let c = nodes();
-    let open = OpenCluster { has_node_access: true, ..OpenCluster::default() };
-    let mut driver = Driver::with_clusters(vec![open]);
-    driver.connect(0);
-    driver.send_deltas([vec![skep::cluster::Delta::Cluster(c.info())], c.deltas(1)].concat());
-    driver.keys("3");
-    driver.screen(120, 40);
-    driver.advance_secs(1);
-    assert_eq!(requested_nodes(&driver).map(|nodes| nodes.len()), Some(3));
+    let unreachable = NodeAccess::Unreachable { reason: "denied".into(), hint: "log in".into() };
+    for view in ["3", "M"] {
+        let mut driver = Driver::new(&c, true);
+        driver.keys(view);
+        for (access, has_hint) in [
+            (NodeAccess::Connecting, false),
+            (unreachable.clone(), true),
+            (NodeAccess::Connecting, true),
+            (NodeAccess::Local, false),
+        ] {
+            driver
+                .send(Event::Node(id(&c, 1), Box::new(NodeAccessStatus { access, machine: None })));
+            let screen = driver.screen(80, 24);
+            assert_eq!(screen.contains("n2: log in"), has_hint, "{screen}");
+        }
+    }
 }
 
 #[test]

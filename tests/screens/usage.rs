@@ -3,13 +3,16 @@
 use std::sync::Arc;
 
 use skep::{
-    cluster::{Metric, Sample, SampleBatch, SampleError, SampleSource, SampleTarget, Task},
+    cluster::{
+        Delta, Metric, Sample, SampleBatch, SampleError, SamplePace, SampleSource, SampleTarget,
+        Subject, Task, TaskState,
+    },
     session::{Command, Event},
     ui::Effect,
 };
 
 use crate::{
-    cluster_fixture::{Cluster, cluster},
+    cluster_fixture::{Cluster, cluster, listed},
     driver::Driver,
 };
 
@@ -26,13 +29,17 @@ fn shop() -> Cluster {
     with_containers(nodes.service("shop_api", 2).service("shop_db", 1).service("shop_web", 3))
 }
 
-/// Returns the tasks that the UI most recently asked the session to sample.
-fn targets(driver: &Driver) -> &[SampleTarget] {
+/// Returns the tasks that the UI most recently asked the session to sample at `pace`.
+fn targets_at(driver: &Driver, pace: SamplePace) -> Vec<&SampleTarget> {
     let targets = driver.effects.iter().rev().find_map(|effect| match effect {
         Effect::Session(_, Command::Sample(targets)) => Some(targets),
         _ => None,
     });
-    targets.map_or(&[], |targets| targets)
+    targets.into_iter().flatten().filter(|target| target.pace == pace).collect()
+}
+
+fn targets(driver: &Driver) -> Vec<&SampleTarget> {
+    targets_at(driver, SamplePace::Normal)
 }
 
 /// Feeds the UI two minutes of growing usage. The node `n3` is unreachable.
@@ -69,9 +76,9 @@ fn sampled(c: &Cluster) -> Driver {
 }
 
 #[test]
-fn tasks_are_sampled_only_while_usage_is_on_screen() {
+fn tasks_are_sampled_at_the_normal_pace_only_while_usage_is_on_screen() {
     let mut driver = Driver::new(&shop(), true);
-    assert_eq!(targets(&driver).len(), 0, "the Overview shows no usage");
+    assert_eq!(targets(&driver).len(), 0, "a small Overview shows no usage");
     for (keys, count) in [
         ("2", 6),
         ("5", 0),
@@ -112,7 +119,7 @@ fn screens_show_partial_sums_and_the_unreachable_node() {
         ("nodes", "3"),
         ("tasks", "4"),
         ("stacks", "9"),
-        ("list", ":usage<enter>"),
+        ("list", "%"),
         ("describe", "d"),
         ("wall", "<esc>wkk"),
     ] {
@@ -129,4 +136,114 @@ fn old_samples_are_marked_as_stale() {
     driver.advance_secs(30);
     driver.send_deltas(Vec::new());
     insta::assert_snapshot!("usage_stale_120x12", driver.screen(120, 12));
+}
+
+#[test]
+fn small_swarm_is_sampled_slowly_from_the_first_usage_view_until_the_user_is_idle() {
+    let slow = |driver: &Driver| targets_at(driver, SamplePace::Slow).len();
+    let mut driver = Driver::new(&shop(), true);
+    driver.keys("5");
+    assert_eq!(slow(&driver), 0, "no usage has been shown");
+    driver.keys("%/db<enter>");
+    assert_eq!((targets(&driver).len(), slow(&driver)), (1, 5));
+    driver.keys("5");
+    assert_eq!((targets(&driver).len(), slow(&driver)), (0, 6));
+    driver.advance_secs(300);
+    assert_eq!(slow(&driver), 0);
+    driver.keys("j");
+    assert_eq!(slow(&driver), 6);
+}
+
+#[test]
+fn large_swarm_is_not_sampled_in_the_background() {
+    let mut driver = Driver::new(&with_containers(shop().service("many", 300)), true);
+    driver.keys("%5");
+    assert_eq!(targets_at(&driver, SamplePace::Slow).len() + targets(&driver).len(), 0);
+}
+
+#[test]
+fn slow_samples_leave_no_gaps_in_the_history() {
+    let c = shop();
+    let mut store = c.store();
+    let (task, mut now) = (&c.tasks[0], crate::cluster_fixture::NOW);
+    let subject = Subject::Task(task.id.clone(), task.service.clone());
+    let gaps = |store: &skep::cluster::Store, now| {
+        let history = store.usage().history(store.usage_tasks(&subject), Metric::Memory, 90, now);
+        history.into_iter().skip_while(Option::is_none).filter(Option::is_none).count()
+    };
+    for _ in 0..10 {
+        let samples = Ok(vec![(task.id.clone(), Sample::default().with(Metric::Memory, 1e6))]);
+        store.apply(Delta::Samples(SampleBatch { source: SampleSource::Prometheus, samples }), now);
+        for _ in 0..15 {
+            now = now.add_nanos(1_000_000_000);
+            assert_eq!(gaps(&store, now), 0);
+        }
+    }
+    assert!(gaps(&store, now.add_nanos(60_000_000_000)) >= 6, "missing samples are still a gap");
+}
+
+#[test]
+fn charts_show_the_limit_restarts_and_deploys() {
+    let c = shop().task(1, TaskState::Failed, "task: non-zero exit (137)", -40);
+    let mut driver = sampled(&c);
+    let mut services = c.services.clone();
+    let web = services.last_mut().unwrap();
+    (web.version, web.updated) = (web.version + 1_000, Some(driver.now));
+    (web.image, web.spec) = ("shop/web:2".into(), r#"{"Name":"shop_web"}"#.into());
+    driver.send_deltas(vec![listed(&services)]);
+    driver.keys("%/web<enter>");
+    let screen = driver.screen(160, 45);
+    assert!(screen.contains("✗ restart") && screen.contains("▲ deploy"), "{screen}");
+    insta::assert_snapshot!("usage_charts_160x45", screen);
+    driver.keys("/db<enter>");
+    let screen = driver.screen(160, 45);
+    assert!(!screen.contains("✗ restart") && !screen.contains("▲ deploy"), "{screen}");
+}
+
+#[test]
+fn wide_overview_charts_the_swarm_until_the_user_is_idle() {
+    let mut driver = sampled(&shop());
+    insta::assert_snapshot!("usage_overview_160x45", driver.screen(160, 45));
+    driver.advance_secs(1);
+    assert_eq!(targets_at(&driver, SamplePace::Slow).len(), 6);
+    driver.advance_secs(300);
+    assert_eq!(targets_at(&driver, SamplePace::Slow).len() + targets(&driver).len(), 0);
+    assert!(!driver.screen(160, 45).contains("Memory"));
+}
+
+#[test]
+fn map_shows_meters_and_charts() {
+    let mut driver = sampled(&shop());
+    driver.keys("M");
+    insta::assert_snapshot!("usage_map_160x45", driver.screen(160, 45));
+    driver.advance_secs(1);
+    assert_eq!(targets(&driver).len(), 6);
+}
+
+#[test]
+fn charts_draw_at_any_size() {
+    let mut driver = sampled(&shop());
+    for keys in ["1", "%", "M", "<tab>"] {
+        driver.keys(keys);
+        for width in [60, 80, 140, 250] {
+            for height in [9, 12, 16, 21, 28, 29, 33, 70] {
+                driver.buffer(width, height);
+            }
+        }
+    }
+}
+
+#[test]
+fn limit_history_follows_the_number_of_sampled_tasks() {
+    let c = shop();
+    let (mut store, now) = (c.store(), crate::cluster_fixture::NOW);
+    let later = now.add_nanos(30_000_000_000);
+    for (at, tasks) in [(now, &c.tasks[..2]), (later, &c.tasks[..1])] {
+        let sample = Sample::default().with(Metric::Memory, 1e6);
+        let samples = Ok(tasks.iter().map(|task| (task.id.clone(), sample)).collect());
+        store.apply(Delta::Samples(SampleBatch { source: SampleSource::Prometheus, samples }), at);
+    }
+    let limit = f64::from(256 << 20);
+    let limits = store.usage().limit_history(&c.tasks, Metric::Memory, 4, later);
+    assert_eq!(limits, [Some(2.0 * limit), None, None, Some(limit)]);
 }

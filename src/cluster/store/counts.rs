@@ -14,6 +14,8 @@ pub struct SwarmHealth {
     pub managers: usize,
     /// The number of managers that count toward quorum.
     pub reachable: usize,
+    /// The managers that don't count toward quorum.
+    pub lost_managers: Vec<NodeId>,
     pub leader: Option<NodeId>,
     /// The number of services that have converged.
     pub converged: usize,
@@ -153,6 +155,7 @@ impl Store {
         }
         let quorum = self.quorum();
         (health.managers, health.reachable) = (quorum.total(), quorum.reachable());
+        health.lost_managers = quorum.lost().iter().map(|voter| voter.node.id.clone()).collect();
         self.health = health;
     }
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::{DataKind, Store};
 use crate::cluster::{
-    Machine, Measurement, Metric, Node, NodeId, SampleBatch, SampleTarget, Subject, Task,
-    TaskState, Timestamp, UsageSamples, UsageTotal,
+    Machine, Measurement, Metric, Node, NodeId, SampleBatch, SamplePace, SampleTarget, Subject,
+    Task, TaskState, Timestamp, UsageSamples, UsageTotal,
 };
 
 impl Store {
@@ -13,8 +13,8 @@ impl Store {
         &self.usage
     }
 
-    /// Returns the tasks that make up the usage of a task, service, stack or node. This includes
-    /// finished tasks, which still have a history.
+    /// Returns the tasks that make up the usage of a task, service, stack or node, or of the whole
+    /// Swarm for [`Subject::Other`]. This includes finished tasks, which still have a history.
     pub fn usage_tasks<'s>(
         &'s self,
         subject: &'s Subject,
@@ -25,6 +25,7 @@ impl Store {
             Subject::Service(_) | Subject::Stack(_) => {
                 Box::new(self.users_of(subject).iter().flat_map(|id| self.tasks_of(id)))
             }
+            Subject::Other => Box::new(self.tasks()),
             _ => Box::new(std::iter::empty()),
         }
     }
@@ -76,7 +77,7 @@ impl Store {
             true => NodeId::from(Arc::clone(&self.info.manager_id)),
             false => node.clone(),
         };
-        Some(SampleTarget { node, task: task.id.clone(), container })
+        Some(SampleTarget { node, task: task.id.clone(), container, pace: SamplePace::Normal })
     }
 
     pub(super) fn record_samples(&mut self, batch: SampleBatch, at: Timestamp) {

@@ -18,7 +18,8 @@ pub use self::{
 };
 use super::{Machine, NodeId, Task, TaskId, Timestamp};
 
-/// The age at which a sample no longer counts as current. Samples arrive about every 5 seconds.
+/// The age at which a sample no longer counts as current. Samples arrive about every 5 seconds,
+/// or every 15 seconds at the slow pace.
 pub const SAMPLE_STALE_AFTER: Duration = Duration::from_secs(20);
 /// The maximum number of tasks that are sampled at the same time.
 pub const MAX_SAMPLED_TASKS: usize = 5_000;
@@ -36,6 +37,15 @@ pub struct SampleTarget {
     pub node: NodeId,
     pub task: TaskId,
     pub container: Arc<str>,
+    pub pace: SamplePace,
+}
+
+/// How often a task is sampled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum SamplePace {
+    Normal,
+    /// Just often enough that the task's usage stays current and its history has no gaps.
+    Slow,
 }
 
 /// Where samples come from.
@@ -140,14 +150,42 @@ impl UsageSamples {
         len: usize,
         now: Timestamp,
     ) -> Vec<Option<f64>> {
-        // The current step may not have a sample yet, so it is filled with the latest value.
+        self.sum_by_step(tasks, metric, len, now, |_, value| value)
+    }
+
+    /// Like [`Self::history`], but sums the limits of the tasks that were sampled in each step. A
+    /// step is also `None` if one of those tasks has no limit.
+    pub fn limit_history<'t>(
+        &self,
+        tasks: impl IntoIterator<Item = &'t Task>,
+        metric: Metric,
+        len: usize,
+        now: Timestamp,
+    ) -> Vec<Option<f64>> {
+        let limit = |task: &Task, _| metric.limit(task).unwrap_or(f64::INFINITY);
+        let sums = self.sum_by_step(tasks, metric, len, now, limit);
+        sums.into_iter().map(|sum| sum.filter(|sum| sum.is_finite())).collect()
+    }
+
+    fn sum_by_step<'t>(
+        &self,
+        tasks: impl IntoIterator<Item = &'t Task>,
+        metric: Metric,
+        len: usize,
+        now: Timestamp,
+        summand: impl Fn(&Task, f64) -> f64,
+    ) -> Vec<Option<f64>> {
+        // The steps since a current sample have no value yet, so they are filled with that sample.
         let mut sums = vec![None; len];
         for (task, usage) in tasks.into_iter().filter_map(|t| Some((t, self.task(&t.id)?))) {
             let is_ongoing = !task.state.is_terminal() && usage.is_current(now);
+            let unsampled_steps = usage.at.age(now).div_duration_f64(USAGE_HISTORY_STEP) as usize;
             for (steps_ago, sum) in sums.iter_mut().rev().enumerate() {
-                let latest = || usage.latest.get(metric).filter(|_| steps_ago == 0 && is_ongoing);
+                let latest = || {
+                    usage.latest.get(metric).filter(|_| is_ongoing && steps_ago <= unsampled_steps)
+                };
                 if let Some(value) = usage.history.get(metric, now, steps_ago).or_else(latest) {
-                    *sum.get_or_insert(0.0) += value;
+                    *sum.get_or_insert(0.0) += summand(task, value);
                 }
             }
         }
@@ -163,6 +201,10 @@ impl UsageSamples {
         let is_throttled = sample.throttled_percent.is_some_and(|p| p >= THROTTLED_PERCENT);
         let since = usage.throttled_since.filter(|_| usage.is_current(at)).unwrap_or(at);
         usage.throttled_since = is_throttled.then_some(since);
+        // At the slow pace, a whole step can pass between two samples.
+        if usage.is_current(at) && usage.at.age(at) > USAGE_HISTORY_STEP {
+            usage.history.record(&usage.latest, usage.at.saturating_add(USAGE_HISTORY_STEP));
+        }
         (usage.latest, usage.at) = (sample, at);
         usage.history.record(&sample, at);
     }

@@ -16,11 +16,14 @@ use tokio::{sync::watch, task::JoinHandle, time::Instant};
 use self::{node::NodeSampler, prometheus::Prometheus};
 use super::{NodeEngines, jobs::catch_panic, outbox::EventSender, protocol::Event};
 use crate::cluster::{
-    MAX_SAMPLED_NODES, Sample, SampleBatch, SampleError, SampleSource, SampleTarget, TaskId,
+    MAX_SAMPLED_NODES, Sample, SampleBatch, SampleError, SamplePace, SampleSource, SampleTarget,
+    TaskId,
 };
 
 /// The interval between two samples of a task.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
+/// A task at the slow pace is sampled once in this many rounds.
+const SLOW_PACE_ROUNDS: u64 = 3;
 /// The pause after any round of requests. It is also the time between the first two samples of a
 /// task, which yield its first rates.
 const MIN_PAUSE: Duration = Duration::from_secs(1);
@@ -43,13 +46,12 @@ enum Reader {
 }
 
 impl Reader {
-    /// Returns the targets to sample ahead of the next regular round, because they are new.
-    fn new_targets(&self, targets: &[SampleTarget]) -> Vec<SampleTarget> {
-        let is_new = |target: &&SampleTarget| match self {
+    /// Returns true if `target` is new, and so is sampled ahead of the next regular round.
+    fn is_new(&self, target: &SampleTarget) -> bool {
+        match self {
             Self::Node(node) => node.is_new(&target.task),
             Self::Prometheus(prometheus) => prometheus.is_new(&target.task),
-        };
-        targets.iter().filter(is_new).cloned().collect()
+        }
     }
 
     async fn read(&mut self, targets: &[SampleTarget]) -> RoundResult {
@@ -82,7 +84,7 @@ impl SampleSources {
             self.group(targets, usize::MAX).into_iter().map(|(source, targets)| async move {
                 let mut reader = self.reader(&source);
                 let mut result = reader.read(&targets).await;
-                if result.is_ok() && !reader.new_targets(&targets).is_empty() {
+                if result.is_ok() && targets.iter().any(|target| reader.is_new(target)) {
                     tokio::time::sleep(MIN_PAUSE).await;
                     result = reader.read(&targets).await;
                 }
@@ -185,24 +187,28 @@ async fn poll(
     mut targets: watch::Receiver<Vec<SampleTarget>>,
     out: EventSender,
 ) {
-    let mut next_round = Instant::now();
+    let (mut next_round, mut round) = (Instant::now(), 0_u64);
     loop {
         let started_at = Instant::now();
         let is_regular = started_at >= next_round;
-        let (due, is_idle) = {
-            let targets = targets.borrow_and_update();
-            let due = if is_regular { targets.clone() } else { reader.new_targets(&targets) };
-            (due, targets.is_empty())
+        let is_due = |target: &&SampleTarget| match target.pace {
+            _ if reader.is_new(target) => true,
+            SamplePace::Normal => is_regular,
+            SamplePace::Slow => is_regular && round.is_multiple_of(SLOW_PACE_ROUNDS),
         };
+        let (due, is_idle): (Vec<SampleTarget>, bool) = {
+            let targets = targets.borrow_and_update();
+            (targets.iter().filter(is_due).cloned().collect(), targets.is_empty())
+        };
+        if is_regular && !is_idle {
+            (next_round, round) = (started_at + SAMPLE_INTERVAL, round + 1);
+        }
         if due.is_empty() {
             tokio::select! {
                 changed = targets.changed() => if changed.is_err() { return },
                 () = tokio::time::sleep_until(next_round), if !is_idle => {}
             }
             continue;
-        }
-        if is_regular {
-            next_round = started_at + SAMPLE_INTERVAL;
         }
         let (samples, pause) = match reader.read(&due).await {
             Ok(samples) => (Ok(samples), MIN_PAUSE),

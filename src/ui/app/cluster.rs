@@ -186,6 +186,7 @@ impl Cluster {
 
     /// Notifies the session of user activity, which makes it poll more often.
     pub(in crate::ui) fn notify_activity(&mut self, now: Timestamp) {
+        self.sampling.record_activity(now);
         let command = self.subscriptions.record_activity(now);
         self.send_commands(command);
     }
@@ -359,6 +360,17 @@ impl Cluster {
             self.subscriptions.set_container_node(container_node),
         ];
         self.send_commands(commands.into_iter().flatten());
+    }
+
+    /// Returns those of `nodes` that skep tries to read without prompting. The simulated Swarm has
+    /// an engine only for the connected manager.
+    pub(in crate::ui) fn readable_nodes(&self, mut nodes: Vec<NodeId>) -> Vec<NodeId> {
+        let store = self.model.live();
+        nodes.retain(|id| {
+            id.as_str() == &*store.info().manager_id
+                || store.node(id).is_some_and(|node| !node.is_embedded())
+        });
+        nodes
     }
 
     pub(in crate::ui) fn service_name(&self, id: &ServiceId) -> String {

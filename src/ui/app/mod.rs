@@ -8,7 +8,7 @@ pub(in crate::ui) mod message;
 pub(in crate::ui) mod model;
 mod plugins;
 pub(in crate::ui) mod popups;
-mod sampling;
+pub(in crate::ui) mod sampling;
 pub(in crate::ui) mod session_events;
 pub(in crate::ui) mod settings;
 pub(in crate::ui) mod startup_options;

@@ -7,7 +7,7 @@ use crate::{
         Consequence, DataKind, Node, NodeId, ServiceId, Store, Subject, Timestamp, consequences,
         majority_versions,
     },
-    session::NodeAccessStatus,
+    session::{NodeAccess, NodeAccessStatus},
     text::format_age,
     triage::{Problem, Severity},
     ui::{
@@ -136,6 +136,14 @@ impl Model {
     /// Returns a node's reachability and host details, if the node has been probed.
     pub fn node_status(&self, node: &NodeId) -> Option<&NodeAccessStatus> {
         self.watcher.node_status(node)
+    }
+
+    /// Returns a suggestion for making a node reachable, if the last attempt to connect failed.
+    pub(in crate::ui) fn access_hint(&self, node: &NodeId) -> Option<&str> {
+        match &self.node_status(node)?.access {
+            NodeAccess::Unreachable { hint, .. } => Some(hint),
+            _ => None,
+        }
     }
 
     /// Returns a node's engine, kernel, OS, storage driver and cgroup versions. Only the engine

@@ -1,17 +1,32 @@
 //! Turns the objects whose usage is on screen into the tasks that the session samples.
+//!
+//! While the user is active, the other tasks of a small Swarm are sampled slowly, so that their
+//! charts have no gaps.
 
 use std::{collections::HashSet, time::Duration};
 
 use crate::{
     cluster::{
-        MAX_SAMPLED_NODES, MAX_SAMPLED_TASKS, NodeId, SampleSource, SampleTarget, Store, Subject,
-        Timestamp,
+        MAX_SAMPLED_NODES, MAX_SAMPLED_TASKS, NodeId, SamplePace, SampleSource, SampleTarget,
+        Store, Subject, Timestamp,
     },
     session::Command,
 };
 
 /// How often the tasks of unchanged objects are looked up again. There can be thousands.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+/// The time without input after which usage is sampled only for a view that is dedicated to it.
+const IDLE_AFTER: Duration = Duration::from_secs(300);
+/// The limits of a small Swarm.
+const SMALL_SWARM_NODES: usize = 20;
+const SMALL_SWARM_RUNNING_TASKS: u64 = 200;
+
+/// Returns true if sampling all tasks is cheap enough to do in the background.
+pub(in crate::ui) fn is_small_swarm(store: &Store) -> bool {
+    store.nodes().len() <= SMALL_SWARM_NODES
+        && store.health().running <= SMALL_SWARM_RUNNING_TASKS
+        && store.task_count() <= MAX_SAMPLED_TASKS
+}
 
 /// The tasks that the session was last asked to sample.
 #[derive(Debug, Default)]
@@ -19,14 +34,28 @@ pub(in crate::ui) struct Sampling {
     subjects: Vec<Subject>,
     refreshed_at: Option<Timestamp>,
     targets: HashSet<SampleTarget>,
-    /// The nodes of the targets, sorted.
+    /// The nodes that run the tasks of `subjects`, sorted.
     nodes: Vec<NodeId>,
     /// Whether some tasks were left out because there are too many.
     is_truncated: bool,
+    /// Whether any usage has been on screen.
+    was_shown: bool,
+    /// The time of the last input, or of the first update if there has been no input.
+    active_at: Option<Timestamp>,
 }
 
 impl Sampling {
+    pub fn record_activity(&mut self, now: Timestamp) {
+        self.active_at = Some(now);
+    }
+
+    /// Returns true if there has been no input for a while.
+    pub fn is_idle(&self, now: Timestamp) -> bool {
+        self.active_at.is_some_and(|at| at.age(now) >= IDLE_AFTER)
+    }
+
     /// Sets the objects to sample, most important first. Returns a command if their tasks changed.
+    /// The whole Swarm, which is [`Subject::Other`], is sampled at the slow pace.
     pub fn set_subjects(
         &mut self,
         subjects: Vec<Subject>,
@@ -37,21 +66,32 @@ impl Sampling {
         if subjects == self.subjects && is_recent && !self.targets.is_empty() {
             return None;
         }
+        self.active_at.get_or_insert(now);
+        self.was_shown |= !subjects.is_empty();
         let mut seen = HashSet::new();
-        let tasks = subjects.iter().flat_map(|subject| store.usage_tasks(subject));
-        let targets = tasks.filter_map(|task| store.sample_target(task));
-        let mut targets: Vec<SampleTarget> =
-            targets.filter(|t| seen.insert(t.task.clone())).take(MAX_SAMPLED_TASKS + 1).collect();
+        let mut targets_of = |subjects: &[Subject]| -> Vec<SampleTarget> {
+            let targets = subjects.iter().flat_map(|subject| {
+                let pace =
+                    if *subject == Subject::Other { SamplePace::Slow } else { SamplePace::Normal };
+                let targets = store.usage_tasks(subject).filter_map(|t| store.sample_target(t));
+                targets.map(move |target| SampleTarget { pace, ..target })
+            });
+            targets.filter(|t| seen.insert(t.task.clone())).take(MAX_SAMPLED_TASKS + 1).collect()
+        };
+        let mut targets = targets_of(&subjects);
         self.is_truncated = targets.len() > MAX_SAMPLED_TASKS;
         targets.truncate(MAX_SAMPLED_TASKS);
+        self.nodes = targets.iter().map(|target| target.node.clone()).collect();
+        self.nodes.sort();
+        self.nodes.dedup();
+        if self.was_shown && !self.is_idle(now) && is_small_swarm(store) {
+            targets.extend(targets_of(&[Subject::Other]));
+        }
         (self.subjects, self.refreshed_at) = (subjects, Some(now));
         if targets.len() == self.targets.len() && targets.iter().all(|t| self.targets.contains(t)) {
             return None;
         }
         self.targets = targets.iter().cloned().collect();
-        self.nodes = targets.iter().map(|target| target.node.clone()).collect();
-        self.nodes.sort();
-        self.nodes.dedup();
         Some(Command::Sample(targets))
     }
 
@@ -61,19 +101,11 @@ impl Sampling {
         if let Some(error) = usage.error(&SampleSource::Prometheus) {
             return Some(format!("Prometheus: {}; {}", error.reason, error.hint));
         }
-        let error_of =
-            |node: &NodeId| Some((node.clone(), usage.error(&SampleSource::Node(node.clone()))?));
-        let mut failed = self.nodes.iter().filter_map(error_of);
-        if let Some((node, error)) = failed.next() {
-            let others = match failed.count() {
-                0 => String::new(),
-                count => format!(" +{count}"),
-            };
-            return Some(format!(
-                "No usage from {}{others}: {}",
-                store.hostname(&node),
-                error.hint
-            ));
+        let hint_for =
+            |node: &NodeId| usage.error(&SampleSource::Node(node.clone())).map(|e| &*e.hint);
+        let failed = self.nodes.iter().filter_map(|node| Some((node, hint_for(node)?)));
+        if let Some(notice) = missing_from_nodes("usage", failed, store) {
+            return Some(notice);
         }
         if self.is_truncated {
             Some(format!(
@@ -85,4 +117,19 @@ impl Sampling {
             None
         }
     }
+}
+
+/// Returns a line such as `No usage from node3 +2: HINT`, given the nodes that failed and a hint for
+/// each. The text is untrusted.
+pub(in crate::ui) fn missing_from_nodes<'a>(
+    data: &str,
+    mut failed: impl Iterator<Item = (&'a NodeId, &'a str)>,
+    store: &Store,
+) -> Option<String> {
+    let (node, hint) = failed.next()?;
+    let others = match failed.count() {
+        0 => String::new(),
+        count => format!(" +{count}"),
+    };
+    Some(format!("No {data} from {}{others}: {hint}", store.hostname(node)))
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     cluster::Timestamp,
-    session::{Event, Token},
+    session::{Event, NodeAccess, Token},
     ui::{
         app::{Effect, storage::Storage, workspace::Workspace},
         operate::operations::Operations,
@@ -16,6 +16,13 @@ impl Workspace<'_> {
     pub(in crate::ui) fn handle_session_event(&mut self, event: Event, now: Timestamp) {
         self.cluster.set_now(now);
         self.cluster.needs_refresh = true;
+        // A node's error stays on screen during each retry, so that it doesn't flicker.
+        if let Event::Node(node, status) = &event
+            && status.access == NodeAccess::Connecting
+            && self.cluster.model.access_hint(node).is_some()
+        {
+            return;
+        }
         // Most polls report no changes, so they do not trigger a redraw by themselves.
         self.cluster.dirty |= !matches!(event, Event::Update(..));
         match self.cluster.model.watcher.handle_event(event) {

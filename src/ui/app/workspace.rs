@@ -63,28 +63,27 @@ impl Layers {
 
     /// Returns the nodes whose engine and host details are needed on screen.
     ///
-    /// This always includes the node of an open page. The node list and the versions page add the
-    /// connected manager, which needs no login, and their other nodes if node access is configured.
+    /// These are the node of an open page, and the nodes whose host metrics the view shows. The
+    /// versions page adds the connected manager, and the other nodes if node access is configured.
     pub fn visible_nodes(&self, cluster: &Cluster) -> Vec<NodeId> {
         let page = self.popups.iter().find_map(|popup| match popup {
             Popup::Page(page) => page.node(),
             _ => None,
         });
         let mut visible: Vec<NodeId> = page.into_iter().collect();
-        let shows_versions = self.has_page(|kind| matches!(kind, PageKind::Versions));
-        if shows_versions || self.screens.view == View::Nodes {
+        if self.has_page(|kind| matches!(kind, PageKind::Versions)) {
             visible.push((&*cluster.model.live().info().manager_id).into());
+            if cluster.settings.has_node_access {
+                let mut nodes: Vec<&Node> = cluster.model.store().nodes().collect();
+                nodes.sort_by(|a, b| (&a.hostname, &a.id).cmp(&(&b.hostname, &b.id)));
+                visible.extend(nodes.into_iter().take(MAX_COMPARED_NODES).map(|n| n.id.clone()));
+            }
         }
-        if !cluster.settings.has_node_access {
-            return visible;
-        }
-        if shows_versions {
-            let mut nodes: Vec<&Node> = cluster.model.store().nodes().collect();
-            nodes.sort_by(|a, b| (&a.hostname, &a.id).cmp(&(&b.hostname, &b.id)));
-            visible.extend(nodes.into_iter().take(MAX_COMPARED_NODES).map(|node| node.id.clone()));
-        } else if self.screens.view == View::Nodes {
-            visible.extend(self.screens.nodes.table.visible_rows().iter().cloned());
-        }
+        visible.extend(cluster.readable_nodes(match self.screens.view {
+            View::Nodes => self.screens.nodes.table.visible_rows().to_vec(),
+            View::Map => self.screens.map.metered_nodes(),
+            _ => Vec::new(),
+        }));
         visible
     }
 

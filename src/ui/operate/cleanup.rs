@@ -215,9 +215,9 @@ impl Cluster {
         ));
     }
 
-    /// Reads the volumes of the accessible nodes that have not been read recently.
+    /// Reads the volumes of the nodes that have not been read recently.
     pub(in crate::ui) fn refresh_volumes(&mut self) {
-        let (nodes, now) = (self.accessible_nodes(self.listed_nodes()), self.now());
+        let (nodes, now) = (self.readable_nodes(self.listed_nodes()), self.now());
         let nodes = self.model.storage.volumes.take_due(nodes, now);
         if !nodes.is_empty() {
             let request = StorageRequest::Volumes { nodes, with_sizes: false };
@@ -236,9 +236,9 @@ impl Cluster {
         }
     }
 
-    /// Measures the volumes on all accessible nodes.
+    /// Measures the volumes on all nodes that need no prompt.
     pub(in crate::ui) fn measure_volumes(&mut self) {
-        let nodes = self.accessible_nodes(self.listed_nodes());
+        let nodes = self.readable_nodes(self.listed_nodes());
         self.show_toast(format!(
             "Measuring the volumes on {}. This can take a while.",
             pluralize(nodes.len(), "node", "nodes")

@@ -96,6 +96,7 @@ impl Screens {
         let views = self.visible().iter().filter(|view| !is_zoomed || **view == self.focus());
         views
             .flat_map(|view| self.get(*view).sampled_subjects(self.cx(*view, cx, parent.as_ref())))
+            .chain(self.sidebar_subject(cx.cluster))
             .collect()
     }
 

@@ -8,12 +8,13 @@ use crate::{
     cluster::{Availability, DataKind, Machine, Node, NodeId, NodeState, StatePart, Subject},
     config::Slot,
     ui::{
-        app::{cluster::Cluster, model::Model},
+        app::{cluster::Cluster, model::Model, sampling::missing_from_nodes},
         chrome::{draw_border, draw_empty, title, unavailable_message},
         screen::{
             Count, Cx, Screen,
             usage::columns::{
-                HasUsage, cpu_column, draw_rows_with_usage, memory_column, sampled_rows,
+                HasUsage, cpu_column, draw_notice, draw_rows_with_usage, memory_column,
+                sampled_rows,
             },
         },
         table::{
@@ -146,7 +147,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         drop_priority: 1,
         align_right: false,
         cell: |n, c| {
-            let is_unreachable = n.manager.is_some() && !c.store().quorum().has_active_vote(&n.id);
+            let is_unreachable = c.store().health().lost_managers.contains(&n.id);
             Cell::new(role(n), if is_unreachable { Slot::Critical } else { Slot::Text })
         },
         key: |n, _| Key::text(n.role.as_str()),
@@ -334,8 +335,7 @@ pub const COLUMNS: &[Column<Node>] = &[
 /// In a narrow pane, measured load and disk space outrank the reservations. Without any
 /// measurements, those two columns hold only question marks and are among the first to be dropped.
 fn columns(model: &Model) -> Vec<Column<Node>> {
-    let mut machines =
-        model.store().nodes().filter_map(|node| model.node_status(&node.id)?.machine.as_ref());
+    let mut machines = model.watcher.machines();
     let has_measurements = machines.any(|machine| machine.load.is_some() || machine.disk.is_some());
     let has_reclaimable = model.storage.overview.reclaimable.values().any(|bytes| *bytes > 0);
     let ranked = |column: &Column<Node>| match column.title {
@@ -369,6 +369,18 @@ fn version<'a>(n: &'a Node, c: &'a Model, index: usize) -> Cell<'a> {
         (Some(version), None) => Cell::dim(version),
         (Some(version), Some(_)) => Cell::new(format!("{version} !"), Slot::Warn),
     }
+}
+
+/// Returns one line that says which of `nodes` provide no `data`, and how to fix that. The text is
+/// untrusted.
+pub(in crate::ui) fn access_notice<'a>(
+    cluster: &'a Cluster,
+    data: &str,
+    nodes: impl IntoIterator<Item = &'a NodeId>,
+) -> Option<String> {
+    let model = &cluster.model;
+    let failed = nodes.into_iter().filter_map(|node| Some((node, model.access_hint(node)?)));
+    missing_from_nodes(data, failed, model.store())
 }
 
 /// The object kinds that the rows depend on.
@@ -429,6 +441,15 @@ impl Screen for Nodes {
         let store = cluster.model.store();
         let columns = columns(&cluster.model);
         draw_rows_with_usage(cx, frame, inner, (table, &columns), |id| store.node(id));
+        // The notice about usage has the same place, and usually the same cause.
+        if cx.is_full_size && cluster.sampling.notice(store).is_none() {
+            draw_notice(
+                cluster,
+                frame,
+                inner,
+                access_notice(cluster, "host metrics", table.visible_rows()),
+            );
+        }
     }
 
     fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {

@@ -1,5 +1,9 @@
 //! The Overview, which lays out panes for services, nodes, the selection's tasks, and events or
-//! logs.
+//! logs. A wide terminal adds a sidebar with problems and usage.
+
+mod sidebar;
+
+use std::cell::Cell;
 
 use ratatui::{
     Frame,
@@ -8,6 +12,7 @@ use ratatui::{
 };
 
 use crate::{
+    cluster::Subject,
     config::Slot,
     ui::{
         app::cluster::Cluster,
@@ -52,6 +57,12 @@ fn other_screen_hints(cluster: &Cluster) -> Line<'static> {
 
 /// Minimum terminal width for showing events and logs side by side.
 const SIDE_BY_SIDE_MIN_WIDTH: u16 = 180;
+/// Minimum terminal width for showing the sidebar next to the events.
+const SIDEBAR_MIN_WIDTH: u16 = 140;
+/// The height that the sidebar keeps even if there are few events.
+const SIDEBAR_HEIGHT: u16 = 12;
+/// The share of the width that the panes on the left take up.
+const LEFT_PERCENT: u16 = 61;
 
 /// The focus and layout of the Overview.
 #[derive(Debug)]
@@ -64,6 +75,8 @@ pub struct Overview {
     /// Whether the Tasks pane follows the selected node instead of the selected service.
     pub shows_node_tasks: bool,
     split: Split,
+    /// Whether the last frame had usage charts.
+    has_charts: Cell<bool>,
 }
 
 impl Default for Overview {
@@ -74,6 +87,7 @@ impl Default for Overview {
             shows_logs: false,
             shows_node_tasks: false,
             split: Split::default(),
+            has_charts: Cell::default(),
         }
     }
 }
@@ -121,6 +135,18 @@ impl Screens {
         columns >= SIDE_BY_SIDE_MIN_WIDTH && self.logs.log.is_some()
     }
 
+    /// Returns true if the events leave room for the sidebar. Logs need the whole width.
+    fn has_sidebar(&self, area: Rect) -> bool {
+        let shows_logs = self.overview.shows_logs || self.shows_events_and_logs(area.width);
+        area.width >= SIDEBAR_MIN_WIDTH && !is_tabbed(area) && !self.overview.zoomed && !shows_logs
+    }
+
+    /// Returns the object whose usage the sidebar shows, if any.
+    pub fn sidebar_subject(&self, cluster: &Cluster) -> Option<Subject> {
+        let is_shown = self.view == View::Overview && self.overview.has_charts.get();
+        is_shown.then(|| sidebar::subject(cluster, self.task_parent(cluster).as_ref())).flatten()
+    }
+
     /// Returns the visible panes and their areas.
     pub fn panes(&self, area: Rect) -> Vec<(View, Rect)> {
         let pane = self.overview.pane;
@@ -154,14 +180,16 @@ impl Screens {
         let middle = split.middle_height.map_or(task_rows.clamp(6, area.height * 3 / 10), |n| {
             n.clamp(4, area.height - top - 6)
         });
-        let (top, middle) = self.distribute_spare_rows(area.height, top, middle, (rows, task_rows));
+        let (top, middle) = self.distribute_spare_rows(area, top, middle, (rows, task_rows));
         let [top, middle, bottom] = Layout::vertical([
             Constraint::Length(top),
             Constraint::Length(middle),
             Constraint::Min(6),
         ])
         .areas(area);
-        let left = split.left_width.map_or(area.width * 61 / 100, |n| n.clamp(30, area.width - 30));
+        let left = split
+            .left_width
+            .map_or(area.width * LEFT_PERCENT / 100, |n| n.clamp(30, area.width - 30));
         let [left, right] =
             Layout::horizontal([Constraint::Length(left), Constraint::Min(30)]).areas(top);
         let mut panes = vec![(View::Services, left), (View::Nodes, right), (View::Tasks, middle)];
@@ -169,6 +197,9 @@ impl Screens {
             let [events, logs] =
                 Layout::horizontal([Constraint::Percentage(45), Constraint::Min(80)]).areas(bottom);
             panes.extend([(View::Events, events), (View::Logs, logs)]);
+        } else if self.has_sidebar(area) {
+            let width = area.width * LEFT_PERCENT / 100;
+            panes.push((View::Events, Rect { width, ..bottom }));
         } else {
             let shown = if self.overview.shows_logs { View::Logs } else { View::Events };
             panes.push((shown, bottom));
@@ -180,7 +211,7 @@ impl Screens {
     /// and the Events pane doesn't.
     fn distribute_spare_rows(
         &self,
-        total_height: u16,
+        area: Rect,
         top: u16,
         middle: u16,
         desired: (u16, u16),
@@ -188,8 +219,9 @@ impl Screens {
         if self.overview.shows_logs {
             return (top, middle);
         }
-        let split = self.overview.split;
-        let events = (self.events.table.rows().len() as u16).saturating_add(3).max(6);
+        let (split, total_height) = (self.overview.split, area.height);
+        let min_height = if self.has_sidebar(area) { SIDEBAR_HEIGHT } else { 6 };
+        let events = (self.events.table.rows().len() as u16).saturating_add(3).max(min_height);
         let mut spare =
             total_height.saturating_sub(top + middle).saturating_sub(events.max(total_height / 5));
         let mut grow = |rows: u16, desired: u16, fixed: Option<u16>| {
@@ -271,6 +303,11 @@ impl Screens {
         {
             first.height += std::mem::take(&mut second.height);
         }
+        let events = panes.last().map(|(_, events)| *events).filter(|_| self.has_sidebar(area));
+        self.overview.has_charts.set(events.is_some_and(|events| {
+            let place = Rect { x: events.right(), width: area.width - events.width, ..events };
+            sidebar::draw(shared_cx.cluster, task_parent.as_ref(), frame, place)
+        }));
         for (view, area) in panes {
             let mut cx = cx(view);
             cx.hidden_tab = hidden_tab;

@@ -9,7 +9,10 @@ use crate::{
     ui::{
         app::{cluster::Cluster, model::Model},
         input::actions::{ActionKind, KeyContext},
-        screen::list::{List, ListKind, column},
+        screen::{
+            list::{List, ListKind, column},
+            nodes::access_notice,
+        },
         table::{
             Row,
             columns::{Cell, Column, Key},
@@ -186,7 +189,9 @@ impl ListKind for VolumeKind {
             Some(at) => Some(format!("Sizes were requested {} ago.", model.age(Some(at)))),
             None => key.map(|key| format!("Press {key} to measure sizes.")),
         };
-        let gap = storage.volumes.gap(model.store());
+        let unread = model.order.nodes.iter().filter(|node| storage.volumes.on(node).is_none());
+        let gap = access_notice(cluster, "volumes", unread)
+            .or_else(|| storage.volumes.gap(model.store()));
         let sizes = sizes.map(|text| (text, Slot::Dim));
         sizes.into_iter().chain(gap.map(|text| (text, Slot::Warn))).collect()
     }

@@ -8,28 +8,72 @@ const BLOCKS: [char; 9] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇',
 /// Returns the value at the top of a chart. This is the limit if there is one. Otherwise it leaves
 /// room above the peak, and is high enough that the noise of an idle task stays flat.
 pub fn scale(metric: Metric, history: &[Option<f64>], limit: Option<f64>) -> f64 {
-    let peak = history.iter().flatten().copied().fold(0.0, f64::max);
-    let min = match metric {
+    limit.unwrap_or((peak(history) * 1.5).max(min_scale(metric)))
+}
+
+/// Like [`scale`], for a chart with a labeled axis. The value is round, so that it rarely changes,
+/// and it is never below the peak.
+pub fn axis_scale(metric: Metric, history: &[Option<f64>], limit: Option<f64>) -> f64 {
+    let peak = peak(history);
+    let needed = (peak * 1.1).max(min_scale(metric));
+    match (limit, metric) {
+        (Some(limit), _) => limit.max(peak),
+        (None, Metric::Cpu) => {
+            let magnitude = 10_f64.powf(needed.log10().floor());
+            let mut round =
+                [1.0, 1.5, 2.0, 3.0, 4.0, 6.0, 8.0].into_iter().map(|digit| digit * magnitude);
+            round.find(|scale| *scale >= needed).unwrap_or(10.0 * magnitude)
+        }
+        (None, _) => {
+            let power = needed.log2().ceil().exp2();
+            if needed <= power * 0.75 { power * 0.75 } else { power }
+        }
+    }
+}
+
+fn peak(history: &[Option<f64>]) -> f64 {
+    history.iter().flatten().copied().fold(0.0, f64::max)
+}
+
+fn min_scale(metric: Metric) -> f64 {
+    match metric {
         Metric::Cpu => 10.0,
         Metric::Memory => 16.0 * 1024.0 * 1024.0,
         Metric::NetworkIn | Metric::NetworkOut | Metric::DiskRead | Metric::DiskWrite => 8_192.0,
+    }
+}
+
+/// Stretches or compresses `history` to `cells` values. Each is the peak of the steps that it covers.
+pub fn resample(history: &[Option<f64>], cells: usize) -> Vec<Option<f64>> {
+    let cell = |cell: usize| {
+        let (start, end) = (cell * history.len() / cells, (cell + 1) * history.len() / cells);
+        history.get(start..end.max(start + 1))?.iter().flatten().copied().reduce(f64::max)
     };
-    limit.unwrap_or((peak * 1.5).max(min))
+    (0..cells).map(cell).collect()
 }
 
 /// Renders `history` as `height` lines, top first. If it has more than `width` steps, each cell
 /// shows the peak of the steps that it covers.
 pub fn chart(history: &[Option<f64>], scale: f64, width: usize, height: usize) -> Vec<String> {
-    let cells = width.min(history.len());
-    let level = |cell: usize| {
-        let steps = &history[cell * history.len() / cells..(cell + 1) * history.len() / cells];
-        let Some(peak) = steps.iter().flatten().copied().reduce(f64::max) else { return 0 };
-        ((peak / scale * (height * 8) as f64).round() as usize).max(1)
-    };
-    let levels: Vec<usize> = (0..cells).map(level).collect();
+    let level = |peak: f64| ((peak / scale * (height * 8) as f64).round() as usize).max(1);
+    let cells = resample(history, width.min(history.len()));
+    let levels: Vec<usize> = cells.into_iter().map(|peak| peak.map_or(0, level)).collect();
     let line =
         |row: usize| levels.iter().map(|n| BLOCKS[n.saturating_sub(row * 8).min(8)]).collect();
     (0..height).rev().map(line).collect()
+}
+
+/// Like [`chart`], but only the top of each bar is solid, so that a large chart stays light.
+pub fn area_chart(history: &[Option<f64>], scale: f64, height: usize) -> Vec<String> {
+    let mut is_below_top = vec![false; history.len()];
+    let shade = |line: String| {
+        let cells = line.chars().zip(&mut is_below_top);
+        let shade_cell = |(symbol, is_below_top): (char, &mut bool)| {
+            if std::mem::replace(is_below_top, symbol != ' ') { '░' } else { symbol }
+        };
+        cells.map(shade_cell).collect()
+    };
+    chart(history, scale, history.len(), height).into_iter().map(shade).collect()
 }
 
 #[cfg(test)]

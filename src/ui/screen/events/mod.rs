@@ -362,7 +362,7 @@ fn trend_spans(cluster: &Cluster, width: u16) -> Vec<Span<'static>> {
         trend::failures(cluster.model.store().journal(), cluster.model.now, SPARKLINE_MINUTES);
     let running = cluster.trend.running();
     let running = &running[running.len().saturating_sub(SPARKLINE_MINUTES)..];
-    if width < 100 || cluster.connection().last_update.is_none() {
+    if width < 85 || cluster.connection().last_update.is_none() {
         return Vec::new();
     }
     let dim = cluster.style(Slot::Dim);
@@ -376,7 +376,7 @@ fn trend_spans(cluster: &Cluster, width: u16) -> Vec<Span<'static>> {
         cluster.style(Slot::Border),
     ));
     spans.push(Span::styled(format!(" {sum} "), cluster.style(slot)));
-    if running.len() > 1 {
+    if running.len() > 1 && width >= 100 {
         spans.push(Span::styled("running ", dim));
         spans.push(Span::styled(
             format!("{} ", sparkline::sparkline(running, SPARKLINE_MINUTES)),

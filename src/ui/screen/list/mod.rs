@@ -67,6 +67,12 @@ pub(in crate::ui) trait ListKind {
         Vec::new()
     }
 
+    /// Draws details of the selected row at the bottom of `area`, and returns the area that remains
+    /// for the list.
+    fn draw_details(_: Cx<'_>, _: &Table<Self::Row>, _: &mut Frame<'_>, area: Rect) -> Rect {
+        area
+    }
+
     /// Counts the objects without building rows.
     fn count(store: &Store) -> usize;
 
@@ -133,6 +139,7 @@ impl<K: ListKind> Screen for List<K> {
         if !is_listed && table.total == 0 {
             heading = Line::styled(format!(" {} ? ", K::TITLE), cluster.style(Slot::Title));
         }
+        let area = K::draw_details(cx, table, frame, area);
         let inner = draw_border(cluster, frame, area, heading, cx.focused);
         let inner = draw_notes(cluster, frame, inner, &K::notes(cluster));
         if table.rows().is_empty() {

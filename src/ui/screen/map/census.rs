@@ -16,7 +16,7 @@ use crate::{
 const FAILURE_WINDOW: Duration = Duration::from_secs(300);
 
 /// The state that a cell shows, from worst to best.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(in crate::ui) enum CellState {
     /// The task failed recently, or its node is down.
     Failed,
@@ -30,7 +30,7 @@ impl CellState {
     pub const ALL: [Self; 4] = [Self::Failed, Self::Blocked, Self::Starting, Self::Running];
 
     /// Returns the state to show for a task, or `None` if the task is only history.
-    fn of(task: &Task, store: &Store, now: Timestamp) -> Option<Self> {
+    pub fn of(task: &Task, store: &Store, now: Timestamp) -> Option<Self> {
         if task.state.is_terminal() {
             let is_recent = task.since.is_some_and(|since| since.age(now) < FAILURE_WINDOW);
             return (task.failed() && (is_recent || task.is_wanted())).then_some(Self::Failed);

@@ -1,5 +1,7 @@
 //! Draws the nodes of the map, for both the Map screen and the wall.
 
+use std::collections::HashMap;
+
 use ratatui::{
     Frame,
     layout::Rect,
@@ -10,9 +12,11 @@ use ratatui::{
 use super::{
     census::{CellState, NodeCensus},
     grid::Grid,
+    labels::{self, Grouping, HIGHLIGHT_GLYPH, LabelView, Pending},
+    meters,
 };
 use crate::{
-    cluster::{Availability, Node, NodeState, StatePart},
+    cluster::{Availability, Node, NodeId, NodeState, StatePart, Task, TaskId},
     config::Slot,
     ui::{
         app::cluster::Cluster,
@@ -28,6 +32,17 @@ const CELL_PITCHES: [(u16, u16); 4] = [(6, 3), (3, 2), (2, 1), (1, 1)];
 const MIN_NAMED_LINE_WIDTH: u16 = 16;
 /// The columns of a box's title that the border, the glyph and the task count take up.
 const TITLE_OVERHEAD: u16 = 10;
+/// The tasks of a node that has more than this are always drawn as cells.
+const MAX_NAMED_TASKS: usize = 200;
+/// The most rows of names in the box of pending tasks.
+const MAX_PENDING_ROWS: u16 = 4;
+
+/// The result of drawing a page.
+pub(in crate::ui) struct DrawnPage {
+    pub legend: Line<'static>,
+    /// The area of each task name.
+    pub labels: Vec<(Rect, TaskId)>,
+}
 
 /// One page of the map.
 pub(in crate::ui) struct MapView<'a> {
@@ -38,9 +53,13 @@ pub(in crate::ui) struct MapView<'a> {
     /// The index of the first node on the page.
     pub first: usize,
     pub selected: Option<usize>,
+    /// The selected task, whose service is highlighted on all nodes.
+    pub selected_task: Option<&'a Task>,
     pub is_marked: &'a dyn Fn(&NodeCensus) -> bool,
     /// Whether to draw names in large letters if the boxes have room for them.
     pub large_names: bool,
+    /// Whether the host metrics of the nodes on the page are being read.
+    pub reads_hosts: bool,
 }
 
 /// Returns the reason that the tasks can't be drawn, if there is one.
@@ -61,9 +80,47 @@ pub(in crate::ui) fn condition(node: &Node) -> Option<&str> {
     }
 }
 
+/// Divides `area` between the nodes and the box of pending tasks, which may be empty.
+pub(in crate::ui) fn split_pending(pending: &Pending, area: Rect) -> [Rect; 2] {
+    let rows = (area.height / 8).min(MAX_PENDING_ROWS).min(pending.labels.len().min(255) as u16);
+    let height = if rows > 0 { rows + 2 } else { 0 };
+    let nodes = Rect { height: area.height - height, ..area };
+    [nodes, Rect { y: nodes.bottom(), height, ..area }]
+}
+
+/// Draws the box of the tasks that have no node. Returns the area of each name.
+pub(in crate::ui) fn draw_pending(
+    cluster: &Cluster,
+    pending: &Pending,
+    selected: Option<&Task>,
+    frame: &mut Frame<'_>,
+    area: Rect,
+) -> Vec<(Rect, TaskId)> {
+    if area.is_empty() {
+        return Vec::new();
+    }
+    let cursor = selected.filter(|task| task.node.is_none());
+    let all =
+        LabelView { cluster, labels: &pending.labels, selected, has_cursor: cursor.is_some() };
+    let inside = Rect { width: area.width.saturating_sub(2), height: area.height - 2, ..area };
+    let capacity = all.capacity(inside).max(1);
+    let covers = |task| pending.labels.iter().position(|label| label.covers(task, &cluster.model));
+    let page = cursor.and_then(covers).unwrap_or(0) / capacity;
+    let labels = pending.labels.chunks(capacity).nth(page).unwrap_or_default();
+    let more = match pending.labels.len() - labels.len() {
+        0 => String::new(),
+        hidden => format!("({hidden} more not shown) "),
+    };
+    let title = Line::from(vec![
+        Span::styled(" Pending ", cluster.style(Slot::Warn)),
+        Span::styled(format!("{} without a node {more}", pending.count), cluster.style(Slot::Dim)),
+    ]);
+    let inner = draw_border(cluster, frame, area, title, cursor.is_some());
+    LabelView { labels, ..all }.draw(frame, inner)
+}
+
 impl MapView<'_> {
-    /// Draws the page and returns its legend.
-    pub fn draw(&self, frame: &mut Frame<'_>) -> Line<'static> {
+    pub fn draw(&self, frame: &mut Frame<'_>) -> DrawnPage {
         let store = self.cluster.model.store();
         let page = self.nodes.iter().enumerate().skip(self.first).take(self.grid.capacity());
         let page: Vec<(usize, &NodeCensus, &Node)> = page
@@ -72,8 +129,9 @@ impl MapView<'_> {
         let names: Vec<_> = page.iter().map(|(.., node)| text::clean(&node.hostname)).collect();
         let names: Vec<&str> = names.iter().map(|name| &**name).collect();
         let (width, height) = self.grid.node_size();
-        let has_room = self.large_names && height >= 2 * caption::HEIGHT + 2;
-        let large_names = has_room.then(|| caption::fit_names(&names, width - 4, 1)).flatten();
+        let has_room = self.large_names && height >= 2 * caption::MIN_HEIGHT + 4;
+        let large_names =
+            has_room.then(|| caption::fit_names(&names, width - 4, caption::MIN_SCALE)).flatten();
         let longest = names.iter().map(|name| text::width(name)).max().unwrap_or(0);
         let name_width = match self.grid.has_boxes {
             true => usize::from(width - TITLE_OVERHEAD),
@@ -81,14 +139,17 @@ impl MapView<'_> {
             false => 0,
         };
         let names = text::shorten_names(&names, name_width.max(1));
-        let mut cell_areas = Vec::new();
+        let (mut cell_areas, mut label_areas) = (Vec::new(), Vec::new());
         for (position, (index, census, node)) in page.iter().enumerate() {
             let area = self.grid.node_area(index - self.first);
             let mut heading = self.heading(*index, node);
             let name = &names[position];
             let style = self.cluster.style(nodes::state_color(node));
-            let mut cells = if self.grid.has_boxes {
-                heading.push_span(Span::styled(format!(" {name} "), style));
+            let cells = if self.grid.has_boxes {
+                heading.push_span(Span::styled(
+                    format!(" {name} "),
+                    style.add_modifier(Modifier::BOLD),
+                ));
                 let status = condition(node).map_or_else(
                     || census.count(CellState::Running).to_string(),
                     |condition| text::clean(condition).into_owned(),
@@ -97,7 +158,13 @@ impl MapView<'_> {
                     .push_span(Span::styled(format!("{status} "), self.cluster.style(Slot::Dim)));
                 let is_selected = self.selected == Some(*index);
                 let inner = draw_border(self.cluster, frame, area, heading, is_selected);
-                Rect { x: inner.x + 1, width: inner.width.saturating_sub(1), ..inner }
+                let large_name = large_names.as_ref().map(|names| names[position].as_str());
+                let tasks = self.draw_above_tasks(node, large_name, frame, inner);
+                if let Some(areas) = self.draw_labels(census, frame, tasks) {
+                    label_areas.extend(areas);
+                    continue;
+                }
+                Rect { x: tasks.x + 1, width: tasks.width.saturating_sub(1), ..tasks }
             } else {
                 if name_width > 0 {
                     let padding = name_width.saturating_sub(text::width(name)) + 1;
@@ -110,19 +177,70 @@ impl MapView<'_> {
                 frame.render_widget(heading, area);
                 Rect { x: area.x + indent, width: area.width.saturating_sub(indent), ..area }
             };
-            if let Some(large_names) = &large_names {
-                caption::draw(&large_names[position], 1, cells, frame.buffer_mut(), style);
-                let offset = caption::HEIGHT + u16::from(cells.height > 2 * caption::HEIGHT);
-                cells = Rect { y: cells.y + offset, height: cells.height - offset, ..cells };
-            }
             cell_areas.push((*census, cells));
         }
         let (pitch, tasks_per_cell) =
-            self.scale(cell_areas.first().map_or(Rect::ZERO, |(_, area)| *area));
+            cell_areas.first().map_or(((1, 1), 1), |(_, area)| self.scale(*area));
+        let highlighted = self.count_highlighted();
         for (census, area) in cell_areas {
-            self.draw_cells(census.cells(tasks_per_cell), pitch, area, frame);
+            let highlighted = highlighted.get(&census.id).map_or(0, |n| n.div_ceil(tasks_per_cell));
+            self.draw_cells(census.cells(tasks_per_cell), highlighted, pitch, area, frame);
         }
-        self.legend(tasks_per_cell)
+        DrawnPage { legend: self.legend(tasks_per_cell), labels: label_areas }
+    }
+
+    /// Draws the large name and the meters inside a box. Returns the area that is left for tasks.
+    fn draw_above_tasks(
+        &self,
+        node: &Node,
+        large_name: Option<&str>,
+        frame: &mut Frame<'_>,
+        inner: Rect,
+    ) -> Rect {
+        let mut padded = Rect { x: inner.x + 1, width: inner.width.saturating_sub(1), ..inner };
+        if let Some(name) = large_name {
+            let style = self.cluster.style(nodes::state_color(node));
+            caption::draw(name, caption::MIN_SCALE, padded, frame.buffer_mut(), style);
+            padded.y += caption::MIN_HEIGHT + 1;
+        }
+        let height = self.grid.meter_rows();
+        if height > 0 {
+            let width = padded.width - u16::from(height > 1);
+            let reads_host = self.reads_hosts && !node.is_embedded();
+            meters::draw(self.cluster, node, reads_host, frame, Rect { width, height, ..padded });
+        }
+        let y = padded.y + height;
+        Rect { y, height: inner.bottom().saturating_sub(y), ..inner }
+    }
+
+    /// Draws the names of a node's tasks, or else those of their services. Returns the area of
+    /// each, or `None` if neither fit.
+    fn draw_labels(
+        &self,
+        census: &NodeCensus,
+        frame: &mut Frame<'_>,
+        area: Rect,
+    ) -> Option<Vec<(Rect, TaskId)>> {
+        if census.total() > MAX_NAMED_TASKS {
+            return None;
+        }
+        let (cluster, selected) = (self.cluster, self.selected_task);
+        let has_cursor = selected.is_some_and(|task| task.node.as_ref() == Some(&census.id));
+        [Grouping::BySlot, Grouping::ByService].into_iter().find_map(|grouping| {
+            let labels = labels::on_node(&census.id, grouping, &cluster.model);
+            let view = LabelView { cluster, labels: &labels, selected, has_cursor };
+            (labels.len() <= view.capacity(area)).then(|| view.draw(frame, area))
+        })
+    }
+
+    /// Counts the running tasks of the highlighted service on each node.
+    fn count_highlighted(&self) -> HashMap<&NodeId, usize> {
+        let (store, mut counts) = (self.cluster.model.store(), HashMap::new());
+        let tasks = self.selected_task.into_iter().flat_map(|task| store.tasks_of(&task.service));
+        for node in tasks.filter(|task| store.is_running(task)).filter_map(|t| t.node.as_ref()) {
+            *counts.entry(node).or_default() += 1;
+        }
+        counts
     }
 
     /// Returns the cursor or mark, followed by the node's status glyph.
@@ -157,9 +275,11 @@ impl MapView<'_> {
         ((1, 1), larger.take_while(|scale| *scale <= 2 * smallest).find(fits).unwrap_or(smallest))
     }
 
+    /// Draws `cells`, of which the first `highlighted` running ones stand for the selected service.
     fn draw_cells(
         &self,
         cells: impl Iterator<Item = CellState>,
+        mut highlighted: usize,
         (pitch_x, pitch_y): (u16, u16),
         area: Rect,
         frame: &mut Frame<'_>,
@@ -170,10 +290,18 @@ impl MapView<'_> {
         let width = if pitch_y > 1 { 2 * height } else { 1 };
         for (state, (column, row)) in cells.zip(positions) {
             let (glyph, slot, _) = state.appearance();
+            let (glyph, block, slot) = match (state, self.selected_task) {
+                (CellState::Running, Some(_)) if highlighted > 0 => {
+                    highlighted -= 1;
+                    (HIGHLIGHT_GLYPH, HIGHLIGHT_GLYPH, Slot::Marked)
+                }
+                (CellState::Running, Some(_)) => (glyph, "█", Slot::Dim),
+                _ => (glyph, "█", slot),
+            };
             let style = self.style(slot);
             let (symbol, style) = match (width, state) {
                 (1, _) => (glyph, style),
-                (_, CellState::Running) => ("█", style),
+                (_, CellState::Running) => (block, style),
                 _ => (glyph, style.add_modifier(Modifier::REVERSED)),
             };
             let cell =

@@ -49,6 +49,12 @@ impl Grid {
         (self.area.width / self.columns.max(1), height)
     }
 
+    /// Returns the rows that the meters take up in each box.
+    pub fn meter_rows(&self) -> u16 {
+        let (width, height) = self.node_size();
+        super::meters::height(width.saturating_sub(2), height.saturating_sub(2))
+    }
+
     /// Returns the area of the node at `index` on the page.
     pub fn node_area(&self, index: usize) -> Rect {
         let (rows, (width, height)) = (usize::from(self.rows.max(1)), self.node_size());

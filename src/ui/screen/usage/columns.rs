@@ -6,14 +6,14 @@ use crate::{
     cluster::{Measurement, Metric, Subject, UsageTotal},
     config::Slot,
     ui::{
-        app::model::Model,
+        app::{cluster::Cluster, model::Model},
         chrome,
         screen::Cx,
         table::{
             Row, Table,
             columns::{Cell, Column, Key},
         },
-        widget::{text, usage_chart},
+        widget::{bar::level_color, text, usage_chart},
     },
 };
 
@@ -62,11 +62,10 @@ pub(super) fn key(row: &impl HasUsage, model: &Model, metric: Metric) -> Key<'st
 
 /// Returns the color for a value, which depends on the task that is closest to its limit.
 pub(in crate::ui) fn color(total: &UsageTotal) -> Slot {
-    match (total.measurement.current(), total.max_limit_ratio.unwrap_or(0.0)) {
+    match (total.measurement.current(), level_color(total.max_limit_ratio.unwrap_or(0.0))) {
         (None, _) => Slot::Dim,
-        (_, 0.95..) => Slot::Critical,
-        (_, 0.8..) => Slot::Warn,
-        _ => Slot::Text,
+        (_, Slot::Ok) => Slot::Text,
+        (_, slot) => slot,
     }
 }
 
@@ -107,8 +106,7 @@ fn is_sorted_by_usage<T: Row, R>(table: &Table<T>, columns: &[Column<R>]) -> boo
     table.sort_label().is_none() && columns.get(table.sort).is_some_and(is_usage_column)
 }
 
-/// Returns true if the table shows usage. A pane of the Overview has no room for it, and leaving it
-/// out means that an idle skep sends no stats requests.
+/// Returns true if the table shows usage. A pane of the Overview has no room for it.
 fn shows_usage<T: Row, R>(cx: Cx<'_>, table: &Table<T>, columns: &[Column<R>]) -> bool {
     let has_usage =
         columns.iter().enumerate().any(|(i, c)| is_usage_column(c) && table.has_column(i));
@@ -146,11 +144,22 @@ pub(in crate::ui) fn draw_rows_with_usage<'a, T: Row, R: 'a>(
     };
     let columns: Vec<Column<R>> = columns.iter().map(adjust).collect();
     chrome::draw_rows(cluster, frame, inner, (table, &columns, cx.focused), object);
-    if let Some(notice) = cluster.sampling.notice(cluster.model.store()).filter(|_| is_shown) {
-        let width = usize::from(inner.width.saturating_sub(2));
-        let notice = format!(" {} ", text::truncate(&text::clean(&notice), width));
-        let area = Rect { y: inner.bottom(), height: 1, ..inner }.intersection(frame.area());
-        let area = Rect { width: area.width.min(text::width(&notice) as u16), ..area };
-        frame.render_widget(Line::styled(notice, cluster.style(Slot::Warn)), area);
+    if is_shown {
+        draw_notice(cluster, frame, inner, cluster.sampling.notice(cluster.model.store()));
     }
+}
+
+/// Draws the reason for missing data, if there is one, on the border below `inner`.
+pub(in crate::ui) fn draw_notice(
+    cluster: &Cluster,
+    frame: &mut Frame<'_>,
+    inner: Rect,
+    notice: Option<String>,
+) {
+    let Some(notice) = notice else { return };
+    let width = usize::from(inner.width.saturating_sub(2));
+    let notice = format!(" {} ", text::truncate(&text::clean(&notice), width));
+    let area = Rect { y: inner.bottom(), height: 1, ..inner }.intersection(frame.area());
+    let area = Rect { width: area.width.min(text::width(&notice) as u16), ..area };
+    frame.render_widget(Line::styled(notice, cluster.style(Slot::Warn)), area);
 }

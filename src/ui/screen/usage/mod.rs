@@ -1,22 +1,36 @@
-//! The Usage screen, which lists the services that use the most memory.
+//! The Usage screen, which lists the services that use the most memory above charts of the
+//! selected one.
 
+pub(in crate::ui) mod charts;
 pub(in crate::ui) mod columns;
 
 use std::{borrow::Cow, sync::Arc};
 
-use self::columns::{HasUsage, color, cpu_column, key, memory_column, total};
+use ratatui::{Frame, layout::Rect};
+
+use self::columns::{HasUsage, cpu_column, key, memory_column, total};
 use crate::{
     cluster::{DataKind, Metric, ServiceId, StatePart, Store, Subject},
     config::Slot,
     ui::{
         app::{cluster::Cluster, model::Model},
-        screen::list::{List, ListKind, column},
+        screen::{
+            Cx,
+            list::{List, ListKind, column},
+        },
         table::{
-            Row,
+            Row, Table,
             columns::{Cell, Column, Key},
         },
+        widget::bar::{level_color, share_bar},
     },
 };
+
+/// The width of a meter in the table.
+const METER_WIDTH: usize = 8;
+const MIN_METER_WIDTH: usize = 4;
+/// The rows that the table's borders and column headings take up.
+const TABLE_CHROME_HEIGHT: u16 = 3;
 
 pub(in crate::ui) type Usage = List<UsageKind>;
 
@@ -49,11 +63,17 @@ fn tasks_cell(row: &UsageRow, model: &Model) -> Cell<'static> {
     }
 }
 
-/// Returns a cell with the share of its limit that the service's busiest task uses.
+/// Returns a meter of the share of its limit that the service's busiest task uses.
 fn limit_cell(row: &UsageRow, model: &Model, metric: Metric) -> Cell<'static> {
-    let total = total(row, model, metric);
-    let percent = total.max_limit_ratio.map(|ratio| format!("{:.0}%", ratio * 100.0));
-    Cell::new(percent.unwrap_or_default(), color(&total))
+    let Some(share) = total(row, model, metric).max_limit_ratio else { return Cell::dim("") };
+    let format = move |width: usize| {
+        let percent = format!("{:>3.0}%", share * 100.0);
+        match width.saturating_sub(percent.len() + 1).min(METER_WIDTH) {
+            ..MIN_METER_WIDTH => percent,
+            cells => format!("{} {percent}", share_bar(share, cells)),
+        }
+    };
+    Cell::new(format(usize::MAX), level_color(share)).with_short_form(format)
 }
 
 fn limit_key(row: &UsageRow, model: &Model, metric: Metric) -> Key<'static> {
@@ -112,8 +132,8 @@ impl ListKind for UsageKind {
         }),
         Column { min: 18, drop_priority: 0, ..memory_column() },
         Column { min: 12, drop_priority: 0, ..cpu_column() },
-        metric_column!("MEM/LIMIT", 1, limit_cell, limit_key, Memory),
-        metric_column!("CPU/LIMIT", 5, limit_cell, limit_key, Cpu),
+        Column { min: 9, max: 13, ..metric_column!("MEM/LIMIT", 1, limit_cell, limit_key, Memory) },
+        Column { min: 9, max: 13, ..metric_column!("CPU/LIMIT", 5, limit_cell, limit_key, Cpu) },
         metric_column!("MEM RSV", 2, reserved_cell, reserved_key, Memory),
         metric_column!("CPU RSV", 6, reserved_cell, reserved_key, Cpu),
         metric_column!("NET IN", 3, rate_cell, key, NetworkIn),
@@ -129,6 +149,23 @@ impl ListKind for UsageKind {
             Some(UsageRow { id: id.clone(), name: store.service(id)?.name.clone() })
         };
         running.filter_map(to_row).collect()
+    }
+
+    fn draw_details(
+        cx: Cx<'_>,
+        table: &Table<UsageRow>,
+        frame: &mut Frame<'_>,
+        area: Rect,
+    ) -> Rect {
+        // Rows come and go with a service's tasks, which must not resize the charts.
+        let rows = u16::try_from(cx.cluster.model.store().services().len()).unwrap_or(u16::MAX);
+        let height = rows.saturating_add(TABLE_CHROME_HEIGHT).min(area.height * 3 / 5);
+        let below = Rect { y: area.y + height, height: area.height - height, ..area };
+        let Some(row) = table.current().filter(|_| below.height >= charts::MIN_HEIGHT) else {
+            return area;
+        };
+        charts::draw(cx.cluster, &Self::subject(row), frame, below);
+        Rect { height, ..area }
     }
 
     fn count(store: &Store) -> usize {

@@ -8,8 +8,9 @@ use crate::{
         app::cluster::Cluster,
         screen::map::{
             census::take_census,
-            draw::{MapView, missing_data},
+            draw::{MapView, draw_pending, missing_data, split_pending},
             grid::Grid,
+            labels::Pending,
         },
     },
 };
@@ -21,16 +22,21 @@ pub(super) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         return frame.render_widget(line, Rect { y: area.y + area.height / 2, height: 1, ..area });
     }
     let nodes = take_census(&cluster.model, |_| true);
+    let pending = Pending::find(&cluster.model);
+    let [above, below] = split_pending(&pending, area);
+    draw_pending(cluster, &pending, None, frame, below);
     let view = MapView {
         cluster,
-        grid: Grid::new(nodes.len(), area),
+        grid: Grid::new(nodes.len(), above),
         nodes: &nodes,
         first: 0,
+        reads_hosts: false,
         selected: None,
+        selected_task: None,
         is_marked: &|_| false,
         large_names: !cluster.settings.appearance.ascii,
     };
-    let legend = view.draw(frame);
+    let legend = view.draw(frame).legend;
     // The legend takes the blank row above the wall's footer.
     frame.render_widget(legend, Rect { y: area.bottom(), height: 1, ..area });
 }

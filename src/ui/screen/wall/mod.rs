@@ -16,7 +16,7 @@ pub use settings::WallSettings;
 use ratatui::{Frame, layout::Rect};
 
 use crate::{
-    cluster::{Subject, Timestamp},
+    cluster::{MAX_SAMPLED_NODES, Subject, Timestamp},
     grant::ClusterNo,
     ui::{
         app::{Effect, cluster::Cluster},
@@ -187,7 +187,9 @@ impl Screen for Wall {
     }
 
     fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {
-        let is_shown = self.page == WallPage::Usage(cx.cluster.no);
+        let has_meters = self.page == WallPage::Map(cx.cluster.no)
+            && cx.cluster.model.store().nodes().len() <= MAX_SAMPLED_NODES;
+        let is_shown = has_meters || self.page == WallPage::Usage(cx.cluster.no);
         let services = cx.cluster.model.store().services().filter(|_| is_shown);
         services.map(|service| Subject::Service(service.id.clone())).collect()
     }

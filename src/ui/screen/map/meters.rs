@@ -1,0 +1,144 @@
+//! The CPU, memory and disk meters at the top of a node's box.
+
+use ratatui::{
+    Frame,
+    layout::Rect,
+    text::{Line, Span},
+};
+
+use crate::{
+    cluster::{Measurement, Metric, Node, Subject},
+    config::Slot,
+    ui::{
+        app::{cluster::Cluster, model::Model},
+        widget::bar::{level_color, meter},
+    },
+};
+
+/// The smallest box, without its border, that has room for all meters in one row.
+const MIN_SIZE: (u16, u16) = (23, 3);
+/// From this height on, each meter has its own row.
+const MIN_HEIGHT_FOR_ROWS: u16 = 9;
+const LABEL_WIDTH: usize = 5;
+/// The width of a value such as ` ≥100%`.
+const PERCENT_WIDTH: usize = 6;
+/// The width of an amount such as ` 1.2G/16G`.
+const AMOUNT_WIDTH: usize = 11;
+const MIN_BAR_WIDTH: usize = 4;
+
+/// How much of one of a node's resources is in use.
+struct Reading {
+    /// The name, followed by shorter forms.
+    labels: [&'static str; 3],
+    /// The metric that has the same unit.
+    unit: Metric,
+    /// The used and the total amount, if they are known.
+    amounts: Option<(f64, f64)>,
+    /// Whether some tasks are missing from the used amount.
+    is_partial: bool,
+}
+
+impl Reading {
+    fn all(node: &Node, model: &Model) -> [Self; 3] {
+        let of_tasks = |labels, metric: Metric| {
+            let subject = Subject::Node(node.id.clone());
+            let measurement = model.store().usage_of(&subject, metric, model.now).measurement;
+            let is_empty = measurement == Measurement::NotRunning && node.is_up();
+            let used = measurement.current().or(is_empty.then_some(0.0));
+            Self {
+                labels,
+                unit: metric,
+                amounts: used.zip(metric.amount(node.nano_cpus, node.memory)),
+                is_partial: matches!(measurement, Measurement::Partial(_)),
+            }
+        };
+        let host = model.store().usage().host(&node.id).filter(|host| host.is_current(model.now));
+        let disk = host.and_then(|host| host.machine.fullest_disk()).filter(|disk| disk.total > 0);
+        let amounts = disk.map(|d| (d.total.saturating_sub(d.free) as f64, d.total as f64));
+        let disk =
+            Self { labels: ["disk", "dsk", "d"], unit: Metric::Memory, amounts, is_partial: false };
+        [
+            of_tasks(["cpu", "cpu", "c"], Metric::Cpu),
+            of_tasks(["mem", "mem", "m"], Metric::Memory),
+            disk,
+        ]
+    }
+
+    fn share(&self) -> Option<f64> {
+        self.amounts.map(|(used, total)| used / total)
+    }
+
+    /// Returns the percentage, aligned to the right of `width` columns.
+    fn percent(&self, cluster: &Cluster, width: usize) -> Span<'static> {
+        let prefix = if self.is_partial { "≥" } else { "" };
+        let (text, slot) = match self.share() {
+            Some(share) => (format!("{prefix}{:.0}%", share * 100.0), level_color(share)),
+            None => ("?".to_owned(), Slot::Dim),
+        };
+        let slot = if slot == Slot::Ok { Slot::Text } else { slot };
+        Span::styled(format!("{text:>width$}"), cluster.style(slot))
+    }
+
+    /// Returns the label and the percentage, with a bar and the amounts if they fit in `width`.
+    fn spans(&self, cluster: &Cluster, label: &str, width: usize) -> Vec<Span<'static>> {
+        let dim = cluster.style(Slot::Dim);
+        let free = width.saturating_sub(LABEL_WIDTH + PERCENT_WIDTH);
+        if free < MIN_BAR_WIDTH {
+            return vec![Span::styled(format!("{label} "), dim), self.percent(cluster, 0)];
+        }
+        let amount_width = if free >= 2 * AMOUNT_WIDTH { AMOUNT_WIDTH } else { 0 };
+        let cells = free - amount_width;
+        let mut spans = vec![Span::styled(format!("{label:LABEL_WIDTH$}"), dim)];
+        match self.share() {
+            Some(share) => spans.extend(meter(share, cells, &cluster.settings.appearance.theme)),
+            // An empty bar would look like zero.
+            None => spans.push(Span::raw(" ".repeat(cells))),
+        }
+        spans.push(self.percent(cluster, PERCENT_WIDTH));
+        if let Some((used, total)) = self.amounts.filter(|_| amount_width > 0) {
+            let amount = match self.unit {
+                Metric::Cpu => format!("{:.1}/{}", used / 100.0, total / 100.0),
+                unit => format!("{}/{}", unit.format(used), unit.format(total)),
+            };
+            spans.push(Span::styled(format!("{amount:>AMOUNT_WIDTH$}"), dim));
+        }
+        spans
+    }
+}
+
+/// Returns the rows that the meters take up in a box whose inside has this size.
+pub(super) fn height(width: u16, height: u16) -> u16 {
+    match height {
+        _ if width < MIN_SIZE.0 || height < MIN_SIZE.1 => 0,
+        MIN_HEIGHT_FOR_ROWS.. => 3,
+        _ => 1,
+    }
+}
+
+/// Draws the meters in `area`, which is as high as [`height`] says. Unless skep `reads_host`, an
+/// unknown disk is left out.
+pub(super) fn draw(
+    cluster: &Cluster,
+    node: &Node,
+    reads_host: bool,
+    frame: &mut Frame<'_>,
+    area: Rect,
+) {
+    let ([cpu, memory, disk], width) =
+        (Reading::all(node, &cluster.model), usize::from(area.width));
+    let disk = Some(disk).filter(|disk| reads_host || disk.amounts.is_some());
+    let readings: Vec<Reading> = [cpu, memory].into_iter().chain(disk).collect();
+    if area.height > 1 {
+        for (row, reading) in area.rows().zip(&readings) {
+            frame.render_widget(Line::from(reading.spans(cluster, reading.labels[0], width)), row);
+        }
+        return;
+    }
+    let width_each = (width + 1) / readings.len() - 1;
+    let line = |form: usize| {
+        let parts = readings.iter().map(|r| r.spans(cluster, r.labels[form], width_each));
+        Line::from(parts.collect::<Vec<_>>().join(&Span::raw(" ")))
+    };
+    let line = (0..2).map(line).find(|line| line.width() <= width).unwrap_or_else(|| line(2));
+    frame.render_widget(line, area);
+}
