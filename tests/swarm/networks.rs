@@ -174,3 +174,45 @@ pub fn probe_explains_why_a_published_port_is_dead(lab: &Lab) {
     let causes = ["not-listening", "bound-address", "wrong-target-port"].map(Value::from);
     assert!(code == 2 && fields("issues", "kind").ends_with(&causes), "{text}");
 }
+
+/// Only the virtual machine, node2, has IPVS.
+pub fn probe_finds_a_broken_mesh_and_a_broken_virtual_ip(_: &Lab) {
+    let lab = &Lab::with_vm([1, 0]);
+    let ssh = Ssh::new(&[lab]);
+    let config =
+        config(&ssh, lab, "ssh = \"root@{addr}\"", &[(2, "socket = \"/run/docker.sock\"")]);
+    let on_vm = |script: &str| {
+        let mut command = std::process::Command::new(ssh.path("ssh"));
+        let status = command.arg(format!("root@{}", lab.address(2))).arg(script);
+        assert!(status.status().unwrap().success(), "{script}");
+    };
+    let network = lab.docker(1, &["network", "create", "--driver", "overlay", NETWORK]);
+    let create = format!(
+        "service create --detach --no-resolve-image --name served --network {NETWORK} \
+         --constraint node.hostname==node2 --publish 8080:80 lab/app:1.0 httpd -f -p 80"
+    );
+    lab.docker(1, &create.split(' ').collect::<Vec<_>>());
+    lab.wait_for_replicas("served", "1");
+    // Returns the kinds of issue on the virtual machine, and the result for `network`.
+    let probe = |network: &str| {
+        let check = ["network", "check", network, "--probe", "--yes", "--json"];
+        let (_, text) =
+            ssh.skep(&[&["--config", &config, "-H", &lab.endpoint(1)], &check[..]].concat());
+        let json = serde_json::Deserializer::from_str(&text).into_iter::<Value>().next();
+        let result =
+            json.and_then(Result::ok).unwrap_or_else(|| panic!("{text}"))["networks"][0].take();
+        let issues = result["issues"].as_array().unwrap().iter().filter(|i| i["node"] == "node2");
+        (issues.map(|issue| issue["kind"].clone()).collect::<Vec<_>>(), result)
+    };
+    wait(TIMEOUT, "the mesh works", || probe("ingress").1["ports"][1]["state"] == "ok");
+    let (issues, result) = probe(NETWORK);
+    assert!(issues.is_empty() && result["not_tested"] == Value::Array(Vec::new()), "{result}");
+
+    on_vm("iptables -t nat -F DOCKER-INGRESS");
+    let (issues, result) = probe("ingress");
+    assert_eq!(issues, ["broken-mesh"], "{result}");
+    let load_balancer = format!("/run/docker/netns/lb_{}", &network[..9]);
+    on_vm(&format!("nsenter --net={load_balancer} iptables -t mangle -F"));
+    let (issues, result) = probe(NETWORK);
+    assert_eq!(issues, ["virtual-ip"], "{result}");
+}

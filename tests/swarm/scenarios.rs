@@ -271,6 +271,10 @@ pub const SLOW: &[(&str, Scenario)] = &[
         "maintenance: the loop in the manual reboots every node",
         maintenance::documented_loop_reboots_every_node,
     ),
+    (
+        "networks: a probe finds a broken mesh and a broken virtual IP",
+        networks::probe_finds_a_broken_mesh_and_a_broken_virtual_ip,
+    ),
     ("crashes: appear on connected nodes", crashes::appear_on_connected_nodes),
     (
         "monitor: a lost worker and a lost leader are one alert each",
