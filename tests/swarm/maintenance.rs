@@ -193,8 +193,11 @@ pub fn documented_loop_reboots_every_node(main_lab: &Lab) {
     let [out, errors] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
     assert!(output.status.success(), "{out}{errors}");
     assert_eq!(fs::read_to_string(lab.path("reboots")).unwrap(), "node4\nnode2\nnode3\nnode1\n");
-    let states = lab.docker(1, &["node", "ls", "--format", "{{.Status}} {{.Availability}}"]);
-    assert_eq!(states.lines().collect::<Vec<_>>(), ["Ready Active"; 4]);
+    // A new leader lists every node as unknown until that node has reconnected.
+    wait(LONG_TIMEOUT, "all nodes are ready and active", || {
+        let states = lab.docker(1, &["node", "ls", "--format", "{{.Status}} {{.Availability}}"]);
+        states.lines().eq(["Ready Active"; 4])
+    });
     assert_eq!(running(lab).len(), REPLICAS);
 
     // A node that stays down fails the activation, whether or not it is already active.
