@@ -486,7 +486,7 @@ fn disk_full_problem_resolves_once_a_task_starts_on_the_node() {
     w.cluster.tasks.push(running_task);
     assert_eq!(active(w.advance(6)), [RuleId::DiskFull], "the new task may still fail");
     for secs in [4, 1, 20] {
-        assert_eq!(active(w.advance(secs)), [""; 0]);
+        assert_eq!(active(w.advance(secs)), []);
     }
     // The problem does not return when the new task is stopped, for example by a drain.
     let stopped = w.cluster.tasks.last_mut().unwrap();
