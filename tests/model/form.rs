@@ -120,6 +120,57 @@ fn each_input_changes_only_its_own_field() {
 }
 
 #[test]
+fn replacement_keeps_the_options_that_it_does_not_set() {
+    let secret = "source=key2,target=token,uid=5,mode=0400";
+    let volume = "type=volume,src=v,dst=/v,readonly,volume-nocopy";
+    for (label, old, new, expected) in [
+        ("secret", secret, "key:token", "source=key,target=token,uid=5,mode=0400"),
+        ("secret", secret, "src=key,target=token,mode=0444", "source=key,target=token,uid=5"),
+        ("mount", volume, "w:/v", "type=volume,src=w,dst=/v,readonly,volume-nocopy"),
+        ("mount", volume, "w:/v:rw", "type=volume,src=w,dst=/v,volume-nocopy"),
+        ("mount", volume, "/srv:/v", "/srv:/v:ro"),
+    ] {
+        let entry = |texts: &[&str]| {
+            let mut draft = Draft::empty(&store());
+            texts.iter().for_each(|text| set(&mut draft, label, text).unwrap());
+            draft.spec(&store()).unwrap()
+        };
+        assert_eq!(entry(&[old, new]), entry(&[expected]), "{new}");
+    }
+}
+
+#[test]
+fn option_is_reset_by_deleting_it_from_the_entry_but_not_by_the_short_notation() {
+    for (text, mode) in [("key2:key", 0o440), ("source=key2,target=key", 0o444)] {
+        let mut draft = Draft::edit(document(spec()), &store());
+        draft.set(rows(&draft, "secret")[0], text, &store()).unwrap();
+        let spec = draft.spec(&store()).unwrap();
+        assert_eq!(spec["TaskTemplate"]["ContainerSpec"]["Secrets"][0]["File"]["Mode"], mode);
+    }
+}
+
+#[test]
+fn health_check_is_set_in_each_notation_and_cleared() {
+    for (text, test) in [
+        ("curl -f 'http://h/' || exit 1", json!(["CMD-SHELL", "curl -f 'http://h/' || exit 1"])),
+        ("CMD /check 'a b'", json!(["CMD", "/check", "a b"])),
+        ("none", json!(["NONE"])),
+        ("CMD-SHELL none", json!(["CMD-SHELL", "none"])),
+    ] {
+        let mut draft = Draft::edit(document(spec()), &store());
+        set(&mut draft, "test", text).unwrap();
+        set(&mut draft, "interval", "5s").unwrap();
+        assert_eq!(draft.text(rows(&draft, "test")[0]), text);
+        let mut after = spec();
+        after["TaskTemplate"]["ContainerSpec"]["Healthcheck"] =
+            json!({ "Test": test, "Interval": 5_000_000_000_u64 });
+        assert_eq!(plan(&draft, &store()).steps[0].after, after);
+        ["test", "interval"].iter().for_each(|label| set(&mut draft, label, "").unwrap());
+        assert_eq!(draft.spec(&store()).unwrap(), spec());
+    }
+}
+
+#[test]
 fn entries_are_shown_as_they_can_be_typed() {
     for (label, text) in [
         ("port", "9000:53/udp"),

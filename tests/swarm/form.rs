@@ -35,12 +35,15 @@ pub fn creates_and_updates(lab: &Lab) {
     // Each Tab moves on to the next section. The command exits as soon as it is asked to.
     tui.keys("formed\rlab/app:1.0\r\x1b[Bsh -c 'trap exit TERM; sleep 100000 & wait'");
     tui.keys("\tLOG=info\t8471:80/udp\t64M\tform-key\t\tform-net\ttype=tmpfs,dst=/scratch");
-    tui.keys("\tnode.role==manager\ttier=back\t\x1b[B1s\r\x1b[B\x1b[B1s");
+    tui.keys("\tnode.role==manager\ttier=back\ttest -d /scratch\r1s");
+    tui.keys("\t\x1b[B1s\r\x1b[B\x1b[B1s");
     apply(&mut tui, "create service formed");
     let mut expected = spec("formed");
     let template = &expected["TaskTemplate"];
     assert_eq!(template["Networks"], json!([{ "Target": network }]));
     assert_eq!(template["ContainerSpec"]["Secrets"][0]["SecretID"], secret);
+    let check = json!({ "Test": ["CMD-SHELL", "test -d /scratch"], "Interval": 1_000_000_000 });
+    assert_eq!(template["ContainerSpec"]["Healthcheck"], check);
     assert_eq!(expected["UpdateConfig"]["Parallelism"], 1);
 
     tui.select_service("formed");

@@ -5,6 +5,7 @@ use crate::cluster::spec::Field;
 pub(super) const NAME: &str = "Name";
 pub(super) const IMAGE: &str = "TaskTemplate.ContainerSpec.Image";
 pub(super) const MODE: &str = "Mode";
+pub(super) const HEALTH_TEST: &str = "TaskTemplate.ContainerSpec.Healthcheck.Test";
 pub(super) const CONSTRAINTS: &str = "TaskTemplate.Placement.Constraints";
 
 /// A single value or a list that the form can edit.
@@ -67,7 +68,7 @@ const FILE: &str = "NAME, NAME:TARGET, or source=NAME,target=FILE,uid=0,gid=0,mo
 
 /// The sections in order. The most common changes come first, so that they take the fewest keys.
 #[rustfmt::skip]
-pub static FORM_SECTIONS: [FormSection; 11] = [
+pub static FORM_SECTIONS: [FormSection; 12] = [
     section("Service", &[
         setting("name", NAME, "Letters, digits, - and _"),
         setting("image", IMAGE, "An image, such as nginx:1.27"),
@@ -88,6 +89,13 @@ pub static FORM_SECTIONS: [FormSection; 11] = [
     section("Mounts", &[setting("mount", "TaskTemplate.ContainerSpec.Mounts", "VOLUME:/path, /host/path:/path:ro, or type=tmpfs,dst=/tmp,tmpfs-size=64M")]),
     section("Constraints", &[setting("constraint", CONSTRAINTS, "KEY==VALUE or KEY!=VALUE, such as node.labels.zone==a")]),
     section("Labels", &[setting("label", "Labels", "KEY=value. These are the service's labels, not those of its containers.")]),
+    section("Health check", &[
+        setting("test", HEALTH_TEST, "A shell command, CMD and arguments to run without a shell, or none to disable the check. Leave it empty for the image's check."),
+        setting("interval", "TaskTemplate.ContainerSpec.Healthcheck.Interval", "The time between checks, such as 10s. Leave it empty for the image's setting or 30s."),
+        setting("timeout", "TaskTemplate.ContainerSpec.Healthcheck.Timeout", "How long one check may take. Leave it empty for the image's setting or 30s."),
+        setting("retries", "TaskTemplate.ContainerSpec.Healthcheck.Retries", "The number of failures in a row that make a task unhealthy. Leave it empty for the image's setting or 3."),
+        setting("start period", "TaskTemplate.ContainerSpec.Healthcheck.StartPeriod", "The time after startup in which failures don't count, such as 1m"),
+    ]),
     section("Update policy", &[
         setting("parallelism", "UpdateConfig.Parallelism", "The number of tasks to replace at a time, or 0 for all at once"),
         setting("delay", "UpdateConfig.Delay", "The pause between two groups of tasks, such as 30s or 1m30s"),

@@ -1,6 +1,7 @@
 //! The model behind the service form: a draft of a spec that is edited one line of text at a time.
 
 mod choices;
+mod inherit;
 mod layout;
 mod values;
 
@@ -12,7 +13,7 @@ pub use self::{
     values::InputError,
 };
 use super::{
-    Change, Document, Refusal, StackObject, Target,
+    Change, DiffLine, Document, Refusal, StackObject, Target, diff,
     document::{image_of, set_field},
     editable::names,
     mask::{mask_for_editing, unmask_edited},
@@ -176,6 +177,11 @@ impl Draft {
     pub fn spec(&self, store: &Store) -> Result<Value, InputError> {
         // Setting a value and clearing it again must not leave an empty section behind.
         Ok(align_notation(&self.resolve(&self.edited, store)?, &self.original))
+    }
+
+    /// Returns the changes so far, as the plan shows them. It is empty if [`Self::spec`] fails.
+    pub fn diff(&self, store: &Store) -> Vec<DiffLine> {
+        self.spec(store).map(|spec| diff::specs(&self.original, &spec)).unwrap_or_default()
     }
 
     fn resolve(&self, edited: &Value, store: &Store) -> Result<Value, InputError> {

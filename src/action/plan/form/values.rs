@@ -2,7 +2,10 @@
 
 use serde_json::{Map, Value, json};
 
-use super::layout::{FormRow, MODE, Setting};
+use super::{
+    inherit::inherit_options,
+    layout::{FormRow, HEALTH_TEST, MODE, Setting},
+};
 use crate::{
     action::plan::{DocumentError, Refusal, document::set_field, rebase::rebase_field},
     cluster::spec::{
@@ -50,14 +53,41 @@ pub(super) fn text(spec: &Value, row: FormRow) -> String {
         (FormRow::Entry(_, index), _) => map_entry(value, index)
             .map_or_else(String::new, |(key, value)| format!("{key}={}", plain_text(value))),
         (FormRow::Value(setting), _) if setting.path == MODE => mode_text(value),
-        (FormRow::Value(_), Kind::CommandLine) => {
-            Vec::from_iter(items(value).iter().map(|word| shell_quote(&plain_text(word)))).join(" ")
-        }
+        (FormRow::Value(setting), _) if setting.path == HEALTH_TEST => health_test_text(value),
+        (FormRow::Value(_), Kind::CommandLine) => command_line_text(value),
         (FormRow::Value(_), _) => {
             let value = if value.is_null() { &field.default_value() } else { value };
             field.quantity(value).map_or_else(|| plain_text(value), |q| q.input_notation())
         }
     }
+}
+
+fn command_line_text(words: &Value) -> String {
+    Vec::from_iter(items(words).iter().map(|word| shell_quote(&plain_text(word)))).join(" ")
+}
+
+fn health_test_text(test: &Value) -> String {
+    let short = match items(test) {
+        [kind] if kind == "NONE" => Some("none".to_owned()),
+        [kind, command] if kind == "CMD-SHELL" => Some(plain_text(command)),
+        _ => None,
+    };
+    let is_equivalent = |short: &String| parse_health_test(short).is_ok_and(|new| new == *test);
+    short.filter(is_equivalent).unwrap_or_else(|| command_line_text(test))
+}
+
+fn parse_health_test(text: &str) -> Result<Value, InputError> {
+    Ok(match text.split_whitespace().collect::<Vec<_>>()[..] {
+        [] => Value::Null,
+        ["none" | "NONE"] => json!(["NONE"]),
+        ["CMD" | "CMD-SHELL"] => return Err(ParseElementError::Expected("a command").into()),
+        ["CMD" | "CMD-SHELL", ..] => parse_command_line(text)?,
+        _ => json!(["CMD-SHELL", text]),
+    })
+}
+
+fn parse_command_line(text: &str) -> Result<Value, InputError> {
+    Ok(shlex::split(text).ok_or(ParseElementError::Expected("a closing quote"))?.into())
 }
 
 fn element_text(element: Element, item: &Value) -> String {
@@ -130,7 +160,7 @@ fn set_one(spec: &mut Value, row: FormRow, text: &str) -> Result<(), InputError>
     };
     let old = value(spec, setting);
     let new = match setting.field().kind {
-        Kind::List(element) => edit_list(setting.field(), element, items(old), index, text)?,
+        Kind::List(element) => edit_list(row, element, items(old), index, text)?,
         Kind::Map => edit_map(old, index, text)?,
         _ => parse_value(setting, text.trim())?,
     };
@@ -144,7 +174,7 @@ fn set_one(spec: &mut Value, row: FormRow, text: &str) -> Result<(), InputError>
 
 /// Replaces or removes the element at `index`, or else appends one.
 fn edit_list(
-    list: &Field,
+    row: FormRow,
     element: Element,
     old: &[Value],
     index: Option<usize>,
@@ -153,9 +183,18 @@ fn edit_list(
     let mut entries = old.to_vec();
     let parsed = (!text.trim().is_empty()).then(|| element.parse(text)).transpose()?;
     match (index.filter(|index| *index < old.len()), parsed) {
-        (Some(index), Some(new)) => {
+        (Some(index), Some(mut new)) => {
+            let shown_text = element_text(element, &old[index]);
+            let shown = element.parse(&shown_text).ok();
+            // Deleting an option from an entry resets it. Text that replaces the entry keeps it.
+            let is_long = |text: &str| text.contains('=');
+            if let Some(shown) = &shown
+                && (matches!(row, FormRow::New(_)) || is_long(&shown_text) && !is_long(text))
+            {
+                inherit_options(element, &mut new, text, shown)?;
+            }
             // Apply only what changed in the text, because the text can't express every field.
-            let shown = element.parse(&element_text(element, &old[index])).ok();
+            let list = row.setting().field();
             entries[index] = match shown.filter(|shown| shown["Type"] == new["Type"]) {
                 Some(shown) => rebase_field(list.item(), &shown, &new, &old[index]),
                 None => new,
@@ -189,6 +228,7 @@ fn parse_value(setting: &Setting, text: &str) -> Result<Value, InputError> {
             Err(_) if text == "global" => json!({ "Global": {} }),
             Err(_) => return Err(expected("a number of replicas, or global")),
         },
+        _ if setting.path == HEALTH_TEST => parse_health_test(text)?,
         Kind::Text => text.into(),
         _ if text.is_empty() => field.default_value(),
         Kind::Integer(unit) => {
@@ -198,7 +238,7 @@ fn parse_value(setting: &Setting, text: &str) -> Result<Value, InputError> {
             let ratio = text.parse::<f64>().ok().filter(|ratio| (0.0..=1.0).contains(ratio));
             ratio.ok_or_else(|| expected("a number from 0 to 1"))?.into()
         }
-        Kind::CommandLine => shlex::split(text).ok_or_else(|| expected("a closing quote"))?.into(),
+        Kind::CommandLine => parse_command_line(text)?,
         Kind::Choice(choice) => {
             // Accept an unambiguous prefix. Validation reports anything else.
             let mut matches = choice.values.iter().filter(|value| value.starts_with(text));
