@@ -279,7 +279,7 @@ fn deploys_followed_by_task_failures_are_marked() {
             .find(|line| line.contains('│') && line.contains(&expected))
             .unwrap_or_default()
     };
-    assert!(line("api:2").contains("2 tasks failed afterward"), "{screen}");
+    assert!(line("api:2").contains("2 tasks failed"), "{screen}");
     // The newest healthy deploy is preselected.
     assert!(line("api:1").contains('›') && !line("api:1").contains("failed"), "{screen}");
 }

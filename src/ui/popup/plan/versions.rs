@@ -26,14 +26,18 @@ use crate::{
 };
 
 /// The height of the details of the selected version, including a blank separator line.
-const DETAIL_HEIGHT: usize = 6;
+const DETAIL_HEIGHT: usize = 7;
+/// The width of the labels in the details.
+const LABEL_WIDTH: usize = 14;
+/// The number of versions that stay visible on a short terminal, at the expense of the details.
+const MIN_LIST_ROWS: usize = 2;
 const MAX_WIDTH: u16 = 120;
 
 /// A popup that lists the versions available for a rollback.
 #[derive(Debug)]
 pub struct VersionsPopup {
     title: String,
-    /// The heading of the third column.
+    /// The heading of the column that holds each row's `subject`.
     subject_heading: &'static str,
     /// Notes shown above the list, such as why the engine's rollback is unavailable.
     notes: Vec<String>,
@@ -53,17 +57,23 @@ struct VersionRow {
     author: String,
     /// The image of a service or, for a stack, the number of services that would change.
     subject: String,
-    /// The summary shown in the row.
-    summary: Vec<String>,
+    /// How the version did while it was current, worst first, such as `2 tasks failed`.
+    results: Vec<String>,
+    /// The long form of `results`, with the time and the author.
+    history: String,
+    /// The changes shown in the row, which leave out what `subject` shows.
+    summary: String,
     /// The full list of changes that the rollback would make.
     changes: Vec<String>,
-    /// The description shown when the row is selected.
-    details: String,
+    /// How the version would be restored.
+    method: String,
     /// Referenced objects that no longer exist. Any such object makes the rollback impossible.
     missing_objects: Vec<String>,
     /// Whether this is a good default selection: it was not reverted, none of its tasks failed, and
     /// it differs in more than the update policy.
     is_recommended: bool,
+    /// Whether the version was reverted or had task failures.
+    has_failed: bool,
     target: Selection,
 }
 
@@ -126,38 +136,38 @@ impl VersionRow {
     /// Notes any task failures of this version, which rule it out as the default selection.
     fn with_failures(mut self, failures: u32) -> Self {
         if failures > 0 {
-            let failed = format!(
-                "{} afterward",
-                pluralize(u64::from(failures), "task failed", "tasks failed")
-            );
-            self.details += &format!("; {failed}");
-            self.summary.insert(0, failed);
-            self.is_recommended = false;
+            let failed = pluralize(u64::from(failures), "task failed", "tasks failed");
+            self.history += &format!("; {failed} afterward");
+            self.results.insert(0, failed);
+            (self.is_recommended, self.has_failed) = (false, true);
         }
         self
     }
 
     fn for_service(document: &Document, entry: RollbackTarget) -> Self {
-        let previous = entry.change.is_engine_rollback().then(|| "previous spec".to_owned());
         let reverted = entry.is_undone.then(|| REVERTED_LABEL.to_owned());
-        let short_lived =
-            entry.brief_duration().map(|duration| format!("lasted only {}", format_age(duration)));
+        let duration = match entry.brief_duration() {
+            Some(duration) => Some(format!("only {}", format_age(duration))),
+            None => entry.active_duration.map(|duration| format!("for {}", format_age(duration))),
+        };
+        let method = match entry.change.is_engine_rollback() {
+            true => "Docker's rollback to the previous spec",
+            false => "a service update",
+        };
         // The image has a column of its own.
         let changes = entry.changes.iter().filter(|change| change.topic != Topic::Image);
         Self {
             active_since: entry.version.as_ref().map(|version| (version.at, version.exactly)),
             author: entry.version.as_ref().and_then(author).unwrap_or_else(|| "?".into()),
             subject: without_digest(&entry.image).to_owned(),
-            summary: reverted
-                .into_iter()
-                .chain(previous)
-                .chain(short_lived)
-                .chain(changes.map(|change| change.text.clone()))
-                .collect(),
-            details: describe_version(&entry),
+            results: reverted.into_iter().chain(duration).collect(),
+            history: describe_history(&entry),
+            summary: Vec::from_iter(changes.map(|change| &*change.text)).join(", "),
+            method: method.to_owned(),
             changes: entry.changes.into_iter().map(|change| change.text).collect(),
             missing_objects: entry.missing_references,
             is_recommended: !entry.is_undone && !entry.is_policy_only,
+            has_failed: entry.is_undone,
             target: Selection::Spec(Box::new(document.clone()), entry.change),
         }
     }
@@ -166,6 +176,7 @@ impl VersionRow {
         let who = past.deploy.who.as_deref();
         let by = who.unwrap_or("an unknown user");
         let reverted = past.is_undone.then(|| REVERTED_LABEL.to_owned());
+        let duration = past.until.map(|end| format!("for {}", format_age(past.deploy.at.age(end))));
         let unaffected = past
             .skipped
             .iter()
@@ -178,18 +189,51 @@ impl VersionRow {
                 past.changes.len(),
                 past.services.len() + past.skipped.len()
             ),
-            summary: reverted.into_iter().chain(past.changes.iter().cloned()).collect(),
-            changes: past.changes.clone(),
-            details: format!(
-                "the whole stack as deployed {} by {by}{}{}",
+            results: reverted.into_iter().chain(duration).collect(),
+            history: format!(
+                "deployed {} by {by}{}",
                 past.deploy.at.format_date_time(),
                 if past.is_undone { "; later reverted" } else { "" },
-                unaffected.collect::<String>()
             ),
+            summary: past.changes.join(", "),
+            changes: past.changes.clone(),
+            method: format!("a deploy of the whole stack{}", unaffected.collect::<String>()),
             missing_objects: Vec::new(),
             is_recommended: !past.is_undone && !past.is_policy_only,
+            has_failed: past.is_undone,
             target: Selection::Deploy(Box::new(past)),
         }
+    }
+
+    /// Returns at most `height` lines that describe the rollback and the version's history.
+    fn details(&self, cluster: &Cluster, width: usize, height: usize) -> Vec<Line<'static>> {
+        let field = |label: &str, content: &str, slot: Slot, max_lines: usize| {
+            let (content, width) = (text::clean(content), width.saturating_sub(LABEL_WIDTH).max(1));
+            let mut rows: Vec<String> = text::wrap_words(&content, width).map(Into::into).collect();
+            if rows.len() > max_lines {
+                let rest = rows.split_off(max_lines - 1).join(" ");
+                rows.push(text::truncate(&rest, width).into_owned());
+            }
+            let labels = [label].into_iter().chain(std::iter::repeat(""));
+            let lines = labels.zip(rows).map(|(label, row)| {
+                let label = Span::styled(format!("{label:LABEL_WIDTH$}"), cluster.style(Slot::Dim));
+                Line::from(vec![label, Span::styled(row, cluster.style(slot))])
+            });
+            lines.collect::<Vec<_>>()
+        };
+        let method = match self.missing_objects.is_empty() {
+            true => field("Restored by", &self.method, Slot::Text, 2),
+            false => field("✗ Impossible", &self.missing_objects.join(", "), Slot::Critical, 2),
+        };
+        let history = field("How it ran", &self.history, Slot::Text, 3);
+        let remaining = height.saturating_sub(method.len() + history.len()).max(1);
+        let changes = field("Would change", &self.changes.join(", "), Slot::Text, remaining);
+        let mut lines = match self.missing_objects.is_empty() {
+            true => [changes, history, method].concat(),
+            false => [method, changes, history].concat(),
+        };
+        lines.truncate(height);
+        lines
     }
 }
 
@@ -221,12 +265,12 @@ impl PopupBehavior for VersionsPopup {
 
     fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = below.cluster;
-        let width = area.width.min(MAX_WIDTH);
+        let width = (area.width - 4).min(MAX_WIDTH);
         let text_width = width.saturating_sub(4) as usize;
         let notes: Vec<String> =
             self.notes.iter().flat_map(|note| wrap(&text::clean(note), text_width)).collect();
         let rows = self.versions.len() + notes.len() + 1 + DETAIL_HEIGHT + 1 + 2;
-        let height = u16::try_from(rows).unwrap_or(u16::MAX).min(area.height);
+        let height = u16::try_from(rows).unwrap_or(u16::MAX).min(area.height - 2);
         let inner = popup(cluster, frame, width, height, title(cluster, &self.title));
         let inner = Rect { x: inner.x + 1, width: inner.width.saturating_sub(2), ..inner };
         let dim = cluster.style(Slot::Dim);
@@ -235,7 +279,10 @@ impl PopupBehavior for VersionsPopup {
         let columns = Columns::new(&self.versions, inner.width.into());
         lines.push(Line::styled(columns.header(self.subject_heading), dim));
         let top = lines.len() as u16;
-        let rows = (inner.height as usize).saturating_sub(lines.len() + DETAIL_HEIGHT + 1);
+        let available = usize::from(inner.height).saturating_sub(lines.len() + 1);
+        let list_rows = self.versions.len().min(MIN_LIST_ROWS);
+        let detail_height = DETAIL_HEIGHT.min(available.saturating_sub(list_rows));
+        let rows = available - detail_height;
         let first_row = (self.selected + 1).saturating_sub(rows);
         for (row, entry) in self.versions.iter().enumerate().skip(first_row).take(rows) {
             lines.push(columns.row(cluster, entry, row == self.selected));
@@ -246,45 +293,26 @@ impl PopupBehavior for VersionsPopup {
             let selected_area = Rect { y: inner.y + row, height: 1, ..inner };
             frame.buffer_mut().set_style(selected_area, cluster.style(Slot::Selected));
         }
-        let footer = Rect { y: inner.bottom().saturating_sub(1 + DETAIL_HEIGHT as u16), ..inner };
+        let height = 1 + detail_height as u16;
+        let footer = Rect { y: inner.bottom() - height, height, ..inner };
         let mut lines = vec![Line::default()];
         if let Some(entry) = self.versions.get(self.selected) {
-            let mut push_wrapped = |content: &str, slot: Slot| {
-                for line in wrap(&text::clean(content), inner.width.into()) {
-                    lines.push(Line::styled(line, cluster.style(slot)));
-                }
-            };
-            if !entry.missing_objects.is_empty() {
-                push_wrapped(
-                    &format!(
-                        "✗ Can't roll back to this version: {}",
-                        entry.missing_objects.join(", ")
-                    ),
-                    Slot::Critical,
-                );
-            }
-            push_wrapped(&entry.details, Slot::Dim);
-            push_wrapped(&entry.changes.join(", "), Slot::Text);
+            lines.extend(entry.details(cluster, text_width, detail_height.saturating_sub(1)));
         }
-        lines.truncate(DETAIL_HEIGHT);
-        lines.resize(DETAIL_HEIGHT, Line::default());
+        lines.resize(detail_height, Line::default());
         let key = cluster.style(Slot::Key);
         let keys = [("j k ", "move  "), ("Enter ", "show the plan  "), ("Esc ", "back")];
         let keys = keys
             .into_iter()
             .flat_map(|(name, label)| [Span::styled(name, key), Span::styled(label, dim)]);
         lines.push(Line::from(keys.collect::<Vec<_>>()));
-        draw_lines(frame, Rect { height: 1 + DETAIL_HEIGHT as u16, ..footer }, lines);
+        draw_lines(frame, footer, lines);
     }
 }
 
-/// Describes a version: how it would be restored, when it was current and who applied it.
-fn describe_version(entry: &RollbackTarget) -> String {
-    let method = match entry.change.is_engine_rollback() {
-        true => "Docker's rollback target",
-        false => "can be restored with a service update",
-    };
-    let Some(version) = &entry.version else { return method.into() };
+/// Describes when a version was current, who applied it and how it ended.
+fn describe_history(entry: &RollbackTarget) -> String {
+    let Some(version) = &entry.version else { return "not recorded".into() };
     let since = if version.exactly { "active from" } else { "active before" };
     let by = author(version).map_or("by an unknown user".into(), |by| format!("by {by}"));
     let duration = entry
@@ -297,10 +325,7 @@ fn describe_version(entry: &RollbackTarget) -> String {
     };
     let short_lived =
         if entry.brief_duration().is_some() { "; too short to tell whether it works" } else { "" };
-    format!(
-        "{method}; {since} {}{duration}, {by}{reverted}{short_lived}",
-        version.at.format_date_time()
-    )
+    format!("{since} {}{duration}, {by}{reverted}{short_lived}", version.at.format_date_time())
 }
 
 /// Returns who applied `version` and with which action.
@@ -317,32 +342,34 @@ fn author(version: &SpecVersion) -> Option<String> {
 /// The widths of the columns.
 struct Columns {
     author: usize,
+    result: usize,
     subject: usize,
     rest: usize,
 }
 
-const AGE_WIDTH: usize = 6;
+const AGE_WIDTH: usize = 5;
+const RESULT_HEADING: &str = "HOW IT RAN";
 
 impl Columns {
     fn new(versions: &[VersionRow], width: usize) -> Self {
-        let widest = |field: fn(&VersionRow) -> &str, min: usize, max: usize| {
-            let widths = versions.iter().map(|entry| text::width(&text::clean(field(entry))));
-            widths.max().unwrap_or(0).clamp(min, max)
+        let widest = |field: fn(&VersionRow) -> String, min: usize, max: usize| {
+            let widths = versions.iter().map(|entry| text::width(&text::clean(&field(entry))));
+            widths.max().unwrap_or(0).min(max).max(min)
         };
-        let by = widest(|entry| &entry.author, 2, width / 5);
-        let subject = widest(|entry| &entry.subject, 8, width / 3);
-        Self {
-            author: by,
-            subject,
-            rest: width.saturating_sub(2 + AGE_WIDTH + 2 + by + 2 + subject + 2),
-        }
+        let author = widest(|entry| entry.author.clone(), 2, width / 7);
+        let result = widest(|entry| entry.results.join(", "), RESULT_HEADING.len(), width / 5);
+        let subject = widest(|entry| entry.subject.clone(), 8, width / 4);
+        let used = 2 + AGE_WIDTH + 2 + author + 2 + result + 3 + subject + 2;
+        Self { author, result, subject, rest: width.saturating_sub(used) }
     }
 
+    /// Returns the headings. A divider separates the version's past from the rollback's effect.
     fn header(&self, subject_heading: &str) -> String {
-        let (by, subject) = (self.author, self.subject);
+        let Self { author, result, subject, .. } = *self;
         format!(
-            "  {:<AGE_WIDTH$}  {:<by$}  {:<subject$}  {}",
-            "AGE", "BY", subject_heading, "WOULD CHANGE"
+            "  {:<AGE_WIDTH$}  {:<author$}  {RESULT_HEADING:<result$} │ {subject_heading:<subject$}  \
+             WOULD CHANGE",
+            "AGE", "BY"
         )
     }
 
@@ -355,7 +382,9 @@ impl Columns {
             if exactly { age } else { format!(">{age}") }
         });
         let (by, subject) = (text::clean(&entry.author), text::clean(&entry.subject));
-        let content = entry.summary.join(", ");
+        let result = if entry.results.is_empty() { "?".into() } else { entry.results.join(", ") };
+        let result = text::truncate(&result, self.result);
+        let result_slot = if entry.has_failed { Slot::Warn } else { Slot::Dim };
         let (mark, slot) = match (entry.missing_objects.is_empty(), is_selected) {
             (false, _) => ("✗ ", Slot::Dim),
             (true, true) => ("› ", Slot::Text),
@@ -368,13 +397,15 @@ impl Columns {
                 cell(&text::truncate(&by, self.author), self.author),
                 cluster.style(Slot::Dim),
             ),
+            Span::styled(format!("{result:<0$} ", self.result), cluster.style(result_slot)),
+            Span::styled("│ ", cluster.style(Slot::Dim)),
             Span::styled(
                 cell(&text::end(&subject, self.subject), self.subject),
                 cluster.style(slot),
             ),
             Span::styled(
-                text::truncate(&text::clean(&content), self.rest).into_owned(),
-                cluster.style(Slot::Dim),
+                text::truncate(&text::clean(&entry.summary), self.rest).into_owned(),
+                cluster.style(slot),
             ),
         ])
     }
