@@ -379,7 +379,10 @@ impl Plan {
                 {
                     plan.confirm = ConfirmMode::Type(count.clone());
                 }
-                format!("{verb} {count}")
+                match plan.common_stack(store) {
+                    Some(stack) => format!("{verb} {count} of stack {stack}"),
+                    None => format!("{verb} {count}"),
+                }
             }
         };
         plan
@@ -402,6 +405,13 @@ impl Plan {
     /// Returns true if there is nothing to apply.
     pub fn is_empty(&self) -> bool {
         self.steps.is_empty()
+    }
+
+    /// Returns the stack that has the targets of all steps, if there is one.
+    fn common_stack<'s>(&self, store: &'s Store) -> Option<&'s str> {
+        let stack_of = |step: &Step| store.service(step.target.service()?)?.stack.as_deref();
+        let stack = stack_of(self.steps.first()?)?;
+        self.steps.iter().all(|step| stack_of(step) == Some(stack)).then_some(stack)
     }
 
     /// Returns the text that confirms the plan if it must be typed.

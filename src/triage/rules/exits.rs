@@ -82,7 +82,7 @@ fn unconfirmed_recovery(s: &ServiceContext<'_>) -> Option<Finding> {
     let since = failed.iter().filter_map(|task| task.since).min()?;
     let message = format!("{} {} now, {verdict}", s.service.name, s.format_counts());
     let finding = Finding::new(Severity::Warning, message, Onset::By(since))
-        .explanation(format!("{reason}, and the new tasks have not yet outlived the failed ones."));
+        .explanation(format!("{reason}. It is too early to tell whether the new tasks stay up."));
     Some(finding.tasks(s.cx, failed).remedy(Remedy::Tasks, "inspect the tasks"))
 }
 

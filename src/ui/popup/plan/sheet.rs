@@ -49,8 +49,11 @@ impl<'c> PlanSheet<'c> {
         let (above, below) = plan.warnings.split_at(leading);
         above.iter().for_each(|(severity, text)| self.warning(*severity, text));
         if leading < total {
-            let warnings = pluralize(total - leading, "warning follows", "warnings follow");
-            self.item(("!", Slot::Warn), &format!("{warnings} the changes"), Slot::Warn);
+            let warnings = match leading {
+                0 => pluralize(total, "warning", "warnings"),
+                _ => pluralize(total - leading, "more warning", "more warnings"),
+            };
+            self.item(("!", Slot::Warn), &format!("See {warnings} below."), Slot::Warn);
         }
         self.section(|sheet| ChangeList { sheet, is_expanded }.add(&plan.changes));
         self.section(|sheet| {
