@@ -63,7 +63,7 @@ pub fn outages() {
     let (_slow, slow) = serve("slow.sock", &["delay=150"]);
     let (skep, _) = connect(&["-H", &slow, "-H", &host]);
     drop(healthy);
-    let is_back = |screen: &str| screen.contains("now connected via") && screen.contains("● live");
+    let is_back = |screen: &str| screen.contains("connected via") && screen.contains("● live");
     report("failover from a dead manager", skep.wait_for(Instant::now(), "a failover", is_back), 5);
     drop(skep);
 

@@ -203,7 +203,7 @@ async fn fastest_manager_is_used_and_another_takes_over_when_it_dies() {
     let path = fast.socket().display().to_string();
     assert!(in_use(&live.text()).contains(&path[..15]), "{}", live.text());
     drop(fast);
-    live.wait_for("now connected via").await;
+    live.wait_for("Now connected via").await;
     live.wait_for("● live").await;
     live.keys("\u{1b}").await;
     live.keys("2").await;
@@ -354,7 +354,7 @@ async fn manager_without_a_swarm_id_is_usable_for_failover() {
             "{faults:?}: {text}"
         );
         drop(first);
-        live.wait_for("now connected via").await;
+        live.wait_for("Now connected via").await;
         live.wait_for("● live").await;
         assert!(!live.text().contains("another Swarm"), "{faults:?}: {}", live.text());
     }
@@ -371,7 +371,7 @@ async fn logs_resume_after_failover_and_start_after_reconnect() {
     live.keys("l").await;
     live.wait_for("GET / 200").await;
     drop(fast);
-    live.wait_for("now connected via").await;
+    live.wait_for("Now connected via").await;
     live.wait_for("● live").await;
     let has_log_request = |demo: &Demo| demo.requests().iter().any(|r| r.contains("/logs"));
     live.wait_until("the logs resume", |_| has_log_request(&slow)).await;

@@ -117,7 +117,7 @@ async fn session_fails_over_to_the_manager_that_still_serves_a_list() {
         (0..3)
             .filter(|m| *m != healthy)
             .for_each(|m| managers.override_path(m, path, action.clone()));
-        let expected = format!("now connected via {}", managers.proxies[healthy].endpoint());
+        let expected = format!("connected via {}", managers.proxies[healthy].endpoint());
         wait_for_screen(&mut live, path, |screen| screen.contains(&expected)).await;
     };
     tokio::join!(

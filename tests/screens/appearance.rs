@@ -18,7 +18,7 @@ use crate::{
 };
 
 fn background(driver: &Driver) -> Color {
-    driver.buffer(120, 40)[(3, 38)].bg
+    driver.buffer(120, 40)[(3, 37)].bg
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn palette_accepts_node_names() {
     assert!(driver.screen(120, 40).contains("No such node: nobody"));
     let mut driver = Driver::new(&shop(), true);
     driver.keys(":drain node-4<enter>");
-    assert!(driver.screen(120, 40).contains("read-only"));
+    assert!(driver.screen(120, 40).contains("Read-only"));
 }
 
 #[test]

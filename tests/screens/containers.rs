@@ -474,7 +474,7 @@ fn container_page_opens_logs_and_help_and_explains_unavailable_keys() {
     assert!(screen.contains("A shell requires a task"), "{screen}");
     driver.keys("D");
     let screen = driver.screen(100, 30);
-    assert!(screen.contains("drain is not bound to a key on a page"), "{screen}");
+    assert!(screen.contains("D does nothing here."), "{screen}");
     driver.keys("?");
     assert!(driver.screen(100, 40).contains("Help"), "{}", driver.screen(100, 40));
     driver.keys("<esc>l");
@@ -500,7 +500,7 @@ fn returning_to_the_list_restores_the_selection() {
     assert!(driver.screen(80, 24).contains("loading…"), "{}", driver.screen(80, 24));
     driver.keys("d");
     assert!(
-        driver.screen(80, 24).contains("nothing is selected"),
+        driver.screen(80, 24).contains("Nothing is selected"),
         "keys should not act on a stale row"
     );
     send_containers(&mut driver, &c.nodes[1].id, &sample_containers(&c));
@@ -532,5 +532,5 @@ fn shell_is_offered_only_for_the_container_of_a_running_task() {
     }
     let mut driver = open(&c);
     driver.keys("/c0<enter>!");
-    assert!(driver.screen(120, 40).contains("read-only"), "{}", driver.screen(120, 40));
+    assert!(driver.screen(120, 40).contains("Read-only"), "{}", driver.screen(120, 40));
 }

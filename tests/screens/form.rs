@@ -68,11 +68,19 @@ fn form_matches_snapshots() {
         ("invalid_size", "<tab><tab>lots<enter>"),
         ("secrets", "<esc><tab><down>"),
         ("constraints", "<tab><tab><tab><tab>node.role==worker<enter>node.hostname!=node-4"),
-        ("update_policy", "<tab><tab>"),
+        ("health_check", "<tab><tab>curl -f localhost<enter>"),
+        ("update_policy", "<tab>"),
     ] {
         driver.keys(keys);
         insta::assert_snapshot!(name, driver.screen(80, 24));
     }
+}
+
+#[test]
+fn wide_form_shows_the_diff_beside_the_rows() {
+    let mut driver = open("u<tab>");
+    driver.keys("LOG=debug<tab><tab>128M<enter>");
+    insta::assert_snapshot!("wide", driver.screen(160, 20));
 }
 
 #[test]
@@ -149,7 +157,7 @@ fn service_is_created_as_a_copy() {
 #[test]
 fn form_draws_at_any_size() {
     let mut driver = open("u<tab>");
-    for _ in 0..11 {
+    for _ in 0..12 {
         for (width, height) in [(1, 1), (20, 5), (60, 9), (200, 60)] {
             driver.screen(width, height);
         }

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The UI states to test: a name, the key context, and the keys that lead to the state.
-const UI_STATES: [(&str, KeyContext, &str); 12] = [
+const UI_STATES: [(&str, KeyContext, &str); 14] = [
     ("Overview, services", KeyContext::Table, "j"),
     ("Overview, nodes", KeyContext::Table, "<tab>j"),
     ("Overview, tasks", KeyContext::Table, "<tab><tab>j"),
@@ -31,6 +31,8 @@ const UI_STATES: [(&str, KeyContext, &str); 12] = [
     ("Logs, none", KeyContext::Log, "2/zzz<enter>6"),
     ("Log", KeyContext::Log, "2/shop_web<enter>l6k"),
     ("Problems", KeyContext::Problems, "7"),
+    ("Stacks", KeyContext::Table, "9"),
+    ("All kinds", KeyContext::Table, "0j"),
 ];
 
 /// Movement actions, which have no effect at the top or bottom of a list.
@@ -85,11 +87,11 @@ fn driver_after(keys: &str, read_only: bool) -> Driver {
     driver
 }
 
-/// Returns the screen's cells and, separately, the bottom line, which may only explain why a key
-/// had no effect.
+/// Returns the screen's cells and, separately, the status message and the key hints, which may only
+/// explain why a key had no effect.
 fn body_and_bottom(driver: &Driver) -> (Vec<Cell>, String) {
     let mut cells = driver.buffer(160, 50).content;
-    let bottom = cells.split_off(160 * 49);
+    let bottom = cells.split_off(160 * 48);
     (cells, bottom.iter().map(Cell::symbol).collect())
 }
 
@@ -130,9 +132,9 @@ impl<'p> StartState<'p> {
             return true;
         }
         // The filter prompt, the start of a range selection and the result of a rebalance that has
-        // nothing to move appear only in the bottom line.
+        // nothing to move appear only in the bottom lines.
         let (body, bottom) = body_and_bottom(&driver);
-        let responses = ["Enter apply", "selection started", "No move would"];
+        let responses = ["Enter apply", "Selection started", "No move would"];
         body != self.body || responses.iter().any(|text| bottom.contains(text))
     }
 }
@@ -225,7 +227,7 @@ fn log_view_uses_pager_keys() {
     }
     let mut driver = driver_after(log, false);
     driver.keys("s");
-    assert!(driver.screen(160, 50).contains("scale is not bound to a key in a log"));
+    assert!(driver.screen(160, 50).contains("The key s does nothing here."));
 }
 
 /// `e` opens the editor on the selected service, `t` edits node labels, and Ctrl-l redraws any
@@ -272,11 +274,11 @@ fn esc_that_dismisses_a_message_does_not_also_go_back() {
         let mut driver = Driver::new(&shop(), true);
         driver.keys(view);
         driver.keys("s");
-        let message = driver.screen(120, 40).lines().last().unwrap().to_owned();
+        let message = driver.screen(120, 40).lines().nth(38).unwrap().to_owned();
         driver.advance_secs(1);
         driver.keys("<esc>");
         let screen = driver.screen(120, 40);
-        assert_ne!(screen.lines().last().unwrap(), message, "Esc should dismiss the message");
+        assert_ne!(screen.lines().nth(38).unwrap(), message, "Esc should dismiss the message");
         assert!(!screen.contains("Tasks of"), "view {view} ({title}) should stay open:\n{screen}");
         driver.keys("<esc>");
         assert!(driver.screen(120, 40).contains("Tasks of"), "a second Esc should go back");

@@ -330,7 +330,7 @@ fn range_selection_can_extend_to_the_newest_line() {
         send_lines(&mut driver, token, &tasks[0], &[(5, "first"), (4, "second"), (3, "third")]);
         driver.keys(&format!("g<space>{to_the_end}c"));
         let screen = driver.screen(80, 24);
-        assert!(screen.contains("copied 3 lines; pasting them into a shell"), "{screen}");
+        assert!(screen.contains("Copied 3 lines. Pasting them into a shell"), "{screen}");
     }
 }
 

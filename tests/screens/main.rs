@@ -8,6 +8,7 @@ mod cluster_fixture;
 mod overlay_fixture;
 
 mod appearance;
+mod chrome;
 mod columns;
 mod containers;
 mod contexts;

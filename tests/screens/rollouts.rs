@@ -153,6 +153,8 @@ fn completed_canary_offers_to_restore_the_update_policy() {
     driver.send_deltas(c.deltas(2));
     let screen = driver.screen(80, 24);
     assert!(screen.contains("converged") && screen.contains("Ctrl-g restore policy"), "{screen}");
+    driver.advance_secs(20);
+    assert!(driver.screen(80, 24).contains("Ctrl-g"), "a success that offers a key should stay");
     driver.keys("<c-g>");
     driver.respond_with_documents(vec![document(&spec("shop/api:1.9", true), 101)]);
     let screen = driver.screen(80, 24);

@@ -75,7 +75,7 @@ fn confirmed_shell_takes_over_the_terminal() {
     let screen = end_shell(&mut driver, ShellOutcome::Lost("no route".into()));
     assert!(screen.contains("lost the connection to the shell: no route"), "{screen}");
     let screen = send_shell_event(&mut driver, ShellWarningKind::CleanupFailed("no route".into()));
-    let expected = "processes may still be running in shop_web.2: no route; skep will keep trying";
+    let expected = "Processes may still be running in shop_web.2: no route; skep will keep trying";
     assert!(screen.contains(expected), "{screen}");
 }
 
@@ -156,7 +156,7 @@ fn shell_error_stays_fully_visible_until_a_key_is_pressed() {
         ConnectionStatus::Live { endpoint, skew: 0, round_trip },
     ));
     assert!(
-        driver.screen(80, 24).contains("now connected via ssh://m2") && !is_fully_visible(&driver)
+        driver.screen(80, 24).contains("Now connected via ssh://m2") && !is_fully_visible(&driver)
     );
     driver.advance_secs(7);
     assert!(is_fully_visible(&driver), "{}", driver.screen(80, 24));
@@ -169,7 +169,7 @@ fn shell_is_unavailable_in_read_only_mode() {
     let mut driver = with_task_selected(true);
     driver.keys("!");
     let screen = driver.screen(120, 24);
-    assert!(screen.contains("read-only: changes are disabled"), "{screen}");
+    assert!(screen.contains("Read-only: changes are disabled"), "{screen}");
     driver.keys("?");
     let help = driver.screen(120, 60);
     assert!(!help.contains("a shell in the task's container"), "{help}");

@@ -445,7 +445,7 @@ fn read_only_mode_shows_stack_plans_but_never_writes() {
     }
     driver.keys(":stack deploy a.yml shop<enter>");
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("read-only: changes are disabled"), "{screen}");
+    assert!(screen.contains("Read-only: changes are disabled"), "{screen}");
     driver.keys("<esc>:stack plan a.yml shop<enter>");
     record(&mut driver, Ok(deploy()));
     let screen = driver.screen(80, 24);
@@ -580,7 +580,7 @@ fn stack_rollback_without_an_earlier_deploy_explains_why() {
         _ => None,
     });
     driver.send(Event::PastDeploys(token.unwrap(), Ok(Vec::new())));
-    assert!(driver.screen(80, 24).contains("no earlier deploy with different service specs"));
+    assert!(driver.screen(80, 24).contains("No earlier deploy with different service specs"));
 }
 
 /// No task was running when the removal was planned.

@@ -206,7 +206,7 @@ fn blast_radius_page_matches_snapshots_and_requires_a_node() {
         insta::assert_snapshot!(format!("blast_{width}x{height}"), driver.screen(width, height));
     }
     driver.keys("<esc>1b");
-    assert!(driver.screen(120, 40).contains("no node is selected"));
+    assert!(driver.screen(120, 40).contains("No node is selected"));
 }
 
 fn entry(secs: i64, name: &str, text: &str, gravity: EntryLevel, meaning: EntryCategory) -> Entry {
@@ -314,7 +314,7 @@ fn incident_report_is_written_to_a_new_file() {
     let mut driver = with_working_dir(true);
     driver.keys("R");
     assert!(written(&driver).is_none(), "the report should wait for the log");
-    assert!(driver.screen(80, 24).contains("reading 1 log for the report…"));
+    assert!(driver.screen(80, 24).contains("Reading 1 log for the report…"));
     let requested = session_commands(&driver).into_iter().find_map(|c| match c {
         Command::LastLines(task) => Some(task.clone()),
         _ => None,
@@ -328,7 +328,7 @@ fn incident_report_is_written_to_a_new_file() {
     assert_eq!(path, dir.join(name));
     assert!(fresh);
     assert!(
-        !driver.screen(80, 24).contains("saved a report"),
+        !driver.screen(80, 24).contains("Saved a report"),
         "success should be reported only after the write"
     );
     let done = driver.effects.iter().find_map(|e| match e {
@@ -339,7 +339,7 @@ fn incident_report_is_written_to_a_new_file() {
     // The full path is shown, wrapped onto a second line if necessary.
     let screen = driver.screen(80, 24);
     let shown: String =
-        screen.lines().rev().take(2).collect::<Vec<_>>().into_iter().rev().collect();
+        screen.lines().rev().skip(1).take(2).collect::<Vec<_>>().into_iter().rev().collect();
     let shown = shown.split_whitespace().collect::<Vec<_>>().join(" ");
     let expected =
         format!("saved a report of the last hour to ~/incidents/2026-11-21 checkout down/{name}");

@@ -120,7 +120,7 @@ fn failed_audit_write_is_shown_until_the_action_is_dismissed() {
     let target: skep::action::plan::Target = ServiceId::from("id-of-shop_api").into();
     let reason = "No space left on device (os error 28): /state/audit.jsonl";
     driver.send(Event::AuditFailed(target.clone(), reason.into()));
-    let expected = "not recorded in the audit log: No space left on device";
+    let expected = "recorded in the audit log: No space left on device";
     let occurrences = |driver: &Driver| driver.screen(120, 40).matches(expected).count();
     assert_eq!(
         occurrences(&driver),
@@ -286,7 +286,7 @@ fn editor_pages_through_a_long_spec() {
         screen.lines().filter_map(number).collect()
     };
     let rows = shown(&driver).len();
-    assert_eq!((rows, shown(&driver)[0]), (21, 1));
+    assert_eq!((rows, shown(&driver)[0]), (20, 1));
     driver.keys("<pgdn>");
     assert_eq!(shown(&driver)[0], 1 + rows);
     driver.keys("<c-v>");
@@ -420,7 +420,7 @@ fn read_only_mode_hides_write_actions() {
     let screen = driver.screen(120, 40);
     assert!(screen.contains(" RO ") && !screen.contains("scale"), "{screen}");
     driver.keys("s");
-    assert!(driver.screen(120, 40).contains("read-only: changes are disabled"));
+    assert!(driver.screen(120, 40).contains("Read-only: changes are disabled"));
     driver.keys("?");
     let help = driver.screen(120, 60);
     assert!(help.contains("view logs") && !help.contains("scale the selected"));

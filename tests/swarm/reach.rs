@@ -606,8 +606,11 @@ pub fn fails_over_during_update(lab: &Lab) {
         } else {
             lab.run(&["heal", &victim.to_string()]);
         }
-        // The Swarm continues the update, and skep keeps tracking it.
+        // The Swarm continues the update, and skep keeps tracking it. The update may have left the
+        // panel already, so look at the Actions page.
+        tui.keys("X");
         tui.wait_for_text(LONG_TIMEOUT, "converged");
+        tui.keys("q");
         tui.keys("8");
         tui.wait_for_line(LONG_TIMEOUT, &[&lab.address(victim), "ready"]);
         // The log continued through the other manager without gaps or duplicates.

@@ -158,10 +158,10 @@ pub fn updates_private_image(lab: &Lab) {
     tui.keys("\r");
     tui.wait_for_text(LONG_TIMEOUT, "stores your login");
     tui.keys("y");
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "private"]);
     wait_for_tasks(lab, &format!("{image}@{first}"));
     let platforms = lab.inspect("private", "{{json .Spec.TaskTemplate.Placement.Platforms}}");
     assert!(platforms.contains("linux"), "{platforms}");
-    tui.wait_for_line(LONG_TIMEOUT, &["✓", "private"]);
 
     let second = registry.push(&image, "second");
     import(lab, "rebuilt/app:1", "new");

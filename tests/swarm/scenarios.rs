@@ -339,7 +339,7 @@ fn shows_nodes_and_services(lab: &Lab) {
         tui.keys("\x1b");
         // The name is copied to the terminal's clipboard with OSC 52.
         tui.keys("cn");
-        tui.wait_for_text(SHORT_TIMEOUT, "copied web");
+        tui.wait_for_text(SHORT_TIMEOUT, "Copied web");
         let copy_sequence = b"\x1b]52;c;d2Vi";
         // The escape sequence may arrive after the frame that shows the toast.
         tui.wait_until(SHORT_TIMEOUT, "the name is sent to the clipboard", |_| {
@@ -448,7 +448,7 @@ fn read_only_rejects_changes(lab: &Lab) {
     tui.select_service("web");
     for key in ["s", "u", "r", "f"] {
         tui.keys(key);
-        tui.wait_for_text(SHORT_TIMEOUT, "read-only: changes are disabled");
+        tui.wait_for_text(SHORT_TIMEOUT, "Read-only: changes are disabled");
     }
     assert!(!tui.screen().contains("Plan"), "{}", tui.screen());
     tui.quit();

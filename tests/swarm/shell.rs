@@ -371,7 +371,7 @@ pub fn shell_from_tui(lab: &Lab) {
     tui.keys("4/\x15shells.node1\r");
     tui.wait_for_line(LONG_TIMEOUT, &["›", "shells.node1"]);
     tui.keys("!");
-    tui.wait_for_text(SHORT_TIMEOUT, "read-only: changes are disabled");
+    tui.wait_for_text(SHORT_TIMEOUT, "Read-only: changes are disabled");
     tui.quit();
     remove_global_service(lab);
 }

@@ -351,6 +351,8 @@ pub fn scales_marked_services(lab: &Lab) {
     tui.keys("2\r");
     tui.wait_for_text(SHORT_TIMEOUT, "Plan: scale 2 services");
     tui.confirm_plan();
+    // The first success may leave the panel before the second, but not the Actions page.
+    tui.keys("X");
     tui.wait_for_line(LONG_TIMEOUT, &["✓", "scale pair-a 1 → 2"]);
     tui.wait_for_line(LONG_TIMEOUT, &["✓", "scale pair-b 1 → 2"]);
     tui.quit();

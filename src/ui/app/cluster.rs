@@ -26,7 +26,10 @@ use crate::{
             toast::{Toast, Toasts},
             trend::Trend,
         },
-        input::actions::{ActionKind, KeyContext, action},
+        input::{
+            actions::{ActionKind, KeyContext, action},
+            chord::Chord,
+        },
         operate::operations::Operations,
         terminal::performance::Performance,
     },
@@ -160,21 +163,23 @@ impl Cluster {
         self.toasts.visible()
     }
 
-    /// Shows a message in the footer for a few seconds.
+    /// Shows a message above the footer for a few seconds.
     pub(in crate::ui) fn show_toast(&mut self, text: impl Into<String>) {
         self.toasts.show(text.into(), self.now());
     }
 
-    /// Shows a message in the footer until a key is pressed. Use this for errors and instructions.
+    /// Shows a message above the footer until a key is pressed. Use this for errors and instructions.
     pub(in crate::ui) fn show_sticky_toast(&mut self, text: impl Into<String>) {
         self.toasts.show_sticky(text.into(), self.now());
     }
 
-    /// Explains why a key that works in another view has no effect in this one.
-    pub(in crate::ui) fn show_unbound_key_hint(&mut self, key: &KeyEvent, context: KeyContext) {
-        if let Some(action) = self.settings.keymap.lookup_in_any_view(key) {
-            let location = context.location_phrase();
-            self.show_toast(format!("{} is not bound to a key {location}", action.id));
+    /// Reports that a key that works in another view has no effect in this one.
+    pub(in crate::ui) fn show_unbound_key_hint(&mut self, key: &KeyEvent) {
+        if self.settings.keymap.lookup_in_any_view(key).is_some() {
+            let key = Chord::from_event(key).to_string();
+            // A toast starts with a capital letter, which would name another key.
+            let prefix = if key.starts_with(char::is_lowercase) { "The key " } else { "" };
+            self.show_toast(format!("{prefix}{key} does nothing here."));
         }
     }
 
@@ -263,6 +268,7 @@ impl Cluster {
         self.toasts.expire(now);
         self.dirty |= self.model.update();
         self.update_operations();
+        self.record_successes();
         self.write_report();
         let commands = self.model.watcher.take_commands();
         self.send_commands(commands);

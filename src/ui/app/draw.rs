@@ -1,4 +1,4 @@
-//! Draws a frame: the header, problem strip, active screen, popups and footer.
+//! Draws a frame: the header, problem strip, tabs, active screen, popups and footer.
 
 use std::borrow::Cow;
 
@@ -6,10 +6,10 @@ use ratatui::{Frame, buffer::Buffer, layout::Rect};
 
 use crate::ui::{
     app::{App, cluster::Cluster, workspace::Layers},
-    chrome::{clear, draw_tiny, footer, header},
+    chrome::{clear, dim, draw_tiny, footer, header, tabs},
     operate::progress,
-    popup::Popup,
-    screen::Cx,
+    popup::{Placement, Popup},
+    screen::{Cx, screen_state::ScreenState},
     terminal::ascii,
     widget::text,
 };
@@ -43,10 +43,16 @@ pub(in crate::ui) fn is_tiny(area: Rect) -> bool {
     area.width < 60 || area.height < 9
 }
 
-/// Returns the area that remains after the header, problem strip and footer.
+/// Returns the area that remains after the header, problem strip, tabs and footer.
 pub(in crate::ui) fn body_area(cluster: &Cluster, area: Rect) -> Rect {
-    let top = (1 + strip_height(cluster, area)).min(area.height);
+    let top = tabs_area(cluster, area).bottom() - area.y;
     Rect { y: area.y + top, height: area.height.saturating_sub(top + 1), ..area }
+}
+
+/// Returns the row of tabs, which is empty on a short terminal.
+pub(in crate::ui) fn tabs_area(cluster: &Cluster, area: Rect) -> Rect {
+    let top = (1 + strip_height(cluster, area)).min(area.height);
+    Rect { y: area.y + top, height: tabs::height(area), ..area }
 }
 
 /// Returns the height of the problem strip, or 0 if there is nothing to report.
@@ -69,10 +75,13 @@ fn screen(app: &App, frame: &mut Frame<'_>, area: Rect) {
         return draw_tiny(cluster, (!popups.is_empty()).then_some(popup_hint), frame, area);
     } else {
         header::draw(cluster, frame, Rect { height: 1, ..area });
-        let body = body_area(cluster, area);
-        if body.y > area.y + 1 {
-            let height = body.y - area.y - 1;
+        let (tabs, body) = (tabs_area(cluster, area), body_area(cluster, area));
+        if tabs.y > area.y + 1 {
+            let height = tabs.y - area.y - 1;
             header::draw_strip(cluster, frame, Rect { y: area.y + 1, height, ..area });
+        }
+        if !tabs.is_empty() {
+            tabs::draw(view_state, frame, tabs);
         }
         match overlay {
             Some(screen) => screen.draw(cx, frame, body),
@@ -84,27 +93,73 @@ fn screen(app: &App, frame: &mut Frame<'_>, area: Rect) {
             }
         }
         // The keys of the view don't work while a popup is open.
-        if popups.is_empty() || cluster.toast().is_some() {
-            footer::draw(view_state, frame, Rect { y: area.bottom() - 1, height: 1, ..area });
+        if popups.is_empty() {
+            footer::draw(view_state, frame, last_row(area));
+            footer::draw_toast(cluster, frame, last_row(body));
         }
     }
-    let mut view_state = view_state;
+    if !is_tiny(area) {
+        draw_popups(view_state, popups, frame, area);
+    }
+}
+
+fn last_row(area: Rect) -> Rect {
+    Rect { y: area.bottom() - 1, height: 1, ..area }
+}
+
+/// Returns what remains of `area` below its first `rows` rows.
+fn below(area: Rect, rows: u16) -> Rect {
+    Rect { y: area.y + rows, height: area.height - rows, ..area }
+}
+
+fn draw_popups(mut state: ScreenState<'_>, popups: &[Popup], frame: &mut Frame<'_>, area: Rect) {
+    let cluster = state.cluster;
+    // The header stays bright, because it shows which cluster a change applies to.
+    let mut header_rows = 1;
     for (index, popup) in popups.iter().enumerate() {
+        let is_top = index + 1 == popups.len();
         // A plan takes the place of these, because it would look like a part of them.
-        if index + 1 < popups.len() && matches!(popup, Popup::NetworkCheck(_) | Popup::Swarm(_)) {
-            view_state.parent_popup = popup.back_label();
+        if !is_top && matches!(popup, Popup::NetworkCheck(_) | Popup::Swarm(_)) {
+            state.parent_popup = popup.back_label();
             continue;
         }
-        // Pages can stay open for minutes, so keep the problem strip visible above them.
-        let is_page = matches!(popup, Popup::Page(_));
-        let strip = if is_page { strip_height(cluster, area) } else { 0 };
-        if strip > 0 {
-            let strip_area = Rect { height: strip, ..area };
-            clear(cluster, frame, strip_area);
-            header::draw_strip(cluster, frame, strip_area);
+        let placement = popup.behavior().placement();
+        let popup_area = match placement {
+            Placement::Dialog | Placement::Preview => {
+                if placement == Placement::Dialog {
+                    dim(cluster, frame, below(area, header_rows));
+                }
+                if is_top {
+                    footer::draw_toast(cluster, frame, last_row(area));
+                }
+                area
+            }
+            Placement::Footer => {
+                footer::draw_toast(cluster, frame, last_row(body_area(cluster, area)));
+                last_row(area)
+            }
+            Placement::BelowHeader => {
+                let header_area = Rect { height: 1, ..area };
+                clear(cluster, frame, header_area);
+                header::draw(cluster, frame, header_area);
+                header_rows = 1;
+                below(area, 1)
+            }
+            Placement::BelowStrip => {
+                let strip_area = Rect { height: strip_height(cluster, area), ..area };
+                if !strip_area.is_empty() {
+                    clear(cluster, frame, strip_area);
+                    header::draw_strip(cluster, frame, strip_area);
+                }
+                header_rows = 0;
+                below(area, strip_area.height)
+            }
+        };
+        popup.draw(state, frame, popup_area);
+        if is_top && matches!(placement, Placement::BelowHeader | Placement::BelowStrip) {
+            // These have their key hints inside the border, so the toast covers the border.
+            footer::draw_toast(cluster, frame, last_row(area));
         }
-        let area = Rect { y: area.y + strip, height: area.height - strip, ..area };
-        popup.draw(view_state, frame, area);
-        view_state.parent_popup = popup.back_label();
+        state.parent_popup = popup.back_label();
     }
 }

@@ -28,7 +28,7 @@ use crate::{
     ui::{
         app::{
             cluster::Cluster,
-            draw::{body_area, is_tiny},
+            draw::{body_area, is_tiny, tabs_area},
             settings::{Input, OtherClusterAlert, Request, Settings},
             workspace::{Layers, Workspace},
         },
@@ -176,9 +176,10 @@ impl App {
                 // The tiny layout has no panes to click on.
                 if !is_tiny(screen) {
                     let body = body_area(self.cluster(), screen);
+                    let tabs = tabs_area(self.cluster(), screen);
                     let mut mouse = std::mem::take(&mut self.mouse);
                     self.clusters[self.current].set_now(now);
-                    mouse.handle_event(event, body, &mut self.workspace(self.current));
+                    mouse.handle_event(event, tabs, body, &mut self.workspace(self.current));
                     self.mouse = mouse;
                 }
                 self.handle_input(Input::Mouse, now);

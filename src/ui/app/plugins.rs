@@ -23,7 +23,7 @@ impl Workspace<'_> {
         let plugin = plugin.ok_or_else(|| format!("No such plugin: {name}"))?;
         if !self.view_state().plugins().any(|available| available.name() == name) {
             let views: Vec<&str> = plugin.views.iter().map(|view| view.name()).collect();
-            return Err(format!("{name} works only in {}", views.join(", ")));
+            return Err(format!("Plugin {name} works only in {}.", views.join(", ")));
         }
         self.popups.pop();
         self.request_plugin(&plugin);
@@ -111,7 +111,7 @@ impl Workspace<'_> {
                 }
             }
         } else if outcome.is_success() {
-            self.cluster.show_toast(format!("{name} {outcome}."));
+            self.cluster.show_toast(format!("Plugin {name} {outcome}."));
         } else {
             let last_line = report.output.lines().rfind(|line| !line.trim().is_empty());
             let detail = match (outcome, last_line) {
@@ -119,7 +119,7 @@ impl Workspace<'_> {
                 (_, Some(line)) => format!(": {line}"),
                 (_, None) => ".".to_owned(),
             };
-            self.cluster.show_sticky_toast(format!("{name} {outcome}{detail}"));
+            self.cluster.show_sticky_toast(format!("Plugin {name} {outcome}{detail}"));
         }
         if let Some(error) = &report.audit_error {
             self.cluster.show_warning(format!("The audit record of {name} is missing: {error}"));

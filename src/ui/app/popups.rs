@@ -6,9 +6,9 @@ use crate::{
     config::PluginMode,
     ui::{
         app::{cluster::Cluster, workspace::Workspace},
-        input::actions::{ActionKind, KeyContext},
+        input::actions::ActionKind,
         operate::Operator,
-        popup::{CompletionSources, Host, Popup},
+        popup::{CompletionSources, Help, Host, Popup},
     },
 };
 
@@ -98,8 +98,8 @@ impl Host for Workspace<'_> {
         self.open_logs_for(subject);
     }
 
-    fn show_help(&mut self, context: KeyContext) {
-        self.open_help(context);
+    fn show_help(&mut self, help: Help) {
+        self.open_help(help);
     }
 
     fn show_yaml(&mut self, subject: &Subject) {

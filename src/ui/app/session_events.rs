@@ -28,7 +28,7 @@ impl Workspace<'_> {
         match self.cluster.model.watcher.handle_event(event) {
             Some(Notification::Connected { endpoint, is_failover }) => {
                 if is_failover {
-                    self.cluster.show_toast(format!("now connected via {endpoint}"));
+                    self.cluster.show_toast(format!("Now connected via {endpoint}"));
                 }
                 // Reissue any read-back request that was pending on the old connection.
                 self.cluster.operations.reading_back = None;

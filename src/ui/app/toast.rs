@@ -1,4 +1,4 @@
-//! Footer messages, shown for a few seconds or until the next keypress.
+//! Status messages, shown for a few seconds or until the next keypress.
 
 use crate::cluster::Timestamp;
 
@@ -10,7 +10,7 @@ const MIN_DISPLAY_NANOS: i64 = 400_000_000;
 /// Maximum number of sticky toasts in the queue.
 const MAX_STICKY_TOASTS: usize = 4;
 
-/// A message in the footer.
+/// A message above the footer.
 #[derive(Debug)]
 pub(in crate::ui) struct Toast {
     pub text: String,
@@ -28,12 +28,14 @@ pub(in crate::ui) struct Toasts {
 impl Toasts {
     /// Shows a message for a few seconds.
     pub fn show(&mut self, text: String, now: Timestamp) {
+        let text = capitalize(text);
         self.queue.retain(|toast| toast.sticky);
         self.queue.push(Toast { text, shown_at: now, sticky: false });
     }
 
     /// Shows a message until a key is pressed.
     pub fn show_sticky(&mut self, text: String, now: Timestamp) {
+        let text = capitalize(text);
         self.queue.retain(|toast| toast.sticky && toast.text != text);
         self.queue.drain(..self.queue.len().saturating_sub(MAX_STICKY_TOASTS - 1));
         self.queue.push(Toast { text, shown_at: now, sticky: true });
@@ -41,8 +43,12 @@ impl Toasts {
 
     /// Appends to the visible toast instead of replacing it, since it may not have been read yet.
     pub fn append(&mut self, text: String, now: Timestamp) {
+        let text = capitalize(text);
         match self.queue.last_mut() {
-            Some(toast) if !toast.text.contains(&text) => toast.text += &format!("; {text}"),
+            Some(toast) if !toast.text.contains(&text) => {
+                let period = if toast.text.ends_with(['.', '…']) { "" } else { "." };
+                toast.text += &format!("{period} {text}");
+            }
             Some(_) => {}
             None => self.show_sticky(text, now),
         }
@@ -68,4 +74,16 @@ impl Toasts {
             toast.sticky || toast.shown_at.nanos_until(now) <= TOAST_DURATION_NANOS
         });
     }
+}
+
+/// Capitalizes the first word, because errors start in lowercase. A name keeps its spelling if it
+/// is followed by a colon, as in `web: already stopped`, or if it has any character but letters.
+fn capitalize(mut text: String) -> String {
+    let word = text.split(' ').next().unwrap_or_default();
+    let is_prose = word.chars().all(|c| c.is_ascii_lowercase() || c == '\'')
+        && !["skep", "docker", "ssh"].contains(&word);
+    if let Some(first) = text.get_mut(..1).filter(|_| is_prose) {
+        first.make_ascii_uppercase();
+    }
+    text
 }

@@ -5,7 +5,6 @@ use crate::{
     session::Command,
     ui::{
         app::{cluster::Cluster, settings::Request, startup_options::Customization},
-        input::actions::KeyContext,
         operate::Operator,
         popup::{Contexts, Help, Page, PageKind, Popup},
         screen::{
@@ -141,10 +140,10 @@ impl Workspace<'_> {
     }
 
     /// Opens the key help for `context`.
-    pub(in crate::ui) fn open_help(&mut self, context: KeyContext) {
+    pub(in crate::ui) fn open_help(&mut self, help: Help) {
         self.cluster.send_command(Command::Usage);
         self.cluster.requests.push(Request::HelpUsed);
-        self.popups.push(Popup::Help(Help::new(context)));
+        self.popups.push(Popup::Help(help));
     }
 
     /// Opens the stats page, which shows skep's resource usage.

@@ -1,4 +1,4 @@
-//! The footer, which shows the current toast or the key hints for the current screen.
+//! The footer, which shows the key hints for the current screen, and the toast above it.
 
 use std::borrow::Cow;
 
@@ -6,7 +6,6 @@ use ratatui::{
     Frame,
     layout::Rect,
     text::{Line, Span, Text},
-    widgets::Clear,
 };
 
 use crate::{
@@ -14,6 +13,7 @@ use crate::{
     config::Slot,
     ui::{
         app::cluster::Cluster,
+        chrome::clear,
         input::{
             actions::{ACTIONS, ActionKind},
             availability::is_rotation,
@@ -64,9 +64,6 @@ fn drop_until_fit(hints: &mut Vec<KeyHint>, width: usize) {
 
 pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
     let (cluster, screen) = (state.cluster, state.screen());
-    if let Some(toast) = cluster.toast() {
-        return draw_toast(cluster, &text::clean(&toast.text), frame, area);
-    }
     let mut spans = Vec::new();
     let marks = screen.rows().map_or((0, 0), |rows| rows.mark_counts());
     if let Some(label) = marks_label(marks) {
@@ -126,17 +123,14 @@ pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: R
 /// The maximum height of a toast, which must fit an error and the commands that fix it.
 const MAX_TOAST_ROWS: usize = 8;
 
-/// Draws a toast. A long message wraps and extends upward from the footer.
-pub(in crate::ui) fn draw_toast(
-    cluster: &Cluster,
-    message: &str,
-    frame: &mut Frame<'_>,
-    area: Rect,
-) {
+/// Draws the visible toast, if any, in the row `area`. A long message wraps and extends upward.
+pub(in crate::ui) fn draw_toast(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+    let Some(toast) = cluster.toast() else { return };
+    let message = text::clean(&toast.text);
     let width = area.width.saturating_sub(2).max(1) as usize;
     let rows = MAX_TOAST_ROWS.min(area.y as usize + 1);
     let mut lines: Vec<Cow<'_, str>> =
-        text::wrap_words(message, width).take(rows + 1).map(Cow::Borrowed).collect();
+        text::wrap_words(&message, width).take(rows + 1).map(Cow::Borrowed).collect();
     if lines.len() > rows {
         lines.truncate(rows);
         lines[rows - 1] =
@@ -144,7 +138,8 @@ pub(in crate::ui) fn draw_toast(
     }
     let height = lines.len() as u16;
     let rect = Rect { y: area.bottom() - height, height, ..area };
-    frame.render_widget(Clear, rect);
+    clear(cluster, frame, rect);
+    frame.buffer_mut().set_style(rect, cluster.style(Slot::Header));
     let style = cluster.style(Slot::Warn);
     let lines: Vec<Line<'_>> =
         lines.into_iter().map(|line| Line::styled(format!(" {line}"), style)).collect();

@@ -3,6 +3,7 @@
 use ratatui::{
     Frame,
     layout::Rect,
+    style::Style,
     text::{Line, Span, Text},
     widgets::{Block, BorderType, Borders, Clear, Widget},
 };
@@ -207,8 +208,8 @@ pub(in crate::ui) fn draw_empty(
     frame.render_widget(Text::from(lines), rect);
 }
 
-/// A popup expands to the full width if it would leave fewer than this many columns beside it.
-const MIN_POPUP_MARGIN: u16 = 8;
+/// A popup hides the view beside it if fewer than this many columns of the view would remain.
+const MIN_VISIBLE_COLUMNS: u16 = 8;
 
 /// Draws a centered popup and returns its inner area.
 pub(in crate::ui) fn popup(
@@ -219,17 +220,24 @@ pub(in crate::ui) fn popup(
     title: Line<'_>,
 ) -> Rect {
     let area = frame.area();
-    // A narrow strip of the underlying view would be unreadable anyway.
-    let width = if width + MIN_POPUP_MARGIN > area.width { area.width } else { width };
-    let height = height.min(area.height);
-    let rect = Rect {
+    let (width, height) = (width.min(area.width), height.min(area.height));
+    let centered = |width: u16| Rect {
         x: area.x + (area.width - width) / 2,
         y: area.y + (area.height - height) / 2,
         width,
         height,
     };
-    clear(cluster, frame, rect);
-    draw_border(cluster, frame, rect, title, true)
+    // A blank column on each side sets the popup apart even without color.
+    let cleared = if area.width - width <= MIN_VISIBLE_COLUMNS { area.width } else { width + 2 };
+    clear(cluster, frame, centered(cleared));
+    draw_border(cluster, frame, centered(width), title, true)
+}
+
+/// Fades what has been drawn in `area` to the color of an unfocused border.
+pub(in crate::ui) fn dim(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+    let screen = cluster.settings.appearance.theme.screen();
+    let style = Style::reset().patch(screen).patch(cluster.style(Slot::Border));
+    frame.buffer_mut().set_style(area, style);
 }
 
 /// Clears `area` to the theme's background so that an overlay can be drawn there.

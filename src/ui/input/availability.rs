@@ -16,11 +16,7 @@ use crate::{
 impl ScreenState<'_> {
     /// Returns true if `action` is currently available. Write actions never are in read-only mode.
     pub(in crate::ui) fn is_available(&self, action: &Action) -> bool {
-        self.is_available_in(action, self.context())
-    }
-
-    /// Returns true if `action` is currently available in `context`.
-    pub(in crate::ui) fn is_available_in(&self, action: &Action, context: KeyContext) -> bool {
+        let context = self.context();
         if (action.writes && self.cluster.is_read_only()) || !action.contexts.contains(&context) {
             return false;
         }
@@ -91,16 +87,15 @@ impl ScreenState<'_> {
             ActionKind::PreviousLog => !matches!(self.subject(), Some(Subject::Stack(_))),
             ActionKind::Prune => matches!(screens.focus(), View::Nodes | View::Images),
             ActionKind::MeasureVolumes => screens.view == View::Volumes,
-            ActionKind::Rebalance => {
-                matches!(screens.focus(), View::Nodes | View::Services | View::Tasks)
-            }
             ActionKind::Recover => !cluster.operations.unfinished.is_empty(),
             ActionKind::Create => {
                 matches!(screens.focus(), View::Services | View::Secrets | View::Configs)
             }
             ActionKind::Start => self.is_on_stopped(),
             ActionKind::Zoom => screens.can_zoom(),
-            ActionKind::Edit => !matches!(self.subject(), Some(Subject::Stack(_))),
+            ActionKind::Edit => {
+                services_in(self.subject().as_slice(), cluster.model.store()).len() <= 1
+            }
             ActionKind::Shell | ActionKind::RestartTask | ActionKind::CopyFiles => {
                 self.selected_task().is_some_and(|id| {
                     let store = cluster.model.live();
@@ -112,6 +107,7 @@ impl ScreenState<'_> {
             ActionKind::Yaml => self.subject().is_some_and(|subject| subject.is_inspectable()),
             ActionKind::Mark => rows.is_some_and(|rows| rows.can_be_marked()),
             ActionKind::Sort | ActionKind::Reverse => rows.is_some_and(|rows| rows.can_be_sorted()),
+            ActionKind::SortBy(key) => rows.is_some_and(|rows| rows.column_for(key).is_some()),
             ActionKind::History => {
                 screens.visible().contains(&View::Tasks) && screens.tasks.has_history()
             }

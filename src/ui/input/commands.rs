@@ -163,7 +163,7 @@ impl Workspace<'_> {
         };
         let to = ScaleTo::parse(number).ok()?;
         if self.cluster.is_read_only() {
-            return Some(Err("read-only: changes are disabled".into()));
+            return Some(Err("Read-only: changes are disabled.".into()));
         }
         let selection = match name {
             None => self.view_state().action_targets(),
@@ -188,7 +188,7 @@ impl Workspace<'_> {
             Err(error) => return Some(Err(error)),
         };
         if operation.is_some() && self.cluster.is_read_only() {
-            return Some(Err("read-only: changes are disabled".into()));
+            return Some(Err("Read-only: changes are disabled.".into()));
         }
         self.popups.pop();
         match (operation, verb) {
@@ -203,7 +203,7 @@ impl Workspace<'_> {
     /// Performs an action on the given service, regardless of the selection.
     pub(in crate::ui) fn act_on_service(&mut self, act: ActionKind, id: ServiceId) {
         if actions::action(act).writes && self.cluster.is_read_only() {
-            return self.cluster.show_toast("read-only: changes are disabled");
+            return self.cluster.show_toast("Read-only: changes are disabled.");
         }
         match act {
             ActionKind::Enter => self.open_tasks(TaskScope::Service(id)),

@@ -14,12 +14,12 @@ use crate::{
             workspace::Workspace,
         },
         input::{
-            actions::{self, ActionKind, KeyContext, Requirement},
+            actions::{self, ActionKind, KeyContext, Requirement, SortKey},
             availability::has_stopped_service,
             chord::Chord,
         },
         operate::operations::Deferred,
-        popup::{LinePrompt, Palette, Popup, Reaction, is_ctrl_c, task::TaskPromptKind},
+        popup::{Help, LinePrompt, Palette, Popup, Reaction, is_ctrl_c, task::TaskPromptKind},
         screen::{
             FollowUp, Handled, Screen,
             kinds::{MultiClusterView, View},
@@ -118,8 +118,7 @@ impl Workspace<'_> {
                         _ => {}
                     }
                 }
-                let context = self.view_state().context();
-                self.cluster.show_unbound_key_hint(key, context);
+                self.cluster.show_unbound_key_hint(key);
             }
         }
     }
@@ -144,7 +143,7 @@ impl Workspace<'_> {
             }
         }
         if action.writes && self.cluster.is_read_only() {
-            return self.cluster.show_toast("read-only: changes are disabled");
+            return self.cluster.show_toast("Read-only: changes are disabled.");
         }
         let screen = match self.multi_cluster.screen_mut() {
             Some(overlay) => overlay,
@@ -223,7 +222,7 @@ impl Workspace<'_> {
                 self.popups.push(Popup::Line(prompt));
             }
             ActionKind::Palette => self.popups.push(Popup::Palette(Palette::default())),
-            ActionKind::Help => self.open_help(self.view_state().context()),
+            ActionKind::Help => self.open_help(Help::default()),
             ActionKind::Scale => self.operator().prompt_for_scale(selection),
             ActionKind::Update | ActionKind::Edit
                 if matches!(selection, [Subject::Secret(_) | Subject::Config(_), ..]) =>
@@ -251,7 +250,7 @@ impl Workspace<'_> {
             ActionKind::Activate
                 if matches!(selection, [Subject::Service(_) | Subject::Stack(_), ..]) =>
             {
-                self.cluster.show_toast("no stopped service or node is selected");
+                self.cluster.show_toast("No stopped service or node is selected.");
             }
             ActionKind::Drain => self.operator().plan(selection, availability(Availability::Drain)),
             ActionKind::Activate => {
@@ -315,6 +314,7 @@ impl Workspace<'_> {
                 }
             },
             ActionKind::Sort => self.sort(false),
+            ActionKind::SortBy(key) => self.sort_by(key),
             ActionKind::Reverse => self.sort(true),
             ActionKind::Copy => self.copy(),
             ActionKind::Clusters => {
@@ -399,7 +399,7 @@ impl Workspace<'_> {
     /// Opens the log of the service whose action is failing, at the failed task's last line.
     fn open_failed_task_log(&mut self) {
         let Some((service, task)) = self.cluster.most_relevant_task() else {
-            return self.cluster.show_toast("no action has a failing task");
+            return self.cluster.show_toast("No action has a failing task.");
         };
         self.act_on_service(ActionKind::OpenLogs, service);
         if let Some(log) = &mut self.screens.logs.log {
@@ -499,6 +499,11 @@ impl Workspace<'_> {
         if let Some(rows) = self.screen_mut().rows_mut() {
             rows.set_filter(text);
         }
+    }
+
+    fn sort_by(&mut self, key: SortKey) {
+        let message = self.screen_mut().rows_mut().and_then(|rows| rows.sort_by(key));
+        self.cluster.show_toast(message.unwrap_or_else(|| "This view has no such column.".into()));
     }
 
     fn sort(&mut self, reverse: bool) {

@@ -9,6 +9,7 @@ use crate::{
     cluster::Timestamp,
     ui::{
         app::workspace::Workspace,
+        chrome::tabs,
         input::actions::ActionKind,
         screen::{kinds::View, overview::Edge},
     },
@@ -27,10 +28,11 @@ pub(in crate::ui) struct MouseState {
 }
 
 impl MouseState {
-    /// Handles a mouse event. `area` is the body of the screen.
+    /// Handles a mouse event. `area` is the body of the screen, which is below `tabs_area`.
     pub(in crate::ui) fn handle_event(
         &mut self,
         event: MouseEvent,
+        tabs_area: Rect,
         area: Rect,
         workspace: &mut Workspace<'_>,
     ) {
@@ -44,6 +46,15 @@ impl MouseState {
             let code = if wheel > 0 { KeyCode::Down } else { KeyCode::Up };
             for _ in 0..wheel.abs() {
                 workspace.handle_popup_key(&KeyEvent::new(code, KeyModifiers::NONE));
+            }
+            return;
+        }
+        if event.kind == MouseEventKind::Down(MouseButton::Left)
+            && tabs_area.contains((event.column, event.row).into())
+            && !workspace.view_state().screen().is_fullscreen()
+        {
+            if let Some(act) = tabs::action_at(workspace.view_state(), tabs_area, event.column) {
+                workspace.act(act);
             }
             return;
         }

@@ -1,7 +1,7 @@
 //! The built-in keymaps, each defined by how it differs from the default keys.
 
 use crate::ui::{
-    input::actions::{ActionKind, KeyContext, LIST_VIEWS, VIEWS},
+    input::actions::{ActionKind, KeyContext, LIST_VIEWS, SortKey, VIEWS},
     screen::kinds::View,
 };
 
@@ -28,6 +28,13 @@ pub(in crate::ui) const PRESETS: &[Preset] = &[
             (ActionKind::PreviousLog, EVERYWHERE, &["p"]),
             (ActionKind::GoTo(View::All), EVERYWHERE, &["Ctrl-a", "0"]),
             (ActionKind::LastView, EVERYWHERE, &["-"]),
+            (ActionKind::SortBy(SortKey::Name), EVERYWHERE, &["N"]),
+            (ActionKind::SortBy(SortKey::Restarts), EVERYWHERE, &["T"]),
+            // k9s uses Shift with these letters too, but those keys have other meanings here.
+            (ActionKind::SortBy(SortKey::Status), EVERYWHERE, &["Alt-s"]),
+            (ActionKind::SortBy(SortKey::Age), EVERYWHERE, &["Alt-a"]),
+            (ActionKind::SortBy(SortKey::Cpu), EVERYWHERE, &["Alt-c"]),
+            (ActionKind::SortBy(SortKey::Memory), EVERYWHERE, &["Alt-m"]),
             // These actions lose their default keys to the ones above.
             (ActionKind::HalfDown, LIST_VIEWS, &["Ctrl-f"]),
             (ActionKind::Rollback, EVERYWHERE, &["Ctrl-o"]),

@@ -75,7 +75,7 @@ impl Operator<'_> {
     /// explains the reason.
     fn can_start_cleanup(&mut self) -> bool {
         if self.cluster.settings.cleanup.is_none() {
-            self.cluster.show_toast("read-only: changes are disabled");
+            self.cluster.show_toast("Read-only: changes are disabled.");
             return false;
         }
         let is_running = self.cluster.operations.is_cleaning_up();

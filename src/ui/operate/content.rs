@@ -28,7 +28,7 @@ impl Operator<'_> {
             }
             [Subject::Secret(id)] => {
                 let Some(secret) = self.cluster.model.live().secret(id.as_str()) else {
-                    return self.cluster.show_toast("the secret has been removed");
+                    return self.cluster.show_toast("The secret has been removed.");
                 };
                 let prompt = ContentPrompt::rotate(ContentKind::Secret, &secret.name, "");
                 self.popups.push(Popup::Content(Box::new(prompt)));

@@ -75,12 +75,17 @@ fn tracker_card(tracker: &MaintenanceTracker, cluster: &Cluster) -> Card {
     Card { glyph, slot, title: tracker.title().to_owned(), status, details }
 }
 
-/// Returns the lines of this process's latest operation, and of each unfinished operation. Each
+/// Returns the lines of this process's `latest` operation, and of each unfinished operation. Each
 /// detail is limited to `max_lines` lines.
-pub(super) fn lines(cluster: &Cluster, width: usize, max_lines: usize) -> Vec<Line<'static>> {
+pub(super) fn lines(
+    cluster: &Cluster,
+    latest: Option<&MaintenanceTracker>,
+    width: usize,
+    max_lines: usize,
+) -> Vec<Line<'static>> {
     let operations = &cluster.operations;
     let mut cards: Vec<Card> =
-        operations.maintenance.iter().map(|tracker| tracker_card(tracker, cluster)).collect();
+        latest.into_iter().map(|tracker| tracker_card(tracker, cluster)).collect();
     let running = operations.running_maintenance().map(MaintenanceTracker::operation);
     let key = cluster.key_for(ActionKind::Recover, KeyContext::Table);
     let hint = key.filter(|_| !cluster.is_read_only());

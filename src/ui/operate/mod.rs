@@ -38,6 +38,7 @@ pub(in crate::ui) mod shell;
 pub(in crate::ui) mod silence;
 pub(in crate::ui) mod stack_card;
 mod stacks;
+mod successes;
 pub(in crate::ui) mod swarm;
 pub(in crate::ui) mod task;
 
@@ -85,14 +86,14 @@ impl Operator<'_> {
         let (targets, if_empty): (Vec<Target>, _) = match kind {
             Targets::Services => {
                 let services = self.services(selection).into_iter().map(Target::from);
-                (services.collect(), "no service is selected")
+                (services.collect(), "No service is selected.")
             }
             Targets::Nodes | Targets::SingleNode => {
-                (objects.filter(|target| target.node().is_some()).collect(), "no node is selected")
+                (objects.filter(|target| target.node().is_some()).collect(), "No node is selected.")
             }
             Targets::Objects => (
                 objects.filter(|target| target.node().is_none()).collect(),
-                "this can't be removed from here",
+                "This can't be removed from here.",
             ),
         };
         self.cluster.show_toast(match targets.len() {
@@ -133,8 +134,12 @@ impl Operator<'_> {
         if let Some(first) = services.first()
             && services.iter().all(|service| !service.mode.can_scale() && !service.is_unreadable)
         {
-            let message =
-                format!("{} is {}: {}", first.name, first.mode.as_str(), Refusal::NotScalable);
+            let message = format!(
+                "Service {} is {}: {}.",
+                first.name,
+                first.mode.as_str(),
+                Refusal::NotScalable
+            );
             return self.cluster.show_toast(message);
         }
         self.prompt_for_services(PromptKind::Scale, "Scale", selection);

@@ -16,7 +16,7 @@ use crate::{
     session::{StackRequest, Token},
     ui::{
         app::settings::{FormPurpose, StackPlanOptions},
-        operate::report::PendingReport,
+        operate::{report::PendingReport, successes::Successes},
         popup::review::Review,
     },
 };
@@ -118,6 +118,8 @@ pub(in crate::ui) struct Operations {
     pub unfinished: Vec<Maintenance>,
     /// The revision of the nodes and services that was last searched for such labels.
     pub unfinished_revision: u64,
+    /// The actions that leave the panel by themselves.
+    pub successes: Successes,
     /// The latest cleanup. Only one runs at a time.
     pub cleanup: Option<CleanupOperation>,
     /// The stack plan that is waiting for its recording.

@@ -134,7 +134,8 @@ impl Operator<'_> {
                 );
                 if plan.is_empty() {
                     self.cluster.show_sticky_toast(format!(
-                        "{notice} nothing left to do ({})",
+                        "{}: changed since it was read, and nothing is left to do ({}).",
+                        follow.name,
                         super::join_reasons(&plan.skipped)
                     ));
                 } else {

@@ -15,7 +15,7 @@ use crate::{
         follow::{ActionTracker, CanaryStatus, NextStep, Phase, PlanTracker, Rollout},
         plan::Change,
     },
-    cluster::{Service, ServiceId, TaskHealthCheck, TaskId, TaskState, same_spec},
+    cluster::{Service, ServiceId, TaskHealthCheck, TaskId, TaskState, Timestamp, same_spec},
     config::Slot,
     session::StackRequest,
     text::{format_duration, format_duration_exact, pluralize},
@@ -57,35 +57,42 @@ fn text_width(body: Rect) -> usize {
 
 fn lines(cluster: &Cluster, body: Rect) -> Vec<Line<'static>> {
     let size = (text_width(body), usize::from(max_height(body) - 2));
-    cards(cluster, size.0, MAX_DETAIL_LINES, |stack| stack_card::lines(cluster, stack, size))
+    let is_shown = |started_at, title: &str| !cluster.has_left_panel(started_at, title);
+    let stack_lines = |stack: &_| stack_card::lines(cluster, stack, size);
+    cards(cluster, size.0, MAX_DETAIL_LINES, is_shown, stack_lines)
 }
 
 /// Returns the panel's content without truncation, for the Actions page.
 fn full_lines(cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
     let untruncated = |stack: &_| stack_card::lines_with_limit(cluster, stack, width, usize::MAX);
-    cards(cluster, width, usize::MAX, untruncated)
+    cards(cluster, width, usize::MAX, |_, _| true, untruncated)
 }
 
-/// Returns the lines of all actions, with each detail message limited to `max_lines` lines. Unfinished
-/// actions come first, newest first, so that they stay visible when space is short.
+/// Returns the lines of the actions whose start time and title `is_shown` accepts, with each detail
+/// message limited to `max_lines` lines. Unfinished actions come first, newest first, so that they
+/// stay visible when space is short.
 fn cards(
     cluster: &Cluster,
     width: usize,
     max_lines: usize,
+    is_shown: impl Fn(Timestamp, &str) -> bool,
     stack_lines: impl Fn(&PlanTracker) -> Vec<Line<'static>>,
 ) -> Vec<Line<'static>> {
     let operations = &cluster.operations;
-    let stacks = operations.stacks.iter().rev().map(|stack| {
-        let follow = &stack.follow;
-        (follow.is_finished(), follow.started_at, stack_lines(follow))
-    });
+    let stacks = operations.stacks.iter().rev().map(|stack| &stack.follow);
+    let stacks = stacks.filter(|follow| is_shown(follow.started_at, &follow.title));
+    let stacks =
+        stacks.map(|follow| (follow.is_finished(), follow.started_at, stack_lines(follow)));
     let others = operations.follows.iter().rev();
+    let others = others.filter(|follow| is_shown(follow.started_at, &follow.title));
     let others = others.map(|follow| {
         (follow.is_finished(), follow.started_at, action_card(cluster, follow, width, max_lines))
     });
     let mut cards: Vec<_> = stacks.chain(others).collect();
     cards.sort_by_key(|(is_finished, started_at, _)| (*is_finished, Reverse(*started_at)));
-    let mut lines = maintenance_card::lines(cluster, width, max_lines);
+    let maintenance = operations.maintenance.as_ref();
+    let maintenance = maintenance.filter(|tracker| is_shown(tracker.started_at, tracker.title()));
+    let mut lines = maintenance_card::lines(cluster, maintenance, width, max_lines);
     lines.extend(cards.into_iter().flat_map(|(.., lines)| lines));
     lines
 }
@@ -430,7 +437,7 @@ impl Operator<'_> {
     /// Opens a page with the full details of all actions.
     pub(in crate::ui) fn open_actions(&mut self) {
         if self.cluster.operations.is_empty() {
-            return self.cluster.show_toast("no actions are in progress");
+            return self.cluster.show_toast("No actions are in progress.");
         }
         self.popups.push(Popup::Page(Page::new("Actions".into(), PageKind::Live(full_lines))));
     }
@@ -446,7 +453,7 @@ impl Operator<'_> {
                     let request = StackRequest::RecreateService(Box::new(removal.step().clone()));
                     self.plan_stack(StackPlanOptions::new(request));
                 }
-                None => self.cluster.show_toast("no action has failed"),
+                None => self.cluster.show_toast("No action has failed."),
             },
         }
     }
@@ -462,7 +469,7 @@ impl Operator<'_> {
         }
         match self.cluster.policy_to_restore() {
             Some((service, change)) => self.read_and_plan(vec![service.into()], change),
-            None => self.cluster.show_toast("no canary to promote or update policy to restore"),
+            None => self.cluster.show_toast("No canary to promote or update policy to restore."),
         }
     }
 

@@ -33,7 +33,7 @@ impl Cluster {
     /// Requests the logs of the affected tasks, then writes the incident report to a new file.
     pub(in crate::ui) fn report(&mut self) {
         if self.operations.report.is_some() {
-            return self.show_toast("a report is already being written");
+            return self.show_toast("A report is already being written.");
         }
         let store = self.model.store();
         let mut log_tails = LogTails::new();
@@ -55,7 +55,7 @@ impl Cluster {
         }
         if !missing.is_empty() {
             self.show_toast(format!(
-                "reading {} for the report…",
+                "Reading {} for the report…",
                 pluralize(missing.len(), "log", "logs")
             ));
         }
@@ -123,7 +123,7 @@ impl Cluster {
         let (path, text) =
             (self.settings.working_dir.join(incident.file_name()), incident.markdown());
         let success_message =
-            format!("saved a report of the last hour to {}", self.display_path(&path));
+            format!("Saved a report of the last hour to {}", self.display_path(&path));
         self.effects.push(Effect::Write { path, text, create_new: true, success_message });
     }
 

@@ -45,7 +45,7 @@ impl Operator<'_> {
         match result {
             Ok(deploys) if deploys.is_empty() => {
                 self.cluster
-                    .show_toast("no earlier deploy with different service specs is on record");
+                    .show_toast("No earlier deploy with different service specs is on record.");
             }
             Ok(deploys) => {
                 let popup = VersionsPopup::for_stack(deploys, self.cluster.model.live());

@@ -27,11 +27,11 @@ impl Operator<'_> {
         let Some(grant) = self.cluster.settings.shell.as_ref() else {
             return self
                 .cluster
-                .show_toast("read-only: running commands in containers is disabled");
+                .show_toast("Read-only: running commands in containers is disabled.");
         };
         let store = self.cluster.model.live();
         let Some(task) = store.task(id) else {
-            return self.cluster.show_toast("this task no longer exists");
+            return self.cluster.show_toast("This task no longer exists.");
         };
         match ShellPlan::new(grant, task, Vec::new(), store) {
             Ok(plan) => self.review(plan, None),

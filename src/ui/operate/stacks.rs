@@ -40,14 +40,14 @@ impl Operator<'_> {
     pub(in crate::ui) fn remove(&mut self, selection: &[Subject]) {
         match selection {
             [Subject::Stack(name)] if name.is_empty() => {
-                self.cluster.show_toast("these services don't belong to a stack");
+                self.cluster.show_toast("These services don't belong to a stack.");
             }
             [Subject::Stack(name)] => {
                 let name = name.to_string();
                 self.remove_stack(name);
             }
             [Subject::Stack(_), _, ..] => self.cluster.show_toast(SINGLE_STACK_HINT),
-            [] => self.cluster.show_toast("nothing is selected to remove"),
+            [] => self.cluster.show_toast("Nothing is selected to remove."),
             [Subject::Volume(_), ..] => self.remove_volume(selection),
             [Subject::Node(_), ..] => self.plan(selection, Change::Node(NodeChange::Remove)),
             _ => self.plan(selection, Change::Remove),
@@ -84,7 +84,7 @@ impl Operator<'_> {
             _ => return None,
         };
         if can_apply && self.cluster.is_read_only() {
-            return Some(Err("read-only: changes are disabled".into()));
+            return Some(Err("Read-only: changes are disabled.".into()));
         }
         if matches!(verb, "stop" | "start") {
             if rest.is_empty() {

@@ -68,7 +68,7 @@ impl Operator<'_> {
             None => self.cluster.show_sticky_toast(message),
         }
         if let Some(error) = audit_error {
-            self.cluster.show_warning(format!("not recorded in the audit log: {error}"));
+            self.cluster.show_warning(format!("Not recorded in the audit log: {error}"));
         }
         self.reload_swarm();
     }

@@ -13,11 +13,9 @@ use crate::{
     config::{PluginMode, Slot},
     ui::{
         app::{Effect, cluster::Cluster},
-        input::{
-            actions::{ActionKind, KeyContext},
-            line_editor::LineEditor,
-        },
+        input::{actions::ActionKind, line_editor::LineEditor},
         operate::Operator,
+        popup::Help,
         screen::screen_state::ScreenState,
         terminal::external_editor::{EditRequest, EditResult, EditorText},
         widget::text,
@@ -59,8 +57,8 @@ pub(in crate::ui) trait Host {
     /// Opens the logs of an object.
     fn show_logs(&mut self, subject: Subject);
 
-    /// Opens the help for a context.
-    fn show_help(&mut self, context: KeyContext);
+    /// Opens the help for a page.
+    fn show_help(&mut self, help: Help);
 
     /// Opens an object's API representation as YAML.
     fn show_yaml(&mut self, subject: &Subject);
@@ -101,6 +99,21 @@ impl Reaction {
     }
 }
 
+/// Where a popup is drawn, and what happens to the screen behind it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::ui) enum Placement {
+    /// A box in front of the dimmed screen.
+    Dialog,
+    /// A box in front of a screen that keeps its colors, because the screen shows the popup's effect.
+    Preview,
+    /// The last row, in place of the key hints.
+    Footer,
+    /// Everything below the header, which shows the cluster that a change applies to.
+    BelowHeader,
+    /// Everything below the problem strip, for a popup that can stay open for minutes.
+    BelowStrip,
+}
+
 /// The input handling and rendering of a popup.
 pub(in crate::ui) trait PopupBehavior {
     /// Handles a keypress.
@@ -123,6 +136,10 @@ pub(in crate::ui) trait PopupBehavior {
 
     /// Cleans up when the popup is canceled.
     fn cancel(&mut self, _host: &mut dyn Host) {}
+
+    fn placement(&self) -> Placement {
+        Placement::Dialog
+    }
 
     /// Draws the popup within `area`.
     fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect);

@@ -12,7 +12,7 @@ use crate::{
     ui::{
         app::{AvailableCluster, cluster::Cluster, settings::Request},
         chrome::{clear, draw_border},
-        popup::behavior::{PopupBehavior, Reaction, draw_lines, move_cursor, title},
+        popup::behavior::{Placement, PopupBehavior, Reaction, draw_lines, move_cursor, title},
         screen::screen_state::ScreenState,
         widget::text,
     },
@@ -52,6 +52,10 @@ impl PopupBehavior for Contexts {
             _ => {}
         }
         Reaction::Stay
+    }
+
+    fn placement(&self) -> Placement {
+        Placement::BelowHeader
     }
 
     fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {

@@ -33,7 +33,7 @@ impl PopupBehavior for CopyMenu {
             _ => return Reaction::Cancel,
         };
         Reaction::close_and(move |host| {
-            host.cluster_mut().show_toast(format!("copied {chosen}"));
+            host.cluster_mut().show_toast(format!("Copied {chosen}"));
             host.cluster_mut().effects.push(Effect::Copy(chosen));
         })
     }

@@ -15,8 +15,8 @@ use crate::{
         chrome::{clear, draw_border},
         input::actions::{ActionKind, KeyContext},
         popup::behavior::{
-            PopupBehavior, Reaction, is_ctrl_c, is_unmodified, key_hints, open_external_editor,
-            title,
+            Placement, PopupBehavior, Reaction, is_ctrl_c, is_unmodified, key_hints,
+            open_external_editor, title,
         },
         screen::screen_state::ScreenState,
         terminal::external_editor::EditResult,
@@ -194,6 +194,10 @@ impl PopupBehavior for Editor {
 
     fn handles_ctrl_c(&self) -> bool {
         true
+    }
+
+    fn placement(&self) -> Placement {
+        Placement::BelowHeader
     }
 
     fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {

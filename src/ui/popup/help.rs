@@ -8,6 +8,7 @@ use ratatui::{
 };
 
 use crate::{
+    cluster::Subject,
     config::Slot,
     ui::{
         chrome::popup,
@@ -22,7 +23,7 @@ use crate::{
             scroll::{Scroll, draw_scrolled, scroll_keys},
             stats,
         },
-        screen::screen_state::ScreenState,
+        screen::{kinds::View, screen_state::ScreenState},
         table::rows::Navigable,
         widget::text,
     },
@@ -31,19 +32,46 @@ use crate::{
 /// The maximum width of the search text in the title.
 const SEARCH_WIDTH: u16 = 24;
 
-/// A scrollable and searchable list of the key bindings in one context.
-#[derive(Debug)]
+/// The number of keys in the first section.
+const MOST_USEFUL_COUNT: usize = 10;
+/// The candidates for the first section, most useful first. Each view offers only some of them.
+#[rustfmt::skip]
+const MOST_USEFUL: &[ActionKind] = {
+    use ActionKind::*;
+    &[
+        Enter, OpenLogs, Describe, Filter, Palette,
+        Acknowledge, Mute, Silence, OnlySeverity, WidenRange, NextError, Highlight, Wrap, OnlyTask,
+        Scale, Update, Rollback, Shell, Edit, Drain, Activate, BlastRadius, Containers, Compare,
+        CheckNetwork, MeasureVolumes, Create, Prune, History, Reveal,
+        Back, GoTo(View::Problems), GoTo(View::All), NextPane, Yaml, Copy, Mark, Sort, Quit,
+        Down, Up, PageDown, PageUp, Top, Bottom,
+    ]
+};
+
+/// A scrollable and searchable list of the keys that work in the focused view or on a page.
+#[derive(Debug, Default)]
 pub struct Help {
-    context: KeyContext,
+    /// The page that the help was opened from, if any.
+    page: Option<PageKeys>,
     scroll: Scroll,
     search: LineEditor,
     /// Whether keys go to the search text.
     is_typing: bool,
 }
 
+/// The keys of a page, which don't depend on the view behind it.
+#[derive(Debug)]
+struct PageKeys {
+    title: String,
+    subject: Option<Subject>,
+    offered: Vec<ActionKind>,
+}
+
 impl Help {
-    pub fn new(context: KeyContext) -> Self {
-        Self { context, scroll: Scroll::default(), search: LineEditor::default(), is_typing: false }
+    /// Creates the help for a page about `subject`, on which the `offered` actions work.
+    pub fn for_page(title: &str, subject: Option<Subject>, offered: Vec<ActionKind>) -> Self {
+        let title = text::clean(title).into_owned();
+        Self { page: Some(PageKeys { title, subject, offered }), ..Self::default() }
     }
 
     fn title(&self, view_state: ScreenState<'_>, overflows: bool) -> Line<'static> {
@@ -93,14 +121,15 @@ impl PopupBehavior for Help {
     }
 
     fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let matching = |search| lines(view_state, self.context, area.width.into(), search);
+        let (max_width, max_height) = (area.width - 4, area.height - 2);
+        let matching = |search| lines(view_state, self.page.as_ref(), max_width.into(), search);
         // The size depends on the whole list, so that it doesn't change during a search.
         let all = matching("");
-        let height = (all.len() as u16 + 2).min(area.height);
+        let height = (all.len() as u16 + 2).min(max_height);
         let width = all.iter().map(Line::width).max().unwrap_or(0) as u16 + 3;
         let lines = matching(self.search.text());
-        let title = self.title(view_state, lines.len() + 2 > usize::from(area.height));
-        let inner = popup(view_state.cluster, frame, width, height, title);
+        let title = self.title(view_state, lines.len() + 2 > usize::from(max_height));
+        let inner = popup(view_state.cluster, frame, width.min(max_width), height, title);
         draw_scrolled(frame, inner, lines, &self.scroll);
     }
 }
@@ -108,17 +137,17 @@ impl PopupBehavior for Help {
 /// Builds the content of the help popup from the entries that contain `search`, ignoring case.
 fn lines(
     view_state: ScreenState<'_>,
-    context: KeyContext,
+    page: Option<&PageKeys>,
     width: usize,
     search: &str,
 ) -> Vec<Line<'static>> {
     let cluster = view_state.cluster;
+    let (name, context, subject) = match page {
+        Some(page) => (&*page.title, KeyContext::Page, page.subject.clone()),
+        None => (view_state.name(), view_state.context(), view_state.subject()),
+    };
     let mut lines = vec![Line::styled(
-        format!(
-            "{} · {}",
-            view_state.name(),
-            if cluster.is_read_only() { "read-only" } else { "read-write" }
-        ),
+        format!(" {name} · {}", if cluster.is_read_only() { "read-only" } else { "read-write" }),
         cluster.style(Slot::Dim),
     )];
     // List view-specific actions before global ones, and omit those that are unavailable.
@@ -126,13 +155,23 @@ fn lines(
         LIST_VIEWS.iter().all(|view| a.contexts.contains(view))
             && matches!(a.requires, Requirement::Nothing | Requirement::Rows)
     };
-    let available = || ACTIONS.iter().filter(|a| view_state.is_available_in(a, context));
-    let local: Vec<_> = available().filter(|a| !is_global(a)).collect();
-    let global: Vec<_> = available().filter(is_global).collect();
-    let keymap = view_state.keymap();
+    let keymap = cluster.settings.keymap.for_subject(subject.as_ref());
+    let has_key = |act: ActionKind| keymap.first_key(act, context).is_some();
+    let is_listed = |action: &&Action| match page {
+        Some(page) => page.offered.contains(&action.kind),
+        // `sort` and `reverse` already do what these do.
+        None if matches!(action.kind, ActionKind::SortBy(_)) && !has_key(action.kind) => false,
+        None => view_state.is_available(action),
+    };
+    let available: Vec<&Action> = ACTIONS.iter().filter(is_listed).collect();
+    let find =
+        |act: &ActionKind| available.iter().copied().find(|a| a.kind == *act && has_key(*act));
+    let useful: Vec<_> = MOST_USEFUL.iter().filter_map(find).take(MOST_USEFUL_COUNT).collect();
+    let others = available.iter().copied().filter(|a| useful.iter().all(|u| u.kind != a.kind));
+    let (global, local): (Vec<_>, Vec<_>) = others.partition(is_global);
     let entries = |actions: Vec<&Action>| -> Vec<(String, String)> {
         let entry = |action: &Action| {
-            let description = match is_rotation(action.kind, view_state.subject().as_ref()) {
+            let description = match is_rotation(action.kind, subject.as_ref()) {
                 true if action.kind == ActionKind::Edit => "edit the content, then rotate to it",
                 true => "rotate to new content",
                 false => action.description_in(context),
@@ -148,9 +187,10 @@ fn lines(
                 plugin.key.map_or_else(|| format!(":{}", plugin.command()), |key| key.to_string());
             (key, text::clean(plugin.description()).into_owned())
         });
-    let sections: [(&str, Vec<(String, String)>); 3] = [
+    let sections: [(&str, Vec<(String, String)>); 4] = [
+        ("Most useful", entries(useful)),
         ("Plugins", plugins.collect()),
-        ("This view", entries(local)),
+        ("More in this view", entries(local)),
         ("Global", entries(global)),
     ];
     let search = search.trim().to_lowercase();
@@ -162,7 +202,7 @@ fn lines(
         if entries.is_empty() {
             continue;
         }
-        lines.push(Line::styled(title, cluster.style(Slot::Title)));
+        lines.push(Line::styled(format!(" {title}"), cluster.style(Slot::Title)));
         for (keys, description) in entries {
             let keys = format!("{keys:>14}  ");
             let max_width = width.saturating_sub(text::width(&keys) + 3);
@@ -176,14 +216,17 @@ fn lines(
         }
     }
     if lines.len() == header_len {
-        lines.push(Line::styled("No key in this view matches.", cluster.style(Slot::Text)));
+        lines.push(Line::styled(" No key in this view matches.", cluster.style(Slot::Text)));
     }
     lines.push(Line::default());
     if let Some(usage) = &cluster.connection().usage {
-        lines.push(Line::styled(stats::budget_summary(usage), cluster.style(Slot::Dim)));
+        lines.push(Line::styled(
+            format!(" {}", stats::budget_summary(usage)),
+            cluster.style(Slot::Dim),
+        ));
     }
     lines.push(Line::styled(
-        "Symbols: · OK   ◐ in progress   ! warning   ✗ critical   ★ leader   – ended",
+        " Symbols: · OK  ◐ in progress  ! warning  ✗ critical  ★ leader  – ended",
         cluster.style(Slot::Dim),
     ));
     lines

@@ -64,7 +64,7 @@ impl PopupBehavior for ImageUpdates {
                 let targets = vec![Target::Service(check.service.clone())];
                 let is_read_only = below.cluster.is_read_only();
                 Reaction::stay_and(move |host| match is_read_only {
-                    true => host.cluster_mut().show_toast("read-only: changes are disabled"),
+                    true => host.cluster_mut().show_toast("Read-only: changes are disabled."),
                     false => host.operator().read_and_plan(targets, change),
                 })
             }

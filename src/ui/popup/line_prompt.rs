@@ -12,7 +12,7 @@ use crate::{
     ui::{
         chrome::clear,
         input::{actions::ActionKind, line_editor::LineEditor},
-        popup::behavior::{Host, PopupBehavior, Reaction, input_spans},
+        popup::behavior::{Host, Placement, PopupBehavior, Reaction, input_spans},
         screen::screen_state::ScreenState,
     },
 };
@@ -78,17 +78,20 @@ impl PopupBehavior for LinePrompt {
         if self.input.insert(text) { self.apply() } else { Reaction::Stay }
     }
 
+    fn placement(&self) -> Placement {
+        Placement::Footer
+    }
+
     fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = view_state.cluster;
-        let row_area = Rect { y: area.bottom() - 1, height: 1, ..area };
-        clear(cluster, frame, row_area);
+        clear(cluster, frame, area);
         let prefix = if self.purpose == Purpose::Filter { " / " } else { " & " };
         let mut line = vec![Span::styled(prefix, cluster.style(Slot::Key))];
-        line.extend(input_spans(cluster, &self.input, row_area.width.saturating_sub(3)));
+        line.extend(input_spans(cluster, &self.input, area.width.saturating_sub(3)));
         line.push(Span::styled(
             "   ! inverts  /regex/  ~fuzzy   Enter apply  Esc clear",
             cluster.style(Slot::Dim),
         ));
-        frame.render_widget(Line::from(line), row_area);
+        frame.render_widget(Line::from(line), area);
     }
 }

@@ -33,7 +33,9 @@ use ratatui::{Frame, layout::Rect};
 
 use crate::ui::screen::screen_state::ScreenState;
 
-pub(in crate::ui) use crate::ui::popup::behavior::{Host, PopupBehavior, Reaction, is_ctrl_c};
+pub(in crate::ui) use crate::ui::popup::behavior::{
+    Host, Placement, PopupBehavior, Reaction, is_ctrl_c,
+};
 pub(in crate::ui) use crate::ui::popup::cleanup::CleanupPopup;
 pub(in crate::ui) use crate::ui::popup::content::ContentPrompt;
 pub(in crate::ui) use crate::ui::popup::contexts::Contexts;

@@ -66,7 +66,7 @@ impl NetworkCheckPopup {
 
     fn plan_probe(&self, cluster: &Cluster) -> Result<ProbeReview, String> {
         let grant = cluster.settings.shell.as_ref();
-        let grant = grant.ok_or("read-only: running commands in containers is disabled")?;
+        let grant = grant.ok_or("Read-only: running commands in containers is disabled.")?;
         let store = cluster.model.live();
         let network =
             store.network(self.network.as_str()).ok_or("This network no longer exists.")?;

@@ -14,13 +14,14 @@ use crate::{
     session::Token,
     ui::{
         app::cluster::Cluster,
-        chrome::{clear, draw_border, footer::draw_toast},
+        chrome::{clear, draw_border},
         input::{
-            actions::{ActionKind, KeyContext, Requirement},
-            availability::is_rotation,
+            actions::{ACTIONS, Action, ActionKind, KeyContext, Requirement},
+            availability::{has_stopped_service, is_rotation},
         },
         popup::{
-            behavior::{PopupBehavior, Reaction, redraw, title},
+            Help,
+            behavior::{Placement, PopupBehavior, Reaction, redraw, title},
             describe::{
                 self,
                 compare::{self, Comparison},
@@ -99,6 +100,38 @@ impl Page {
             | PageKind::Compare(_) => None,
         }
     }
+
+    /// Returns true if `action` has an effect on this page.
+    fn offers(&self, action: &Action, cluster: &Cluster) -> bool {
+        if !action.contexts.contains(&KeyContext::Page) || action.writes && cluster.is_read_only() {
+            return false;
+        }
+        let (subject, store) = (self.subject(), cluster.model.store());
+        match (action.kind, &subject) {
+            (ActionKind::Reveal, _) => match &self.kind {
+                PageKind::Describe { subject, .. } => {
+                    subject.is_inspectable() && !matches!(subject, Subject::Secret(_))
+                }
+                kind => matches!(kind, PageKind::Compare(_) | PageKind::Yaml { .. }),
+            },
+            (ActionKind::MeasureVolumes, _) => self.node().is_some(),
+            (_, None) => matches!(action.requires, Requirement::Nothing | Requirement::Rows),
+            (ActionKind::Yaml, Some(subject)) => subject.is_inspectable(),
+            (ActionKind::Compare, Some(subject)) => matches!(subject, Subject::Config(_)),
+            (ActionKind::Shell, Some(subject)) => {
+                let task = cluster.model.task_of(subject).and_then(|id| store.task(&id));
+                task.is_some_and(|task| store.is_running(task))
+            }
+            (ActionKind::Update, Some(Subject::Stack(name))) => !name.is_empty(),
+            (ActionKind::Start, Some(Subject::Service(_))) => {
+                has_stopped_service(subject.as_slice(), store)
+            }
+            (act, Some(subject)) if action.requires == Requirement::Service => {
+                matches!(subject, Subject::Service(_)) || is_rotation(act, Some(subject))
+            }
+            _ => true,
+        }
+    }
 }
 
 impl PopupBehavior for Page {
@@ -107,9 +140,7 @@ impl PopupBehavior for Page {
         let keymap = cluster.settings.keymap.for_subject(self.subject().as_ref());
         let Some(action) = keymap.lookup(KeyContext::Page, key) else {
             let key = *key;
-            return Reaction::stay_and(move |host| {
-                host.cluster_mut().show_unbound_key_hint(&key, KeyContext::Page);
-            });
+            return Reaction::stay_and(move |host| host.cluster_mut().show_unbound_key_hint(&key));
         };
         match action.kind {
             ActionKind::Reveal => self.reveal = !self.reveal,
@@ -146,7 +177,12 @@ impl PopupBehavior for Page {
                 };
                 return Reaction::close_and(move |host| host.show_logs(subject));
             }
-            ActionKind::Help => return Reaction::stay_and(|host| host.show_help(KeyContext::Page)),
+            ActionKind::Help => {
+                let offered = ACTIONS.iter().filter(|action| self.offers(action, cluster));
+                let help =
+                    Help::for_page(&self.title, self.subject(), offered.map(|a| a.kind).collect());
+                return Reaction::stay_and(|host| host.show_help(help));
+            }
             ActionKind::Back => return Reaction::Cancel,
             act @ ActionKind::GoTo(_) => return Reaction::close_and(move |host| host.act(act)),
             ActionKind::Update if matches!(self.subject(), Some(Subject::Stack(_))) => {
@@ -161,7 +197,7 @@ impl PopupBehavior for Page {
             }
             act if is_rotation(act, self.subject().as_ref()) => {
                 if cluster.is_read_only() {
-                    return toast("read-only: changes are disabled");
+                    return toast("Read-only: changes are disabled.");
                 }
                 let subject = self.subject();
                 return Reaction::close_and(move |host| {
@@ -180,6 +216,10 @@ impl PopupBehavior for Page {
             }
         }
         Reaction::Stay
+    }
+
+    fn placement(&self) -> Placement {
+        Placement::BelowStrip
     }
 
     fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
@@ -268,9 +308,6 @@ impl PopupBehavior for Page {
         }
         keys.push((cluster.key_for(ActionKind::Help, KeyContext::Page), "help"));
         let footer = Rect { y: inner.bottom().saturating_sub(1), height: 1, ..inner };
-        if let Some(toast) = cluster.toast() {
-            return draw_toast(cluster, &text::clean(&toast.text), frame, footer);
-        }
         let mut spans: Vec<Span<'_>> = Vec::new();
         let mut remaining = footer.width as usize;
         for (key, label) in keys {

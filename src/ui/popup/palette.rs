@@ -23,7 +23,9 @@ use crate::{
             search::{FuzzyMatcher, SearchResult, find},
             synonyms,
         },
-        popup::behavior::{Host, PopupBehavior, Reaction, draw_lines, input_spans, title},
+        popup::behavior::{
+            Host, Placement, PopupBehavior, Reaction, draw_lines, input_spans, title,
+        },
         screen::{
             kinds::{MultiClusterView, View},
             screen_state::ScreenState,
@@ -410,6 +412,10 @@ impl PopupBehavior for Palette {
         if let Some(theme) = self.original_theme.take() {
             host.cluster_mut().settings.appearance.theme = theme;
         }
+    }
+
+    fn placement(&self) -> Placement {
+        if self.original_theme.is_some() { Placement::Preview } else { Placement::Dialog }
     }
 
     fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {

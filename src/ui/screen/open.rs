@@ -76,7 +76,7 @@ impl Workspace<'_> {
                 users.sort();
                 users.dedup();
                 if users.is_empty() {
-                    return self.cluster.show_toast("no logs: no service uses the marked objects");
+                    return self.cluster.show_toast("No logs: no service uses the marked objects.");
                 }
                 let title = format!("services of {} marked {}s", targets.len(), targets[0].kind());
                 Ok((LogSource::Services(users), title))
@@ -331,7 +331,7 @@ impl Workspace<'_> {
                 let name = store.task(&id).map_or_else(String::new, |t| store.task_name(t));
                 (id.to_string(), name)
             }
-            Ok(Subject::Other) => return self.cluster.show_toast("nothing is selected"),
+            Ok(Subject::Other) => return self.cluster.show_toast("Nothing is selected."),
             Ok(other) => {
                 let id = id_of(&other);
                 let name = self.cluster.model.name_of(&other);
@@ -358,7 +358,7 @@ impl Workspace<'_> {
             Some(id) => self.open_blast_radius(id),
             None => {
                 let key = self.cluster.key_hint(ActionKind::GoTo(View::Nodes));
-                self.cluster.show_toast(format!("no node is selected; press {key} to list nodes"));
+                self.cluster.show_toast(format!("No node is selected. Press {key} to list nodes."));
             }
         }
     }
@@ -388,12 +388,12 @@ impl Workspace<'_> {
                 .and_then(|config| match compare::predecessor(store, config) {
                     Some(previous) => Ok([previous.id.clone(), config.id.clone()]),
                     None => Err(format!(
-                        "{} has no earlier version; mark two configs or use :compare A B",
+                        "Config {} has no earlier version. Mark two configs or use :compare A B.",
                         config.name
                     )),
                 }),
             [] => Err("only configs can be compared; use :configs to list them".into()),
-            _ => Err(format!("{} configs are marked; mark two to compare", configs.len())),
+            _ => Err(format!("{} configs are marked. Mark two to compare.", configs.len())),
         };
         let pair = match pair {
             Ok(pair) => pair,

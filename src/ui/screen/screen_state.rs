@@ -82,9 +82,9 @@ impl<'a> ScreenState<'a> {
         match (self.action_targets().as_slice(), self.subject()) {
             ([target], _) => Ok(target.clone()),
             (marked, Some(current)) if marked.contains(&current) => Ok(current),
-            ([], _) => Err("nothing is selected".into()),
+            ([], _) => Err("Nothing is selected.".into()),
             (marked, _) => Err(format!(
-                "{} rows are marked; move the cursor to one of them, or press Esc to clear the marks",
+                "{} rows are marked. Move the cursor to one of them, or press Esc to clear the marks.",
                 marked.len()
             )),
         }

@@ -357,7 +357,7 @@ impl<R: Row> Table<R> {
     pub fn cycle_sort(&mut self, reverse: bool) -> String {
         let titles = match self.sorting {
             Sorting::By(titles) => titles(),
-            Sorting::Fixed(description) => return description.to_owned(),
+            Sorting::Fixed(description) => return format!("This list is always {description}."),
         };
         if reverse {
             self.reverse = !self.reverse;
@@ -373,6 +373,11 @@ impl<R: Row> Table<R> {
             };
             self.reverse = false;
         }
+        self.apply_sort(&titles)
+    }
+
+    /// Schedules a rebuild in the current order, and returns a description of that order.
+    fn apply_sort(&mut self, titles: &[&str]) -> String {
         self.built_version = None;
         let suffix = if self.reverse { ", reversed" } else { "" };
         let label = self.sort_label().map(|(_, title)| title);
@@ -380,7 +385,7 @@ impl<R: Row> Table<R> {
             Some(title) if !title.is_empty() => title.to_lowercase(),
             _ => "health".to_owned(),
         };
-        format!("sorted by {column}{suffix}")
+        format!("Sorted by {column}{suffix}.")
     }
 
     /// Returns the viewport height in rows at the last draw.

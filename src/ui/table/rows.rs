@@ -1,7 +1,7 @@
 //! Behavior shared by all lists: navigation, filtering, sorting, and marking.
 
 use crate::ui::{
-    input::actions::ActionKind,
+    input::actions::{ActionKind, SortKey},
     table::{
         Row, Sorting, Table,
         layout::{ColumnChoices, ColumnLayout},
@@ -49,6 +49,17 @@ pub(in crate::ui) trait Rows: Navigable {
     /// Reverses the order if `reverse` is true, or sorts by the next column otherwise. Returns a
     /// description of the resulting order.
     fn sort(&mut self, reverse: bool) -> String;
+
+    /// Returns the index of the column that holds `key`, if the list has one.
+    fn column_for(&self, _key: SortKey) -> Option<usize> {
+        None
+    }
+
+    /// Sorts by `key`, or reverses the order if the list is already sorted by it. Returns a
+    /// description of the resulting order, or `None` if the list has no such column.
+    fn sort_by(&mut self, _key: SortKey) -> Option<String> {
+        None
+    }
 
     /// Returns true if the user can sort the list by column.
     fn can_be_sorted(&self) -> bool;
@@ -105,6 +116,19 @@ impl<R: Row> Rows for Table<R> {
 
     fn sort(&mut self, reverse: bool) -> String {
         self.cycle_sort(reverse)
+    }
+
+    fn column_for(&self, key: SortKey) -> Option<usize> {
+        let titles = self.column_choices()?.titles;
+        let index_of = |wanted: &&str| titles.iter().position(|title| title == wanted);
+        key.titles().iter().find_map(index_of).filter(|index| self.has_column(*index))
+    }
+
+    fn sort_by(&mut self, key: SortKey) -> Option<String> {
+        let index = self.column_for(key)?;
+        let is_sorted = self.sort == index && self.label_sort.is_none();
+        (self.sort, self.label_sort, self.reverse) = (index, None, is_sorted && !self.reverse);
+        Some(self.apply_sort(&self.column_choices()?.titles))
     }
 
     fn can_be_sorted(&self) -> bool {

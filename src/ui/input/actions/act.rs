@@ -1,5 +1,6 @@
 //! Identifiers for the actions in the action table.
 
+use super::SortKey;
 use crate::ui::screen::kinds::View;
 
 /// An action that can be bound to a key.
@@ -63,6 +64,7 @@ pub enum ActionKind {
     ProbeNetwork,
     Mark,
     Sort,
+    SortBy(SortKey),
     Reverse,
     Copy,
     Pause,

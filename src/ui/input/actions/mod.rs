@@ -5,6 +5,7 @@ pub(in crate::ui) mod act;
 pub(in crate::ui) mod context;
 mod plan;
 pub(in crate::ui) mod row;
+mod sort;
 
 use std::sync::LazyLock;
 
@@ -12,6 +13,7 @@ pub use crate::ui::input::actions::{
     act::ActionKind,
     context::{KeyContext, Requirement},
     row::{Action, canonical_id},
+    sort::SortKey,
 };
 use crate::ui::{
     input::actions::row::{
@@ -675,6 +677,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             Nothing,
         )),
     ]);
+    all.extend(sort::actions());
     all.extend(plan::actions());
     all
 });

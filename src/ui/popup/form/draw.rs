@@ -1,9 +1,10 @@
-//! Draws the service form: the sections on the left, their rows on the right, and help below.
+//! Draws the service form: the sections, their rows with help below the focused one, and the diff.
 
 use ratatui::{
     Frame,
     layout::{Constraint, Layout, Rect},
     text::{Line, Span},
+    widgets::{Block, Borders},
 };
 
 use super::ServiceForm;
@@ -17,12 +18,19 @@ use crate::{
         chrome::{clear, draw_border},
         input::actions::{ActionKind, KeyContext},
         popup::behavior::{draw_lines, input_spans, key_hints, title},
-        widget::text,
+        widget::{diff, text},
     },
 };
 
 const SIDEBAR_WIDTH: u16 = 19;
-const HELP_ROWS: u16 = 3;
+/// The maximum number of lines for one message of the help.
+const MAX_MESSAGE_ROWS: usize = 3;
+/// Sets each line of the help apart from the rows.
+const HELP_PREFIX: &str = "   ┊ ";
+/// The width that the rows and the diff need to stand side by side.
+const SIDE_BY_SIDE_MIN_WIDTH: u16 = 110;
+/// The height that the diff needs below the rows, including its heading.
+const MIN_DIFF_HEIGHT: u16 = 4;
 /// The number of lines that stay visible below the cursor, so that the choices are not hidden.
 const LOOKAHEAD: usize = 5;
 
@@ -33,14 +41,45 @@ pub(super) fn draw(form: &ServiceForm, cluster: &Cluster, frame: &mut Frame<'_>,
         None => "Create a service".to_owned(),
     };
     let inner = draw_border(cluster, frame, area, title(cluster, &name), true);
-    let heights = [Constraint::Fill(1), Constraint::Length(HELP_ROWS), Constraint::Length(1)];
-    let [body, help, keys] = Layout::vertical(heights).areas(inner);
+    let [body, keys] = Layout::vertical([Constraint::Fill(1), Constraint::Length(1)]).areas(inner);
     let widths = [Constraint::Length(SIDEBAR_WIDTH), Constraint::Fill(1)];
-    let [sidebar, rows] = Layout::horizontal(widths).areas(body);
+    let [sidebar, content] = Layout::horizontal(widths).areas(body);
     draw_lines(frame, sidebar, sidebar_lines(form, cluster, sidebar.height.into()));
-    draw_lines(frame, rows, row_lines(form, cluster, rows));
-    draw_lines(frame, help, help_lines(form, cluster, help.width.saturating_sub(2).into()));
+    if content.width >= SIDE_BY_SIDE_MIN_WIDTH {
+        let [rows, changes] =
+            Layout::horizontal([Constraint::Fill(4), Constraint::Fill(3)]).areas(content);
+        draw_lines(frame, rows, row_lines(form, cluster, rows));
+        let divider = Block::new().borders(Borders::LEFT).border_style(cluster.style(Slot::Border));
+        let inside = divider.inner(changes);
+        frame.render_widget(divider, changes);
+        draw_lines(frame, inside, diff_lines(form, cluster, inside));
+    } else {
+        let rows = row_lines(form, cluster, content);
+        let spare = content.height.saturating_sub(rows.len() as u16 + 1);
+        draw_lines(frame, content, rows);
+        if spare >= MIN_DIFF_HEIGHT && !form.diff.is_empty() {
+            let lines = diff_lines(form, cluster, Rect { height: spare, ..content });
+            let height = lines.len() as u16;
+            draw_lines(frame, Rect { y: content.bottom() - height, height, ..content }, lines);
+        }
+    }
     draw_lines(frame, keys, vec![key_line(form, cluster)]);
+}
+
+/// Returns the changes so far under a heading. The plan shows any that don't fit in `area`.
+fn diff_lines(form: &ServiceForm, cluster: &Cluster, area: Rect) -> Vec<Line<'static>> {
+    let (dim, height) = (cluster.style(Slot::Dim), usize::from(area.height));
+    let mut lines = vec![Line::styled("Changes", cluster.style(Slot::Title))];
+    let width = area.width.saturating_sub(2).into();
+    lines.extend(diff::lines(|slot| cluster.style(slot), &form.diff, width));
+    if form.diff.is_empty() {
+        lines.push(Line::styled("None yet.", dim));
+    } else if lines.len() > height {
+        let hidden = lines.split_off(height.saturating_sub(1)).len();
+        lines.push(Line::styled(format!("… {hidden} more lines in the plan"), dim));
+    }
+    lines.iter_mut().for_each(|line| line.spans.insert(0, Span::raw(" ")));
+    lines
 }
 
 fn sidebar_lines(form: &ServiceForm, cluster: &Cluster, height: usize) -> Vec<Line<'static>> {
@@ -69,11 +108,15 @@ fn change_marker(cluster: &Cluster, is_changed: bool) -> Span<'static> {
     Span::styled(if is_changed { "* " } else { "  " }, cluster.style(Slot::Added))
 }
 
-/// Returns the visible part of the section's rows, which are followed by the choices.
+/// Returns the visible part of the section's rows. The help follows the focused row, and the choices
+/// come last.
 fn row_lines(form: &ServiceForm, cluster: &Cluster, area: Rect) -> Vec<Line<'static>> {
     let (rows, choices) = (form.rows(), form.choices(cluster.model.live()));
     let cursor = form.choice_index(&choices).map_or(form.row_index(), |index| rows.len() + index);
-    let (total, height) = (rows.len() + choices.len(), usize::from(area.height));
+    let help_width = usize::from(area.width).saturating_sub(text::width(HELP_PREFIX) + 1);
+    let mut help = help_lines(form, cluster, help_width);
+    help.truncate(area.height.saturating_sub(1).into());
+    let (total, height) = (rows.len() + choices.len(), usize::from(area.height) - help.len());
     let first = (cursor + 1 + LOOKAHEAD).min(total).saturating_sub(height).min(cursor);
     let labels = rows.iter().filter(|row| matches!(row, FormRow::Value(_)));
     let label_width = labels.map(|row| row.setting().label.len() + 2).max().unwrap_or(0);
@@ -92,7 +135,10 @@ fn row_lines(form: &ServiceForm, cluster: &Cluster, area: Rect) -> Vec<Line<'sta
             line
         }
     };
-    (first..total).take(height).map(line).collect()
+    let mut lines: Vec<_> = (first..total).take(height).map(line).collect();
+    let position = (form.row_index() + 1).saturating_sub(first).min(lines.len());
+    lines.splice(position..position, help);
+    lines
 }
 
 fn row_line(
@@ -150,12 +196,11 @@ fn help_lines(form: &ServiceForm, cluster: &Cluster, width: usize) -> Vec<Line<'
     let mut lines = Vec::new();
     for (message, slot) in messages {
         let message = text::clean(&message);
-        let wrapped = text::wrap_words(&message, width.max(1)).take(HELP_ROWS.into());
-        lines.extend(wrapped.map(|line| Line::styled(format!(" {line}"), cluster.style(slot))));
+        let wrapped = text::wrap_words(&message, width.max(1)).take(MAX_MESSAGE_ROWS);
+        let style = cluster.style(slot);
+        lines.extend(wrapped.map(|line| Line::styled(format!("{HELP_PREFIX}{line}"), style)));
     }
-    // Keep the help next to the keys.
-    let padding = usize::from(HELP_ROWS).saturating_sub(lines.len());
-    std::iter::repeat_n(Line::default(), padding).chain(lines).collect()
+    lines
 }
 
 /// Lists `nodes`, and marks those that accept no tasks at the moment.

@@ -6,7 +6,7 @@ use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::{Frame, layout::Rect};
 
 use crate::{
-    action::plan::{Change, Document, Draft, FORM_SECTIONS, FormRow},
+    action::plan::{Change, DiffLine, Document, Draft, FORM_SECTIONS, FormRow},
     cluster::Store,
     ui::{
         app::settings::FormPurpose,
@@ -14,7 +14,7 @@ use crate::{
             actions::{ActionKind, KeyContext},
             line_editor::LineEditor,
         },
-        popup::behavior::{PopupBehavior, Reaction, is_ctrl_c, is_unmodified},
+        popup::behavior::{Placement, PopupBehavior, Reaction, is_ctrl_c, is_unmodified},
         screen::screen_state::ScreenState,
     },
 };
@@ -23,6 +23,8 @@ use crate::{
 #[derive(Debug)]
 pub struct ServiceForm {
     draft: Draft,
+    /// The changes in the draft, which are too slow to compute for each frame.
+    diff: Vec<DiffLine>,
     /// The index of the visible section.
     section: usize,
     /// The focused row.
@@ -43,7 +45,17 @@ impl ServiceForm {
         let row = draft.rows(&FORM_SECTIONS[0])[0];
         let input = LineEditor::prefilled(&draft.text(row));
         let (choice, error, notice) = (None, None, None);
-        Self { draft, section: 0, row, input, choice, error, notice, confirming_discard: false }
+        Self {
+            draft,
+            diff: Vec::new(),
+            section: 0,
+            row,
+            input,
+            choice,
+            error,
+            notice,
+            confirming_discard: false,
+        }
     }
 
     /// Opens the form on a service that has just been read.
@@ -110,6 +122,7 @@ impl ServiceForm {
             (Ok(()), FormRow::Entry(..)) => self.focus_at(index),
             (Ok(()), row) => self.focus(row),
         }
+        self.diff = self.draft.diff(store);
         true
     }
 
@@ -282,6 +295,10 @@ impl PopupBehavior for ServiceForm {
 
     fn handles_ctrl_c(&self) -> bool {
         true
+    }
+
+    fn placement(&self) -> Placement {
+        Placement::BelowHeader
     }
 
     fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {

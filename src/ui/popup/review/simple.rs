@@ -62,7 +62,7 @@ impl TaskReview {
     /// # Errors
     /// Returns a message for the user if the request can't be planned.
     pub fn new(cluster: &Cluster, request: TaskRequest) -> Result<Self, String> {
-        cluster.settings.grant.as_ref().ok_or("read-only: changes are disabled")?;
+        cluster.settings.grant.as_ref().ok_or("Read-only: changes are disabled.")?;
         let planned = TaskPlan::new(cluster.no, &request, cluster.model.live(), cluster.now());
         Ok(Self { request, plan: planned.map_err(|refusal| refusal.to_string())? })
     }

@@ -63,7 +63,7 @@ impl SwarmPopup {
         match (key.code, &cluster.settings.grant) {
             _ if !is_plain => {}
             (KeyCode::Char('w' | 'm' | 'W' | 'M' | 'u'), None) => {
-                return toast("read-only: join tokens are hidden and changes are disabled".into());
+                return toast("Read-only: join tokens are hidden and changes are disabled.".into());
             }
             (KeyCode::Char('w'), _) => return self.copy(JoinRole::Worker, cluster),
             (KeyCode::Char('m'), _) => return self.copy(JoinRole::Manager, cluster),
@@ -100,7 +100,7 @@ impl SwarmPopup {
             return toast("The join tokens have not been read.".into());
         };
         Reaction::stay_and(move |host| {
-            host.cluster_mut().show_toast(format!("copied the {} join command", role.as_str()));
+            host.cluster_mut().show_toast(format!("Copied the {} join command.", role.as_str()));
             host.cluster_mut().effects.push(Effect::Copy(command));
         })
     }

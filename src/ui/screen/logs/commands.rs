@@ -39,7 +39,7 @@ impl Workspace<'_> {
             None => {
                 let key = self.cluster.key_hint(ActionKind::OpenLogs);
                 self.cluster
-                    .show_toast(format!("not part of a stack; press {key} to show its own logs"));
+                    .show_toast(format!("Not part of a stack. Press {key} to show its own logs."));
             }
         }
     }
@@ -84,7 +84,7 @@ impl Workspace<'_> {
         ids.sort();
         ids.dedup();
         if ids.is_empty() {
-            return self.cluster.show_toast("no service has a problem");
+            return self.cluster.show_toast("No service has a problem.");
         }
         self.follow_log(LogSource::Services(ids), "services with problems".into());
         self.screens.go(View::Logs, self.cluster);

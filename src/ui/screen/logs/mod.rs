@@ -32,7 +32,7 @@ pub struct Logs {
 
 fn show_no_log_hint(cluster: &mut Cluster) {
     let key = cluster.key_hint(ActionKind::OpenLogs);
-    cluster.show_toast(format!("no log is open: select a service, task or node and press {key}"));
+    cluster.show_toast(format!("No log is open: select a service, task or node and press {key}."));
 }
 
 impl Logs {
@@ -158,15 +158,15 @@ impl Screen for Logs {
                 log.wrap = !log.wrap;
                 log.scroll_x = 0;
                 cluster.show_toast(if log.wrap {
-                    "long lines are wrapped"
+                    "Long lines are wrapped."
                 } else {
-                    "long lines are truncated; scroll with ← →"
+                    "Long lines are truncated. Scroll with ← →."
                 });
             }
             ActionKind::CycleTimestamps => {
                 let Some(log) = self.require_log(cluster) else { return Handled::Yes };
                 log.timestamp_format = log.timestamp_format.next();
-                cluster.show_toast(format!("timestamps: {}", log.timestamp_format.label()));
+                cluster.show_toast(format!("Timestamps: {}.", log.timestamp_format.label()));
             }
             _ => return Handled::No,
         }
@@ -247,7 +247,7 @@ impl Logs {
             |l: &crate::logs::Line<_>| l.severity == LogLevel::Error && l.kind != LineKind::Ruler;
         if !log.find(forward, is_error) {
             let direction = if forward { "after" } else { "before" };
-            cluster.show_toast(format!("no error {direction} this line"));
+            cluster.show_toast(format!("No error {direction} this line."));
         }
     }
 
@@ -259,7 +259,7 @@ impl Logs {
             [&log.highlight, &log.filter.text].into_iter().find(|f| !f.is_empty()).cloned();
         let Some(pattern) = pattern else {
             return cluster
-                .show_toast("nothing to search for; press & to highlight or / to filter");
+                .show_toast("Nothing to search for. Press & to highlight or / to filter.");
         };
         let is_match = |line: &crate::logs::Line<_>| {
             line.kind != LineKind::Ruler
@@ -267,7 +267,7 @@ impl Logs {
         };
         if !log.find(forward, is_match) {
             let direction = if forward { "after" } else { "before" };
-            cluster.show_toast(format!("no match {direction} this line"));
+            cluster.show_toast(format!("No match {direction} this line."));
         }
     }
 
@@ -295,7 +295,8 @@ impl Logs {
         }
         log.anchor = log.cursor;
         let key = cluster.key_hint_in(ActionKind::Copy, KeyContext::Log);
-        cluster.show_toast(format!("selection started; move the cursor, then press {key} to copy"));
+        cluster
+            .show_toast(format!("Selection started. Move the cursor, then press {key} to copy."));
     }
 
     fn copy_lines(&mut self, cluster: &mut Cluster) {
@@ -313,12 +314,12 @@ impl Logs {
         let text = text.trim_end_matches('\n').to_owned();
         log.anchor = None;
         match range.len() {
-            0 => cluster.show_toast("no line to copy"),
+            0 => cluster.show_toast("No line to copy."),
             n => {
                 cluster.effects.push(Effect::Copy(text));
                 cluster.show_toast(match n {
-                    1 => "copied 1 line".to_owned(),
-                    n => format!("copied {n} lines; pasting them into a shell may run them"),
+                    1 => "Copied 1 line.".to_owned(),
+                    n => format!("Copied {n} lines. Pasting them into a shell may run them."),
                 });
             }
         }

@@ -718,7 +718,7 @@ impl Rows for LogPane {
     }
 
     fn sort(&mut self, _: bool) -> String {
-        "sorted by time".to_owned()
+        "A log is always sorted by time.".to_owned()
     }
 
     fn can_be_sorted(&self) -> bool {

@@ -204,10 +204,10 @@ impl Problems {
         let Some(problem) = self.problem(cluster).cloned() else {
             let key = cluster.key_hint(ActionKind::GoTo(View::Problems));
             return cluster
-                .show_toast(format!("no problem is selected; press {key} to list problems"));
+                .show_toast(format!("No problem is selected. Press {key} to list problems."));
         };
         if problem.resolved_at.is_some() {
-            return cluster.show_toast("this problem is already resolved");
+            return cluster.show_toast("This problem is already resolved.");
         }
         let now = cluster.model.now;
         let (suppression, message) = next_state(&problem, now);
