@@ -342,7 +342,7 @@ fn incident_report_is_written_to_a_new_file() {
         screen.lines().rev().skip(1).take(2).collect::<Vec<_>>().into_iter().rev().collect();
     let shown = shown.split_whitespace().collect::<Vec<_>>().join(" ");
     let expected =
-        format!("saved a report of the last hour to ~/incidents/2026-11-21 checkout down/{name}");
+        format!("Saved a report of the last hour to ~/incidents/2026-11-21 checkout down/{name}");
     assert_eq!(shown, expected, "{screen}");
     // Once the user has had time to read the message, the next key dismisses it.
     driver.advance_secs(1);
