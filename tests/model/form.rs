@@ -123,11 +123,13 @@ fn each_input_changes_only_its_own_field() {
 fn replacement_keeps_the_options_that_it_does_not_set() {
     let secret = "source=key2,target=token,uid=5,mode=0400";
     let volume = "type=volume,src=v,dst=/v,readonly,volume-nocopy";
+    let shared = "type=volume,src=v,dst=/v,volume-driver=local,volume-opt=device=/srv/live";
     for (label, old, new, expected) in [
         ("secret", secret, "key:token", "source=key,target=token,uid=5,mode=0400"),
         ("secret", secret, "src=key,target=token,mode=0444", "source=key,target=token,uid=5"),
         ("mount", volume, "w:/v", "type=volume,src=w,dst=/v,readonly,volume-nocopy"),
         ("mount", volume, "w:/v:rw", "type=volume,src=w,dst=/v,volume-nocopy"),
+        ("mount", shared, "w:/v", "type=volume,src=w,dst=/v,volume-driver=local"),
         ("mount", volume, "/srv:/v", "/srv:/v:ro"),
     ] {
         let entry = |texts: &[&str]| {

@@ -28,6 +28,14 @@ pub(super) fn inherit_options(
             }
         }
         Element::Mount => {
+            // Driver options such as `device` locate the old volume's data. A new volume that
+            // inherited them would be the same storage under another name.
+            let mut old = old.clone();
+            if new["Source"] != old["Source"]
+                && let Some(Value::Object(driver)) = old.pointer_mut("/VolumeOptions/DriverConfig")
+            {
+                driver.remove("Options");
+            }
             let sets_access = sets("ro") || sets("readonly") || text.trim_end().ends_with(":rw");
             let type_options = if new["Type"] == old["Type"] { &TYPE_OPTIONS[..] } else { &[] };
             for field in type_options.iter().copied().chain((!sets_access).then_some("ReadOnly")) {
