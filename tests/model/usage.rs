@@ -184,3 +184,16 @@ fn large_disk_with_plenty_of_space_is_not_reported() {
         !is_reported(&store, RuleId::NodeDiskLow) && !is_reported(&store, RuleId::NodeMemoryLow)
     );
 }
+
+#[test]
+fn task_and_its_replacement_count_once_in_the_step_that_they_share() {
+    for (second_slot, expected_mib) in [(1, 32.0), (2, 48.0)] {
+        let mut c = limited();
+        c.tasks[1].slot = second_slot;
+        let mut store = c.store();
+        record(&mut store, &c.tasks[0], memory(32.0), NOW);
+        record(&mut store, &c.tasks[1], memory(16.0), NOW);
+        let history = store.usage().history(&c.tasks, Metric::Memory, 1, NOW);
+        assert_eq!(history, [Some(expected_mib * MIB)]);
+    }
+}

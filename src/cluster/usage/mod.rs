@@ -87,6 +87,16 @@ impl TaskUsage {
     pub fn is_current(&self, now: Timestamp) -> bool {
         self.at.age(now) < SAMPLE_STALE_AFTER
     }
+
+    /// Returns the peak of `metric` in the step that is `steps_ago` steps before `now`. The steps
+    /// since a current sample have no value yet, so they repeat that sample.
+    fn peak(&self, task: &Task, metric: Metric, now: Timestamp, steps_ago: usize) -> Option<f64> {
+        self.history.get(metric, now, steps_ago).or_else(|| {
+            let is_ongoing = !task.state.is_terminal() && self.is_current(now);
+            let unsampled_steps = self.at.age(now).div_duration_f64(USAGE_HISTORY_STEP) as usize;
+            self.latest.get(metric).filter(|_| is_ongoing && steps_ago <= unsampled_steps)
+        })
+    }
 }
 
 /// A node's host metrics and the time at which they were received.
@@ -175,17 +185,21 @@ impl UsageSamples {
         now: Timestamp,
         summand: impl Fn(&Task, f64) -> f64,
     ) -> Vec<Option<f64>> {
-        // The steps since a current sample have no value yet, so they are filled with that sample.
+        let mut sampled: Vec<(&Task, &TaskUsage)> =
+            tasks.into_iter().filter_map(|task| Some((task, self.task(&task.id)?))).collect();
+        let slot = |task: &'t Task| {
+            (&task.service, task.slot, task.node.as_ref().filter(|_| task.slot == 0))
+        };
+        sampled.sort_unstable_by_key(|(task, _)| slot(task));
         let mut sums = vec![None; len];
-        for (task, usage) in tasks.into_iter().filter_map(|t| Some((t, self.task(&t.id)?))) {
-            let is_ongoing = !task.state.is_terminal() && usage.is_current(now);
-            let unsampled_steps = usage.at.age(now).div_duration_f64(USAGE_HISTORY_STEP) as usize;
+        // A task and its replacement can share a step without overlapping, so each slot counts once.
+        for attempts in sampled.chunk_by(|a, b| slot(a.0) == slot(b.0)) {
             for (steps_ago, sum) in sums.iter_mut().rev().enumerate() {
-                let latest = || {
-                    usage.latest.get(metric).filter(|_| is_ongoing && steps_ago <= unsampled_steps)
-                };
-                if let Some(value) = usage.history.get(metric, now, steps_ago).or_else(latest) {
-                    *sum.get_or_insert(0.0) += summand(task, value);
+                let values = attempts.iter().filter_map(|(task, usage)| {
+                    Some(summand(task, usage.peak(task, metric, now, steps_ago)?))
+                });
+                if let Some(value) = values.reduce(f64::max) {
+                    *sum.get_or_insert(0.0) += value;
                 }
             }
         }
