@@ -247,3 +247,17 @@ fn limit_history_follows_the_number_of_sampled_tasks() {
     let limits = store.usage().limit_history(&c.tasks, Metric::Memory, 4, later);
     assert_eq!(limits, [Some(2.0 * limit), None, None, Some(limit)]);
 }
+
+#[test]
+fn service_stays_in_the_usage_view_after_its_only_task_has_failed() {
+    let mut c = shop();
+    let mut driver = sampled(&c);
+    driver.keys("%/db<enter>");
+    let db = c.services[1].id.clone();
+    for task in c.tasks.iter_mut().filter(|task| task.service == db) {
+        (task.state, task.version) = (TaskState::Failed, task.version + 1_000);
+    }
+    driver.send_deltas(listed(99, c.tasks.clone()));
+    let screen = driver.screen(160, 45);
+    assert!(screen.contains("›shop_db") && screen.contains("not running"), "{screen}");
+}

@@ -177,9 +177,13 @@ impl Chart<'_> {
             Measurement::NotRunning => "not running".to_owned(),
             measurement => measurement.format(metric),
         };
+        // Next to a capacity, the color shows the share of that capacity.
+        let share = self.capacity.zip(self.total.measurement.current()).map(|(max, n)| n / max);
+        let total =
+            UsageTotal { max_limit_ratio: share.or(self.total.max_limit_ratio), ..self.total };
         let mut title = Line::from(vec![
             Span::styled(format!(" {label} "), cluster.style(Slot::Title)),
-            Span::styled(format!("{value} "), cluster.style(color(&self.total))),
+            Span::styled(format!("{value} "), cluster.style(color(&total))),
         ]);
         let ceiling =
             self.capacity.or(self.total.limit).map(|n| format!("of {} ", metric.format(n)));

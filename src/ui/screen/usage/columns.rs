@@ -72,7 +72,9 @@ pub(in crate::ui) fn color(total: &UsageTotal) -> Slot {
 /// Returns a cell such as `▂▃▃▄▅▆  96M/128M`. A narrow column omits the sparkline, then the limit.
 fn cell(row: &impl HasUsage, model: &Model, metric: Metric) -> Cell<'static> {
     let (store, subject) = (model.store(), row.usage_subject(model));
-    let total = store.usage_of(&subject, metric, model.now);
+    let mut total = store.usage_of(&subject, metric, model.now);
+    // On a node's row, the sum of the tasks' limits would be read as the node's capacity.
+    total.limit = total.limit.filter(|_| !matches!(subject, Subject::Node(_)));
     if total.measurement == Measurement::NotRunning {
         return Cell::dim("");
     }

@@ -34,7 +34,7 @@ const TABLE_CHROME_HEIGHT: u16 = 3;
 
 pub(in crate::ui) type Usage = List<UsageKind>;
 
-/// A service that has running tasks.
+/// A service that has running tasks or recent samples.
 #[derive(Clone, Debug)]
 pub(in crate::ui) struct UsageRow {
     id: ServiceId,
@@ -52,6 +52,11 @@ impl HasUsage for UsageRow {
     fn usage_subject(&self, _: &Model) -> Subject {
         Subject::Service(self.id.clone())
     }
+}
+
+/// A service stays listed after its tasks have stopped, because its chart may explain the crash.
+fn is_listed(store: &Store, id: &ServiceId) -> bool {
+    store.tally(id).running > 0 || store.tasks_of(id).any(|t| store.usage().task(&t.id).is_some())
 }
 
 /// Returns a cell with the number of running tasks, or with `sampled/running` if they differ.
@@ -144,11 +149,11 @@ impl ListKind for UsageKind {
 
     fn rows(cluster: &Cluster) -> Vec<UsageRow> {
         let store = cluster.model.store();
-        let running = cluster.model.order.services.iter().filter(|id| store.tally(id).running > 0);
+        let listed = cluster.model.order.services.iter().filter(|id| is_listed(store, id));
         let to_row = |id: &ServiceId| {
             Some(UsageRow { id: id.clone(), name: store.service(id)?.name.clone() })
         };
-        running.filter_map(to_row).collect()
+        listed.filter_map(to_row).collect()
     }
 
     fn draw_details(
@@ -169,7 +174,7 @@ impl ListKind for UsageKind {
     }
 
     fn count(store: &Store) -> usize {
-        store.services().filter(|service| store.tally(&service.id).running > 0).count()
+        store.services().filter(|service| is_listed(store, &service.id)).count()
     }
 
     fn subject(row: &UsageRow) -> Subject {
