@@ -3,6 +3,7 @@
 use crate::{
     cluster::{Node, NodeId, Subject},
     session::Command,
+    triage::RuleId,
     ui::{
         app::{cluster::Cluster, settings::Request, startup_options::Customization},
         operate::Operator,
@@ -83,6 +84,15 @@ impl Layers {
             View::Map => self.screens.map.metered_nodes(),
             _ => Vec::new(),
         }));
+        // A problem with a host would count as resolved once its metrics expire.
+        let host_rules = [RuleId::NodeDiskLow, RuleId::NodeDiskFilling, RuleId::NodeMemoryLow];
+        for problem in cluster.active_problems().filter(|p| host_rules.contains(&p.rule)) {
+            if let Subject::Node(id) = &problem.subject
+                && !visible.contains(id)
+            {
+                visible.push(id.clone());
+            }
+        }
         visible
     }
 
