@@ -166,7 +166,14 @@ fn lines(
     let available: Vec<&Action> = ACTIONS.iter().filter(is_listed).collect();
     let find =
         |act: &ActionKind| available.iter().copied().find(|a| a.kind == *act && has_key(*act));
-    let useful: Vec<_> = MOST_USEFUL.iter().filter_map(find).take(MOST_USEFUL_COUNT).collect();
+    let view = (context == KeyContext::Table).then_some(view_state.screens.view);
+    let first: &[ActionKind] = match view {
+        Some(View::Map) => &[ActionKind::NextPane],
+        Some(View::Overview) => &[ActionKind::GoTo(View::Map), ActionKind::GoTo(View::Usage)],
+        _ => &[],
+    };
+    let candidates = first.iter().chain(MOST_USEFUL.iter().filter(|act| !first.contains(act)));
+    let useful: Vec<_> = candidates.filter_map(find).take(MOST_USEFUL_COUNT).collect();
     let others = available.iter().copied().filter(|a| useful.iter().all(|u| u.kind != a.kind));
     let (global, local): (Vec<_>, Vec<_>) = others.partition(is_global);
     let entries = |actions: Vec<&Action>| -> Vec<(String, String)> {
@@ -174,6 +181,9 @@ fn lines(
             let description = match is_rotation(action.kind, subject.as_ref()) {
                 true if action.kind == ActionKind::Edit => "edit the content, then rotate to it",
                 true => "rotate to new content",
+                false if view == Some(View::Map) && action.kind == ActionKind::NextPane => {
+                    "select the next task"
+                }
                 false => action.description_in(context),
             };
             (keymap.keys_or_command(action, context), description.to_owned())
