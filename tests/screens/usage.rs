@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use skep::{
     cluster::{
-        Delta, Metric, Sample, SampleBatch, SampleError, SamplePace, SampleSource, SampleTarget,
-        Subject, Task, TaskState,
+        Delta, ListId, ListScope, Metric, Sample, SampleBatch, SampleError, SamplePace,
+        SampleSource, SampleTarget, Subject, Task, TaskState,
     },
     session::{Command, Event},
     ui::Effect,
@@ -250,14 +250,16 @@ fn limit_history_follows_the_number_of_sampled_tasks() {
 
 #[test]
 fn service_stays_in_the_usage_view_after_its_only_task_has_failed() {
-    let mut c = shop();
+    let mut c = with_containers(cluster().manager("m1").service("web", 1).service("shop_db", 1));
     let mut driver = sampled(&c);
     driver.keys("%/db<enter>");
     let db = c.services[1].id.clone();
     for task in c.tasks.iter_mut().filter(|task| task.service == db) {
         (task.state, task.version) = (TaskState::Failed, task.version + 1_000);
     }
-    driver.send_deltas(listed(99, c.tasks.clone()));
+    let list = ListId(99);
+    let begin = Delta::TasksBegin(list, ListScope::All);
+    driver.send_deltas(vec![begin, Delta::Tasks(list, c.tasks.clone()), Delta::TasksEnd(list)]);
     let screen = driver.screen(160, 45);
     assert!(screen.contains("›shop_db") && screen.contains("not running"), "{screen}");
 }
