@@ -213,3 +213,34 @@ fn write_of_a_rebalance_is_never_the_preceding_change() {
         }
     }
 }
+
+#[test]
+fn failures_are_not_blamed_on_the_spec_before_an_unobserved_change() {
+    let web = Subject::Service("id-of-web".into());
+    let pruned = Subject::Task("pruned".into(), "id-of-web".into());
+    let mut store = cluster().manager("m1").service("web", 1).store();
+    store.load_history(vec![
+        entry(100, &web, "image web:0 → web:1", EntryCategory::Change),
+        entry(60, &web, "image web:1 → web:bad", EntryCategory::Other),
+        entry(55, &pruned, "running → failed", EntryCategory::Failure),
+    ]);
+    assert!(consequences(&store).is_empty());
+    let good = (ago(100).into(), None);
+    assert_eq!(failures_after(&store, &"id-of-web".into(), &spec("web:1", 1), good), 0);
+}
+
+#[test]
+fn scale_of_a_service_that_is_already_failing_is_not_blamed() {
+    let web = Subject::Service("id-of-web".into());
+    let task = |id: &str| Subject::Task(id.into(), "id-of-web".into());
+    let mut store = cluster().manager("m1").service("web", 1).store();
+    store.load_history(vec![
+        entry(100, &web, "image web:1 → web:bad", EntryCategory::Change),
+        entry(95, &task("first"), "running → failed", EntryCategory::Failure),
+        entry(80, &web, "replicas 3 → 4", EntryCategory::Change),
+        entry(78, &task("second"), "running → failed", EntryCategory::Failure),
+    ]);
+    let effects = consequences(&store);
+    let blamed = store.journal().iter().filter(|entry| effects.contains_key(&entry.seq));
+    assert_eq!(blamed.map(|entry| entry.at).collect::<Vec<_>>(), [ago(100)]);
+}

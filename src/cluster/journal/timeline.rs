@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use serde_json::Value;
 
 use crate::cluster::{
-    Entry, EntryCategory, EntryLevel, Journal, ServiceId, SpecStart, Store, Subject, TaskId,
-    Timestamp, template_fingerprint,
+    Entry, EntryCategory, Journal, ServiceId, SpecStart, Store, Subject, TaskId, Timestamp,
+    template_fingerprint,
 };
 
 /// A failure within this many nanoseconds of a change may have been caused by that change.
@@ -20,6 +20,9 @@ const DETECTION_DELAY_NANOS: i64 = 2 * 1_000_000_000;
 
 /// The longest time by which the engine's event for a change follows the first task of that change.
 const EVENT_DELAY_NANOS: i64 = 250_000_000;
+
+/// A service that failed this many nanoseconds before a change was already failing.
+const ALREADY_FAILING_NANOS: i64 = 60 * 1_000_000_000;
 
 /// The task failures that followed a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,23 +48,31 @@ fn creation_times(store: &Store) -> HashMap<&TaskId, Timestamp> {
 
 /// Returns the failures of the tasks that each change created, keyed by the change's sequence
 /// number. A task that fails after the next change still counts against the spec that it ran.
+/// A change to a service that was already failing, such as a scale, is not blamed.
 pub fn consequences(store: &Store) -> HashMap<u64, Consequence> {
     let created = creation_times(store);
-    let mut changes: HashMap<&ServiceId, Vec<&Entry>> = HashMap::new();
+    let mut changes: HashMap<&ServiceId, Vec<(&Entry, bool)>> = HashMap::new();
+    let mut last_failures: HashMap<&ServiceId, Timestamp> = HashMap::new();
     let mut consequences: HashMap<u64, Consequence> = HashMap::new();
     for entry in store.journal().iter() {
         match (entry.meaning, &entry.subject) {
             (EntryCategory::Change, Subject::Service(id)) => {
-                changes.entry(id).or_default().push(entry);
+                let was_failing = last_failures
+                    .get(id)
+                    .is_some_and(|at| at.nanos_until(entry.at) <= ALREADY_FAILING_NANOS);
+                changes.entry(id).or_default().push((entry, was_failing));
             }
-            // The engine rolled back the change, so later failures have a different cause.
-            (EntryCategory::Other, Subject::Service(id)) if entry.gravity == EntryLevel::Bad => {
+            // After an automatic rollback or an unobserved change, failures have a different cause.
+            (EntryCategory::Other, Subject::Service(id)) => {
                 changes.remove(id);
             }
             (EntryCategory::Failure, Subject::Task(task, service)) => {
                 let created = created.get(task).unwrap_or(&entry.at).add_nanos(EVENT_DELAY_NANOS);
+                last_failures.insert(service, entry.at);
                 let mut earlier = changes.get(service).into_iter().flatten();
-                let Some(cause) = earlier.rfind(|change| change.at <= created) else { continue };
+                let Some((cause, false)) = earlier.rfind(|(change, _)| change.at <= created) else {
+                    continue;
+                };
                 if cause.at.nanos_until(entry.at) > ATTRIBUTION_WINDOW_NANOS {
                     continue;
                 }
@@ -107,8 +118,11 @@ pub fn failures_after(
     let service_entries = later.filter(|entry| entry.subject.service() == Some(service));
     // The entry for the change itself is recorded within seconds of `since`, so skip it.
     let is_past_end = |entry: &Entry| {
-        entry.meaning == EntryCategory::Change
-            && since.nanos_until(entry.at) > SAME_CHANGE_WINDOW_NANOS
+        // A change that skep did not observe has the category `Other`.
+        matches!(
+            (entry.meaning, &entry.subject),
+            (EntryCategory::Change | EntryCategory::Other, Subject::Service(_))
+        ) && since.nanos_until(entry.at) > SAME_CHANGE_WINDOW_NANOS
             || since.nanos_until(entry.at) > ATTRIBUTION_WINDOW_NANOS
             || until.is_some_and(|until| entry.at >= until)
     };
