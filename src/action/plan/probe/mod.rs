@@ -162,6 +162,9 @@ impl ProbePlan {
 
     pub fn summary(&self) -> String {
         let probes = pluralize(self.probes.len(), "probe", "probes");
+        if self.probes.is_empty() && self.ports.is_some() {
+            return "Test the published ports. No service is changed.".into();
+        }
         let ports = if self.ports.is_some() { ", and test the published ports" } else { "" };
         format!("Run {probes}, one on each node of a network{ports}. No service is changed.")
     }

@@ -1,4 +1,5 @@
 # Arguments: the node's address, followed by the ports to connect to.
+seconds=2
 address=$1
 shift
 grep -qwF -- "$address" /proc/net/fib_trie || { echo foreign-address; echo end; exit; }

@@ -1,4 +1,5 @@
 # Arguments: the payload size of a large ping, followed by one word for each test.
+seconds=1
 large=$1
 shift
 retry() { for _ in 1 2 3; do "$@" >/dev/null 2>&1 && return; done; }
