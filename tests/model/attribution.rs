@@ -40,6 +40,21 @@ fn first_problem(store: &Store) -> Arc<Problem> {
     problems(store, NOW, &Thresholds::default()).remove(0)
 }
 
+fn entry(age: i64, subject: &Subject, text: &str, meaning: EntryCategory) -> Entry {
+    Entry {
+        seq: 0,
+        kept: true,
+        at: ago(age),
+        kind: subject.kind().into(),
+        name: "web".into(),
+        text: text.into(),
+        subject: subject.clone(),
+        gravity: EntryLevel::Note,
+        meaning,
+        who: None,
+    }
+}
+
 #[test]
 fn forced_recovery_names_the_address_of_a_surviving_manager() {
     let command = |address: &str| {
@@ -119,18 +134,6 @@ fn earlier_oom_kill_does_not_confirm_a_kill_that_the_engine_denies() {
 
 #[test]
 fn rollback_is_not_blamed_for_the_last_crash_of_the_version_it_replaced() {
-    let entry = |age, subject: &Subject, text: &str, meaning| Entry {
-        seq: 0,
-        kept: true,
-        at: ago(age),
-        kind: subject.kind().into(),
-        name: "web".into(),
-        text: text.into(),
-        subject: subject.clone(),
-        gravity: EntryLevel::Note,
-        meaning,
-        who: None,
-    };
     let web = Subject::Service("id-of-web".into());
     let pruned = Subject::Task("pruned".into(), "id-of-web".into());
     let mut store = cluster().manager("m1").service("web", 1).store();
