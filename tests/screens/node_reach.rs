@@ -228,6 +228,16 @@ fn versions_page_compares_all_nodes() {
         driver.advance_secs(1);
         assert_eq!(
             requested_nodes(&driver).map(|nodes| nodes.len()),
+            Some(3),
+            "the nodes that are low on disk space should still be read"
+        );
+        for index in 0..3 {
+            let disk = Some(Disk { total: 100 << 30, free: 50 << 30 });
+            seen(&mut driver, id(&c, index), Machine { disk, ..machine("6.1.0") });
+        }
+        driver.advance_secs(15);
+        assert_eq!(
+            requested_nodes(&driver).map(|nodes| nodes.len()),
             Some(0),
             "closing the page should release the nodes"
         );
