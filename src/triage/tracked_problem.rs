@@ -18,7 +18,6 @@ const MIN_RECOVERY_TIME: Duration = Duration::from_secs(15);
 const MAX_RECOVERY_TIME: Duration = Duration::from_secs(60);
 /// The tolerance for comparing timestamps from different clocks.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(5);
-/// The ID of the rule that reports an automatic rollback.
 
 /// Identifies a cause by its rule ID, the exit code and task template (for `exit-code` only), and
 /// the time of the preceding change.

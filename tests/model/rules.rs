@@ -281,7 +281,7 @@ fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
     ]
 }
 
-fn find<'p>(all: &'p [Arc<Problem>], rule: RuleId) -> Option<&'p Arc<Problem>> {
+fn find(all: &[Arc<Problem>], rule: RuleId) -> Option<&Arc<Problem>> {
     all.iter()
         .flat_map(|p| std::iter::once(p).chain(&p.related))
         .find(|p| p.rule == rule || p.cause == Some(rule))
