@@ -163,6 +163,7 @@ pub fn probe_explains_why_a_published_port_is_dead(lab: &Lab) {
     let check = ["network", "check", "ingress", "--probe", "--yes", "--json"];
     let (code, text) =
         ssh.skep(&[&["--config", &config, "-H", &lab.endpoint(1)], &check[..]].concat());
+    lab.docker(1, &[&["service", "rm"], &services.map(|(name, ..)| name)[..]].concat());
     let json = serde_json::Deserializer::from_str(&text).into_iter::<Value>().next();
     let json = json.and_then(Result::ok).unwrap_or_else(|| panic!("{text}"));
     let fields = |list: &str, field: &str| -> Vec<Value> {
