@@ -96,7 +96,7 @@ pub fn lists_containers_and_logs(lab: &Lab) {
     // The versions page covers every node, regardless of its engine version.
     tui.keys(":versions\r");
     tui.wait_for_line(SHORT_TIMEOUT, &["ENGINE", "KERNEL", "SYSTEM"]);
-    wait(LONG_TIMEOUT, "all versions are loaded", || !tui.screen().contains('?'));
+    wait(LONG_TIMEOUT, "all versions are loaded", || !tui.screen().contains("Versions marked ?"));
     for (host, version) in lab.versions() {
         let screen = tui.screen();
         let mut rows = screen.lines().skip_while(|line| !line.contains(&version));
