@@ -77,7 +77,7 @@ fn form_matches_snapshots() {
 }
 
 #[test]
-fn wide_form_shows_the_diff_beside_the_rows() {
+fn wide_form_shows_the_diff_next_to_the_rows() {
     let mut driver = open("u<tab>");
     driver.keys("LOG=debug<tab><tab>128M<enter>");
     insta::assert_snapshot!("wide", driver.screen(160, 20));

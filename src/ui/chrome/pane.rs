@@ -208,7 +208,7 @@ pub(in crate::ui) fn draw_empty(
     frame.render_widget(Text::from(lines), rect);
 }
 
-/// A popup hides the view beside it if fewer than this many columns of the view would remain.
+/// A popup hides the view behind it if fewer than this many columns would stay visible.
 const MIN_VISIBLE_COLUMNS: u16 = 8;
 
 /// Draws a centered popup and returns its inner area.

@@ -371,7 +371,7 @@ fn version<'a>(n: &'a Node, c: &'a Model, index: usize) -> Cell<'a> {
     }
 }
 
-/// Returns one line that says which of `nodes` provide no `data`, and how to fix that. The text is
+/// Returns a line that names the `nodes` that provide no `data`, with a suggested fix. The text is
 /// untrusted.
 pub(in crate::ui) fn access_notice<'a>(
     cluster: &'a Cluster,

@@ -1,4 +1,4 @@
-//! The data besides images that a prune leaves on the nodes.
+//! Notes about the disk space that a prune leaves in use, other than by images.
 
 use crate::{
     action::plan::{Preview, PreviewLine, Severity},

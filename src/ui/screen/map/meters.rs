@@ -115,8 +115,8 @@ pub(super) fn height(width: u16, height: u16) -> u16 {
     }
 }
 
-/// Draws the meters in `area`, which is as high as [`height`] says. Unless skep `reads_host`, an
-/// unknown disk is left out.
+/// Draws the meters in `area`, which must have [`height`] rows. An unknown disk is omitted unless
+/// `reads_host` is true.
 pub(super) fn draw(
     cluster: &Cluster,
     node: &Node,

@@ -112,7 +112,7 @@ fn problem_lines(cluster: &Cluster, width: usize, height: usize) -> Vec<Line<'st
     lines
 }
 
-/// Returns the line for a cluster without problems, which says if some checks could not run.
+/// Returns the line for a cluster without problems. The line notes if some checks could not run.
 fn all_clear(cluster: &Cluster) -> Line<'static> {
     let store = cluster.model.store();
     let (message, slot) = match store.unavailable().essential_names() {
