@@ -1,5 +1,7 @@
 //! Command-line arguments. Doc comments on the arguments are their `--help` text.
 
+mod transfer;
+
 use std::{ffi::OsString, net::SocketAddr, path::PathBuf};
 
 use clap::{
@@ -7,6 +9,7 @@ use clap::{
     builder::{BoolishValueParser, PossibleValue, PossibleValuesParser},
 };
 
+pub use self::transfer::{BackupArgs, ImageCommand, MoveArgs, RestoreArgs, VolumeCommand};
 use crate::{
     commands::help::{TOPICS, help_template},
     config::FailOn,
@@ -149,6 +152,18 @@ pub enum CliCommand {
     },
     /// Remove images that no service, rollback or container needs from the nodes
     Prune(PruneArgs),
+    /// Copy an image between nodes
+    Image {
+        /// The subcommand.
+        #[command(subcommand)]
+        command: ImageCommand,
+    },
+    /// List, back up and restore volumes
+    Volume {
+        /// The subcommand.
+        #[command(subcommand)]
+        command: VolumeCommand,
+    },
     /// Diagnose overlay networks
     Network {
         /// The subcommand.
@@ -574,6 +589,8 @@ pub struct ContentArgs {
 /// The subcommands of `skep service`.
 #[derive(Debug, Subcommand)]
 pub enum ServiceCommand {
+    /// Move a service to another node together with its local volumes
+    Move(MoveArgs),
     /// Stop all tasks of services, and remember how to start them again
     Stop {
         /// Service names

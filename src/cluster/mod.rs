@@ -29,6 +29,7 @@ mod storage;
 mod store;
 mod swarm;
 mod time;
+mod transfer;
 mod unavailable;
 mod usage;
 mod versions;
@@ -106,6 +107,9 @@ pub use store::{
 };
 pub use swarm::{InvalidUnlockKey, JoinRole, JoinTokens, SwarmSettings, UnlockKey};
 pub use time::{Since, Timestamp, describe_clock_skew};
+pub use transfer::{
+    ImageBuild, NodeSurvey, StaleCopy, Staleness, SurveyQuery, VolumeCopy, VolumeUser,
+};
 pub use unavailable::{StatePart, UnavailableParts};
 pub use usage::{
     DiskTrend, HostUsage, MAX_SAMPLED_NODES, MAX_SAMPLED_TASKS, Measurement, Metric,

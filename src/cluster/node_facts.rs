@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{NodeId, Store, StoredImage, Task, reference_key};
+use super::{NodeId, NodeSurvey, Store, StoredImage, SurveyQuery, Task, reference_key};
 use crate::text::name_list;
 
 /// The lookups that a plan needs.
@@ -16,6 +16,8 @@ pub struct NodeQuery {
     pub nodes: BTreeSet<NodeId>,
     /// The images that some of those nodes must have or be able to pull.
     pub images: BTreeMap<Arc<str>, ImageNeed>,
+    /// What a backup, a restore, a move or an image copy needs to know.
+    pub survey: Option<SurveyQuery>,
 }
 
 /// Where an image is needed, and where it runs now.
@@ -32,6 +34,8 @@ pub struct NodeFacts {
     pub nodes: BTreeMap<NodeId, NodeContents>,
     /// The registry's response for each image that some node lacks.
     pub pulls: BTreeMap<Arc<str>, Pull>,
+    /// Each surveyed node's response, or the reason why it could not be read.
+    pub surveys: BTreeMap<NodeId, Result<NodeSurvey, String>>,
 }
 
 /// The images, volumes and containers on one node.
@@ -63,12 +67,13 @@ pub enum Pull {
 
 impl NodeQuery {
     pub fn is_empty(&self) -> bool {
-        self.nodes.is_empty()
+        self.nodes.is_empty() && self.survey.is_none()
     }
 
     /// Adds the lookups of `other`.
     pub fn merge(&mut self, other: Self) {
         self.nodes.extend(other.nodes);
+        self.survey = self.survey.take().or(other.survey);
         for (image, need) in other.images {
             let merged = self.images.entry(image).or_default();
             merged.nodes.extend(need.nodes);

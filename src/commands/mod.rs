@@ -36,6 +36,7 @@ mod task;
 mod top;
 mod tui;
 mod unread_input;
+mod volume;
 
 use std::{io::IsTerminal, path::Path, time::Duration};
 
@@ -59,8 +60,11 @@ pub use self::{
 };
 pub use crate::action::plan::task::find_task;
 use crate::{
-    action::plan::{ContentKind, task::TaskRequest},
-    cli::{self, Cli, CliCommand, ConfirmArgs, NetworkCommand, StackCommand, TaskCommand},
+    action::plan::{ContentKind, task::TaskRequest, transfer::TransferRequest},
+    cli::{
+        self, Cli, CliCommand, ConfirmArgs, ImageCommand, NetworkCommand, ServiceCommand,
+        StackCommand, TaskCommand, VolumeCommand,
+    },
     cluster::{Since, Timestamp},
     config::{ConfigFile, EXAMPLE_CONFIG, default_path, shadowed_path, state_dir},
     connect::{
@@ -246,6 +250,25 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
             let (service, command) = (service.clone(), command.clone());
             let request = TaskRequest::Run { service, command, no_entrypoint: *no_entrypoint };
             run_task(choice, request, *confirm).await
+        }
+        Some(CliCommand::Volume { command: VolumeCommand::Ls { json } }) => {
+            volume::list(choice, *json).await
+        }
+        Some(CliCommand::Volume { command: VolumeCommand::Backup(args) }) => {
+            run_task(choice, TaskRequest::Transfer(volume::backup_request(args)?), args.confirm)
+                .await
+        }
+        Some(CliCommand::Volume { command: VolumeCommand::Restore(args) }) => {
+            run_task(choice, TaskRequest::Transfer(volume::restore_request(args)), args.confirm)
+                .await
+        }
+        Some(CliCommand::Service { command: ServiceCommand::Move(args) }) => {
+            run_task(choice, TaskRequest::Transfer(volume::move_request(args)), args.confirm).await
+        }
+        Some(CliCommand::Image { command: ImageCommand::Copy { image, from, to, confirm } }) => {
+            let (image, from, to) = (image.clone(), from.clone(), to.clone());
+            let request = TransferRequest::CopyImage { image, from, to };
+            run_task(choice, TaskRequest::Transfer(request), *confirm).await
         }
         Some(CliCommand::Cp { source, destination, confirm }) => {
             let (source, destination) = (source.clone(), destination.clone());

@@ -18,6 +18,7 @@ pub(super) async fn run(
     command: &ServiceCommand,
 ) -> Result<u8> {
     let (change, names, options) = match command {
+        ServiceCommand::Move(_) => anyhow::bail!("a move is not a change of the spec"),
         ServiceCommand::Stop { names, options } => (Change::Stop, names, options),
         ServiceCommand::Start { names, no_pin: false, options } => (Change::Start, names, options),
         ServiceCommand::Start { names, options, .. } => (Change::StartUnpinned, names, options),

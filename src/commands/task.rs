@@ -1,4 +1,4 @@
-//! `skep task restart`, `skep run`, `skep exec --all` and `skep cp`.
+//! `skep task restart`, `skep run`, `skep exec --all`, `skep cp` and the transfers.
 
 use std::time::Duration;
 
@@ -15,7 +15,10 @@ use super::{
     write_grant,
 };
 use crate::{
-    action::plan::task::{CopyDirection, TaskOperation, TaskPlan, TaskRequest},
+    action::plan::{
+        task::{CopyDirection, TaskOperation, TaskPlan, TaskRequest},
+        transfer::TransferRequest,
+    },
     cli::ConfirmArgs,
     cluster::Store,
     connect::{ClusterSelection, CredentialStore},
@@ -49,6 +52,7 @@ pub(super) async fn run(
     let (name, codes) = match &request {
         TaskRequest::Restart { .. } => ("task restart", own),
         TaskRequest::Copy { .. } => ("cp", own),
+        TaskRequest::Transfer(request) => (request.command_name(), own),
         TaskRequest::Run { .. } => ("run", passed_on),
         TaskRequest::ExecAll { .. } => ("exec", passed_on),
     };
@@ -71,6 +75,10 @@ pub(super) async fn run(
 
     let mut reviewer = Reviewer::new(&cluster, args);
     (reviewer.refusal, reviewer.refusal_code) = ("nothing was started".into(), codes.not_started);
+    // Standard output is for the archive, also in a dry run.
+    if matches!(request, TaskRequest::Transfer(TransferRequest::Backup { output: None, .. })) {
+        reviewer.output = PlanOutput::Stderr;
+    }
     match &grants {
         None => {}
         Some((grant, _)) if is_routine(&plan) && !grant.requires_typed_confirmation() => {
@@ -132,6 +140,6 @@ fn is_routine(plan: &TaskPlan) -> bool {
     match &plan.operation {
         TaskOperation::ExecAll(_) => true,
         TaskOperation::Copy(copy) => copy.direction == CopyDirection::FromTask,
-        TaskOperation::Restart(_) | TaskOperation::Run(_) => false,
+        TaskOperation::Restart(_) | TaskOperation::Run(_) | TaskOperation::Transfer(_) => false,
     }
 }

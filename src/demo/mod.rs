@@ -21,6 +21,7 @@ mod story;
 mod streams;
 mod swarm;
 mod system_info;
+mod transfer;
 mod update;
 mod updater;
 

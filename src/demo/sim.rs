@@ -201,6 +201,7 @@ pub(super) struct Sim {
     pub removed_volumes: HashSet<String>,
     /// The files of the containers that have been accessed, by container ID.
     pub files: HashMap<String, Files>,
+    pub transfers: super::transfer::Transfers,
     /// The results of recent commands, by exec ID.
     pub execs: BTreeMap<u64, ExecResult>,
     pub story: Vec<Scene>,
@@ -243,6 +244,7 @@ impl Sim {
             removed_cache: HashSet::new(),
             removed_volumes: HashSet::new(),
             files: HashMap::new(),
+            transfers: super::transfer::Transfers::default(),
             execs: BTreeMap::new(),
             story: Vec::new(),
             story_started_at: now,

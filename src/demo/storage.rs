@@ -106,6 +106,16 @@ pub(super) fn list_images(sim: &Sim) -> ApiResult {
     Ok(ok(&Value::Array(found.iter().map(|(name, age)| image_json(sim, name, *age)).collect())))
 }
 
+/// Handles `GET /images/{name}/json`.
+pub(super) fn inspect_image(sim: &Sim, encoded_name: &str) -> ApiResult {
+    let name = percent_encoding::percent_decode_str(encoded_name).decode_utf8_lossy();
+    if !images(sim).contains_key(&*name) {
+        return Err(api_error(404, format!("No such image: {name}")));
+    }
+    let (id, size) = (image_id(&name), size_of_object(&name));
+    Ok(ok(&json!({ "Id": id, "Os": "linux", "Size": size, "RootFS": { "Layers": [id] } })))
+}
+
 /// Handles `DELETE /images/{id}`, without force.
 pub(super) fn remove_image(sim: &mut Sim, encoded_id: &str) -> ApiResult {
     let id = percent_encoding::percent_decode_str(encoded_id).decode_utf8_lossy().into_owned();
@@ -133,8 +143,9 @@ pub(super) fn remove_image(sim: &mut Sim, encoded_id: &str) -> ApiResult {
     Ok(ok(&response))
 }
 
-fn volumes(sim: &Sim) -> BTreeSet<String> {
+pub(super) fn volumes(sim: &Sim) -> BTreeSet<String> {
     let mut volumes = containers::used_volumes(sim);
+    volumes.extend(sim.transfers.files.keys().chain(&sim.transfers.created).cloned());
     if !sim.removed_volumes.contains(LEFTOVER_VOLUME) {
         volumes.insert(LEFTOVER_VOLUME.to_owned());
     }
@@ -211,5 +222,7 @@ pub(super) fn remove_volume(sim: &mut Sim, name: &str) -> ApiResult {
         return Err(api_error(404, format!("get {name}: no such volume")));
     }
     sim.removed_volumes.insert(name.to_owned());
+    sim.transfers.created.remove(name);
+    sim.transfers.files.remove(name);
     Ok(build_response(StatusCode::NO_CONTENT, ""))
 }

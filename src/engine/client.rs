@@ -59,6 +59,11 @@ impl Engine {
         Self { gate: self.gate.for_cleanup(grant) }
     }
 
+    /// Returns a client that shares this client's connections and may copy volumes and images.
+    pub fn for_transfer(&self, write: &WriteGrant, shell: &ShellGrant) -> Self {
+        Self { gate: self.gate.for_transfer(write, shell) }
+    }
+
     pub fn endpoint(&self) -> &Endpoint {
         self.gate.connector().endpoint()
     }

@@ -36,13 +36,14 @@ pub use decode_error::DecodeError;
 pub use error::{EngineError, Result};
 pub use events::{EventReader, EventStream, TaskExit, TaskExitStream};
 pub use gate::{
-    ALLOWED_CLEANUP_REQUESTS, ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_WRITES, Traffic,
+    ALLOWED_CLEANUP_REQUESTS, ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_TRANSFER_REQUESTS,
+    ALLOWED_WRITES, Traffic,
 };
 pub use images::Image;
 pub use json_array::DecodeErrors;
 pub use lists::{FILTERED_TASKS_TIMEOUT, TaskList};
 pub use logs::{LogDecodeError, LogFrame, LogReader, LogRequest, LogStream, Output};
-pub use node::{ArchiveStream, ContainerCounters, NodeInfo};
+pub use node::{ArchiveStream, ContainerCounters, HELPER_MOUNT, NodeInfo};
 pub use probe::Probe;
 pub use relay::RelayedResponse;
 pub use shell::{

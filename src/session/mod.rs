@@ -49,6 +49,7 @@ pub use network::{
 };
 pub use nodes::facts::read_node_facts;
 pub use nodes::storage::{NodeReads, load_retained_images, read_disk_usage, read_images};
+pub use nodes::survey::survey_nodes;
 pub use nodes::{NodeAccess, NodeAccessError, NodeAccessStatus, NodeEngines};
 pub use plugins::{PluginOutcome, PluginProcess, PluginReport};
 pub use probe::{ProbeError, describe_endpoint};
@@ -64,7 +65,9 @@ pub use shell::{
     ShellStarter, ShellWarning, ShellWarningKind,
 };
 pub use stacks::{StackRequest, with_sent_credentials};
-pub use tasks::{OutputLine, TaskEvent, TaskHandle, TaskJob, TaskOutcome, TaskServices, unpack};
+pub use tasks::{
+    OutputLine, TaskEvent, TaskHandle, TaskJob, TaskOutcome, TaskServices, archive, unpack,
+};
 pub use watch::budget::Budget;
 pub use watch::usage::{RequestStats, Usage};
 

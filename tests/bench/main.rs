@@ -28,6 +28,7 @@ mod scale;
 mod soak;
 mod tables;
 mod usage;
+mod volumes;
 
 use std::{
     cell::Cell,
@@ -407,6 +408,7 @@ fn main() {
         ("incident", || crashes::simulated(Scenario::Incident)),
         ("incident-real", || crashes::real(Scenario::Incident)),
         ("usage-real", usage::engine_cpu),
+        ("backup-real", volumes::backup),
         ("outages", outages::outages),
         ("pending", cost::pending),
         ("monitor-soak", monitor::soak),

@@ -56,6 +56,7 @@ mod tasks;
 #[allow(dead_code, reason = "the tests against a real Swarm use the other helpers")]
 mod tui;
 mod usage;
+mod volumes;
 mod wall;
 mod wall_reconnect;
 mod writes;

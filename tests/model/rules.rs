@@ -263,6 +263,8 @@ fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
         (RuleId::ConfigGone, with(healthy_cluster(), |c| { c.last().configs = ["a", "b"].map(|n| Reference { id: n.into(), name: n.into() }).into(); c.absent.extend([(StatePart::Configs, "a"), (StatePart::Configs, "b")]); }).into(), "web refers to configs a, b, which do not exist"),
         (RuleId::NetworkGone, with(healthy_cluster(), |c| c.absent.push((StatePart::Networks, "id-of-back"))).into(), "web refers to network id-of-back, which does not exist"),
         (RuleId::DrainUnfinished, with(healthy_cluster(), |c| { c.nodes[3].labels = vec![("skep.drain".into(), "active".into())]; c.nodes[3].updated = Some(ago(400)); }).into(), "the graceful drain of n4 is unfinished"),
+        (RuleId::StaleVolume, crate::transfers::with_record(crate::transfers::swarm(), "n1", skep::cluster::Staleness::Superseded).into(), "db is running on stale data"),
+        (RuleId::TransferUnfinished, crate::transfers::interrupted().into(), "db is still stopped for a move to n2"),
         (RuleId::MoveUnfinished, with(healthy_cluster(), |c| { c.last().labels = vec![("skep.move".into(), "{}".into())]; c.last().updated = Some(ago(400)); }).into(), "web has a temporary spec"),
         (RuleId::PeerMissing, overlay_cluster().into(), "n3 is cut off from the overlay networks: port 7946"),
         (RuleId::NetworkFull, with(healthy_cluster().network("back", "10.9.0.0/28"), fill_back_network).into(), "network back: 9 of 10 addresses are in use (10.9.0.0/28)"),

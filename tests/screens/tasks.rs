@@ -70,3 +70,13 @@ fn task_operations_are_refused_in_read_only_mode() {
         assert!(sent(&driver).is_empty(), "{keys}");
     }
 }
+
+#[test]
+fn backup_prompt_names_the_selected_volume_and_rejects_unknown_flags() {
+    let mut driver = Driver::new(&shop(), false);
+    driver.keys(":volumes<enter>W");
+    insta::assert_snapshot!("volume_backup_prompt", driver.screen(80, 24));
+    driver.keys("--stpo<enter>");
+    insta::assert_snapshot!("volume_backup_usage", driver.screen(80, 24));
+    assert!(sent(&driver).is_empty());
+}

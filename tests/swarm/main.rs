@@ -62,6 +62,7 @@ mod tui;
 mod usage;
 mod versions;
 mod virtual_machine;
+mod volumes;
 mod workload;
 mod writes;
 

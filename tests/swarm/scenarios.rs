@@ -8,7 +8,7 @@ use super::{
     logs, maintenance, monitor, networks, node_reach, nodes, notation, objects, plans, production,
     proxy, quorum, reach, rollouts, rotation, sent, shell, stacks, tasks, triage,
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
-    usage, versions, writes,
+    usage, versions, volumes, writes,
 };
 
 type Scenario = fn(&Lab);
@@ -33,6 +33,11 @@ pub const ALL: &[(&str, Scenario)] = &[
         "service: follows jobs and global services, and rejects unsupported scaling",
         writes::handles_global_services_and_jobs,
     ),
+    (
+        "volumes: data survives a backup, a move and a restore",
+        volumes::data_survives_backup_move_and_restore,
+    ),
+    ("volumes: an image is copied between engines", volumes::image_reaches_other_engines),
     ("service: scales all marked services", writes::scales_marked_services),
     ("service: removes a service and then its unused secret", writes::removes_service_and_secret),
     (
@@ -257,6 +262,10 @@ pub const SLOW: &[(&str, Scenario)] = &[
     (
         "virtual machine: usage and OOM kills on cgroup v2, and containerd's own disk",
         crate::virtual_machine::reads_cgroup_v2_and_the_containerd_disk,
+    ),
+    (
+        "volumes: a full disk, a cut connection and a killed skep lose nothing",
+        volumes::failed_transfers_lose_nothing,
     ),
     ("ssh: measures the overhead", reach::measures_ssh_overhead),
     (

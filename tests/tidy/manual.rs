@@ -11,7 +11,10 @@ use skep::{
     cli::Cli,
     commands::help::TOPICS,
     config::{ColorDepth, EXAMPLE_CONFIG, TerminalColors, Themes},
-    engine::{ALLOWED_CLEANUP_REQUESTS, ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_WRITES},
+    engine::{
+        ALLOWED_CLEANUP_REQUESTS, ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_TRANSFER_REQUESTS,
+        ALLOWED_WRITES,
+    },
     triage::{RULES, Role, Rule},
     ui::{
         Keymap,
@@ -40,6 +43,9 @@ const GENERATORS: &[(&str, Generator)] = &[
     }),
     ("cleanup-requests", || {
         requests(ALLOWED_CLEANUP_REQUESTS.iter().map(|(method, path)| (method.as_str(), *path)))
+    }),
+    ("transfer-requests", || {
+        requests(ALLOWED_TRANSFER_REQUESTS.iter().map(|(method, path)| (method.as_str(), *path)))
     }),
     ("shell-requests", || {
         requests(ALLOWED_SHELL_REQUESTS.iter().map(|(method, path)| (method.as_str(), *path)))

@@ -35,6 +35,7 @@ mod swarm;
 mod tag_check;
 mod target;
 pub mod task;
+pub mod transfer;
 mod validate;
 mod volume_options;
 mod warning;
@@ -275,6 +276,7 @@ fn checked_spec(
     let mut after = change.apply(document)?;
     let adjustments = operation.validate(document, &mut after, store)?;
     check_ports_available(document, batch, &after, store)?;
+    transfer::check_stale_use(&document.spec, &after, store)?;
     Ok((after, adjustments))
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{Adjustment, DocumentError, ImageError, Rejection};
+use super::{Adjustment, DocumentError, ImageError, Rejection, transfer::StaleUse};
 
 /// The reason why a change can't be planned for an object.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -66,6 +66,8 @@ pub enum Refusal {
          its engine"
     )]
     NodeIsReady,
+    #[error(transparent)]
+    StaleVolume(#[from] StaleUse),
     #[error(transparent)]
     InvalidImage(#[from] ImageError),
     #[error(transparent)]

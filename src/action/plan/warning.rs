@@ -536,7 +536,9 @@ impl Risk {
             Self::VolumeMayMove { service, volume, pin, other_copies } => {
                 let hint = match pin {
                     Some(pin) => format!(" Pin it with {pin}."),
-                    None if other_copies.is_empty() => String::new(),
+                    None if other_copies.is_empty() => {
+                        " To take the data along, use 'skep service move'.".to_owned()
+                    }
                     None => {
                         format!(" Its data may be on {}, where it ran before.", list(other_copies))
                     }
@@ -596,7 +598,7 @@ impl Risk {
                     _ => format!("New tasks of {service} fail on {nodes}"),
                 };
                 format!(
-                    "{consequence}. The image {image} is missing and can't be pulled: {reason}."
+                    "{consequence}. The image {image} is missing and can't be pulled: {reason}. Use 'skep image copy'."
                 )
             }
             Self::TagMoved { service, image, earlier_build: Some(id) } => format!(

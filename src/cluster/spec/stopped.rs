@@ -19,6 +19,12 @@ pub const STOPPED_CONSTRAINT: &str = "node.id==skep.stopped";
 pub const STOPPED_NODE_LABEL: &str = "skep.stopped.node";
 /// The service label that holds the constraint that a start added.
 pub const PIN_LABEL: &str = "skep.start.constraint";
+/// The service label that holds the ID of the backup, restore or move that stopped the service.
+pub const TRANSFER_LABEL: &str = "skep.transfer";
+/// The service label that identifies the process that runs the transfer.
+pub const TRANSFER_OWNER_LABEL: &str = "skep.transfer.process";
+/// The service label that holds the ID of the node that the service is being moved to.
+pub const TRANSFER_TARGET_LABEL: &str = "skep.transfer.target";
 
 const REPLICAS: &str = "/Mode/Replicated/Replicas";
 
@@ -42,11 +48,20 @@ pub fn undo_stop(spec: &mut Value) {
     {
         *replicas = count.into();
     }
-    if let Some(Value::Object(labels)) = spec.get_mut("Labels") {
-        labels.shift_remove(STOPPED_LABEL);
-        labels.shift_remove(STOPPED_NODE_LABEL);
-    }
+    remove_labels(spec, &[STOPPED_LABEL, STOPPED_NODE_LABEL]);
+    remove_transfer_labels(spec);
     remove_constraint(spec, STOPPED_CONSTRAINT);
+}
+
+/// Removes the labels with which a transfer marks a service that it has stopped.
+pub fn remove_transfer_labels(spec: &mut Value) {
+    remove_labels(spec, &[TRANSFER_LABEL, TRANSFER_OWNER_LABEL, TRANSFER_TARGET_LABEL]);
+}
+
+fn remove_labels(spec: &mut Value, keys: &[&str]) {
+    if let Some(Value::Object(labels)) = spec.get_mut("Labels") {
+        labels.retain(|key, _| !keys.contains(&key.as_str()));
+    }
 }
 
 /// Returns the constraint that a start added to `spec`, if the spec still has it.

@@ -68,6 +68,7 @@ pub const TOPICS: &[Topic] = topics! {
     "Maintenance": {
         "maintenance" | "rebalance" => "Draining and rebalancing without downtime",
         "images" | "prune" | "df" => "Images, volumes and freeing disk space",
+        "volumes" | "backup" | "move" => "Backups, moving a service and copying images",
         "swarm" => "Swarm settings, join tokens and unlocking a manager",
     }
     "Monitoring and scripts": {

@@ -21,6 +21,9 @@ const MODE_DIR: u32 = 1 << 31;
 
 /// Returns the files of a container, which are created on first use.
 pub(super) fn files_of<'s>(sim: &'s mut Sim, container: &str) -> Result<&'s mut Files, ApiError> {
+    if sim.transfers.helpers.contains_key(container) {
+        return sim.transfers.files_of(container).ok_or_else(|| api_error(500, "no such volume"));
+    }
     let number = sim.local_task_with_container(container);
     number.ok_or_else(|| api_error(404, format!("No such container: {container}")))?;
     Ok(sim.files.entry(container.to_owned()).or_insert_with(|| {
@@ -72,6 +75,8 @@ fn pack(files: &Files, root: &Path) -> io::Result<Vec<u8>> {
         let data = data.as_deref().unwrap_or_default();
         header.set_entry_type(kind);
         header.set_mode(mode);
+        header.set_uid(0);
+        header.set_gid(0);
         header.set_size(data.len() as u64);
         builder.append_data(&mut header, name, data)?;
     }

@@ -278,6 +278,20 @@ fn all(sim: &Sim) -> Vec<SimContainer> {
     all.extend(
         STANDALONE_CONTAINERS.iter().map(|container| SimContainer::from_standalone(container, sim)),
     );
+    all.extend(sim.transfers.helpers.iter().map(|(name, (volume, labels))| SimContainer {
+        id: name.clone(),
+        name: name.clone(),
+        image: "skep-helper:empty".into(),
+        command: Vec::new(),
+        env: Vec::new(),
+        labels: labels.clone(),
+        ports: Vec::new(),
+        volumes: vec![volume.clone()],
+        memory: 0,
+        created: sim.now,
+        started: 0,
+        ended: None,
+    }));
     // The engine lists the newest first.
     all.sort_by(|a, b| b.created.cmp(&a.created).then_with(|| a.id.cmp(&b.id)));
     all

@@ -26,7 +26,7 @@ use super::{
     objects::{ObjectKind, api, services as made},
     registry, render,
     sim::{Sim, SimService, SimState, SimTask},
-    storage, streams, swarm, system_info,
+    storage, streams, swarm, system_info, transfer,
 };
 
 /// The pause after a failed `accept`, which usually means that no file descriptor is free.
@@ -121,6 +121,10 @@ async fn route(
         }
         ("GET", ["images", "json"]) => return storage::list_images(&shared.sim()),
         ("DELETE", ["images", id]) => return storage::remove_image(&mut shared.sim_mut(), id),
+        ("GET", ["images", name, "json"]) => return storage::inspect_image(&shared.sim(), name),
+        ("POST", ["volumes", "create"]) => {
+            return transfer::create_volume(&mut shared.sim_mut(), body);
+        }
         ("GET", ["volumes"]) => return storage::list_volumes(&shared.sim()),
         ("DELETE", ["volumes", name]) => {
             return storage::remove_volume(&mut shared.sim_mut(), name);
@@ -220,6 +224,11 @@ async fn route_containers(
         ("GET", [id, "stats"]) => containers::stats::stats(&shared.sim(), id),
         ("GET", [id, "archive"]) => containers::files::read(&mut shared.sim_mut(), id, file),
         ("PUT", [id, "archive"]) => containers::files::write(&mut shared.sim_mut(), id, file, body),
+        ("POST", ["create"]) => {
+            let name = query.get("name").unwrap_or_default();
+            transfer::create_helper(&mut shared.sim_mut(), name, body)
+        }
+        ("DELETE", [id]) => transfer::remove_helper(&mut shared.sim_mut(), id),
         ("POST", [id, "stop"]) => containers::stop(&mut shared.sim_mut(), id),
         ("POST", [id, "exec"]) => containers::exec::create(&mut shared.sim_mut(), id, body),
         _ => Err(api_error(404, "page not found")),

@@ -13,6 +13,8 @@ pub(super) enum Access {
     Shell,
     /// Also allows removing images, volumes and the build cache, but no other writes.
     Cleanup,
+    /// Also allows copying volumes and images, but no writes to Swarm objects.
+    Transfer,
 }
 
 /// Strips the API version prefix from a path.
@@ -105,6 +107,20 @@ pub const ALLOWED_CLEANUP_REQUESTS: &[(Method, &str)] = &[
     (Method::POST, "/build/prune"),
 ];
 
+/// The additional requests that a write grant and a shell grant allow together.
+pub const ALLOWED_TRANSFER_REQUESTS: &[(Method, &str)] = &[
+    (Method::POST, "/containers/create"),
+    (Method::GET, "/containers/{id}/archive"),
+    (Method::PUT, "/containers/{id}/archive"),
+    (Method::DELETE, "/containers/{id}"),
+    (Method::POST, "/volumes/create"),
+    (Method::DELETE, "/volumes/{id}"),
+    (Method::GET, "/images/get"),
+    (Method::POST, "/images/load"),
+    (Method::POST, "/images/create"),
+    (Method::DELETE, "/images/skep-helper:empty"),
+];
+
 /// Returns true if `access` permits the request.
 pub(super) fn is_allowed(access: Access, method: &Method, path: &str) -> bool {
     let path = bare_path(path);
@@ -126,6 +142,7 @@ pub(super) fn is_allowed(access: Access, method: &Method, path: &str) -> bool {
             Access::ReadWrite => ALLOWED_WRITES,
             Access::Shell => ALLOWED_SHELL_REQUESTS,
             Access::Cleanup => ALLOWED_CLEANUP_REQUESTS,
+            Access::Transfer => ALLOWED_TRANSFER_REQUESTS,
         }
         .iter()
         .any(|(m, p)| m == method && matches_pattern(p))

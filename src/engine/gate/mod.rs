@@ -25,7 +25,8 @@ use hyper::{
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 
 pub use self::allow_list::{
-    ALLOWED_CLEANUP_REQUESTS, ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_WRITES,
+    ALLOWED_CLEANUP_REQUESTS, ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_TRANSFER_REQUESTS,
+    ALLOWED_WRITES,
 };
 use self::allow_list::{Access, is_allowed};
 pub(super) use self::allow_list::{bare_path, strip_api_version};
@@ -206,6 +207,11 @@ impl Gate {
         Self { access: Access::Cleanup, ..self.clone() }
     }
 
+    /// Returns a clone that also allows copying volumes and images.
+    pub fn for_transfer(&self, _write: &WriteGrant, _shell: &ShellGrant) -> Self {
+        Self { access: Access::Transfer, ..self.clone() }
+    }
+
     pub fn connector(&self) -> &Connector {
         &self.connector
     }
@@ -338,22 +344,25 @@ impl Gate {
         })
     }
 
-    /// Sends a PUT request whose body is the tar archive that arrives on `chunks`. An upload takes
+    /// Sends a request whose body is the tar archive that arrives on `chunks`. An upload takes
     /// arbitrarily long, so the caller must detect a stall.
-    pub async fn put_archive(
+    pub async fn send_archive(
         &self,
+        method: Method,
         path: &str,
         mut chunks: tokio::sync::mpsc::Receiver<std::io::Result<Bytes>>,
-    ) -> Result<()> {
+    ) -> Result<EngineResponse> {
         let path = format!("/v{}{path}", self.api);
-        if !is_allowed(self.access, &Method::PUT, &path) {
-            return Err(EngineError::ReadOnly { method: Method::PUT.to_string(), path });
+        if !is_allowed(self.access, &method, &path) {
+            return Err(EngineError::ReadOnly { method: method.to_string(), path });
         }
-        let request_label = format!("PUT /{}", bare_path(&path));
+        let request_label = format!("{method} /{}", bare_path(&path));
         let frames = futures_util::stream::poll_fn(move |context| {
             chunks.poll_recv(context).map_ok(Frame::data)
         });
-        let request = Request::put(format!("http://docker{path}"))
+        let request = Request::builder()
+            .method(method)
+            .uri(format!("http://docker{path}"))
             .header("Content-Type", "application/x-tar")
             .body(StreamBody::new(frames))
             .map_err(|e| {
@@ -366,8 +375,9 @@ impl Gate {
         let pending = http.request(request);
         drop(http);
         let response = pending.await.map_err(|error| transport_error(&self.connector, &error))?;
-        let response = self.wrap_response(response, request_label, Limits::ERROR_BODY);
-        response.error_for_status().await.map(drop)
+        // The body of a load arrives while the engine unpacks the layers.
+        let limits = Limits { max_bytes: Limits::BUFFERED.max_bytes, ..Limits::STREAM };
+        self.wrap_response(response, request_label, limits).error_for_status().await
     }
 
     /// Shortens the timeouts of a read-only gate to fit its overall deadline.

@@ -4,6 +4,7 @@ use std::{io, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
+use hyper::Method;
 use serde::Deserialize;
 use tokio::sync::mpsc;
 
@@ -43,6 +44,11 @@ pub struct ArchiveStream {
 }
 
 impl ArchiveStream {
+    /// Wraps an archive that is not a path in a container.
+    pub(super) fn new(response: EngineResponse) -> Self {
+        Self { stat: PathStat::default(), response }
+    }
+
     /// Returns the next chunk, or `None` at the end of the archive.
     ///
     /// # Errors
@@ -83,6 +89,6 @@ impl Engine {
         chunks: mpsc::Receiver<io::Result<Bytes>>,
     ) -> Result<()> {
         let path = format!("{}&noOverwriteDirNonDir=true", archive_path(container, directory));
-        self.gate.put_archive(&path, chunks).await
+        self.gate.send_archive(Method::PUT, &path, chunks).await.map(drop)
     }
 }

@@ -7,12 +7,13 @@ mod disk_usage;
 mod host_metrics;
 mod stats;
 mod storage;
+mod transfer;
 
 use std::{sync::Arc, time::Duration};
 
 use serde::Deserialize;
 
-pub use self::{archive::ArchiveStream, stats::ContainerCounters};
+pub use self::{archive::ArchiveStream, stats::ContainerCounters, transfer::HELPER_MOUNT};
 use super::{
     client::Engine, error::Result, gate::Limits, lists::percent_encode, probe::PROBE_TIMEOUT,
     wire::decode_nodes,

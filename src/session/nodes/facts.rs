@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, timeout_at};
 
-use super::{NodeEngines, storage::MAX_CONCURRENT_NODES};
+use super::{NodeEngines, storage::MAX_CONCURRENT_NODES, survey::survey_nodes};
 use crate::cluster::{NodeFacts, NodeId, NodeQuery, Pull, RegistryError, is_image_id};
 
 /// The time allowed for reading the nodes, and again for the registry lookups.
@@ -16,6 +16,7 @@ const MAX_NODES: usize = 32;
 /// Runs `query`. Each image is looked up in its registry at most once, and only if a node lacks it,
 /// because a lookup counts against Docker Hub's pull limit.
 pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFacts {
+    let surveys = survey_nodes(&engines, query.survey.unwrap_or_default()).await;
     let deadline = Instant::now() + TIMEOUT;
     let read = |node: NodeId| {
         let engines = engines.clone();
@@ -28,7 +29,7 @@ pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFact
     let reads = stream::iter(query.nodes.into_iter().take(MAX_NODES)).map(read);
     let nodes: Vec<_> = reads.buffer_unordered(MAX_CONCURRENT_NODES).collect().await;
     let mut facts =
-        NodeFacts { nodes: nodes.into_iter().flatten().collect(), ..NodeFacts::default() };
+        NodeFacts { nodes: nodes.into_iter().flatten().collect(), surveys, ..NodeFacts::default() };
 
     let deadline = Instant::now() + TIMEOUT;
     let mut lookups = Vec::new();

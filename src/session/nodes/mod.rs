@@ -10,6 +10,7 @@ mod login;
 mod node_entry;
 mod registry;
 pub(in crate::session) mod storage;
+pub(in crate::session) mod survey;
 
 use std::sync::Arc;
 

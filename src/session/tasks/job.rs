@@ -104,6 +104,15 @@ impl JobContext {
         Self { services, manager, command, events, canceled }
     }
 
+    /// Returns a copy that is not canceled for as long as the returned sender exists.
+    pub fn shielded(&self) -> (Self, watch::Sender<bool>) {
+        let (sender, canceled) = watch::channel(false);
+        (
+            Self::new(self.services.clone(), self.command.clone(), self.events.clone(), canceled),
+            sender,
+        )
+    }
+
     /// Sends an event, waiting while the terminal is busy.
     pub async fn send(&self, event: TaskEvent) {
         let _ = self.events.send(event).await;

@@ -6,6 +6,7 @@ mod job;
 mod one_off;
 mod one_off_log;
 mod restart;
+mod transfer;
 
 use tokio::sync::{mpsc, watch};
 
@@ -13,6 +14,7 @@ use self::job::JobContext;
 pub use self::{
     copy::unpack,
     job::{OutputLine, TaskEvent, TaskHandle, TaskOutcome, TaskServices},
+    transfer::archive,
 };
 use super::jobs::catch_panic;
 use crate::action::plan::{
@@ -67,5 +69,6 @@ async fn run(context: &JobContext, approved: &ApprovedTaskPlan) -> TaskOutcome {
         TaskOperation::Run(one_off) => one_off::run(context, one_off).await,
         TaskOperation::ExecAll(_) => exec_all::run(context, &approved.shells()).await,
         TaskOperation::Copy(copy) => copy::run(context, copy).await,
+        TaskOperation::Transfer(plan) => Box::pin(transfer::run(context, plan)).await,
     }
 }

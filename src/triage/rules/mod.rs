@@ -17,6 +17,7 @@ pub mod quorum;
 pub mod service;
 pub mod spread;
 pub mod stuck;
+pub mod transfer;
 pub mod update;
 pub mod usage;
 
@@ -63,6 +64,7 @@ macro_rules! rules {
 rules! {
     QuorumLost = "quorum-lost", Quorum, Critical, Standalone, 100, Swarm(quorum::lost), "too few managers are reachable for quorum, so nothing can be changed or rescheduled";
     ServiceDown = "service-down", Shortage, Critical, Symptom, 95, Service(service::down), "a service has no running tasks although it should";
+    StaleVolume = "stale-volume", Dependency, Critical, Standalone, 90, Service(transfer::stale_volume), "a task runs on a copy of a volume that a move has superseded or that a transfer has left incomplete";
     RollbackPaused = "rollback-paused", Update, Critical, Symptom, 85, Service(update::rollback_paused), "an update failed, and its rollback failed too";
     UpdatePaused = "update-paused", Update, Critical, Symptom, 80, Service(update::paused), "an update paused partway because its tasks failed";
     QuorumRisk = "quorum-risk", Quorum, Critical, Standalone, 75, Swarm(quorum::risk), "losing one more manager would break quorum";
@@ -92,6 +94,7 @@ rules! {
     NodeDiskFilling = "node-disk-filling", Node, Warning, Standalone, 35, Node(usage::node_disk_filling), "at its recent rate of growth, the disk with Docker's data is full within four hours";
     DrainUnfinished = "drain-unfinished", Node, Warning, Standalone, 34, Node(maintenance::drain_unfinished), "a graceful drain has paused a node and made no progress for five minutes";
     MoveUnfinished = "move-unfinished", Tasks, Warning, Standalone, 34, Service(maintenance::move_unfinished), "a service has had the temporary spec of a rebalance or drain for five minutes";
+    TransferUnfinished = "transfer-unfinished", Tasks, Warning, Standalone, 34, Swarm(transfer::unfinished), "a backup, a restore or a move has kept a service stopped for five minutes";
     TaskOnDrained = "task-on-drained", Node, Warning, Standalone, 34, Node(nodes::task_on_drained), "tasks remain on a drained node";
     OrphanedTasks = "orphaned-tasks", Tasks, Warning, Standalone, 32, Service(service::orphaned), "tasks were orphaned on a lost node and may still be running there";
     SecretGone = "secret-gone", Dependency, Warning, Standalone, 31, Service(objects::secret_gone), "a service refers to a secret that does not exist";

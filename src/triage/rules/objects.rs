@@ -7,8 +7,8 @@ use std::{
 
 use crate::{
     cluster::{
-        AddressUsage, Network, NetworkId, PublishMode, Service, ServiceDrift, Stack, StatePart,
-        Subject, Timestamp,
+        AddressUsage, Network, NetworkId, PublishMode, Service, ServiceDrift, Stack, StaleCopy,
+        StatePart, Subject, Timestamp,
     },
     text::pluralize,
     triage::{
@@ -295,11 +295,14 @@ pub fn secret_unused(cx: &Context<'_>) -> Option<Finding> {
     unused_finding(names, "secret", "secrets", explanation, "docker secret rm")
 }
 
-/// Reports configs that no service uses, other than silences.
+/// Reports configs that no service uses, other than skep's own records.
 pub fn config_unused(cx: &Context<'_>) -> Option<Finding> {
     let relations = cx.store.relations();
     let used = |id| !relations.with_config(id).is_empty();
-    let configs = cx.store.configs().filter(|config| !config.is_silence());
+    let configs = cx
+        .store
+        .configs()
+        .filter(|config| !config.is_silence() && StaleCopy::from_config(config).is_none());
     let all = configs.map(|c| (c.id.as_str(), &*c.name, c.created, used(&c.id)));
     let explanation = "Every manager stores unused configs and includes them in each snapshot of the Swarm state.";
     let names = unused(cx, StatePart::Configs, all);

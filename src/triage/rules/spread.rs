@@ -130,6 +130,10 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
     if last.state == TaskState::Complete || last.node.as_ref() == Some(current_node) {
         return None;
     }
+    // `skep service move` has taken the data along.
+    if s.cx.store.stale_copy(&volume.source, last.node.as_ref()?).is_some() {
+        return None;
+    }
     let (name, source) = (&s.service.name, &volume.source);
     let current_host = s.cx.store.hostname(current_node);
     let used = time_per_node(&earlier_tasks, current);

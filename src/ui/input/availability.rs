@@ -87,7 +87,18 @@ impl ScreenState<'_> {
             ActionKind::PreviousLog => !matches!(self.subject(), Some(Subject::Stack(_))),
             ActionKind::Prune => matches!(screens.focus(), View::Nodes | View::Images),
             ActionKind::MeasureVolumes => screens.view == View::Volumes,
-            ActionKind::Recover => !cluster.operations.unfinished.is_empty(),
+            ActionKind::Recover => {
+                !cluster.operations.unfinished.is_empty()
+                    || cluster.model.live().services().any(|s| s.transfer_target().is_some())
+            }
+            ActionKind::BackUpVolume | ActionKind::RestoreVolume => screens.view == View::Volumes,
+            ActionKind::CopyImage => screens.view == View::Images,
+            ActionKind::MoveService => match self.subject() {
+                Some(Subject::Service(id) | Subject::Task(_, id)) => {
+                    cluster.model.store().service(&id).is_some_and(|s| s.local_volume().is_some())
+                }
+                _ => false,
+            },
             ActionKind::Create => {
                 matches!(screens.focus(), View::Services | View::Secrets | View::Configs)
             }

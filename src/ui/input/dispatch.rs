@@ -19,7 +19,10 @@ use crate::{
             chord::Chord,
         },
         operate::operations::Deferred,
-        popup::{Help, LinePrompt, Palette, Popup, Reaction, is_ctrl_c, task::TaskPromptKind},
+        popup::{
+            Help, LinePrompt, Palette, Popup, Reaction, is_ctrl_c, task::TaskPromptKind,
+            transfer::TransferKind,
+        },
         screen::{
             FollowUp, Handled, Screen,
             kinds::{MultiClusterView, View},
@@ -291,6 +294,21 @@ impl Workspace<'_> {
                 self.operator().prompt_for_command(selection, TaskPromptKind::ExecAll)
             }
             ActionKind::CopyFiles => self.operator().prompt_for_copy(selection),
+            ActionKind::BackUpVolume => {
+                self.operator().prompt_for_transfer(TransferKind::Backup, selection)
+            }
+            ActionKind::RestoreVolume => {
+                self.operator().prompt_for_transfer(TransferKind::Restore, selection)
+            }
+            ActionKind::MoveService => {
+                self.operator().prompt_for_transfer(TransferKind::Move, selection)
+            }
+            ActionKind::CopyImage => match self.view_state().screen().selected_image() {
+                Some(image) => {
+                    self.operator().open_transfer_prompt(TransferKind::Image, &format!("{image} "))
+                }
+                None => self.operator().prompt_for_transfer(TransferKind::Image, selection),
+            },
             ActionKind::OpenLogs => self.open_logs(),
             ActionKind::PreviousLog => self.open_previous_log(),
             ActionKind::OpenMoreLogs => self.open_stack_logs_for_selection(),

@@ -47,6 +47,7 @@ impl Operator<'_> {
         let running = operations.running_maintenance().map(MaintenanceTracker::operation);
         match running.or(operations.unfinished.first()).cloned() {
             Some(operation) => self.plan_recovery(operation, Direction::Finish),
+            None if self.recover_move() => {}
             None => self.cluster.show_toast("No graceful drain or rebalance is unfinished."),
         }
     }

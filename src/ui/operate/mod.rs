@@ -41,6 +41,7 @@ mod stacks;
 mod successes;
 pub(in crate::ui) mod swarm;
 pub(in crate::ui) mod task;
+mod transfer;
 
 use self::operations::{Deferred, PendingOperation};
 use crate::{

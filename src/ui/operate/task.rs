@@ -12,6 +12,7 @@ use crate::{
             Popup,
             review::TaskReview,
             task::{TaskPrompt, TaskPromptKind},
+            transfer::TransferKind,
         },
     },
 };
@@ -74,7 +75,7 @@ impl Operator<'_> {
                 TaskPromptKind::ExecAll(service.into()).parse(rest, home)
             }
             ("cp", _) => TaskPromptKind::Copy.parse(arguments, home),
-            _ => return None,
+            _ => TaskPromptKind::Transfer(TransferKind::from_verb(verb)?).parse(arguments, home),
         };
         let planned = request.and_then(|request| TaskReview::new(self.cluster, request));
         Some(planned.map(|plan| {

@@ -26,6 +26,7 @@ pub(in crate::ui) mod stack_files;
 pub(in crate::ui) mod stats;
 pub(in crate::ui) mod swarm;
 pub(in crate::ui) mod task;
+pub(in crate::ui) mod transfer;
 pub(in crate::ui) mod value_prompt;
 pub(in crate::ui) mod waiting;
 

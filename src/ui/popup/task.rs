@@ -18,6 +18,7 @@ use crate::{
         popup::{
             behavior::{PopupBehavior, Reaction, draw_lines, input_spans, title},
             review::TaskReview,
+            transfer::TransferKind,
         },
         screen::screen_state::ScreenState,
         widget::text,
@@ -38,6 +39,7 @@ pub enum TaskPromptKind {
     /// A command for all tasks of the named service.
     ExecAll(String),
     Copy,
+    Transfer(TransferKind),
 }
 
 impl TaskPromptKind {
@@ -52,7 +54,14 @@ impl TaskPromptKind {
             words.drain(..usize::from(is_given));
             is_given
         };
+        let expand = |word: &String| match (word.strip_prefix('~'), home) {
+            (Some(rest), Some(home)) if rest.is_empty() || rest.starts_with('/') => {
+                format!("{}{rest}", home.display())
+            }
+            _ => word.clone(),
+        };
         match self {
+            Self::Transfer(kind) => kind.parse(words, expand).map(TaskRequest::Transfer),
             Self::Run(service) => {
                 let no_entrypoint = take_flag(NO_ENTRYPOINT);
                 take_flag("--");
@@ -63,12 +72,6 @@ impl TaskPromptKind {
                 Ok(TaskRequest::ExecAll { service: service.clone(), command: words })
             }
             Self::Copy => {
-                let expand = |word: &String| match (word.strip_prefix('~'), home) {
-                    (Some(rest), Some(home)) if rest.is_empty() || rest.starts_with('/') => {
-                        format!("{}{rest}", home.display())
-                    }
-                    _ => word.clone(),
-                };
                 let [source, destination] = words.as_slice() else {
                     return Err(
                         "Enter a source and a destination, such as web.1:/etc/hosts .".into()
@@ -130,6 +133,7 @@ impl PopupBehavior for TaskPrompt {
             TaskPromptKind::ExecAll(service) => {
                 (format!("Exec in all tasks of {service}"), " command: ", command_hint)
             }
+            TaskPromptKind::Transfer(kind) => (kind.title().to_owned(), " > ", kind.usage()),
             TaskPromptKind::Copy => {
                 ("Copy files".to_owned(), " paths: ", " TASK:PATH LOCAL, or LOCAL TASK:PATH")
             }

@@ -213,6 +213,10 @@ impl Screen for Images {
         Some(&mut self.table)
     }
 
+    fn selected_image(&self) -> Option<String> {
+        self.table.current().map(|row| row.name.clone())
+    }
+
     fn subject(&self, _: &Cluster) -> Option<Subject> {
         None
     }

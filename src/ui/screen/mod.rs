@@ -187,6 +187,11 @@ pub(in crate::ui) trait Screen {
         self.subject(cluster).into_iter().collect()
     }
 
+    /// Returns the name of the image under the cursor. Images are not Swarm objects.
+    fn selected_image(&self) -> Option<String> {
+        None
+    }
+
     /// Returns the number of objects on the screen.
     fn count(&self, _cluster: &Cluster) -> Count {
         Count::Uncounted

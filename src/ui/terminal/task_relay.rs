@@ -34,7 +34,8 @@ pub async fn relay_task(
 ) -> (TaskOutcome, Option<io::Error>) {
     // A migration must not be killed halfway because `head` has closed the pipe.
     let needs_output = matches!(job.plan().operation, TaskOperation::ExecAll(_));
-    let mut printer = Printer { needs_output, has_progress: false, error: None };
+    let mut printer =
+        Printer { needs_output, has_progress: false, step_started_at: Instant::now(), error: None };
     let mut handle = job.start();
     let finished = tokio::select! {
         outcome = printer.print_until_finished(&mut handle) => Some(outcome),
@@ -71,6 +72,8 @@ struct Printer {
     needs_output: bool,
     /// Whether the terminal's current line holds a progress bar.
     has_progress: bool,
+    /// The time of the last message, from which the rate of a copy is measured.
+    step_started_at: Instant,
     /// The first error from writing the output.
     error: Option<io::Error>,
 }
@@ -104,6 +107,7 @@ impl Printer {
     }
 
     async fn notice(&mut self, message: &str) {
+        self.step_started_at = Instant::now();
         self.replace_progress(&format!("skep: {}\n", clean(message))).await;
     }
 
@@ -120,7 +124,9 @@ impl Printer {
             ),
             None => format_bytes(done),
         };
-        self.replace_progress(&text).await;
+        let millis = u64::try_from(self.step_started_at.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let rate = format_bytes(done.saturating_mul(1_000) / millis.max(1));
+        self.replace_progress(&format!("{text}  {rate}/s")).await;
         self.has_progress = true;
     }
 

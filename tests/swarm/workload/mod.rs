@@ -21,6 +21,7 @@ mod postgres;
 mod site;
 mod stack;
 mod table;
+mod transfer;
 mod verdict;
 
 use std::{
@@ -73,7 +74,10 @@ pub fn run(filters: &[String], route: Route) -> ExitCode {
         Route::HostPorts => select(filters),
         Route::Mesh => select_for_mesh(filters),
     };
-    assert!(!cells.is_empty(), "no cell matches {filters:?}");
+    let is_selected = filters.iter().any(|part| transfer::NAME.contains(part.as_str()))
+        || filters.is_empty() && crate::is_full();
+    let has_transfer = is_selected && route == Route::HostPorts;
+    assert!(has_transfer || !cells.is_empty(), "no cell matches {filters:?}");
     let started_at = Instant::now();
     let lab = if route == Route::Mesh { Lab::with_vm([1, 2]) } else { Lab::with_size([1, 2]) };
     let site = Site::prepare(&lab, route);
@@ -105,9 +109,14 @@ pub fn run(filters: &[String], route: Route) -> ExitCode {
         site.set_availability(&NODES, "active");
     }
 
+    if has_transfer && catch_unwind(AssertUnwindSafe(|| transfer::run(&site))).is_err() {
+        failed.lock().unwrap().push(transfer::NAME.to_owned());
+    }
+
     let failed = failed.into_inner().unwrap();
     failed.iter().for_each(|name| println!("FAILED  {name}"));
-    let (passed, seconds) = (cells.len() - failed.len(), started_at.elapsed().as_secs());
+    let (passed, seconds) =
+        (cells.len() + usize::from(has_transfer) - failed.len(), started_at.elapsed().as_secs());
     println!("{passed} cells passed, {} failed ({seconds} s)", failed.len());
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -23,7 +23,7 @@ use crate::{
         Availability, Service, Store, may_run,
         spec::{
             PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, is_stopped_spec,
-            remove_start_pin, start_pin, undo_stop,
+            remove_start_pin, remove_transfer_labels, start_pin, undo_stop,
         },
     },
     text::pluralize,
@@ -51,6 +51,8 @@ impl Operation for Stop {
 
     fn apply(&self, document: &Document) -> Result<Value, Refusal> {
         let mut spec = document.spec.clone();
+        // These remain if a service was started by other means during a transfer.
+        remove_transfer_labels(&mut spec);
         let label = match document.replicas() {
             Some(0) => return Err(Refusal::NoEffect("already at 0 replicas".into())),
             Some(count) => {

@@ -6,7 +6,10 @@ use serde::{Serialize, Serializer};
 
 use super::{Recording, StackAction, StackChange, StackObject, id_of};
 use crate::{
-    action::plan::validate::{Rejection, check_object, is_local_network, network_targets},
+    action::plan::{
+        transfer::{StaleUse, check_stale_use},
+        validate::{Rejection, check_object, is_local_network, network_targets},
+    },
     cluster::Store,
 };
 
@@ -21,6 +24,8 @@ pub enum Blocker {
     Rejected { kind: StackObject, name: String, reason: Rejection },
     /// An earlier spec refers to a network, secret or config that no longer exists.
     MissingReference { service: String, reference: String },
+    /// The new spec of `service` would undo a transfer.
+    StaleVolume { service: String, reason: StaleUse },
     /// A new object has the name of one that belongs to another stack, or to none.
     NameTaken { kind: StackObject, name: String, stack: Option<String> },
     /// A new network has the name of a local network on the manager.
@@ -42,6 +47,7 @@ impl fmt::Display for Blocker {
             Self::MissingReference { service, reference } => {
                 write!(f, "service {service}: {reference}")
             }
+            Self::StaleVolume { service, reason } => write!(f, "service {service}: {reason}"),
             Self::NameTaken { kind, name, stack } => {
                 write!(f, "{} {name} already exists ", kind.as_str())?;
                 match stack {
@@ -86,6 +92,9 @@ pub(super) fn rejected_specs(changes: &[StackChange], store: &Store) -> Vec<Bloc
             reasons.extend(network.map(|network| Rejection::LocalNetwork(network.name.clone())));
         }
         blockers.extend(reasons.into_iter().map(|reason| change.rejected(reason)));
+        if let Err(reason) = check_stale_use(&change.before, &change.after, store) {
+            blockers.push(Blocker::StaleVolume { service: change.name.clone(), reason });
+        }
     }
     blockers
 }

@@ -1,5 +1,5 @@
-//! Plans for operations on tasks: a restart, a one-off command, a command in every replica and a
-//! file copy. None of them edits a spec, so they have no steps and no diff.
+//! Plans for operations on tasks: a restart, a one-off command, a command in every replica, a
+//! file copy and a transfer. They have no steps and no diff.
 
 mod copy;
 mod entrypoint;
@@ -10,6 +10,7 @@ mod operation;
 mod placeholders;
 mod preview;
 mod restart;
+mod transfer;
 mod warning;
 
 use std::cmp::Reverse;
@@ -25,7 +26,7 @@ pub use self::{
 };
 use super::{
     ApprovalError, ApprovedShell, ConfirmMode, Confirmation, Severity, ShellPlan,
-    mask::mask_command,
+    mask::mask_command, transfer::TransferRequest,
 };
 use crate::{
     cluster::{NodeQuery, Service, Store, Task, Timestamp},
@@ -40,6 +41,7 @@ pub enum TaskRequest {
     Run { service: String, command: Vec<String>, no_entrypoint: bool },
     ExecAll { service: String, command: Vec<String> },
     Copy { source: String, destination: String },
+    Transfer(TransferRequest),
 }
 
 /// A task plan that the user has confirmed. Only [`TaskPlan::approve`] can create one, and it can't
@@ -87,6 +89,7 @@ impl TaskPlan {
             TaskRequest::Copy { source, destination } => {
                 copy::plan(cluster, source, destination, store)
             }
+            TaskRequest::Transfer(request) => transfer::plan(cluster, request, store, now),
         }?;
         plan.warnings.sort_by_key(|warning| Reverse(warning.severity()));
         if plan.warnings.iter().any(|warning| warning.severity() == Severity::Danger) {
@@ -108,6 +111,9 @@ impl TaskPlan {
 
     /// Returns the lookups on the nodes that the warnings depend on.
     pub fn query(&self, store: &Store) -> NodeQuery {
+        if let TaskOperation::Transfer(plan) = &self.operation {
+            return plan.query.clone();
+        }
         let TaskOperation::Restart(restart) = &self.operation else { return NodeQuery::default() };
         let found =
             store.task(&restart.container.task).zip(store.service(&restart.container.service));
@@ -123,6 +129,9 @@ impl TaskPlan {
         grant: &Grant<K>,
         confirmation: &Confirmation,
     ) -> Result<ApprovedTaskPlan, ApprovalError> {
+        if !self.is_applicable() {
+            return Err(ApprovalError::NotConfirmed);
+        }
         self.confirm.for_grant(grant, &self.confirm_name).check(
             self.cluster,
             grant,

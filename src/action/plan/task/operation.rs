@@ -8,7 +8,10 @@ use std::{
 use serde_json::Value;
 
 use crate::{
-    action::plan::shell::{ShellPlan, TaskContainer},
+    action::plan::{
+        shell::{ShellPlan, TaskContainer},
+        transfer::TransferPlan,
+    },
     cluster::{Mount, NodeId, ServiceId},
 };
 
@@ -19,6 +22,7 @@ pub enum TaskOperation {
     Run(OneOff),
     ExecAll(Vec<ShellPlan>),
     Copy(FileCopy),
+    Transfer(Box<TransferPlan>),
 }
 
 /// The restart of one task.

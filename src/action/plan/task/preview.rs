@@ -2,7 +2,11 @@
 
 use super::{operation::TaskOperation, warning::TaskWarning};
 use crate::{
-    action::plan::{ConfirmMode, Preview, PreviewLine, shell::TaskContainer},
+    action::plan::{
+        ConfirmMode, Preview, PreviewLine,
+        shell::TaskContainer,
+        transfer::{Transfer, TransferRefusal},
+    },
     cluster::Store,
     grant::ClusterNo,
 };
@@ -27,6 +31,21 @@ pub struct TaskPlan {
 }
 
 impl TaskPlan {
+    /// Returns the reason why the state of the nodes prevents the operation.
+    pub fn blocker(&self) -> Option<&TransferRefusal> {
+        let TaskOperation::Transfer(plan) = &self.operation else { return None };
+        plan.transfer.as_ref().err()
+    }
+
+    /// Returns false if the plan is blocked or has nothing to do.
+    pub(super) fn is_applicable(&self) -> bool {
+        let TaskOperation::Transfer(plan) = &self.operation else { return true };
+        match &plan.transfer {
+            Ok(Transfer::CopyImage(copy)) => !copy.targets.is_empty(),
+            transfer => transfer.is_ok(),
+        }
+    }
+
     pub fn preview(&self, store: &Store) -> Preview {
         let field =
             |(label, value): &(&'static str, String)| PreviewLine::Field(label, value.clone());
@@ -36,13 +55,15 @@ impl TaskPlan {
             warnings: warnings.collect(),
             not_checked: self.query(store).describe_gaps(store),
             changes: self.details.iter().map(field).collect(),
-            commands: vec![self.command.clone()],
-            confirm: Some(self.confirm.clone()),
+            blockers: Vec::from_iter(self.blocker().map(ToString::to_string)),
+            commands: Vec::from_iter(self.is_applicable().then(|| self.command.clone())),
+            confirm: self.is_applicable().then(|| self.confirm.clone()),
             confirm_name: Some(self.confirm_name.clone()),
             verb: match self.operation {
                 TaskOperation::Restart(_) => "restart",
                 TaskOperation::Run(_) | TaskOperation::ExecAll(_) => "run",
                 TaskOperation::Copy(_) => "copy",
+                TaskOperation::Transfer(_) => "start",
             },
             ..Preview::new(&self.title, &self.summary)
         }

@@ -4,7 +4,10 @@ use std::fmt;
 
 use super::find::FindTaskError;
 use crate::{
-    action::plan::{Risk, Severity, ShellRefusal},
+    action::plan::{
+        Risk, Severity, ShellRefusal,
+        transfer::{TransferRefusal, TransferWarning},
+    },
     cluster::NoRestart,
 };
 
@@ -15,6 +18,8 @@ pub enum TaskRefusal {
     Lookup(#[from] FindTaskError),
     #[error(transparent)]
     Unavailable(#[from] ShellRefusal),
+    #[error(transparent)]
+    Transfer(#[from] TransferRefusal),
     #[error("no such service: {query}.{hint}")]
     NoSuchService { query: String, hint: String },
     #[error("{service} has no running task that can run a command")]
@@ -45,7 +50,13 @@ pub enum TaskRefusal {
 impl TaskRefusal {
     /// Returns true if the request is malformed, whatever the state of the cluster.
     pub fn is_usage_error(&self) -> bool {
-        matches!(self, Self::NoCommand | Self::NeedsOneRemotePath | Self::InvalidPath { .. })
+        matches!(
+            self,
+            Self::NoCommand
+                | Self::NeedsOneRemotePath
+                | Self::InvalidPath { .. }
+                | Self::Transfer(TransferRefusal::InvalidVolumeName(_) | TransferRefusal::NeedsTag)
+        )
     }
 }
 
@@ -71,17 +82,22 @@ pub enum TaskWarning {
     /// The one-off task mounts this volume while a running task uses it.
     SharesVolume(String),
     /// The temporary service of an earlier run still exists.
-    EarlierRun { name: String, is_running: bool },
+    EarlierRun {
+        name: String,
+        is_running: bool,
+    },
     /// The command does not run in one of the service's tasks.
     Skipped(ShellRefusal),
     /// Files outside of volumes are lost when the task is replaced.
     CopyIsTemporary,
+    Transfer(TransferWarning),
 }
 
 impl TaskWarning {
     pub fn severity(&self) -> Severity {
         match self {
             Self::Replacement(risk) => risk.severity(),
+            Self::Transfer(warning) => warning.severity(),
             Self::CleanExitIsFinal
             | Self::MayLeaveVolume(_)
             | Self::EarlierRun { is_running: true, .. } => Severity::Danger,
@@ -101,6 +117,7 @@ impl fmt::Display for TaskWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Replacement(risk) => risk.fmt(f),
+            Self::Transfer(warning) => warning.fmt(f),
             Self::CleanExitIsFinal => f.write_str(
                 "The task won't come back if it exits with code 0, because the restart condition \
                  is on-failure. A force update always replaces it.",

@@ -82,7 +82,7 @@ pub(super) async fn run(context: &JobContext, copy: &FileCopy) -> TaskOutcome {
 
 #[derive(Debug, thiserror::Error)]
 #[error("interrupted")]
-struct Interrupted;
+pub(super) struct Interrupted;
 
 #[derive(Debug, thiserror::Error)]
 #[error("the container may have incomplete files")]
@@ -221,7 +221,7 @@ async fn prepare_upload(
 
 /// Awaits `transfer` and reports `counter` as its progress. Fails if the transfer stalls or the
 /// operation is canceled.
-async fn monitor<T>(
+pub(super) async fn monitor<T>(
     context: &JobContext,
     transfer: impl Future<Output = T>,
     counter: &AtomicU64,

@@ -135,7 +135,7 @@ impl<R: Read> Read for RejectEof<R> {
 }
 
 /// Reads the chunks that arrive on a channel. It blocks, so it needs a thread of its own.
-pub(super) struct ChunkReader {
+pub(in crate::session::tasks) struct ChunkReader {
     chunks: mpsc::Receiver<Bytes>,
     current: Bytes,
 }

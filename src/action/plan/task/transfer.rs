@@ -1,0 +1,35 @@
+//! Presents a transfer as a task plan, so that it shares their confirmation and their progress.
+
+use super::{TaskOperation, TaskPlan, TaskRefusal, TaskWarning};
+use crate::{
+    action::plan::{
+        ConfirmMode,
+        transfer::{self, TransferRequest},
+    },
+    cluster::{Store, Timestamp},
+    grant::ClusterNo,
+};
+
+pub(super) fn plan(
+    cluster: ClusterNo,
+    request: &TransferRequest,
+    store: &Store,
+    now: Timestamp,
+) -> Result<TaskPlan, TaskRefusal> {
+    let (plan, mut draft) = transfer::plan(request, store, now)?;
+    if plan.transfer.is_err() {
+        draft.summary = "Nothing can be applied.".to_owned();
+        draft.warnings.clear();
+    }
+    Ok(TaskPlan {
+        cluster,
+        confirm_name: draft.confirm_name,
+        title: draft.title,
+        summary: draft.summary,
+        details: draft.details,
+        warnings: draft.warnings.into_iter().map(TaskWarning::Transfer).collect(),
+        command: draft.command,
+        confirm: ConfirmMode::Yes,
+        operation: TaskOperation::Transfer(Box::new(plan)),
+    })
+}

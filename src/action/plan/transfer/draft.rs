@@ -1,0 +1,192 @@
+//! A transfer plan under construction, and the lookups and checks that all transfers share.
+
+use std::collections::BTreeMap;
+
+use super::{Destination, Existing, Site, TransferRefusal, TransferWarning};
+use crate::{
+    cluster::{
+        Node, NodeId, NodeQuery, NodeSurvey, Store, SurveyQuery, Timestamp, VolumeCopy, VolumeUser,
+    },
+    text::{format_bytes, name_list},
+};
+
+pub(super) type Planned<T> = Result<T, TransferRefusal>;
+
+/// The description of a transfer, which grows as the transfer is planned.
+pub(in crate::action::plan) struct Draft<'s> {
+    pub(super) store: &'s Store,
+    pub(super) id: String,
+    pub(super) query: NodeQuery,
+    pub title: String,
+    pub summary: String,
+    pub confirm_name: String,
+    pub details: Vec<(&'static str, String)>,
+    pub warnings: Vec<TransferWarning>,
+    /// The closest `docker` command.
+    pub command: String,
+    now: Timestamp,
+}
+
+impl<'s> Draft<'s> {
+    pub(super) fn new(store: &'s Store, now: Timestamp) -> Self {
+        Self {
+            store,
+            id: format!("{:x}", now.nanos()),
+            query: NodeQuery::default(),
+            title: String::new(),
+            summary: String::new(),
+            confirm_name: String::new(),
+            details: Vec::new(),
+            warnings: Vec::new(),
+            command: String::new(),
+            now,
+        }
+    }
+
+    /// Sets the title, and the name that confirms the plan.
+    pub(super) fn name(&mut self, verb: &str, object: &str) {
+        self.title = format!("{verb} {object}");
+        self.confirm_name = object.to_owned();
+    }
+
+    /// Resolves a hostname or a node ID.
+    pub(super) fn find_node(&self, name: &str) -> Planned<&'s Node> {
+        let is_named = |node: &&Node| &*node.hostname == name || node.id.as_str() == name;
+        let mut matches = self.store.nodes().filter(is_named);
+        match (matches.next(), matches.next()) {
+            (Some(node), None) => Ok(node),
+            (None, _) => Err(TransferRefusal::NoSuchObject { kind: "node", name: name.to_owned() }),
+            _ => Err(TransferRefusal::AmbiguousNode(name.to_owned())),
+        }
+    }
+
+    pub(super) fn site(&self, id: &NodeId) -> Site {
+        Site { id: id.clone(), name: self.store.node_label(id) }
+    }
+
+    /// Returns all nodes, sorted by name.
+    pub(super) fn all_sites(&self) -> Vec<Site> {
+        let mut sites: Vec<Site> = self.store.nodes().map(|node| self.site(&node.id)).collect();
+        sites.sort_by(|a, b| a.name.cmp(&b.name));
+        sites
+    }
+
+    /// Adds a survey of `sites` to the plan's query.
+    pub(super) fn request_survey(&mut self, sites: &[Site], image: Option<&str>) {
+        let nodes = sites.iter().map(|site| site.id.clone()).collect();
+        self.query.survey = Some(SurveyQuery { nodes, image: image.map(str::to_owned) });
+    }
+
+    pub(super) fn survey(&self, site: &Site) -> Planned<&'s NodeSurvey> {
+        let unreadable = |reason: &str| TransferRefusal::Unreadable {
+            node: site.name.clone(),
+            reason: reason.to_owned(),
+        };
+        match self.store.node_facts().surveys.get(&site.id) {
+            Some(survey) => survey.as_ref().map_err(|reason| unreadable(reason)),
+            None => Err(unreadable("it has not responded")),
+        }
+    }
+
+    /// Returns the copy of `volume` on `site`, and warns if it has the helper of another skep.
+    pub(super) fn copy_on(&mut self, volume: &str, site: &Site) -> Planned<Option<&'s VolumeCopy>> {
+        if self.store.node(&site.id).is_some_and(|node| &*node.os == "windows") {
+            return Err(TransferRefusal::Windows(site.name.clone()));
+        }
+        let copy = self.survey(site)?.volume(volume);
+        if copy.is_some_and(|copy| copy.users.iter().any(|user| user.helper_owner.is_some())) {
+            self.warn_about_takeover();
+        }
+        Ok(copy)
+    }
+
+    pub(super) fn warn_about_takeover(&mut self) {
+        let warning = TransferWarning::TakesOver(format!("a transfer of {}", self.confirm_name));
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+    }
+
+    /// Plans the creation of `volume` on `site`, in place of any volume with that name.
+    pub(super) fn destination(
+        &mut self,
+        volume: &str,
+        site: &Site,
+        labels: BTreeMap<String, String>,
+    ) -> Planned<Destination> {
+        let existing = match self.copy_on(volume, site)? {
+            Some(copy) => self.replacement(copy, site)?,
+            None => Existing::Nothing,
+        };
+        Ok(Destination { volume: volume.to_owned(), site: site.clone(), labels, existing })
+    }
+
+    fn replacement(&mut self, copy: &VolumeCopy, site: &Site) -> Planned<Existing> {
+        require_plain(copy, site)?;
+        reject_foreign_containers(copy, site, |user| user.service.is_none())?;
+        let tasks: Vec<&VolumeUser> = copy.users.iter().filter(|u| u.service.is_some()).collect();
+        let record = self.store.stale_copy(&copy.name, &site.id);
+        let is_own = record.is_some_and(|record| record.is_unfinished_part_of(&self.id));
+        if is_own && tasks.is_empty() {
+            self.details.push(("remove", format!("the incomplete {} on {}", copy.name, site.name)));
+            return Ok(Existing::Leftover);
+        }
+        let time: String = self.now.to_string().chars().filter(char::is_ascii_digit).collect();
+        let safety = format!("{}-before-{}", copy.name, time.get(..14).unwrap_or(&time));
+        self.warnings.push(TransferWarning::Replaced {
+            volume: copy.name.clone(),
+            node: site.name.clone(),
+            safety: safety.clone(),
+        });
+        self.details
+            .extend(tasks.iter().map(|task| ("remove", format!("container {}", task.name))));
+        let containers = tasks.iter().map(|task| task.id.clone()).collect();
+        Ok(Existing::Data { safety, size: copy.size, containers })
+    }
+
+    /// Checks that `site` has room for `needed` more bytes.
+    pub(super) fn check_space(&mut self, site: &Site, needed: Option<u64>) -> Planned<()> {
+        match needed.zip(self.survey(site)?.free) {
+            Some((needed, free)) if needed > free => {
+                return Err(TransferRefusal::NoSpace { node: site.name.clone(), needed, free });
+            }
+            Some(_) => {}
+            None => self.warnings.push(TransferWarning::SpaceUnknown(site.name.clone())),
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn require_plain(copy: &VolumeCopy, site: &Site) -> Planned<()> {
+    match copy.is_plain {
+        true => Ok(()),
+        false => {
+            Err(TransferRefusal::NotPlain { volume: copy.name.clone(), node: site.name.clone() })
+        }
+    }
+}
+
+/// Fails if a container other than a helper mounts `copy` and is selected by `is_foreign`.
+pub(super) fn reject_foreign_containers(
+    copy: &VolumeCopy,
+    site: &Site,
+    is_foreign: impl Fn(&VolumeUser) -> bool,
+) -> Planned<()> {
+    match copy.users.iter().find(|user| user.helper_owner.is_none() && is_foreign(user)) {
+        Some(user) => Err(TransferRefusal::ForeignContainer {
+            volume: copy.name.clone(),
+            node: site.name.clone(),
+            container: user.name.clone(),
+        }),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn site_names<'a>(sites: impl IntoIterator<Item = &'a Site>) -> String {
+    name_list(sites.into_iter().map(|site| site.name.as_str()))
+}
+
+/// Returns `name`, followed by the size if that is known.
+pub(super) fn with_size(name: &str, size: Option<u64>) -> String {
+    size.map_or_else(|| name.to_owned(), |size| format!("{name} ({})", format_bytes(size)))
+}

@@ -1,0 +1,200 @@
+//! Stops a service for the duration of a transfer.
+//!
+//! The service is stopped as by `skep service stop`, so `skep service start` also works after a
+//! crash. Further labels name the transfer, the process that runs it and the target of a move.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::{
+    Site, TransferRefusal, TransferWarning,
+    archive::mounts,
+    draft::{Draft, Planned},
+};
+use crate::{
+    action::plan::{
+        DocumentError, Starts,
+        document::{replicas, set_field},
+        effects::{
+            Turnover,
+            reruns::has_finished,
+            running_tasks,
+            volumes::{allowed_nodes, pin_constraint},
+        },
+        fix::add_constraint,
+    },
+    cluster::{
+        Constraint, Mode, NodeId, Service, ServiceId, may_run,
+        spec::{
+            PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, TRANSFER_LABEL,
+            TRANSFER_OWNER_LABEL, TRANSFER_TARGET_LABEL, is_stopped_spec, items, remove_start_pin,
+            remove_transfer_labels, undo_stop,
+        },
+    },
+};
+
+/// The engine's default for the time between SIGTERM and SIGKILL.
+const DEFAULT_STOP_GRACE: Duration = Duration::from_secs(10);
+
+/// A service that a transfer stops and starts again.
+#[derive(Clone, Debug)]
+pub struct Hold {
+    pub id: ServiceId,
+    pub name: String,
+    /// The spec that the plan was built from.
+    pub spec: Value,
+    /// The node that has the service's data.
+    pub node: NodeId,
+    /// The constraint that is added so that the service starts on `node` again.
+    pub pin: Option<String>,
+    /// False if the user had stopped the service, which then stays stopped.
+    pub restarts: bool,
+    pub stop_grace: Duration,
+}
+
+impl Hold {
+    /// Returns the spec that stops the service for the transfer `id`, which `owner` runs.
+    ///
+    /// # Errors
+    /// Fails if the spec is malformed.
+    pub fn stopped(
+        &self,
+        (id, owner): (&str, &str),
+        target: Option<&NodeId>,
+    ) -> Result<Value, DocumentError> {
+        let mut spec = self.spec.clone();
+        remove_transfer_labels(&mut spec);
+        stop(&mut spec, &self.node)?;
+        set_field(&mut spec, &["Labels", TRANSFER_LABEL], id)?;
+        set_field(&mut spec, &["Labels", TRANSFER_OWNER_LABEL], owner)?;
+        if let Some(target) = target {
+            set_field(&mut spec, &["Labels", TRANSFER_TARGET_LABEL], target.as_str())?;
+        }
+        Ok(spec)
+    }
+
+    /// Returns the spec that ends the stop in `spec`.
+    ///
+    /// # Errors
+    /// Fails if the spec is malformed.
+    pub fn released(&self, mut spec: Value) -> Result<Value, DocumentError> {
+        remove_transfer_labels(&mut spec);
+        if self.restarts {
+            undo_stop(&mut spec);
+            if let Some(pin) = &self.pin {
+                add_constraint(&mut spec, pin)?;
+                set_field(&mut spec, &["Labels", PIN_LABEL], pin.as_str())?;
+            }
+        }
+        Ok(spec)
+    }
+
+    /// Returns the hold of the same service once `pin` ties it to `target`.
+    ///
+    /// # Errors
+    /// Fails if the spec is malformed.
+    pub fn relocated(&self, target: &NodeId, pin: &str) -> Result<Self, DocumentError> {
+        let mut spec = self.spec.clone();
+        remove_start_pin(&mut spec);
+        let mut constraints = items(&spec["TaskTemplate"]["Placement"]["Constraints"]).to_vec();
+        constraints.retain(|constraint| !constraint.as_str().is_some_and(is_pin));
+        constraints.push(pin.into());
+        set_field(&mut spec, &["TaskTemplate", "Placement", "Constraints"], constraints)?;
+        Ok(Self { spec, node: target.clone(), pin: None, ..self.clone() })
+    }
+}
+
+fn stop(spec: &mut Value, node: &NodeId) -> Result<(), DocumentError> {
+    let count = replicas(spec);
+    if count.is_some() {
+        set_field(spec, &["Labels", STOPPED_NODE_LABEL], node.as_str())?;
+    }
+    match count {
+        _ if is_stopped_spec(spec) => Ok(()),
+        Some(count) => {
+            set_field(spec, &["Mode", "Replicated", "Replicas"], 0)?;
+            set_field(spec, &["Labels", STOPPED_LABEL], count.to_string())
+        }
+        None => {
+            add_constraint(spec, STOPPED_CONSTRAINT)?;
+            set_field(spec, &["Labels", STOPPED_LABEL], "global")
+        }
+    }
+}
+
+/// Returns true if `constraint` selects one node by its name or its ID.
+pub(super) fn is_pin(constraint: &str) -> bool {
+    let is_identity = |key: &str| {
+        ["node.hostname", "node.id"].iter().any(|identity| key.eq_ignore_ascii_case(identity))
+    };
+    constraint.contains("==") && Constraint::parse(constraint).is_some_and(|c| is_identity(c.key))
+}
+
+impl Draft<'_> {
+    /// Plans a stop of `service`, whose data is on `site`.
+    pub(super) fn hold(&mut self, service: &Service, site: &Site) -> Planned<Hold> {
+        let (store, name) = (self.store, service.name.to_string());
+        let refuse = |reason| Err(TransferRefusal::CannotHold { service: name.clone(), reason });
+        let Ok(spec) = serde_json::from_str::<Value>(&service.spec) else {
+            return refuse("its spec can't be read");
+        };
+        let needs_pin = !service.mode.is_global() && allowed_nodes(service, store) > 1;
+        if service.mode.is_job() || service.is_one_off() || has_finished(service, store) {
+            return refuse("it runs to completion");
+        } else if service.is_updating() || service.move_marker().is_some() {
+            return refuse("an update, a drain or a rebalance is in progress");
+        } else if needs_pin && matches!(service.mode, Mode::Replicated(2..)) {
+            return refuse("its replicas could start on nodes without their data");
+        }
+        if service.transfer().is_some() {
+            self.warn_about_takeover();
+        }
+        if !service.is_stopped() {
+            self.warnings.push(TransferWarning::Downtime(name.clone()));
+        }
+        let grace = spec["TaskTemplate"]["ContainerSpec"]["StopGracePeriod"].as_u64();
+        let node = store.node(&site.id).filter(|_| needs_pin);
+        Ok(Hold {
+            id: service.id.clone(),
+            node: site.id.clone(),
+            pin: node.map(|node| pin_constraint(node, store)),
+            restarts: !service.is_stopped() || service.transfer().is_some(),
+            stop_grace: grace.map_or(DEFAULT_STOP_GRACE, Duration::from_nanos),
+            name,
+            spec,
+        })
+    }
+
+    /// Requests the lookups for stopping the users of `volume`, before it is known which of them stop.
+    pub(super) fn request_turnover(&mut self, volume: &str) {
+        let store = self.store;
+        for service in store.services().filter(|service| mounts(service, volume)) {
+            let turnover =
+                Turnover::new(service, running_tasks(service, store), Some(Starts::Replacements));
+            self.query.merge(turnover.assess(store).query);
+        }
+    }
+
+    /// Plans a stop of `service`, and its start on the same node.
+    pub(super) fn hold_in_place(&mut self, service: &Service, site: &Site) -> Planned<Hold> {
+        let (store, hold) = (self.store, self.hold(service, site)?);
+        let node = store.node(&site.id);
+        if !service.is_stopped() && !node.is_some_and(|node| may_run(service, node)) {
+            let reason = "its node accepts no new task";
+            return Err(TransferRefusal::CannotHold { service: hold.name, reason });
+        }
+        let mut restarted = service.clone();
+        if let Some(pin) = &hold.pin {
+            restarted.constraints.push(pin.as_str().into());
+            let (service, pin) = (hold.name.clone(), pin.clone());
+            self.warnings.push(TransferWarning::Pinned { service, pin });
+        }
+        let tasks = running_tasks(service, store);
+        let prediction = Turnover::new(&restarted, tasks, Some(Starts::Replacements)).assess(store);
+        self.query.merge(prediction.query);
+        self.warnings.extend(prediction.risks.into_iter().map(TransferWarning::Replacement));
+        self.details.push(("stop", hold.name.clone()));
+        Ok(hold)
+    }
+}

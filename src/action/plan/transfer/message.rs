@@ -1,0 +1,137 @@
+//! The warnings of a transfer, and the reasons why one can't be planned.
+
+use crate::{
+    action::plan::{Risk, Severity},
+    cluster::{StaleCopy, Staleness},
+    text::format_bytes,
+};
+
+/// The reason why a transfer can't be planned.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TransferRefusal {
+    #[error("the configs can't be read, so stale copies of volumes can't be recognized")]
+    RecordsUnreadable,
+    #[error("no such {kind}: {name}")]
+    NoSuchObject { kind: &'static str, name: String },
+    #[error("several nodes are named {0}. Use an ID")]
+    AmbiguousNode(String),
+    #[error("invalid volume name '{0}'. Use 2 to 200 letters, digits, '_', '.' and '-'")]
+    InvalidVolumeName(String),
+    #[error("{node} can't be read: {reason}")]
+    Unreadable { node: String, reason: String },
+    #[error("{node} can't be read and may have a copy of {volume}. Choose a node with --node")]
+    MayExistElsewhere { volume: String, node: String },
+    #[error("{nodes} each have a copy of {volume}. Choose one with --node")]
+    SeveralCopies { volume: String, nodes: String },
+    #[error("no node has the volume {0}. Choose a node for it with --node")]
+    NeedsNode(String),
+    #[error("{node} has no volume {volume}")]
+    NotOnNode { volume: String, node: String },
+    #[error("{0} runs Windows, whose volumes skep can't copy")]
+    Windows(String),
+    #[error(
+        "{volume} on {node} has a driver or driver options, so it may be a share or a host path"
+    )]
+    NotPlain { volume: String, node: String },
+    #[error("{volume} on {node} is {}. See 'skep volume ls' for its other copies", .staleness.as_str())]
+    StaleSource { volume: String, node: String, staleness: Staleness },
+    #[error("{volume} is in use by {users}. Use --stop for a consistent backup, or --live")]
+    InUse { volume: String, users: String },
+    #[error("the container {container} on {node} uses {volume}. Stop and remove it first")]
+    ForeignContainer { volume: String, node: String, container: String },
+    #[error("{volume} already exists on {node}. Use --replace, or restore under another name")]
+    Exists { volume: String, node: String },
+    #[error("{service} can't be stopped and started again, because {reason}")]
+    CannotHold { service: String, reason: &'static str },
+    #[error("{service} can't be moved, because {reason}")]
+    CannotMove { service: String, reason: &'static str },
+    #[error("{service} writes to {mount}, which can't be moved. Use a named volume")]
+    UnmovableMount { service: String, mount: String },
+    #[error("{volume} is also used by {service}, which would be left with a stale copy")]
+    SharedVolume { volume: String, service: String },
+    #[error("{service} is already on {node}")]
+    AlreadyThere { service: String, node: String },
+    #[error(
+        "the move of {service} to {node} is unfinished. Finish it, or use 'skep service move {service} --undo'"
+    )]
+    MoveUnfinished { service: String, node: String },
+    #[error("{0} has no unfinished move")]
+    NothingToUndo(String),
+    #[error("{node} can't run {service}: {reason}")]
+    Unsuitable { service: String, node: String, reason: String },
+    #[error("{node} lacks {image} and can't pull it. Run 'skep image copy {image} --to {node}'")]
+    ImageMissing { image: String, node: String },
+    #[error("{node} needs {} of free space and has {}", format_bytes(*.needed), format_bytes(*.free))]
+    NoSpace { node: String, needed: u64, free: u64 },
+    #[error("a copy keeps only an image's tag, so name the image as NAME:TAG")]
+    NeedsTag,
+    #[error("{image} names different builds on {nodes}. Choose one with --from")]
+    SeveralBuilds { image: String, nodes: String },
+    #[error("{0} has another build with this tag. Name the node with --to to replace it")]
+    OtherBuild(String),
+}
+
+/// A risk of a transfer.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub enum TransferWarning {
+    /// A risk that every plan reports if it replaces a task.
+    #[error("{0}")]
+    Replacement(Risk),
+    #[error("{0} is down until the transfer has finished.")]
+    Downtime(String),
+    #[error("{service} is pinned with {pin}, so that it starts next to its data.")]
+    Pinned { service: String, pin: String },
+    #[error("The backup may be inconsistent, because {0} can write during the copy.")]
+    Inconsistent(String),
+    #[error("This copy is stale. The service has moved to another node with its data.")]
+    Superseded,
+    #[error("{volume} on {node} is replaced. Its data is kept in the new volume {safety}.")]
+    Replaced { volume: String, node: String, safety: String },
+    #[error(
+        "Another skep has left {0} unfinished, or is still working on it. This one takes over."
+    )]
+    TakesOver(String),
+    #[error("The bind mount {0} is not copied. It must exist on the new node.")]
+    BindMountStays(String),
+    #[error("The downtime includes pulling {0}.")]
+    ImagePulled(String),
+    #[error("Not checked: whether {0} has enough free space.")]
+    SpaceUnknown(String),
+    #[error(
+        "The Compose file needs the constraint {0}. A deploy that allows the old node is blocked."
+    )]
+    UpdateComposeFile(String),
+    #[error("New tasks on {0} get another build, because the tag already exists there.")]
+    TagReplaced(String),
+    #[error("Skipped: {0}.")]
+    NodeSkipped(TransferRefusal),
+}
+
+impl TransferWarning {
+    pub fn severity(&self) -> Severity {
+        match self {
+            Self::Replacement(risk) => risk.severity(),
+            Self::Downtime(_) | Self::Replaced { .. } | Self::TagReplaced(_) => Severity::Danger,
+            Self::Inconsistent(_)
+            | Self::Superseded
+            | Self::TakesOver(_)
+            | Self::BindMountStays(_)
+            | Self::UpdateComposeFile(_)
+            | Self::NodeSkipped(_) => Severity::Caution,
+            Self::Pinned { .. } | Self::ImagePulled(_) | Self::SpaceUnknown(_) => Severity::Note,
+        }
+    }
+}
+
+/// The reason why a spec must not be written after a transfer.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StaleUse {
+    #[error(
+        "a task could start on {host}, where the volume {} is {}. Constrain the service to the \
+         node with its data. To use that copy anyway, remove the config {}",
+        .copy.volume, .copy.staleness.as_str(), .copy.config
+    )]
+    Copy { copy: StaleCopy, host: String },
+    #[error("that spec only stopped the service for a backup, a restore or a move")]
+    TemporarySpec,
+}

@@ -1,0 +1,92 @@
+//! Plans for transfers: the backup and the restore of a volume, the move of a service with its
+//! volumes, and the copy of an image.
+//!
+//! A transfer depends on what the nodes hold, so its first plan only has a query. The plan that is
+//! built from the results is either complete or blocked.
+
+mod archive;
+mod draft;
+mod hold;
+mod image;
+mod message;
+mod operation;
+mod relocate;
+
+use serde_json::Value;
+
+use self::draft::Draft;
+pub use self::{
+    hold::Hold,
+    message::{StaleUse, TransferRefusal, TransferWarning},
+    operation::{
+        Backup, BackupMode, Destination, Existing, ImageCopy, Move, MovedVolume, Restore, Site,
+        Transfer, TransferRequest,
+    },
+};
+use crate::cluster::{NodeQuery, StatePart, Store, Timestamp, spec::TRANSFER_LABEL};
+
+/// A transfer, or the reason why the state of the nodes prevents it.
+#[derive(Clone, Debug)]
+pub struct TransferPlan {
+    /// Identifies the transfer in labels. A resumed move keeps its ID.
+    pub id: String,
+    pub query: NodeQuery,
+    pub transfer: Result<Transfer, TransferRefusal>,
+}
+
+/// Plans `request`. Returns the plan and its description.
+///
+/// # Errors
+/// Fails if the request is refused before any node has to be read.
+pub(super) fn plan<'s>(
+    request: &TransferRequest,
+    store: &'s Store,
+    now: Timestamp,
+) -> Result<(TransferPlan, Draft<'s>), TransferRefusal> {
+    if !store.has_list(StatePart::Configs) && !matches!(request, TransferRequest::CopyImage { .. })
+    {
+        return Err(TransferRefusal::RecordsUnreadable);
+    }
+    let mut draft = Draft::new(store, now);
+    let transfer = match request {
+        TransferRequest::Backup { volume, node, mode, output } => {
+            archive::backup(&mut draft, volume, node.as_deref(), *mode, output.as_deref())
+        }
+        TransferRequest::Restore { volume, node, replace, input } => {
+            archive::restore(&mut draft, volume, node.as_deref(), *replace, input.as_deref())
+        }
+        TransferRequest::Move { service, to } => relocate::plan(&mut draft, service, to),
+        TransferRequest::UndoMove { service } => relocate::undo(&mut draft, service),
+        TransferRequest::CopyImage { image, from, to } => {
+            image::plan(&mut draft, image, from.as_deref(), to)
+        }
+    };
+    match transfer {
+        Err(refusal) if draft.query.survey.is_none() => Err(refusal),
+        transfer => {
+            let plan = TransferPlan { id: draft.id.clone(), query: draft.query.clone(), transfer };
+            Ok((plan, draft))
+        }
+    }
+}
+
+/// Checks that changing a service's spec from `before` to `after` gives its tasks no new way to
+/// start on a stale copy of a volume.
+///
+/// # Errors
+/// Returns the first such copy.
+pub(super) fn check_stale_use(
+    before: &Value,
+    after: &Value,
+    store: &Store,
+) -> Result<(), StaleUse> {
+    let is_held = |spec: &Value| spec["Labels"].get(TRANSFER_LABEL).is_some();
+    if is_held(after) && !is_held(before) {
+        return Err(StaleUse::TemporarySpec);
+    }
+    let mut copies = store.stale_copies();
+    match copies.find(|c| c.is_reachable_by(after, store) && !c.is_reachable_by(before, store)) {
+        Some(copy) => Err(StaleUse::Copy { host: store.node_label(&copy.node), copy }),
+        None => Ok(()),
+    }
+}

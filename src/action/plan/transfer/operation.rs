@@ -1,0 +1,126 @@
+//! What each transfer does, as the user requested it and once its targets have been resolved.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use super::Hold;
+use crate::cluster::{ImageBuild, NodeId};
+
+/// A transfer as the user requested it. A path of `None` stands for a standard stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TransferRequest {
+    Backup { volume: String, node: Option<String>, mode: BackupMode, output: Option<PathBuf> },
+    Restore { volume: String, node: Option<String>, replace: bool, input: Option<PathBuf> },
+    Move { service: String, to: String },
+    UndoMove { service: String },
+    CopyImage { image: String, from: Option<String>, to: Vec<String> },
+}
+
+impl TransferRequest {
+    /// Returns the subcommand that makes this request.
+    pub fn command_name(&self) -> &'static str {
+        match self {
+            Self::Backup { .. } => "volume backup",
+            Self::Restore { .. } => "volume restore",
+            Self::Move { .. } | Self::UndoMove { .. } => "service move",
+            Self::CopyImage { .. } => "image copy",
+        }
+    }
+}
+
+/// How a backup treats a volume that is in use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BackupMode {
+    /// The backup is refused.
+    Unused,
+    /// The services are stopped for the duration.
+    Stop,
+    /// The files are read while they may change.
+    Live,
+}
+
+/// A transfer whose targets have been resolved.
+#[derive(Clone, Debug)]
+pub enum Transfer {
+    Backup(Backup),
+    Restore(Restore),
+    Move(Move),
+    /// Returns the service of an unfinished move to the move's source.
+    UndoMove(Move),
+    CopyImage(ImageCopy),
+}
+
+/// A node that takes part in a transfer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Site {
+    pub id: NodeId,
+    pub name: String,
+}
+
+#[derive(Clone, Debug)]
+pub struct Backup {
+    pub volume: String,
+    pub site: Site,
+    pub size: Option<u64>,
+    pub is_live: bool,
+    pub holds: Vec<Hold>,
+    pub output: Option<PathBuf>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Restore {
+    pub destination: Destination,
+    /// The free space on the node in bytes.
+    pub free: Option<u64>,
+    pub holds: Vec<Hold>,
+    pub input: Option<PathBuf>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Move {
+    pub hold: Hold,
+    pub source: Site,
+    pub target: Site,
+    pub volumes: Vec<MovedVolume>,
+    /// The constraint that keeps the service on the target.
+    pub pin: String,
+    /// True if a Compose file describes the service.
+    pub is_in_stack: bool,
+}
+
+#[derive(Clone, Debug)]
+pub struct MovedVolume {
+    pub destination: Destination,
+    pub size: Option<u64>,
+}
+
+/// A volume that a transfer creates and fills.
+#[derive(Clone, Debug)]
+pub struct Destination {
+    pub volume: String,
+    pub site: Site,
+    pub labels: BTreeMap<String, String>,
+    pub existing: Existing,
+}
+
+/// What a node has under the name of a [`Destination`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Existing {
+    Nothing,
+    /// The unfinished copy that the same transfer left, which no task has used.
+    Leftover,
+    /// Data that is copied to the volume `safety` before it is removed.
+    Data {
+        safety: String,
+        size: Option<u64>,
+        /// The IDs of the task containers that are removed with the volume.
+        containers: Vec<String>,
+    },
+}
+
+#[derive(Clone, Debug)]
+pub struct ImageCopy {
+    pub image: String,
+    pub build: ImageBuild,
+    pub source: Site,
+    pub targets: Vec<Site>,
+}

@@ -1,0 +1,276 @@
+//! Plans the move of a service with its local volumes to another node.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use super::{
+    Destination, Existing, Move, MovedVolume, Site, Transfer, TransferRefusal, TransferWarning,
+    archive::mounts,
+    draft::{Draft, Planned, reject_foreign_containers, require_plain, with_size},
+    hold::is_pin,
+};
+use crate::{
+    action::plan::{
+        Risk, Starts,
+        effects::{
+            Turnover, running_tasks,
+            volumes::{nodes_with_data, pin_constraint},
+        },
+    },
+    cluster::{
+        Availability, Mode, Node, NodeId, Service, Store, spec::STOPPED_LABEL, supports_platform,
+        unmet_constraint,
+    },
+    text::{format_duration, shell_quote},
+};
+
+/// The rate that the estimate of the downtime assumes, in bytes per second.
+const ASSUMED_RATE: u64 = 30 << 20;
+/// The time that the estimate allows for the writes to the Swarm and for the new task to start.
+const OVERHEAD: Duration = Duration::from_secs(10);
+
+pub(super) fn plan(draft: &mut Draft<'_>, service: &str, to: &str) -> Planned<Transfer> {
+    let (store, service) = (draft.store, find_service(draft.store, service)?);
+    let (node, name) = (draft.find_node(to)?, service.name.to_string());
+    draft.name("move", &name);
+    let volumes = movable_volumes(service, store)?;
+    let (source, target) = (draft.site(&data_node(service, store)?), draft.site(&node.id));
+    if source == target {
+        return Err(TransferRefusal::AlreadyThere { service: name, node: target.name });
+    }
+    let is_resumed = match service.transfer_target() {
+        Some(other) if other != target.id => {
+            let node = store.node_label(&other);
+            return Err(TransferRefusal::MoveUnfinished { service: name, node });
+        }
+        unfinished => unfinished.is_some(),
+    };
+    if let Some(id) = service.transfer().filter(|_| is_resumed) {
+        draft.id = id.to_owned();
+    }
+    let pin = pin_constraint(node, store);
+    let mut moved = service.clone();
+    moved.constraints.retain(|constraint| !is_pin(constraint));
+    moved.constraints.push(pin.as_str().into());
+    moved.labels.retain(|(key, _)| &**key != STOPPED_LABEL);
+    if let Some(reason) = obstacle(&moved, node, store) {
+        return Err(TransferRefusal::Unsuitable { service: name, node: target.name, reason });
+    }
+    let hold = draft.hold(service, &source)?;
+    draft.request_survey(&[source.clone(), target.clone()], None);
+    check_turnover(draft, service, &moved, &target)?;
+
+    draft.details.extend([("from", source.name.clone()), ("to", target.name.clone())]);
+    let volumes = volumes.into_iter().map(|v| plan_volume(draft, service, v, &source, &target));
+    let volumes: Vec<MovedVolume> = volumes.collect::<Planned<_>>()?;
+    let (needed, streamed) = sizes(&volumes).unzip();
+    draft.check_space(&target, needed)?;
+    let binds = service.mounts.iter().filter(|mount| &*mount.kind == "bind");
+    draft.warnings.extend(binds.map(|m| TransferWarning::BindMountStays(m.source.to_string())));
+    if service.stack.is_some() {
+        draft.warnings.push(TransferWarning::UpdateComposeFile(pin.clone()));
+    }
+    draft.details.push(("constraint", pin.clone()));
+    // Every byte is read a second time for the verification.
+    let copying = streamed.map(|bytes| Duration::from_secs(bytes / (ASSUMED_RATE / 2)));
+    let downtime = match copying.map(|time| time + OVERHEAD + hold.stop_grace) {
+        _ if !hold.restarts => "The service stays stopped.".to_owned(),
+        Some(time) => format!("The downtime is about {} at 30 MiB/s.", format_duration(time)),
+        None => "The downtime is unknown.".to_owned(),
+    };
+    draft.summary = format!("{downtime} The old copy stays on {}.", source.name);
+    let removed = service.constraints.iter().filter(|constraint| is_pin(constraint));
+    let removed: Vec<String> =
+        removed.map(|old| format!("--constraint-rm {} ", shell_quote(old))).collect();
+    draft.command = format!(
+        "docker service update {}--constraint-add {} {} # after copying the volumes",
+        removed.concat(),
+        shell_quote(&pin),
+        shell_quote(&name)
+    );
+    let is_in_stack = service.stack.is_some();
+    Ok(Transfer::Move(Move { hold, source, target, volumes, pin, is_in_stack }))
+}
+
+/// Plans the return of a service whose move is unfinished. No node has to be reachable for that.
+pub(super) fn undo(draft: &mut Draft<'_>, service: &str) -> Planned<Transfer> {
+    let service = find_service(draft.store, service)?;
+    draft.name("undo the move of", &service.name);
+    let (Some(id), Some(source), Some(target)) =
+        (service.transfer(), service.stopped_on(), service.transfer_target())
+    else {
+        return Err(TransferRefusal::NothingToUndo(service.name.to_string()));
+    };
+    draft.id = id.to_owned();
+    let (source, target) = (draft.site(&source), draft.site(&target));
+    let hold = draft.hold_in_place(service, &source)?;
+    let to_moved = |volume: &str| {
+        let (volume, site, labels) = (volume.to_owned(), target.clone(), Default::default());
+        let destination = Destination { volume, site, labels, existing: Existing::Leftover };
+        MovedVolume { destination, size: None }
+    };
+    let volumes = local_volumes(service).into_iter().map(to_moved).collect();
+    draft.details = vec![("start on", source.name.clone()), ("clean up", target.name.clone())];
+    draft.summary = format!("The service starts on {} with its untouched data.", source.name);
+    draft.command = format!("docker service scale {}=1", shell_quote(&service.name));
+    let (pin, is_in_stack) = (String::new(), service.stack.is_some());
+    Ok(Transfer::UndoMove(Move { hold, source, target, volumes, pin, is_in_stack }))
+}
+
+fn find_service<'s>(store: &'s Store, name: &str) -> Planned<&'s Service> {
+    let service = store.service_by_name(name).or_else(|| store.service(&name.into()));
+    service.ok_or_else(|| TransferRefusal::NoSuchObject { kind: "service", name: name.to_owned() })
+}
+
+fn local_volumes(service: &Service) -> BTreeSet<&str> {
+    service.mounts.iter().filter(|m| m.is_local_volume()).map(|m| &*m.source).collect()
+}
+
+/// Returns the volumes that move with `service`.
+fn movable_volumes<'s>(service: &'s Service, store: &Store) -> Planned<BTreeSet<&'s str>> {
+    let name = service.name.to_string();
+    let refuse = |reason| Err(TransferRefusal::CannotMove { service: name.clone(), reason });
+    let has_one_replica = match service.mode {
+        Mode::Replicated(0) => service.label(STOPPED_LABEL) == Some("1"),
+        Mode::Replicated(count) => count == 1,
+        _ => false,
+    };
+    if !has_one_replica {
+        return refuse("it does not have exactly one replica");
+    }
+    if let Some(bind) = service.writable_bind_mount() {
+        let mount = format!("the bind mount {}", bind.source);
+        return Err(TransferRefusal::UnmovableMount { service: name, mount });
+    }
+    let volumes = local_volumes(service);
+    if volumes.is_empty() {
+        return refuse("it has no local volume. Change its constraints instead");
+    } else if volumes.iter().any(|volume| volume.contains("{{")) {
+        return refuse("the name of its volume is a template");
+    }
+    for other in store.services().filter(|other| other.id != service.id) {
+        if let Some(volume) = volumes.iter().find(|volume| mounts(other, volume)) {
+            let (volume, service) = ((*volume).to_owned(), other.name.to_string());
+            return Err(TransferRefusal::SharedVolume { volume, service });
+        }
+    }
+    Ok(volumes)
+}
+
+/// Returns the node on which `service` has its current data.
+fn data_node(service: &Service, store: &Store) -> Planned<NodeId> {
+    let allowed = store.nodes().filter(|n| unmet_constraint(&service.constraints, n).is_none());
+    let mut nodes = match service.stopped_on() {
+        Some(recorded) => BTreeSet::from([recorded]),
+        None => nodes_with_data(service, store),
+    };
+    if nodes.is_empty() {
+        nodes.extend(allowed.map(|node| node.id.clone()));
+    }
+    match (nodes.pop_first(), nodes.is_empty()) {
+        (Some(node), true) => Ok(node),
+        _ => Err(TransferRefusal::CannotMove {
+            service: service.name.to_string(),
+            reason: "the node with its data is unknown",
+        }),
+    }
+}
+
+/// Returns the reason why the scheduler would not place `service` on `node`.
+fn obstacle(service: &Service, node: &Node, store: &Store) -> Option<String> {
+    if !node.is_up() {
+        Some("the node is down".into())
+    } else if node.availability != Availability::Active {
+        Some("the node is paused or drained".into())
+    } else if let Some(constraint) = unmet_constraint(&service.constraints, node) {
+        Some(format!("the node does not meet the constraint {constraint}"))
+    } else if !supports_platform(&service.platforms, node) {
+        Some("the image was not built for the node's platform".into())
+    } else if !service.reserved.fits_in(&store.free_on(node)) {
+        Some("the node has too few unreserved resources".into())
+    } else {
+        None
+    }
+}
+
+/// Checks that the old task takes no data with it, and that the new task gets its image.
+fn check_turnover(
+    draft: &mut Draft<'_>,
+    service: &Service,
+    moved: &Service,
+    target: &Site,
+) -> Planned<()> {
+    let (store, image) = (draft.store, service.image_tag().to_owned());
+    let turnover = Turnover::new(moved, running_tasks(service, store), Some(Starts::Replacements));
+    let prediction = turnover.assess(store);
+    draft.query.merge(prediction.query);
+    for risk in prediction.risks {
+        match risk {
+            Risk::AnonymousVolumeLost { service, paths, .. } => {
+                let mount = format!("an anonymous volume at {}", paths.join(", "));
+                return Err(TransferRefusal::UnmovableMount { service, mount });
+            }
+            Risk::ImageUnavailable { .. } => {
+                return Err(TransferRefusal::ImageMissing { image, node: target.name.clone() });
+            }
+            risk => draft.warnings.push(TransferWarning::Replacement(risk)),
+        }
+    }
+    // Only the container shows whether the image declares further volumes.
+    let mut unseen = running_tasks(service, store);
+    unseen
+        .retain(|task| !service.is_disposable() && store.node_facts().container_of(task).is_none());
+    if let Some(site) = unseen.iter().find_map(|task| task.node.as_ref()).map(|id| draft.site(id)) {
+        draft.survey(&site)?;
+        let reason = "it did not list the task's container in time".to_owned();
+        return Err(TransferRefusal::Unreadable { node: site.name, reason });
+    }
+    if store.node_facts().has_image(&target.id, &service.image) == Some(false) {
+        draft.warnings.push(TransferWarning::ImagePulled(image));
+    }
+    Ok(())
+}
+
+fn plan_volume(
+    draft: &mut Draft<'_>,
+    service: &Service,
+    volume: &str,
+    source: &Site,
+    target: &Site,
+) -> Planned<MovedVolume> {
+    let (name, node) = (volume.to_owned(), source.name.clone());
+    let Some(copy) = draft.copy_on(volume, source)? else {
+        return Err(TransferRefusal::NotOnNode { volume: name, node });
+    };
+    require_plain(copy, source)?;
+    reject_foreign_containers(copy, source, |user| {
+        user.is_running && user.service.as_ref() != Some(&service.id)
+    })?;
+    // An interrupted move may have marked its source just before the switch.
+    let record = draft.store.stale_copy(volume, &source.id);
+    if let Some(record) = record.filter(|record| record.transfer != draft.id) {
+        let staleness = record.staleness;
+        return Err(TransferRefusal::StaleSource { volume: name, node, staleness });
+    }
+    if let Some(existing) = draft.copy_on(volume, target)? {
+        reject_foreign_containers(existing, target, |user| user.is_running)?;
+    }
+    draft.details.push(("volume", with_size(volume, copy.size)));
+    let destination = draft.destination(volume, target, copy.labels.clone())?;
+    Ok(MovedVolume { destination, size: copy.size })
+}
+
+/// Returns the free space that the target needs and the number of bytes that are copied, if all
+/// sizes are known. A safety copy takes the place of the volume that it was made from.
+fn sizes(volumes: &[MovedVolume]) -> Option<(u64, u64)> {
+    volumes.iter().try_fold((0_u64, 0_u64), |(needed, streamed), volume| {
+        let old = match &volume.destination.existing {
+            Existing::Data { size, .. } => (*size)?,
+            Existing::Nothing | Existing::Leftover => 0,
+        };
+        let new = volume.size?;
+        Some((
+            needed.saturating_add(new.max(old)),
+            streamed.saturating_add(new).saturating_add(old),
+        ))
+    })
+}

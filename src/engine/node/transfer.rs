@@ -1,0 +1,249 @@
+//! The requests that copy volumes and images: helper containers, new volumes and image archives.
+
+use std::{collections::BTreeMap, io, time::Duration};
+
+use bytes::Bytes;
+use hyper::Method;
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::json;
+use tokio::sync::mpsc;
+
+use super::archive::ArchiveStream;
+use crate::{
+    cluster::{ImageBuild, Timestamp, VolumeCopy, VolumeUser},
+    engine::{
+        client::Engine,
+        error::{EngineError, Result},
+        gate::Limits,
+        lists::percent_encode,
+    },
+    text::truncate_message,
+};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The timeout for the first byte of an image. The engine writes the whole archive to disk first.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+/// The directory in which a helper container has its volume.
+pub const HELPER_MOUNT: &str = "skep-volume";
+/// The label of a helper container. Its value identifies the process that created the container.
+const HELPER_LABEL: &str = "skep.helper";
+/// The image of helper containers. It has no files, because a helper is never started.
+const HELPER_IMAGE: &str = "skep-helper:empty";
+/// A tar archive without entries.
+const EMPTY_ARCHIVE: [u8; 1024] = [0; 1024];
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireVolumes {
+    volumes: Option<Vec<WireVolume>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireVolume {
+    name: String,
+    driver: String,
+    labels: Option<BTreeMap<String, String>>,
+    options: Option<BTreeMap<String, String>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireContainer {
+    id: String,
+    names: Option<Vec<String>>,
+    state: String,
+    labels: Option<BTreeMap<String, String>>,
+    mounts: Option<Vec<WireMount>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireMount {
+    name: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct WireImage {
+    created: String,
+    os: String,
+    architecture: String,
+    size: u64,
+    #[serde(rename = "RootFS")]
+    root: WireRoot,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct WireRoot {
+    layers: Vec<String>,
+}
+
+/// One line of the response to a load or an import.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct WireProgress {
+    error_detail: Option<WireError>,
+}
+
+#[derive(Deserialize)]
+struct WireError {
+    message: String,
+}
+
+impl WireContainer {
+    fn to_user(&self) -> VolumeUser {
+        let label = |key: &str| self.labels.as_ref()?.get(key);
+        let name = self.names.iter().flatten().next().unwrap_or(&self.id);
+        VolumeUser {
+            id: self.id.clone(),
+            name: truncate_message(name.trim_start_matches('/')).into_owned(),
+            is_running: !matches!(&*self.state, "created" | "exited" | "dead" | "removing"),
+            service: label("com.docker.swarm.service.id").map(|id| id.as_str().into()),
+            helper_owner: label(HELPER_LABEL).cloned(),
+        }
+    }
+}
+
+impl Engine {
+    async fn get_decoded<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
+        let body = self.get(path, REQUEST_TIMEOUT, Limits::BUFFERED).await?.read_body().await?;
+        serde_json::from_slice(&body).map_err(|e| self.invalid_response(path, &e.to_string()))
+    }
+
+    /// Lists the volumes on this node with the containers that mount each. Sizes are not measured.
+    ///
+    /// # Errors
+    /// Fails if a request fails or a response is invalid.
+    pub async fn volume_copies(&self) -> Result<Vec<VolumeCopy>> {
+        let listed: WireVolumes = self.get_decoded("/volumes").await?;
+        let containers: Vec<WireContainer> = self.get_decoded("/containers/json?all=1").await?;
+        let mut users: BTreeMap<&str, Vec<VolumeUser>> = BTreeMap::new();
+        for container in &containers {
+            for name in container.mounts.iter().flatten().filter_map(|m| m.name.as_deref()) {
+                users.entry(name).or_default().push(container.to_user());
+            }
+        }
+        let to_copy = |volume: WireVolume| VolumeCopy {
+            is_plain: volume.driver == "local" && volume.options.is_none_or(|o| o.is_empty()),
+            labels: volume.labels.unwrap_or_default(),
+            size: None,
+            users: users.remove(&*volume.name).unwrap_or_default(),
+            name: volume.name,
+        };
+        Ok(listed.volumes.into_iter().flatten().map(to_copy).collect())
+    }
+
+    /// Creates a local volume. The engine also reports success if the name is taken.
+    ///
+    /// # Errors
+    /// Fails if the engine rejects the request.
+    pub async fn create_volume(&self, name: &str, labels: &BTreeMap<String, String>) -> Result<()> {
+        let body = json!({ "Name": name, "Driver": "local", "Labels": labels });
+        self.post("/volumes/create", body.to_string().into(), REQUEST_TIMEOUT).await.map(drop)
+    }
+
+    /// Creates a container that mounts `volume` at [`HELPER_MOUNT`], and returns its name. The
+    /// engine creates the volume if it is missing.
+    ///
+    /// # Errors
+    /// Fails if the engine rejects a request.
+    pub async fn create_helper(&self, volume: &str, owner: &str, writes: bool) -> Result<String> {
+        let mount = json!({
+            "Type": "volume",
+            "Source": volume,
+            "Target": format!("/{HELPER_MOUNT}"),
+            "ReadOnly": !writes,
+            "VolumeOptions": { "NoCopy": true },
+        });
+        let body = json!({
+            "Image": HELPER_IMAGE,
+            "Entrypoint": ["/none"],
+            "Labels": { HELPER_LABEL: owner },
+            "HostConfig": { "NetworkMode": "none", "Mounts": [mount] },
+        });
+        let name = format!("skep-helper-{:016x}", fastrand::u64(..));
+        let path = format!("/containers/create?name={name}");
+        let create = || self.post(&path, body.to_string().into(), REQUEST_TIMEOUT);
+        match create().await {
+            Err(EngineError::NotFound { .. }) => {
+                let import = format!("/images/create?fromSrc=-&repo={HELPER_IMAGE}");
+                let archive = Bytes::from_static(&EMPTY_ARCHIVE);
+                check_progress(&self.post(&import, archive, REQUEST_TIMEOUT).await?)?;
+                create().await?
+            }
+            created => created?,
+        };
+        Ok(name)
+    }
+
+    /// Removes the image of the helper containers.
+    ///
+    /// # Errors
+    /// Fails if the image is missing, or if a helper still uses it.
+    pub async fn remove_helper_image(&self) -> Result<()> {
+        self.delete(&format!("/images/{HELPER_IMAGE}"), REQUEST_TIMEOUT).await
+    }
+
+    /// Removes a container that is not running, and keeps its volumes.
+    ///
+    /// # Errors
+    /// Fails if the container is running. A missing container is not an error.
+    pub async fn remove_container(&self, id: &str) -> Result<()> {
+        match self.delete(&format!("/containers/{}", percent_encode(id)), REQUEST_TIMEOUT).await {
+            Err(error) if error.is_container_not_found() => Ok(()),
+            removed => removed,
+        }
+    }
+
+    /// Returns the build that `image` names on this node, if any.
+    ///
+    /// # Errors
+    /// Fails if the request fails or the response is invalid.
+    pub async fn image_build(&self, image: &str) -> Result<Option<ImageBuild>> {
+        let path = format!("/images/{}/json", percent_encode(image));
+        match self.get_decoded::<WireImage>(&path).await {
+            Ok(image) => Ok(Some(ImageBuild {
+                layers: image.root.layers,
+                created: Timestamp::parse(&image.created),
+                os: image.os,
+                arch: image.architecture,
+                size: image.size,
+            })),
+            Err(EngineError::NotFound { .. }) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Starts to download an image, as `docker save` does.
+    ///
+    /// # Errors
+    /// Fails if the node does not have the image.
+    pub async fn save_image(&self, image: &str) -> Result<ArchiveStream> {
+        let path = format!("/images/get?names={}", percent_encode(image));
+        Ok(ArchiveStream::new(self.get(&path, SAVE_TIMEOUT, Limits::STREAM).await?))
+    }
+
+    /// Loads the image archive that arrives on `chunks`. There is no timeout.
+    ///
+    /// # Errors
+    /// Fails if the engine rejects the archive or the connection is lost.
+    pub async fn load_image(&self, chunks: mpsc::Receiver<io::Result<Bytes>>) -> Result<()> {
+        let path = "/images/load?quiet=1";
+        let response = self.gate.send_archive(Method::POST, path, chunks).await?;
+        check_progress(&response.read_body().await?)
+    }
+}
+
+/// Returns the error in a stream of progress messages. Its status is 200 even after a failure.
+fn check_progress(body: &[u8]) -> Result<()> {
+    let messages = serde_json::Deserializer::from_slice(body).into_iter::<WireProgress>();
+    match messages.map_while(std::result::Result::ok).find_map(|line| line.error_detail) {
+        Some(WireError { message }) => {
+            let message = truncate_message(&message).into_owned();
+            Err(EngineError::Api { request: String::new(), status: 500, message })
+        }
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,51 @@
+//! Reads what a transfer needs to know about the nodes.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures_util::{StreamExt, stream};
+use tokio::time::timeout;
+
+use super::{NodeEngines, storage::MAX_CONCURRENT_NODES};
+use crate::cluster::{NodeId, NodeSurvey, SurveyQuery};
+
+/// How long a node may take to measure its volumes. Their sizes are unknown after that.
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Runs `query`. Returns each node's response, or the reason why the node could not be read.
+pub async fn survey_nodes(
+    engines: &NodeEngines,
+    query: SurveyQuery,
+) -> BTreeMap<NodeId, Result<NodeSurvey, String>> {
+    let SurveyQuery { nodes, image } = query;
+    let read = |node: NodeId| {
+        let (engines, image) = (engines.clone(), image.clone());
+        async move {
+            let survey = survey_node(&engines, &node, image).await;
+            (node, survey)
+        }
+    };
+    stream::iter(nodes).map(read).buffer_unordered(MAX_CONCURRENT_NODES).collect().await
+}
+
+async fn survey_node(
+    engines: &NodeEngines,
+    node: &NodeId,
+    image: Option<String>,
+) -> Result<NodeSurvey, String> {
+    let engine = engines.engine(node).await;
+    let engine = engine.map_err(|error| format!("{}; {}", error.reason, error.hint))?;
+    let machine = engines.status(node).await.machine;
+    let free = machine.and_then(|machine| machine.disk).map(|disk| disk.free);
+    if let Some(image) = image {
+        let image = engine.image_build(&image).await.map_err(|error| error.brief())?;
+        return Ok(NodeSurvey { volumes: Vec::new(), image, free });
+    }
+    let mut volumes = engine.volume_copies().await.map_err(|error| error.brief())?;
+    if let Ok(Ok(measured)) = timeout(MEASURE_TIMEOUT, engine.stored_volumes(true)).await {
+        let sizes: BTreeMap<&str, _> = measured.iter().map(|v| (&*v.name, v.size)).collect();
+        for volume in &mut volumes {
+            volume.size = sizes.get(&*volume.name).copied().flatten();
+        }
+    }
+    Ok(NodeSurvey { volumes, image: None, free })
+}

@@ -1,0 +1,250 @@
+//! Stops the services of a transfer, and starts them again.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::Value;
+
+use super::{Run, owner::Owner, volume::Helper};
+use crate::{
+    action::{
+        audit::AuditRecord,
+        execute::read,
+        plan::{Document, Target, transfer::Hold},
+    },
+    cluster::{
+        NodeId, Staleness, Task, TaskState, same_spec,
+        spec::{TRANSFER_LABEL, TRANSFER_OWNER_LABEL, is_stopped_spec, items},
+    },
+    engine::EngineError,
+    text::shell_quote,
+};
+
+/// How long a task may take to stop after its grace period.
+const STOP_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a new task may take to start, including an image pull and its health check.
+const START_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+/// How long the scheduler may report that it can't place a task.
+const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the manager may be unavailable, which is enough for an election.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// The maximum number of times that a write is planned again because only the version has changed.
+const MAX_CONFLICTS: usize = 5;
+
+/// The reason why a task is not running.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StartError {
+    #[error("its task could not be started: {0}")]
+    NeverStarted(String),
+    #[error("its task has ended: {0}")]
+    Ended(String),
+    #[error("its task is not running yet: {0}")]
+    Slow(String),
+}
+
+impl Run<'_> {
+    async fn read_service(self, hold: &Hold) -> Result<Document> {
+        let (target, started_at) = (Target::from(hold.id.clone()), Instant::now());
+        loop {
+            match read(&self.context.manager, &target).await {
+                Ok(document) => return Ok(document),
+                Err(error)
+                    if matches!(error, EngineError::NotFound { .. })
+                        || started_at.elapsed() > READ_TIMEOUT =>
+                {
+                    return Err(error).with_context(|| format!("can't read {}", hold.name));
+                }
+                Err(_) => self.pause().await?,
+            }
+        }
+    }
+
+    /// Writes the spec that `edit` derives from the current document, and reads it back.
+    async fn rewrite(
+        self,
+        hold: &Hold,
+        (action, flag): (&str, &str),
+        edit: impl Fn(&Document) -> Result<Value>,
+    ) -> Result<Document> {
+        for _ in 0..MAX_CONFLICTS {
+            let current = self.read_service(hold).await?;
+            let spec = edit(&current)?;
+            let command = format!("docker service update {flag} {}", shell_quote(&hold.name));
+            let record = AuditRecord::new(action, command)
+                .with("service", hold.name.as_str())
+                .with("service_id", hold.id.as_str());
+            let write =
+                self.context.manager.update_service(&hold.id, current.version, &spec, false);
+            let result = self.audited(record, write).await;
+            // The labels tell the states of a hold apart, and the engine stores them unchanged.
+            let written = self.cleanup().read_service(hold).await?;
+            let labels = |spec: &Value| spec["Labels"].as_object().cloned().unwrap_or_default();
+            match result {
+                _ if labels(&written.spec) == labels(&spec) => return Ok(written),
+                Ok(_) => bail!("{} was changed by someone else", hold.name),
+                Err(error) if error.downcast_ref() == Some(&EngineError::OutOfSequence) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        bail!("{} keeps changing", hold.name)
+    }
+
+    fn is_mine(self, spec: &Value) -> bool {
+        let labels = &spec["Labels"];
+        labels[TRANSFER_LABEL] == self.id && labels[TRANSFER_OWNER_LABEL] == self.owner
+    }
+
+    /// Stops the service, provided that it still has the planned spec. Returns its new document.
+    pub(super) async fn stop(self, hold: &Hold, target: Option<&NodeId>) -> Result<Document> {
+        self.interruptible(async {}).await?;
+        if !is_stopped_spec(&hold.spec) {
+            self.status(format!("stopping {}", hold.name)).await;
+        }
+        let edit = |current: &Document| {
+            let is_planned = same_spec(&current.spec, &hold.spec);
+            ensure!(is_planned, "{} has changed since the plan was made", hold.name);
+            if let Some(owner) = current.spec["Labels"][TRANSFER_OWNER_LABEL].as_str() {
+                let is_busy = Owner::of(owner) == Owner::Alive && is_stopped_spec(&current.spec);
+                ensure!(!is_busy, "another skep ({owner}) is working on {}", hold.name);
+            }
+            Ok(hold.stopped((self.id, self.owner), target)?)
+        };
+        self.rewrite(hold, ("stop for transfer", "--replicas 0"), edit).await
+    }
+
+    /// Fails if the service has been changed since it was stopped with the result `held`.
+    pub(super) async fn require_held(self, hold: &Hold, held: &Document) -> Result<()> {
+        require_unchanged(hold, held, &self.read_service(hold).await?)
+    }
+
+    /// Replaces the stopped spec in `held` with that of `next`. Returns the new document.
+    pub(super) async fn switch(
+        self,
+        held: &Document,
+        next: &Hold,
+        target: Option<&NodeId>,
+    ) -> Result<Document> {
+        let edit = |current: &Document| {
+            require_unchanged(next, held, current)?;
+            Ok(next.stopped((self.id, self.owner), target)?)
+        };
+        self.rewrite(next, ("change node", "--constraint-add node.id==NODE"), edit).await
+    }
+
+    /// Returns the service's document if this transfer has stopped it and not started it again.
+    pub(super) async fn held(self, hold: &Hold) -> Result<Option<Document>> {
+        let current = self.read_service(hold).await?;
+        Ok((self.is_mine(&current.spec) && is_stopped_spec(&current.spec)).then_some(current))
+    }
+
+    /// Waits until the service has no task on its node, and no container uses `volumes`.
+    pub(super) async fn wait_until_stopped(self, hold: &Hold, volumes: &[&Helper]) -> Result<()> {
+        let (started_at, timeout) = (Instant::now(), hold.stop_grace.saturating_add(STOP_TIMEOUT));
+        let is_active =
+            |task: &Task| task.node.as_ref() == Some(&hold.node) && !task.state.is_terminal();
+        loop {
+            let tasks = self.context.tasks_of(&hold.id).await;
+            let mut is_stopped = tasks.is_ok_and(|tasks| !tasks.iter().any(is_active));
+            for helper in volumes {
+                let users = helper.users().await?;
+                is_stopped &=
+                    !users.iter().any(|u| u.is_running && u.service.as_ref() == Some(&hold.id));
+            }
+            if is_stopped {
+                return Ok(());
+            }
+            ensure!(started_at.elapsed() < timeout, "{} has not stopped in time", hold.name);
+            self.pause().await?;
+        }
+    }
+
+    /// Stops all services of a backup or a restore, and waits for their tasks.
+    pub(super) async fn stop_all(
+        self,
+        holds: &[Hold],
+        volumes: &[&Helper],
+    ) -> Result<Vec<Document>> {
+        let mut documents = Vec::new();
+        for hold in holds {
+            documents.push(self.stop(hold, None).await?);
+        }
+        for hold in holds {
+            self.wait_until_stopped(hold, volumes).await?;
+        }
+        Ok(documents)
+    }
+
+    /// Starts the service if this transfer has stopped it. Returns the tasks that it had before, or
+    /// `None` if no task is expected to start.
+    pub(super) async fn release(self, hold: &Hold) -> Result<Option<Vec<Task>>> {
+        let Some(held) = self.held(hold).await? else { return Ok(None) };
+        let mounts = items(&held.spec["TaskTemplate"]["ContainerSpec"]["Mounts"]);
+        for record in self.records().await? {
+            let is_mounted = mounts.iter().any(|mount| mount["Source"] == record.volume.as_str());
+            let is_partial = record.node == hold.node && record.staleness == Staleness::Incomplete;
+            ensure!(!(is_mounted && is_partial), "its volume {} is incomplete", record.volume);
+        }
+        let before = self.context.tasks_of(&hold.id).await?;
+        let edit = |current: &Document| {
+            ensure!(self.is_mine(&current.spec), "{} was changed by someone else", hold.name);
+            Ok(hold.released(current.spec.clone())?)
+        };
+        self.rewrite(hold, ("start after transfer", "--replicas N"), edit).await?;
+        Ok(hold.restarts.then_some(before))
+    }
+
+    /// Waits for a task that is not in `before` to run on the service's node.
+    pub(super) async fn wait_until_running(self, hold: &Hold, before: &[Task]) -> Result<()> {
+        self.status(format!("starting {}", hold.name)).await;
+        let (started_at, mut status) = (Instant::now(), "no task was created".to_owned());
+        let is_new = |task: &&Task| {
+            before.iter().all(|old| old.id != task.id)
+                && task.node.as_ref().is_none_or(|node| *node == hold.node)
+        };
+        while started_at.elapsed() < START_TIMEOUT {
+            self.pause().await?;
+            let Ok(tasks) = self.context.tasks_of(&hold.id).await else { continue };
+            let Some(task) = tasks.iter().filter(is_new).min_by_key(|task| task.created) else {
+                continue;
+            };
+            status = if task.err.is_empty() { &task.message } else { &task.err }.to_string();
+            let is_unplaced = task.node.is_none() && started_at.elapsed() > PLACEMENT_TIMEOUT;
+            if task.state == TaskState::Running {
+                return Ok(());
+            } else if task.state == TaskState::Rejected || is_unplaced {
+                return Err(StartError::NeverStarted(status).into());
+            } else if task.state.is_terminal() {
+                return Err(StartError::Ended(status).into());
+            }
+        }
+        Err(StartError::Slow(status).into())
+    }
+
+    /// Starts every service that this transfer has stopped, even after an interruption.
+    pub(super) async fn start_all(self, holds: &[Hold]) -> Result<()> {
+        let (mut started, mut failures) = (Vec::new(), Vec::new());
+        for hold in holds {
+            match self.cleanup().release(hold).await {
+                Ok(before) => started.extend(before.map(|before| (hold, before))),
+                Err(error) => failures.push(format!(
+                    "{0} may still be stopped ({error:#}). Run the command again, or 'skep service start {0}'",
+                    hold.name
+                )),
+            }
+        }
+        for (hold, before) in started {
+            if let Err(error) = self.cleanup().wait_until_running(hold, &before).await {
+                failures.push(format!("{} was started, but {error:#}", hold.name));
+            }
+        }
+        ensure!(failures.is_empty(), "{}", failures.join(". "));
+        Ok(())
+    }
+}
+
+/// The previous spec reveals a start that was followed by another stop.
+fn require_unchanged(hold: &Hold, held: &Document, current: &Document) -> Result<()> {
+    let is_unchanged = current.spec == held.spec && current.previous == held.previous;
+    ensure!(is_unchanged, "{} was changed by someone else during the transfer", hold.name);
+    Ok(())
+}

@@ -1,0 +1,168 @@
+//! Runs approved transfers.
+//!
+//! Three rules keep data safe if a transfer fails or skep is killed at any point. A volume is
+//! removed only after a verified copy of it exists. A volume is recorded as incomplete before it is
+//! written, and until it has been verified. A service never starts on a volume with such a record.
+
+pub mod archive;
+mod backup;
+mod hold;
+mod image;
+mod owner;
+mod records;
+mod relocate;
+mod restore;
+mod stream;
+mod volume;
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use futures_util::FutureExt;
+
+use super::{
+    copy::Interrupted,
+    job::{JobContext, TaskEvent, TaskOutcome, result_of},
+};
+use crate::{
+    action::{
+        audit::AuditRecord,
+        plan::transfer::{Site, Transfer, TransferPlan},
+    },
+    cluster::AuditResult,
+    engine::{Engine, EngineError},
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The number of attempts to reach a node, and the time between them.
+const CONNECT_ATTEMPTS: usize = 3;
+const RECONNECT_DELAY: Duration = Duration::from_secs(2);
+
+/// The state that all steps of a transfer share.
+#[derive(Clone, Copy)]
+struct Run<'a> {
+    context: &'a JobContext,
+    /// The same context, except that it can't be canceled.
+    shielded: &'a JobContext,
+    id: &'a str,
+    /// Identifies this process in labels.
+    owner: &'a str,
+}
+
+pub(super) async fn run(context: &JobContext, plan: &TransferPlan) -> TaskOutcome {
+    let transfer = match &plan.transfer {
+        Ok(transfer) => transfer,
+        Err(refusal) => return TaskOutcome::NotStarted(refusal.to_string()),
+    };
+    let ((shielded, _never_canceled), owner) = (context.shielded(), owner::current());
+    let run = Run { context, shielded: &shielded, id: &plan.id, owner: &owner };
+    let record = audit_record(context, transfer).with("transfer", plan.id.as_str());
+    context.audit(&record, AuditResult::Sent, "").await;
+    let result = match transfer {
+        Transfer::Backup(backup) => run.back_up(backup).boxed().await,
+        Transfer::Restore(restore) => run.restore(restore).boxed().await,
+        Transfer::Move(plan) => run.relocate(plan).boxed().await,
+        Transfer::UndoMove(plan) => run.undo_move(plan).boxed().await,
+        Transfer::CopyImage(copy) => run.copy_image(copy).boxed().await,
+    };
+    match result {
+        Ok(message) => {
+            context.audit(&record, AuditResult::Applied, &message).await;
+            TaskOutcome::Done(message)
+        }
+        Err(error) => {
+            let reason = format!("{error:#}");
+            context.audit(&record, AuditResult::Rejected, &reason).await;
+            if error.downcast_ref::<Interrupted>().is_none() {
+                return TaskOutcome::Failed(reason);
+            }
+            context.warn(reason).await;
+            TaskOutcome::Canceled
+        }
+    }
+}
+
+fn audit_record(context: &JobContext, transfer: &Transfer) -> AuditRecord {
+    let (action, kind, name, site) = match transfer {
+        Transfer::Backup(backup) => ("back up volume", "volume", &backup.volume, &backup.site),
+        Transfer::Restore(restore) => {
+            ("restore volume", "volume", &restore.destination.volume, &restore.destination.site)
+        }
+        Transfer::Move(plan) => ("move service", "target", &plan.hold.name, &plan.target),
+        Transfer::UndoMove(plan) => ("undo move", "target", &plan.hold.name, &plan.source),
+        Transfer::CopyImage(copy) => ("copy image", "image", &copy.image, &copy.source),
+    };
+    on_site(context.record(action, vec![(kind, name.as_str().into())]), site)
+}
+
+fn on_site(record: AuditRecord, site: &Site) -> AuditRecord {
+    record.with("node", site.name.as_str()).with("node_id", site.id.as_str())
+}
+
+impl Run<'_> {
+    /// Returns a run for the steps that must finish even if the user has interrupted the transfer.
+    fn cleanup(self) -> Self {
+        Self { context: self.shielded, ..self }
+    }
+
+    async fn status(self, message: String) {
+        self.context.send(TaskEvent::Status(message)).await;
+    }
+
+    /// Reports the failure of a step that the outcome does not depend on.
+    async fn warn_on_error(self, result: Result<()>) {
+        if let Err(error) = result {
+            self.context.warn(format!("{error:#}")).await;
+        }
+    }
+
+    /// Awaits `future`, unless the user interrupts the transfer.
+    async fn interruptible<T>(self, future: impl Future<Output = T>) -> Result<T> {
+        Ok(self.context.unless_canceled(future).await.ok_or(Interrupted)?)
+    }
+
+    async fn pause(self) -> Result<()> {
+        self.interruptible(tokio::time::sleep(POLL_INTERVAL)).await
+    }
+
+    /// Returns a working connection to the engine of `site`.
+    async fn engine(self, site: &Site) -> Result<Engine> {
+        let services = &self.context.services;
+        let nodes = &services.shells.nodes;
+        let mut reason = String::new();
+        for attempt in 0..CONNECT_ATTEMPTS {
+            if attempt > 0 {
+                nodes.poll(site.id.clone());
+                self.interruptible(tokio::time::sleep(RECONNECT_DELAY)).await?;
+                nodes.retry();
+            }
+            reason = match self.interruptible(nodes.engine(&site.id)).await? {
+                Ok(engine) => {
+                    let engine = engine.for_transfer(&services.grant, &services.shells.grant);
+                    match engine.sign_of_life().await {
+                        Ok(()) => return Ok(engine),
+                        Err(error) => error.brief(),
+                    }
+                }
+                Err(error) => error.reason,
+            };
+        }
+        bail!("{} can't be reached: {reason}", site.name)
+    }
+
+    /// Sends one write, and records it in the audit log before and after.
+    async fn audited<T>(
+        self,
+        record: AuditRecord,
+        write: impl Future<Output = Result<T, EngineError>>,
+    ) -> Result<T> {
+        let record = record.with("transfer", self.id);
+        self.context.audit(&record, AuditResult::Sent, "").await;
+        let result = write.await;
+        match &result {
+            Ok(_) => self.context.audit(&record, AuditResult::Applied, "").await,
+            Err(error) => self.context.audit(&record, result_of(error), &error.to_string()).await,
+        }
+        result.with_context(|| format!("can't {}", record.action))
+    }
+}

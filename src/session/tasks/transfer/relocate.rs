@@ -1,0 +1,197 @@
+//! Moves a service with its volumes to another node.
+//!
+//! The move is committed by one write, which changes the constraints of the stopped service. Until
+//! then, the labels of the service name the source and the target, and the source is untouched.
+
+use std::sync::Arc;
+
+use anyhow::{Context, Result, anyhow};
+
+use super::{Run, archive::Manifest, hold::StartError, volume::Helper};
+use crate::{
+    action::plan::{
+        Document,
+        transfer::{Existing, Hold, Move, MovedVolume},
+    },
+    cluster::{Staleness, spec::TRANSFER_TARGET_LABEL},
+    text::name_list,
+};
+
+/// The verified copy of one volume on the target.
+struct Copied {
+    helper: Helper,
+    manifest: Arc<Manifest>,
+}
+
+fn volume_names(plan: &Move) -> Vec<&str> {
+    plan.volumes.iter().map(|volume| volume.destination.volume.as_str()).collect()
+}
+
+impl Run<'_> {
+    pub(super) async fn relocate(self, plan: &Move) -> Result<String> {
+        let Move { hold, source, target, .. } = plan;
+        let (moved, volumes) = (hold.relocated(&target.id, &plan.pin)?, volume_names(plan));
+        for site in [source, target] {
+            self.remove_helpers(site, &volumes).await.context("nothing was changed")?;
+        }
+        let result = match self.copy_and_commit(plan, &moved).await {
+            Ok(copies) => self.start_on_target(plan, &moved, &copies).await,
+            Err(error) => Err(self.cleanup().abandon(plan, error).await),
+        };
+        self.leave(source).await;
+        self.leave(target).await;
+        result?;
+        if plan.is_in_stack {
+            let line = format!("constraints: [{}]", plan.pin);
+            self.context
+                .warn(format!("set this under deploy.placement in the Compose file: {line}"))
+                .await;
+        }
+        Ok(format!(
+            "moved {} to {}. The old copy of {} stays on {} until you remove it",
+            hold.name,
+            target.name,
+            name_list(volumes),
+            source.name
+        ))
+    }
+
+    pub(super) async fn undo_move(self, plan: &Move) -> Result<String> {
+        self.stop(&plan.hold, Some(&plan.target.id)).await?;
+        let result = self.cleanup().return_to_source(plan).await;
+        self.leave(&plan.source).await;
+        self.leave(&plan.target).await;
+        result.map(|()| format!("{} is back on {}", plan.hold.name, plan.source.name))
+    }
+
+    async fn copy_and_commit(self, plan: &Move, moved: &Hold) -> Result<Vec<Copied>> {
+        let Move { hold, source, target, .. } = plan;
+        let mut originals = Vec::new();
+        for volume in volume_names(plan) {
+            originals.push(self.open(volume, source).await?);
+        }
+        let held = self.stop(hold, Some(&target.id)).await?;
+        self.unmark_source(plan).await?;
+        self.wait_until_stopped(hold, &Vec::from_iter(&originals)).await?;
+        let mut users = Vec::new();
+        for original in &originals {
+            let before = original.users().await?;
+            original.require_unused(&before).await?;
+            users.push(before);
+        }
+        // Replacing a volume removes this process's helpers from the target, so that comes first.
+        for volume in &plan.volumes {
+            self.prepare(&volume.destination).await?;
+        }
+        let mut copies = Vec::new();
+        for (volume, original) in plan.volumes.iter().zip(&originals) {
+            let helper = self.open_for_writing(&original.volume, target).await?;
+            let manifest = self.copy_volume(original, &helper, volume.size).await?;
+            copies.push(Copied { helper, manifest });
+        }
+        for ((original, before), copy) in originals.iter().zip(&users).zip(&copies) {
+            original.require_unused(before).await?;
+            copy.helper.require_unused(&[]).await?;
+        }
+        self.require_held(hold, &held).await?;
+        self.interruptible(async {}).await?;
+        for volume in volume_names(plan) {
+            self.mark(volume, source, Staleness::Superseded).await?;
+            self.unmark(volume, target, |_| true).await?;
+        }
+        self.cleanup().switch(&held, moved, None).await?;
+        Ok(copies)
+    }
+
+    async fn start_on_target(self, plan: &Move, moved: &Hold, copies: &[Copied]) -> Result<()> {
+        let Move { hold: Hold { name, .. }, source, target, .. } = plan;
+        let released = self.cleanup().release(moved).await.with_context(|| {
+            format!("{name} has moved, but is stopped. Run 'skep service start {name}'")
+        })?;
+        let Some(before) = released else { return Ok(()) };
+        let Err(error) = self.wait_until_running(moved, &before).await else { return Ok(()) };
+        if let Some(StartError::NeverStarted(_)) = error.downcast_ref() {
+            match self.cleanup().revoke(plan, moved, copies).await {
+                Ok(()) => return Err(self.cleanup().abandon(plan, error).await),
+                Err(obstacle) => {
+                    self.warn_on_error(Err(obstacle)).await;
+                    self.warn_on_error(self.cleanup().release(moved).await.map(drop)).await;
+                }
+            }
+        }
+        Err(error.context(format!(
+            "{name} stays on {}, whose copy may have new writes. To return, run 'skep service move {name} --to {}'",
+            target.name, source.name
+        )))
+    }
+
+    /// Takes the commit back, provided that nothing has written to the new copies.
+    async fn revoke(self, plan: &Move, moved: &Hold, copies: &[Copied]) -> Result<()> {
+        let spec = moved.released(moved.stopped((self.id, self.owner), None)?)?;
+        let held = self.stop(&Hold { spec, ..moved.clone() }, None).await?;
+        let helpers: Vec<&Helper> = copies.iter().map(|copy| &copy.helper).collect();
+        self.wait_until_stopped(moved, &helpers).await?;
+        for copy in copies {
+            self.verify(&copy.helper, &copy.manifest).await?;
+        }
+        self.switch(&held, &plan.hold, Some(&plan.target.id)).await?;
+        // The commit has removed the record that kept deploys away from an earlier copy.
+        for MovedVolume { destination, .. } in &plan.volumes {
+            if destination.existing != Existing::Nothing {
+                let marked = self.mark(&destination.volume, &plan.target, Staleness::Superseded);
+                self.warn_on_error(marked.await).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends a move that has failed with `error`, and adds the service's state to that error.
+    async fn abandon(self, plan: &Move, error: anyhow::Error) -> anyhow::Error {
+        let name = &plan.hold.name;
+        match self.return_to_source(plan).await {
+            Ok(()) => error.context(format!("{name} was not moved")),
+            Err(second) => anyhow!(
+                "{error:#}. The return to {} has failed too: {second:#}. Check the service, and run \
+                 'skep service move {name} --undo' if it is stopped",
+                plan.source.name
+            ),
+        }
+    }
+
+    /// Starts the service on the source, and removes the incomplete copies from the target.
+    async fn return_to_source(self, plan: &Move) -> Result<()> {
+        let is_uncommitted =
+            |held: &Document| held.spec["Labels"].get(TRANSFER_TARGET_LABEL).is_some();
+        let before = match self.held(&plan.hold).await? {
+            Some(held) if is_uncommitted(&held) => {
+                self.unmark_source(plan).await?;
+                self.release(&plan.hold).await?
+            }
+            Some(_) => {
+                anyhow::bail!("the move is committed. Run 'skep service start' to finish it")
+            }
+            // Someone else has started the service or taken over, and may be using either copy.
+            None => return Ok(()),
+        };
+        for volume in volume_names(plan) {
+            self.warn_on_error(self.discard(volume, &plan.target).await).await;
+        }
+        match before {
+            Some(before) => self.wait_until_running(&plan.hold, &before).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Makes the source the current copy again, if this move has marked it as superseded.
+    async fn unmark_source(self, plan: &Move) -> Result<()> {
+        for volume in volume_names(plan) {
+            let records = self.records_of(volume, &plan.source).await?;
+            if records.iter().any(|record| record.transfer == self.id) {
+                // The service has not run on the target, so that copy can be discarded.
+                self.mark(volume, &plan.target, Staleness::Incomplete).await?;
+                self.unmark(volume, &plan.source, |record| record.transfer == self.id).await?;
+            }
+        }
+        Ok(())
+    }
+}

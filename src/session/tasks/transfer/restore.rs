@@ -1,0 +1,138 @@
+//! Creates a volume from an archive.
+
+use std::{
+    fs::File,
+    io::{self, BufRead, BufReader, Read, Seek},
+    path::Path,
+    sync::Arc,
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use flate2::bufread::MultiGzDecoder;
+use tokio::task::spawn_blocking;
+
+use super::{
+    Run,
+    archive::{Manifest, Root},
+    backup::describe,
+    stream::{CHUNK_LEN, HELPER_ROOT, Pipes},
+};
+use crate::{
+    action::plan::transfer::{Destination, Existing, Restore, TransferRefusal},
+    cluster::StaleCopy,
+};
+
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+
+/// Opens the archive. It is read twice, so a pipe is first stored in a temporary file.
+fn open_input(path: Option<&Path>) -> io::Result<File> {
+    let mut pipe: Box<dyn Read> = match path.map(File::open).transpose()? {
+        Some(file) if file.metadata()?.is_file() => return Ok(file),
+        Some(file) => Box::new(file),
+        None => Box::new(io::stdin()),
+    };
+    let mut stored = tempfile::tempfile()?;
+    io::copy(&mut pipe, &mut stored)?;
+    Ok(stored)
+}
+
+/// Returns the tar archive in `file`, which may be compressed.
+fn decompress(mut file: File) -> io::Result<Box<dyn Read>> {
+    file.rewind()?;
+    let mut input = BufReader::with_capacity(CHUNK_LEN, file);
+    Ok(match input.fill_buf()?.starts_with(&GZIP_MAGIC) {
+        true => Box::new(MultiGzDecoder::new(input)),
+        false => Box::new(input),
+    })
+}
+
+impl Run<'_> {
+    pub(super) async fn restore(self, restore: &Restore) -> Result<String> {
+        let Destination { volume, site, .. } = &restore.destination;
+        let (file, manifest) = self.check_archive(restore).await.context("nothing was changed")?;
+        self.remove_helpers(site, &[volume]).await?;
+        let mut result = self.fill(restore, file, &manifest).await;
+        if result.is_err() {
+            let context = match self.cleanup().put_back(&restore.destination).await {
+                Ok(()) => "nothing was restored".to_owned(),
+                Err(error) => format!("the restore is unfinished ({error:#})"),
+            };
+            result = result.context(context);
+        }
+        let result = match (result, self.start_all(&restore.holds).await) {
+            (Ok(()), started) => started.context("the volume is restored"),
+            (Err(error), started) => {
+                self.warn_on_error(started).await;
+                Err(error)
+            }
+        };
+        self.leave(site).await;
+        result.map(|()| format!("restored {volume} on {} ({})", site.name, describe(&manifest)))
+    }
+
+    /// Reads the whole archive, and checks that it is valid and fits on the node.
+    async fn check_archive(self, restore: &Restore) -> Result<(File, Arc<Manifest>)> {
+        self.status("checking the archive".to_owned()).await;
+        let path = restore.input.clone();
+        let opened =
+            self.interruptible(spawn_blocking(move || open_input(path.as_deref()))).await?;
+        let file = opened?.context("can't read the archive")?;
+        let input = file.try_clone()?;
+        let check = move |pipes: Pipes| {
+            let archive = pipes.meter.count(decompress(input)?);
+            Manifest::copy(archive, Root::CONTENTS, io::sink(), Root::CONTENTS)
+        };
+        let manifest = self.stream((None, None), None, check).await?;
+        ensure!(!manifest.has_no_entries(), "the archive is empty");
+        let needed = match restore.destination.existing {
+            Existing::Data { size, .. } => manifest.bytes.max(size.unwrap_or(0)),
+            Existing::Nothing | Existing::Leftover => manifest.bytes,
+        };
+        if let Some(free) = restore.free.filter(|free| *free < needed) {
+            let node = restore.destination.site.name.clone();
+            bail!(TransferRefusal::NoSpace { node, needed, free });
+        }
+        Ok((file, Arc::new(manifest)))
+    }
+
+    async fn fill(self, restore: &Restore, file: File, manifest: &Arc<Manifest>) -> Result<()> {
+        let Destination { volume, site, existing, .. } = &restore.destination;
+        let old = match existing {
+            Existing::Data { .. } => Some(self.open(volume, site).await?),
+            Existing::Nothing | Existing::Leftover => None,
+        };
+        self.stop_all(&restore.holds, Vec::from_iter(&old).as_slice()).await?;
+        self.prepare(&restore.destination).await?;
+        let helper = self.open_for_writing(volume, site).await?;
+        helper.require_unused(&[]).await?;
+        self.status(format!("writing {volume} on {}", site.name)).await;
+        let upload = move |pipes: Pipes| {
+            let archive = pipes.meter.count(decompress(file)?);
+            Manifest::copy(archive, Root::CONTENTS, pipes.upload, HELPER_ROOT).map(drop)
+        };
+        self.stream((None, Some(&helper)), Some(manifest.bytes), upload).await?;
+        self.verify(&helper, manifest).await?;
+        helper.require_unused(&[]).await?;
+        self.unmark(volume, site, |_| true).await
+    }
+
+    /// Returns the volume to its state before a failed restore.
+    async fn put_back(self, destination: &Destination) -> Result<()> {
+        let Destination { volume, site, labels, existing } = destination;
+        let Existing::Data { safety, size, .. } = existing else {
+            return self.discard(volume, site).await;
+        };
+        let put_back = async {
+            if self.remove_incomplete(volume, site).await? {
+                let saved = self.open(safety, site).await?;
+                self.create(volume, site, labels).await?;
+                self.copy_volume(&saved, &self.open_for_writing(volume, site).await?, *size)
+                    .await?;
+                let is_own = |r: &StaleCopy| r.is_unfinished_part_of(self.id);
+                self.unmark(volume, site, is_own).await?;
+            }
+            anyhow::Ok(())
+        };
+        put_back.await.with_context(|| format!("the previous data is in the volume {safety}"))
+    }
+}

@@ -1,0 +1,109 @@
+//! The arguments of a backup, a restore, a move or an image copy, as they are typed in a prompt.
+
+use std::path::PathBuf;
+
+use crate::action::plan::transfer::{BackupMode, TransferRequest};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TransferKind {
+    Backup,
+    Restore,
+    Move,
+    Image,
+}
+
+/// The words of a prompt that have not been interpreted yet.
+struct Words(Vec<String>);
+
+impl Words {
+    fn take_flag(&mut self, flag: &str) -> bool {
+        let index = self.0.iter().position(|word| word == flag);
+        index.map(|index| self.0.remove(index)).is_some()
+    }
+
+    fn take_option(&mut self, flag: &str) -> Option<String> {
+        let index = self.0.windows(2).position(|pair| pair[0] == flag)?;
+        self.0.drain(index..index + 2).next_back()
+    }
+}
+
+impl TransferKind {
+    /// Returns the kind whose action has the ID `verb`.
+    pub fn from_verb(verb: &str) -> Option<Self> {
+        match verb {
+            "backup" => Some(Self::Backup),
+            "restore" => Some(Self::Restore),
+            "move" => Some(Self::Move),
+            "copy-image" => Some(Self::Image),
+            _ => None,
+        }
+    }
+
+    pub fn title(self) -> &'static str {
+        match self {
+            Self::Backup => "Back up a volume",
+            Self::Restore => "Restore a volume",
+            Self::Move => "Move a service with its data",
+            Self::Image => "Copy an image to other nodes",
+        }
+    }
+
+    pub fn usage(self) -> &'static str {
+        match self {
+            Self::Backup => " VOLUME FILE [--stop | --live] [--node NODE]",
+            Self::Restore => " VOLUME FILE [--replace] [--node NODE]",
+            Self::Move => " SERVICE NODE, or SERVICE --undo after an interruption",
+            Self::Image => " IMAGE [NODE…] [--from NODE]",
+        }
+    }
+
+    /// Interprets `words`. `expand` resolves a leading `~` in a path.
+    ///
+    /// # Errors
+    /// Returns a message for the user if the words don't match [`Self::usage`].
+    pub fn parse(
+        self,
+        words: Vec<String>,
+        expand: impl Fn(&String) -> String,
+    ) -> Result<TransferRequest, String> {
+        let mut words = Words(words);
+        // The flags that the commands need for these arguments are accepted too.
+        while words.take_flag("--to") || words.take_flag("-o") {}
+        let node = match self {
+            Self::Backup | Self::Restore => words.take_option("--node"),
+            Self::Image => words.take_option("--from"),
+            Self::Move => None,
+        };
+        let mode = match self {
+            Self::Backup if words.take_flag("--stop") => BackupMode::Stop,
+            Self::Backup if words.take_flag("--live") => BackupMode::Live,
+            _ => BackupMode::Unused,
+        };
+        let replace = self == Self::Restore && words.take_flag("--replace");
+        let undo = self == Self::Move && words.take_flag("--undo");
+        let file = |path: &String| Some(PathBuf::from(expand(path)));
+        let usage = || Err(format!("Enter{}.", self.usage()));
+        Ok(match (self, words.0.as_slice()) {
+            (_, words) if words.iter().any(|word| word.starts_with('-')) => return usage(),
+            (Self::Backup, [volume, path]) => {
+                TransferRequest::Backup { volume: volume.clone(), node, mode, output: file(path) }
+            }
+            (Self::Restore, [volume, path]) => TransferRequest::Restore {
+                volume: volume.clone(),
+                node,
+                replace,
+                input: file(path),
+            },
+            (Self::Move, [service] | [service, _]) if undo => {
+                TransferRequest::UndoMove { service: service.clone() }
+            }
+            (Self::Move, [service, to]) => {
+                TransferRequest::Move { service: service.clone(), to: to.clone() }
+            }
+            (Self::Image, [image, to @ ..]) => {
+                TransferRequest::CopyImage { image: image.clone(), from: node, to: to.to_vec() }
+            }
+            _ => return usage(),
+        })
+    }
+}

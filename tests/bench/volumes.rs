@@ -1,0 +1,85 @@
+//! Compares a backup with `ssh tar`, and measures its memory.
+
+use std::{
+    io::{BufRead, BufReader},
+    process::{Command, Stdio},
+    time::{Duration, Instant},
+};
+
+use super::{
+    print_row,
+    process::{memory, scratch_dir},
+    ratio,
+};
+
+const VOLUME: &str = "skep-bench";
+const MIB: f64 = 1_048_576.0;
+
+struct Backup {
+    copy: Duration,
+    verification: Duration,
+    peak_memory: f64,
+}
+
+fn ssh(host: &str, script: &str) -> Command {
+    let mut command = Command::new("ssh");
+    command.args([host, script]);
+    command
+}
+
+fn back_up(host: &str) -> Backup {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_skep"));
+    command.env("XDG_STATE_HOME", scratch_dir()).args(["-H", &format!("ssh://{host}")]);
+    let node = ssh(host, "docker info -f {{.Swarm.NodeID}}").output().unwrap().stdout;
+    command.args([
+        "volume",
+        "backup",
+        VOLUME,
+        "--yes",
+        "--node",
+        str::from_utf8(&node).unwrap().trim(),
+    ]);
+    command.arg("-o").arg(scratch_dir().join("skep.tar.gz")).stderr(Stdio::piped());
+    let (started_at, mut child) = (Instant::now(), command.spawn().unwrap());
+    let lines = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
+    let reader = std::thread::spawn(move || {
+        let times = lines.filter(|line| line.starts_with("skep: verifying"));
+        times.map(|_| started_at.elapsed()).fold(Duration::ZERO, Duration::max)
+    });
+    let mut peak = 0;
+    while child.try_wait().unwrap().is_none() {
+        peak = memory(child.id(), "VmHWM").max(peak);
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    assert!(child.wait().unwrap().success());
+    let copy = reader.join().unwrap();
+    Backup { copy, verification: started_at.elapsed() - copy, peak_memory: peak as f64 / MIB }
+}
+
+/// Backs up one file of random data. Both methods compress on the client at level 1.
+pub fn backup() {
+    let Ok(host) = std::env::var("SKEP_BENCH_SSH") else {
+        return println!("| backup | | skipped: set SKEP_BENCH_SSH to root@MANAGER |");
+    };
+    let directory = format!("$(docker volume inspect -f {{{{.Mountpoint}}}} {VOLUME})");
+    let run = |script: &str| assert!(ssh(&host, script).output().unwrap().status.success());
+    run(&format!("! docker volume inspect {VOLUME} && docker volume create {VOLUME}"));
+    let [small, large] = ["64M", "1G"].map(|size| {
+        run(&format!("head -c {size} /dev/urandom >{directory}/file"));
+        back_up(&host)
+    });
+    let (started_at, mut tar) = (Instant::now(), ssh(&host, &format!("tar -C {directory} -c .")));
+    let mut tar = tar.stdout(Stdio::piped()).spawn().unwrap();
+    let output = std::fs::File::create(scratch_dir().join("tar.tar.gz")).unwrap();
+    let gzip =
+        Command::new("gzip").arg("-1").stdin(tar.stdout.take().unwrap()).stdout(output).status();
+    assert!(gzip.unwrap().success() && tar.wait().unwrap().success());
+    let baseline = started_at.elapsed();
+    run(&format!("docker volume rm {VOLUME}"));
+    let detail = format!("{:.1?} / {baseline:.1?}; target 2", large.copy);
+    print_row("back up 1 GiB / `ssh tar` and `gzip -1`", ratio(large.copy, baseline), &detail);
+    let detail = format!("{:.1?}", large.verification);
+    print_row("verify the backup / write it", ratio(large.verification, large.copy), &detail);
+    let detail = format!("{:.1} MiB / {:.1} MiB", large.peak_memory, small.peak_memory);
+    print_row("memory for 1 GiB / for 64 MiB", large.peak_memory / small.peak_memory, &detail);
+}

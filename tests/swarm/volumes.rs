@@ -1,0 +1,193 @@
+//! Tests backups, restores, moves and image copies across engine versions.
+
+use std::{
+    fs,
+    io::{BufRead, BufReader},
+    process::{Child, Command, Stdio},
+};
+
+use super::{
+    lab::{Lab, wait},
+    node_reach::config,
+    reach::Ssh,
+    tui::LONG_TIMEOUT,
+};
+
+/// Creates what a copy must preserve.
+const FILL: &str = "cd /v; busybox mkdir -m 2750 dir; seq 1 50000 >dir/$(busybox printf %0120d 1); \
+    echo a >'new\nline'; busybox ln dir/0* hard; busybox ln -s ../../outside link; \
+    busybox mkfifo fifo; busybox chown -R 3000000:999 dir; busybox chown 70:70 .";
+const DESCRIBE: &str = "cd /v; busybox find . -exec busybox stat -c '%N %F %u %g %a %h' {} + \
+    | busybox sort; busybox find . -type f -exec busybox md5sum {} + | busybox sort";
+
+struct Session<'l> {
+    lab: &'l Lab,
+    ssh: Ssh,
+    options: [String; 4],
+}
+
+impl<'l> Session<'l> {
+    fn new(lab: &'l Lab) -> Self {
+        let ssh = Ssh::new(&[lab]);
+        let config = config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
+        Self { lab, ssh, options: ["--config".into(), config, "-H".into(), lab.endpoint(1)] }
+    }
+
+    fn args<'a>(&'a self, line: &'a str) -> Vec<&'a str> {
+        self.options.iter().map(String::as_str).chain(line.split(' ')).chain(["--yes"]).collect()
+    }
+
+    #[track_caller]
+    fn expect(&self, expected: i32, line: &str) {
+        let (code, text) = self.ssh.skep(&self.args(line));
+        assert_eq!(code, expected, "{line}: {text}");
+    }
+
+    /// Starts skep, and returns once it has reported `step`.
+    fn start_until(&self, line: &str, step: &str) -> Child {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_skep"));
+        command.envs(self.ssh.env()).env("XDG_STATE_HOME", crate::state_home());
+        let mut child = command.args(self.args(line)).stderr(Stdio::piped()).spawn().unwrap();
+        let (mut errors, mut text) =
+            (BufReader::new(child.stderr.as_mut().unwrap()), String::new());
+        while !text.contains(&format!("skep: {step}")) {
+            assert!(errors.read_line(&mut text).unwrap() > 0, "{line}: {text}");
+        }
+        child
+    }
+
+    fn kill_at(&self, line: &str, step: &str) {
+        let mut child = self.start_until(line, step);
+        child.kill().unwrap();
+        child.wait().unwrap();
+    }
+
+    fn shell(&self, node: u32, volume: &str, script: &str) -> String {
+        let mount = format!("{volume}:/v");
+        let run =
+            ["run", "--rm", "--network=none", "-v", &mount, "lab/app:1.0", "sh", "-c", script];
+        self.lab.docker(node, &run)
+    }
+
+    /// Starts a service on `node` with a filled volume of the same name, and describes the volume.
+    fn service(&self, name: &str, node: u32, extra: &str) -> String {
+        let original = self.shell(node, name, &format!("{FILL}; {extra}; {DESCRIBE}"));
+        let (mount, pin) = (format!("src={name},dst=/v"), format!("node.hostname==node{node}"));
+        self.lab.service(name, 1, &["--mount", &mount, "--constraint", &pin]);
+        original
+    }
+
+    #[track_caller]
+    fn assert_runs_with(&self, name: &str, node: u32, data: &str) {
+        let filter = format!("volume={name}");
+        wait(LONG_TIMEOUT, "the task runs", || {
+            !self.lab.docker(node, &["ps", "--quiet", "--filter", &filter]).is_empty()
+        });
+        assert_eq!(self.shell(node, name, DESCRIBE), data);
+    }
+
+    /// Checks that no helper is left, and removes the service with its volumes and records.
+    fn finish(&self, name: &str, nodes: &[u32]) {
+        let lab = self.lab;
+        lab.docker(1, &["service", "rm", name]);
+        for node in nodes {
+            assert_eq!(lab.docker(*node, &["ps", "-aqf", "label=skep.helper"]), "");
+            assert_eq!(lab.docker(*node, &["images", "--quiet", "skep-helper"]), "");
+            for volume in
+                lab.docker(*node, &["volume", "ls", "-qf", &format!("name={name}")]).lines()
+            {
+                wait(LONG_TIMEOUT, "the volume is removed", || {
+                    lab.try_docker(*node, &["volume", "rm", volume]).status.success()
+                });
+            }
+        }
+        for record in lab.docker(1, &["config", "ls", "-qf", "label=skep.stale"]).lines() {
+            lab.docker(1, &["config", "rm", record]);
+        }
+    }
+}
+
+pub fn data_survives_backup_move_and_restore(lab: &Lab) {
+    let session = Session::new(lab);
+    let original = session.service("kept", 1, "true");
+    let file = session.ssh.path("kept.tar.gz").display().to_string();
+    session.expect(1, &format!("volume backup kept -o {file}"));
+    session.expect(0, &format!("volume backup kept --stop -o {file}"));
+    session.expect(0, "service move kept --to node3");
+    session.assert_runs_with("kept", 3, &original);
+
+    let changed = session.shell(3, "kept", &format!("echo new >/v/new; {DESCRIBE}"));
+    session.expect(0, &format!("volume restore kept --node node3 --replace {file}"));
+    session.assert_runs_with("kept", 3, &original);
+    let safety = lab.docker(3, &["volume", "ls", "-qf", "label=skep.safety-copy=kept"]);
+    assert_eq!(session.shell(3, &safety, DESCRIBE), changed);
+    session.finish("kept", &[1, 3]);
+}
+
+pub fn image_reaches_other_engines(lab: &Lab) {
+    let session = Session::new(lab);
+    let container = lab.docker(1, &["create", "lab/app:1.0", "true"]);
+    lab.docker(1, &["commit", "--change", "ENV COPIED=yes", &container, "lab/copied:1"]);
+    lab.docker(1, &["rm", &container]);
+    session.expect(0, "image copy lab/copied:1 --to node3");
+    session.expect(0, "image copy lab/copied:1 --from node3 --to node2");
+    for node in 1..=3 {
+        let run = ["run", "--rm", "--network=none", "lab/copied:1", "sh", "-c", "echo $COPIED"];
+        assert_eq!(lab.docker(node, &run), "yes");
+        lab.docker(node, &["image", "rm", "lab/copied:1"]);
+    }
+}
+
+/// Uses two workers, because cutting off a manager can cause an election.
+pub fn failed_transfers_lose_nothing(lab: &Lab) {
+    let session = Session::new(lab);
+    let original = session.service("safe", 4, "busybox truncate -s 400M large");
+    let (to_node5, file) = ("service move safe --to node5", session.ssh.path("safe.tar.gz"));
+
+    // The check of the free space does not see this small file system.
+    let volumes = lab.path("n5/data/volumes").display().to_string();
+    assert!(lab.run_on_node(5, &format!("mount -t tmpfs -o size=8m none {volumes}")));
+    session.expect(1, to_node5);
+    assert!(lab.run_on_node(5, &format!("test ! -e {volumes}/safe && umount {volumes}")));
+    session.assert_runs_with("safe", 4, &original);
+
+    let mut child = session.start_until(to_node5, "copying");
+    lab.run(&["cut", "5"]);
+    assert_eq!(child.wait().unwrap().code(), Some(1));
+    lab.run(&["heal", "5"]);
+    session.assert_runs_with("safe", 4, &original);
+    wait(LONG_TIMEOUT, "the node is back", || {
+        lab.docker(1, &["node", "inspect", "-f", "{{.Status.State}}", "node5"]) == "ready"
+    });
+
+    session.kill_at(to_node5, "copying safe on node4");
+    session.expect(0, "service move safe --undo");
+    session.assert_runs_with("safe", 4, &original);
+    session.kill_at(to_node5, "copying");
+    session.expect(0, to_node5);
+    session.assert_runs_with("safe", 5, &original);
+
+    let backup = format!("volume backup safe --node node5 --stop -o {}", file.display());
+    session.kill_at(&backup, "reading");
+    assert!(!file.exists());
+    session.expect(0, &backup);
+    let restore = format!("volume restore safe --node node5 --replace {}", file.display());
+    session.kill_at(&restore, "writing");
+    session.expect(1, "service start safe");
+    session.expect(0, &restore);
+    let archive = fs::read(&file).unwrap();
+    fs::write(&file, &archive[..archive.len() / 2]).unwrap();
+    session.expect(1, &restore);
+    session.assert_runs_with("safe", 5, &original);
+
+    // Only the current node has this directory, so Swarm rejects the task after a move back.
+    let only = lab.path("only").display().to_string();
+    let create = format!("mkdir -p {only} && mount -t tmpfs none {only} && mkdir {only}/here");
+    assert!(lab.run_on_node(5, &create));
+    let mount = format!("type=bind,src={only}/here,dst=/here,ro");
+    lab.docker(1, &["service", "update", "--quiet", "--mount-add", &mount, "safe"]);
+    session.expect(1, "service move safe --to node4");
+    session.assert_runs_with("safe", 5, &original);
+    assert_ne!(lab.docker(1, &["config", "ls", "-qf", "label=skep.stale=superseded"]), "");
+    session.finish("safe", &[4, 5]);
+}
