@@ -1,5 +1,6 @@
 //! Command-line arguments. Doc comments on the arguments are their `--help` text.
 
+mod service;
 mod transfer;
 
 use std::{ffi::OsString, net::SocketAddr, path::PathBuf};
@@ -9,8 +10,10 @@ use clap::{
     builder::{BoolishValueParser, PossibleValue, PossibleValuesParser},
 };
 
+pub use self::service::{ListArgs, NetworkCreateArgs, RolloutArgs, UpdateArgs};
 pub use self::transfer::{BackupArgs, ImageCommand, MoveArgs, RestoreArgs, VolumeCommand};
 use crate::{
+    action::plan::PortMapping,
     commands::help::{TOPICS, help_template},
     config::FailOn,
 };
@@ -40,7 +43,7 @@ pub struct Cli {
     #[arg(long)]
     pub wall: bool,
     /// Initial view: overview, services, nodes, tasks, events, logs, problems, stacks, networks,
-    /// secrets, configs, images, volumes, usage, map, all or clusters
+    /// secrets, configs, images, volumes, forwards, usage, map, all or clusters
     #[arg(long, value_name = "VIEW")]
     pub view: Option<String>,
     /// Use this config file instead of the one in the config directory
@@ -164,7 +167,7 @@ pub enum CliCommand {
         #[command(subcommand)]
         command: VolumeCommand,
     },
-    /// Diagnose overlay networks
+    /// Create, remove and diagnose overlay networks
     Network {
         /// The subcommand.
         #[command(subcommand)]
@@ -282,13 +285,15 @@ pub enum CliCommand {
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
+    /// Forward local ports to a service or a task until stopped
+    PortForward(PortForwardArgs),
     /// Restart a single task
     Task {
         /// The subcommand.
         #[command(subcommand)]
         command: TaskCommand,
     },
-    /// Stop and start services
+    /// List, scale, update, roll back, stop and remove services
     Service {
         /// The subcommand.
         #[command(subcommand)]
@@ -362,6 +367,20 @@ pub struct MonitorArgs {
     /// Send a sample message to each notification target and exit
     #[arg(long, conflicts_with = "listen")]
     pub test: bool,
+}
+
+/// The options of `skep port-forward`.
+#[derive(Debug, clap::Args)]
+pub struct PortForwardArgs {
+    /// Service to follow across restarts and moves, or a single task (such as web.2)
+    #[arg(value_name = "SERVICE|TASK")]
+    pub target: String,
+    /// TCP port of the task, and the port on 127.0.0.1 if it differs (:PORT picks a free one)
+    #[arg(value_name = "[LOCAL:]PORT", required = true)]
+    pub ports: Vec<PortMapping>,
+    /// Don't ask for confirmation, even in production
+    #[arg(long, short)]
+    pub yes: bool,
 }
 
 /// The subcommands of `skep task`.
@@ -470,6 +489,18 @@ pub enum NetworkCommand {
     /// Compare each node's view of the overlay networks with the manager's tasks (exit 0 healthy,
     /// 2 unhealthy, 3 unknown)
     Check(NetworkCheckArgs),
+    /// Create an overlay network
+    Create(NetworkCreateArgs),
+    /// Remove networks that no service uses
+    #[command(visible_alias = "remove")]
+    Rm {
+        /// Network names or IDs
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
+        /// How the plan is applied.
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
 }
 
 /// The options of `skep network check`.
@@ -589,6 +620,61 @@ pub struct ContentArgs {
 /// The subcommands of `skep service`.
 #[derive(Debug, Subcommand)]
 pub enum ServiceCommand {
+    /// List services
+    #[command(visible_alias = "list")]
+    Ls(ListArgs),
+    /// List the tasks of services
+    Ps {
+        /// Service names or IDs
+        #[arg(value_name = "SERVICE", required = true)]
+        names: Vec<String>,
+        /// Which tasks are printed, and how.
+        #[command(flatten)]
+        list: ListArgs,
+    },
+    /// Print the engine's description of services as YAML
+    Inspect {
+        /// Service names or IDs
+        #[arg(value_name = "SERVICE", required = true)]
+        names: Vec<String>,
+        /// Print a JSON array, as Docker does
+        #[arg(long)]
+        json: bool,
+        /// Don't mask values that look like passwords or tokens
+        #[arg(long)]
+        reveal: bool,
+    },
+    /// Scale services and wait until they converge (exit 0 converged, 1 failed)
+    Scale {
+        /// A service and its replica count, such as web=5, web=+2 or web=-1
+        #[arg(value_name = "SERVICE=REPLICAS", required = true)]
+        counts: Vec<String>,
+        /// How the plan is applied.
+        #[command(flatten)]
+        rollout: RolloutArgs,
+    },
+    /// Update a service and wait until it converges (exit 0 converged, 1 failed or rolled back)
+    #[command(args_override_self = true)]
+    Update(UpdateArgs),
+    /// Restore a service's previous spec and wait until it converges (exit 0 converged, 1 failed)
+    Rollback {
+        /// Service name or ID
+        #[arg(value_name = "SERVICE")]
+        name: String,
+        /// How the plan is applied.
+        #[command(flatten)]
+        rollout: RolloutArgs,
+    },
+    /// Remove services (volumes are kept)
+    #[command(visible_alias = "remove")]
+    Rm {
+        /// Service names or IDs
+        #[arg(value_name = "SERVICE", required = true)]
+        names: Vec<String>,
+        /// How the plan is applied.
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
     /// Move a service to another node together with its local volumes
     Move(MoveArgs),
     /// Stop all tasks of services, and remember how to start them again

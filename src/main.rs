@@ -5,13 +5,16 @@ use std::process::ExitCode;
 use clap::Parser;
 use skep::{
     cli::{Cli, disambiguate_demo_flag},
-    commands::{print_usage, run},
+    commands::{complete_names, print_usage, run},
     connect::run_ssh_holder,
 };
 
 fn main() -> ExitCode {
     if let Some(code) = run_ssh_holder(std::env::args_os()) {
         return ExitCode::from(code);
+    }
+    if complete_names(std::env::args_os()) {
+        return ExitCode::SUCCESS;
     }
     ExitCode::from(match Cli::try_parse_from(disambiguate_demo_flag(std::env::args_os())) {
         Ok(cli) => run(cli),

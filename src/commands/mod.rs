@@ -4,6 +4,7 @@
 mod apply;
 mod check;
 mod cluster_snapshot;
+mod completions;
 mod container_exits;
 mod content;
 mod contexts;
@@ -20,9 +21,11 @@ mod logs;
 mod maintenance;
 mod monitor;
 mod network;
+mod network_objects;
 mod nodes;
 mod outdated;
 mod output;
+mod port_forward;
 mod prune;
 mod read_swarms;
 mod report;
@@ -49,6 +52,7 @@ pub use self::{
     apply::plan_text,
     check::{CheckError, Verdict, check},
     cluster_snapshot::ClusterSnapshot,
+    completions::complete_names,
     contexts::{ContextRow, contexts_text},
     grants::{cleanup_grant, shell_grant, write_grant},
     logs::LogPrinter,
@@ -89,12 +93,7 @@ pub fn run(cli: Cli) -> u8 {
 /// Runs the command if it needs neither the config file nor an engine. Returns `None` otherwise.
 fn run_offline_command(cli: &Cli) -> Result<Option<u8>> {
     let text = match &cli.command {
-        Some(CliCommand::Completions { shell }) => {
-            // Generate into a buffer, because `clap_complete` panics on write errors.
-            let mut script = Vec::new();
-            clap_complete::generate(*shell, &mut cli::completion_command(), "skep", &mut script);
-            String::from_utf8_lossy(&script).into_owned()
-        }
+        Some(CliCommand::Completions { shell }) => completions::script(*shell),
         Some(CliCommand::Man) => {
             let mut page = Vec::new();
             let man = clap_mangen::Man::new(Cli::command());
@@ -242,6 +241,12 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         Some(CliCommand::Network { command: NetworkCommand::Check(args) }) => {
             network::run(choice, &history(&file, demo.as_ref()), args).await
         }
+        Some(CliCommand::Network { command: NetworkCommand::Create(args) }) => {
+            network_objects::create(choice, history(&file, demo.as_ref()), args).await
+        }
+        Some(CliCommand::Network { command: NetworkCommand::Rm { names, options } }) => {
+            network_objects::remove(choice, history(&file, demo.as_ref()), names, options).await
+        }
         Some(CliCommand::Task { command: TaskCommand::Restart { task, confirm } }) => {
             let request = TaskRequest::Restart { task: task.clone() };
             run_task(choice, request, *confirm).await
@@ -284,6 +289,9 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
             let options = exec::ExecOptions { task, command, yes: *yes, debug: *debug };
             exec::run(choice, &history(&file, demo.as_ref()), &options).await
         }
+        Some(CliCommand::PortForward(args)) => {
+            port_forward::run(choice, &history(&file, demo.as_ref()), args).await
+        }
         Some(CliCommand::Silence { command }) => {
             silence::run(choice, history(&file, demo.as_ref()), command).await
         }
@@ -294,7 +302,10 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
             content::run(choice, history(&file, demo.as_ref()), ContentKind::Config, command).await
         }
         Some(CliCommand::Service { command }) => {
-            service::run(choice, history(&file, demo.as_ref()), command).await
+            let (history, credentials) =
+                (history(&file, demo.as_ref()), credential_store(demo.as_ref()));
+            let canary_watch = file.rollout.watch.max(tui::MIN_CANARY_WATCH);
+            service::run(choice, history, command, credentials, canary_watch).await
         }
         Some(CliCommand::Stack { command, .. }) => {
             let canary_watch = file.rollout.watch.max(tui::MIN_CANARY_WATCH);

@@ -243,7 +243,10 @@ impl AsyncWrite for Stream {
             Self::Unix(s) => Pin::new(s).poll_write(cx, buf),
             Self::Tcp(s) => Pin::new(s).poll_write(cx, buf),
             Self::Tls(s) => Pin::new(&mut s.stream).poll_write(cx, buf),
-            Self::Process(p) => Pin::new(&mut p.stdin).poll_write(cx, buf),
+            Self::Process(p) => match &mut p.stdin {
+                Some(stdin) => Pin::new(stdin).poll_write(cx, buf),
+                None => Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
+            },
         }
     }
 
@@ -252,7 +255,8 @@ impl AsyncWrite for Stream {
             Self::Unix(s) => Pin::new(s).poll_flush(cx),
             Self::Tcp(s) => Pin::new(s).poll_flush(cx),
             Self::Tls(s) => Pin::new(&mut s.stream).poll_flush(cx),
-            Self::Process(p) => Pin::new(&mut p.stdin).poll_flush(cx),
+            // A pipe has no buffer to flush.
+            Self::Process(_) => Poll::Ready(Ok(())),
         }
     }
 
@@ -261,7 +265,10 @@ impl AsyncWrite for Stream {
             Self::Unix(s) => Pin::new(s).poll_shutdown(cx),
             Self::Tcp(s) => Pin::new(s).poll_shutdown(cx),
             Self::Tls(s) => Pin::new(&mut s.stream).poll_shutdown(cx),
-            Self::Process(p) => Pin::new(&mut p.stdin).poll_shutdown(cx),
+            Self::Process(p) => {
+                p.stdin = None;
+                Poll::Ready(Ok(()))
+            }
         }
     }
 }

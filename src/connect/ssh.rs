@@ -134,7 +134,8 @@ impl Master {
 pub struct ProcessChannel {
     /// Killed on drop.
     child: Child,
-    pub(super) stdin: ChildStdin,
+    /// Taken on shutdown, because a pipe can only be half-closed by dropping it.
+    pub(super) stdin: Option<ChildStdin>,
     pub(super) stdout: ChildStdout,
 }
 
@@ -222,6 +223,11 @@ impl Ssh {
                 self.spawn_stdio(&dir, Stdio::null()).map(|c| Channel::Process(Box::new(c)))
             }
         }
+    }
+
+    /// Returns the path of the master's control socket, logging in first if necessary.
+    pub async fn control_socket(&self) -> Result<PathBuf, SshError> {
+        Ok(self.ensure_master(SshPrompts::Never).await?.0.join("ctl"))
     }
 
     /// Starts the master if necessary. Returns its socket directory and the route to the engine.
@@ -354,8 +360,9 @@ impl Ssh {
         }
         let mut channel = self.spawn_stdio(dir, Stdio::piped())?;
         let stderr = channel.child.stderr.take();
-        let stream = tokio::io::join(&mut channel.stdout, &mut channel.stdin);
-        if responds_to_ping(stream).await {
+        if let Some(stdin) = &mut channel.stdin
+            && responds_to_ping(tokio::io::join(&mut channel.stdout, stdin)).await
+        {
             return Ok(Route::Stdio);
         }
         let mut error_output = String::new();
@@ -409,7 +416,7 @@ impl Ssh {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(stderr).kill_on_drop(true);
         let mut child = command.spawn().map_err(|e| ssh_error(format!("cannot start ssh: {e}")))?;
         match (child.stdin.take(), child.stdout.take()) {
-            (Some(stdin), Some(stdout)) => Ok(ProcessChannel { child, stdin, stdout }),
+            (stdin @ Some(_), Some(stdout)) => Ok(ProcessChannel { child, stdin, stdout }),
             _ => Err(ssh_error("cannot open pipes to ssh".into())),
         }
     }

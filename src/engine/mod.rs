@@ -43,12 +43,12 @@ pub use images::Image;
 pub use json_array::DecodeErrors;
 pub use lists::{FILTERED_TASKS_TIMEOUT, TaskList};
 pub use logs::{LogDecodeError, LogFrame, LogReader, LogRequest, LogStream, Output};
-pub use node::{ArchiveStream, ContainerCounters, HELPER_MOUNT, NodeInfo};
+pub use node::{ArchiveStream, ContainerCounters, ContainerNetwork, HELPER_MOUNT, NodeInfo};
 pub use probe::Probe;
 pub use relay::RelayedResponse;
 pub use shell::{
-    DebugContainer, Exec, ExecSpec, ExecState, Process, ShellReader, ShellStream, ShellWriter,
-    TerminalSize, process_tree,
+    DebugContainer, Exec, ExecSpec, ExecState, ForwardHelper, Process, ShellReader, ShellStream,
+    ShellWriter, TerminalSize, process_tree,
 };
 pub use stacks::NamedNetwork;
 pub use wire::{

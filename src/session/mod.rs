@@ -11,6 +11,7 @@ mod connection;
 mod content;
 mod drift;
 mod exit_feed;
+mod forward;
 mod jobs;
 mod load;
 mod logs;
@@ -41,6 +42,7 @@ pub use connection::{
     selector::{Loader, Manager, Rating, Selected, SwarmScope},
 };
 pub use content::read_content;
+pub use forward::{ForwardError, ForwardEvent, ForwardTraffic, start_forward};
 pub use logs::ends::read_log_tails;
 pub use logs::{LogEvent, LogLine, LogQuery, ReadLogsError, read_logs};
 pub use network::{
@@ -57,7 +59,7 @@ pub use protocol::{
     Command, ConnectionStatus, Event, FollowedLog, Generation, LogSourceId, ManagerStatus, RawKind,
     Reachability, SessionEvent, StorageEvent, StorageRequest, Token,
 };
-pub use registry::read_image_facts;
+pub use registry::{read_image_facts, resolve_image};
 pub use sampler::SampleSources;
 pub use sessions::Sessions;
 pub use shell::{

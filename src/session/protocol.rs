@@ -5,6 +5,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use serde_json::Value;
 
 use crate::session::{
+    forward::ForwardEvent,
     nodes::{NodeAccessError, NodeAccessStatus},
     shell::{ShellError, ShellHandle, ShellIo},
     stacks::StackRequest,
@@ -16,9 +17,9 @@ use crate::{
         execute::Outcome,
         follow::ResolvedOutcome,
         plan::{
-            ApprovedPlan, ApprovedProbes, ApprovedShell, ApprovedStack, ApprovedSwarmChange,
-            Document, ImageFacts, ImageQuery, PastDeploy, ReadBack, Recording, ResolvedImage,
-            ServiceHistory, SwarmReport, Target,
+            ApprovedForward, ApprovedPlan, ApprovedProbes, ApprovedShell, ApprovedStack,
+            ApprovedSwarmChange, Document, ImageFacts, ImageQuery, PastDeploy, ReadBack, Recording,
+            ResolvedImage, ServiceHistory, SwarmReport, Target,
             cleanup::{ApprovedCleanup, RemovalReport, RetainedImages},
             task::ApprovedTaskPlan,
         },
@@ -197,6 +198,12 @@ pub enum Command {
     CheckNetwork(Token, NetworkId, Option<Box<ApprovedProbes>>),
     /// Starts an approved shell.
     Shell(Token, Box<ApprovedShell>, ShellIo),
+    /// Starts a port forward.
+    Forward(Token, Box<ApprovedForward>),
+    /// Stops a port forward and closes its connections.
+    StopForward(Token),
+    /// Reads the TCP ports that a container on a node exposes.
+    ExposedPorts(Token, NodeId, Arc<str>),
     /// Restarts a task, or prepares a command or a copy.
     Task(Box<ApprovedTaskPlan>),
     /// Replaces the set of followed logs. The token identifies the log view.
@@ -384,6 +391,10 @@ pub enum Event {
     NetworkChecked(Token, Result<Box<NetworkReport>, String>),
     /// The result of starting a shell.
     Shell(Token, Box<Result<ShellHandle, ShellError>>),
+    /// A message from a port forward.
+    Forward(Token, ForwardEvent),
+    /// The response to [`Command::ExposedPorts`].
+    ExposedPorts(Token, Vec<u16>),
     /// A command or a copy that starts once it has the terminal.
     TaskReady(Box<TaskJob>),
     /// A problem during the restart of a task.

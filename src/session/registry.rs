@@ -19,7 +19,7 @@ const MAX_CONCURRENT_REGISTRIES: usize = 4;
 const BATCH_SIZE: usize = 4;
 
 /// Looks up the manifest of `image` and the login for its registry.
-pub(super) async fn resolve_image(
+pub async fn resolve_image(
     engine: &Engine,
     credentials: &CredentialStore,
     image: String,

@@ -18,9 +18,14 @@ mod live;
 #[allow(dead_code, reason = "shared with the client tests")]
 mod monitor_process;
 
+#[path = "../swarm/forward_process.rs"]
+#[allow(dead_code, reason = "shared with the client tests")]
+mod forward_process;
+
 mod clusters;
 mod cost;
 mod crashes;
+mod forward;
 mod monitor;
 mod outages;
 mod process;
@@ -409,6 +414,7 @@ fn main() {
         ("incident-real", || crashes::real(Scenario::Incident)),
         ("usage-real", usage::engine_cpu),
         ("backup-real", volumes::backup),
+        ("forward-real", forward::against_ssh),
         ("outages", outages::outages),
         ("pending", cost::pending),
         ("monitor-soak", monitor::soak),

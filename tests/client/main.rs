@@ -20,6 +20,10 @@ mod external_editor;
 mod fail_on;
 mod failover;
 mod faults;
+mod forward;
+#[path = "../swarm/forward_process.rs"]
+#[allow(dead_code, reason = "the tests against a real Swarm use the other helpers")]
+mod forward_process;
 mod habits;
 #[path = "../swarm/harm.rs"]
 mod harm;
@@ -43,6 +47,7 @@ mod reading;
 mod registries;
 mod response_bodies;
 mod rotation;
+mod service_commands;
 mod shells;
 mod signals;
 mod silences;

@@ -19,6 +19,7 @@ mod events;
 mod extremes;
 mod filters;
 mod form;
+mod forwards;
 mod habits;
 mod hostile;
 mod huge;

@@ -3,10 +3,11 @@
 use std::{process::Command, time::Duration};
 
 use super::{
-    calm, causes, cleanup, containers, crashes, differential, drain_restarts, form, hostile,
+    calm, causes, cleanup, containers, crashes, differential, drain_restarts, form, forward,
+    hostile,
     lab::{Lab, wait},
     logs, maintenance, monitor, networks, node_reach, nodes, notation, objects, plans, production,
-    proxy, quorum, reach, rollouts, rotation, sent, shell, stacks, tasks, triage,
+    proxy, quorum, reach, rollouts, rotation, sent, service_commands, shell, stacks, tasks, triage,
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
     usage, versions, volumes, writes,
 };
@@ -104,6 +105,18 @@ pub const ALL: &[(&str, Scenario)] = &[
     ),
     ("run: sees the volumes and bind mounts of the task", tasks::run_sees_what_the_task_sees),
     ("tasks: restart, exec --all and cp work on each engine", tasks::restart_exec_all_and_copy),
+    (
+        "port-forward: follows its service and reaches no other",
+        forward::forward_follows_its_service_and_no_other,
+    ),
+    (
+        "service commands: update flags store the same spec as Docker",
+        service_commands::update_flags_match_docker,
+    ),
+    (
+        "service commands: a failed update shows the log and exits with 1",
+        service_commands::failed_update_shows_the_log_and_exits_with_one,
+    ),
     // This must run before any scenario updates the nodes. An exit code of 137 around the time of a
     // node update is attributed to an engine restart.
     ("causes: reports the correct cause when several are plausible", causes::reports_correct_cause),

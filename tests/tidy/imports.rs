@@ -67,6 +67,8 @@ const SESSION_PROTOCOL_TYPES: &[&str] = &[
     "DeployOptions",
     "DeployedFiles",
     "FollowedLog",
+    "ForwardEvent",
+    "ForwardTraffic",
     "Generation",
     "ConnectionStatus",
     "LogFrame",

@@ -50,14 +50,16 @@ enum Progress {
     },
     Node(NodeProgress),
     /// The object is being removed, which has no intermediate states.
-    Removal,
+    /// A removal, or the creation of an object without tasks. Nothing has to converge.
+    Immediate,
 }
 
 impl ActionTracker {
     /// Starts tracking `step`. Call [`Self::mark_applied`] once the write has been accepted.
     pub fn new(step: &Step, now: Timestamp) -> Self {
         let progress = match step.change.node() {
-            _ if step.change.is_removal() => Progress::Removal,
+            _ if step.change.is_removal() => Progress::Immediate,
+            _ if matches!(step.target, Target::New(StackObject::Network, _)) => Progress::Immediate,
             Some(change) => Progress::Node(NodeProgress::new(change, &step.evictions, now)),
             None => Progress::Service {
                 rollout: Box::new(Rollout::new(&step.change, now)),
@@ -136,8 +138,8 @@ impl ActionTracker {
             Progress::Node(_) if node.is_some_and(|node| node.version < version) => {}
             Progress::Node(progress) => self.phase = progress.update(node, store),
             // The executor has already confirmed that the engine no longer has the object.
-            Progress::Removal if service.is_none() && node.is_none() => self.phase = Phase::Done,
-            Progress::Removal => {}
+            Progress::Immediate if service.is_none() && node.is_none() => self.phase = Phase::Done,
+            Progress::Immediate => {}
         }
     }
 
@@ -192,7 +194,7 @@ impl ActionTracker {
                 let detail = format!("read back: version {}", document.version);
                 self.resolve(AuditResult::Applied, detail, Some(document.clone()));
             }
-            Some(Resolution::Removed) if matches!(self.progress, Progress::Removal) => {
+            Some(Resolution::Removed) if self.step.change.is_removal() => {
                 self.phase = Phase::Done;
                 let detail = format!("read back: the {kind} was removed");
                 self.resolve(AuditResult::Applied, detail, None);
@@ -250,7 +252,7 @@ impl ActionTracker {
     pub fn rollout(&self) -> Option<&Rollout> {
         match &self.progress {
             Progress::Service { rollout, .. } => Some(rollout),
-            Progress::Node(_) | Progress::Removal => None,
+            Progress::Node(_) | Progress::Immediate => None,
         }
     }
 
@@ -259,7 +261,7 @@ impl ActionTracker {
         match &self.progress {
             Progress::Service { rollout, .. } => rollout.tasks.done,
             Progress::Node(node) => node.moved,
-            Progress::Removal => 0,
+            Progress::Immediate => 0,
         }
     }
 
@@ -268,7 +270,7 @@ impl ActionTracker {
         match &self.progress {
             Progress::Service { rollout, .. } => rollout.tasks.total,
             Progress::Node(node) => node.to_move,
-            Progress::Removal => 0,
+            Progress::Immediate => 0,
         }
     }
 
@@ -277,7 +279,7 @@ impl ActionTracker {
         match &self.progress {
             Progress::Service { rollout, .. } => rollout.note.as_deref(),
             Progress::Node(node) => node.note.as_deref(),
-            Progress::Removal => None,
+            Progress::Immediate => None,
         }
     }
 
@@ -285,7 +287,7 @@ impl ActionTracker {
     pub fn unready(&self) -> Option<&Unready> {
         match &self.progress {
             Progress::Node(node) => node.unready.as_ref(),
-            Progress::Service { .. } | Progress::Removal => None,
+            Progress::Service { .. } | Progress::Immediate => None,
         }
     }
 
@@ -330,7 +332,7 @@ impl ActionTracker {
 
     /// Returns true if the action has finished removing a service.
     pub fn has_removed_service(&self) -> bool {
-        matches!(self.progress, Progress::Removal)
+        matches!(self.progress, Progress::Immediate)
             && self.phase == Phase::Done
             && self.target.service().is_some()
     }
@@ -379,7 +381,7 @@ impl ActionTracker {
     fn canary_undo(&self) -> Option<&CanaryUndo> {
         match &self.progress {
             Progress::Service { canary_undo, .. } => canary_undo.as_ref(),
-            Progress::Node(_) | Progress::Removal => None,
+            Progress::Node(_) | Progress::Immediate => None,
         }
     }
 }

@@ -10,7 +10,9 @@ mod document;
 mod editable;
 mod effects;
 mod fix;
+mod flags;
 mod form;
+mod forward;
 mod history;
 mod image;
 pub mod maintenance;
@@ -47,7 +49,9 @@ pub use editable::{from_editable, locate_refusal, to_editable};
 pub(in crate::action) use effects::placement::explain_shortage;
 pub use effects::{OverlapCause, Starts, assess_move, assess_node_loss};
 pub use fix::Fix;
+pub use flags::{FlagError, FlagUsage, UpdateFlag, UpdateFlags};
 pub use form::{Draft, FORM_SECTIONS, FormRow, FormSection, InputError, Setting};
+pub use forward::{ApprovedForward, ForwardPlan, ForwardRefusal, ForwardTarget, PortMapping};
 pub use history::{
     PastDeploy, PastService, RollbackTarget, ServiceHistory, SpecHistorySource, detect_drift,
     past_deploys,
@@ -56,8 +60,8 @@ pub use image::{ImageError, registry_name, strip_stale_digest};
 pub use mask::{mask_document, mask_env, mask_for_editing, mask_text};
 pub use operation::MaintenanceWrite;
 pub use operation::{
-    Change, LabelError, Names, NodeChange, NodeChangeState, Profile, Request, RolloutRole,
-    ScaleError, ScaleTo, Targets, diff_labels, format_labels, parse_labels,
+    Change, LabelError, Names, NewNetwork, NodeChange, NodeChangeState, Profile, Request,
+    RolloutRole, ScaleError, ScaleTo, Targets, diff_labels, format_labels, parse_labels,
 };
 pub use outcome::Outcome;
 pub use plugin::{ApprovedPlugin, PluginPlan, PluginRefusal};

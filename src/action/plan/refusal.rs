@@ -46,6 +46,11 @@ pub enum Refusal {
     NoSuchObject { kind: &'static str, name: String },
     #[error("a service with this name already exists")]
     ServiceExists,
+    #[error("a network with this name already exists")]
+    NetworkExists,
+    /// The subnets, ranges and gateways of a new network don't fit together.
+    #[error("{0}")]
+    InvalidAddresses(String),
     /// Holds each port with the name of the service that publishes it.
     #[error("{}", describe_ports(.0))]
     PortsInUse(Vec<(String, String)>),

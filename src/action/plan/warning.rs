@@ -86,6 +86,16 @@ pub enum Risk {
     FieldAdjusted(Adjustment),
     /// New driver options do not apply to a volume that already exists.
     VolumeOptionsIgnored(VolumeChange),
+    /// The subnet of a new network overlaps one of `network`.
+    SubnetOverlaps {
+        subnet: ipnet::IpNet,
+        network: String,
+    },
+    /// The subnet of a new network contains the address of `node`.
+    SubnetHidesNode {
+        subnet: ipnet::IpNet,
+        node: String,
+    },
     /// A new service can write to a volume that `service` mounts.
     VolumeShared {
         volume: String,
@@ -443,6 +453,8 @@ impl Risk {
             Self::IncompleteData { .. }
             | Self::VolumeOptionsIgnored(_)
             | Self::VolumeShared { .. }
+            | Self::SubnetOverlaps { .. }
+            | Self::SubnetHidesNode { .. }
             | Self::BindMountsStay { .. }
             | Self::PortsNotApplied { .. }
             | Self::NextRunCanceled
@@ -524,6 +536,14 @@ impl Risk {
             }
             Self::FieldAdjusted(adjustment) => adjustment.to_string(),
             Self::VolumeOptionsIgnored(change) => change.to_string(),
+            Self::SubnetOverlaps { subnet, network } => {
+                format!(
+                    "No task can start on this network, because {subnet} overlaps a subnet of {network}."
+                )
+            }
+            Self::SubnetHidesNode { subnet, node } => {
+                format!("Tasks on this network can't reach {node} or other hosts in {subnet}.")
+            }
             Self::VolumeShared { volume, service } => {
                 format!(
                     "This service can change the data of {service}. Both mount the volume {volume}."

@@ -2,6 +2,7 @@
 //! writable, print the plan, confirm it, apply it and follow it to the end.
 
 mod confirm;
+mod input;
 mod maintenance;
 mod progress;
 mod runner;
@@ -12,6 +13,7 @@ use anyhow::{Context, Error, Result, bail};
 pub use self::text::plan_text;
 pub(super) use self::{
     confirm::{PlanOutput, Reviewer},
+    input::PlanInput,
     maintenance::recovery_hint,
     runner::{ApplyOutcome, Runner, WaitOptions},
 };
@@ -66,6 +68,8 @@ pub(super) struct PlanApplier {
     grant: Option<WriteGrant>,
     pub history: History,
     pub reviewer: Reviewer,
+    /// Whether a change fails if it can't be applied to one of its objects.
+    pub is_all_or_nothing: bool,
 }
 
 impl PlanApplier {
@@ -103,7 +107,7 @@ impl PlanApplier {
         let (grant, reviewer) =
             (grant_for(&cluster, args, write_grant)?, Reviewer::new(&cluster, args));
         let (runner, signals) = (Runner::new(wait), ExitSignals::new()?);
-        Ok(Self { cluster, runner, signals, grant, history, reviewer })
+        Ok(Self { cluster, runner, signals, grant, history, reviewer, is_all_or_nothing: false })
     }
 
     pub fn is_dry_run(&self) -> bool {
@@ -116,14 +120,21 @@ impl PlanApplier {
         find_targets: impl FnOnce(&Store) -> Result<Vec<Target>>,
         change: &Change,
     ) -> Result<ApplyOutcome> {
+        let input = async |loaded: &LoadedCluster| {
+            PlanInput::read(loaded, &find_targets(&loaded.store)?, change.clone()).await
+        };
+        self.plan_and_apply(input).await
+    }
+
+    /// Like [`Self::apply_change`], for a change that depends on the state of the cluster.
+    pub async fn plan_and_apply(
+        &mut self,
+        input: impl AsyncFnOnce(&LoadedCluster) -> Result<PlanInput>,
+    ) -> Result<ApplyOutcome> {
         let cluster = &self.cluster;
         let make_plan = async {
             let mut loaded = load(cluster).await?;
-            let documents = read_documents(&loaded.engine, &find_targets(&loaded.store)?).await?;
-            let mut plan = Plan::new(ClusterNo(0), &documents, change, &loaded.store);
-            if look_up(cluster, &mut loaded, &plan.query).await {
-                plan = Plan::new(ClusterNo(0), &documents, change, &loaded.store);
-            }
+            let plan = input(&loaded).await?.plan(cluster, &mut loaded).await?;
             anyhow::Ok((plan, loaded.store))
         };
         let (plan, store) = tokio::select! {
@@ -131,6 +142,13 @@ impl PlanApplier {
             code = self.signals.next() => return Ok(ApplyOutcome::Interrupted(code)),
             plan = make_plan => plan?,
         };
+        // A script must not take a partial change for a success.
+        let is_refused = |skipped: &&Skipped| !matches!(skipped.reason, Refusal::NoEffect(_));
+        if let Some(skipped) =
+            plan.skipped.iter().find(is_refused).filter(|_| self.is_all_or_nothing)
+        {
+            bail!("{NOT_APPLIED}: {skipped}");
+        }
         self.apply(plan, &store).await
     }
 

@@ -55,6 +55,7 @@ pub const TOPICS: &[Topic] = topics! {
         "nodes" => "Node access, host metrics and containers",
         "networks" => "Diagnosing overlay networks",
         "shell" => "Running a shell or a command in a task",
+        "forward" | "port-forward" => "Forwarding a local port to a service or a task",
     }
     "Making changes": {
         "plans" => "Scaling, updating, rolling back and draining",
@@ -76,6 +77,7 @@ pub const TOPICS: &[Topic] = topics! {
         "silences" | "silence" => "Silence the alerts for planned work",
         "metrics" => "Prometheus metrics, alert rules and the Grafana dashboard",
         "scripting" => "Health checks, snapshots and incident reports",
+        "services" | "service" => "Scaling, updating and listing services from a script",
     }
     "Reference": {
         "config" => "Settings, themes and the state directory",

@@ -6,7 +6,7 @@ use anyhow::{Error, Result};
 use serde_json::{Value, json};
 
 use crate::{
-    cluster::{Store, Timestamp},
+    cluster::{Service, ServiceId, Store, Task, Timestamp},
     commands::{
         error::FAILED,
         output::{print, print_notices},
@@ -61,7 +61,7 @@ pub(super) async fn stacks(cluster: &ClusterTarget, json: bool) -> Result<u8> {
 
 /// Warns if part of the Swarm was unreadable, since the output may then be incomplete. Returns the
 /// exit code.
-pub(super) fn report_unreadable(store: &Store) -> u8 {
+pub(in crate::commands) fn report_unreadable(store: &Store) -> u8 {
     match store.unavailable().essential_summary() {
         Some(reason) => {
             print_notices(&[reason]);
@@ -90,26 +90,7 @@ pub(super) async fn services(cluster: &ClusterTarget, name: &str, json: bool) ->
         let entries: Vec<Value> = services.map(|service| service_json(&store, service)).collect();
         json_text(&json!({ "stack": name, "as_of": time_json(Some(now)), "services": entries }))
     } else {
-        let header = ["ID", "NAME", "MODE", "REPLICAS", "IMAGE", "PORTS"];
-        let mut lines = vec![header.map(String::from).into()];
-        lines.extend(services.map(|service| {
-            let counts = store.service_progress(service);
-            let replicas = match counts.job {
-                Some((done, total)) => format!("{done}/{total} completed"),
-                None => format!("{}/{}", counts.running, counts.desired),
-            };
-            [
-                service.id.as_str().get(..SHORT_ID_LEN).unwrap_or(service.id.as_str()),
-                &service.name,
-                service.mode.as_str(),
-                &replicas,
-                service.image_tag(),
-                &ports(service).join(", "),
-            ]
-            .map(|cell| clean(cell).into_owned())
-            .into()
-        }));
-        format_columns(lines)
+        services_table(&store, services)
     };
     print(&text)?;
     Ok(report_unreadable(&store))
@@ -121,36 +102,74 @@ pub(super) async fn tasks(cluster: &ClusterTarget, name: &str, json: bool) -> Re
     let relations = store.relations();
     let stack = relations.stack(name).filter(|_| !name.is_empty());
     let stack = stack.ok_or_else(|| stack_not_found(name, &store))?;
-    let mut tasks: Vec<_> = stack.services.iter().flat_map(|id| store.tasks_of(id)).collect();
-    // `stack.services` is sorted by name.
-    let service_index = |id| stack.services.iter().position(|service| service == id);
-    tasks.sort_by_key(|task| {
-        let node = task.node.as_ref().filter(|_| task.slot == 0).map(|node| store.hostname(node));
-        (service_index(&task.service), task.slot, node, Reverse(task.created.or(task.since)))
-    });
+    let tasks = sorted_tasks(&store, &stack.services);
     let text = if json {
         let entries: Vec<Value> = tasks.iter().map(|task| task_json(&store, task)).collect();
         json_text(&json!({ "stack": name, "as_of": time_json(Some(now)), "tasks": entries }))
     } else {
-        let header = ["TASK", "NODE", "STATE", "DESIRED", "AGE", "IMAGE", "ERROR"];
-        let mut lines = vec![header.map(String::from).into()];
-        lines.extend(tasks.iter().map(|task| {
-            let node = task.node.as_ref().map(|node| store.hostname(node));
-            let since = task.since.map(|since| format_age(since.age(now)));
-            [
-                store.task_name(task).as_str(),
-                node.unwrap_or("-"),
-                task.state.as_str(),
-                task.desired.as_str(),
-                since.as_deref().unwrap_or("?"),
-                &task.spec.image,
-                &task.err,
-            ]
-            .map(|cell| clean(cell).into_owned())
-            .into()
-        }));
-        format_columns(lines)
+        tasks_table(&store, &tasks, now)
     };
     print(&text)?;
     Ok(report_unreadable(&store))
+}
+
+pub(in crate::commands) fn services_table<'s>(
+    store: &Store,
+    services: impl Iterator<Item = &'s Service>,
+) -> String {
+    let header = ["ID", "NAME", "MODE", "REPLICAS", "IMAGE", "PORTS"];
+    let mut lines = vec![header.map(String::from).into()];
+    lines.extend(services.map(|service| {
+        let counts = store.service_progress(service);
+        let replicas = match counts.job {
+            Some((done, total)) => format!("{done}/{total} completed"),
+            None => format!("{}/{}", counts.running, counts.desired),
+        };
+        [
+            service.id.as_str().get(..SHORT_ID_LEN).unwrap_or(service.id.as_str()),
+            &service.name,
+            service.mode.as_str(),
+            &replicas,
+            service.image_tag(),
+            &ports(service).join(", "),
+        ]
+        .map(|cell| clean(cell).into_owned())
+        .into()
+    }));
+    format_columns(lines)
+}
+
+/// Returns the tasks of `services` in that order, then by slot, and the newest first.
+pub(in crate::commands) fn sorted_tasks<'s>(
+    store: &'s Store,
+    services: &[ServiceId],
+) -> Vec<&'s Task> {
+    let mut tasks: Vec<_> = services.iter().flat_map(|id| store.tasks_of(id)).collect();
+    let service_index = |id: &ServiceId| services.iter().position(|service| service == id);
+    tasks.sort_by_key(|task| {
+        let node = task.node.as_ref().filter(|_| task.slot == 0).map(|node| store.hostname(node));
+        (service_index(&task.service), task.slot, node, Reverse(task.created.or(task.since)))
+    });
+    tasks
+}
+
+pub(in crate::commands) fn tasks_table(store: &Store, tasks: &[&Task], now: Timestamp) -> String {
+    let header = ["TASK", "NODE", "STATE", "DESIRED", "AGE", "IMAGE", "ERROR"];
+    let mut lines = vec![header.map(String::from).into()];
+    lines.extend(tasks.iter().map(|task| {
+        let node = task.node.as_ref().map(|node| store.hostname(node));
+        let since = task.since.map(|since| format_age(since.age(now)));
+        [
+            store.task_name(task).as_str(),
+            node.unwrap_or("-"),
+            task.state.as_str(),
+            task.desired.as_str(),
+            since.as_deref().unwrap_or("?"),
+            &task.spec.image,
+            &task.err,
+        ]
+        .map(|cell| clean(cell).into_owned())
+        .into()
+    }));
+    format_columns(lines)
 }

@@ -3,7 +3,7 @@
 mod deploy;
 mod drift;
 mod json;
-mod list;
+pub(super) mod list;
 mod passthrough;
 mod removal;
 mod rollback;

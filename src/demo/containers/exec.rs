@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
-use super::{SimContainer, files::files_of, logs::encode_frame};
+use super::{SimContainer, files::files_of, helper, logs::encode_frame};
 use crate::demo::{
     http::response::{ApiError, ApiResult, api_error, build_response, ok},
     sim::{ExecResult, Files, Sim},
@@ -47,6 +47,8 @@ struct CreateRequest {
 pub(in crate::demo) fn create(sim: &mut Sim, container: &str, body: &[u8]) -> ApiResult {
     let request: CreateRequest =
         serde_json::from_slice(body).map_err(|error| api_error(400, error.to_string()))?;
+    let helper_target = helper::target_of(container);
+    let container = helper_target.unwrap_or(container);
     let task = sim.local_task_with_container(container).map(|number| &sim.tasks[&number]);
     let found = task.and_then(|task| SimContainer::from_task(sim, task));
     let found = found.ok_or_else(|| api_error(404, format!("No such container: {container}")))?;
@@ -54,7 +56,11 @@ pub(in crate::demo) fn create(sim: &mut Sim, container: &str, body: &[u8]) -> Ap
         return Err(api_error(409, format!("container {container} is not running")));
     }
     let command: Vec<&str> = request.cmd.iter().map(String::as_str).collect();
-    let output = run(&command, &found.env, files_of(sim, container)?).ok_or_else(|| {
+    let output = match (helper_target, command.as_slice()) {
+        (Some(_), ["busybox", "nc", _, port]) => Some(helper::connect(sim, &found, port)),
+        _ => run(&command, &found.env, files_of(sim, container)?),
+    };
+    let output = output.ok_or_else(|| {
         api_error(501, "demo containers can run only cat, echo, env, hostname and ls")
     })?;
     let (channel, text, exit_code) = match output {
@@ -109,10 +115,15 @@ pub(in crate::demo) fn start(sim: &Sim, id: &str, upgrade: Option<OnUpgrade>) ->
             let _ = tokio::io::copy(&mut connection, &mut tokio::io::sink()).await;
         }
     });
+    Ok(switching_protocols())
+}
+
+/// Returns the response that upgrades a connection to a raw stream.
+pub(super) fn switching_protocols() -> axum::response::Response {
     let mut response = build_response(StatusCode::SWITCHING_PROTOCOLS, "");
     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
     response.headers_mut().insert(header::UPGRADE, HeaderValue::from_static("tcp"));
-    Ok(response)
+    response
 }
 
 /// Handles `GET /exec/{id}/json`.

@@ -2,6 +2,7 @@
 
 pub(super) mod exec;
 pub(super) mod files;
+pub(super) mod helper;
 pub(super) mod logs;
 pub(super) mod stats;
 
@@ -234,6 +235,8 @@ impl SimContainer {
                 (format!("{container_port}/tcp"), bound)
             })
             .collect();
+        let exposed = helper::exposed_ports(&self.image).iter();
+        let exposed: Value = exposed.map(|port| (format!("{port}/tcp"), json!({}))).collect();
         json!({
             "Id": self.id,
             "Created": render::time(self.created),
@@ -261,6 +264,7 @@ impl SimContainer {
             "Config": {
                 "Hostname": self.id.get(..12), "User": "", "Tty": false, "OpenStdin": false,
                 "Env": self.env, "Cmd": self.command, "Image": self.image, "Labels": self.labels,
+                "ExposedPorts": exposed,
             },
             "NetworkSettings": {
                 "Ports": ports,

@@ -136,6 +136,11 @@ async fn route(
         ("POST", ["exec", id, "start"]) => {
             return containers::exec::start(&shared.sim(), id, upgrade);
         }
+        ("POST", ["containers", "create"]) => return containers::helper::create(body),
+        ("POST", ["containers", _, "attach"]) => return containers::helper::attach(upgrade),
+        ("POST", ["containers", _, "start"]) => {
+            return Ok(build_response(StatusCode::NO_CONTENT, ""));
+        }
         ("GET", ["exec", id, "json"]) => return containers::exec::inspect(&shared.sim(), id),
         _ => {}
     }

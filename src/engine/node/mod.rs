@@ -1,6 +1,7 @@
 //! Requests to an individual node's engine, whether worker or manager: identity, health, and host
 //! metrics.
 
+mod address;
 mod archive;
 mod containers;
 mod disk_usage;
@@ -23,6 +24,7 @@ use crate::{
     connect::Endpoint,
     text::truncate_message,
 };
+pub use address::ContainerNetwork;
 
 /// The timeout for a liveness check.
 const PING_TIMEOUT: Duration = Duration::from_secs(4);

@@ -6,6 +6,7 @@ use crate::{
     cluster::NodeId,
     engine::Engine,
     session::{
+        forward::{ForwardError, ForwardEvent},
         logs::{access::LogAccess, ends, follow},
         nodes::{container_exits::fetch_container_exits, containers},
         operations::{self, PlanRunner},
@@ -115,6 +116,9 @@ impl Actor {
             Command::CheckNetwork(token, network, probes) => {
                 self.check_network(token, (network, probes), engine, starter);
             }
+            Command::Forward(token, approved) => self.start_forward(token, &approved, starter),
+            Command::StopForward(token) => self.stop_forward(token),
+            Command::ExposedPorts(token, node, id) => self.read_exposed_ports(token, node, id),
             Command::Task(approved) => self.handle_task_plan(*approved, engine, starter),
             Command::Shell(token, approved, means) => {
                 let starter = starter.filter(|_| self.config.shell.is_some()).cloned();
@@ -247,6 +251,12 @@ impl Actor {
                     Command::CheckNetwork(token, ..) => {
                         self.out.send(Event::NetworkChecked(token, Err(reason.to_owned()))).await?;
                     }
+                    Command::Forward(token, _) => {
+                        let error = ForwardError::Manager(reason.to_owned());
+                        self.out.send(Event::Forward(token, ForwardEvent::Ended(error))).await?;
+                    }
+                    Command::StopForward(token) => self.stop_forward(token),
+                    Command::ExposedPorts(token, node, id) => self.read_exposed_ports(token, node, id),
                     Command::Task(_) => {
                         let outcome = TaskOutcome::NotStarted(format!("nothing was started: {reason}"));
                         self.out.send(Event::TaskFinished(outcome)).await?;

@@ -2,15 +2,22 @@
 //! connection is lost, then fails over to another manager or retries after a backoff.
 
 mod commands;
+mod forward;
 mod network;
 mod registry;
 mod storage;
 mod swarm;
 mod tasks;
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::HashMap,
+    time::{Duration, Instant},
+};
 
-use tokio::{sync::mpsc, task::JoinSet};
+use tokio::{
+    sync::mpsc,
+    task::{AbortHandle, JoinSet},
+};
 
 use crate::{
     action::{audit::Audit, execute::Executor},
@@ -100,6 +107,9 @@ pub(super) struct Actor {
     /// The task exits that the manager's engine and the connected nodes report.
     exits: mpsc::Receiver<TaskExit>,
     containers: ContainerPoller,
+    /// The tasks that relay the events of port forwards. A forward stops with its task.
+    forward_tasks: JoinSet<()>,
+    forwards: HashMap<Token, AbortHandle>,
     sampler: Sampler,
     recorder: StackRecorder,
     drift: DriftWatch,
@@ -196,6 +206,8 @@ impl Actor {
             exit_sender,
             exits,
             containers: ContainerPoller::default(),
+            forward_tasks: JoinSet::new(),
+            forwards: HashMap::new(),
             sampler,
             recorder: StackRecorder::default(),
             drift,
@@ -761,6 +773,7 @@ impl Actor {
         if join.read_only {
             self.config.grant = None;
             self.config.shell = None;
+            self.forward_tasks.abort_all();
         }
         self.report_managers().await;
     }

@@ -134,6 +134,13 @@ impl NodeEngines {
         let _ = self.0.send(NodeRequest::Manager(engine, node));
     }
 
+    /// Returns the current manager and its node ID.
+    pub(in crate::session) async fn manager(&self) -> Option<(Engine, NodeId)> {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let _ = self.0.send(NodeRequest::CurrentManager(reply_tx));
+        reply_rx.await.ok().flatten()
+    }
+
     /// Sends the task exits on every node that connects from now on to `exits`, for as long as the
     /// node stays connected. The current manager's node is left to the caller.
     pub(in crate::session) fn report_exits(&self, exits: mpsc::Sender<TaskExit>) {

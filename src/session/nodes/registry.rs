@@ -62,6 +62,7 @@ pub(super) type EngineAndNode = (Engine, NodeId);
 #[derive(Debug)]
 pub(super) enum NodeRequest {
     Manager(Engine, NodeId),
+    CurrentManager(oneshot::Sender<Option<EngineAndNode>>),
     Engine(NodeId, SshPrompts, oneshot::Sender<Result<Engine, NodeAccessError>>),
     Status(NodeId, oneshot::Sender<NodeAccessStatus>),
     /// Requests a node's engine only if it is already connected.
@@ -174,6 +175,9 @@ where
             }
             NodeRequest::ConnectedEngine(node, reply) => {
                 let _ = reply.send(self.connected_engine(&node).await);
+            }
+            NodeRequest::CurrentManager(reply) => {
+                let _ = reply.send(self.manager.clone());
             }
             NodeRequest::ConnectedEngines(reply) => {
                 let mut engines: Vec<EngineAndNode> = self.manager.iter().cloned().collect();

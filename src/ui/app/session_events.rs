@@ -95,6 +95,8 @@ impl Workspace<'_> {
                 self.operator().handle_network_report(token, report);
             }
             Event::Shell(token, started) => self.operator().handle_shell_start(token, *started),
+            Event::Forward(token, event) => self.cluster.handle_forward_event(token, event),
+            Event::ExposedPorts(token, ports) => self.operator().handle_exposed_ports(token, ports),
             Event::TaskReady(job) => {
                 self.cluster.effects.push(Effect::RunTask(self.cluster.no, job))
             }
@@ -149,6 +151,7 @@ impl Workspace<'_> {
         self.popups.clear();
         self.screens.clear_marks();
         self.cluster.operations = Operations::default();
+        self.cluster.stop_forwards(|_| true);
         self.cluster.model.storage = Storage::default();
         self.screens.invalidate();
         let id: String = self.cluster.model.live().info().id.chars().take(12).collect();

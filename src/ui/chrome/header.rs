@@ -103,6 +103,9 @@ fn metric_groups(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
     let pair = |label: &'static str, value: String, slot: Slot| {
         vec![Span::styled(label, dim), Span::styled(value, cluster.style(slot))]
     };
+    if !cluster.forwards.is_empty() {
+        groups.push(pair("  forwards ", format!("{} ", cluster.forwards.len()), Slot::Busy));
+    }
     // Without a leader, only the number of responding managers is current. The rest is stale.
     let leaderless = cluster.watcher().leaderless();
     if let Some(managers) = leaderless.filter(|managers| managers.total() > 0) {

@@ -100,11 +100,14 @@ impl ScreenState<'_> {
                 _ => false,
             },
             ActionKind::Create => {
-                matches!(screens.focus(), View::Services | View::Secrets | View::Configs)
+                matches!(
+                    screens.focus(),
+                    View::Services | View::Networks | View::Secrets | View::Configs
+                )
             }
             ActionKind::Start => self.is_on_stopped(),
             ActionKind::Zoom => screens.can_zoom(),
-            ActionKind::Edit => {
+            ActionKind::Edit | ActionKind::PortForward => {
                 services_in(self.subject().as_slice(), cluster.model.store()).len() <= 1
             }
             ActionKind::Shell | ActionKind::RestartTask | ActionKind::CopyFiles => {

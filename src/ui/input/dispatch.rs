@@ -234,9 +234,12 @@ impl Workspace<'_> {
             }
             ActionKind::Create => match self.screens.focus() {
                 View::Services => self.operator().create_service(selection),
+                View::Networks => self.popups.push(Popup::NewNetwork(Default::default())),
                 View::Secrets => self.operator().create_content(ContentKind::Secret),
                 View::Configs => self.operator().create_content(ContentKind::Config),
-                _ => self.cluster.show_toast("Open :services, :secrets or :configs to create one."),
+                _ => self
+                    .cluster
+                    .show_toast("Open :services, :networks, :secrets or :configs to create one."),
             },
             ActionKind::Update if selection.is_empty() && self.screens.focus() == View::Stacks => {
                 self.operator().prompt_for_files(None);
@@ -285,6 +288,10 @@ impl Workspace<'_> {
             ActionKind::Shell => {
                 let under_cursor = self.view_state().subject();
                 self.operator().confirm_shell_for(under_cursor);
+            }
+            ActionKind::PortForward => {
+                let under_cursor = self.view_state().subject();
+                self.operator().prompt_for_forward(under_cursor.as_ref());
             }
             ActionKind::RestartTask => self.operator().restart_task(selection),
             ActionKind::RunOnce => {

@@ -25,6 +25,7 @@ pub(in crate::ui) mod connected_manager;
 pub(in crate::ui) mod content;
 mod deferred;
 mod form;
+pub(in crate::ui) mod forward;
 mod maintenance;
 mod maintenance_card;
 pub(in crate::ui) mod network_check;

@@ -9,10 +9,12 @@ pub(in crate::ui) mod copy;
 pub(in crate::ui) mod describe;
 pub(in crate::ui) mod editor;
 pub(in crate::ui) mod form;
+pub(in crate::ui) mod forward;
 pub(in crate::ui) mod help;
 pub(in crate::ui) mod image_updates;
 pub(in crate::ui) mod line_prompt;
 pub(in crate::ui) mod network_check;
+pub(in crate::ui) mod new_network;
 pub(in crate::ui) mod new_service;
 pub(in crate::ui) mod page;
 pub(in crate::ui) mod palette;
@@ -26,6 +28,7 @@ pub(in crate::ui) mod stack_files;
 pub(in crate::ui) mod stats;
 pub(in crate::ui) mod swarm;
 pub(in crate::ui) mod task;
+mod text_prompt;
 pub(in crate::ui) mod transfer;
 pub(in crate::ui) mod value_prompt;
 pub(in crate::ui) mod waiting;
@@ -80,12 +83,16 @@ pub enum Popup {
     NetworkCheck(Box<NetworkCheckPopup>),
     /// A prompt for a command or for the paths of a copy.
     TaskPrompt(task::TaskPrompt),
+    /// A prompt for the ports of a forward.
+    Forward(forward::ForwardPrompt),
     /// The progress of removing images or a volume.
     Cleanup(Box<CleanupPopup>),
     /// The service spec editor.
     Editor(Box<Editor>),
     /// The form for an existing or new service.
     Form(Box<ServiceForm>),
+    /// A prompt for a new overlay network.
+    NewNetwork(new_network::NetworkPrompt),
     /// A choice between an empty service and a copy.
     NewService(NewServiceMenu),
     /// A scrollable, read-only page.
@@ -111,15 +118,16 @@ impl Popup {
         matches!(self, Self::ValuePrompt(_) | Self::Plan(_) | Self::Editor(_))
             || matches!(self, Self::Content(_) | Self::Silence(_))
             || matches!(self, Self::Swarm(swarm) if swarm.has_dialog())
-            || matches!(self, Self::Form(_) | Self::NewService(_))
-            || matches!(self, Self::TaskPrompt(_))
+            || matches!(self, Self::Form(_) | Self::NewService(_) | Self::NewNetwork(_))
+            || matches!(self, Self::TaskPrompt(_) | Self::Forward(_))
     }
 
     /// Names this popup in the Esc hint of a plan that was opened from it.
     pub(in crate::ui) fn back_label(&self) -> Option<&'static str> {
         match self {
-            Self::ValuePrompt(_) | Self::Silence(_) => Some("the prompt"),
+            Self::ValuePrompt(_) | Self::Silence(_) | Self::Forward(_) => Some("the prompt"),
             Self::StackFiles(_) | Self::Content(_) | Self::TaskPrompt(_) => Some("the prompt"),
+            Self::NewNetwork(_) => Some("the prompt"),
             Self::Editor(_) => Some("the editor"),
             Self::Form(_) => Some("the form"),
             Self::Versions(_) | Self::ImageUpdates(_) => Some("the list"),
@@ -140,11 +148,13 @@ impl Popup {
             Self::Content(popup) => &**popup,
             Self::NetworkCheck(popup) => &**popup,
             Self::TaskPrompt(popup) => popup,
+            Self::Forward(popup) => popup,
             Self::Silence(popup) => popup,
             Self::Cleanup(popup) => &**popup,
             Self::Editor(popup) => &**popup,
             Self::Form(popup) => &**popup,
             Self::NewService(popup) => popup,
+            Self::NewNetwork(popup) => popup,
             Self::Page(popup) => popup,
             Self::Help(popup) => popup,
             Self::Palette(popup) => popup,
@@ -167,11 +177,13 @@ impl Popup {
             Self::Content(popup) => &mut **popup,
             Self::NetworkCheck(popup) => &mut **popup,
             Self::TaskPrompt(popup) => popup,
+            Self::Forward(popup) => popup,
             Self::Silence(popup) => popup,
             Self::Cleanup(popup) => &mut **popup,
             Self::Editor(popup) => &mut **popup,
             Self::Form(popup) => &mut **popup,
             Self::NewService(popup) => popup,
+            Self::NewNetwork(popup) => popup,
             Self::Page(popup) => popup,
             Self::Help(popup) => popup,
             Self::Palette(popup) => popup,

@@ -22,6 +22,7 @@ macro_rules! kinds {
             Images: images, "Images", ["img", "image"], [];
             Volumes: volumes, "Volumes", ["vol", "volume"], [];
             Containers: containers, "Containers", ["co", "container"], [];
+            Forwards: forwards, "Forwards", ["pf", "forward"], [];
             Usage: usage, "Usage", [], ["%"];
             Map: map, "Map", [], ["M"];
             All: all, "All kinds", ["kinds"], ["0"];

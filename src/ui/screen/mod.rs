@@ -8,6 +8,7 @@ pub(in crate::ui) mod containers;
 pub(in crate::ui) mod events;
 #[cfg(test)]
 pub(in crate::ui) mod fixture;
+pub(in crate::ui) mod forwards;
 pub(in crate::ui) mod images;
 pub(in crate::ui) mod kinds;
 pub(in crate::ui) mod list;

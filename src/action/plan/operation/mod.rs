@@ -4,6 +4,7 @@
 //! Code outside this module asks a change for its [`Profile`] and does not match on its variants.
 
 mod create;
+mod create_network;
 mod deploy;
 mod edit;
 mod force;
@@ -21,6 +22,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+pub use create_network::NewNetwork;
 pub use maintenance::MaintenanceWrite;
 pub(super) use node::predict_drain;
 pub use node::{LabelError, NodeChange, NodeChangeState, diff_labels, format_labels, parse_labels};
@@ -40,6 +42,8 @@ use crate::cluster::Store;
 pub enum Change {
     /// Sets the replica count.
     Scale(ScaleTo),
+    /// Sets a separate replica count for each service.
+    ScaleEach(Vec<(Target, ScaleTo)>),
     /// Stops all tasks, and records in the spec how to start them again.
     Stop,
     /// Starts a stopped service on the node that has its local data.
@@ -56,6 +60,8 @@ pub enum Change {
     Spec(Box<Value>),
     /// Creates a service with this spec.
     Create(Box<Value>),
+    /// Creates an overlay network.
+    CreateNetwork(Box<NewNetwork>),
     /// Replaces the spec with an earlier version.
     Restore(Box<Value>),
     /// Reverts one write and preserves any changes made since. Holds the spec that was written and
@@ -133,6 +139,7 @@ impl Change {
     pub(super) fn operation(&self) -> Box<dyn Operation + '_> {
         match self {
             Self::Scale(to) => Box::new(*to),
+            Self::ScaleEach(counts) => Box::new(scale::ScaleEach(counts)),
             Self::Stop => Box::new(stop::Stop),
             Self::Start => Box::new(stop::Start { pins: true }),
             Self::StartUnpinned => Box::new(stop::Start { pins: false }),
@@ -141,6 +148,7 @@ impl Change {
             Self::Rollback => Box::new(rollback::Rollback),
             Self::Spec(edited) => Box::new(edit::Edit(edited)),
             Self::Create(spec) => Box::new(create::Create(spec)),
+            Self::CreateNetwork(network) => Box::new(&**network),
             Self::Restore(earlier) => Box::new(rollback::Restore(earlier)),
             Self::Undo(written, before) => Box::new(rollback::Undo { written, before }),
             Self::Canary(change, _) | Self::Resolved(change, _) => change.operation(),

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
 use crate::action::plan::{
-    Document, Refusal, Step,
+    Document, Refusal, Step, Target,
     command::quote_arg,
     document::{replicas, set_field},
 };
@@ -97,5 +97,32 @@ impl Operation for ScaleTo {
     fn title(&self, step: &Step) -> Option<String> {
         let (from, to) = (replicas(&step.before)?, replicas(&step.after)?);
         Some(format!("scale {} {from} → {to}", step.name))
+    }
+}
+
+/// Scales each service to its own count. A service without one is left as it is.
+pub(super) struct ScaleEach<'a>(pub &'a [(Target, ScaleTo)]);
+
+impl ScaleEach<'_> {
+    fn count_for(&self, target: &Target) -> ScaleTo {
+        self.0.iter().find(|(other, _)| other == target).map_or(ScaleTo::By(0), |(_, to)| *to)
+    }
+}
+
+impl Operation for ScaleEach<'_> {
+    fn profile(&self) -> Profile {
+        ScaleTo::By(0).profile()
+    }
+
+    fn apply(&self, document: &Document) -> Result<Value, Refusal> {
+        self.count_for(&document.target).apply(document)
+    }
+
+    fn command(&self, document: &Document, name: &str, after: &Value) -> String {
+        self.count_for(&document.target).command(document, name, after)
+    }
+
+    fn title(&self, step: &Step) -> Option<String> {
+        self.count_for(&step.target).title(step)
     }
 }

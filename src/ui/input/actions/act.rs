@@ -43,6 +43,7 @@ pub enum ActionKind {
     RestoreVolume,
     MoveService,
     CopyImage,
+    PortForward,
     Drain,
     Activate,
     Rebalance,

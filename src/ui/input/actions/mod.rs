@@ -81,7 +81,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
                 ActionKind::Create,
                 "create",
                 &["a"],
-                "create a service, secret or config",
+                "create a service, network, secret or config",
                 &[Table],
                 Nothing,
             ),
@@ -139,6 +139,14 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
                 Task,
             ),
             "shell",
+        ))),
+        mutating(overridable(row(
+            ActionKind::PortForward,
+            "port-forward",
+            &["F"],
+            "forward a local port to the service or task",
+            LIST_VIEWS,
+            Service,
         ))),
         mutating(overridable(row(
             ActionKind::RestartTask,

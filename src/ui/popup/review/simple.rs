@@ -3,8 +3,8 @@
 use super::{ConfirmResult, Response, Review, required};
 use crate::{
     action::plan::{
-        Confirmation, PluginPlan, PluginRefusal, Preview, ProbePlan, Severity, ShellPlan,
-        TokenRotation,
+        Confirmation, ForwardPlan, PluginPlan, PluginRefusal, Preview, ProbePlan, Severity,
+        ShellPlan, TokenRotation,
         cleanup::CleanupPlan,
         task::{TaskPlan, TaskRequest},
     },
@@ -46,6 +46,18 @@ impl Review for ShellPlan {
         let grant = required(cluster.settings.shell.as_ref())?;
         let approved = self.clone().approve(grant, confirmation)?;
         close_and(|host| host.operator().start_shell(approved))
+    }
+}
+
+impl Review for ForwardPlan {
+    fn preview(&self, _: &Cluster) -> Preview {
+        self.preview()
+    }
+
+    fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
+        let grant = required(cluster.settings.shell.as_ref())?;
+        let approved = self.clone().approve(grant, confirmation)?;
+        close_and(|host| host.operator().start_forward(approved))
     }
 }
 

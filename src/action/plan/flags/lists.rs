@@ -1,0 +1,158 @@
+//! The flags that add to or remove from the lists and maps of a spec.
+
+use std::net::IpAddr;
+
+use serde_json::{Value, json};
+
+use super::{FlagError, FlagUsage, UpdateFlag, set_at, value_at};
+use crate::cluster::{
+    Store,
+    spec::{Element, items, plain_text, split_assignment},
+};
+
+const ADDED_CAPABILITIES: &str = "TaskTemplate.ContainerSpec.CapabilityAdd";
+const DROPPED_CAPABILITIES: &str = "TaskTemplate.ContainerSpec.CapabilityDrop";
+
+/// Sets or removes one entry of a map. A label without a value is empty.
+pub(super) fn edit_map(flag: &UpdateFlag, old: &Value, text: &str) -> Result<Value, FlagError> {
+    let mut map = old.as_object().cloned().unwrap_or_default();
+    let (key, value) = text.split_once('=').unwrap_or((text, ""));
+    if flag.usage == FlagUsage::Remove {
+        map.shift_remove(key);
+    } else if key.is_empty() || key.contains(char::is_whitespace) {
+        return Err(flag.expected("KEY=value, with no spaces in the key"));
+    } else {
+        map.insert(key.to_owned(), value.into());
+    }
+    Ok(map.into())
+}
+
+/// Adds or removes the elements that `text` stands for.
+pub(super) fn edit_list(
+    flag: &UpdateFlag,
+    element: Element,
+    old: &[Value],
+    text: &str,
+    store: &Store,
+) -> Result<Value, FlagError> {
+    let mut list = old.to_vec();
+    for text in element.expand(text).map_err(|error| FlagError::Syntax(flag.name, error))? {
+        // The spec refers to networks by name.
+        let network = store.network(&text).filter(|_| element == Element::Network);
+        let text = network.map_or(&*text, |network| &network.name);
+        if flag.usage == FlagUsage::Remove {
+            let key = removal_key(flag, element, text)?;
+            list.retain(|item| !has_key(element, item, &key));
+            continue;
+        }
+        let new = parse(flag, element, text)?;
+        let is_replaced = |item: &Value| match element {
+            Element::Network => element.key(item) == element.key(&new),
+            // Two secrets or configs can't be the same file.
+            Element::Secret | Element::Config => element.identity(item) == element.identity(&new),
+            Element::Port => element.docker_notation(item) == element.docker_notation(&new),
+            _ if element.is_replaced_by_add() => element.key(item) == element.key(&new),
+            _ => *item == new,
+        };
+        match list.iter().position(is_replaced) {
+            // Naming an attached network again must not drop its aliases.
+            Some(_) if element == Element::Network && !text.contains('=') => {}
+            Some(index) => list[index] = new,
+            None => list.push(new),
+        }
+    }
+    // Docker sorts these lists, although their order is significant.
+    if matches!(element, Element::Plain | Element::Ulimit) && list != old {
+        list.sort_by_key(|item| element.key(item));
+    }
+    Ok(list.into())
+}
+
+fn parse(flag: &UpdateFlag, element: Element, text: &str) -> Result<Value, FlagError> {
+    let assignment = split_assignment(text).ok();
+    let (parsed, syntax) = match element {
+        // The caller has found no value for this variable in the environment.
+        Element::Env if !text.is_empty() && !text.contains('=') => return Ok(text.into()),
+        Element::Host => (parse_host(text), "HOST:IP"),
+        Element::Preference => {
+            let label = assignment.filter(|(strategy, _)| *strategy == "spread");
+            let spread = label.map(|(_, label)| json!({ "Spread": { "SpreadDescriptor": label } }));
+            (spread, "spread=LABEL")
+        }
+        Element::Resource => (assignment.and_then(parse_resource), "KIND=COUNT"),
+        Element::Ulimit => (assignment.and_then(parse_ulimit), "NAME=SOFT[:HARD]"),
+        _ => return element.parse(text).map_err(|error| FlagError::Syntax(flag.name, error)),
+    };
+    parsed.ok_or_else(|| flag.expected(syntax))
+}
+
+/// Converts `HOST:IP` or `HOST=IP` to a line of a hosts file.
+fn parse_host(text: &str) -> Option<Value> {
+    let (host, address) = text.split_once(['=', ':']).filter(|(host, _)| !host.is_empty())?;
+    let address = address.trim_matches(['[', ']']);
+    let is_valid = address == "host-gateway" || address.parse::<IpAddr>().is_ok();
+    is_valid.then(|| format!("{address} {host}").into())
+}
+
+fn parse_resource((kind, count): (&str, &str)) -> Option<Value> {
+    let count: u32 = count.parse().ok()?;
+    Some(json!({ "DiscreteResourceSpec": { "Kind": kind, "Value": count } }))
+}
+
+fn parse_ulimit((name, limits): (&str, &str)) -> Option<Value> {
+    let (soft, hard) = limits.split_once(':').unwrap_or((limits, limits));
+    let (soft, hard): (i64, i64) = (soft.parse().ok()?, hard.parse().ok()?);
+    Some(json!({ "Name": name, "Soft": soft, "Hard": hard }))
+}
+
+/// Converts the value of a remove flag to the form that [`has_key`] compares.
+fn removal_key(flag: &UpdateFlag, element: Element, text: &str) -> Result<String, FlagError> {
+    Ok(match element {
+        Element::Port | Element::Preference => element.key(&parse(flag, element, text)?),
+        Element::Env | Element::Resource | Element::Ulimit => {
+            text.split('=').next().unwrap_or_default().to_owned()
+        }
+        _ => text.to_owned(),
+    })
+}
+
+fn has_key(element: Element, item: &Value, key: &str) -> bool {
+    let own = element.key(item);
+    // A host can also be removed by its name alone.
+    own == key || element == Element::Host && own.split(':').next() == Some(key)
+}
+
+/// Applies `--cap-add` or `--cap-drop`. Each first undoes the other, and `RESET` clears its list.
+pub(super) fn edit_capabilities(
+    flag: &UpdateFlag,
+    text: &str,
+    spec: &mut Value,
+) -> Result<(), FlagError> {
+    let other_path =
+        if flag.path == ADDED_CAPABILITIES { DROPPED_CAPABILITIES } else { ADDED_CAPABILITIES };
+    let [mut own, mut other] = [flag.path, other_path].map(|path| -> Vec<String> {
+        items(value_at(spec, path)).iter().map(|item| capability(&plain_text(item))).collect()
+    });
+    let name = capability(text);
+    if name == "RESET" {
+        own.clear();
+    } else if other.contains(&name) {
+        other.retain(|existing| *existing != name);
+        set_at(spec, other_path, other)?;
+    } else {
+        own.push(name);
+    }
+    if own.iter().any(|name| name == "ALL") {
+        own.retain(|name| name == "ALL");
+    }
+    own.sort();
+    own.dedup();
+    set_at(spec, flag.path, own)
+}
+
+/// Returns the canonical name of a capability, such as `CAP_NET_ADMIN`.
+fn capability(text: &str) -> String {
+    let name = text.trim().to_ascii_uppercase();
+    let is_complete = name.starts_with("CAP_") || name == "ALL" || name == "RESET";
+    if is_complete { name } else { format!("CAP_{name}") }
+}

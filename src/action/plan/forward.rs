@@ -1,0 +1,200 @@
+//! Plans for forwarding local ports to a service or a task.
+
+use std::{fmt, str::FromStr};
+
+use super::{
+    ApprovalError, ConfirmMode, Confirmation, Preview, PreviewLine, Severity, ShellRefusal,
+    TaskContainer,
+    task::{FindTaskError, find_task},
+};
+use crate::{
+    cluster::{ServiceId, Store, TaskId},
+    grant::{ClusterNo, ShellGrant},
+    text::shell_quote,
+};
+
+/// The maximum number of ports in one forward.
+const MAX_PORTS: usize = 32;
+
+/// A port on 127.0.0.1 and the port of the task that it leads to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PortMapping {
+    /// The local port, or 0 to let the system choose a free one.
+    pub local: u16,
+    pub remote: u16,
+}
+
+impl FromStr for PortMapping {
+    type Err = ForwardRefusal;
+
+    /// Parses `PORT`, `LOCAL:PORT` or `:PORT`.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (local, remote) = text.split_once(':').unwrap_or((text, text));
+        let local = if local.is_empty() { Ok(0) } else { local.parse() };
+        match (local, remote.parse()) {
+            (Ok(local), Ok(remote)) if remote > 0 => Ok(Self { local, remote }),
+            _ => Err(ForwardRefusal::InvalidPort(text.to_owned())),
+        }
+    }
+}
+
+impl fmt::Display for PortMapping {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.local, self.remote)
+    }
+}
+
+/// The reason why a forward can't be planned.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ForwardRefusal {
+    #[error("invalid port '{0}': expected PORT or LOCAL:PORT, such as 5432 or 8080:80")]
+    InvalidPort(String),
+    #[error("a forward needs 1 to {MAX_PORTS} ports")]
+    PortCount,
+    #[error("local port {0} is given twice")]
+    DuplicatePort(u16),
+    #[error("no such service or task: {query}.{hint}")]
+    NotFound { query: String, hint: String },
+    #[error(transparent)]
+    Ambiguous(FindTaskError),
+    #[error("{0} has no running task")]
+    NoRunningTask(String),
+    #[error(transparent)]
+    Task(#[from] ShellRefusal),
+}
+
+/// The service or task that a forward leads to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ForwardTarget {
+    /// The name of the service or the task.
+    pub name: String,
+    pub service: ServiceId,
+    pub service_name: String,
+    /// The only task to connect to, or `None` to follow the service from task to task.
+    pub task: Option<TaskId>,
+}
+
+impl ForwardTarget {
+    /// Finds the service, or else the task, that `query` names.
+    ///
+    /// # Errors
+    /// Fails if nothing matches or nothing is running.
+    pub fn find(query: &str, store: &Store) -> Result<Self, ForwardRefusal> {
+        let by_id = || store.service(&query.into());
+        if let Some(service) = store.service_by_name(query).or_else(by_id) {
+            let name = service.name.to_string();
+            if !store.tasks_of(&service.id).any(|task| store.is_running(task)) {
+                return Err(ForwardRefusal::NoRunningTask(name));
+            }
+            let service = service.id.clone();
+            return Ok(Self { service_name: name.clone(), name, service, task: None });
+        }
+        let task = find_task(store, query).map_err(|error| match error {
+            FindTaskError::NotFound { query, hint } => ForwardRefusal::NotFound { query, hint },
+            ambiguous => ForwardRefusal::Ambiguous(ambiguous),
+        })?;
+        let TaskContainer { task, service, name, .. } = TaskContainer::locate(task, store)?;
+        let service_name = store.service(&service).map(|service| service.name.to_string());
+        Ok(Self { name, service, service_name: service_name.unwrap_or_default(), task: Some(task) })
+    }
+
+    /// Returns the TCP ports of the tasks that the service publishes.
+    pub fn published_ports(&self, store: &Store) -> Vec<u16> {
+        let ports = store.service(&self.service).into_iter().flat_map(|service| &service.ports);
+        let ports = ports.filter(|port| &*port.protocol == "tcp");
+        ports.filter_map(|port| port.target.try_into().ok()).collect()
+    }
+}
+
+/// A port forward, awaiting confirmation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ForwardPlan {
+    cluster: ClusterNo,
+    pub target: ForwardTarget,
+    pub ports: Vec<PortMapping>,
+}
+
+/// A forward that the user has confirmed. Only [`ForwardPlan::approve`] can create it.
+#[derive(Clone, Debug)]
+pub struct ApprovedForward(ForwardPlan);
+
+impl ApprovedForward {
+    pub fn plan(&self) -> &ForwardPlan {
+        &self.0
+    }
+}
+
+impl ForwardPlan {
+    /// Plans a forward of `ports` to `target`.
+    ///
+    /// # Errors
+    /// Fails if there are no ports, too many, or the same local port twice.
+    pub fn new(
+        cluster: ClusterNo,
+        target: ForwardTarget,
+        ports: Vec<PortMapping>,
+    ) -> Result<Self, ForwardRefusal> {
+        if !(1..=MAX_PORTS).contains(&ports.len()) {
+            return Err(ForwardRefusal::PortCount);
+        }
+        for (index, port) in ports.iter().enumerate() {
+            if port.local > 0 && ports[..index].iter().any(|other| other.local == port.local) {
+                return Err(ForwardRefusal::DuplicatePort(port.local));
+            }
+        }
+        Ok(Self { cluster, target, ports })
+    }
+
+    /// Returns the cluster that the target belongs to.
+    pub fn cluster(&self) -> ClusterNo {
+        self.cluster
+    }
+
+    /// Returns the equivalent skep command. Docker has none.
+    pub fn command(&self) -> String {
+        let ports: Vec<String> = self.ports.iter().map(PortMapping::to_string).collect();
+        format!("skep port-forward {} {}", shell_quote(&self.target.name), ports.join(" "))
+    }
+
+    pub fn preview(&self) -> Preview {
+        let name = &self.target.name;
+        let summary = match self.target.task {
+            Some(_) => "The forward ends when the task stops.",
+            None => "The forward follows the service across restarts and moves.",
+        };
+        let line = |port: &PortMapping| {
+            PreviewLine::Item(match port.local {
+                0 => format!("a free port on 127.0.0.1 → {name}:{}", port.remote),
+                local => format!("127.0.0.1:{local} → {name}:{}", port.remote),
+            })
+        };
+        let notes = [
+            "Every user of this machine can connect. The forward is recorded in the audit log.",
+            "If the port can't be reached from the node, skep starts a helper container. The \
+             server then sees a client on localhost, which some trust without a password.",
+        ];
+        Preview {
+            warnings: notes.map(|note| (Severity::Note, note.to_owned())).into(),
+            changes: self.ports.iter().map(line).collect(),
+            commands: vec![self.command()],
+            confirm: Some(ConfirmMode::Yes),
+            confirm_name: Some(name.clone()),
+            verb: "forward",
+            ..Preview::new(&format!("forward to {name}"), summary)
+        }
+    }
+
+    /// Approves the plan for execution.
+    ///
+    /// # Errors
+    /// Fails if the grant is for another cluster or the confirmation is wrong.
+    pub fn approve(
+        self,
+        grant: &ShellGrant,
+        confirmation: &Confirmation,
+    ) -> Result<ApprovedForward, ApprovalError> {
+        let mode = ConfirmMode::Yes.for_grant(grant, &self.target.name);
+        mode.check(self.cluster, grant, confirmation)?;
+        Ok(ApprovedForward(self))
+    }
+}

@@ -1,0 +1,86 @@
+//! Opens TCP connections from the remote host through a ControlMaster, as `ssh -W` does.
+//!
+//! skep sends the request itself (see `PROTOCOL.mux` in OpenSSH), because `ssh -W` doesn't report
+//! when the connection is established, and costs a process per connection.
+
+use std::{
+    io::{self, IoSlice},
+    mem::MaybeUninit,
+    net::SocketAddr,
+    os::{fd::AsFd, unix::net},
+    path::Path,
+};
+
+use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt, Interest},
+    net::UnixStream,
+};
+
+use super::node_network::Tunnel;
+
+const HELLO: u32 = 0x0000_0001;
+const PROTOCOL_VERSION: u32 = 4;
+const NEW_STDIO_FORWARD: u32 = 0x1000_0008;
+const SESSION_OPENED: u32 = 0x8000_0006;
+/// The maximum size of a message from the master.
+const MAX_MESSAGE_BYTES: u32 = 64 << 10;
+
+/// Connects to `address` through the master that listens on the socket `control`.
+pub(super) async fn open(control: &Path, address: SocketAddr) -> io::Result<Tunnel> {
+    let mut master = UnixStream::connect(control).await?;
+    send(&mut master, &[&HELLO.to_be_bytes(), &PROTOCOL_VERSION.to_be_bytes()]).await?;
+    if receive_type(&mut master).await? != HELLO {
+        return Err(io::Error::other("unexpected response from ssh"));
+    }
+    let host = address.ip().to_string();
+    let (request_id, reserved) = (0_u32.to_be_bytes(), 0_u32.to_be_bytes());
+    let (host_len, port) = (host.len() as u32, u32::from(address.port()));
+    let request: [&[u8]; 6] = [
+        &NEW_STDIO_FORWARD.to_be_bytes(),
+        &request_id,
+        &reserved,
+        &host_len.to_be_bytes(),
+        host.as_bytes(),
+        &port.to_be_bytes(),
+    ];
+    send(&mut master, &request).await?;
+    // ssh ends a direction by closing its descriptor, so each direction needs its own socket.
+    let writer = pass_socket(&master).await?;
+    let reader = pass_socket(&master).await?;
+    if receive_type(&mut master).await? != SESSION_OPENED {
+        return Err(io::ErrorKind::ConnectionRefused.into());
+    }
+    Ok(Tunnel { reader: Box::new(reader), writer: Box::new(writer), lifeline: Some(master) })
+}
+
+async fn send(master: &mut UnixStream, fields: &[&[u8]]) -> io::Result<()> {
+    let body = fields.concat();
+    master.write_all(&[&(body.len() as u32).to_be_bytes()[..], &body].concat()).await
+}
+
+/// Reads one message and returns its type.
+async fn receive_type(master: &mut UnixStream) -> io::Result<u32> {
+    let len = master.read_u32().await?;
+    if !(4..=MAX_MESSAGE_BYTES).contains(&len) {
+        return Err(io::Error::other("unexpected response from ssh"));
+    }
+    let message_type = master.read_u32().await?;
+    master.read_exact(&mut vec![0; len as usize - 4]).await?;
+    Ok(message_type)
+}
+
+/// Creates a pair of sockets, passes one to the master and returns the other.
+async fn pass_socket(master: &UnixStream) -> io::Result<UnixStream> {
+    let (ours, theirs) = net::UnixStream::pair()?;
+    let send = || {
+        let descriptors = [theirs.as_fd()];
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+        let mut ancillary = SendAncillaryBuffer::new(&mut space);
+        ancillary.push(SendAncillaryMessage::ScmRights(&descriptors));
+        Ok(sendmsg(master, &[IoSlice::new(&[0])], &mut ancillary, SendFlags::empty())?)
+    };
+    master.async_io(Interest::WRITABLE, send).await?;
+    ours.set_nonblocking(true)?;
+    UnixStream::from_std(ours)
+}

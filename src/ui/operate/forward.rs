@@ -1,0 +1,136 @@
+//! Starts and stops port forwards, and tracks the open ones.
+
+use super::Operator;
+use crate::{
+    action::plan::{ApprovedForward, ForwardTarget, PortMapping},
+    cluster::{Subject, Timestamp},
+    session::{Command, ForwardEvent, ForwardTraffic, Token},
+    ui::{
+        app::cluster::Cluster,
+        popup::{Popup, forward::ForwardPrompt},
+    },
+};
+
+/// A forward that is starting or running.
+#[derive(Clone, Debug)]
+pub(in crate::ui) struct OpenForward {
+    pub token: Token,
+    /// The name of the service or the task.
+    pub target: String,
+    pub ports: Vec<PortMapping>,
+    /// The current task and its node, or `None` while the forward is starting.
+    pub task: Option<(String, String)>,
+    pub traffic: ForwardTraffic,
+    /// The last error, until the forward moves to another task or receives data again.
+    pub error: Option<String>,
+    pub started_at: Timestamp,
+}
+
+impl Operator<'_> {
+    /// Prompts for the ports to forward to the service or task that `subject` stands for.
+    pub(in crate::ui) fn prompt_for_forward(&mut self, subject: Option<&Subject>) {
+        let query = match subject {
+            Some(Subject::Service(id)) => Some(id.to_string()),
+            other => other.and_then(|s| self.cluster.model.task_of(s)).map(|id| id.to_string()),
+        };
+        let Some(query) = query else {
+            return self.cluster.show_toast("Select a service or a task to forward a port to.");
+        };
+        let (token, store) = (self.cluster.new_token(), self.cluster.model.live());
+        let target = match ForwardTarget::find(&query, store) {
+            Ok(target) => target,
+            Err(reason) => return self.cluster.show_toast(reason.to_string()),
+        };
+        // The manager's own node needs no login.
+        let running = store.tasks_of(&target.service).filter(|task| store.is_running(task));
+        let container = running
+            .filter_map(|task| task.node.clone().zip(task.container.clone()))
+            .min_by_key(|(node, _)| node.as_str() != &*store.info().manager_id);
+        let ports = target.published_ports(store);
+        self.popups.push(Popup::Forward(ForwardPrompt::new(token, target, ports)));
+        if let Some((node, container)) = container {
+            self.cluster.send_command(Command::ExposedPorts(token, node, container));
+        }
+    }
+
+    pub(in crate::ui) fn handle_exposed_ports(&mut self, token: Token, ports: Vec<u16>) {
+        if let Some(Popup::Forward(prompt)) = self.popups.last_mut()
+            && prompt.token == token
+        {
+            prompt.offer(ports);
+        }
+    }
+
+    pub(in crate::ui) fn start_forward(&mut self, approved: ApprovedForward) {
+        self.popups.clear();
+        let (token, plan) = (self.cluster.new_token(), approved.plan());
+        let forward = OpenForward {
+            token,
+            target: plan.target.name.clone(),
+            ports: plan.ports.clone(),
+            task: None,
+            traffic: ForwardTraffic::default(),
+            error: None,
+            started_at: self.cluster.manager_now(),
+        };
+        self.cluster.forwards.push(forward);
+        self.cluster.send_command(Command::Forward(token, Box::new(approved)));
+    }
+}
+
+impl Cluster {
+    pub(in crate::ui) fn handle_forward_event(&mut self, token: Token, event: ForwardEvent) {
+        let Some(forward) = self.forwards.iter_mut().find(|f| f.token == token) else { return };
+        let name = forward.target.clone();
+        match event {
+            ForwardEvent::Listening(ports) => {
+                forward.ports = ports;
+                let local = forward.local_addresses();
+                self.show_toast(format!("Forwarding {local} to {name}. :forwards lists it."));
+            }
+            ForwardEvent::Task { name, host } => {
+                (forward.task, forward.error) = (Some((name, host)), None);
+            }
+            ForwardEvent::Traffic(traffic) => {
+                if traffic.received > forward.traffic.received {
+                    forward.error = None;
+                }
+                forward.traffic = traffic;
+            }
+            ForwardEvent::Failed(error) => {
+                let message = error.to_string();
+                if forward.error.replace(message.clone()).as_ref() != Some(&message) {
+                    self.show_warning(format!("Forward to {name}: {message}"));
+                }
+            }
+            ForwardEvent::Ended(error) => {
+                self.forwards.retain(|forward| forward.token != token);
+                self.show_warning(format!("Not forwarding to {name}: {error}"));
+            }
+        }
+    }
+
+    /// Stops the forwards for which `is_selected` returns true.
+    pub(in crate::ui) fn stop_forwards(&mut self, is_selected: impl Fn(Token) -> bool) {
+        let stopped: Vec<_> = self.forwards.extract_if(.., |f| is_selected(f.token)).collect();
+        for forward in stopped {
+            self.send_command(Command::StopForward(forward.token));
+        }
+    }
+}
+
+impl OpenForward {
+    /// Returns the addresses that the forward listens on, such as `127.0.0.1:8080,8443`.
+    pub fn local_addresses(&self) -> String {
+        format!("127.0.0.1:{}", self.join_ports(|port| port.local))
+    }
+
+    /// Returns the target with its ports, such as `web:80,443`.
+    pub fn remote_addresses(&self) -> String {
+        format!("{}:{}", self.target, self.join_ports(|port| port.remote))
+    }
+
+    fn join_ports(&self, side: fn(&PortMapping) -> u16) -> String {
+        self.ports.iter().map(|port| side(port).to_string()).collect::<Vec<_>>().join(",")
+    }
+}

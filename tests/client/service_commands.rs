@@ -1,0 +1,163 @@
+//! `skep service`, `skep network create|rm` and their completions, against the simulated Swarm.
+
+use std::os::unix::net::UnixListener;
+
+use serde_json::Value;
+use skep::demo::Demo;
+
+use crate::{host, run, serve, skep};
+
+async fn skep_at(demo: &Demo, line: &str) -> (i32, String, String) {
+    skep(&Vec::from_iter(["-H", &host(demo)].into_iter().chain(line.split(' ')))).await
+}
+
+async fn json(demo: &Demo, line: &str) -> Value {
+    let (code, out, err) = skep_at(demo, &format!("{line} --json")).await;
+    assert_eq!(code, 0, "{line}: {err}");
+    serde_json::from_str(&out).unwrap()
+}
+
+async fn spec(demo: &Demo, name: &str) -> Value {
+    json(demo, &format!("service inspect {name} --reveal")).await[0]["Spec"].take()
+}
+
+async fn succeed(demo: &Demo, line: &str) {
+    let (code, out, err) = skep_at(demo, line).await;
+    assert_eq!(code, 0, "{line}: {out}{err}");
+}
+
+fn count_writes(demo: &Demo) -> usize {
+    demo.requests().iter().filter(|request| !request.starts_with("GET ")).count()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn listings_apply_filters() {
+    let (demo, _dir) = serve("calm", &[]);
+    let listed =
+        json(&demo, "service ls -f name=shop_web -f name=shop_api -f mode=replicated").await;
+    let names: Vec<_> = listed["services"].as_array().unwrap().iter().map(|s| &s["name"]).collect();
+    assert_eq!(names, ["shop_api", "shop_web"]);
+    let (_, ids, _) =
+        skep_at(&demo, "service ls -q -f name=shop_api -f label=com.docker.stack.namespace=shop")
+            .await;
+    assert_eq!(ids.trim(), listed["services"][0]["id"]);
+    assert_eq!(
+        skep_at(&demo, "service ls -q -f label=com.docker.stack.namespace -f label=x").await.1,
+        ""
+    );
+    let tasks = json(&demo, &format!("service ps {} -f desired-state=running", &ids[..12])).await;
+    assert_eq!(tasks["tasks"].as_array().unwrap().len() as u64, listed["services"][0]["desired"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scale_waits_for_each_service() {
+    let (demo, _dir) = serve("calm", &[]);
+    succeed(&demo, "service scale --yes shop_api=1 shop_web=4").await;
+    let listed = json(&demo, "service ls -f name=shop_api -f name=shop_web").await;
+    assert_eq!(
+        [0, 1].map(|index| listed["services"][index]["running"].as_u64()),
+        [Some(1), Some(4)]
+    );
+    succeed(&demo, "service scale --yes shop_api=1 shop_web=4").await;
+    assert_eq!(count_writes(&demo), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn update_masks_secrets_and_rollback_undoes_it() {
+    let (demo, _dir) = serve("calm", &[]);
+    let before = spec(&demo, "shop_api").await;
+    let update = "service update -yd --env-add DB_PASSWORD=hunter22 --limit-memory 1G shop_api";
+    let (code, out, err) = skep_at(&demo, update).await;
+    assert!(code == 0 && !format!("{out}{err}").contains("hunter22"), "{out}{err}");
+    let after = spec(&demo, "shop_api").await;
+    assert_eq!(after["TaskTemplate"]["Resources"]["Limits"]["MemoryBytes"], 1 << 30);
+    assert!(after.to_string().contains("hunter22"));
+    assert!(!skep_at(&demo, "service inspect shop_api").await.1.contains("hunter22"));
+    succeed(&demo, update).await;
+    assert_eq!(count_writes(&demo), 1, "a repeated update must keep the previous spec");
+    succeed(&demo, "service rollback -yd shop_api").await;
+    assert_eq!(spec(&demo, "shop_api").await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_or_unconfirmed_commands_write_nothing() {
+    let (demo, _dir) = serve("calm", &[]);
+    for (line, expected) in [
+        ("service update -y shop_api", 64),
+        ("service update -y --credential-spec x shop_api", 64),
+        ("service update -y --limit-memory lots shop_api", 64),
+        ("service update -y --log-opt a=b shop_api", 64),
+        ("service update -y --no-healthcheck --health-retries 2 shop_api", 64),
+        ("service update -y --force --canary --detach shop_api", 64),
+        ("service update -y --secret-add missing shop_api", 1),
+        ("service update -y --force --read-only shop_api", 4),
+        ("service update --force --dry-run --read-only shop_api", 0),
+        ("service update --force shop_api", 1),
+        ("service scale -y shop_api", 64),
+        ("service scale -y shop_api=1 shop_api=2", 64),
+        ("service scale -y shop_api=1 missing=2", 1),
+        ("service scale -y shop_api=1 shop_web=-99", 1),
+        ("service rm -y --fail-on warning shop_api", 1),
+        ("service ls -f color=red", 64),
+        ("network create -y shop_net", 1),
+        ("network create -y --gateway 10.9.9.1 new", 1),
+        ("network create -y --subnet 10.0.0.0/16 --fail-on warning new", 1),
+        ("network create -y --driver bridge new", 64),
+        ("network rm -y shop_net", 1),
+    ] {
+        let (code, out, err) = skep_at(&demo, line).await;
+        assert_eq!((code, count_writes(&demo)), (expected, 0), "{line}: {out}{err}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn network_is_created_attached_and_removed() {
+    let (demo, _dir) = serve("calm", &[]);
+    let create = "network create -y --fail-on warning --subnet 10.200.0.0/24 -o encrypted new";
+    succeed(&demo, create).await;
+    succeed(&demo, "service update -yd --network-add new shop_api").await;
+    let snapshot = json(&demo, "snapshot").await;
+    let networks = snapshot["clusters"][0]["networks"].as_array().unwrap();
+    let new = networks.iter().find(|network| network["name"] == "new").unwrap();
+    assert_eq!(new["subnets"][0], "10.200.0.0/24");
+    assert_eq!((&new["encrypted"], &new["services"][0]), (&true.into(), &"shop_api".into()));
+    succeed(&demo, "network create -y spare").await;
+    succeed(&demo, "network rm -y spare").await;
+    assert_eq!(skep_at(&demo, "network rm -y spare").await.0, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn completions_offer_the_names_that_fit_the_argument() {
+    let (demo, dir) = serve("calm", &[]);
+    let host = host(&demo);
+    for (line, expected) in [
+        ("service update --env-add A=1 shop_a", "shop_api\n"),
+        ("service ps shop_web shop_a", "shop_api\n"),
+        ("port-forward shop_a", "shop_api\n"),
+        ("port-forward shop_api ", ""),
+        ("stack rm sh", "shop\n"),
+        ("silence add --stack sh", "shop\n"),
+        ("network rm shop_n", "shop_net\n"),
+        ("network create shop_n", ""),
+        ("service update --image ", ""),
+        ("service ", ""),
+    ] {
+        let (code, out, _) = skep(&["__complete", &format!("skep -H {host} {line}")]).await;
+        assert_eq!((code, out.as_str()), (0, expected), "{line}");
+    }
+    let nodes = skep(&["__complete", &format!("skep node drain -H{host} ")]).await.1;
+    let snapshot = json(&demo, "snapshot").await;
+    assert_eq!(nodes.lines().count(), snapshot["clusters"][0]["nodes"].as_array().unwrap().len());
+
+    let script = r#"source <("$0" completions bash); COMP_LINE=$1; COMP_POINT=${#1}; _skep "$0"; echo $COMPREPLY"#;
+    let line = format!("skep -H {host} logs shop_a");
+    assert_eq!(
+        run("bash", &["-c", script, env!("CARGO_BIN_EXE_skep"), &line]).await.1,
+        "shop_api\n"
+    );
+
+    let silent = dir.path().join("silent.sock");
+    let _listener = UnixListener::bind(&silent).unwrap();
+    let line = format!("skep -H unix://{} logs ", silent.display());
+    assert_eq!(skep(&["__complete", &line]).await, (0, String::new(), String::new()));
+}

@@ -1,0 +1,91 @@
+//! Tests port forwards to the bridge address and through a helper container.
+
+use super::{
+    forward_process::{ForwardProcess, exchange},
+    lab::{Lab, wait},
+    node_reach::config,
+    reach::Ssh,
+    tui::LONG_TIMEOUT,
+};
+
+/// Port 7000 responds once its input has ended, with the number of bytes, the service and the node.
+/// Port 7001 is an HTTP server that listens only on 127.0.0.1.
+const SERVER: &str = "echo private >/index.html; httpd -p 127.0.0.1:7001; \
+    exec nc -ll -p 7000 -e sh -c 'echo $(busybox wc -c) $WHO'";
+const HTTP_GET: &[u8] = b"GET / HTTP/1.0\r\n\r\n";
+
+fn create_server(lab: &Lab, name: &str, node: u32, network: &str) {
+    let options = format!(
+        "service create --detach --no-resolve-image --name {name} --network {network} \
+         --stop-signal KILL --constraint node.hostname==node{node} \
+         --env WHO={{{{.Service.Name}}}}@{{{{.Node.Hostname}}}} lab/app:1.0 sh -c"
+    );
+    lab.docker(1, &options.split_whitespace().chain([SERVER]).collect::<Vec<_>>());
+}
+
+fn helpers(lab: &Lab, node: u32) -> usize {
+    lab.docker(node, &["ps", "--all", "--quiet", "--filter", "label=skep.forward"]).lines().count()
+}
+
+fn wait_for_response(port: u16, request: &[u8], ending: &str) {
+    wait(LONG_TIMEOUT, ending, || exchange(port, request).is_ok_and(|text| text.ends_with(ending)));
+}
+
+pub fn forward_follows_its_service_and_no_other(lab: &Lab) {
+    let ssh = Ssh::new(&[lab]);
+    let (endpoint, env) = (lab.endpoint(1), ssh.env());
+    let start = |settings: &str, target: &str, ports: &[u16]| {
+        let config = config(&ssh, lab, &format!("ssh = \"root@{{addr}}\"\n{settings}"), &[]);
+        let options = ["--config", &config, "-H", &endpoint];
+        ForwardProcess::start(&ssh.path(""), (&options, &env), target, ports)
+    };
+    lab.docker(1, &["network", "create", "--driver=overlay", "open"]);
+    lab.docker(1, &["network", "create", "--driver=overlay", "--internal", "closed"]);
+    create_server(lab, "store", 4, "open");
+    create_server(lab, "vault", 3, "closed");
+    lab.wait_for_replicas("store", "1");
+    lab.wait_for_replicas("vault", "1");
+
+    // Without a helper image, only the bridge address works.
+    let direct = start("debug_image = \"missing\"", "store", &[7000, 7001]);
+    wait_for_response(direct.ports[0], &[0; 3_000_000], "3000000 store@node4\n");
+    assert_eq!(exchange(direct.ports[1], HTTP_GET).unwrap_or_default(), "");
+    wait(LONG_TIMEOUT, "the missing image", || direct.log().contains("debug_image missing"));
+
+    let internal = start("debug_image = \"lab/app:1.1\"", "vault", &[7000, 7001, 7002]);
+    wait_for_response(internal.ports[0], &[0; 3_000_000], "3000000 vault@node3\n");
+    wait_for_response(internal.ports[1], HTTP_GET, "private\n");
+    assert_eq!(exchange(internal.ports[2], b"").unwrap_or_default(), "");
+    wait(LONG_TIMEOUT, "the refusal", || internal.log().contains("port 7002"));
+    assert_eq!(helpers(lab, 3), 1);
+    drop(internal);
+    wait(LONG_TIMEOUT, "the helper of a killed skep to remove itself", || helpers(lab, 3) == 0);
+
+    // Another service takes the lowest free address on the node, which `store` has just released.
+    let mut pinned = start("", "store.1", &[7000]);
+    lab.docker(1, &["service", "scale", "--detach", "store=0"]);
+    wait(LONG_TIMEOUT, "the task to stop", || {
+        lab.docker(4, &["ps", "-qf", "name=store"]).is_empty()
+    });
+    create_server(lab, "other", 4, "open");
+    wait(LONG_TIMEOUT, "the other service to start", || {
+        assert_eq!(exchange(direct.ports[0], b"x").unwrap_or_default(), "");
+        !lab.docker(4, &["ps", "-qf", "name=other"]).is_empty()
+    });
+    lab.wait_for_replicas("other", "1");
+    assert_eq!(exchange(direct.ports[0], b"x").unwrap_or_default(), "");
+    wait(LONG_TIMEOUT, "the forward to the stopped task to end", || pinned.exit_code() == Some(1));
+
+    let update = "service update --detach --replicas 1 --constraint-rm node.hostname==node4 \
+                  --constraint-add node.hostname==node5 store";
+    lab.docker(1, &update.split_whitespace().collect::<Vec<_>>());
+    wait_for_response(direct.ports[0], b"moved", "5 store@node5\n");
+    assert_eq!(direct.interrupt(), Some(130));
+    lab.docker(1, &["service", "rm", "store", "vault", "other"]);
+    for network in ["open", "closed"] {
+        wait(LONG_TIMEOUT, network, || {
+            lab.try_docker(1, &["network", "rm", network]).status.success()
+        });
+    }
+    ssh.assert_no_leftovers();
+}
