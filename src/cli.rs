@@ -745,6 +745,15 @@ pub enum StackCommand {
         #[arg(long)]
         json: bool,
     },
+    /// Print a running stack as a Compose file
+    Export {
+        /// Stack name
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// Write DIR/compose.yml and the config files instead
+        #[arg(long, short, value_name = "DIR")]
+        output: Option<PathBuf>,
+    },
     /// List the tasks of a stack
     #[command(mut_args = allow_explicit_bool)]
     Ps {
@@ -843,6 +852,12 @@ pub struct StackFiles {
     /// Read variables for the Compose files from FILE, such as .env (can be repeated)
     #[arg(long = "env-file", value_name = "FILE")]
     pub env_files: Vec<PathBuf>,
+    /// Read the files with Docker Compose, and deploy in the order of depends_on
+    #[arg(long)]
+    pub compose_spec: bool,
+    /// Enable the services of this Compose profile (can be repeated)
+    #[arg(long = "profile", value_name = "NAME")]
+    pub profiles: Vec<String>,
     /// Remove services that are not in the Compose files
     #[arg(long)]
     pub prune: bool,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{
     execute::{Executor, Outcome, StepEvent, find},
+    follow::is_intact,
     plan::{ApprovedStack, CreatedIds, CredentialHasher, ReadBack, StackObject, Step, Target},
 };
 use crate::{
@@ -18,6 +19,10 @@ enum MissingObject {
     Removed(StackObject, String),
     #[error("{kind} {1}: {2}", kind = .0.as_str())]
     Unreadable(StackObject, String, String),
+}
+
+fn writes_service_spec(step: &Step) -> bool {
+    step.target.kind() == StackObject::Service.as_str() && !step.after.is_null()
 }
 
 impl Executor {
@@ -45,10 +50,15 @@ impl Executor {
                 stop_reason.get_or_insert(error.to_string());
             }
         }
+        let all_steps = plan.steps();
+        let is_last_stage = earlier_steps.len() + steps.len() == all_steps.len();
         let mut marker = match plan.is_deploy() {
-            true => self.mark_deploy_started(&plan.stack, &deploy, &steps),
+            true => self.mark_deploy_started(&plan.stack, &deploy, &all_steps),
             false => None,
         };
+        for _ in &earlier_steps {
+            marker.iter_mut().for_each(DeployProgressFile::record_write);
+        }
         let (mut hasher, mut fingerprints) = (CredentialHasher::new(&plan.swarm), BTreeMap::new());
         for mut step in steps {
             if let Some(reason) = &stop_reason {
@@ -65,8 +75,7 @@ impl Executor {
                 continue;
             }
             marker.iter_mut().for_each(DeployProgressFile::record_write);
-            let is_service = step.target.kind() == StackObject::Service.as_str();
-            if is_service && !step.after.is_null() && plan.is_new_deploy() {
+            if writes_service_spec(&step) && plan.is_new_deploy() {
                 // Read the spec back, because the plan lacks the IDs of newly created objects.
                 if let ReadBack::Found(current) = find(self.engine(), &step.target).await {
                     deployed.extend(current.to_deploy_record(&deploy));
@@ -83,7 +92,20 @@ impl Executor {
         if !fingerprints.is_empty() {
             self.persist(Record::CredentialFingerprints(fingerprints));
         }
-        if stop_reason.is_none() {
+        if stop_reason.is_none() && !is_last_stage {
+            // The deploy counts as running for as long as its marker is open.
+            approved.hold(marker);
+        } else if stop_reason.is_none() {
+            for step in &earlier_steps {
+                // Someone else may have changed the service while the deploy was waiting.
+                if writes_service_spec(step)
+                    && plan.is_new_deploy()
+                    && let ReadBack::Found(current) = find(self.engine(), &step.target).await
+                    && is_intact(step, &current.spec)
+                {
+                    deployed.extend(current.to_deploy_record(&deploy));
+                }
+            }
             // Only a complete deploy can serve as a rollback target or as a drift baseline.
             self.persist(Record::Specs(deployed));
             plan.undone.clone().into_iter().for_each(|undone| self.persist(Record::Undone(undone)));

@@ -126,10 +126,10 @@ fn print_sanitized(error: &clap::Error) -> io::Result<()> {
 }
 
 /// Creates a file that only the user can read. Never overwrites an existing file.
-pub(super) fn write_new_file(path: &Path, text: &str) -> io::Result<()> {
+pub(super) fn write_new_file(path: &Path, content: impl AsRef<[u8]>) -> io::Result<()> {
     let mut options = std::fs::OpenOptions::new();
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let result = options.write(true).create_new(true).open(path)?.write_all(text.as_bytes());
+    let result = options.write(true).create_new(true).open(path)?.write_all(content.as_ref());
     // Remove a partial file. It would look complete, and it would make a retry fail.
     result.inspect_err(|_| drop(std::fs::remove_file(path)))
 }

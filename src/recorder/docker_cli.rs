@@ -19,7 +19,10 @@ use super::{
     input::{BufferedInputs, STDIN},
     variables::Variables,
 };
-use crate::text::{clean, format_duration_exact, shell_quote, truncate_message};
+use crate::{
+    action::plan::ATTACHMENT_DIR_VARIABLE,
+    text::{clean, format_duration_exact, shell_quote, truncate_message},
+};
 
 /// The CLI is considered hung if it sends no request for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -51,10 +54,16 @@ pub struct DeployOptions {
     pub registry_auth: bool,
     /// `always`, `changed` or `never`.
     pub resolve_image: Option<String>,
+    /// Whether Docker Compose resolves the files, and the deploy honors `depends_on`.
+    pub compose_spec: bool,
+    /// The Compose profiles to enable.
+    pub profiles: Vec<String>,
     /// The working directory. Defaults to the current directory.
     pub dir: Option<PathBuf>,
     /// The contents of pipes. See [`DeployOptions::buffer_pipes`].
     pub buffered: BufferedInputs,
+    /// Files to put in the directory that [`ATTACHMENT_DIR_VARIABLE`] names.
+    pub attachments: BufferedInputs,
 }
 
 impl DeployOptions {
@@ -86,7 +95,8 @@ impl DeployOptions {
         let args = self.arguments(&self.files, false);
         let args: Vec<String> =
             args.iter().map(|word| shell_quote(&word.to_string_lossy())).collect();
-        let command = format!("docker {}", args.join(" "));
+        let program = if self.compose_spec { "# resolved by Docker Compose:" } else { "docker" };
+        let command = format!("{program} {}", args.join(" "));
         let env_files: Vec<_> =
             self.env_files.iter().map(|f| shell_quote(&f.to_string_lossy())).collect();
         if env_files.is_empty() {
@@ -115,6 +125,7 @@ impl DeployOptions {
         let files = files.map_err(|error| CliError::Socket(error.to_string()))?;
         let mut command = docker_command(socket, variables.iter());
         command.args(self.arguments(&files, detach));
+        command.env(ATTACHMENT_DIR_VARIABLE, socket.with_file_name(""));
         command.stdin(if stdin.is_some() { Stdio::piped() } else { Stdio::null() });
         if let Some(dir) = dir {
             command.current_dir(dir);
@@ -132,13 +143,16 @@ impl DeployOptions {
 
     /// Returns the paths to pass to the Docker CLI.
     ///
-    /// Buffered files after the first are written to the socket's private directory and are removed
-    /// with it.
+    /// Attachments, and buffered files after the first, are written to the socket's private
+    /// directory and are removed with it.
     fn stage_files(&self, socket: &Path, changes_dir: bool) -> std::io::Result<Vec<PathBuf>> {
+        for (name, contents) in self.attachments.iter() {
+            std::fs::write(socket.with_file_name(name), contents)?;
+        }
         let stage = |(index, file): (usize, &PathBuf)| match self.buffered.get(file) {
             Some(_) if index == 0 => Ok(STDIN.into()),
             Some(contents) => {
-                let path = socket.with_file_name(format!("compose-{index}.yml"));
+                let path = staged_path(socket, index);
                 std::fs::write(&path, contents).map(|()| path)
             }
             None if changes_dir => std::path::absolute(self.resolve(file)),
@@ -146,6 +160,11 @@ impl DeployOptions {
         };
         self.files.iter().enumerate().map(stage).collect()
     }
+}
+
+/// Returns where the copy of a buffered Compose file is stored while Docker reads it.
+pub(super) fn staged_path(socket: &Path, index: usize) -> PathBuf {
+    socket.with_file_name(format!("compose-{index}.yml"))
 }
 
 /// Returns a `docker` command that runs in its own process group and connects only to `socket`.
@@ -187,6 +206,18 @@ pub enum CliError {
         /// Docker's error message.
         message: String,
     },
+    /// The Docker CLI rejected files that use settings of the Compose Specification.
+    #[error("{}. Add --compose-spec to use {}", error.to_string().trim_end_matches('.'), keys.join(", "))]
+    NeedsComposeSpec {
+        error: Box<CliError>,
+        /// The settings that only Docker Compose reads.
+        keys: Vec<&'static str>,
+    },
+    /// The Docker CLI has no Compose plugin.
+    #[error(
+        "--compose-spec needs Docker Compose 2 or newer. Install the plugin (docker-compose-plugin), so that `docker compose version` works"
+    )]
+    ComposeMissing,
     /// skep can't read a Compose file or an env file.
     #[error("{file}: {reason}")]
     Input {
@@ -338,7 +369,7 @@ fn is_boilerplate(line: &str) -> bool {
 
 /// Joins the CLI's output into one line per warning. Warnings about missing image digests are
 /// dropped, because the plan reports those for each service.
-fn warnings(lines: &[String]) -> Vec<String> {
+pub(super) fn warnings(lines: &[String]) -> Vec<String> {
     let mut out: Vec<String> = Vec::new();
     // A warning about a missing digest spans four lines.
     let (mut starts_paragraph, mut digest_lines_left) = (true, 0);

@@ -40,9 +40,23 @@ impl BufferedInputs {
     pub(super) fn get(&self, file: &Path) -> Option<&Bytes> {
         self.0.get(file)
     }
+
+    pub(super) fn insert(&mut self, file: PathBuf, contents: Bytes) {
+        self.0.insert(file, contents);
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&PathBuf, &Bytes)> {
+        self.0.iter()
+    }
 }
 
 impl DeployOptions {
+    /// Returns a deploy of a Compose file that exists only in memory.
+    pub fn from_text(stack: &str, text: String) -> Self {
+        let buffered = BufferedInputs([(STDIN.into(), text.into())].into());
+        Self { stack: stack.to_owned(), files: vec![STDIN.into()], buffered, ..Self::default() }
+    }
+
     /// Reads standard input and all pipes among the files into memory.
     ///
     /// # Errors

@@ -5,6 +5,7 @@
 //! Compose parser, and a plan contains exactly what the user's CLI would send.
 
 mod cleanup;
+mod compose;
 mod docker_cli;
 mod env_file;
 mod input;
@@ -32,7 +33,10 @@ use self::{
     variables::Variables,
 };
 use crate::{
-    action::plan::{Recording, StackObject, StackWarning, ignored_key_warnings, unused_networks},
+    action::plan::{
+        Recording, StackObject, StackWarning, compose_spec_keys, ignored_key_warnings,
+        unused_networks,
+    },
     engine::Engine,
 };
 
@@ -46,6 +50,30 @@ const MAX_NETWORK_LOOKUPS: usize = 50;
 pub async fn record(engine: &Engine, deploy: &DeployOptions) -> Result<Recording, CliError> {
     deploy.reject_devices().await?;
     let variables = &Variables::load(deploy).await?;
+    if deploy.compose_spec {
+        return compose::record(engine, deploy, variables).await;
+    }
+    let recorded = record_files(engine, deploy, variables).await;
+    let files = compose_texts(deploy).await;
+    let mut recording = recorded.map_err(|error| match (error, compose_spec_keys(&files)) {
+        (error @ CliError::InvalidFiles { .. }, keys) if !keys.is_empty() => {
+            CliError::NeedsComposeSpec { error: Box::new(error), keys }
+        }
+        (error, _) => error,
+    })?;
+    recording.warnings.extend(extra_warnings(&files));
+    let unset = variables.find_unset(deploy, &files).await;
+    recording.warnings.extend((!unset.is_empty()).then_some(StackWarning::UnsetVariables(unset)));
+    recording.command = deploy.command();
+    Ok(recording)
+}
+
+/// Records the deploy of files in the stack format.
+async fn record_files(
+    engine: &Engine,
+    deploy: &DeployOptions,
+    variables: &Variables,
+) -> Result<Recording, CliError> {
     let (mut recorded, mut detach) = (record_once(engine, deploy, variables, true).await, true);
     if recorded.as_ref().is_err_and(CliError::is_detach_unsupported) {
         // Check the version only when needed, because it takes half as long as a small deploy.
@@ -62,11 +90,6 @@ pub async fn record(engine: &Engine, deploy: &DeployOptions) -> Result<Recording
         recording.warnings.push(StackWarning::WaitedForRemoval { duration: waited });
     }
     recording.foreign_networks = foreign_networks(engine, &recording).await;
-    let files = compose_texts(deploy).await;
-    recording.warnings.extend(extra_warnings(&files));
-    let unset = variables.find_unset(deploy, &files).await;
-    recording.warnings.extend((!unset.is_empty()).then_some(StackWarning::UnsetVariables(unset)));
-    recording.command = deploy.command();
     resolve_network_names(engine, &mut recording).await;
     Ok(recording)
 }

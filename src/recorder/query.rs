@@ -3,7 +3,7 @@
 
 use std::{ffi::OsString, path::Path, process::Stdio, time::Duration};
 
-use tokio::io::AsyncReadExt;
+use tokio::{io::AsyncReadExt, process::Command};
 
 use super::{
     CliError,
@@ -21,8 +21,9 @@ const MAX_OUTPUT_SIZE: u64 = 256 << 20;
 /// An address at which no engine can listen.
 const NO_SOCKET: &str = "/dev/null/docker.sock";
 
-/// The output of a successful command. It is not sanitized.
+/// The output of a command. It is not sanitized.
 pub struct QueryOutput {
+    pub is_success: bool,
     pub stdout: String,
     pub stderr: String,
 }
@@ -41,10 +42,21 @@ pub async fn query(engine: Option<&Engine>, args: &[OsString]) -> Result<QueryOu
     let mut command = docker_command(&path, []);
     // `stack config -c -` reads a Compose file from standard input.
     command.arg("stack").args(args).stdin(Stdio::inherit());
+    match capture(command, socket.as_ref()).await? {
+        output if output.is_success => Ok(output),
+        output => Err(CliError::Failed(truncate_message(output.stderr.trim()).into_owned())),
+    }
+}
+
+/// Runs `command` until it exits, and serves its requests on `socket`.
+pub(super) async fn capture(
+    mut command: Command,
+    socket: Option<&RecordingSocket>,
+) -> Result<QueryOutput, CliError> {
     let mut child = command.spawn().map_err(|error| CliError::Missing(error.to_string()))?;
     let group = ProcessGroup::led_by(&child);
     let serve = async {
-        match &socket {
+        match socket {
             Some(socket) => {
                 socket.serve_only(group.id());
                 socket.serve().await;
@@ -55,7 +67,8 @@ pub async fn query(engine: Option<&Engine>, args: &[OsString]) -> Result<QueryOu
     let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
     let run = async {
         let (stdout, stderr) = tokio::try_join!(read_output(stdout), read_output(stderr))?;
-        Ok::<_, std::io::Error>((child.wait().await?, QueryOutput { stdout, stderr }))
+        let is_success = child.wait().await?.success();
+        Ok::<_, std::io::Error>(QueryOutput { is_success, stdout, stderr })
     };
     let result = tokio::select! {
         biased;
@@ -63,10 +76,7 @@ pub async fn query(engine: Option<&Engine>, args: &[OsString]) -> Result<QueryOu
         result = tokio::time::timeout(TIMEOUT, run) => result.ok(),
     };
     match result {
-        Some(Ok((status, output))) if status.success() => Ok(output),
-        Some(Ok((_, output))) => {
-            Err(CliError::Failed(truncate_message(output.stderr.trim()).into_owned()))
-        }
+        Some(Ok(output)) => Ok(output),
         Some(Err(error)) => Err(CliError::Failed(error.to_string())),
         None => {
             Err(CliError::Failed(format!("no result after {}", format_duration_exact(TIMEOUT))))

@@ -40,6 +40,23 @@ impl Variables {
         self.0.iter()
     }
 
+    /// Returns the value that Docker Compose sees for `name`. It reads `.env` unless the deploy has
+    /// env files.
+    pub async fn compose_value(
+        &self,
+        deploy: &DeployOptions,
+        name: &str,
+    ) -> Result<Option<String>, CliError> {
+        let value = inherited(name).or_else(|| self.0.get(name).cloned());
+        if value.is_some() || !deploy.env_files.is_empty() {
+            return Ok(value);
+        }
+        let (path, mut variables) = (deploy.project_dir().join(".env"), BTreeMap::new());
+        let text = deploy.read_text(&path).await.unwrap_or_default();
+        env_file::load(&text, &mut variables, inherited).map_err(|e| unreadable(&path, e))?;
+        Ok(variables.remove(name))
+    }
+
     /// Replaces variable values in a Docker CLI message with `${NAME}`. The CLI's errors quote the
     /// values that it rejects.
     pub fn redact(&self, message: &str) -> String {

@@ -11,6 +11,7 @@ mod connection;
 mod content;
 mod drift;
 mod exit_feed;
+mod export;
 mod forward;
 mod jobs;
 mod load;
@@ -42,6 +43,7 @@ pub use connection::{
     selector::{Loader, Manager, Rating, Selected, SwarmScope},
 };
 pub use content::read_content;
+pub use export::read_stack;
 pub use forward::{ForwardError, ForwardEvent, ForwardTraffic, start_forward};
 pub use logs::ends::read_log_tails;
 pub use logs::{LogEvent, LogLine, LogQuery, ReadLogsError, read_logs};

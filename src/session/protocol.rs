@@ -19,7 +19,7 @@ use crate::{
         plan::{
             ApprovedForward, ApprovedPlan, ApprovedProbes, ApprovedShell, ApprovedStack,
             ApprovedSwarmChange, Document, ImageFacts, ImageQuery, PastDeploy, ReadBack, Recording,
-            ResolvedImage, ServiceHistory, SwarmReport, Target,
+            ResolvedImage, ServiceHistory, StackSource, SwarmReport, Target,
             cleanup::{ApprovedCleanup, RemovalReport, RetainedImages},
             task::ApprovedTaskPlan,
         },
@@ -172,6 +172,8 @@ pub enum Command {
     ReadBack(Token, Vec<Target>),
     /// Fetches a raw document for display.
     Raw(Token, RawKind, String),
+    /// Reads the objects of these stacks for an export.
+    ReadStacks(Token, Vec<String>),
     /// Records the actual outcome of a write whose outcome was unknown.
     RecordOutcome(Box<ResolvedOutcome>),
     /// Applies a plan.
@@ -383,6 +385,8 @@ pub enum Event {
     Drifts(Vec<Drift>),
     /// The objects that were read back after a write.
     ReadBack(Token, Vec<(Target, ReadBack)>),
+    /// The objects of the requested stacks.
+    Stacks(Token, Result<Vec<StackSource>, String>),
     /// The requested raw document.
     Raw(Token, Result<Box<Value>, String>),
     /// A response to a request for images, volumes or their removal.

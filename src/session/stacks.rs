@@ -111,9 +111,12 @@ impl StackRequest {
     /// how to create a new version of a changed config.
     pub fn preview(&self, plan: &StackPlan, rotate_hint: &str) -> Preview {
         let is_canary = plan.monitor().is_some();
-        // Docker has no equivalent for a rotation, a rollback of a whole stack or a canary rollout.
+        // Docker has no equivalent for a rotation, a rollback of a whole stack, a canary rollout or
+        // `--compose-spec`.
         let has_command = match self {
-            Self::Deploy(_, rotation) => !is_canary && *rotation == Rotation::default(),
+            Self::Deploy(deploy, rotation) => {
+                !is_canary && !deploy.compose_spec && *rotation == Rotation::default()
+            }
             request => matches!(request, Self::Removal(_)),
         };
         let mut preview = plan.preview(self.title(is_canary), rotate_hint);
@@ -136,10 +139,12 @@ impl StackRequest {
             ("--with-registry-auth", deploy.registry_auth),
             ("--rotate", rotation.configs),
             ("--canary", canary),
+            ("--compose-spec", deploy.compose_spec),
         ];
         let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.into());
         let options = flags
             .chain(rotation.secrets.iter().map(|name| format!("--rotate-secret={name}")))
+            .chain(deploy.profiles.iter().map(|name| format!("--profile={name}")))
             .chain(deploy.resolve_image.iter().map(|when| format!("--resolve-image={when}")));
         deploy.buffered.is_empty().then_some(DeployedFiles {
             stack: deploy.stack.clone(),

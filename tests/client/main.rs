@@ -11,6 +11,7 @@ mod api_version;
 mod budget;
 mod cleanup;
 mod clusters;
+mod compose;
 mod crashes;
 mod docker_cli;
 mod docker_flags;

@@ -25,6 +25,7 @@
 mod calm;
 mod causes;
 mod cleanup;
+mod compose;
 mod containers;
 mod crashes;
 mod differential;

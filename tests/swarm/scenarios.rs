@@ -3,7 +3,7 @@
 use std::{process::Command, time::Duration};
 
 use super::{
-    calm, causes, cleanup, containers, crashes, differential, drain_restarts, form, forward,
+    calm, causes, cleanup, compose, containers, crashes, differential, drain_restarts, form, forward,
     hostile,
     lab::{Lab, wait},
     logs, maintenance, monitor, networks, node_reach, nodes, notation, objects, plans, production,
@@ -69,6 +69,8 @@ pub const ALL: &[(&str, Scenario)] = &[
         rotation::rotates_secret_under_three_services,
     ),
     ("stacks: stop and start skip a finished one-shot", rotation::stops_and_starts_stack),
+    ("compose: the plan of an exported stack is empty", compose::exports_match_their_stacks),
+    ("compose: a deploy follows depends_on", compose::deploys_in_dependency_order),
     ("stacks: stored specs match the fixtures", notation::stored_specs_match_fixtures),
     ("stacks: a deploy writes only the objects that changed", stacks::deploy_applies_only_changes),
     ("differential: generated plans match the engine", differential::plans_match_the_engine),
@@ -280,6 +282,7 @@ pub const SLOW: &[(&str, Scenario)] = &[
         "volumes: a full disk, a cut connection and a killed skep lose nothing",
         volumes::failed_transfers_lose_nothing,
     ),
+    ("compose: every file of the corpus is exported", compose::exports_match_the_corpus),
     ("ssh: measures the overhead", reach::measures_ssh_overhead),
     (
         "maintenance: an unhealthy replacement is undone and the old task keeps running",

@@ -12,6 +12,7 @@ mod node;
 mod phase;
 mod plan;
 mod rollout;
+mod sequence;
 mod slots;
 mod unknown_outcome;
 mod verify;

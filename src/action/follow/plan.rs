@@ -4,7 +4,8 @@
 //! followed until they all converge or fail. The TUI and `skep stack deploy` both feed this machine
 //! with outcomes and store updates, and differ only in how they show its events and its state.
 //!
-//! For a sequential plan, such as a rotation, the machine also decides when each step is sent.
+//! For a sequential plan, such as a rotation or a deploy with dependencies, the machine also
+//! decides when each stage is sent.
 
 use std::time::Duration;
 
@@ -14,10 +15,14 @@ use super::{
     ActionTracker, Phase, ResolvedOutcome,
     action::LISTING_TIMEOUT,
     is_intact,
+    sequence::{Sequence, Services},
     unknown_outcome::{LATE_WRITE_WINDOW, NOT_APPLIED_DETAIL},
 };
 use crate::{
-    action::plan::{ApprovedStack, Document, Outcome, StackObject, Step, Target, WrittenObjects},
+    action::plan::{
+        ApprovedStack, Dependency, Document, Gate, Outcome, StackObject, Step, Target,
+        WrittenObjects,
+    },
     cluster::{AuditResult, Service, Store, TaskState, Timestamp, confirmed_crash_loop},
 };
 
@@ -83,16 +88,8 @@ pub enum StopCause {
     },
     /// The write was applied, but its response was lost.
     ResponseLost,
-    /// In a sequential plan, the service was written but did not converge.
+    /// In a sequential plan, a service that the next stage waits for has failed.
     NotConverged,
-}
-
-/// A plan whose steps are sent one at a time.
-#[derive(Clone, Debug)]
-struct Sequence {
-    approved: ApprovedStack,
-    /// The number of steps that have been handed out for sending.
-    sent: usize,
 }
 
 /// A period during which every unfinished service has a failing task.
@@ -159,17 +156,29 @@ impl PlanTracker {
 
     /// Takes over a sequential plan. The caller sends whatever [`Self::take_due_step`] returns.
     pub fn send_in_turn(&mut self, approved: ApprovedStack) {
-        self.sequence = Some(Sequence { approved, sent: 0 });
+        self.sequence = Some(Sequence::new(approved));
     }
 
-    /// Returns the next step of a sequential plan, once every service so far has converged.
+    /// Returns the next stage of a sequential plan, once the services that it waits for are ready.
     pub fn take_due_step(&mut self) -> Option<ApprovedStack> {
-        if !self.is_between_steps() || !self.awaited.is_empty() || self.unconverged().count() > 0 {
-            return None;
+        let is_due = match self.gate()? {
+            Gate::Convergence => self.awaited.is_empty() && self.unconverged().count() == 0,
+            Gate::Dependencies(pending) => pending.is_empty(),
+        };
+        self.sequence.as_mut().filter(|_| is_due)?.advance()
+    }
+
+    /// Returns what a sequential plan is waiting for between two stages.
+    fn gate(&self) -> Option<&Gate> {
+        self.sequence.as_ref().filter(|_| self.is_between_steps())?.gate()
+    }
+
+    /// Returns the dependencies that hold back the next write.
+    pub fn pending_dependencies(&self) -> &[Dependency] {
+        match self.gate() {
+            Some(Gate::Dependencies(pending)) => pending,
+            _ => &[],
         }
-        let sequence = self.sequence.as_mut()?;
-        sequence.sent += 1;
-        Some(sequence.approved.only_step(sequence.sent - 1))
     }
 
     /// Returns true if a sequential plan has steps left, and none is in flight.
@@ -189,15 +198,21 @@ impl PlanTracker {
         self.steps.iter().skip(sent).map(step_title).collect()
     }
 
-    /// Stops a sequential plan that is waiting for a service that will not converge.
-    fn stop_sequence_on_failure(&mut self) {
+    /// Checks the services that a sequential plan is waiting for, and stops it if one has failed.
+    fn check_gate(&mut self, store: &Store) {
+        let is_waiting = self.is_between_steps();
+        let Some(sequence) = self.sequence.as_mut().filter(|_| is_waiting) else { return };
         let is_hopeless = self.stall.is_some_and(|stall| stall.is_hopeless);
-        let has_failed = |service: &&ActionTracker| {
-            is_hopeless || service.phase.failure().is_some() || service.stuck().is_some()
+        let services = Services { tracked: &self.services, awaited: &self.awaited, is_hopeless };
+        let failure = if sequence.gate() == Some(&Gate::Convergence) {
+            let failed = self.services.iter().find(|service| services.has_failed(service));
+            failed.map(|service| (service.title.clone(), "the service did not converge".into()))
+        } else {
+            let failed = sequence.check_dependencies(&services, store).err();
+            failed.map(|(dependency, reason)| (format!("wait for {}", dependency.service), reason))
         };
-        let failed = self.unconverged().find(has_failed).filter(|_| self.is_between_steps());
-        let Some(title) = failed.map(|service| service.title.clone()) else { return };
-        let reason = "the service did not converge".into();
+        let Some((title, reason)) = failure else { return };
+        sequence.abandon();
         let index = std::mem::replace(&mut self.finished_steps, self.steps.len());
         self.stop = Some(Stop { title, reason, cause: StopCause::NotConverged, index });
     }
@@ -253,8 +268,9 @@ impl PlanTracker {
                 (StopCause::Unknown { unchanged_since: None }, reason)
             }
         };
-        if self.sequence.is_some() {
-            // The later steps are never sent, so they get no outcome.
+        if let Some(sequence) = &mut self.sequence {
+            // The later stages are never sent, and the rest of this one is rejected.
+            sequence.abandon();
             self.finished_steps = self.steps.len();
         }
         let stop = self.stop.insert(Stop { title: step_title(&step), reason, cause, index });
@@ -328,7 +344,7 @@ impl PlanTracker {
             service.update(store, now);
         }
         self.stall = if is_progressing { None } else { Some(self.extend_stall(store, now)) };
-        self.stop_sequence_on_failure();
+        self.check_gate(store);
     }
 
     /// Starts a tracker for each awaited service that the store lists in its written version.

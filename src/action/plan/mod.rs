@@ -77,6 +77,11 @@ pub use shortage::Shortage;
 use stack::check_ports_available;
 pub(in crate::action) use stack::written_spec;
 pub use stack::{
+    ATTACHMENT_DIR_VARIABLE, Attachment, Condition, ConfigFile, ConfigStyle, Conversion,
+    Dependency, DependencyFailure, Export, Gate, Omission, Readiness, StackDiff, StackSource,
+    Stage, Unsupported, compose_spec_keys,
+};
+pub use stack::{
     ApprovedStack, Blocker, Content, ContentAction, ContentError, ContentKind, ContentRequest,
     ContentSource, CreatedIds, CredentialHasher, Credentials, DotEnv, ForeignNetwork, KnownObjects,
     RecordedWrite, Recording, Rotation, SilenceError, SilenceRequest, SkipReason, StackAction,

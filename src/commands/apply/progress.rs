@@ -6,8 +6,9 @@ use std::{
 };
 
 use crate::{
-    action::follow::{
-        ActionTracker, Phase, PlanEvent, PlanStatus, PlanTracker, Rollout, StopCause,
+    action::{
+        follow::{ActionTracker, Phase, PlanEvent, PlanStatus, PlanTracker, Rollout, StopCause},
+        plan::Dependency,
     },
     commands::output::{print, print_error, print_notices},
     text::{clean, format_elapsed},
@@ -26,6 +27,8 @@ pub(super) struct ProgressLog {
     /// The titles of the applied steps of all plans.
     applied: Vec<String>,
     services: HashMap<String, ServiceLog>,
+    /// The dependencies that have been reported as pending.
+    dependencies: Vec<Dependency>,
     /// True once a failure to print has been reported.
     has_print_failed: bool,
 }
@@ -52,14 +55,28 @@ impl ProgressLog {
         }
     }
 
-    /// Prints a line for each service whose progress has changed.
-    pub fn print_services(&mut self, services: &[ActionTracker]) {
+    /// Prints a line for each service whose progress has changed. A service that is among the
+    /// `pending` dependencies, such as a running migration, is not reported as converged yet.
+    pub fn print_services(&mut self, services: &[ActionTracker], pending: &[Dependency]) {
         let now = Instant::now();
         for service in services {
+            if service.phase == Phase::Done && pending.iter().any(|d| d.service == service.name) {
+                continue;
+            }
             let line =
                 self.services.entry(service.name.clone()).or_default().next_line(service, now);
             if let Some(line) = line.filter(|_| !self.is_quiet || service.is_finished()) {
                 self.print_line(&line);
+            }
+        }
+    }
+
+    /// Prints each dependency when the wait for it starts.
+    pub fn print_dependencies(&mut self, pending: &[Dependency]) {
+        for dependency in pending {
+            if !self.is_quiet && !self.dependencies.contains(dependency) {
+                self.dependencies.push(dependency.clone());
+                self.print_line(&format!("  waiting until {dependency}"));
             }
         }
     }

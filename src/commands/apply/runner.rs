@@ -9,7 +9,7 @@ use super::progress::{ProgressLog, describe_unconverged, retry_message};
 use crate::{
     action::{
         follow::{PlanStatus, PlanTracker, StopCause},
-        plan::Step,
+        plan::{Dependency, Step},
     },
     cluster::{Delta, ServiceId, Store, Timestamp},
     commands::{error::FAILED, output::print_notices, read_swarms::now},
@@ -142,9 +142,17 @@ impl Runner {
             }
             if session.is_current() && !self.options.detach {
                 self.tracker.update(&session.store, session.now());
-                self.log.print_services(&self.tracker.services);
                 let services = self.tracker.services.iter().flat_map(|service| service.services());
-                session.watch(services.cloned().collect());
+                let dependencies = self.tracker.pending_dependencies();
+                self.log.print_dependencies(dependencies);
+                self.log.print_services(&self.tracker.services, dependencies);
+                let dependencies = dependencies.iter().filter_map(|dependency| {
+                    session.store.service_by_name(&dependency.service).map(|service| &service.id)
+                });
+                let mut watched: Vec<ServiceId> = services.chain(dependencies).cloned().collect();
+                watched.sort();
+                watched.dedup();
+                session.watch(watched);
                 if let Some(step) = self.tracker.take_due_step() {
                     session.send(Command::Deploy(Box::new(step)));
                     writes_finished_at = None;
@@ -160,7 +168,8 @@ impl Runner {
     }
 
     fn needs_fast_polling(&self, now: Timestamp) -> bool {
-        self.tracker.services.iter().any(|service| service.needs_fast_polling(now))
+        !self.tracker.pending_dependencies().is_empty()
+            || self.tracker.services.iter().any(|service| service.needs_fast_polling(now))
     }
 
     fn handle_event(&mut self, event: Event) {
@@ -203,7 +212,10 @@ impl Runner {
             {
                 return None;
             }
-            PlanStatus::Stopped(_) => {
+            PlanStatus::Stopped(stop) => {
+                if stop.cause == StopCause::NotConverged {
+                    print_notices(&[format!("{}: {}", stop.title, stop.reason)]);
+                }
                 self.report_steps();
                 return Some(ApplyOutcome::Failed);
             }
@@ -218,6 +230,11 @@ impl Runner {
                 let mut names: Vec<String> =
                     tracker.unconverged().map(describe_unconverged).collect();
                 names.extend(tracker.awaited_names().map(str::to_owned));
+                for Dependency { service, .. } in tracker.pending_dependencies() {
+                    if tracker.unconverged().all(|tracked| tracked.name != *service) {
+                        names.push(service.clone());
+                    }
+                }
                 let timeout = format_duration_exact(timeout);
                 format!("timed out after {timeout} waiting for {}", names.join(", "))
             }

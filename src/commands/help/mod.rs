@@ -62,6 +62,7 @@ pub const TOPICS: &[Topic] = topics! {
         "editing" => "Changing a service's settings, and creating a service",
         "rollouts" => "Canary rollouts",
         "stacks" => "Planning and deploying Compose files, and drift",
+        "compose" | "export" => "Current Compose files, deploy order and exporting a stack",
         "secrets" | "configs" => "Creating and rotating secrets and configs",
         "registries" => "Digests, private images and checking for updates",
         "tasks" | "run" | "cp" => "Restarting a task, one-off commands and copying files",

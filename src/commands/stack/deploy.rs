@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 
 use super::{ROTATE_HINT, plan, plan_without_files, removal::wait_for_tasks, request, rollback};
 use crate::{
@@ -41,6 +41,10 @@ pub(super) async fn run(
     deployer.files = request.deployed_files(files.canary);
     let make_plan = async || {
         let mut plan = plan(&cluster, &request, canary_duration, &versions).await?;
+        if options.detach && plan.waits_for_dependencies() {
+            let reason = "--detach can't be used, because this deploy has to wait for depends_on";
+            return Err(anyhow!(reason)).exit_code(USAGE);
+        }
         if options.check_secrets {
             plan.check_secrets();
         }

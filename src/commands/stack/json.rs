@@ -21,7 +21,7 @@ fn change_json(change: &StackChange) -> Value {
         .fields
         .iter()
         .map(|field| json!({ "path": field.path, "before": field.before, "after": field.after }));
-    json!({
+    let mut json = json!({
         "kind": change.kind.as_str(),
         "name": change.name,
         "action": change.action.as_str(),
@@ -32,5 +32,12 @@ fn change_json(change: &StackChange) -> Value {
         "unplaced": change.unplaced,
         "tasks": (!change.task_summary.is_empty()).then_some(&change.task_summary),
         "warnings": change.warnings,
-    })
+    });
+    if let Value::Object(fields) = &mut json
+        && !change.waits_for.is_empty()
+    {
+        let names = change.waits_for.iter().map(|dependency| dependency.service.as_str());
+        fields.insert("waits_for".into(), names.collect());
+    }
+    json
 }

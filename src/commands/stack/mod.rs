@@ -1,7 +1,8 @@
-//! `skep stack`: lists, plans, deploys and removes stacks.
+//! `skep stack`: lists, plans, deploys, exports and removes stacks.
 
 mod deploy;
 mod drift;
+mod export;
 mod json;
 pub(super) mod list;
 mod passthrough;
@@ -16,11 +17,11 @@ pub use self::{
     drift::{drift_json, drift_text},
     json::stack_plan_json,
 };
-use anyhow::{Error, Result};
+use anyhow::{Error, Result, anyhow};
 
 use super::{
     apply::{Reviewer, look_up, plan_text},
-    error::FAILED,
+    error::{FAILED, USAGE, WithExitCode},
     output::{print, print_notices, print_wrapped},
     read_swarms::{LoadedCluster, load_cluster, single_cluster},
     table::json_text,
@@ -90,6 +91,9 @@ pub(super) async fn run(
         }
         StackCommand::Drift { name, json } => {
             drift::run(&cluster, name.as_deref(), *json, &history.versions).await
+        }
+        StackCommand::Export { name, output } => {
+            export::run(&cluster, name, output.as_deref()).await
         }
         StackCommand::Ls { format: Some(format), .. } => {
             passthrough::list(&cluster, "ls", &[format!("--format={format}")], None).await
@@ -173,6 +177,9 @@ pub(super) async fn plan_without_files(
 
 /// Converts the command line into a request, reading any pipes that it names.
 async fn request(files: &StackFiles) -> Result<StackRequest> {
+    if !files.profiles.is_empty() && !files.compose_spec {
+        return Err(anyhow!("--profile requires --compose-spec")).exit_code(USAGE);
+    }
     let mut deploy = DeployOptions {
         stack: files.name.clone(),
         files: files.files.clone(),
@@ -180,6 +187,8 @@ async fn request(files: &StackFiles) -> Result<StackRequest> {
         prune: files.prune,
         registry_auth: files.with_registry_auth,
         resolve_image: files.resolve_image.clone(),
+        compose_spec: files.compose_spec,
+        profiles: files.profiles.clone(),
         ..DeployOptions::default()
     };
     deploy.buffer_pipes().await?;

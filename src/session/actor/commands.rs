@@ -6,6 +6,7 @@ use crate::{
     cluster::NodeId,
     engine::Engine,
     session::{
+        export::fetch_stacks,
         forward::{ForwardError, ForwardEvent},
         logs::{access::LogAccess, ends, follow},
         nodes::{container_exits::fetch_container_exits, containers},
@@ -73,6 +74,7 @@ impl Actor {
             }
             Command::RecordOutcome(outcome) => self.record_outcome(*outcome),
             Command::ReadBack(token, ids) => operations::read_back(engine, &self.out, token, ids),
+            Command::ReadStacks(token, stacks) => fetch_stacks(engine, &self.out, token, stacks),
             Command::Raw(token, kind, id) => {
                 operations::fetch_raw_document(engine, &self.out, token, kind, id)
             }
@@ -243,6 +245,9 @@ impl Actor {
                         let unreadable = |target| (target, ReadBack::Unreadable(reason.to_owned()));
                         let found = targets.into_iter().map(unreadable).collect();
                         self.out.send(Event::ReadBack(token, found)).await?;
+                    }
+                    Command::ReadStacks(token, _) => {
+                        self.out.send(Event::Stacks(token, Err(reason.to_owned()))).await?;
                     }
                     Command::Raw(token, _, _) => {
                         self.out.send(Event::Raw(token, Err(reason.to_owned()))).await?;

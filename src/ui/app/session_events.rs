@@ -89,6 +89,7 @@ impl Workspace<'_> {
             },
             Event::DeployedFiles(files) => self.operator().handle_deployed_files(files),
             Event::ReadBack(token, found) => self.cluster.handle_read_back(token, &found),
+            Event::Stacks(token, result) => self.handle_stacks(token, result),
             Event::Raw(token, result) => self.handle_raw_document(token, result),
             Event::Storage(token, event) => self.operator().handle_storage_event(token, *event),
             Event::NetworkChecked(token, report) => {

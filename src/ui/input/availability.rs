@@ -116,9 +116,13 @@ impl ScreenState<'_> {
                     store.task(&id).is_some_and(|task| store.is_running(task))
                 })
             }
-            ActionKind::Compare => matches!(self.subject(), Some(Subject::Config(_))),
+            ActionKind::Compare => {
+                matches!(self.subject(), Some(Subject::Config(_) | Subject::Stack(_)))
+            }
             ActionKind::CheckNetwork => matches!(self.subject(), Some(Subject::Network(_))),
-            ActionKind::Yaml => self.subject().is_some_and(|subject| subject.is_inspectable()),
+            ActionKind::Yaml => self.subject().is_some_and(|subject| {
+                subject.is_inspectable() || matches!(subject, Subject::Stack(_))
+            }),
             ActionKind::Mark => rows.is_some_and(|rows| rows.can_be_marked()),
             ActionKind::Sort | ActionKind::Reverse => rows.is_some_and(|rows| rows.can_be_sorted()),
             ActionKind::SortBy(key) => rows.is_some_and(|rows| rows.column_for(key).is_some()),

@@ -11,7 +11,7 @@ use crate::{
 /// The supported options, split into lines for the prompt's hint.
 pub const OPTIONS: [&str; 2] = [
     "--env-file FILE  --prune  --canary  --rotate  --rotate-secret NAME",
-    "--with-registry-auth  --resolve-image WHEN",
+    "--with-registry-auth  --resolve-image WHEN  --compose-spec  --profile P",
 ];
 
 /// The base directories for resolving paths that the user types.
@@ -93,6 +93,8 @@ pub struct DeployArgs {
     pub canary: bool,
     env_files: Vec<String>,
     prune: bool,
+    compose_spec: bool,
+    profiles: Vec<String>,
     rotation: Rotation,
     registry_auth: bool,
     resolve_image: Option<String>,
@@ -128,6 +130,8 @@ impl DeployArgs {
                 "--env-file" => parsed.env_files.push(value()?),
                 "--resolve-image" => parsed.resolve_image = Some(value()?),
                 "--prune" => parsed.prune = flag?,
+                "--compose-spec" => parsed.compose_spec = flag?,
+                "--profile" => parsed.profiles.push(value()?),
                 "--rotate" => parsed.rotation.configs = flag?,
                 "--rotate-secret" => parsed.rotation.secrets.push(value()?),
                 "--with-registry-auth" => parsed.registry_auth = flag?,
@@ -153,6 +157,9 @@ impl DeployArgs {
                     }
                 },
             }
+        }
+        if !parsed.profiles.is_empty() && !parsed.compose_spec {
+            return Err("--profile requires --compose-spec".into());
         }
         Ok(parsed)
     }
@@ -192,6 +199,8 @@ impl DeployArgs {
             files: self.files.iter().map(|file| folders.resolve(file)).collect(),
             env_files: self.env_files.iter().map(|file| folders.resolve(file)).collect(),
             prune: self.prune,
+            compose_spec: self.compose_spec,
+            profiles: self.profiles.clone(),
             registry_auth: self.registry_auth,
             resolve_image: self.resolve_image.clone(),
             dir: Some(folders.working_dir.to_owned()),
@@ -257,7 +266,7 @@ mod tests {
     #[test]
     fn remembered_options_reproduce_the_line() {
         let typed = "a.yml --env-file 'my env' --prune --with-registry-auth --rotate --canary \
-                     --rotate-secret=pw --resolve-image=never";
+                     --compose-spec --rotate-secret=pw --profile=debug --resolve-image=never";
         let line = DeployArgs::parse(typed, true).unwrap();
         let request = line.request(Some("web"), base_dirs()).unwrap();
         let remembered = request.deployed_files(line.canary).unwrap();

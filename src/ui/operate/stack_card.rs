@@ -101,6 +101,9 @@ pub(super) fn lines_with_limit(
             }
         }
     }
+    for dependency in plan.pending_dependencies() {
+        push_detail(&format!("waiting until {dependency}"), Slot::Busy, max_lines);
+    }
     let mut unconverged: Vec<&ActionTracker> = plan.unconverged().collect();
     unconverged
         .sort_by_key(|service| (service.phase.failure().is_none(), service.failing().is_none()));

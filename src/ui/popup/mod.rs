@@ -8,6 +8,7 @@ pub(in crate::ui) mod contexts;
 pub(in crate::ui) mod copy;
 pub(in crate::ui) mod describe;
 pub(in crate::ui) mod editor;
+pub(in crate::ui) mod export;
 pub(in crate::ui) mod form;
 pub(in crate::ui) mod forward;
 pub(in crate::ui) mod help;

@@ -26,6 +26,7 @@ use crate::{
                 self,
                 compare::{self, Comparison},
             },
+            export::ExportPage,
             plugin_output::PluginOutput,
             scroll::{Scroll, draw_scrolled, scroll_keys},
             stats,
@@ -50,6 +51,8 @@ pub enum PageKind {
     Connectivity(ServiceId, ServiceId),
     /// A diff of two configs.
     Compare(Box<Comparison>),
+    /// A stack as a Compose file, or a diff of two stacks.
+    Export(Box<ExportPage>),
     /// Content that is regenerated from the cluster on every frame.
     Live(fn(&Cluster, usize) -> Vec<Line<'static>>),
     /// A comparison of software versions across nodes.
@@ -92,6 +95,7 @@ impl Page {
             PageKind::Describe { subject, .. } => Some(subject.clone()),
             PageKind::BlastRadius(id) => Some(Subject::Node(id.clone())),
             PageKind::Yaml { .. }
+            | PageKind::Export(_)
             | PageKind::Plugin(_)
             | PageKind::Stats
             | PageKind::Live(_)
@@ -242,6 +246,12 @@ impl PopupBehavior for Page {
                         keys.push(reveal);
                     }
                 }
+                if matches!(subject, Subject::Stack(name) if !name.is_empty()) {
+                    keys.push((
+                        cluster.key_for(ActionKind::Yaml, KeyContext::Page),
+                        "Compose file",
+                    ));
+                }
                 let store = cluster.model.store();
                 let task = cluster.model.task_of(subject);
                 if !cluster.is_read_only()
@@ -279,6 +289,10 @@ impl PopupBehavior for Page {
             PageKind::Compare(comparison) => {
                 keys.push(reveal);
                 compare::lines(cluster, comparison, self.reveal, body.width as usize)
+            }
+            PageKind::Export(page) => {
+                keys.push(reveal);
+                page.lines(cluster, self.reveal, body.width as usize)
             }
             PageKind::Versions => describe::versions::lines(cluster, body.width as usize),
             PageKind::Live(lines) => lines(cluster, body.width as usize),
@@ -329,7 +343,7 @@ fn toast(message: &'static str) -> Reaction {
 }
 
 /// Styles a line of YAML, using different colors for the key and the value.
-fn yaml_line(cluster: &Cluster, line: &str) -> Line<'static> {
+pub(super) fn yaml_line(cluster: &Cluster, line: &str) -> Line<'static> {
     let sanitized = text::clean(line).into_owned();
     match sanitized.split_once(": ") {
         Some((key, value)) if !key.contains('"') => Line::from(vec![

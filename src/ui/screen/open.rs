@@ -258,6 +258,9 @@ impl Workspace<'_> {
     }
 
     pub(in crate::ui) fn open_yaml_for(&mut self, subject: &Subject) {
+        if let Subject::Stack(name) = subject {
+            return self.open_export(std::slice::from_ref(name));
+        }
         let token = self.cluster.new_token();
         let Some(command) = inspect_command(subject, token) else {
             let key = self.cluster.key_hint(ActionKind::Describe);
@@ -365,6 +368,15 @@ impl Workspace<'_> {
 
     /// Compares the marked configs, or the config under the cursor with its previous version.
     pub(in crate::ui) fn compare(&mut self) {
+        match &self.view_state().action_targets()[..] {
+            [Subject::Stack(old), Subject::Stack(new)] => {
+                return self.open_export(&[old.clone(), new.clone()]);
+            }
+            [Subject::Stack(_), ..] => {
+                return self.cluster.show_toast("mark two stacks to compare");
+            }
+            _ => {}
+        }
         let configs: Vec<ConfigId> = self
             .view_state()
             .action_targets()
@@ -392,7 +404,7 @@ impl Workspace<'_> {
                         config.name
                     )),
                 }),
-            [] => Err("only configs can be compared; use :configs to list them".into()),
+            [] => Err("Only configs and stacks can be compared. Use :configs or :stacks.".into()),
             _ => Err(format!("{} configs are marked. Mark two to compare.", configs.len())),
         };
         let pair = match pair {

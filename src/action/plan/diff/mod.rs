@@ -112,7 +112,12 @@ fn diff_line(change: &similar::Change<&str>) -> DiffLine {
 }
 
 /// Appends `(changed)` to each masked value whose secret changed. The diff would otherwise miss it.
-fn mark_changed_secrets(old: &Value, new: &Value, old_masked: &Value, new_masked: &mut Value) {
+pub(super) fn mark_changed_secrets(
+    old: &Value,
+    new: &Value,
+    old_masked: &Value,
+    new_masked: &mut Value,
+) {
     match (old_masked, new_masked) {
         (Value::Object(old_masked), Value::Object(new_masked)) => {
             for (key, masked) in new_masked {

@@ -23,6 +23,8 @@ pub enum CanaryError {
     NotARollout,
     #[error("{0} is a job, so it has no update policy and reruns in full")]
     Job(String),
+    #[error("{0} runs to completion, so it has no canary")]
+    MustComplete(String),
     #[error("no task of {0} is replaced, so there is nothing to roll out")]
     NoTaskReplaced(String),
     #[error("{0} already has a canary update policy")]

@@ -4,7 +4,9 @@ use std::{collections::HashSet, fmt};
 
 use serde::{Serialize, Serializer};
 
-use super::{Recording, StackAction, StackChange, StackObject, id_of};
+use super::{
+    DependencyFailure, Recording, StackAction, StackChange, StackObject, Unsupported, id_of,
+};
 use crate::{
     action::plan::{
         transfer::{StaleUse, check_stale_use},
@@ -26,6 +28,12 @@ pub enum Blocker {
     MissingReference { service: String, reference: String },
     /// The new spec of `service` would undo a transfer.
     StaleVolume { service: String, reason: StaleUse },
+    /// A service has a Compose setting that Swarm lacks.
+    Unsupported { service: String, setting: Unsupported },
+    /// `service` would wait for a dependency that will not become ready.
+    DependencyFailed { service: String, dependency: String, reason: DependencyFailure },
+    /// `service` has to release a port before its own dependency can be written.
+    DependencyNeedsPort { service: String, dependency: String },
     /// A new object has the name of one that belongs to another stack, or to none.
     NameTaken { kind: StackObject, name: String, stack: Option<String> },
     /// A new network has the name of a local network on the manager.
@@ -48,6 +56,21 @@ impl fmt::Display for Blocker {
                 write!(f, "service {service}: {reference}")
             }
             Self::StaleVolume { service, reason } => write!(f, "service {service}: {reason}"),
+            Self::Unsupported { service, setting } => write!(f, "service {service}: {setting}"),
+            Self::DependencyFailed { service, dependency, reason } => {
+                write!(f, "{service} depends on {dependency}, but {reason}")?;
+                match reason {
+                    DependencyFailure::TaskEnded { .. } => {
+                        write!(f, ". Change {dependency}, or force an update to run it again")
+                    }
+                    _ => Ok(()),
+                }
+            }
+            Self::DependencyNeedsPort { service, dependency } => write!(
+                f,
+                "{service} waits for {dependency}, which waits for one of its ports. Move the \
+                 port in a separate deploy"
+            ),
             Self::NameTaken { kind, name, stack } => {
                 write!(f, "{} {name} already exists ", kind.as_str())?;
                 match stack {

@@ -2,6 +2,7 @@
 //! removes or leaves unchanged.
 
 mod blocker;
+mod compose;
 mod content;
 mod credentials;
 mod fields;
@@ -10,6 +11,7 @@ mod images;
 mod network;
 mod new_service;
 mod object;
+mod order;
 mod plan_risks;
 mod ports;
 mod recording;
@@ -23,12 +25,17 @@ mod unset_variables;
 mod warning;
 
 pub use blocker::Blocker;
+pub use compose::{
+    ATTACHMENT_DIR_VARIABLE, Attachment, ConfigFile, ConfigStyle, Conversion, Export, Omission,
+    StackDiff, StackSource, Unsupported, compose_spec_keys,
+};
 pub use content::{
     Content, ContentAction, ContentError, ContentKind, ContentRequest, ContentSource, config_in_use,
 };
 pub use credentials::CredentialHasher;
 pub use ignored_keys::{ignored_key_warnings, unused_networks};
 pub use object::StackObject;
+pub use order::{Condition, Dependency, DependencyFailure, Gate, Readiness, Stage};
 pub(in crate::action::plan) use ports::check_ports_available;
 pub use recording::{
     Credentials, ForeignNetwork, KnownObjects, RecordedWrite, Recording, WriteTarget, id_of,
@@ -105,6 +112,8 @@ pub struct StackChange {
     /// Descriptions of the differences that cause tasks to restart.
     pub restart_reasons: Vec<String>,
     pub warnings: Vec<StackWarning>,
+    /// The dependencies that have to become ready before the service is written.
+    pub waits_for: Vec<Dependency>,
     /// The current spec, or null if the object does not exist.
     pub before: Value,
     /// The new spec as the engine will store it, or null if the object is removed.
@@ -158,7 +167,7 @@ pub struct StackPlan {
     /// Whether the plan creates or rotates one secret or config, or undoes that.
     is_standalone: bool,
     /// Whether each service must converge before the next write is sent.
-    is_sequential: bool,
+    is_one_at_a_time: bool,
     /// The deploy that this plan rolls back, if any.
     pub undone: Option<RolledBackDeploy>,
     /// Warnings from earlier versions of this plan, each with the name of its object.
@@ -180,14 +189,14 @@ impl StackPlan {
             images: Vec::new(),
             query: NodeQuery::default(),
             not_checked: None,
-            blockers: Vec::new(),
+            blockers: recording.blockers.clone(),
             confirm: ConfirmMode::Yes,
             command: recording.command.clone(),
             checks_secrets: false,
             monitor: recording.watch,
             is_deploy: !recording.restores_policies && !recording.is_standalone,
             is_standalone: recording.is_standalone,
-            is_sequential: recording.is_standalone && !recording.is_rollback,
+            is_one_at_a_time: recording.is_standalone && !recording.is_rollback,
             undone: recording.undone.clone().map(|written| {
                 let stack = store.relations().stack(&recording.stack);
                 let services = stack.map(|stack| stack.services.to_vec()).unwrap_or_default();
@@ -196,7 +205,7 @@ impl StackPlan {
             seen_warnings: HashSet::new(),
         };
         for write in &recording.writes {
-            if plan.is_sequential
+            if plan.is_one_at_a_time
                 && let Some(skipped) = content::skipped_rerun(write, store)
             {
                 plan.warnings.push(skipped);
@@ -234,14 +243,16 @@ impl StackPlan {
             change.warnings.extend(plan_risks::started_service(&change));
             plan.changes.push(change);
         }
+        plan.blockers.extend(order::plan_waits(&mut plan.changes, recording, store));
         plan.changes.sort_by_cached_key(|change| {
             let is_removal = change.action == StackAction::Remove;
             let order =
                 if is_removal { StackObject::REMOVE_ORDER } else { StackObject::CREATE_ORDER };
             let kind = order.iter().position(|kind| *kind == change.kind);
-            (is_removal, kind, change.name.clone())
+            (is_removal, kind, recording.dependency_rank(change), change.name.clone())
         });
         plan.changes = ports::ordered(plan.changes);
+        plan.blockers.extend(order::order_blockers(&plan.changes));
         plan.blockers.extend(blocker::rejected_specs(&plan.changes, store));
         if recording.is_rollback {
             plan.blockers.extend(
@@ -289,10 +300,10 @@ impl StackPlan {
         self.is_standalone
     }
 
-    /// Returns true if each service must converge before the next write is sent. Such a plan is
+    /// Returns true if the plan has to wait for services between its writes. Such a plan is
     /// applied through `PlanTracker::send_in_turn`.
     pub fn is_sequential(&self) -> bool {
-        self.is_sequential
+        self.is_one_at_a_time || self.waits_for_dependencies()
     }
 
     /// Returns true if any object changes. Refreshing registry credentials is not a change.
@@ -371,6 +382,7 @@ impl StackChange {
             task_summary: String::new(),
             restart_reasons: Vec::new(),
             warnings: Vec::new(),
+            waits_for: Vec::new(),
             before,
             after,
             desired_tasks: 0,

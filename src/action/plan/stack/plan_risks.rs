@@ -46,8 +46,11 @@ pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, sto
     let services = recording.known_objects.of_kind(StackObject::Service).filter(is_in_stack);
     let orphans: Vec<String> = services
         .map(|service| name_of(service).to_owned())
-        .filter(|name| !is_planned(name))
+        .filter(|name| !is_planned(name) && !recording.inactive_services.contains(name))
         .collect();
+    if !recording.inactive_services.is_empty() {
+        plan.warnings.push(StackWarning::InactiveServices(recording.inactive_services.clone()));
+    }
     plan.warnings.extend(orphans.into_iter().map(|service| StackWarning::NotInFiles { service }));
 }
 

@@ -57,8 +57,8 @@ fn releases_port(change: &StackChange, port: &PublishedPort) -> bool {
     holds_port(&change.before) && !holds_port(&change.after)
 }
 
-/// Moves each service that releases a port ahead of the service that takes the port over. All other
-/// changes keep their order.
+/// Moves each service that releases a port ahead of the service that takes the port over, along
+/// with its dependencies. All other changes keep their order.
 pub(super) fn ordered(changes: Vec<StackChange>) -> Vec<StackChange> {
     let mut remaining: Vec<Option<StackChange>> = changes.into_iter().map(Some).collect();
     let mut ordered = Vec::with_capacity(remaining.len());
@@ -74,6 +74,14 @@ fn push_in_order(
     ordered: &mut Vec<StackChange>,
 ) {
     let Some(change) = remaining[index].take() else { return };
+    for dependency in &change.waits_for {
+        let is_dependency = |other: &Option<StackChange>| {
+            other.as_ref().is_some_and(|other| other.writes_service(&dependency.service))
+        };
+        if let Some(dependency_index) = remaining.iter().position(is_dependency) {
+            push_in_order(dependency_index, remaining, ordered);
+        }
+    }
     let ports = if change.kind == StackObject::Service {
         added_ports(&change.before, &change.after)
     } else {

@@ -1,10 +1,14 @@
 //! The requests of a deploy, as the Docker CLI sent them to the recording socket.
 
-use std::{collections::HashSet, fmt, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashSet},
+    fmt,
+    time::Duration,
+};
 
 use serde_json::Value;
 
-use super::{StackObject, StackWarning};
+use super::{Blocker, Dependency, StackObject, StackWarning};
 use crate::{
     cluster::{STACK_LABEL, ServiceId},
     text::shell_quote,
@@ -121,6 +125,12 @@ pub struct Recording {
     /// The images whose digest could not be resolved, each with the reason.
     pub unresolved: Vec<(String, String)>,
     pub warnings: Vec<StackWarning>,
+    /// The settings in the Compose files that prevent the deploy.
+    pub blockers: Vec<Blocker>,
+    /// The dependencies of each service that the deploy honors, by the service's name.
+    pub dependencies: BTreeMap<String, Vec<Dependency>>,
+    /// The names of the stack's services that belong to inactive profiles.
+    pub inactive_services: Vec<String>,
     /// The IDs of services that are known to have the recorded registry credentials already.
     pub current_credentials: HashSet<String>,
     /// The command that was recorded.
@@ -166,6 +176,33 @@ impl Recording {
         let names = created.map(|write| name_of(&write.body));
         let is_new = |name: &&str| self.known_objects.by_name(StackObject::Network, name).is_none();
         names.filter(is_new).map(str::to_owned).collect()
+    }
+
+    /// Returns the stack's services to which the deploy sends no spec.
+    fn unlisted_services(&self) -> impl Iterator<Item = &Value> {
+        self.known_objects.of_kind(StackObject::Service).filter(|service| {
+            let is_its_write = |write: &RecordedWrite| {
+                write.kind == StackObject::Service && name_of(&write.body) == name_of(service)
+            };
+            service["Spec"]["Labels"][STACK_LABEL] == self.stack.as_str()
+                && !self.writes.iter().any(is_its_write)
+        })
+    }
+
+    /// Returns true if the stack has a service to which the deploy sends no spec.
+    pub fn has_unlisted_services(&self) -> bool {
+        self.unlisted_services().next().is_some()
+    }
+
+    /// Leaves alone the services of inactive profiles, which `--prune` would remove. `defined`
+    /// holds the names of the services of all profiles.
+    pub fn keep_inactive(&mut self, defined: &BTreeSet<String>) {
+        let inactive = self.unlisted_services().filter(|s| defined.contains(name_of(s)));
+        let (removals, names): (Vec<WriteTarget>, Vec<String>) = inactive
+            .map(|s| (WriteTarget::Removed(id_of(s).into()), name_of(s).to_owned()))
+            .unzip();
+        self.writes.retain(|write| !removals.contains(&write.target));
+        self.inactive_services = names;
     }
 
     /// Builds the writes that `docker stack rm` would send for a stack with these objects.

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     action::plan::{
-        Change, Document, Risk,
+        CanaryError, Change, Document, Risk,
         document::set_field,
         effects::{
             self, Prediction, assess_removal, placement::predict_new_service, predict_moved_tag,
@@ -66,7 +66,10 @@ pub(super) fn plan_service(
     let mut after = recording.normalize_spec(&submitted, &before);
     let changes_mode = mode_of(&before) != mode_of(&after);
     let original_policy = update_policy(&after).clone();
-    let canary_spec = with_canary_policy(&document, &after, recording.watch.unwrap_or_default());
+    let canary_spec = match recording.must_complete(name_of(existing)) {
+        true => Err(CanaryError::MustComplete(name_of(existing).to_owned())),
+        false => with_canary_policy(&document, &after, recording.watch.unwrap_or_default()),
+    };
     let supports_canary = canary_spec.is_ok() && !changes_mode;
     let mut descriptions = None;
     if let (Ok(canary_spec), Some(_), false) = (&canary_spec, recording.watch, changes_mode) {
@@ -127,6 +130,12 @@ pub(super) fn plan_service(
     change.restarts = Some(restarts);
     change.restarts_is_upper_bound = prediction.restarts_is_upper_bound;
     change.unplaced = Some(prediction.unplaced);
+    // A changed migration is meant to run again.
+    if recording.must_complete(&change.name) {
+        prediction
+            .risks
+            .retain(|risk| !matches!(risk, Risk::OneShotRerun { .. } | Risk::JobRerun { .. }));
+    }
     change.add_risks(prediction);
     change.desired_tasks = change_kind.update(&document, &change.after).desired_tasks(store);
     if let Some(monitor) =

@@ -1,7 +1,12 @@
 //! Turns a stack plan into writes in a safe order. Networks, secrets and configs come before the
 //! services that use them, and removals come last.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    fmt::Debug,
+    ops::Range,
+    sync::{Arc, OnceLock},
+};
 
 use serde_json::Value;
 
@@ -20,8 +25,10 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct ApprovedStack {
     plan: Arc<StackPlan>,
-    /// The index of the only step to apply, if the plan is applied one step at a time.
-    only_step: Option<usize>,
+    /// The indexes of the steps to apply, if the plan is applied in stages.
+    only_steps: Option<Range<usize>>,
+    /// See [`Self::hold`].
+    held: Arc<OnceLock<Box<dyn Debug + Send + Sync>>>,
 }
 
 impl StackPlan {
@@ -35,7 +42,7 @@ impl StackPlan {
         confirmation: &Confirmation,
     ) -> Result<ApprovedStack, ApprovalError> {
         self.confirm.for_grant(grant, &self.stack).check(self.cluster, grant, confirmation)?;
-        Ok(ApprovedStack { plan: Arc::new(self), only_step: None })
+        Ok(ApprovedStack { plan: Arc::new(self), only_steps: None, held: Arc::default() })
     }
 
     /// Makes the plan compare existing secrets with their files even if it writes nothing else.
@@ -237,16 +244,21 @@ impl ApprovedStack {
     /// Returns the steps that were applied earlier, and the steps to apply.
     pub(in crate::action) fn split_steps(&self) -> (Vec<Step>, Vec<Step>) {
         let mut earlier = self.plan.steps();
-        let mut steps = earlier.split_off(self.only_step.unwrap_or(0).min(earlier.len()));
-        if self.only_step.is_some() {
-            steps.truncate(1);
-        }
+        let range = self.only_steps.clone().unwrap_or(0..earlier.len());
+        earlier.truncate(range.end);
+        let steps = earlier.split_off(range.start.min(earlier.len()));
         (earlier, steps)
     }
 
-    /// Returns the part of the approval that applies only the step at `index`.
-    pub(in crate::action) fn only_step(&self, index: usize) -> Self {
-        Self { plan: Arc::clone(&self.plan), only_step: Some(index) }
+    /// Returns the part of the approval that applies only the steps in `range`.
+    pub(in crate::action) fn only_steps(&self, range: Range<usize>) -> Self {
+        Self { plan: Arc::clone(&self.plan), only_steps: Some(range), held: Arc::default() }
+    }
+
+    /// Keeps `guard` alive until every clone of this stage is dropped. The tracker keeps one clone
+    /// while it waits to send the next stage.
+    pub(in crate::action) fn hold(&self, guard: impl Debug + Send + Sync + 'static) {
+        let _ = self.held.set(Box::new(guard));
     }
 
     /// Returns the placeholder ID that the CLI was given for an object that the plan creates.

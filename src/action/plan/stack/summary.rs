@@ -67,11 +67,15 @@ impl StackPlan {
         if !unchanged.is_empty() {
             lines.push(PreviewLine::Unchanged(unchanged.iter().map(|c| c.name.clone()).collect()));
         }
+        lines.extend(self.order_lines());
         lines
     }
 
     /// Summarizes the plan, as in `1 to create, 2 to update; 4 running tasks restart or stop`.
     pub fn summary(&self) -> String {
+        if self.changes.is_empty() && !self.blockers.is_empty() {
+            return "nothing can be applied".into();
+        }
         if !self.has_changes() && self.changes.iter().any(|change| change.is_written()) {
             return "nothing to change; registry credentials to refresh".into();
         }

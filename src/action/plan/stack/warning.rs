@@ -15,6 +15,10 @@ use crate::{
     text::{format_duration_exact, pluralize},
 };
 
+/// The Compose keys whose loss does not change how a service behaves.
+const HARMLESS_KEYS: [&str; 7] =
+    ["attach", "build", "develop", "expose", "pull_policy", "ports.name", "ports.app_protocol"];
+
 /// A risk or remark about a whole deploy, or about one of its objects.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StackWarning {
@@ -29,6 +33,14 @@ pub enum StackWarning {
     PortOnAllAddresses { port: String },
     /// Docker ignores a Compose key without a warning.
     IgnoredKey { key: &'static str, services: Vec<String>, effect: &'static str },
+    /// A Compose key has no equivalent in a stack. `objects` names the objects that had it.
+    DroppedKey { key: String, objects: Vec<String> },
+    /// A network that Compose would create on one host spans the Swarm.
+    BridgeBecomesOverlay { network: String },
+    /// A service that must complete gets the failure action `continue` instead of its own.
+    FailureActionReplaced { service: String },
+    /// These services belong to inactive profiles and are left alone.
+    InactiveServices(Vec<String>),
     /// The Compose files define networks that no service uses.
     UnusedNetworks(Vec<String>),
     /// Planning waited for the tasks of a stack that had just been removed.
@@ -166,7 +178,11 @@ impl StackWarning {
             | Self::UndoesRotation { .. }
             | Self::RemovedForPort { .. }
             | Self::ModeChange { .. } => Severity::Danger,
+            Self::DroppedKey { key, .. } if HARMLESS_KEYS.contains(&key.as_str()) => Severity::Note,
             Self::WaitedForRemoval { .. }
+            | Self::BridgeBecomesOverlay { .. }
+            | Self::FailureActionReplaced { .. }
+            | Self::InactiveServices(_)
             | Self::UnusedNetworks(_)
             | Self::VolumesRemain(_)
             | Self::SecretNotCompared
@@ -193,6 +209,7 @@ impl StackWarning {
                 return warning.keys().into_iter().map(StackWarningKey::Service).collect();
             }
             Self::NotInFiles { service: name }
+            | Self::DroppedKey { key: name, .. }
             | Self::CredentialsLost { service: name }
             | Self::ReferencesRenewed { service: name, .. }
             | Self::RemovedForPort { successor: name, .. } => name.clone(),
@@ -233,6 +250,20 @@ impl fmt::Display for StackWarning {
             ),
             Self::IgnoredKey { key, services, effect } => {
                 write!(f, "Docker ignores {key} in {}. {effect}", list(services))
+            }
+            Self::DroppedKey { key, objects } => {
+                write!(f, "Drops {key} from {}. Stacks don't support it.", list(objects))
+            }
+            Self::BridgeBecomesOverlay { network } => {
+                write!(f, "Network {network} uses the overlay driver instead of bridge.")
+            }
+            Self::FailureActionReplaced { service } => write!(
+                f,
+                "{service} gets the failure action continue, because Swarm counts its exit as a \
+                 failed update."
+            ),
+            Self::InactiveServices(names) => {
+                write!(f, "Services of inactive profiles stay as they are: {}", list(names))
             }
             Self::UnusedNetworks(names) => {
                 write!(f, "Networks that no service uses are not created: {}", list(names))

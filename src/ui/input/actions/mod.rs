@@ -353,7 +353,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
                 ActionKind::Compare,
                 "compare",
                 &["="],
-                "diff a config with its predecessor, or two marked configs",
+                "diff two marked stacks or configs, or a config with its predecessor",
                 &[Table, Page],
                 Object,
             )),

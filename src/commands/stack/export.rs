@@ -1,0 +1,98 @@
+//! `skep stack export`: prints or writes a stack as a Compose file, and checks the result.
+
+use std::{
+    fs::DirBuilder,
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Error, Result, bail};
+
+use crate::{
+    action::plan::{ConfigStyle, Export, Rotation, StackPlan},
+    commands::{
+        output::{print, print_notices, write_new_file},
+        read_swarms::{LoadedCluster, load_cluster},
+    },
+    connect::ClusterTarget,
+    engine::Engine,
+    grant::ClusterNo,
+    recorder::DeployOptions,
+    session::{StackRequest, read_stack},
+    ui::ExitSignals,
+};
+
+const COMPOSE_FILE: &str = "compose.yml";
+
+/// Exports the stack `name` to standard output or to `dir`. Returns the exit code.
+pub(super) async fn run(cluster: &ClusterTarget, name: &str, dir: Option<&Path>) -> Result<u8> {
+    let read = async |engine: &Engine| read_stack(engine, name).await;
+    let (loaded, source) = load_cluster(cluster, read).await.map_err(Error::msg)?;
+    let source = source?;
+    let export =
+        source.export(if dir.is_some() { ConfigStyle::Files } else { ConfigStyle::External });
+    let mut deploy = DeployOptions::from_text(name, export.text.clone());
+    let mut notices = Vec::new();
+    if let Some(dir) = dir {
+        let paths = write_files(dir, &export)?;
+        notices.extend(paths.iter().map(|path| format!("wrote {}", path.display())));
+        deploy = DeployOptions {
+            stack: name.into(),
+            files: vec![dir.join(COMPOSE_FILE)],
+            ..DeployOptions::default()
+        };
+    } else {
+        print(&export.text)?;
+        if !source.export(ConfigStyle::Files).configs.is_empty() {
+            notices.push("configs are external. Use -o DIR to export their content.".into());
+        }
+    }
+    notices.extend(export.omissions.iter().map(|omission| format!("not exported: {omission}")));
+    print_notices(&notices);
+
+    let mut signals = ExitSignals::new()?;
+    let differences = tokio::select! {
+        code = signals.next() => return Ok(code),
+        differences = differences(&loaded, deploy) => differences,
+    };
+    print_notices(&match differences {
+        Ok(lines) if lines.is_empty() => {
+            vec!["verified: deploying this file changes nothing".into()]
+        }
+        Ok(lines) => {
+            lines.iter().map(|line| format!("deploying this file changes {line}")).collect()
+        }
+        Err(error) => vec![format!("not verified: {error:#}")],
+    });
+    Ok(0)
+}
+
+/// Plans a deploy of the export and describes its changes.
+async fn differences(loaded: &LoadedCluster, deploy: DeployOptions) -> Result<Vec<String>> {
+    // A tag that has moved in the registry is no fault of the export.
+    let deploy = DeployOptions { resolve_image: Some("never".into()), ..deploy };
+    let request = StackRequest::Deploy(Box::new(deploy), Rotation::default());
+    let recording = request.record(&loaded.engine).await?;
+    Ok(StackPlan::new(ClusterNo(0), &recording, &loaded.store).export_differences())
+}
+
+/// Writes all files of `export`, or none of them. Returns their paths.
+fn write_files(dir: &Path, export: &Export) -> Result<Vec<PathBuf>> {
+    let mut files = vec![(dir.join(COMPOSE_FILE), export.text.as_bytes())];
+    let config_dir = dir.join(Export::CONFIG_DIR);
+    files.extend(export.configs.iter().map(|file| (config_dir.join(&file.name), &*file.content)));
+    if let Some((path, _)) = files.iter().find(|(path, _)| path.symlink_metadata().is_ok()) {
+        bail!("{} already exists. Choose another directory.", path.display());
+    }
+    let mut written: Vec<PathBuf> = Vec::new();
+    for (path, content) in files {
+        let parent = path.parent().unwrap_or(dir);
+        let result = DirBuilder::new().recursive(true).mode(0o700).create(parent);
+        if let Err(error) = result.and_then(|()| write_new_file(&path, content)) {
+            written.iter().for_each(|path| drop(std::fs::remove_file(path)));
+            return Err(error).with_context(|| format!("cannot write {}", path.display()));
+        }
+        written.push(path);
+    }
+    Ok(written)
+}
