@@ -66,8 +66,8 @@ pub use crate::action::plan::task::find_task;
 use crate::{
     action::plan::{ContentKind, task::TaskRequest, transfer::TransferRequest},
     cli::{
-        self, Cli, CliCommand, ConfirmArgs, ImageCommand, NetworkCommand, ServiceCommand,
-        StackCommand, TaskCommand, VolumeCommand,
+        self, Cli, CliCommand, ConfirmArgs, ImageCommand, NetworkCommand, StackCommand,
+        TaskCommand, VolumeCommand,
     },
     cluster::{Since, Timestamp},
     config::{ConfigFile, EXAMPLE_CONFIG, default_path, shadowed_path, state_dir},
@@ -266,9 +266,6 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         Some(CliCommand::Volume { command: VolumeCommand::Restore(args) }) => {
             run_task(choice, TaskRequest::Transfer(volume::restore_request(args)), args.confirm)
                 .await
-        }
-        Some(CliCommand::Service { command: ServiceCommand::Move(args) }) => {
-            run_task(choice, TaskRequest::Transfer(volume::move_request(args)), args.confirm).await
         }
         Some(CliCommand::Image { command: ImageCommand::Copy { image, from, to, confirm } }) => {
             let (image, from, to) = (image.clone(), from.clone(), to.clone());

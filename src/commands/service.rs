@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 
-use super::{apply::PlanApplier, output::print_notices, read_swarms::single_cluster};
+use super::{apply::PlanApplier, output::print_notices, read_swarms::single_cluster, task, volume};
 use crate::{
-    action::plan::{Change, Target},
+    action::plan::{Change, Target, task::TaskRequest},
     cli::ServiceCommand,
     cluster::{Service, Store},
     connect::{ClusterSelection, CredentialStore},
@@ -27,30 +27,38 @@ pub(super) async fn run(
     credentials: CredentialStore,
     canary_watch: Duration,
 ) -> Result<u8> {
-    print_notices(&choice.notices);
-    let cluster = single_cluster(choice.clusters, "service")?;
+    let cluster = |choice: ClusterSelection| {
+        print_notices(&choice.notices);
+        single_cluster(choice.clusters, "service")
+    };
     let (change, names, options) = match command {
-        ServiceCommand::Move(_) => anyhow::bail!("a move is not a change of the spec"),
-        ServiceCommand::Ls(args) => return list::services(&cluster, args).await,
-        ServiceCommand::Ps { names, list } => return list::tasks(&cluster, names, list).await,
+        ServiceCommand::Move(args) => {
+            let request = TaskRequest::Transfer(volume::move_request(args));
+            return task::run(choice, history, credentials, request, args.confirm).await;
+        }
+        ServiceCommand::Ls(args) => return list::services(&cluster(choice)?, args).await,
+        ServiceCommand::Ps { names, list } => {
+            return list::tasks(&cluster(choice)?, names, list).await;
+        }
         ServiceCommand::Inspect { names, json, reveal } => {
-            return list::inspect(&cluster, names, *json, *reveal).await;
+            return list::inspect(&cluster(choice)?, names, *json, *reveal).await;
         }
         ServiceCommand::Scale { counts, rollout } => {
-            return rollout::scale(cluster, history, counts, rollout).await;
+            return rollout::scale(cluster(choice)?, history, counts, rollout).await;
         }
         ServiceCommand::Update(args) => {
-            return rollout::update(cluster, history, args, credentials, canary_watch).await;
+            return rollout::update(cluster(choice)?, history, args, credentials, canary_watch)
+                .await;
         }
         ServiceCommand::Rollback { name, rollout } => {
-            return rollout::rollback(cluster, history, name, rollout).await;
+            return rollout::rollback(cluster(choice)?, history, name, rollout).await;
         }
         ServiceCommand::Rm { names, options } => (Change::Remove, names, options),
         ServiceCommand::Stop { names, options } => (Change::Stop, names, options),
         ServiceCommand::Start { names, no_pin: false, options } => (Change::Start, names, options),
         ServiceCommand::Start { names, options, .. } => (Change::StartUnpinned, names, options),
     };
-    let mut applier = PlanApplier::for_cluster(cluster, history, options)?;
+    let mut applier = PlanApplier::for_cluster(cluster(choice)?, history, options)?;
     applier.is_all_or_nothing = change.is_removal();
     Ok(applier.apply_change(|store| find_services(names, store), &change).await?.code())
 }

@@ -3,8 +3,8 @@
 use std::{process::Command, time::Duration};
 
 use super::{
-    calm, causes, cleanup, compose, containers, crashes, differential, drain_restarts, form, forward,
-    hostile,
+    calm, causes, cleanup, compose, containers, crashes, differential, drain_restarts, form,
+    forward, hostile,
     lab::{Lab, wait},
     logs, maintenance, monitor, networks, node_reach, nodes, notation, objects, plans, production,
     proxy, quorum, reach, rollouts, rotation, sent, service_commands, shell, stacks, tasks, triage,

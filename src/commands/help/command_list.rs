@@ -9,8 +9,8 @@ const WIDTH: usize = 80;
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Inspect", &["check", "logs", "top", "nodes", "images", "df", "snapshot", "report"]),
     ("Deploy and change", &["stack", "service", "task", "secret", "config", "network"]),
-    ("Work in containers", &["exec", "run", "cp"]),
-    ("Maintain", &["node", "rebalance", "prune"]),
+    ("Work in containers", &["exec", "run", "cp", "port-forward"]),
+    ("Maintain", &["node", "rebalance", "volume", "image", "prune"]),
     ("Monitor", &["monitor", "silence"]),
 ];
 
