@@ -30,7 +30,7 @@ pub struct SurveyQuery {
 pub struct NodeSurvey {
     pub volumes: Vec<VolumeCopy>,
     pub image: Option<ImageBuild>,
-    /// The free space for Docker's data in bytes, if the host's metrics can be read.
+    /// The free bytes on the disk that takes the copy, if the host's metrics can be read.
     pub free: Option<u64>,
 }
 

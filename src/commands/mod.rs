@@ -66,11 +66,11 @@ pub use crate::action::plan::task::find_task;
 use crate::{
     action::plan::{ContentKind, task::TaskRequest, transfer::TransferRequest},
     cli::{
-        self, Cli, CliCommand, ConfirmArgs, ImageCommand, NetworkCommand, StackCommand,
-        TaskCommand, VolumeCommand,
+        Cli, CliCommand, ConfirmArgs, ImageCommand, NetworkCommand, StackCommand, TaskCommand,
+        VolumeCommand,
     },
     cluster::{Since, Timestamp},
-    config::{ConfigFile, EXAMPLE_CONFIG, default_path, shadowed_path, state_dir},
+    config::{ConfigFile, EXAMPLE_CONFIG, NodeConfig, default_path, shadowed_path, state_dir},
     connect::{
         ClusterSelection, ClusterTarget, CredentialStore, DockerDir, Endpoint, choose,
         unopened_clusters,
@@ -172,8 +172,7 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         }
         Some(scenario) => {
             let demo = demo::start(scenario).await.map_err(Error::msg).exit_code(USAGE)?;
-            let endpoints = vec![Endpoint::Unix(demo.socket().to_owned())];
-            let clusters = vec![ClusterTarget { endpoints, ..ClusterTarget::default() }];
+            let clusters = vec![demo_cluster(&demo)];
             (ClusterSelection { clusters, ..ClusterSelection::default() }, Some(demo))
         }
     };
@@ -311,6 +310,18 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         Some(CliCommand::Snapshot { json }) => snapshot::run(choice, &thresholds, *json).await,
         _ => tui::run(&cli, &file, (choice, unopened), demo.as_ref(), settings).await,
     }
+}
+
+/// Returns the connection settings for the manager and the nodes of `demo`.
+fn demo_cluster(demo: &demo::Demo) -> ClusterTarget {
+    let endpoints = vec![Endpoint::Unix(demo.socket().to_owned())];
+    let mut cluster = ClusterTarget { endpoints, ..ClusterTarget::default() };
+    for (hostname, socket) in demo.node_sockets() {
+        let endpoint = Some(Endpoint::Unix(socket.clone()).to_string());
+        let config = NodeConfig { endpoint, ..NodeConfig::default() };
+        cluster.nodes.config.overrides.insert(hostname.clone(), config);
+    }
+    cluster
 }
 
 /// Parses a `--since` value, which is either a timestamp or a duration before now.

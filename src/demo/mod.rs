@@ -85,6 +85,8 @@ pub enum TaskLocation {
 #[derive(Clone)]
 pub(crate) struct Shared {
     sim: Arc<RwLock<Sim>>,
+    /// The ID of the node whose engine is served. The main socket follows the leader instead.
+    node: Option<String>,
     faults: Arc<Faults>,
     requests: Arc<Mutex<Vec<String>>>,
 }
@@ -99,6 +101,10 @@ impl Shared {
 
     fn sim_mut(&self) -> RwLockWriteGuard<'_, Sim> {
         self.sim.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn node_id(&self) -> String {
+        self.node.clone().unwrap_or_else(|| self.sim().leader().to_owned())
     }
 
     fn is_locked(&self) -> bool {
@@ -116,6 +122,8 @@ impl Shared {
 /// A running embedded Swarm. Dropping it closes its connections, as when an engine dies.
 pub struct Demo {
     socket: PathBuf,
+    /// The socket of each node's own engine, by hostname.
+    node_sockets: Vec<(String, PathBuf)>,
     dir: Option<PathBuf>,
     shared: Shared,
     tasks: Vec<tokio::task::JoinHandle<()>>,
@@ -148,16 +156,34 @@ impl Demo {
         let listener = bind(socket)?;
         let shared = Shared {
             sim: Arc::new(RwLock::new(sim)),
+            node: None,
             faults: Arc::new(options.faults),
             requests: Arc::default(),
         };
         let clock = tokio::spawn(run_clock(shared.clone()));
         let server = tokio::spawn(http::serve(listener, shared.clone()));
-        Ok(Self { socket: socket.to_owned(), dir: None, shared, tasks: vec![clock, server] })
+        let (socket, tasks) = (socket.to_owned(), vec![clock, server]);
+        Ok(Self { socket, node_sockets: Vec::new(), dir: None, shared, tasks })
     }
 
     pub fn socket(&self) -> &Path {
         &self.socket
+    }
+
+    /// Returns the hostname and the socket of each node that has an engine of its own.
+    pub fn node_sockets(&self) -> &[(String, PathBuf)] {
+        &self.node_sockets
+    }
+
+    /// Gives each node an engine with its own socket in `dir`.
+    fn serve_nodes(&mut self, dir: &Path) -> Result<(), StartError> {
+        for node in self.shared.sim().nodes.values() {
+            let socket = dir.join(format!("{}.sock", node.hostname));
+            let shared = Shared { node: Some(node.id.clone()), ..self.shared.clone() };
+            self.tasks.push(tokio::spawn(http::serve(bind(&socket)?, shared)));
+            self.node_sockets.push((node.hostname.clone(), socket));
+        }
+        Ok(())
     }
 
     /// Kills a running task at `location`, as `docker kill` would, and returns the name of its
@@ -234,7 +260,7 @@ fn bind(socket: &Path) -> Result<tokio::net::UnixListener, StartError> {
     tokio::net::UnixListener::bind(socket).map_err(file_error)
 }
 
-/// Serves a scenario on a private socket, for `--demo`.
+/// Serves a scenario on private sockets, for `--demo`.
 ///
 /// # Errors
 /// Fails if the scenario is unknown or the socket can't be created.
@@ -243,7 +269,8 @@ pub async fn start(scenario: &str) -> Result<Demo, StartError> {
     let options =
         Options { scenario: scenario.to_owned(), size: None, seed: 1, faults: Faults::default() };
     let mut demo = Demo::start(&dir.join("docker.sock"), options)?;
-    demo.dir = Some(dir);
+    demo.dir = Some(dir.clone());
+    demo.serve_nodes(&dir)?;
     Ok(demo)
 }
 

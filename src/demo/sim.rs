@@ -12,6 +12,7 @@ use tokio::sync::broadcast;
 
 use super::{
     objects::pool::{Address, Pool},
+    storage::NodeStorage,
     update::Update,
 };
 
@@ -193,15 +194,10 @@ pub(super) struct Sim {
     pub dirty: HashSet<String>,
     /// Container behavior by image. Images that aren't listed run indefinitely.
     pub image_behaviors: HashMap<String, ImageBehavior>,
-    /// The names of the images that have been removed from the manager's node.
-    pub removed_images: HashSet<String>,
-    /// The IDs of the build cache records that have been pruned.
-    pub removed_cache: HashSet<&'static str>,
-    /// The names of the volumes that have been removed from the manager's node.
-    pub removed_volumes: HashSet<String>,
     /// The files of the containers that have been accessed, by container ID.
     pub files: HashMap<String, Files>,
-    pub transfers: super::transfer::Transfers,
+    /// The changes to the images and volumes of each node, by node ID.
+    pub storage: HashMap<String, NodeStorage>,
     /// The results of recent commands, by exec ID.
     pub execs: BTreeMap<u64, ExecResult>,
     pub story: Vec<Scene>,
@@ -240,11 +236,8 @@ impl Sim {
             timers: BinaryHeap::new(),
             dirty: HashSet::new(),
             image_behaviors: HashMap::new(),
-            removed_images: HashSet::new(),
-            removed_cache: HashSet::new(),
-            removed_volumes: HashSet::new(),
             files: HashMap::new(),
-            transfers: super::transfer::Transfers::default(),
+            storage: HashMap::new(),
             execs: BTreeMap::new(),
             story: Vec::new(),
             story_started_at: now,
@@ -356,10 +349,16 @@ impl Sim {
         task.node.as_ref().and_then(|id| self.nodes.get(id)).is_some_and(|node| node.leader)
     }
 
-    /// Returns the number of the task on the leader that has this container.
-    pub fn local_task_with_container(&self, container: &str) -> Option<u64> {
-        let has_container = |task: &SimTask| task.container.as_deref() == Some(container);
-        let found = self.tasks.iter().find(|(_, task)| has_container(task) && self.is_local(task));
+    /// Returns the ID of the leader, or an empty string if no manager is left.
+    pub fn leader(&self) -> &str {
+        self.nodes.values().find(|node| node.leader).map_or("", |node| &node.id)
+    }
+
+    /// Returns the number of the task on `node` that has this container.
+    pub fn task_with_container(&self, node: &str, container: &str) -> Option<u64> {
+        let found = self.tasks.iter().find(|(_, task)| {
+            task.container.as_deref() == Some(container) && task.node.as_deref() == Some(node)
+        });
         found.map(|(number, _)| *number)
     }
 

@@ -1,8 +1,10 @@
-//! The images, volumes and build cache on the manager's node, which uses the classic image store.
+//! The images, volumes and build cache on a node, which uses the classic image store.
+//! Only the leader has leftovers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     hash::{DefaultHasher, Hash, Hasher},
+    sync::LazyLock,
 };
 
 use axum::http::StatusCode;
@@ -15,7 +17,7 @@ use super::{
         response::{ApiResult, api_error, build_response, ok},
     },
     render,
-    sim::{SECOND, Sim},
+    sim::{Files, SECOND, Sim},
     story::DAY,
 };
 
@@ -44,6 +46,31 @@ const BUILD_CACHE: [(&str, i64); 3] = [("k3v9x2", 60), ("p8d4m1", 21), ("z5t7q6"
 /// A volume that no service mounts.
 const LEFTOVER_VOLUME: &str = "shop_db_data_old";
 
+/// The changes that clients have made to the images and volumes of one node.
+#[derive(Default)]
+pub(super) struct NodeStorage {
+    pub removed_images: BTreeSet<String>,
+    /// The IDs of the build cache records that have been pruned.
+    removed_cache: BTreeSet<&'static str>,
+    removed_volumes: BTreeSet<String>,
+    pub created_volumes: BTreeSet<String>,
+    /// The files of each volume that has been accessed, below the helpers' mount point.
+    pub volume_files: BTreeMap<String, Files>,
+    /// The volume and the labels of each helper container, by name.
+    pub helpers: BTreeMap<String, (String, Value)>,
+}
+
+impl Sim {
+    pub fn storage_of(&self, node: &str) -> &NodeStorage {
+        static UNCHANGED: LazyLock<NodeStorage> = LazyLock::new(NodeStorage::default);
+        self.storage.get(node).unwrap_or(&UNCHANGED)
+    }
+
+    pub fn storage_of_mut(&mut self, node: &str) -> &mut NodeStorage {
+        self.storage.entry(node.to_owned()).or_default()
+    }
+}
+
 /// Returns a stable size between 20 and 420 MiB.
 fn size_of_object(name: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
@@ -52,27 +79,28 @@ fn size_of_object(name: &str) -> u64 {
 }
 
 /// Returns the age in days of each image, by name.
-fn images(sim: &Sim) -> BTreeMap<String, i64> {
+pub(super) fn images(sim: &Sim, node: &str) -> BTreeMap<String, i64> {
     let mut images = BTreeMap::new();
-    for (name, age) in LEFTOVER_IMAGES {
+    for (name, age) in LEFTOVER_IMAGES.into_iter().filter(|_| node == sim.leader()) {
         images.insert(name.to_owned(), age);
     }
-    for node in sim.nodes.values().filter(|node| node.leader) {
+    if let Some(node) = sim.nodes.get(node) {
         images.extend(node.images.iter().map(|name| (name.clone(), DEFAULT_AGE_DAYS)));
     }
-    images.retain(|name, _| !sim.removed_images.contains(name));
+    images.retain(|name, _| !sim.storage_of(node).removed_images.contains(name));
     // Starting a container pulls its image again.
-    for name in containers::used_images(sim) {
+    for name in containers::used_images(sim, node) {
         images.entry(name).or_insert(DEFAULT_AGE_DAYS);
     }
     images
 }
 
-fn has_mirrored_name(sim: &Sim, name: &str) -> bool {
-    name == IMAGE_IN_TWO_REPOSITORIES && !sim.removed_images.contains(MIRRORED_NAME)
+fn has_mirrored_name(sim: &Sim, node: &str, name: &str) -> bool {
+    name == IMAGE_IN_TWO_REPOSITORIES
+        && !sim.storage_of(node).removed_images.contains(MIRRORED_NAME)
 }
 
-fn image_json(sim: &Sim, name: &str, age_days: i64) -> Value {
+fn image_json(sim: &Sim, node: &str, name: &str, age_days: i64) -> Value {
     let (mut tags, mut digests) = (Vec::new(), Vec::new());
     if name.contains('@') {
         digests.push(name.to_owned());
@@ -83,7 +111,7 @@ fn image_json(sim: &Sim, name: &str, age_days: i64) -> Value {
             digests.push(format!("{repository}@{}", image_id(&format!("manifest of {name}"))));
         }
     }
-    if has_mirrored_name(sim, name) {
+    if has_mirrored_name(sim, node, name) {
         tags.push(MIRRORED_NAME);
     }
     json!({
@@ -100,16 +128,18 @@ fn image_json(sim: &Sim, name: &str, age_days: i64) -> Value {
 }
 
 /// Handles `GET /images/json`.
-pub(super) fn list_images(sim: &Sim) -> ApiResult {
-    let mut found: Vec<(String, i64)> = images(sim).into_iter().collect();
+pub(super) fn list_images(sim: &Sim, node: &str) -> ApiResult {
+    let mut found: Vec<(String, i64)> = images(sim, node).into_iter().collect();
     found.sort_by_key(|(_, age)| *age);
-    Ok(ok(&Value::Array(found.iter().map(|(name, age)| image_json(sim, name, *age)).collect())))
+    Ok(ok(&Value::Array(
+        found.iter().map(|(name, age)| image_json(sim, node, name, *age)).collect(),
+    )))
 }
 
 /// Handles `GET /images/{name}/json`.
-pub(super) fn inspect_image(sim: &Sim, encoded_name: &str) -> ApiResult {
+pub(super) fn inspect_image(sim: &Sim, node: &str, encoded_name: &str) -> ApiResult {
     let name = percent_encoding::percent_decode_str(encoded_name).decode_utf8_lossy();
-    if !images(sim).contains_key(&*name) {
+    if !images(sim, node).contains_key(&*name) {
         return Err(api_error(404, format!("No such image: {name}")));
     }
     let (id, size) = (image_id(&name), size_of_object(&name));
@@ -117,36 +147,42 @@ pub(super) fn inspect_image(sim: &Sim, encoded_name: &str) -> ApiResult {
 }
 
 /// Handles `DELETE /images/{id}`, without force.
-pub(super) fn remove_image(sim: &mut Sim, encoded_id: &str) -> ApiResult {
+pub(super) fn remove_image(sim: &mut Sim, node: &str, encoded_id: &str) -> ApiResult {
     let id = percent_encoding::percent_decode_str(encoded_id).decode_utf8_lossy().into_owned();
-    if id == MIRRORED_NAME && sim.removed_images.insert(id.clone()) {
+    if id == MIRRORED_NAME && sim.storage_of_mut(node).removed_images.insert(id.clone()) {
         return Ok(ok(&json!([{ "Untagged": id }])));
     }
-    let Some(name) = images(sim).into_keys().find(|name| image_id(name) == id) else {
+    let Some(name) = images(sim, node).into_keys().find(|name| image_id(name) == id) else {
         return Err(api_error(404, format!("No such image: {id}")));
     };
     let conflict = |reason: &str| {
         let short_id = id.get(7..19).unwrap_or_default();
         api_error(409, format!("conflict: unable to delete {short_id} (must be forced) - {reason}"))
     };
-    if containers::used_images(sim).contains(&name) {
+    if containers::used_images(sim, node).contains(&name) {
         return Err(conflict("image is being used by a container"));
     }
-    if has_mirrored_name(sim, &name) {
+    if has_mirrored_name(sim, node, &name) {
         return Err(conflict("image is referenced in multiple repositories"));
     }
-    if name == PARENT_IMAGE && !sim.removed_images.contains(LOCAL_IMAGE) {
+    if name == PARENT_IMAGE && !sim.storage_of(node).removed_images.contains(LOCAL_IMAGE) {
         return Err(conflict("image has dependent child images"));
     }
     let response = json!([{ "Untagged": name }, { "Deleted": id }]);
-    sim.removed_images.insert(name);
+    sim.storage_of_mut(node).removed_images.insert(name);
     Ok(ok(&response))
 }
 
-pub(super) fn volumes(sim: &Sim) -> BTreeSet<String> {
-    let mut volumes = containers::used_volumes(sim);
-    volumes.extend(sim.transfers.files.keys().chain(&sim.transfers.created).cloned());
-    if !sim.removed_volumes.contains(LEFTOVER_VOLUME) {
+pub(super) fn volumes(sim: &Sim, node: &str) -> BTreeSet<String> {
+    let mut volumes = containers::used_volumes(sim, node);
+    volumes.extend(
+        sim.storage_of(node)
+            .volume_files
+            .keys()
+            .chain(&sim.storage_of(node).created_volumes)
+            .cloned(),
+    );
+    if node == sim.leader() && !sim.storage_of(node).removed_volumes.contains(LEFTOVER_VOLUME) {
         volumes.insert(LEFTOVER_VOLUME.to_owned());
     }
     volumes
@@ -164,45 +200,48 @@ fn volume_json(name: &str) -> Value {
 }
 
 /// Handles `GET /volumes`.
-pub(super) fn list_volumes(sim: &Sim) -> ApiResult {
-    let found: Vec<Value> = volumes(sim).iter().map(|name| volume_json(name)).collect();
+pub(super) fn list_volumes(sim: &Sim, node: &str) -> ApiResult {
+    let found: Vec<Value> = volumes(sim, node).iter().map(|name| volume_json(name)).collect();
     Ok(ok(&json!({ "Volumes": found, "Warnings": null })))
 }
 
 /// Returns the ID and the time of the last use of each build cache record.
-fn build_cache(sim: &Sim) -> Vec<(&'static str, i64)> {
-    let records = BUILD_CACHE.into_iter().filter(|(id, _)| !sim.removed_cache.contains(id));
+fn build_cache(sim: &Sim, node: &str) -> Vec<(&'static str, i64)> {
+    let records = BUILD_CACHE
+        .into_iter()
+        .filter(|(id, _)| node == sim.leader() && !sim.storage_of(node).removed_cache.contains(id));
     records.map(|(id, days)| (id, sim.story_started_at - days * DAY)).collect()
 }
 
 /// Handles `POST /build/prune`. It supports only an `until` filter in seconds.
-pub(super) fn prune_build_cache(sim: &mut Sim, query: &Query) -> ApiResult {
+pub(super) fn prune_build_cache(sim: &mut Sim, node: &str, query: &Query) -> ApiResult {
     let filters: Value = serde_json::from_str(query.get("filters").unwrap_or("{}"))
         .map_err(|error| api_error(400, error.to_string()))?;
     let until = filters["until"].as_object().and_then(|values| values.keys().next());
     let seconds = until.map_or(Some(0), |until| until.strip_suffix('s')?.parse::<i64>().ok());
     let seconds = seconds.ok_or_else(|| api_error(400, "invalid until filter".to_owned()))?;
-    let old = build_cache(sim).into_iter().filter(|(_, at)| (sim.now - at) / SECOND >= seconds);
+    let old =
+        build_cache(sim, node).into_iter().filter(|(_, at)| (sim.now - at) / SECOND >= seconds);
     let deleted: Vec<&str> = old.map(|(id, _)| id).collect();
     let reclaimed: u64 = deleted.iter().map(|id| size_of_object(id)).sum();
-    sim.removed_cache.extend(deleted.iter().copied());
+    sim.storage_of_mut(node).removed_cache.extend(deleted.iter().copied());
     Ok(ok(&json!({ "CachesDeleted": deleted, "SpaceReclaimed": reclaimed })))
 }
 
 /// Handles `GET /system/df`.
-pub(super) fn disk_usage(sim: &Sim) -> ApiResult {
-    let used = containers::used_volumes(sim);
+pub(super) fn disk_usage(sim: &Sim, node: &str) -> ApiResult {
+    let used = containers::used_volumes(sim, node);
     let mut found = Vec::new();
-    for name in volumes(sim) {
+    for name in volumes(sim, node) {
         let mut volume = volume_json(&name);
         let references = u8::from(used.contains(&name));
         volume["UsageData"] = json!({ "Size": size_of_object(&name), "RefCount": references });
         found.push(volume);
     }
-    let images = images(sim).into_iter().map(|(name, age)| image_json(sim, &name, age));
-    let containers = containers::used_images(sim).into_iter();
+    let images = images(sim, node).into_iter().map(|(name, age)| image_json(sim, node, &name, age));
+    let containers = containers::used_images(sim, node).into_iter();
     let containers = containers.map(|image| json!({ "SizeRw": size_of_object(&image) / 64 }));
-    let cache = build_cache(sim).into_iter().map(
+    let cache = build_cache(sim, node).into_iter().map(
         |(id, at)| json!({ "ID": id, "Size": size_of_object(id), "LastUsedAt": render::time(at) }),
     );
     Ok(ok(&json!({
@@ -214,15 +253,15 @@ pub(super) fn disk_usage(sim: &Sim) -> ApiResult {
 }
 
 /// Handles `DELETE /volumes/{name}`.
-pub(super) fn remove_volume(sim: &mut Sim, name: &str) -> ApiResult {
-    if containers::used_volumes(sim).contains(name) {
+pub(super) fn remove_volume(sim: &mut Sim, node: &str, name: &str) -> ApiResult {
+    if containers::used_volumes(sim, node).contains(name) {
         return Err(api_error(409, format!("remove {name}: volume is in use")));
     }
-    if !volumes(sim).contains(name) {
+    if !volumes(sim, node).contains(name) {
         return Err(api_error(404, format!("get {name}: no such volume")));
     }
-    sim.removed_volumes.insert(name.to_owned());
-    sim.transfers.created.remove(name);
-    sim.transfers.files.remove(name);
+    sim.storage_of_mut(node).removed_volumes.insert(name.to_owned());
+    sim.storage_of_mut(node).created_volumes.remove(name);
+    sim.storage_of_mut(node).volume_files.remove(name);
     Ok(build_response(StatusCode::NO_CONTENT, ""))
 }

@@ -195,6 +195,9 @@ pub(super) fn spec(sim: &Sim, params: &ServiceParams<'_>) -> Value {
         "EndpointSpec": { "Mode": "vip" },
     });
     let container = &mut spec["TaskTemplate"]["ContainerSpec"];
+    if !params.stack.is_empty() {
+        container["Labels"] = json!({ "com.docker.stack.namespace": params.stack });
+    }
     let file = |name: &str| json!({ "Name": name, "UID": "0", "GID": "0", "Mode": 292 });
     let references = |kind, names: &[&str], key: &str| -> Vec<Value> {
         let to_json = |name: &&str| json!({ "File": file(name), format!("{key}ID"): sim.object_id_by_name(kind, name), format!("{key}Name"): name });
@@ -310,7 +313,7 @@ fn build_shop(sim: &mut Sim) {
             image: "postgres:16",
             mode: replicated(1),
             env: &["POSTGRES_PASSWORD_FILE=/run/secrets/shop_db_password"],
-            constraints: &["node.labels.disk==ssd"],
+            constraints: &["node.hostname==node-6"],
             memory: 1024 * mib,
             networks: &["shop_net"],
             secrets: &["shop_db_password"],

@@ -39,8 +39,9 @@ pub(super) fn version(faults: &Faults) -> Value {
 
 pub(super) fn info(shared: &Shared) -> Value {
     let is_locked = shared.is_locked();
+    let node = shared.node_id();
     let sim = shared.sim();
-    let local_node = sim.nodes.values().find(|n| n.leader);
+    let local_node = sim.nodes.get(&node);
     let managers: Vec<Value> = sim
         .nodes
         .values()

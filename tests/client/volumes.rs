@@ -39,3 +39,12 @@ async fn backup_is_private_and_restores_only_if_it_is_whole() {
     let is_clean = |v: &Value| v["stale"].is_null() && v["containers"] == Value::Array(vec![]);
     assert!(list().await.iter().all(is_clean));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn demo_moves_a_service_and_copies_an_image_between_its_nodes() {
+    for line in ["service move shop_db --to node-4", "image copy postgres:16 --to node-5"] {
+        let args: Vec<&str> = ["--demo=calm"].into_iter().chain(line.split(' ')).collect();
+        let (code, _, err) = skep(&[&args[..], &["--yes"]].concat()).await;
+        assert_eq!(code, 0, "{line}: {err}");
+    }
+}

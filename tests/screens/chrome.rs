@@ -34,8 +34,8 @@ fn status_message_leaves_the_key_hints_visible() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2");
     let hints = line(&driver, (80, 24), 23);
-    driver.keys("W");
-    assert_eq!(line(&driver, (80, 24), 22), " W does nothing here.");
+    driver.keys("T");
+    assert_eq!(line(&driver, (80, 24), 22), " T does nothing here.");
     assert_eq!(line(&driver, (80, 24), 23), hints);
 }
 

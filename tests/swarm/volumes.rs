@@ -121,6 +121,16 @@ pub fn data_survives_backup_move_and_restore(lab: &Lab) {
     session.assert_runs_with("kept", 3, &original);
     let safety = lab.docker(3, &["volume", "ls", "-qf", "label=skep.safety-copy=kept"]);
     assert_eq!(session.shell(3, &safety, DESCRIBE), changed);
+
+    // This archive is valid, but the node can't create a file with such a long name.
+    let mut archive = tar::Builder::new(fs::File::create(&file).unwrap());
+    archive.append_path_with_name("/etc/hostname", "n".repeat(300)).unwrap();
+    archive.finish().unwrap();
+    session.expect(1, &format!("volume restore kept --node node3 --replace {file}"));
+    session.assert_runs_with("kept", 3, &original);
+    let safety = lab.docker(3, &["volume", "ls", "-qf", "label=skep.safety-copy=kept"]);
+    assert_eq!(safety.lines().count(), 2, "the restore failed after it had replaced the volume");
+    assert_eq!(lab.docker(1, &["config", "ls", "-qf", "label=skep.stale=incomplete"]), "");
     session.finish("kept", &[1, 3]);
 }
 

@@ -44,12 +44,17 @@ struct CreateRequest {
 }
 
 /// Handles `POST /containers/{id}/exec`. The command runs at once, before the exec is started.
-pub(in crate::demo) fn create(sim: &mut Sim, container: &str, body: &[u8]) -> ApiResult {
+pub(in crate::demo) fn create(
+    sim: &mut Sim,
+    node: &str,
+    container: &str,
+    body: &[u8],
+) -> ApiResult {
     let request: CreateRequest =
         serde_json::from_slice(body).map_err(|error| api_error(400, error.to_string()))?;
     let helper_target = helper::target_of(container);
     let container = helper_target.unwrap_or(container);
-    let task = sim.local_task_with_container(container).map(|number| &sim.tasks[&number]);
+    let task = sim.task_with_container(node, container).map(|number| &sim.tasks[&number]);
     let found = task.and_then(|task| SimContainer::from_task(sim, task));
     let found = found.ok_or_else(|| api_error(404, format!("No such container: {container}")))?;
     if found.state() != "running" {
@@ -58,7 +63,7 @@ pub(in crate::demo) fn create(sim: &mut Sim, container: &str, body: &[u8]) -> Ap
     let command: Vec<&str> = request.cmd.iter().map(String::as_str).collect();
     let output = match (helper_target, command.as_slice()) {
         (Some(_), ["busybox", "nc", _, port]) => Some(helper::connect(sim, &found, port)),
-        _ => run(&command, &found.env, files_of(sim, container)?),
+        _ => run(&command, &found.env, files_of(sim, node, container)?),
     };
     let output = output.ok_or_else(|| {
         api_error(501, "demo containers can run only cat, echo, env, hostname and ls")

@@ -20,11 +20,16 @@ use crate::demo::{
 const MODE_DIR: u32 = 1 << 31;
 
 /// Returns the files of a container, which are created on first use.
-pub(super) fn files_of<'s>(sim: &'s mut Sim, container: &str) -> Result<&'s mut Files, ApiError> {
-    if sim.transfers.helpers.contains_key(container) {
-        return sim.transfers.files_of(container).ok_or_else(|| api_error(500, "no such volume"));
+pub(super) fn files_of<'s>(
+    sim: &'s mut Sim,
+    node: &str,
+    container: &str,
+) -> Result<&'s mut Files, ApiError> {
+    if let Some((volume, _)) = sim.storage_of(node).helpers.get(container).cloned() {
+        let files = sim.storage_of_mut(node).volume_files.get_mut(&volume);
+        return files.ok_or_else(|| api_error(500, "no such volume"));
     }
-    let number = sim.local_task_with_container(container);
+    let number = sim.task_with_container(node, container);
     number.ok_or_else(|| api_error(404, format!("No such container: {container}")))?;
     Ok(sim.files.entry(container.to_owned()).or_insert_with(|| {
         let hostname = format!("{}\n", container.get(..12).unwrap_or(container));
@@ -44,8 +49,8 @@ fn not_found(path: &str, container: &str) -> ApiError {
 }
 
 /// Handles `GET /containers/{id}/archive`.
-pub(in crate::demo) fn read(sim: &mut Sim, container: &str, path: &str) -> ApiResult {
-    let files = files_of(sim, container)?;
+pub(in crate::demo) fn read(sim: &mut Sim, node: &str, container: &str, path: &str) -> ApiResult {
+    let files = files_of(sim, node, container)?;
     let stat = match files.get(Path::new(path)).ok_or_else(|| not_found(path, container))? {
         Some(data) => json!({ "size": data.len(), "mode": 0o644, "linkTarget": "" }),
         None => json!({ "size": 4096, "mode": MODE_DIR | 0o755, "linkTarget": "" }),
@@ -84,8 +89,14 @@ fn pack(files: &Files, root: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// Handles `PUT /containers/{id}/archive`.
-pub(in crate::demo) fn write(sim: &mut Sim, container: &str, path: &str, body: &[u8]) -> ApiResult {
-    let files = files_of(sim, container)?;
+pub(in crate::demo) fn write(
+    sim: &mut Sim,
+    node: &str,
+    container: &str,
+    path: &str,
+    body: &[u8],
+) -> ApiResult {
+    let files = files_of(sim, node, container)?;
     if files.get(Path::new(path)).ok_or_else(|| not_found(path, container))?.is_some() {
         return Err(api_error(400, "extraction point is not a directory"));
     }

@@ -1,4 +1,4 @@
-//! The containers on the manager's node: those of its tasks, plus three standalone containers.
+//! The containers on a node: those of its tasks, plus three standalone containers on the leader.
 
 pub(super) mod exec;
 pub(super) mod files;
@@ -274,15 +274,14 @@ impl SimContainer {
     }
 }
 
-/// Returns all containers on the leader, which is the node that serves the API.
-fn all(sim: &Sim) -> Vec<SimContainer> {
-    let local_tasks = sim.tasks.values().filter(|task| sim.is_local(task));
+/// Returns all containers on `node`.
+fn all(sim: &Sim, node: &str) -> Vec<SimContainer> {
+    let local_tasks = sim.tasks.values().filter(|task| task.node.as_deref() == Some(node));
     let mut all: Vec<SimContainer> =
         local_tasks.filter_map(|task| SimContainer::from_task(sim, task)).collect();
-    all.extend(
-        STANDALONE_CONTAINERS.iter().map(|container| SimContainer::from_standalone(container, sim)),
-    );
-    all.extend(sim.transfers.helpers.iter().map(|(name, (volume, labels))| SimContainer {
+    let standalone = STANDALONE_CONTAINERS.iter().filter(|_| node == sim.leader());
+    all.extend(standalone.map(|container| SimContainer::from_standalone(container, sim)));
+    all.extend(sim.storage_of(node).helpers.iter().map(|(name, (volume, labels))| SimContainer {
         id: name.clone(),
         name: name.clone(),
         image: "skep-helper:empty".into(),
@@ -329,18 +328,18 @@ pub(super) fn image_id(name: &str) -> String {
 }
 
 /// Returns the names of the images that containers use, including stopped containers.
-pub(super) fn used_images(sim: &Sim) -> BTreeSet<String> {
-    all(sim).into_iter().map(|container| container.image).collect()
+pub(super) fn used_images(sim: &Sim, node: &str) -> BTreeSet<String> {
+    all(sim, node).into_iter().map(|container| container.image).collect()
 }
 
 /// Returns the names of the volumes that containers mount, including stopped containers.
-pub(super) fn used_volumes(sim: &Sim) -> BTreeSet<String> {
-    all(sim).into_iter().flat_map(|container| container.volumes).collect()
+pub(super) fn used_volumes(sim: &Sim, node: &str) -> BTreeSet<String> {
+    all(sim, node).into_iter().flat_map(|container| container.volumes).collect()
 }
 
 /// Handles `GET /containers/json`. Lists only running containers unless `include_stopped` is set.
-pub(super) fn list(sim: &Sim, include_stopped: bool) -> String {
-    let found = all(sim);
+pub(super) fn list(sim: &Sim, node: &str, include_stopped: bool) -> String {
+    let found = all(sim, node);
     let found = found.iter().filter(|container| include_stopped || container.state() == "running");
     Value::Array(found.map(|container| container.summary_json(sim.now)).collect()).to_string()
 }
@@ -357,16 +356,16 @@ fn find<'s>(all: &'s [SimContainer], name_or_id: &str) -> Option<&'s SimContaine
 }
 
 /// Handles `GET /containers/{id}/json`.
-pub(super) fn inspect(sim: &Sim, name_or_id: &str) -> ApiResult {
-    match find(&all(sim), name_or_id) {
+pub(super) fn inspect(sim: &Sim, node: &str, name_or_id: &str) -> ApiResult {
+    match find(&all(sim, node), name_or_id) {
         Some(container) => Ok(ok(&container.inspect_json())),
         None => Err(api_error(404, format!("No such container: {name_or_id}"))),
     }
 }
 
 /// Handles `POST /containers/{id}/stop` for a task's container, which SIGTERM ends at once.
-pub(super) fn stop(sim: &mut Sim, container: &str) -> ApiResult {
-    let number = sim.local_task_with_container(container);
+pub(super) fn stop(sim: &mut Sim, node: &str, container: &str) -> ApiResult {
+    let number = sim.task_with_container(node, container);
     let number = number.ok_or_else(|| api_error(404, format!("No such container: {container}")))?;
     if sim.tasks[&number].is_terminal() {
         return Ok(build_response(StatusCode::NOT_MODIFIED, ""));
@@ -376,8 +375,8 @@ pub(super) fn stop(sim: &mut Sim, container: &str) -> ApiResult {
 }
 
 /// Returns the ID of a container's log source: the task ID, or the container ID if it has no task.
-pub(super) fn log_source_id(sim: &Sim, name_or_id: &str) -> Option<String> {
-    let all = all(sim);
+pub(super) fn log_source_id(sim: &Sim, node: &str, name_or_id: &str) -> Option<String> {
+    let all = all(sim, node);
     let container = find(&all, name_or_id)?;
     let task = container.labels["com.docker.swarm.task.id"].as_str();
     Some(task.unwrap_or(&container.id).to_owned())

@@ -58,7 +58,7 @@ pub(in crate::demo) fn kill_leaking_task(sim: &mut Sim) {
 }
 
 /// Handles `GET /containers/{id}/stats`. Unlike a real engine, this one also serves the containers
-/// of other nodes, because those nodes have no engines of their own.
+/// of other nodes, because `demo-serve` gives them no engines.
 pub(in crate::demo) fn stats(sim: &Sim, id: &str) -> ApiResult {
     let task = sim.tasks.values().find(|task| task.container.as_deref() == Some(id));
     let task = task.ok_or_else(|| api_error(404, format!("No such container: {id}")))?;

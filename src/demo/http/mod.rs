@@ -106,6 +106,10 @@ async fn route(
     body: &Bytes,
     upgrade: Option<OnUpgrade>,
 ) -> ApiResult {
+    let node = &shared.node_id();
+    if shared.node.as_ref().is_some_and(|id| !shared.sim().nodes.get(id).is_some_and(|n| n.up)) {
+        return Err(api_error(503, "the simulated node is down"));
+    }
     match (method.as_str(), path) {
         ("GET" | "HEAD", ["_ping"]) => {
             let mut pong = build_response(StatusCode::OK, "OK");
@@ -119,24 +123,41 @@ async fn route(
             let is_locked = shared.is_locked();
             return swarm::unlock(&mut shared.sim_mut(), is_locked, body);
         }
-        ("GET", ["images", "json"]) => return storage::list_images(&shared.sim()),
-        ("DELETE", ["images", id]) => return storage::remove_image(&mut shared.sim_mut(), id),
-        ("GET", ["images", name, "json"]) => return storage::inspect_image(&shared.sim(), name),
-        ("POST", ["volumes", "create"]) => {
-            return transfer::create_volume(&mut shared.sim_mut(), body);
+        ("GET", ["images", "json"]) => return storage::list_images(&shared.sim(), node),
+        ("DELETE", ["images", id]) => {
+            return storage::remove_image(&mut shared.sim_mut(), node, id);
         }
-        ("GET", ["volumes"]) => return storage::list_volumes(&shared.sim()),
+        ("GET", ["images", name, "json"]) => {
+            return storage::inspect_image(&shared.sim(), node, name);
+        }
+        ("GET", ["images", "get"]) => {
+            let name = query.get("names").unwrap_or_default();
+            return transfer::save_image(&shared.sim(), node, name);
+        }
+        ("POST", ["images", "load"]) => {
+            return transfer::load_image(&mut shared.sim_mut(), node, body);
+        }
+        ("POST", ["volumes", "create"]) => {
+            return transfer::create_volume(&mut shared.sim_mut(), node, body);
+        }
+        ("GET", ["volumes"]) => return storage::list_volumes(&shared.sim(), node),
         ("DELETE", ["volumes", name]) => {
-            return storage::remove_volume(&mut shared.sim_mut(), name);
+            return storage::remove_volume(&mut shared.sim_mut(), node, name);
         }
         ("POST", ["build", "prune"]) => {
-            return storage::prune_build_cache(&mut shared.sim_mut(), query);
+            return storage::prune_build_cache(&mut shared.sim_mut(), node, query);
         }
-        ("GET", ["system", "df"]) => return storage::disk_usage(&shared.sim()),
+        ("GET", ["system", "df"]) => return storage::disk_usage(&shared.sim(), node),
         ("POST", ["exec", id, "start"]) => {
             return containers::exec::start(&shared.sim(), id, upgrade);
         }
-        ("POST", ["containers", "create"]) => return containers::helper::create(body),
+        ("POST", ["containers", "create"]) => {
+            // Only the helpers of transfers have names.
+            return match query.get("name") {
+                Some(name) => transfer::create_helper(&mut shared.sim_mut(), node, name, body),
+                None => containers::helper::create(body),
+            };
+        }
         ("POST", ["containers", _, "attach"]) => return containers::helper::attach(upgrade),
         ("POST", ["containers", _, "start"]) => {
             return Ok(build_response(StatusCode::NO_CONTENT, ""));
@@ -166,7 +187,7 @@ async fn route(
         }
         ("GET", ["events"]) => streams::events(shared, query),
         ("GET", ["nodes"]) => list(shared, query, nodes).await,
-        ("GET", ["nodes", id]) => node(&shared.sim(), id),
+        ("GET", ["nodes", id]) => inspect_node(&shared.sim(), id),
         ("POST", ["nodes", id, "update"]) => update_node(shared, id, query, body),
         ("DELETE", ["nodes", id]) => remove_node(shared, id, query),
         ("GET", ["services"]) if query.is_set("status") => {
@@ -214,28 +235,26 @@ async fn route_containers(
     query: &Query,
     body: &Bytes,
 ) -> ApiResult {
-    let file = query.get("path").unwrap_or_default();
+    let (file, node) = (query.get("path").unwrap_or_default(), &shared.node_id());
     match (method.as_str(), path) {
         ("GET", ["json"]) => {
-            let include_stopped = query.is_set("all");
-            list(shared, query, move |sim, _| containers::list(sim, include_stopped)).await
+            let (include_stopped, node) = (query.is_set("all"), node.clone());
+            list(shared, query, move |sim, _| containers::list(sim, &node, include_stopped)).await
         }
-        ("GET", [id, "json"]) => containers::inspect(&shared.sim(), id),
+        ("GET", [id, "json"]) => containers::inspect(&shared.sim(), node, id),
         ("GET", [id, "logs"]) => {
-            let writer = containers::log_source_id(&shared.sim(), id)
+            let writer = containers::log_source_id(&shared.sim(), node, id)
                 .ok_or_else(|| api_error(404, format!("No such container: {id}")))?;
             Ok(streams::log_stream(shared, vec![writer], query))
         }
         ("GET", [id, "stats"]) => containers::stats::stats(&shared.sim(), id),
-        ("GET", [id, "archive"]) => containers::files::read(&mut shared.sim_mut(), id, file),
-        ("PUT", [id, "archive"]) => containers::files::write(&mut shared.sim_mut(), id, file, body),
-        ("POST", ["create"]) => {
-            let name = query.get("name").unwrap_or_default();
-            transfer::create_helper(&mut shared.sim_mut(), name, body)
+        ("GET", [id, "archive"]) => containers::files::read(&mut shared.sim_mut(), node, id, file),
+        ("PUT", [id, "archive"]) => {
+            containers::files::write(&mut shared.sim_mut(), node, id, file, body)
         }
-        ("DELETE", [id]) => transfer::remove_helper(&mut shared.sim_mut(), id),
-        ("POST", [id, "stop"]) => containers::stop(&mut shared.sim_mut(), id),
-        ("POST", [id, "exec"]) => containers::exec::create(&mut shared.sim_mut(), id, body),
+        ("DELETE", [id]) => transfer::remove_helper(&mut shared.sim_mut(), node, id),
+        ("POST", [id, "stop"]) => containers::stop(&mut shared.sim_mut(), node, id),
+        ("POST", [id, "exec"]) => containers::exec::create(&mut shared.sim_mut(), node, id, body),
         _ => Err(api_error(404, "page not found")),
     }
 }
@@ -337,7 +356,7 @@ fn nodes(sim: &Sim, filters: &Filters) -> String {
     Value::Array(found.map(render::node).collect()).to_string()
 }
 
-fn node(sim: &Sim, id: &str) -> ApiResult {
+fn inspect_node(sim: &Sim, id: &str) -> ApiResult {
     let node = sim.find_node(id).ok_or_else(|| api_error(404, format!("node {id} not found")))?;
     Ok(ok(&render::node(node)))
 }

@@ -47,13 +47,15 @@ pub(super) async fn log_in(
         node_removed: error.is_not_found(node.as_str()),
         ..NodeAccessError::new(error.to_string(), "check that the node is still in the Swarm")
     })?;
-    if details.is_embedded() {
-        let hint = "on a real Swarm, skep connects over SSH (see 'skep help nodes')";
-        return Err(NodeAccessError::new("the simulated Swarm has no machines to log in to", hint));
-    }
     let raft_addr = details.manager.as_ref().map(|m| &*m.addr);
     let address = NodeAddress::new(node.as_str(), &details.hostname, raft_addr, &details.addr);
     let route = node_route(&settings, &address, manager.endpoint());
+    if details.is_embedded()
+        && !route.as_ref().is_ok_and(|r| matches!(r.endpoint, Endpoint::Unix(_)))
+    {
+        let hint = "on a real Swarm, skep connects over SSH (see 'skep help nodes')";
+        return Err(NodeAccessError::new("the simulated Swarm has no machines to log in to", hint));
+    }
     let route = route.map_err(|error| NodeAccessError::new(error.to_string(), hint(&settings)))?;
     let _turn = LOGIN_PERMITS.acquire().await;
     let connector = connect(&route, manager.connector(), prompts).await;

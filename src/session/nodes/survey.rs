@@ -35,7 +35,8 @@ async fn survey_node(
     let engine = engines.engine(node).await;
     let engine = engine.map_err(|error| format!("{}; {}", error.reason, error.hint))?;
     let machine = engines.status(node).await.machine;
-    let free = machine.and_then(|machine| machine.disk).map(|disk| disk.free);
+    let [root, containerd] = machine.map(|machine| machine.disks()).unwrap_or_default();
+    let free = containerd.filter(|_| image.is_some()).or(root).map(|disk| disk.free);
     if let Some(image) = image {
         let image = engine.image_build(&image).await.map_err(|error| error.brief())?;
         return Ok(NodeSurvey { volumes: Vec::new(), image, free });

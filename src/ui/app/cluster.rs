@@ -370,12 +370,13 @@ impl Cluster {
         self.send_commands(commands.into_iter().flatten());
     }
 
-    /// Returns those of `nodes` that skep tries to read without prompting. The simulated Swarm has
+    /// Returns those of `nodes` that skep tries to read without prompting. `skep demo-serve` has
     /// an engine only for the connected manager.
     pub(in crate::ui) fn readable_nodes(&self, mut nodes: Vec<NodeId>) -> Vec<NodeId> {
         let store = self.model.live();
         nodes.retain(|id| {
-            id.as_str() == &*store.info().manager_id
+            self.settings.has_node_access
+                || id.as_str() == &*store.info().manager_id
                 || store.node(id).is_some_and(|node| !node.is_embedded())
         });
         nodes

@@ -91,8 +91,11 @@ impl ScreenState<'_> {
                 !cluster.operations.unfinished.is_empty()
                     || cluster.model.live().services().any(|s| s.transfer_target().is_some())
             }
-            ActionKind::BackUpVolume | ActionKind::RestoreVolume => screens.view == View::Volumes,
-            ActionKind::CopyImage => screens.view == View::Images,
+            ActionKind::BackUpVolume | ActionKind::RestoreVolume => {
+                matches!(self.subject(), Some(Subject::Volume(_)))
+            }
+            ActionKind::CopyImage => self.screen().selected_image().is_some(),
+            ActionKind::PortForward => cluster.forward_target(self.subject().as_ref()).is_ok(),
             ActionKind::MoveService => match self.subject() {
                 Some(Subject::Service(id) | Subject::Task(_, id)) => {
                     cluster.model.store().service(&id).is_some_and(|s| s.local_volume().is_some())
@@ -107,7 +110,7 @@ impl ScreenState<'_> {
             }
             ActionKind::Start => self.is_on_stopped(),
             ActionKind::Zoom => screens.can_zoom(),
-            ActionKind::Edit | ActionKind::PortForward => {
+            ActionKind::Edit => {
                 services_in(self.subject().as_slice(), cluster.model.store()).len() <= 1
             }
             ActionKind::Shell | ActionKind::RestartTask | ActionKind::CopyFiles => {
@@ -117,7 +120,8 @@ impl ScreenState<'_> {
                 })
             }
             ActionKind::Compare => {
-                matches!(self.subject(), Some(Subject::Config(_) | Subject::Stack(_)))
+                matches!(self.subject(), Some(Subject::Config(_)))
+                    || matches!(self.action_targets()[..], [Subject::Stack(_), Subject::Stack(_)])
             }
             ActionKind::CheckNetwork => matches!(self.subject(), Some(Subject::Network(_))),
             ActionKind::Yaml => self.subject().is_some_and(|subject| {

@@ -310,12 +310,10 @@ impl Workspace<'_> {
             ActionKind::MoveService => {
                 self.operator().prompt_for_transfer(TransferKind::Move, selection)
             }
-            ActionKind::CopyImage => match self.view_state().screen().selected_image() {
-                Some(image) => {
-                    self.operator().open_transfer_prompt(TransferKind::Image, &format!("{image} "))
-                }
-                None => self.operator().prompt_for_transfer(TransferKind::Image, selection),
-            },
+            ActionKind::CopyImage => {
+                let image = self.view_state().screen().selected_image();
+                self.operator().prompt_for_image_copy(image.as_deref());
+            }
             ActionKind::OpenLogs => self.open_logs(),
             ActionKind::PreviousLog => self.open_previous_log(),
             ActionKind::OpenMoreLogs => self.open_stack_logs_for_selection(),

@@ -29,18 +29,11 @@ pub(in crate::ui) struct OpenForward {
 impl Operator<'_> {
     /// Prompts for the ports to forward to the service or task that `subject` stands for.
     pub(in crate::ui) fn prompt_for_forward(&mut self, subject: Option<&Subject>) {
-        let query = match subject {
-            Some(Subject::Service(id)) => Some(id.to_string()),
-            other => other.and_then(|s| self.cluster.model.task_of(s)).map(|id| id.to_string()),
-        };
-        let Some(query) = query else {
-            return self.cluster.show_toast("Select a service or a task to forward a port to.");
+        let target = match self.cluster.forward_target(subject) {
+            Ok(target) => target,
+            Err(reason) => return self.cluster.show_toast(reason),
         };
         let (token, store) = (self.cluster.new_token(), self.cluster.model.live());
-        let target = match ForwardTarget::find(&query, store) {
-            Ok(target) => target,
-            Err(reason) => return self.cluster.show_toast(reason.to_string()),
-        };
         // The manager's own node needs no login.
         let running = store.tasks_of(&target.service).filter(|task| store.is_running(task));
         let container = running
@@ -79,6 +72,19 @@ impl Operator<'_> {
 }
 
 impl Cluster {
+    /// Returns the service or task that `subject` stands for, or the reason why it has no forward.
+    pub(in crate::ui) fn forward_target(
+        &self,
+        subject: Option<&Subject>,
+    ) -> Result<ForwardTarget, String> {
+        let query = match subject {
+            Some(Subject::Service(id)) => Some(id.to_string()),
+            other => other.and_then(|s| self.model.task_of(s)).map(|id| id.to_string()),
+        };
+        let query = query.ok_or("Select a service or a task to forward a port to.")?;
+        ForwardTarget::find(&query, self.model.live()).map_err(|reason| reason.to_string())
+    }
+
     pub(in crate::ui) fn handle_forward_event(&mut self, token: Token, event: ForwardEvent) {
         let Some(forward) = self.forwards.iter_mut().find(|f| f.token == token) else { return };
         let name = forward.target.clone();

@@ -14,29 +14,43 @@ use crate::{
 impl Operator<'_> {
     /// Opens the prompt for `kind`, filled in from the selected volume or service.
     pub(in crate::ui) fn prompt_for_transfer(&mut self, kind: TransferKind, selection: &[Subject]) {
-        let (store, services) = (self.cluster.model.live(), self.services(selection));
-        let service = services.first().and_then(|id| store.service(id));
-        let volume = match selection {
-            [Subject::Volume(name)] => Some(&**name),
-            _ => service.and_then(|service| service.local_volume()).map(|mount| &*mount.source),
-        };
-        let text = match kind {
-            TransferKind::Backup => volume.map(|volume| {
+        let store = self.cluster.model.live();
+        let text = match (kind, selection) {
+            (TransferKind::Backup, [Subject::Volume(volume)]) => {
                 let date: String = self.cluster.now().to_string().chars().take(19).collect();
                 let file = format!("{volume}-{}.tar.gz", date.replace([':', '-'], ""));
-                format!("{} {} ", shell_quote(volume), shell_quote(&file))
-            }),
-            TransferKind::Restore => volume.map(|volume| format!("{} ", shell_quote(volume))),
-            TransferKind::Move => service.map(|service| {
-                let target = service.transfer_target().map(|id| shell_quote(store.hostname(&id)));
-                format!("{} {}", shell_quote(&service.name), target.unwrap_or_default())
-            }),
-            TransferKind::Image => service.map(|s| format!("{} ", shell_quote(s.image_tag()))),
+                Some(format!("{} {} ", shell_quote(volume), shell_quote(&file)))
+            }
+            (TransferKind::Restore, [Subject::Volume(volume)]) => {
+                Some(format!("{} ", shell_quote(volume)))
+            }
+            (TransferKind::Move, [Subject::Service(id) | Subject::Task(_, id)]) => store
+                .service(id)
+                .filter(|service| service.local_volume().is_some())
+                .map(|service| {
+                    let target = service.transfer_target();
+                    let target = target.map(|id| shell_quote(store.hostname(&id)));
+                    format!("{} {}", shell_quote(&service.name), target.unwrap_or_default())
+                }),
+            _ => None,
         };
-        self.open_transfer_prompt(kind, &text.unwrap_or_default());
+        self.open_transfer_prompt(kind, text);
     }
 
-    pub(in crate::ui) fn open_transfer_prompt(&mut self, kind: TransferKind, text: &str) {
+    pub(in crate::ui) fn prompt_for_image_copy(&mut self, image: Option<&str>) {
+        let text = image.map(|image| format!("{} ", shell_quote(image)));
+        self.open_transfer_prompt(TransferKind::Image, text);
+    }
+
+    /// Opens a prompt with `text`. Without one, nothing suitable is selected.
+    fn open_transfer_prompt(&mut self, kind: TransferKind, text: Option<String>) {
+        let Some(text) = &text else {
+            return self.cluster.show_toast(match kind {
+                TransferKind::Backup | TransferKind::Restore => "Select one volume in :volumes.",
+                TransferKind::Move => "Select one service that has a local volume.",
+                TransferKind::Image => "Select an image in :images.",
+            });
+        };
         self.popups.push(Popup::TaskPrompt(TaskPrompt::new(TaskPromptKind::Transfer(kind), text)));
     }
 

@@ -373,7 +373,7 @@ impl Workspace<'_> {
                 return self.open_export(&[old.clone(), new.clone()]);
             }
             [Subject::Stack(_), ..] => {
-                return self.cluster.show_toast("mark two stacks to compare");
+                return self.cluster.show_toast("Mark two stacks to compare them.");
             }
             _ => {}
         }

@@ -29,6 +29,8 @@ pub(in crate::ui) struct VolumeRow {
     volume: Volume,
     /// Hostnames of the nodes that hold the volume's data.
     nodes: Vec<String>,
+    /// Hostnames of the nodes whose copy is superseded or incomplete.
+    stale_nodes: Vec<String>,
     /// Names of the services that mount the volume.
     services: Vec<Arc<str>>,
     /// The size in bytes of each copy that has been measured.
@@ -45,7 +47,25 @@ impl VolumeRow {
             is_cluster: false,
             services: Vec::new(),
         };
-        Self { volume, nodes: Vec::new(), services: Vec::new(), sizes: Vec::new() }
+        Self {
+            volume,
+            nodes: Vec::new(),
+            stale_nodes: Vec::new(),
+            services: Vec::new(),
+            sizes: Vec::new(),
+        }
+    }
+
+    /// Returns the cell that names the nodes. Stale copies come last.
+    fn nodes_cell(&self) -> Cell<'static> {
+        let (stale, current): (Vec<&String>, _) =
+            self.nodes.iter().partition(|node| self.stale_nodes.contains(node));
+        let stale = stale.into_iter().map(|node| format!("{node}(stale)"));
+        let names: Vec<String> = current.into_iter().cloned().chain(stale).collect();
+        match names.is_empty() {
+            true => Cell::dim("no known node"),
+            false => name_list_cell(names.join(" ")),
+        }
     }
 
     /// Returns the total size of the copies that have been measured.
@@ -89,7 +109,7 @@ impl ListKind for VolumeKind {
 
     const TITLE: &'static str = "Volumes";
     const SOURCE_KINDS: &'static [DataKind] =
-        &[DataKind::Swarm, DataKind::Services, DataKind::Tasks, DataKind::Nodes];
+        &[DataKind::Swarm, DataKind::Services, DataKind::Tasks, DataKind::Nodes, DataKind::Configs];
     const PART: StatePart = StatePart::Services;
     const EMPTY_MESSAGE: &'static str = "no service mounts a named volume";
     const SEARCH_FIELDS: &'static str = "name, driver, services, nodes";
@@ -123,10 +143,7 @@ impl ListKind for VolumeKind {
             (16, 60),
             0,
             false,
-            |r, _| match r.nodes.len() {
-                0 => Cell::dim("no known node"),
-                _ => name_list_cell(r.nodes.join(" ")),
-            },
+            |r, _| r.nodes_cell(),
             |r, _| Key::Number(-(r.nodes.len() as i64)),
         ),
         column(
@@ -158,6 +175,7 @@ impl ListKind for VolumeKind {
             let row = VolumeRow {
                 nodes: nodes.into_iter().map(|id| store.hostname(id).to_owned()).collect(),
                 services: volume.services.iter().filter_map(name).collect(),
+                stale_nodes: Vec::new(),
                 volume: volume.clone(),
                 sizes: Vec::new(),
             };
@@ -169,6 +187,11 @@ impl ListKind for VolumeKind {
                     rows.entry(volume.name.clone()).or_insert_with(|| VolumeRow::unmounted(volume));
                 row.nodes.push(node.hostname.to_string());
                 row.sizes.extend(volume.size);
+            }
+        }
+        for copy in store.stale_copies() {
+            if let Some(row) = rows.get_mut(copy.volume.as_str()) {
+                row.stale_nodes.push(store.hostname(&copy.node).to_owned());
             }
         }
         let mut rows: Vec<VolumeRow> = rows.into_values().collect();
