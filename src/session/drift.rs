@@ -66,15 +66,18 @@ impl DriftWatch {
 }
 
 async fn run_checks(
-    receiver: watch::Receiver<ServicesSnapshot>,
+    mut receiver: watch::Receiver<ServicesSnapshot>,
     mut detector: DriftDetector,
     out: EventSender,
 ) {
     let mut interval = tokio::time::interval(CHECK_INTERVAL);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    // Stop when the `DriftWatch` is dropped.
-    while receiver.has_changed().is_ok() {
-        interval.tick().await;
+    loop {
+        tokio::select! {
+            _ = interval.tick() => {}
+            // The `DriftWatch` was dropped. A command waits for this task before it exits.
+            _ = receiver.wait_for(|_| false) => return,
+        }
         let snapshot = receiver.borrow().clone();
         let check = tokio::task::spawn_blocking(move || {
             let drifts = detector.check(&snapshot);
