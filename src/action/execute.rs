@@ -482,6 +482,9 @@ fn is_applied(step: &Step, sent_version: u64, current: &Document) -> bool {
                 let is_service = step.target.kind() == StackObject::Service.as_str();
                 matches_write(step, &current.spec) || is_service && is_intact(step, &current.spec)
             }
+            false if matches!(step.target, Target::New(StackObject::Network, _)) => {
+                matches_write(step, &current.spec)
+            }
             false => contains_change(&step.before, &step.after, &current.spec),
         }
 }

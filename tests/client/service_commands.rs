@@ -52,13 +52,13 @@ async fn listings_apply_filters() {
 #[tokio::test(flavor = "multi_thread")]
 async fn scale_waits_for_each_service() {
     let (demo, _dir) = serve("calm", &[]);
-    succeed(&demo, "service scale --yes shop_api=1 shop_web=4").await;
+    succeed(&demo, "service scale --yes shop_api=1 shop_web=5").await;
     let listed = json(&demo, "service ls -f name=shop_api -f name=shop_web").await;
     assert_eq!(
         [0, 1].map(|index| listed["services"][index]["running"].as_u64()),
-        [Some(1), Some(4)]
+        [Some(1), Some(5)]
     );
-    succeed(&demo, "service scale --yes shop_api=1 shop_web=4").await;
+    succeed(&demo, "service scale --yes shop_api=1 shop_web=5").await;
     assert_eq!(count_writes(&demo), 2);
 }
 

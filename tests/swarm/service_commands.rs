@@ -79,7 +79,10 @@ pub fn update_flags_match_docker(lab: &Lab) {
     let file = lab.path("key.pub").display().to_string();
     lab.docker(1, &["secret", "create", "flag_secret", &file]);
     lab.docker(1, &["config", "create", "flag_config", &file]);
-    assert_eq!(skep(lab, &words("network create -y -d overlay flag_net")).0, 0);
+    assert_eq!(
+        skep(lab, &words("network create -y -d overlay --subnet 10.201.0.0/24 flag_net")).0,
+        0
+    );
     for name in ["by_docker", "by_skep"] {
         let create = "service create --detach --no-resolve-image --replicas 0 --name";
         lab.docker(MANAGER, &[words(create), vec![name, "lab/app:1.0"]].concat());
