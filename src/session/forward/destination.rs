@@ -152,7 +152,7 @@ impl Destination {
     pub async fn relay_through_helper(
         &self,
         forward: &Forward,
-        mut client: TcpStream,
+        client: &mut TcpStream,
         port: u16,
     ) -> Result<(), ForwardError> {
         let TaskContainer { name, host, .. } = &self.container;
@@ -165,7 +165,7 @@ impl Destination {
                 return Err(node_error(host, &error));
             }
         };
-        if relay::through_command(&mut client, stream, &forward.counters).await {
+        if relay::through_command(client, stream, &forward.counters).await {
             return Ok(());
         }
         match self.engine.exec_state(exec.id()).await.map(|state| state.exit_code) {

@@ -183,7 +183,7 @@ impl Forward {
         }
     }
 
-    async fn serve(&self, client: TcpStream, port: u16) -> Result<(), ForwardError> {
+    async fn serve(&self, mut client: TcpStream, port: u16) -> Result<(), ForwardError> {
         loop {
             let destination = self.destination().await?;
             let tunnel = destination.connect(self, port).await?;
@@ -193,9 +193,10 @@ impl Forward {
                 continue;
             }
             match tunnel {
-                Some(tunnel) => relay::through_tunnel(client, tunnel, &self.counters).await,
-                None => destination.relay_through_helper(self, client, port).await?,
+                Some(tunnel) => relay::through_tunnel(&mut client, tunnel, &self.counters).await,
+                None => destination.relay_through_helper(self, &mut client, port).await?,
             }
+            relay::close(client).await;
             return Ok(());
         }
     }

@@ -3,6 +3,7 @@
 use std::{
     io,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
 };
 
 use tokio::{
@@ -17,6 +18,8 @@ use crate::{
 };
 
 const BUFFER_SIZE: usize = 128 << 10;
+/// How long a client may keep sending after the task has closed the connection.
+const LINGER: Duration = Duration::from_secs(2);
 
 /// The live values of [`ForwardTraffic`].
 #[derive(Default)]
@@ -36,7 +39,7 @@ impl Counters {
 }
 
 /// Relays until both directions have closed, or until the client is gone.
-pub(super) async fn through_tunnel(mut client: TcpStream, tunnel: Tunnel, counters: &Counters) {
+pub(super) async fn through_tunnel(client: &mut TcpStream, tunnel: Tunnel, counters: &Counters) {
     let Tunnel { reader, writer, lifeline: _lifeline } = tunnel;
     let (mut from_client, to_client) = client.split();
     let upload = async {
@@ -102,5 +105,14 @@ pub(super) async fn through_command(
     tokio::select! {
         has_data = download => has_data,
         never = upload => never,
+    }
+}
+
+/// Closes `client` without a reset. Closing a socket that has unread input would reset the
+/// connection, and the client could lose the end of the response.
+pub(super) async fn close(mut client: TcpStream) {
+    if client.shutdown().await.is_ok() {
+        let mut sink = tokio::io::sink();
+        let _ = tokio::time::timeout(LINGER, tokio::io::copy(&mut client, &mut sink)).await;
     }
 }
