@@ -124,6 +124,15 @@ impl Connector {
         Some(self.0.ssh.as_ref()?.run(command).await)
     }
 
+    /// Lets the remote host detect a lost connection for as long as the result is kept.
+    ///
+    /// The engine locks a container while it receives an upload. An sshd that has nothing to send
+    /// notices only after two hours that its client is gone, and holds the upload open until then.
+    /// Other transports need nothing, because the engine enables TCP keepalives.
+    pub async fn start_heartbeat(&self) -> impl Send + use<> {
+        self.0.ssh.as_ref()?.start_heartbeat().await
+    }
+
     /// Returns the SSH connection if the endpoint uses SSH.
     pub(super) fn ssh(&self) -> Option<&Ssh> {
         self.0.ssh.as_ref()

@@ -156,6 +156,16 @@ impl Ssh {
         self.master.lock().await.as_mut().is_some_and(Master::is_alive)
     }
 
+    /// Makes the remote host send data regularly, until the returned process is dropped.
+    pub async fn start_heartbeat(&self) -> Option<Child> {
+        let (dir, _) = self.ensure_master(SshPrompts::Never).await.ok()?;
+        let mut ssh = self.multiplexed_command(&dir);
+        ssh.arg("-T").args(self.destination_args());
+        ssh.arg("exec sh -c 'while echo; do sleep 2; done'");
+        ssh.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
+        ssh.spawn().ok()
+    }
+
     /// Runs a command on the remote host and returns its stdout, regardless of its exit status.
     pub async fn run(&self, command: &str) -> Result<String, SshError> {
         let (dir, _) = self.ensure_master(SshPrompts::Never).await?;

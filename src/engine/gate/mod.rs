@@ -372,6 +372,7 @@ impl Gate {
         // The shared client accepts only bodies that are in memory.
         let http = Client::builder(TokioExecutor::new()).build(self.connector.clone());
         self.counters.requests.fetch_add(1, Ordering::Relaxed);
+        let _heartbeat = self.connector.start_heartbeat().await;
         let pending = http.request(request);
         drop(http);
         let response = pending.await.map_err(|error| transport_error(&self.connector, &error))?;

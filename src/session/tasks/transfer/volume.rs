@@ -21,6 +21,8 @@ use crate::{
 const SAFETY_LABEL: &str = "skep.safety-copy";
 /// How long Swarm may take to remove the containers of a service that has stopped.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a node may take to notice a lost connection. TCP retransmits at least every two minutes.
+const UNLOCK_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// A container that gives access to a volume. It is never started.
 pub(super) struct Helper {
@@ -81,11 +83,27 @@ impl Run<'_> {
             }
         }
         for id in leftovers {
-            engine.remove_container(&id).await?;
+            self.remove_helper(&engine, site, &id).await?;
         }
         // The engine refuses while another helper uses the image.
         let _ = engine.remove_helper_image().await;
         Ok(())
+    }
+
+    /// Removes a helper, which stays locked until the node has given up on an interrupted upload.
+    async fn remove_helper(self, engine: &Engine, site: &Site, id: &str) -> Result<()> {
+        let started_at = Instant::now();
+        let mut removed = self.interruptible(engine.remove_container(id)).await?;
+        if removed.as_ref().is_err_and(EngineError::is_timeout) {
+            let message = format!("waiting for {} to close an interrupted upload", site.name);
+            self.status(message).await;
+            while removed.is_err() && started_at.elapsed() < UNLOCK_TIMEOUT {
+                self.pause().await?;
+                engine.sign_of_life().await?;
+                removed = self.interruptible(engine.remove_container(id)).await?;
+            }
+        }
+        removed.with_context(|| format!("can't remove a helper container from {}", site.name))
     }
 
     /// Removes this process's helpers from `site` at the end of a transfer.
