@@ -362,10 +362,12 @@ impl Sim {
         found.map(|(number, _)| *number)
     }
 
-    /// Returns the command of a task that `skep run` has started.
+    /// Returns the command of a task that runs once, such as a migration or that of `skep run`.
     pub fn one_off_command(&self, task: &SimTask) -> Option<Vec<&str>> {
         let spec = &self.services.get(&task.service)?.spec;
-        spec["Labels"].get("skep.run")?;
+        if spec["TaskTemplate"]["RestartPolicy"]["Condition"] != "none" {
+            spec["Labels"].get("skep.run")?;
+        }
         let container = &spec["TaskTemplate"]["ContainerSpec"];
         let words = container["Args"].as_array().or(container["Command"].as_array())?;
         Some(words.iter().filter_map(Value::as_str).collect())

@@ -102,7 +102,8 @@ impl HeadlessUi {
             });
         }
         let sessions = Sessions::start(sessions, Vec::new());
-        let opening = StartupOptions { user: "tester".into(), ..StartupOptions::default() };
+        let (user, working_dir) = ("tester".into(), dir.path().to_owned());
+        let opening = StartupOptions { user, working_dir, ..StartupOptions::default() };
         let app = App::new(opening, open_clusters, now());
         Self {
             app,
