@@ -161,7 +161,7 @@ pub enum CliCommand {
         #[command(subcommand)]
         command: ImageCommand,
     },
-    /// List, back up and restore volumes
+    /// List, back up, restore and remove volumes
     Volume {
         /// The subcommand.
         #[command(subcommand)]

@@ -20,6 +20,19 @@ pub enum VolumeCommand {
     Backup(BackupArgs),
     /// Create a volume from a .tar or .tar.gz archive
     Restore(RestoreArgs),
+    /// Remove one node's copy of a volume, with its data
+    #[command(visible_alias = "remove")]
+    Rm {
+        /// Volume name
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// Node to remove the volume from
+        #[arg(long, value_name = "NODE")]
+        node: String,
+        /// How the plan is confirmed.
+        #[command(flatten)]
+        confirm: ConfirmArgs,
+    },
 }
 
 /// The options of `skep volume backup`.
@@ -31,7 +44,7 @@ pub struct BackupArgs {
     /// File to write, or - for standard output
     #[arg(long, short, value_name = "FILE")]
     pub output: PathBuf,
-    /// Node to read from [default: the only node that has the volume]
+    /// Node to read from [default: the only node with a current copy]
     #[arg(long, value_name = "NODE")]
     pub node: Option<String>,
     /// Stop the services that use the volume, and start them again afterward
@@ -54,7 +67,7 @@ pub struct RestoreArgs {
     /// Archive to read, or - for standard input
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// Node to write to [default: the only node that has the volume]
+    /// Node to write to [default: the only node with a current copy]
     #[arg(long, value_name = "NODE")]
     pub node: Option<String>,
     /// Replace an existing volume, and keep its data in a new volume

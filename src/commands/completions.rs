@@ -27,8 +27,12 @@ const ZSH_HOOK: &str = r#"    local -a names
     names=(${(f)"$($words[1] __complete "${(j: :)words[1,CURRENT]}" 2>/dev/null)"})
     (( $#names )) && compadd -a names && return 0
 "#;
-const FISH_HOOK: &str =
-    "complete -c skep -a '(skep __complete (commandline -cp | string collect) 2>/dev/null)'\n";
+const FISH_HOOK: &str = r#"function __skep_has_names
+    set -g __skep_names (skep __complete (commandline -cp | string collect) 2>/dev/null)
+    test -n "$__skep_names"
+end
+complete -c skep -f -n __skep_has_names -a '$__skep_names'
+"#;
 
 /// Returns the completion script for `shell`.
 pub(super) fn script(shell: Shell) -> String {

@@ -258,6 +258,9 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         Some(CliCommand::Volume { command: VolumeCommand::Ls { json } }) => {
             volume::list(choice, *json).await
         }
+        Some(CliCommand::Volume { command: VolumeCommand::Rm { name, node, confirm } }) => {
+            volume::remove(choice, history(&file, demo.as_ref()), (name, node), *confirm).await
+        }
         Some(CliCommand::Volume { command: VolumeCommand::Backup(args) }) => {
             run_task(choice, TaskRequest::Transfer(volume::backup_request(args)?), args.confirm)
                 .await

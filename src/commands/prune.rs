@@ -11,7 +11,7 @@ use super::{
     grants::cleanup_grant,
     images::Inventory,
     output::{print, print_notices},
-    read_swarms::single_cluster,
+    read_swarms::{LoadedCluster, single_cluster},
     table::json_text,
     tui::whoami,
 };
@@ -28,7 +28,7 @@ use crate::{
     cli::PruneArgs,
     connect::ClusterSelection,
     grant::ClusterNo,
-    session::start_cleanup,
+    session::{NodeEngines, start_cleanup},
     state::History,
     text::parse_duration,
     ui::widget::bar::bar,
@@ -75,32 +75,31 @@ pub(super) async fn run(
     };
     let approve = |grant: &_, answer: &_| plan.clone().approve(grant, answer);
     let progress = match reviewer.review(&preview, grant.as_ref(), approve).await? {
-        Some(approved) => {
-            Some(apply(approved, &inventory, Audit::new(history.audit, whoami())).await)
-        }
+        Some(approved) => Some(apply(approved, loaded, &inventory.engines, history).await),
         None => None,
     };
     if args.json {
         print(&json_text(&to_json(&plan, progress.as_ref())))?;
     }
     let Some(progress) = progress else { return Ok(0) };
-    print_notices(&progress.failures());
-    if let Some(error) = &progress.audit_error {
-        print_notices(&[format!("some removals are missing from the audit file: {error}")]);
-    }
     if !args.json {
         print(&format!("{}\n", progress.summary()))?;
     }
     Ok(if progress.is_success() { 0 } else { FAILED })
 }
 
-/// Runs the removals, with a progress bar if stderr is a terminal.
-async fn apply(approved: ApprovedCleanup, inventory: &Inventory, audit: Audit) -> CleanupProgress {
+/// Runs the removals, with a progress bar if stderr is a terminal, and prints the failures.
+pub(super) async fn apply(
+    approved: ApprovedCleanup,
+    cluster: &LoadedCluster,
+    engines: &NodeEngines,
+    history: History,
+) -> CleanupProgress {
     let mut progress = CleanupProgress::new(approved.plan());
-    let swarm = inventory.cluster.store.info().id.to_string();
-    let executor = CleanupExecutor::new(approved, audit, swarm);
-    let manager = inventory.cluster.engine.clone();
-    let mut reports = start_cleanup(executor, manager, inventory.engines.clone());
+    let swarm = cluster.store.info().id.to_string();
+    let executor = CleanupExecutor::new(approved, Audit::new(history.audit, whoami()), swarm);
+    let manager = cluster.engine.clone();
+    let mut reports = start_cleanup(executor, manager, engines.clone());
     let is_terminal = std::io::stderr().is_terminal();
     loop {
         if is_terminal {
@@ -113,6 +112,10 @@ async fn apply(approved: ApprovedCleanup, inventory: &Inventory, audit: Audit) -
     }
     if is_terminal {
         let _ = writeln!(std::io::stderr());
+    }
+    print_notices(&progress.failures());
+    if let Some(error) = &progress.audit_error {
+        print_notices(&[format!("some removals are missing from the audit file: {error}")]);
     }
     progress
 }

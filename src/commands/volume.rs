@@ -1,26 +1,34 @@
-//! `skep volume ls`, and the arguments of the commands that copy volumes and images.
+//! `skep volume ls` and `rm`, and the arguments of the commands that copy volumes and images.
 
 use std::{
     io::IsTerminal,
     path::{Path, PathBuf},
 };
 
-use anyhow::{Error, Result, anyhow};
+use anyhow::{Context, Result, anyhow, bail};
 use serde_json::{Value, json};
 
 use super::{
-    error::{UNKNOWN, USAGE, WithExitCode},
+    apply::{Reviewer, grant_for, load},
+    error::{FAILED, UNKNOWN, USAGE, WithExitCode},
+    grants::cleanup_grant,
     images::select_nodes,
     output::{print, print_notices},
-    read_swarms::{load_cluster, single_cluster},
+    prune,
+    read_swarms::{LoadedCluster, single_cluster},
     table::{format_columns, json_text},
 };
 use crate::{
-    action::plan::transfer::{BackupMode, TransferRequest},
-    cli::{BackupArgs, MoveArgs, RestoreArgs},
+    action::plan::{
+        cleanup::CleanupPlan,
+        transfer::{BackupMode, TransferRequest},
+    },
+    cli::{BackupArgs, ConfirmArgs, MoveArgs, RestoreArgs},
     cluster::{NodeId, Staleness, StatePart, Store, SurveyQuery, VolumeCopy},
-    connect::ClusterSelection,
+    connect::{ClusterSelection, ClusterTarget},
+    grant::ClusterNo,
     session::{NodeEngines, survey_nodes},
+    state::History,
     text::{clean, format_bytes},
 };
 
@@ -118,11 +126,8 @@ impl<'a> Row<'a> {
 pub(super) async fn list(choice: ClusterSelection, json: bool) -> Result<u8> {
     print_notices(&choice.notices);
     let target = single_cluster(choice.clusters, "volume ls")?;
-    let loaded = load_cluster(&target, async |_| ()).await;
-    let (cluster, ()) = loaded.map_err(Error::msg).exit_code(UNKNOWN)?;
+    let (cluster, engines) = connect(&target).await.exit_code(UNKNOWN)?;
     let store = &cluster.store;
-    let (engines, _) = NodeEngines::start(target.nodes.clone());
-    engines.use_manager(cluster.engine.clone(), NodeId::from(&*store.info().manager_id));
     let nodes = select_nodes(store, &[])?;
     let surveys = survey_nodes(&engines, SurveyQuery { nodes: nodes.clone(), image: None }).await;
     let (mut rows, mut skipped) = (Vec::<Row<'_>>::new(), Vec::new());
@@ -155,4 +160,41 @@ pub(super) async fn list(choice: ClusterSelection, json: bool) -> Result<u8> {
         format_columns([heading].into_iter().chain(rows.iter().map(Row::cells)).collect())
     };
     print(&text).map(|()| 0)
+}
+
+async fn connect(target: &ClusterTarget) -> Result<(LoadedCluster, NodeEngines)> {
+    let cluster = load(target).await?;
+    let (engines, _) = NodeEngines::start(target.nodes.clone());
+    engines.use_manager(cluster.engine.clone(), NodeId::from(&*cluster.store.info().manager_id));
+    Ok((cluster, engines))
+}
+
+/// Removes the volume `name` from `node` after confirmation.
+pub(super) async fn remove(
+    choice: ClusterSelection,
+    history: History,
+    (name, node): (&str, &str),
+    confirm: ConfirmArgs,
+) -> Result<u8> {
+    print_notices(&choice.notices);
+    let target = single_cluster(choice.clusters, "volume rm")?;
+    let grant = grant_for(&target, confirm, cleanup_grant)?;
+    let (cluster, engines) = connect(&target).await?;
+    let [id] = &select_nodes(&cluster.store, &[node.to_owned()])?[..] else {
+        bail!("several nodes are named {node}. Use an ID");
+    };
+    let engine = engines.engine(id).await.map_err(|e| anyhow!("{}; {}", e.reason, e.hint))?;
+    let volumes = engine.stored_volumes(false).await?;
+    let volume = volumes.iter().find(|volume| &*volume.name == name);
+    let volume = volume.with_context(|| format!("{node} has no volume {name}"))?;
+    let plan = CleanupPlan::remove_volume(ClusterNo(0), id, volume, &cluster.store)?;
+    let reviewer =
+        Reviewer { refusal: "nothing was removed".into(), ..Reviewer::new(&target, confirm) };
+    let approve = |grant: &_, answer: &_| plan.clone().approve(grant, answer);
+    let Some(approved) = reviewer.review(&plan.preview(), grant.as_ref(), approve).await? else {
+        return Ok(0);
+    };
+    let progress = prune::apply(approved, &cluster, &engines, history).await;
+    print(&format!("{}\n", progress.summary()))?;
+    Ok(if progress.is_success() { 0 } else { FAILED })
 }

@@ -161,3 +161,13 @@ async fn completions_offer_the_names_that_fit_the_argument() {
     let line = format!("skep -H unix://{} logs ", silent.display());
     assert_eq!(skep(&["__complete", &line]).await, (0, String::new(), String::new()));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retry_of_a_failed_update_fails_without_a_write() {
+    let (demo, _dir) = serve("calm", &[]);
+    let update = "service update -y --no-resolve-image --image shop/api:missing shop_api";
+    for _ in 0..2 {
+        let (code, out, err) = skep_at(&demo, update).await;
+        assert_eq!((code, count_writes(&demo)), (1, 1), "{out}{err}");
+    }
+}

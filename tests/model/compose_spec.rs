@@ -149,6 +149,19 @@ fn dependency_that_must_complete_is_not_restarted_unless_the_file_says_so() {
 }
 
 #[test]
+fn dependency_that_must_complete_warns_only_if_it_always_restarts() {
+    for (restart, is_endless) in [("unless-stopped", true), ("on-failure", false), ("no", false)] {
+        let project = json!({ "services": {
+            "migrate": { "image": "a", "restart": restart },
+            "web": { "image": "a", "restart": "always", "depends_on": { "migrate": { "condition": "service_completed_successfully" } } },
+        } });
+        let expected = StackWarning::NeverCompletes { service: "shop_migrate".into() };
+        let expected = Vec::from_iter(is_endless.then_some(expected));
+        assert_eq!(Conversion::new("shop", &project).warnings, expected);
+    }
+}
+
+#[test]
 fn only_files_with_newer_keys_need_the_flag() {
     let keys = |text: &str| compose_spec_keys(&[text.into()]);
     assert_eq!(keys("name: a\nservices: { a: { profiles: [b] } }"), ["name", "profiles"]);
@@ -316,5 +329,39 @@ fn failed_or_rolled_back_migration_stops_the_deploy() {
             matches!(tracker.status(), PlanStatus::Stopped(stop) if stop.cause == StopCause::NotConverged)
         );
         assert_eq!(tracker.write_progress(), (1, 2));
+    }
+}
+
+fn warnings_of(plan: &StackPlan, name: &str) -> Vec<StackWarning> {
+    plan.changes.iter().find(|change| change.name == name).unwrap().warnings.clone()
+}
+
+#[test]
+fn changed_migration_warns_only_while_its_previous_run_lasts() {
+    for (state, is_interrupted) in [(TaskState::Running, true), (TaskState::Complete, false)] {
+        let plan = plan(&recording(&["shop_migrate"]), &shop(state));
+        let warnings = warnings_of(&plan, "shop_migrate");
+        assert_eq!(warnings.contains(&StackWarning::InterruptsMigration), is_interrupted);
+    }
+}
+
+#[test]
+fn variable_that_compose_reads_differently_is_named() {
+    for (old, new, is_reparsed) in [
+        ("pa$$word", "pa$word", true),
+        ("\"x y\"", "x y", true),
+        ("pa$word", "pa$word", false),
+        ("pa$word", "n3w", false),
+        ("debug,info", "info", false),
+    ] {
+        let mut deploy = recording(&["shop_db"]);
+        let mut db = deploy.known_objects.by_name(StackObject::Service, "shop_db").unwrap().clone();
+        db["Spec"]["TaskTemplate"]["ContainerSpec"]["Env"] = json!([format!("PW={old}")]);
+        deploy.known_objects.insert(StackObject::Service, db);
+        deploy.writes[1].body["TaskTemplate"]["ContainerSpec"]["Env"] =
+            json!([format!("PW={new}")]);
+        let warnings = warnings_of(&plan(&deploy, &shop(TaskState::Complete)), "shop_db");
+        let expected = StackWarning::VariablesReparsed(vec!["PW".into()]);
+        assert_eq!(warnings.contains(&expected), is_reparsed, "{old} to {new}");
     }
 }

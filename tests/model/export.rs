@@ -88,7 +88,7 @@ configs:
 
 secrets:
   pw:
-    external: true
+    external: true # the content can't be exported
     name: shop_pw
 "#;
     assert_eq!(export.text, expected);

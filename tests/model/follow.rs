@@ -970,6 +970,20 @@ fn pending_error_is_cleared_once_the_task_runs() {
     assert_eq!(f.failing(), None);
 }
 
+/// A rollback of an unschedulable update replaces the pending task, which Swarm lists for a minute.
+#[test]
+fn pending_error_is_cleared_once_the_task_is_replaced() {
+    let mut c = swarm().task(3, TaskState::Pending, "no suitable node", -1);
+    c.last().version = 100;
+    let mut f = follow();
+    f.mark_applied(100);
+    f.update(&c.store_at(later(2)), later(2));
+    assert!(f.failing().is_some());
+    c.tasks.last_mut().unwrap().desired = TaskState::Shutdown;
+    f.update(&c.store_at(later(3)), later(3));
+    assert_eq!(f.failing(), None);
+}
+
 /// The engine's monitoring of an earlier update says nothing about this write.
 #[test]
 fn previously_completed_update_does_not_skip_verification() {

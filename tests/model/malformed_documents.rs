@@ -199,7 +199,7 @@ fn change_without_effect_is_rejected() {
     let [current, previous] =
         ["Spec", "PreviousSpec"].map(|spec| move || Box::new(service()[spec].clone()));
     for (change, expected) in [
-        (Change::Image("api:1".into()), "already runs"),
+        (Change::Image("api:1".into()), "already has the image"),
         (Change::Image(String::new()), "is empty"),
         (Change::Spec(current()), "nothing was changed"),
         (Change::Restore(current()), "already has this spec"),

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use skep::{
     action::plan::{
-        Change, ConfirmMode, Document, Plan, Refusal,
+        Change, ConfirmMode, Document, NodeChange, Plan, Refusal, Risk, Target,
+        cleanup::{CleanupPlan, CleanupWarning},
         task::{TaskOperation, TaskPlan, TaskRefusal, TaskRequest, TaskWarning},
         transfer::{
             BackupMode, Existing, StaleUse, Transfer, TransferRefusal, TransferRequest,
@@ -13,8 +14,8 @@ use skep::{
         },
     },
     cluster::{
-        ContainerStorage, Delta, ImageBuild, Mode, NodeContents, NodeFacts, NodeId, NodeSurvey,
-        StaleCopy, Staleness, Store, VolumeCopy, VolumeUser,
+        Availability, ContainerStorage, Delta, ImageBuild, Mode, NodeContents, NodeFacts, NodeId,
+        NodeSurvey, StaleCopy, Staleness, Store, StoredVolume, VolumeCopy, VolumeUser,
     },
     grant::ClusterNo,
     triage::{RuleId, Thresholds, problems},
@@ -270,4 +271,53 @@ fn rules_report_a_task_on_a_stale_copy_and_a_service_that_was_left_stopped() {
     assert!(fires(&stopped, RuleId::TransferUnfinished));
     stopped.last().updated = Some(NOW);
     assert!(!fires(&stopped, RuleId::TransferUnfinished));
+}
+
+#[test]
+fn partial_volume_is_not_saved_under_the_name_of_the_previous_data() {
+    let safety = |swarm: &Cluster| {
+        let store = store_with(swarm, [in_use(), survey(vec![])]);
+        let (Transfer::Restore(plan), _) = plan(&store, restore(true)).unwrap() else { panic!() };
+        assert!(!plan.stays_superseded);
+        let Existing::Data { safety, .. } = plan.destination.existing else { panic!() };
+        safety
+    };
+    assert!(safety(&swarm()).starts_with("data-before-"));
+    assert!(
+        safety(&with_record(swarm(), "n1", Staleness::Incomplete)).starts_with("data-partial-")
+    );
+}
+
+#[test]
+fn removal_tells_the_current_copy_from_a_superseded_one() {
+    let warnings = |swarm: &Cluster, host| {
+        let volume =
+            StoredVolume { name: "data".into(), driver: "local".into(), ..Default::default() };
+        CleanupPlan::remove_volume(ClusterNo(0), &node(host), &volume, &swarm.store())
+            .unwrap()
+            .warnings
+    };
+    let (moved, current) = (
+        with_record(swarm(), "n2", Staleness::Superseded),
+        CleanupWarning::CurrentCopy("n2".into()),
+    );
+    assert!(warnings(&moved, "n1").contains(&current));
+    assert_eq!(warnings(&moved, "n2"), [CleanupWarning::DataLoss]);
+    assert!(!warnings(&swarm(), "n1").contains(&current));
+}
+
+#[test]
+fn drain_suggests_a_move_only_for_a_pinned_service_with_data() {
+    let suggests = |swarm: &Cluster| {
+        let spec = json!({ "Role": "manager", "Availability": "active" });
+        let (target, name) = (Target::Node(node("n1")), "n1".into());
+        let document = Document { target, name, version: 1, spec, previous: None };
+        let drain = Change::Node(NodeChange::Availability(Availability::Drain));
+        let plan = Plan::new(ClusterNo(0), &[document], &drain, &swarm.store());
+        plan.warnings.iter().any(|warning| matches!(warning.risk, Risk::MovableWithData { .. }))
+    };
+    assert!(suggests(&swarm()));
+    let mut stateless = swarm();
+    stateless.last().mounts.clear();
+    assert!(!suggests(&stateless));
 }

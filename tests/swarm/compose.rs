@@ -163,7 +163,7 @@ services:
     mem_limit: 64m
   migrate:
     <<: *common
-    command: sh -c 'cat /data/ready && sleep 1 && echo >/data/VERSION && exit STATUS'
+    command: sh -c 'cat /data/ready && sleep 1 && echo >/data/VERSION && echo ran-$$((6*7)) && exit STATUS'
     depends_on: { db: { condition: service_healthy } }
   app:
     <<: *common
@@ -179,6 +179,7 @@ pub fn deploys_in_dependency_order(lab: &Lab) {
         std::fs::write(&file, ORDERED.replace("VERSION", version).replace("STATUS", status))
             .unwrap();
         let flags = ["--compose-spec", "--yes", "--resolve-image=never", "--timeout=3m"];
+        let flags = [&flags[..], &["--rollback-on-failure"]].concat();
         skep_stack(lab, "deploy", "ordered", &[file.to_str().unwrap().to_owned()], &flags)
     };
     let app = || lab.inspect("ordered_app", "{{.Spec.TaskTemplate.ContainerSpec.Args}}");
@@ -189,15 +190,16 @@ pub fn deploys_in_dependency_order(lab: &Lab) {
         lab.inspect("ordered_db", "{{(index .Spec.TaskTemplate.ContainerSpec.Mounts 0).Source}}");
     assert_eq!(volume, "ordered_data");
 
-    // The second attempt finds the migration unchanged and failed.
+    // The rollback leaves the migration alone, so the second attempt finds it unchanged and failed.
     for is_written in [true, false] {
         let (code, output) = deploy("v2", "3");
         assert!(code == 1 && app().contains("v1"), "{output}");
         assert_eq!(output.contains("✓ deploy ordered_migrate"), is_written, "{output}");
+        assert_eq!(output.contains("ran-42"), is_written, "{output}");
     }
 
     let (code, output) = deploy("v3", "0");
-    assert!(!output.contains("runs again"), "{output}");
+    assert!(!output.contains("runs again") && !output.contains("Reverts"), "{output}");
     assert!(code == 0 && app().contains("v3"), "{output}");
     let (code, output) = skep(&["-H", &lab.endpoint(1), "stack", "drift", "ordered"]);
     assert_eq!(code, 0, "{output}");

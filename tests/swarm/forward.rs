@@ -27,6 +27,14 @@ fn helpers(lab: &Lab, node: u32) -> usize {
     lab.docker(node, &["ps", "--all", "--quiet", "--filter", "label=skep.forward"]).lines().count()
 }
 
+/// Returns the address on the node's bridge of the running task of `service`.
+fn bridge_address(lab: &Lab, node: u32, service: &str) -> String {
+    let id =
+        lab.docker(node, &["ps", "--quiet", "--no-trunc", "--filter", &format!("name={service}")]);
+    let format = format!("{{{{(index .Containers \"{id}\").IPv4Address}}}}");
+    lab.docker(node, &["network", "inspect", "--format", &format, "docker_gwbridge"])
+}
+
 fn wait_for_response(port: u16, request: &[u8], ending: &str) {
     wait(LONG_TIMEOUT, ending, || exchange(port, request).is_ok_and(|text| text.ends_with(ending)));
 }
@@ -62,6 +70,7 @@ pub fn forward_follows_its_service_and_no_other(lab: &Lab) {
     wait(LONG_TIMEOUT, "the helper of a killed skep to remove itself", || helpers(lab, 3) == 0);
 
     // Another service takes the lowest free address on the node, which `store` has just released.
+    let address = bridge_address(lab, 4, "store");
     let mut pinned = start("", "store.1", &[7000]);
     lab.docker(1, &["service", "scale", "--detach", "store=0"]);
     wait(LONG_TIMEOUT, "the task to stop", || {
@@ -73,6 +82,7 @@ pub fn forward_follows_its_service_and_no_other(lab: &Lab) {
         !lab.docker(4, &["ps", "-qf", "name=other"]).is_empty()
     });
     lab.wait_for_replicas("other", "1");
+    assert_eq!(bridge_address(lab, 4, "other"), address, "the address was not reused");
     assert_eq!(exchange(direct.ports[0], b"x").unwrap_or_default(), "");
     wait(LONG_TIMEOUT, "the forward to the stopped task to end", || pinned.exit_code() == Some(1));
 

@@ -116,8 +116,16 @@ pub fn data_survives_backup_move_and_restore(lab: &Lab) {
     session.expect(0, "service move kept --to node3");
     session.assert_runs_with("kept", 3, &original);
 
+    // Neither removing the old copy nor restoring a backup there lets the service return.
+    session.expect(1, "volume rm kept --node node3");
+    session.expect(0, "volume rm kept --node node1");
+    assert_eq!(lab.docker(1, &["volume", "ls", "-qf", "name=kept"]), "");
+    session.expect(0, &format!("volume restore kept --node node1 {file}"));
+    let repin = "--constraint-rm node.hostname==node3 --constraint-add node.hostname==node1";
+    session.expect(1, &format!("service update kept {repin}"));
+
     let changed = session.shell(3, "kept", &format!("echo new >/v/new; {DESCRIBE}"));
-    session.expect(0, &format!("volume restore kept --node node3 --replace {file}"));
+    session.expect(0, &format!("volume restore kept --replace {file}"));
     session.assert_runs_with("kept", 3, &original);
     let safety = lab.docker(3, &["volume", "ls", "-qf", "label=skep.safety-copy=kept"]);
     assert_eq!(session.shell(3, &safety, DESCRIBE), changed);

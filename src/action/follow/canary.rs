@@ -165,5 +165,6 @@ pub(super) fn step_of_running_canary(service: &Service) -> Option<Step> {
         task_summary: String::new(),
         command: String::new(),
         evictions: Vec::new(),
+        is_migration: false,
     })
 }

@@ -52,7 +52,14 @@ pub(super) fn latest_failure<'s>(
 
 /// Returns the ID of a failed task, with a message such as `web.1 failed on n2: non-zero exit (1)`.
 pub(super) fn describe_failure(task: &Task, service: &Service, store: &Store) -> (TaskId, String) {
-    let reason = if exited_prematurely(task, service) { "exited with code 0" } else { &*task.err };
+    let reason = match exited_prematurely(task, service) {
+        // Swarm stops an unhealthy container, and reports no error if it then exits cleanly.
+        true if service.health_check => {
+            "exited with code 0, possibly after failing its health check"
+        }
+        true => "exited with code 0",
+        false => &*task.err,
+    };
     let location = task.node.as_ref().map(|node| format!(" on {}", store.hostname(node)));
     let (name, location) = (store.task_name(task), location.unwrap_or_default());
     (task.id.clone(), format!("{name} {}{location}: {reason}", task.state))

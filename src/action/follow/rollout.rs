@@ -335,9 +335,12 @@ impl Rollout {
 
     fn record_failures(&mut self, service: &Service, store: &Store) {
         // Clear the failure if the task was only waiting (say, after an election) and now runs.
-        let is_running =
-            |id: &TaskId| store.task(id).is_some_and(|t| t.state == TaskState::Running);
-        self.failing.take_if(|(id, _)| is_running(id));
+        // The same goes for a waiting task that Swarm is replacing.
+        let is_resolved = |task: &Task| {
+            task.state == TaskState::Running
+                || task.state == TaskState::Pending && !task.is_wanted()
+        };
+        self.failing.take_if(|(id, _)| store.task(id).is_some_and(is_resolved));
         let latest = diagnosis::latest_failure(service, store, self.template, self.started_at);
         if let Some(task) = latest {
             // A task that runs for longer may be meant to repeat, and would never stay up for

@@ -131,6 +131,29 @@ pub struct Step {
     pub command: String,
     /// For a node change, what happens to the tasks that are evicted from the node.
     pub evictions: Vec<EvictionImpact>,
+    /// True for a service that others wait for until it has completed. Undoing a deploy leaves it
+    /// alone, because that would interrupt it or run its previous version again.
+    pub is_migration: bool,
+}
+
+impl Step {
+    /// Returns a step that is never sent. It lets a plan wait for a service that needs no write.
+    pub fn unchanged(document: &Document) -> Self {
+        Self {
+            target: document.target.clone(),
+            name: document.name.clone(),
+            confirm_name: document.name.clone(),
+            version: document.version,
+            change: Change::Deploy(None),
+            before: document.spec.clone(),
+            after: document.spec.clone(),
+            diff: Vec::new(),
+            task_summary: String::new(),
+            command: String::new(),
+            evictions: Vec::new(),
+            is_migration: false,
+        }
+    }
 }
 
 impl Step {
@@ -364,6 +387,7 @@ impl Plan {
                 before: document.spec.clone(),
                 after,
                 evictions: prediction.leaving,
+                is_migration: false,
             });
             if let Some((change, simulated)) = &mut simulated {
                 change.simulate(std::slice::from_ref(document), simulated);

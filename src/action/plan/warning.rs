@@ -106,6 +106,10 @@ pub enum Risk {
     DownUntilStarted,
     NextRunCanceled,
     JobScaledToZero,
+    /// An evicted service is pinned to the node with its local volume.
+    MovableWithData {
+        service: String,
+    },
     /// A replacement task may start on a node that does not have the volume's data.
     VolumeMayMove {
         service: String,
@@ -399,6 +403,7 @@ impl Risk {
     pub fn service(&self) -> Option<&String> {
         match self {
             Self::VolumeMayMove { service, .. }
+            | Self::MovableWithData { service }
             | Self::PinRemoved { service, .. }
             | Self::UnknownLabelValue { service, .. }
             | Self::VolumeUnmounted { service, .. }
@@ -496,6 +501,7 @@ impl Risk {
             | Self::LoginStored { .. }
             | Self::DeployRecreatesService { .. }
             | Self::UndoEndsWithSession
+            | Self::MovableWithData { .. }
             | Self::VolumesRemain { .. }
             | Self::ConnectionMoves { .. } => Severity::Note,
 
@@ -547,6 +553,11 @@ impl Risk {
             Self::VolumeShared { volume, service } => {
                 format!(
                     "This service can change the data of {service}. Both mount the volume {volume}."
+                )
+            }
+            Self::MovableWithData { service } => {
+                format!(
+                    "To run {service} on another node with its data, use 'skep service move' first."
                 )
             }
             Self::AllReplicasStop => "The service goes down because all replicas stop.".into(),
@@ -775,7 +786,9 @@ impl Risk {
             Self::DeployRecreatesService { stack } => {
                 format!("The next deploy of stack {stack} recreates this service.")
             }
-            Self::UndoEndsWithSession => "You can undo this only until you quit skep.".into(),
+            Self::UndoEndsWithSession => {
+                "Only the UI can undo this, and only until you quit it.".into()
+            }
             Self::VolumesRemain { volumes } => {
                 format!("Volumes stay on their nodes: {}.", list(volumes))
             }

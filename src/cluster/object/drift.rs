@@ -113,6 +113,8 @@ pub struct ServiceDrift {
     pub is_new: bool,
     /// True if the service was removed after the deploy.
     pub is_removed: bool,
+    /// True if only deploys through skep have changed the service. They stopped or were undone.
+    pub is_from_deploy: bool,
     /// Human-readable differences, with secrets masked.
     pub differences: Vec<String>,
     /// The same differences, field by field.

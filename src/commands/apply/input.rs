@@ -35,7 +35,7 @@ impl PlanInput {
     }
 
     pub(super) async fn plan(
-        self,
+        &self,
         cluster: &ClusterTarget,
         loaded: &mut LoadedCluster,
     ) -> Result<Plan> {

@@ -20,7 +20,7 @@ pub(super) use self::{
 use super::{
     error::{READ_ONLY, USAGE, WithExitCode},
     output::print_notices,
-    read_swarms::{LoadedCluster, load_cluster, single_cluster},
+    read_swarms::{LoadedCluster, first_manager, load_cluster, single_cluster},
     target,
     tui::whoami,
     write_grant,
@@ -38,7 +38,7 @@ use crate::{
     connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore},
     engine::Engine,
     grant::{ClusterNo, Grant, WriteGrant},
-    session::{Budget, Command, NodeEngines, SessionConfig, read_node_facts},
+    session::{Budget, Command, NodeEngines, SessionConfig, read_log_tails, read_node_facts},
     state::History,
     text::parse_ago,
     ui::ExitSignals,
@@ -68,7 +68,8 @@ pub(super) struct PlanApplier {
     grant: Option<WriteGrant>,
     pub history: History,
     pub reviewer: Reviewer,
-    /// Whether a change fails if it can't be applied to one of its objects.
+    /// Whether a change fails if it can't be applied to one of its objects, or if a service that
+    /// needs no write does not converge.
     pub is_all_or_nothing: bool,
 }
 
@@ -134,10 +135,11 @@ impl PlanApplier {
         let cluster = &self.cluster;
         let make_plan = async {
             let mut loaded = load(cluster).await?;
-            let plan = input(&loaded).await?.plan(cluster, &mut loaded).await?;
-            anyhow::Ok((plan, loaded.store))
+            let input = input(&loaded).await?;
+            let plan = input.plan(cluster, &mut loaded).await?;
+            anyhow::Ok((plan, input.documents, loaded.store))
         };
-        let (plan, store) = tokio::select! {
+        let (plan, documents, store) = tokio::select! {
             biased;
             code = self.signals.next() => return Ok(ApplyOutcome::Interrupted(code)),
             plan = make_plan => plan?,
@@ -149,12 +151,31 @@ impl PlanApplier {
         {
             bail!("{NOT_APPLIED}: {skipped}");
         }
-        self.apply(plan, &store).await
+        // Nor may the retry of a failed command succeed because its change is already in the spec.
+        let is_unconverged = |document: &&Document| {
+            let service = document.target.service().and_then(|id| store.service(id));
+            plan.steps.iter().all(|step| step.target != document.target)
+                && service.is_some_and(|service| !store.is_converged(service))
+        };
+        let waits = self.is_all_or_nothing && !self.is_dry_run() && !self.runner.options.detach;
+        let unconverged = documents.iter().filter(|_| waits).filter(is_unconverged);
+        let unconverged = unconverged.map(Step::unchanged).collect();
+        self.apply_and_wait_for(plan, unconverged, &store).await
     }
 
     /// Prints `plan`, confirms it, applies it and follows the services that it writes. An empty
     /// plan is an error, unless one of its objects is already in the requested state.
     pub async fn apply(&mut self, plan: Plan, store: &Store) -> Result<ApplyOutcome> {
+        self.apply_and_wait_for(plan, Vec::new(), store).await
+    }
+
+    /// Like [`Self::apply`], but also follows the services of `unconverged`, which are not written.
+    async fn apply_and_wait_for(
+        &mut self,
+        plan: Plan,
+        unconverged: Vec<Step>,
+        store: &Store,
+    ) -> Result<ApplyOutcome> {
         // The rest of a stack must not start without its database.
         let lacks_data =
             |skipped: &&Skipped| matches!(skipped.reason, Refusal::DataNodeUnavailable { .. });
@@ -167,12 +188,17 @@ impl PlanApplier {
                 bail!("{NOT_APPLIED}: {}", reasons.join("; "));
             }
             print_notices(&reasons);
-            return Ok(ApplyOutcome::NoChanges);
+            if unconverged.is_empty() {
+                return Ok(ApplyOutcome::NoChanges);
+            }
+            let (config, steps) = (self.session_config(), (Vec::new(), unconverged));
+            return self.runner.run(config, steps, Vec::new(), &mut self.signals).await;
         }
         let preview = plan.preview(store);
         match self.review(&preview, |grant, answer| plan.approve(grant, answer)).await? {
             Decision::Approved(approved) => {
-                self.send(approved.plan().steps.clone(), Command::Apply(approved)).await
+                let steps = approved.plan().steps.clone();
+                self.send_and_wait_for(steps, unconverged, Command::Apply(approved)).await
             }
             Decision::Exit(outcome) => Ok(outcome),
         }
@@ -189,6 +215,32 @@ impl PlanApplier {
             code = self.signals.next() => Ok(Decision::Exit(ApplyOutcome::Interrupted(code))),
             approved = self.reviewer.review(preview, self.grant.as_ref(), approve) => {
                 Ok(approved?.map_or(Decision::Exit(ApplyOutcome::NoChanges), Decision::Approved))
+            }
+        }
+    }
+
+    /// Prints the last log lines of the tasks that made the last rollout fail.
+    pub async fn print_failed_logs(&self) {
+        let services = self.runner.tracker.unconverged();
+        let failed: Vec<_> =
+            services.filter_map(|s| Some((&s.name, s.failing()?.0.clone()))).collect();
+        if !failed.is_empty()
+            && let Ok((engine, _)) = first_manager(&self.cluster).await
+        {
+            let tasks = failed.iter().map(|(_, task)| task.clone()).collect();
+            let mut tails = read_log_tails(engine.connector().clone(), tasks).await;
+            for (service, task) in failed {
+                // A task that never started has no log.
+                let lines = tails.remove(&task).and_then(Result::ok).unwrap_or_default();
+                if !lines.is_empty() {
+                    print_notices(&[format!(
+                        "last log lines of {service} (task {}):",
+                        task.short()
+                    )]);
+                    print_notices(&Vec::from_iter(
+                        lines.iter().map(|(_, line)| format!("  {line}")),
+                    ));
+                }
             }
         }
     }

@@ -222,6 +222,7 @@ mod tests {
             task_summary: String::new(),
             command: String::new(),
             evictions: Vec::new(),
+            is_migration: false,
         };
         let mut service = ActionTracker::new(&step, Timestamp::from_nanos(0));
         service.phase = Phase::Failed("update paused".into());

@@ -108,7 +108,14 @@ pub(super) async fn tasks(
     print(&if args.quiet {
         id_lines(tasks.iter().map(|task| task.id.as_str()))
     } else if args.json {
-        let entries: Vec<Value> = tasks.iter().map(|task| task_json(store, task)).collect();
+        let entries: Vec<Value> = tasks
+            .iter()
+            .map(|task| {
+                let mut entry = task_json(store, task);
+                entry["image"] = (*task.spec.image).into();
+                entry
+            })
+            .collect();
         json_text(&json!({ "as_of": time_json(Some(loaded.at)), "tasks": entries }))
     } else {
         tasks_table(store, &tasks, loaded.at)

@@ -19,11 +19,10 @@ use crate::{
         apply::{ApplyOutcome, NOT_APPLIED, PlanApplier, PlanInput},
         error::{FAILED, USAGE, WithExitCode},
         output::print_notices,
-        read_swarms::{LoadedCluster, first_manager},
+        read_swarms::LoadedCluster,
     },
     config::FailOn,
     connect::{ClusterTarget, CredentialStore},
-    session::read_log_tails,
     state::{History, SpecHistory},
 };
 
@@ -90,19 +89,24 @@ pub(super) async fn update(
             Err(error).context(NOT_APPLIED).exit_code(if is_refused { FAILED } else { USAGE })
         })?;
         let policy = update_policy(change.edited_spec().unwrap_or(&document.spec)).clone();
-        original_policy = Some((document.target.clone(), policy));
+        original_policy = Some((document.target.clone(), Change::Policy(policy.into())));
         let credentials = (!args.no_resolve_image).then_some(credentials);
         Ok(PlanInput { credentials, canary, ..PlanInput::new(document, change) })
     };
     let mut outcome = applier.plan_and_apply(input).await?;
-    if let Some((target, policy)) = original_policy
-        && outcome == ApplyOutcome::Converged
-        && applier.runner.tracker.is_canary()
+    if let Some((target, restore)) = original_policy.filter(|_| applier.runner.tracker.is_canary())
     {
-        print_notices(&["The canary rollout succeeded. Restoring the update policy.".into()]);
-        applier.reviewer.fail_on = FailOn::Never;
-        outcome =
-            applier.apply_change(|_| Ok(vec![target]), &Change::Policy(policy.into())).await?;
+        if outcome == ApplyOutcome::Converged {
+            print_notices(&["The canary rollout succeeded. Restoring the update policy.".into()]);
+            applier.reviewer.fail_on = FailOn::Never;
+            outcome = applier.apply_change(|_| Ok(vec![target]), &restore).await?;
+        } else if matches!(outcome, ApplyOutcome::Interrupted(_)) {
+            print_notices(&[format!(
+                "{} keeps the canary update policy. To restore its own after the rollout, use the \
+                 --update-* flags, or press e on it in the UI.",
+                args.service
+            )]);
+        }
     }
     Ok(finish(&applier, outcome).await)
 }
@@ -149,24 +153,10 @@ async fn read_service(name: &str, loaded: &LoadedCluster) -> Result<Document> {
     Ok(read(&loaded.engine, &target).await?)
 }
 
-/// Prints the last log lines of the tasks that made a rollout fail, and returns the exit code.
+/// Reports why a rollout has failed, and returns the exit code.
 async fn finish(applier: &PlanApplier, outcome: ApplyOutcome) -> u8 {
-    let services = applier.runner.tracker.unconverged();
-    let failed: Vec<_> = services.filter_map(|s| Some((&s.name, s.failing()?.0.clone()))).collect();
-    if outcome == ApplyOutcome::Failed
-        && !failed.is_empty()
-        && let Ok((engine, _)) = first_manager(&applier.cluster).await
-    {
-        let tasks = failed.iter().map(|(_, task)| task.clone()).collect();
-        let mut tails = read_log_tails(engine.connector().clone(), tasks).await;
-        for (service, task) in failed {
-            // A task that never started has no log.
-            let lines = tails.remove(&task).and_then(Result::ok).unwrap_or_default();
-            if !lines.is_empty() {
-                print_notices(&[format!("last log lines of {service} (task {}):", task.short())]);
-                print_notices(&Vec::from_iter(lines.iter().map(|(_, line)| format!("  {line}"))));
-            }
-        }
+    if outcome == ApplyOutcome::Failed {
+        applier.print_failed_logs().await;
     }
     outcome.code()
 }

@@ -55,6 +55,9 @@ pub(super) async fn run(
     if matches!(result, Ok(ApplyOutcome::Converged)) && !deployer.original_policies.is_empty() {
         return deployer.restore_policies(&files.name).await;
     }
+    if has_failed {
+        deployer.applier.print_failed_logs().await;
+    }
     if !has_failed || deployer.applier.runner.tracker.written_objects().is_empty() {
         return result.map(ApplyOutcome::code);
     }

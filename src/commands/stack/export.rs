@@ -47,6 +47,12 @@ pub(super) async fn run(cluster: &ClusterTarget, name: &str, dir: Option<&Path>)
             notices.push("configs are external. Use -o DIR to export their content.".into());
         }
     }
+    if !export.secrets.is_empty() {
+        notices.push(format!(
+            "the content of secrets can't be exported. Keep your own copy of {}.",
+            export.secrets.join(", ")
+        ));
+    }
     notices.extend(export.omissions.iter().map(|omission| format!("not exported: {omission}")));
     print_notices(&notices);
 

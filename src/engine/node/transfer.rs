@@ -247,3 +247,16 @@ fn check_progress(body: &[u8]) -> Result<()> {
         None => Ok(()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn load_fails_if_any_line_of_its_successful_response_has_an_error() {
+        let loaded = r#"{"stream":"Loaded image: app:1\n"}"#;
+        assert!(check_progress(loaded.as_bytes()).is_ok());
+        let failed = format!("{loaded}\r\n{}", r#"{"errorDetail":{"message":"no space"}}"#);
+        assert!(matches!(check_progress(failed.as_bytes()), Err(EngineError::Api { .. })));
+    }
+}

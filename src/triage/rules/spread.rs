@@ -108,7 +108,7 @@ pub fn pinned(s: &ServiceContext<'_>) -> Option<Finding> {
     }
     (nodes > 1).then(|| {
         Finding::advice(format!("{} uses the local volume {} and starts empty if it moves", s.service.name, volume.source))
-        .explanation("Each node has its own copy of a local volume, so the data does not move with the task.")
+        .explanation("Each node has its own copy of a local volume, so the data does not move with the task. 'skep service move' takes it along.")
         .remedy(Remedy::Describe, "check the mounts and placement")
     })
 }

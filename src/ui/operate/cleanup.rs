@@ -128,12 +128,14 @@ impl Operator<'_> {
         }
     }
 
-    /// Shows one plan for each node that the volume can be removed from.
+    /// Shows one plan for each node that the volume can be removed from, stale copies first.
     fn open_volume_plans(&mut self, name: &Arc<str>, nodes: &[NodeId]) {
         let (store, storage) = (self.cluster.model.live(), &self.cluster.model.storage);
         let mut plans = Vec::new();
         let mut refusal = format!("No reachable node has the volume {name}.");
-        for node in nodes {
+        let mut nodes = nodes.to_vec();
+        nodes.sort_by_key(|node| store.stale_copy(name, node).is_none());
+        for node in &nodes {
             let volumes = storage.volumes.on(node).unwrap_or_default();
             let Some(volume) = volumes.iter().find(|volume| volume.name == *name) else { continue };
             match CleanupPlan::remove_volume(self.cluster.no, node, volume, store) {

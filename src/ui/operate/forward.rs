@@ -21,8 +21,10 @@ pub(in crate::ui) struct OpenForward {
     /// The current task and its node, or `None` while the forward is starting.
     pub task: Option<(String, String)>,
     pub traffic: ForwardTraffic,
-    /// The last error, until the forward moves to another task or receives data again.
+    /// The last error, until the forward moves to another task.
     pub error: Option<String>,
+    /// True if no data has been received since that error.
+    pub is_failing: bool,
     pub started_at: Timestamp,
 }
 
@@ -64,6 +66,7 @@ impl Operator<'_> {
             task: None,
             traffic: ForwardTraffic::default(),
             error: None,
+            is_failing: false,
             started_at: self.cluster.manager_now(),
         };
         self.cluster.forwards.push(forward);
@@ -96,15 +99,15 @@ impl Cluster {
             }
             ForwardEvent::Task { name, host } => {
                 (forward.task, forward.error) = (Some((name, host)), None);
+                forward.is_failing = false;
             }
             ForwardEvent::Traffic(traffic) => {
-                if traffic.received > forward.traffic.received {
-                    forward.error = None;
-                }
+                forward.is_failing &= traffic.received == forward.traffic.received;
                 forward.traffic = traffic;
             }
             ForwardEvent::Failed(error) => {
                 let message = error.to_string();
+                forward.is_failing = true;
                 if forward.error.replace(message.clone()).as_ref() != Some(&message) {
                     self.show_warning(format!("Forward to {name}: {message}"));
                 }

@@ -44,10 +44,10 @@ const COLUMNS: &[Column<OpenForward>] = &[
 ];
 
 fn state_cell(forward: &OpenForward) -> Cell<'static> {
-    match (&forward.error, &forward.task) {
-        (Some(_), _) => Cell::new("failing", Slot::Warn),
-        (None, None) => Cell::new("starting", Slot::Busy),
-        (None, Some(_)) => Cell::text("ready"),
+    match (forward.is_failing, &forward.task) {
+        (true, _) => Cell::new("failing", Slot::Warn),
+        (false, None) => Cell::new("starting", Slot::Busy),
+        (false, Some(_)) => Cell::text("ready"),
     }
 }
 
@@ -98,7 +98,8 @@ impl Screen for Forwards {
             let hidden = table.hidden_rows("forwards", "addresses, ports");
             return draw_empty(cluster, frame, inner, hidden, &message);
         }
-        let error = table.current().and_then(|forward| forward.error.as_deref()).map(text::clean);
+        let error = table.current().and_then(|forward| forward.error.as_deref());
+        let error = error.map(|error| format!("Last error: {}", text::clean(error)));
         let lines =
             error.iter().flat_map(|e| text::wrap_words(e, inner.width.saturating_sub(2).into()));
         let notes: Vec<_> = lines.map(|line| (line.to_string(), Slot::Warn)).collect();

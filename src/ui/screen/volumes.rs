@@ -1,11 +1,16 @@
 //! The Volumes screen. It lists the volumes on the nodes that have been read, and those that
 //! services mount. For other nodes, task history shows where the data probably is.
 
-use std::{borrow::Cow, collections::HashMap, sync::Arc};
+use std::{
+    borrow::Cow,
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
 
 use crate::{
-    cluster::{DataKind, StatePart, Store, StoredVolume, Subject, Volume},
+    cluster::{DataKind, StaleCopy, StatePart, Store, StoredVolume, Subject, Volume},
     config::Slot,
+    text::name_list,
     ui::{
         app::{cluster::Cluster, model::Model},
         input::actions::{ActionKind, KeyContext},
@@ -216,7 +221,18 @@ impl ListKind for VolumeKind {
         let gap = access_notice(cluster, "volumes", unread)
             .or_else(|| storage.volumes.gap(model.store()));
         let sizes = sizes.map(|text| (text, Slot::Dim));
-        sizes.into_iter().chain(gap.map(|text| (text, Slot::Warn))).collect()
+        let store = model.store();
+        let has_copy = |copy: &StaleCopy| {
+            let volumes = storage.volumes.on(&copy.node).unwrap_or_default();
+            volumes.iter().any(|volume| *volume.name == *copy.volume)
+        };
+        let describe =
+            |copy: StaleCopy| format!("{} on {}", copy.volume, store.hostname(&copy.node));
+        let stale: BTreeSet<String> = store.stale_copies().filter(has_copy).map(describe).collect();
+        let stale = (!stale.is_empty()).then(|| {
+            (format!("Stale: {}.", name_list(stale.iter().map(String::as_str))), Slot::Text)
+        });
+        sizes.into_iter().chain(stale).chain(gap.map(|text| (text, Slot::Warn))).collect()
     }
 
     fn count(store: &Store) -> usize {

@@ -74,8 +74,8 @@ pub fn run(filters: &[String], route: Route) -> ExitCode {
         Route::HostPorts => select(filters),
         Route::Mesh => select_for_mesh(filters),
     };
-    let is_selected = filters.iter().any(|part| transfer::NAME.contains(part.as_str()))
-        || filters.is_empty() && crate::is_full();
+    let is_selected =
+        filters.is_empty() || filters.iter().any(|part| transfer::NAME.contains(part.as_str()));
     let has_transfer = is_selected && route == Route::HostPorts;
     assert!(has_transfer || !cells.is_empty(), "no cell matches {filters:?}");
     let started_at = Instant::now();

@@ -1,4 +1,5 @@
 //! Moves PostgreSQL to another node and back under load, and starts it from a restored backup.
+//! One port forward reaches it on every node.
 
 use std::{
     process::Command,
@@ -9,10 +10,12 @@ use std::{
 use super::{
     SetOnDrop,
     client::Client,
+    postgres::Connection,
     site::{HOME, Site},
     stack::Stack,
     table::{self, Cell},
 };
+use crate::forward_process::ForwardProcess;
 
 /// The name that selects this test, like that of a cell.
 pub const NAME: &str = "transfer/db-named-pinned";
@@ -48,11 +51,17 @@ pub fn run(site: &Site<'_>) {
     stack.deploy(|_| {});
     let mut client = Client::start(&stack);
     let (service, file) = (&stack.service, stack.write_file(|_| {}));
+    let (config, endpoint) = (site.config_file().display().to_string(), site.lab.endpoint(1));
+    let options = ["--config", &config, "-H", &endpoint];
+    let forward = ForwardProcess::start(&stack.dir(), (&options, &[]), service, &[5432]);
     let move_to = |client: &mut Client<'_>, node: u32| {
         under_load(client, || {
             expect(&stack, 0, &format!("service move {service} --to node{node}"))
         });
         assert_eq!(stack.running()[0].node, node);
+        let mut forwarded = Connection::open(([127, 0, 0, 1], forward.ports[0]).into()).unwrap();
+        let rows = forwarded.query("SELECT n FROM rows").unwrap();
+        assert!(client.acknowledged.iter().all(|row| rows.contains(row)));
     };
     move_to(&mut client, 2);
     expect(&stack, 1, &stack.deploy_args(&file).join(" "));

@@ -9,8 +9,8 @@ use super::{
 use crate::{
     action::plan::{ApprovalError, ConfirmMode, Confirmation, Preview, PreviewLine, Severity},
     cluster::{
-        CacheRecord, NodeDiskUsage, NodeId, NodeListings, Store, StoredImage, StoredVolume,
-        sum_bytes,
+        CacheRecord, NodeDiskUsage, NodeId, NodeListings, Staleness, Store, StoredImage,
+        StoredVolume, sum_bytes,
     },
     grant::{CleanupGrant, ClusterNo},
     text::{format_bytes, name_list, pluralize, shell_quote},
@@ -115,6 +115,8 @@ pub enum CleanupWarning {
     SharedDriver(Arc<str>),
     #[error("The volume is mounted by {0}. New tasks on this node start with an empty volume.")]
     Mounted(String),
+    #[error("This is the current copy. The data has moved here from {0}.")]
+    CurrentCopy(String),
 }
 
 /// The reason why a volume can't be removed from a node.
@@ -308,14 +310,30 @@ impl CleanupPlan {
         if &*volume.driver != "local" {
             warnings.push(CleanupWarning::SharedDriver(volume.driver.clone()));
         }
-        if let Some(mounted) = store.relations().volume(&volume.name) {
+        let staleness = store.stale_copy(&volume.name, node).map(|copy| copy.staleness);
+        let superseded = store
+            .stale_copies()
+            .filter(|copy| *copy.volume == *volume.name && copy.staleness == Staleness::Superseded);
+        let superseded: Vec<String> = superseded.map(|copy| store.node_label(&copy.node)).collect();
+        if staleness.is_none() && !superseded.is_empty() {
+            warnings.push(CleanupWarning::CurrentCopy(name_list(
+                superseded.iter().map(String::as_str),
+            )));
+        }
+        // No plan lets a task start on a stale copy.
+        if let Some(mounted) =
+            store.relations().volume(&volume.name).filter(|_| staleness.is_none())
+        {
             let services = mounted.services.iter().filter_map(|id| store.service(id));
             warnings.push(CleanupWarning::Mounted(name_list(services.map(|s| &*s.name))));
         }
         let object = StoredObject::Volume(volume.clone());
         Ok(Self {
             cluster,
-            title: format!("remove volume {} from {host}", volume.name),
+            title: match staleness.map(Staleness::as_str) {
+                Some(staleness) => format!("remove {staleness} volume {} from {host}", volume.name),
+                None => format!("remove volume {} from {host}", volume.name),
+            },
             removals: vec![Removal { node: node.clone(), host, object }],
             kept: Vec::new(),
             skipped: Vec::new(),

@@ -5,7 +5,7 @@ use super::{
     predict,
 };
 use crate::{
-    action::plan::Risk,
+    action::plan::{Risk, transfer::is_pin},
     cluster::{
         EvictionImpact, Mode, Node, NodeId, Service, Store, Task, TaskState, is_eligible,
         simulate_eviction, violates_constraints,
@@ -75,6 +75,10 @@ fn add_service_risks(id: &NodeId, store: &Store, node: &mut Prediction) {
         risks.extend(prediction.risks);
         let (move_risks, query) = assess_move(service, id, store);
         risks.extend(move_risks);
+        let is_pinned = service.constraints.iter().any(|constraint| is_pin(constraint));
+        if is_pinned && service.mode == Mode::Replicated(1) && service.local_volume().is_some() {
+            risks.push(Risk::MovableWithData { service: service.name.to_string() });
+        }
         node.query.merge(query);
     }
     node.risks.extend(merge_impacts(risks.into_iter()));

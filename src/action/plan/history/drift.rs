@@ -54,6 +54,7 @@ pub fn detect_drift(store: &Store, stack: &Stack, history: &mut impl SpecHistory
                 name: service.name.clone(),
                 is_new: true,
                 is_removed: false,
+                is_from_deploy: false,
                 differences: vec!["created since the deploy".into()],
                 fields: Vec::new(),
                 causes: Vec::new(),
@@ -77,6 +78,7 @@ pub fn detect_drift(store: &Store, stack: &Stack, history: &mut impl SpecHistory
             name: name.into(),
             is_new: false,
             is_removed: true,
+            is_from_deploy: false,
             differences: vec!["removed since the deploy".into()],
             fields: Vec::new(),
             causes: Vec::new(),
@@ -168,6 +170,8 @@ fn service_drift(
         name: service.name.clone(),
         is_new: false,
         is_removed: false,
+        is_from_deploy: newer.last().is_some_and(|last| same_spec(&last.spec, &current))
+            && newer.iter().all(|entry| entry.action.as_deref() == Some("deploy")),
         differences: changes,
         fields,
         causes: authors,
@@ -202,6 +206,7 @@ fn image_drift(service: &Service) -> Option<ServiceDrift> {
         name: service.name.clone(),
         is_new: false,
         is_removed: false,
+        is_from_deploy: false,
         differences: vec![format!("image {labeled_image} → {image}")],
         fields: vec![FieldDiff {
             path: "TaskTemplate.ContainerSpec.Image".into(),

@@ -29,7 +29,8 @@ impl Operation for UpdateImage<'_> {
         let container = container.and_then(Value::as_object_mut).ok_or(Refusal::NoContainer)?;
         let current = image_of(&document.spec).unwrap_or_default();
         if current == self.0 {
-            let message = format!("already runs {current}; use force to redeploy it");
+            let message =
+                format!("already has the image {current}. Force an update to redeploy it");
             return Err(Refusal::NoEffect(message));
         }
         container.insert("Image".into(), image::normalize(current, self.0)?.into());

@@ -61,7 +61,7 @@ impl fmt::Display for Blocker {
                 write!(f, "{service} depends on {dependency}, but {reason}")?;
                 match reason {
                     DependencyFailure::TaskEnded { .. } => {
-                        write!(f, ". Change {dependency}, or force an update to run it again")
+                        write!(f, ". Change it, or run 'skep service update --force {dependency}'")
                     }
                     _ => Ok(()),
                 }

@@ -128,6 +128,8 @@ pub struct StackChange {
     query: NodeQuery,
     /// Whether the change is destructive, and therefore requires a typed confirmation.
     is_dangerous: bool,
+    /// Whether other services wait for this updated service to complete.
+    is_migration: bool,
     /// Whether an unchanged service is missing tasks or is still being updated.
     is_unconverged: bool,
     /// Whether an unchanged service is written only to refresh its registry credentials.
@@ -271,6 +273,9 @@ impl StackPlan {
                 change.warnings.extend(plan_risks::undone_rotations(change, store));
                 let overwritten = drift.and_then(|drift| plan_risks::reverted_drift(change, drift));
                 change.warnings.extend(overwritten);
+                if recording.is_from_compose_spec() {
+                    change.warnings.extend(plan_risks::reparsed_variables(change));
+                }
             }
         }
         plan_risks::add_plan_warnings(&mut plan, recording, store);
@@ -390,6 +395,7 @@ impl StackChange {
             write: write.clone(),
             query: NodeQuery::default(),
             is_dangerous: false,
+            is_migration: false,
             is_unconverged: false,
             refreshes_credentials: false,
         }

@@ -144,6 +144,11 @@ impl Dependency {
 }
 
 impl Recording {
+    /// Returns true if Compose has resolved the files. Each service then has a list of dependencies.
+    pub(super) fn is_from_compose_spec(&self) -> bool {
+        !self.dependencies.is_empty()
+    }
+
     /// Returns true if another service waits for the service `name` to complete.
     pub(super) fn must_complete(&self, name: &str) -> bool {
         let mut dependencies = self.dependencies.values().flatten();

@@ -122,7 +122,7 @@ pub(super) fn reverted_drift(change: &StackChange, drift: &Drift) -> Option<Stac
         .services
         .iter()
         .find(is_same_service)
-        .filter(|_| change.action != StackAction::Unchanged)?;
+        .filter(|drift| change.action != StackAction::Unchanged && !drift.is_from_deploy)?;
     let is_written =
         |field: &&FieldDiff| change.fields.iter().any(|written| written.path == field.path);
     let lost: Vec<&FieldDiff> = drift.fields.iter().filter(is_written).collect();
@@ -132,6 +132,27 @@ pub(super) fn reverted_drift(change: &StackChange, drift: &Drift) -> Option<Stac
         _ => lost.iter().map(|field| field_label(&field.path)).collect(),
     };
     Some(StackWarning::RevertsDrift { changes, by: drift.causes.clone() })
+}
+
+/// Warns about variables whose new value is the old one with its quotes, variable references or
+/// comment removed. This happens when an unchanged env file is first read by Compose.
+pub(super) fn reparsed_variables(change: &StackChange) -> Option<StackWarning> {
+    fn variables(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
+        let entries = items(&spec["TaskTemplate"]["ContainerSpec"]["Env"]).iter();
+        entries.filter_map(|entry| entry.as_str()?.split_once('='))
+    }
+    let before: BTreeMap<&str, &str> = variables(&change.before).collect();
+    let is_reparsed = |(name, new): &(&str, &str)| {
+        before.get(name).is_some_and(|old| {
+            let mut rest = old.chars();
+            old.len() > new.len()
+                && old.contains(['$', '"', '\'', '#'])
+                && new.chars().all(|kept| rest.any(|next| next == kept))
+        })
+    };
+    let names = variables(&change.after).filter(is_reparsed).map(|(name, _)| name.to_owned());
+    let names: Vec<String> = names.collect();
+    (!names.is_empty()).then_some(StackWarning::VariablesReparsed(names))
 }
 
 /// Returns the images that the plan writes without a digest.

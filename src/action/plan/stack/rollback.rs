@@ -142,6 +142,7 @@ impl WrittenObjects {
                 ObjectState::Original => {
                     "the write may still take effect; check again in a minute".to_owned()
                 }
+                ObjectState::AsWritten if object.last_write.is_migration => return None,
                 ObjectState::AsWritten => "not rolled back".into(),
                 ObjectState::ChangedByOthers => "changed by another update".into(),
                 ObjectState::Unreadable(reason) => format!("unreadable: {reason}"),
@@ -223,6 +224,9 @@ impl Recording {
             };
             match object.state(current) {
                 ObjectState::Original => recording.keep_unchanged(object.kind, current),
+                ObjectState::AsWritten if object.last_write.is_migration => {
+                    recording.warnings.push(skipped(SkipReason::Migration));
+                }
                 ObjectState::AsWritten => {
                     if let ReadBack::Found(current) = current {
                         let read = to_engine_json(object.kind, current);

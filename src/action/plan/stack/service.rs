@@ -131,7 +131,13 @@ pub(super) fn plan_service(
     change.restarts_is_upper_bound = prediction.restarts_is_upper_bound;
     change.unplaced = Some(prediction.unplaced);
     // A changed migration is meant to run again.
-    if recording.must_complete(&change.name) {
+    change.is_migration = recording.must_complete(&change.name);
+    if change.is_migration {
+        let running = store.tally(&id.as_str().into()).running;
+        let is_replaced = restarts > 0 || mode_of(&change.after).ends_with("-job");
+        if running > 0 && is_replaced {
+            change.warnings.push(StackWarning::InterruptsMigration);
+        }
         prediction
             .risks
             .retain(|risk| !matches!(risk, Risk::OneShotRerun { .. } | Risk::JobRerun { .. }));

@@ -189,6 +189,7 @@ impl StackPlan {
             task_summary: change.task_summary.clone(),
             command,
             evictions: Vec::new(),
+            is_migration: change.is_migration,
         }
     }
 }

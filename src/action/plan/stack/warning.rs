@@ -39,6 +39,12 @@ pub enum StackWarning {
     BridgeBecomesOverlay { network: String },
     /// A service that must complete gets the failure action `continue` instead of its own.
     FailureActionReplaced { service: String },
+    /// A service that must complete has the restart condition `any`.
+    NeverCompletes { service: String },
+    /// A service that must complete is replaced while it runs.
+    InterruptsMigration,
+    /// These variables lose characters that Compose interprets in an env file, and Docker does not.
+    VariablesReparsed(Vec<String>),
     /// These services belong to inactive profiles and are left alone.
     InactiveServices(Vec<String>),
     /// The Compose files define networks that no service uses.
@@ -130,6 +136,9 @@ pub enum SkipReason {
     /// The object changed after the deploy that is being undone.
     #[error("it has changed since the deploy")]
     Changed,
+    /// Other services wait for this one to complete.
+    #[error("it would run its previous version again")]
+    Migration,
     /// Reading the object failed.
     #[error("it can't be read ({0})")]
     Unreadable(String),
@@ -176,6 +185,8 @@ impl StackWarning {
             Self::Service(warning) => warning.severity(),
             Self::PortOnAllAddresses { .. }
             | Self::UndoesRotation { .. }
+            | Self::NeverCompletes { .. }
+            | Self::InterruptsMigration
             | Self::RemovedForPort { .. }
             | Self::ModeChange { .. } => Severity::Danger,
             Self::DroppedKey { key, .. } if HARMLESS_KEYS.contains(&key.as_str()) => Severity::Note,
@@ -210,6 +221,7 @@ impl StackWarning {
             }
             Self::NotInFiles { service: name }
             | Self::DroppedKey { key: name, .. }
+            | Self::NeverCompletes { service: name }
             | Self::CredentialsLost { service: name }
             | Self::ReferencesRenewed { service: name, .. }
             | Self::RemovedForPort { successor: name, .. } => name.clone(),
@@ -261,6 +273,20 @@ impl fmt::Display for StackWarning {
                 f,
                 "{service} gets the failure action continue, because Swarm counts its exit as a \
                  failed update."
+            ),
+            Self::NeverCompletes { service } => write!(
+                f,
+                "{service} runs again and again, because it restarts after it has completed. Set \
+                 its restart to \"no\" or on-failure."
+            ),
+            Self::InterruptsMigration => {
+                f.write_str("The previous run has not completed, and is interrupted.")
+            }
+            Self::VariablesReparsed(names) => write!(
+                f,
+                "The value of {} loses characters. Unlike Docker, Compose interprets quotes, $ and \
+                 # in env files. Put the value in single quotes to keep them.",
+                list(names)
             ),
             Self::InactiveServices(names) => {
                 write!(f, "Services of inactive profiles stay as they are: {}", list(names))

@@ -115,6 +115,12 @@ pub(super) fn restore(
     let services = active_services(draft.store, volume, &site, copy);
     let holds = hold_all(draft, volume, &site, &services)?;
     let destination = draft.destination(volume, &site, labels)?;
+    // An archive is no newer than the copy on which the service runs elsewhere.
+    let mut records = draft.store.stale_copies().filter(|copy| copy.is_about(volume, &site.id));
+    let superseded = records.find(|copy| copy.staleness == Staleness::Superseded);
+    let superseded = superseded.filter(|_| holds.is_empty());
+    let stays_superseded = superseded.is_some();
+    draft.warnings.extend(superseded.map(|copy| TransferWarning::StaysSuperseded(copy.config)));
     draft.summary = "The archive is checked first, and the volume is verified afterward.".into();
     let redirect = input.map(|path| format!(" < {}", shell_quote(&path.to_string_lossy())));
     draft.command = format!(
@@ -122,14 +128,14 @@ pub(super) fn restore(
         redirect.unwrap_or_default()
     );
     let (free, input) = (draft.survey(&site)?.free, input.map(Path::to_owned));
-    Ok(Transfer::Restore(Restore { destination, free, holds, input }))
+    Ok(Transfer::Restore(Restore { destination, free, holds, input, stays_superseded }))
 }
 
 fn describe_path(path: Option<&Path>, stream: &str) -> String {
     path.map_or_else(|| stream.to_owned(), |path| path.display().to_string())
 }
 
-/// Returns the named node, or else the only node that has `volume`.
+/// Returns the named node, or else the only node that has a current copy of `volume`.
 fn locate(draft: &mut Draft<'_>, volume: &str, node: Option<&str>) -> Planned<Option<Site>> {
     let is_valid = (2..=MAX_NAME_LEN).contains(&volume.len())
         && volume.starts_with(|c: char| c.is_ascii_alphanumeric())
@@ -150,6 +156,14 @@ fn locate(draft: &mut Draft<'_>, volume: &str, node: Option<&str>) -> Planned<Op
             Ok(survey) => holders.extend(survey.volume(&volume).map(|_| site)),
             Err(_) => return Err(TransferRefusal::MayExistElsewhere { volume, node: site.name }),
         }
+    }
+    let is_current = |site: &Site| {
+        let mut records =
+            draft.store.stale_copies().filter(|copy| copy.is_about(&volume, &site.id));
+        records.all(|copy| copy.staleness != Staleness::Superseded)
+    };
+    if holders.iter().any(is_current) {
+        holders.retain(is_current);
     }
     match holders.len() {
         0 | 1 => Ok(holders.pop()),

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::{Destination, Existing, Site, TransferRefusal, TransferWarning};
 use crate::{
     cluster::{
-        Node, NodeId, NodeQuery, NodeSurvey, Store, SurveyQuery, Timestamp, VolumeCopy, VolumeUser,
+        Node, NodeId, NodeQuery, NodeSurvey, Staleness, Store, SurveyQuery, Timestamp, VolumeCopy,
+        VolumeUser,
     },
     text::{format_bytes, name_list},
 };
@@ -126,13 +127,16 @@ impl<'s> Draft<'s> {
         reject_foreign_containers(copy, site, |user| user.service.is_none())?;
         let tasks: Vec<&VolumeUser> = copy.users.iter().filter(|u| u.service.is_some()).collect();
         let record = self.store.stale_copy(&copy.name, &site.id);
-        let is_own = record.is_some_and(|record| record.is_unfinished_part_of(&self.id));
+        let is_own = record.as_ref().is_some_and(|record| record.is_unfinished_part_of(&self.id));
         if is_own && tasks.is_empty() {
             self.details.push(("remove", format!("the incomplete {} on {}", copy.name, site.name)));
             return Ok(Existing::Leftover);
         }
         let time: String = self.now.to_string().chars().filter(char::is_ascii_digit).collect();
-        let safety = format!("{}-before-{}", copy.name, time.get(..14).unwrap_or(&time));
+        // A task may have written to a partial copy, so it is saved too, under a name that says so.
+        let is_partial = record.is_some_and(|record| record.staleness == Staleness::Incomplete);
+        let kind = if is_partial { "partial" } else { "before" };
+        let safety = format!("{}-{kind}-{}", copy.name, time.get(..14).unwrap_or(&time));
         self.warnings.push(TransferWarning::Replaced {
             volume: copy.name.clone(),
             node: site.name.clone(),

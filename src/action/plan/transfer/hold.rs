@@ -124,7 +124,7 @@ fn stop(spec: &mut Value, node: &NodeId) -> Result<(), DocumentError> {
 }
 
 /// Returns true if `constraint` selects one node by its name or its ID.
-pub(super) fn is_pin(constraint: &str) -> bool {
+pub(in crate::action::plan) fn is_pin(constraint: &str) -> bool {
     let is_identity = |key: &str| {
         ["node.hostname", "node.id"].iter().any(|identity| key.eq_ignore_ascii_case(identity))
     };

@@ -85,6 +85,11 @@ pub enum TransferWarning {
     Inconsistent(String),
     #[error("This copy is stale. The service has moved to another node with its data.")]
     Superseded,
+    #[error(
+        "No service may use this copy, because the data has moved to another node. To allow that, \
+         remove the config {0}."
+    )]
+    StaysSuperseded(String),
     #[error("{volume} on {node} is replaced. Its data is kept in the new volume {safety}.")]
     Replaced { volume: String, node: String, safety: String },
     #[error(
@@ -114,6 +119,7 @@ impl TransferWarning {
             Self::Downtime(_) | Self::Replaced { .. } | Self::TagReplaced(_) => Severity::Danger,
             Self::Inconsistent(_)
             | Self::Superseded
+            | Self::StaysSuperseded(_)
             | Self::TakesOver(_)
             | Self::BindMountStays(_)
             | Self::UpdateComposeFile(_)
@@ -127,11 +133,18 @@ impl TransferWarning {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StaleUse {
     #[error(
-        "a task could start on {host}, where the volume {} is {}. Constrain the service to the \
-         node with its data. To use that copy anyway, remove the config {}",
-        .copy.volume, .copy.staleness.as_str(), .copy.config
+        "a task could start on {host}, where the volume {} is {}. {}. To use that copy anyway, \
+         remove the config {}",
+        .copy.volume, .copy.staleness.as_str(), remedy(.copy.staleness), .copy.config
     )]
     Copy { copy: StaleCopy, host: String },
     #[error("that spec only stopped the service for a backup, a restore or a move")]
     TemporarySpec,
+}
+
+fn remedy(staleness: Staleness) -> &'static str {
+    match staleness {
+        Staleness::Incomplete => "Run the interrupted restore or move again",
+        Staleness::Superseded => "Constrain the service to the node with its data",
+    }
 }

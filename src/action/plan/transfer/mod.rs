@@ -15,6 +15,7 @@ mod relocate;
 use serde_json::Value;
 
 use self::draft::Draft;
+pub(super) use self::hold::is_pin;
 pub use self::{
     hold::Hold,
     message::{StaleUse, TransferRefusal, TransferWarning},

@@ -73,6 +73,8 @@ pub struct Restore {
     pub free: Option<u64>,
     pub holds: Vec<Hold>,
     pub input: Option<PathBuf>,
+    /// True if the service has moved away, so that deploys must still avoid this copy.
+    pub stays_superseded: bool,
 }
 
 #[derive(Clone, Debug)]

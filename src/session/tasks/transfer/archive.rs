@@ -82,7 +82,9 @@ fn padding(size: u64) -> usize {
 
 fn read_exact(input: &mut impl Read, buffer: &mut [u8]) -> io::Result<()> {
     input.read_exact(buffer).map_err(|error| match error.kind() {
-        io::ErrorKind::UnexpectedEof => invalid("the archive is truncated"),
+        io::ErrorKind::UnexpectedEof => {
+            invalid("the data is truncated, or is not a .tar or .tar.gz archive")
+        }
         _ => error,
     })
 }
@@ -233,7 +235,7 @@ impl Entry {
             let mut expected = header.clone();
             expected.set_cksum();
             if header.cksum().ok() != expected.cksum().ok() {
-                return Err(invalid("the data is not a tar archive, or it is damaged"));
+                return Err(invalid("the data is damaged, or is not a .tar or .tar.gz archive"));
             }
             let (kind, size) = (header.entry_type(), header.entry_size()?);
             let long_key: &[u8] = match kind {

@@ -42,13 +42,14 @@ impl Run<'_> {
         self.leave(target).await;
         result?;
         if plan.is_in_stack {
-            let line = format!("constraints: [{}]", plan.pin);
+            let line =
+                format!("constraints: {}", moved.spec["TaskTemplate"]["Placement"]["Constraints"]);
             self.context
                 .warn(format!("set this under deploy.placement in the Compose file: {line}"))
                 .await;
         }
         Ok(format!(
-            "moved {} to {}. The old copy of {} stays on {} until you remove it",
+            "moved {} to {}. The old copy of {} stays on {} until you run 'skep volume rm'",
             hold.name,
             target.name,
             name_list(volumes),

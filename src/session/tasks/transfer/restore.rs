@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     action::plan::transfer::{Destination, Existing, Restore, TransferRefusal},
-    cluster::StaleCopy,
+    cluster::{StaleCopy, Staleness},
 };
 
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
@@ -113,7 +113,10 @@ impl Run<'_> {
         self.stream((None, Some(&helper)), Some(manifest.bytes), upload).await?;
         self.verify(&helper, manifest).await?;
         helper.require_unused(&[]).await?;
-        self.unmark(volume, site, |_| true).await
+        let is_lifted = |record: &StaleCopy| {
+            record.staleness == Staleness::Incomplete || !restore.stays_superseded
+        };
+        self.unmark(volume, site, is_lifted).await
     }
 
     /// Returns the volume to its state before a failed restore.

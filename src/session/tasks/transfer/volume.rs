@@ -193,7 +193,7 @@ impl Run<'_> {
         self.copy_volume(old, &copy, size).await?;
         old.require_unused(&before).await?;
         self.unmark(safety, site, |_| true).await?;
-        self.status(format!("the previous data is in the volume {safety} on {}", site.name)).await;
+        self.status(format!("the replaced volume is saved as {safety} on {}", site.name)).await;
         Ok(())
     }
 

@@ -226,6 +226,10 @@ impl ServiceConverter<'_, '_> {
         if self.output["deploy"]["mode"].as_str().is_some_and(|mode| mode.ends_with("-job")) {
             return;
         }
+        if self.output["deploy"]["restart_policy"]["condition"] == "any" {
+            let warning = StackWarning::NeverCompletes { service: self.name.clone() };
+            self.converter.result.warnings.push(warning);
+        }
         // Swarm counts any early exit as a failed update. It would pause, or rerun the old version.
         let path = "deploy.update_config.failure_action";
         if take_word(&mut self.output, path).is_some_and(|action| action != "continue") {
@@ -330,7 +334,8 @@ impl ServiceConverter<'_, '_> {
     fn dependencies(&mut self, active: &[String]) {
         let mut dependencies = Vec::new();
         for (key, settings) in take_map(&mut self.rest, "depends_on") {
-            if settings["restart"] == true {
+            // Compose derives such an entry from each link.
+            if settings["restart"] == true && self.rest["links"].is_null() {
                 self.drop_key("depends_on.restart");
             }
             // Compose allows an optional dependency to be in an inactive profile.

@@ -6,7 +6,11 @@
 mod objects;
 mod service;
 
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    time::Duration,
+};
 
 use serde_json::{Map, Value, json};
 
@@ -21,7 +25,10 @@ use crate::{
         mask_document, name_of,
         stack::fields,
     },
-    cluster::{IMAGE_LABEL, differences, spec::select},
+    cluster::{
+        IMAGE_LABEL, differences,
+        spec::{items, select},
+    },
 };
 
 /// Time limit for finding a minimal diff. After that, a larger diff is accepted.
@@ -85,6 +92,8 @@ pub struct Export {
     pub text: String,
     pub configs: Vec<ConfigFile>,
     pub omissions: Vec<Omission>,
+    /// The names of the secrets that the file refers to. Their content can't be read.
+    pub secrets: Vec<String>,
 }
 
 impl Export {
@@ -167,12 +176,18 @@ impl StackSource {
             header.extend(omissions.iter().map(|omission| comment(&format!("- {omission}"))));
             header.push("\n".into());
         }
-        let digest = |path: &[&str]| match path {
+        let remark = |path: &[&str]| match path {
             ["services", key, "image"] => digests.get(*key).cloned(),
+            ["secrets", _, "external"] => Some("the content can't be exported".into()),
             _ => None,
         };
+        let secrets = self.services.iter().flat_map(|spec| {
+            let references = items(&spec["TaskTemplate"]["ContainerSpec"]["Secrets"]);
+            references.iter().filter_map(|reference| reference["SecretName"].as_str())
+        });
         Export {
-            text: header.join("\n") + &to_compose_yaml(&document, &digest),
+            secrets: BTreeSet::from_iter(secrets).into_iter().map(str::to_owned).collect(),
+            text: header.join("\n") + &to_compose_yaml(&document, &remark),
             configs,
             omissions,
         }
