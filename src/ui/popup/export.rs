@@ -46,7 +46,7 @@ impl ExportPage {
     ) -> Vec<Line<'static>> {
         let styled = |message: &str, slot: Slot| {
             let message = text::clean(message);
-            let lines = text::wrap_words(&message, width.max(20)).into_iter();
+            let lines = text::wrap_words(&message, width.max(20));
             lines.map(|line| Line::styled(line.to_owned(), cluster.style(slot))).collect::<Vec<_>>()
         };
         let mut lines = Vec::new();

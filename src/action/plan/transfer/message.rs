@@ -137,7 +137,7 @@ pub enum StaleUse {
          remove the config {}",
         .copy.volume, .copy.staleness.as_str(), remedy(.copy.staleness), .copy.config
     )]
-    Copy { copy: StaleCopy, host: String },
+    Copy { copy: Box<StaleCopy>, host: String },
     #[error("that spec only stopped the service for a backup, a restore or a move")]
     TemporarySpec,
 }

@@ -87,7 +87,7 @@ pub(super) fn check_stale_use(
     }
     let mut copies = store.stale_copies();
     match copies.find(|c| c.is_reachable_by(after, store) && !c.is_reachable_by(before, store)) {
-        Some(copy) => Err(StaleUse::Copy { host: store.node_label(&copy.node), copy }),
+        Some(copy) => Err(StaleUse::Copy { host: store.node_label(&copy.node), copy: copy.into() }),
         None => Ok(()),
     }
 }
