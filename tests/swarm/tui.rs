@@ -159,6 +159,8 @@ impl Tui {
     /// Presses `y` until the plan closes. A plan that has just changed ignores a confirmation.
     #[allow(dead_code, reason = "this file is shared with tests/client")]
     pub fn confirm_plan(&mut self) {
+        // The plan's title can arrive before the rest of its frame.
+        self.wait_for_text(LONG_TIMEOUT, "y apply");
         let started_at = Instant::now();
         while self.screen().contains("y apply") {
             assert!(started_at.elapsed() < LONG_TIMEOUT, "still open:\n{}", self.screen());
