@@ -316,6 +316,19 @@ fn dependent_is_written_only_after_the_new_migration_completes() {
 }
 
 #[test]
+fn migration_converges_only_when_it_completes() {
+    let (mut tracker, cluster) = migration_written();
+    let running = cluster.clone().task(1, TaskState::Running, "", 0);
+    let hour_later = NOW.add_nanos(3_600_000_000_000);
+    for now in [NOW, hour_later] {
+        tracker.update(&running.store_at(now), now);
+        assert_eq!(tracker.converged(), (0, 1));
+    }
+    tracker.update(&cluster.task(1, TaskState::Complete, "", 0).store_at(hour_later), hour_later);
+    assert_eq!(tracker.converged(), (1, 1));
+}
+
+#[test]
 fn failed_or_rolled_back_migration_stops_the_deploy() {
     let failed: fn(Cluster) -> Cluster =
         |c| c.task(1, TaskState::Failed, "task: non-zero exit (3)", 0);

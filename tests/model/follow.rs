@@ -407,6 +407,17 @@ fn tracking_resumes_when_tasks_fail_after_convergence() {
 }
 
 #[test]
+fn tracking_resumes_when_an_earlier_failure_is_reported_after_convergence() {
+    let (mut c, mut f) = converged();
+    let task = &mut c.tasks[0];
+    (task.state, task.desired) = (TaskState::Failed, TaskState::Shutdown);
+    (task.since, task.err) = (Some(later(6)), "task: non-zero exit (3)".into());
+    let id = task.id.clone();
+    f.update(&c.store_at(later(9)), later(9));
+    assert_eq!((&f.phase, f.task_for_logs()), (&Phase::Converging, Some(&id)));
+}
+
+#[test]
 fn finished_action_ignores_failures_from_a_later_write() {
     let mut c = swarm();
     (c.last().version, c.last().spec) = (100, spec(3));

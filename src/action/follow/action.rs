@@ -62,7 +62,7 @@ impl ActionTracker {
             _ if matches!(step.target, Target::New(StackObject::Network, _)) => Progress::Immediate,
             Some(change) => Progress::Node(NodeProgress::new(change, &step.evictions, now)),
             None => Progress::Service {
-                rollout: Box::new(Rollout::new(&step.change, now)),
+                rollout: Box::new(Rollout::new(step, now)),
                 canary_undo: CanaryUndo::from_step(step),
             },
         };

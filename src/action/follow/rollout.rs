@@ -10,10 +10,10 @@ use super::{
     is_only_write, phase::later_write_message,
 };
 use crate::{
-    action::plan::{Change, Step},
+    action::plan::Step,
     cluster::{
-        Service, Store, Task, TaskId, TaskState, Timestamp, UpdateState, UpdateStatus,
-        confirmed_crash_loop, exited_prematurely, same_spec,
+        RestartCondition, Service, Store, Task, TaskId, TaskState, Timestamp, UpdateState,
+        UpdateStatus, confirmed_crash_loop, exited_prematurely, same_spec,
     },
 };
 
@@ -45,6 +45,8 @@ pub struct Rollout {
     template: Option<u64>,
     /// True if a task has crashed since the action started.
     has_crashed: bool,
+    /// True for a migration, which has not converged until it has exited.
+    must_complete: bool,
     /// The engine's last update message, and a copy with task IDs replaced by names.
     named_message: Option<(Arc<str>, String)>,
 }
@@ -87,8 +89,8 @@ enum LaterWrite {
 }
 
 impl Rollout {
-    pub(super) fn new(change: &Change, started_at: Timestamp) -> Self {
-        let is_rollback = change.is_engine_rollback();
+    pub(super) fn new(step: &Step, started_at: Timestamp) -> Self {
+        let is_rollback = step.change.is_engine_rollback();
         Self {
             tasks: TaskCounts::default(),
             canary: None,
@@ -103,6 +105,7 @@ impl Rollout {
             later_write: None,
             template: None,
             has_crashed: false,
+            must_complete: step.is_migration,
             named_message: None,
         }
     }
@@ -235,7 +238,9 @@ impl Rollout {
             if self.has_crashed { monitor.max(MIN_UPTIME_AFTER_CRASH) } else { monitor };
         let remaining = required_uptime.saturating_sub(since.age(last_read));
         let has_exited = service.mode.is_job() || self.tasks.ran_to_completion;
-        if remaining.is_zero() || was_monitored_by_engine || has_exited {
+        if self.must_complete && !has_exited && service.restart.condition != RestartCondition::Any {
+            Phase::Converging
+        } else if remaining.is_zero() || was_monitored_by_engine || has_exited {
             Phase::Done
         } else {
             Phase::Verifying(remaining)
@@ -261,9 +266,11 @@ impl Rollout {
             task.failed() && !task.was_orphaned_by_node_removal()
                 || exited_prematurely(task, service)
         };
+        // A node reports a failure with a delay, so it may be older than `done_at`.
+        let all_created_at = self.tasks.newest_task_at.unwrap_or(done_at).min(done_at);
         let is_new_failure = |task: &Task| {
             Some(task.spec.template) == self.template
-                && task.since > Some(done_at)
+                && task.since > Some(all_created_at)
                 && has_failed(task)
         };
         if done_at.age(now) < ATTRIBUTION_WINDOW && store.tasks_of(&service.id).any(is_new_failure)
