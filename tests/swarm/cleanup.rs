@@ -65,10 +65,12 @@ pub fn prune_preserves_rollbacks_and_logs(lab: &Lab) {
         "--name pruned --replicas 0 --stop-grace-period 1s prune/app:previous sleep 100000",
     );
     service(lab, "update", "--image prune/app:current --replicas 1 pruned");
+    // The manager may get no logs from a worker whose network an earlier scenario has cut.
     service(
         lab,
         "create",
-        "--name crashed --restart-condition none prune/app:crash cat /last-words",
+        "--name crashed --restart-condition none --constraint node.hostname==node1 \
+         prune/app:crash cat /last-words",
     );
     // Stopped services protect the images that the other scenarios use.
     service(lab, "create", "--name stopped0 --replicas 0 lab/app:1.0");
