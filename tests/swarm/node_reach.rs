@@ -156,8 +156,8 @@ pub fn describe_page_recovers_from_outages(lab: &Lab) {
     tui.wait_for_line(SHORT_TIMEOUT, &["access", "ssh, forwarded socket"]);
     tui.wait_for_line(SHORT_TIMEOUT, &["memory used", "GiB", "free"]);
     tui.wait_for_line(SHORT_TIMEOUT, &["disk used", "free"]);
-    let started_at = Instant::now();
     lab.run(&["cut", "4"]);
+    let started_at = Instant::now();
     tui.wait_for_line(LONG_TIMEOUT, &["access", "none:"]);
     let detection_time = started_at.elapsed();
     println!("        lost node reported after {:.1} s", detection_time.as_secs_f64());

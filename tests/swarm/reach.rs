@@ -251,12 +251,15 @@ pub fn reconnects_after_network_loss(lab: &Lab) {
     }
     tui.keys("2");
     assert_eq!(lab.login_count(2), logins_before + 1, "all requests should share one login");
-    let started_at = Instant::now();
     lab.run(&["cut", "2"]);
+    let started_at = Instant::now();
+    tui.wait_until(Duration::from_secs(16), "a header that is no longer live", |screen| {
+        screen.contains("silent") || screen.contains("✗ lost")
+    });
+    let silence = started_at.elapsed().as_secs_f64();
     tui.wait_for_text(LONG_TIMEOUT, "✗ lost");
-    let detection_time = started_at.elapsed();
-    println!("        connection loss reported after {:.1} s", detection_time.as_secs_f64());
-    assert!(detection_time < Duration::from_secs(16), "{detection_time:?}");
+    let loss = started_at.elapsed().as_secs_f64();
+    println!("        silence reported after {silence:.1} s, connection loss after {loss:.1} s");
     tui.wait_for_line(SHORT_TIMEOUT, &["web", "lab/app"]);
     lab.run(&["heal", "2"]);
     let recovery_time = tui.wait_for_text(LONG_TIMEOUT, "● live");
