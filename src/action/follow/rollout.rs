@@ -238,6 +238,7 @@ impl Rollout {
             if self.has_crashed { monitor.max(MIN_UPTIME_AFTER_CRASH) } else { monitor };
         let remaining = required_uptime.saturating_sub(since.age(last_read));
         let has_exited = service.mode.is_job() || self.tasks.ran_to_completion;
+        // A migration that always restarts never stays complete, so don't wait for that.
         if self.must_complete && !has_exited && service.restart.condition != RestartCondition::Any {
             Phase::Converging
         } else if remaining.is_zero() || was_monitored_by_engine || has_exited {
@@ -266,7 +267,8 @@ impl Rollout {
             task.failed() && !task.was_orphaned_by_node_removal()
                 || exited_prematurely(task, service)
         };
-        // A node reports a failure with a delay, so it may be older than `done_at`.
+        // Nodes report failures with a delay, so a newly reported one may predate `done_at`. Count
+        // every failure since the newest task was created.
         let all_created_at = self.tasks.newest_task_at.unwrap_or(done_at).min(done_at);
         let is_new_failure = |task: &Task| {
             Some(task.spec.template) == self.template

@@ -131,9 +131,8 @@ pub struct Step {
     pub command: String,
     /// For a node change, what happens to the tasks that are evicted from the node.
     pub evictions: Vec<EvictionImpact>,
-    /// True for a service that others wait for until it has completed. It converges only then.
-    /// Undoing a deploy leaves it alone, because that would interrupt it or run its previous version
-    /// again.
+    /// True for an updated service that must run to completion before its dependents are written.
+    /// An undo skips it, because restoring its spec would interrupt it or rerun the old version.
     pub is_migration: bool,
 }
 
