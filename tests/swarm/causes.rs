@@ -3,7 +3,7 @@
 //! applies, the engine's error is shown.
 
 use super::{
-    lab::{Lab, wait},
+    lab::{Lab, MONITOR_UNTIL_FAILURE, wait},
     triage::{create, problems, remove, wait_until_healthy},
     tui::LONG_TIMEOUT,
 };
@@ -49,7 +49,7 @@ pub fn reports_correct_cause(lab: &Lab) {
     let port = ["--publish", "mode=host,published=8188,target=80"];
     create(lab, "holder", &[&on_node5[..], &port, &command].concat());
     // Avoid the connected manager, because its engine would report exactly why a task exited.
-    let rollback_args = ["--update-failure-action", "rollback"];
+    let rollback_args = ["--update-failure-action", "rollback", MONITOR_UNTIL_FAILURE];
     create(lab, "undone", &[&on_node5[..], &rollback_args, &command].concat());
     let job = ["--mode", "replicated-job", "--replicas", "2", "lab/app:1.0", "true"];
     create(lab, "nightly", &job);

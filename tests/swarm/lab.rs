@@ -13,6 +13,11 @@ use rustix::fs::{FlockOperation, flock};
 /// A Go template for a service's update state. It is empty until the manager starts the update.
 pub const UPDATE_STATE: &str = "{{with .UpdateStatus}}{{.State}}{{end}}";
 
+/// The flag for an update that is expected to fail. Swarm pauses or rolls back an update only if a
+/// task fails within the monitoring period, which can take several seconds on a busy machine. The
+/// first failure ends the period, so its length costs no time.
+pub const MONITOR_UNTIL_FAILURE: &str = "--update-monitor=60s";
+
 pub struct Lab {
     dir: PathBuf,
     net: String,

@@ -1,7 +1,7 @@
 //! Rotates a secret under running services, and stops and starts a stack.
 
 use super::{
-    lab::{Lab, wait},
+    lab::{Lab, MONITOR_UNTIL_FAILURE, wait},
     scenarios::skep,
     tui::LONG_TIMEOUT,
 };
@@ -55,7 +55,11 @@ pub fn rotates_secret_under_three_services(lab: &Lab) {
         assert!(lab.docker(1, &["service", "logs", service]).contains("second-value"));
     }
 
-    let (code, text) = run("rotate", "breaks-rot_c");
+    let rotate_and_break = |service: &str| {
+        lab.docker(1, &["service", "update", "--detach", MONITOR_UNTIL_FAILURE, service]);
+        run("rotate", &format!("breaks-{service}"))
+    };
+    let (code, text) = rotate_and_break("rot_c");
     assert_eq!(code, 1, "{text}");
     let [third, b, c] = names();
     assert!(third != second && b == third && c == third, "{text}");
@@ -66,7 +70,7 @@ pub fn rotates_secret_under_three_services(lab: &Lab) {
     lab.docker(1, &["service", "rollback", "--detach", "rot_c"]);
     lab.wait_for_replicas("rot_c", "1");
 
-    let (code, text) = run("rotate", "breaks-rot_a");
+    let (code, text) = rotate_and_break("rot_a");
     assert_eq!(code, 1, "{text}");
     assert_eq!(names()[1..], [third, second], "no service is updated after a failure: {text}");
 

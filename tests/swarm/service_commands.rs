@@ -3,7 +3,10 @@
 use serde_json::Value;
 use skep::{action::plan::UpdateFlag, cluster::differences};
 
-use super::{lab::Lab, reach::skep_with_env};
+use super::{
+    lab::{Lab, MONITOR_UNTIL_FAILURE},
+    reach::skep_with_env,
+};
 
 /// The manager with the newest engine, which supports the most flags.
 const MANAGER: u32 = 3;
@@ -121,7 +124,8 @@ pub fn update_flags_match_docker(lab: &Lab) {
 pub fn failed_update_shows_the_log_and_exits_with_one(lab: &Lab) {
     lab.service("script", 1, &["--update-failure-action", "rollback"]);
     let crash = "sh -c 'echo last-$((6*7)); exit 3'";
-    let (code, text) = skep(lab, &["service", "update", "--yes", "--args", crash, "script"]);
+    let update = ["service", "update", "--yes", MONITOR_UNTIL_FAILURE, "--args", crash, "script"];
+    let (code, text) = skep(lab, &update);
     assert!(code == 1 && text.contains("last-42"), "{code}: {text}");
     let (code, text) = skep(lab, &words("service scale --yes script=2"));
     assert_eq!(code, 0, "{text}");

@@ -6,7 +6,7 @@ use std::{process::Command, time::Duration};
 use serde_json::Value;
 
 use super::{
-    lab::{Lab, UPDATE_STATE, wait},
+    lab::{Lab, MONITOR_UNTIL_FAILURE, UPDATE_STATE, wait},
     nodes::wait_for_managers,
     scenarios::open_tui,
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
@@ -413,14 +413,14 @@ pub fn diagnoses_failed_updates(lab: &Lab) {
         lab.docker(1, &args);
     };
     let service = |name: &str, extra_args: &[&str]| lab.service(name, 2, extra_args);
-    service("pausing", &[]);
+    service("pausing", &[MONITOR_UNTIL_FAILURE]);
     update("pausing", &["--args", "sh -c 'exit 3'"]);
     wait_for_top_problem(lab, "pausing", &["update-paused"], "exit-code", "running): exit 3");
     let current = problems(lab, 1);
     assert_eq!(current[0]["before"]["change"], "command changed", "{:#}", current[0]);
     remove(lab, "pausing");
 
-    service("undoing", &["--update-failure-action", "rollback"]);
+    service("undoing", &["--update-failure-action", "rollback", MONITOR_UNTIL_FAILURE]);
     // An engine that retries the pull forever never rolls back, so use a failing command there.
     let (bad, cause) = match lab.node_that_retries_pulls() {
         Some(_) => (["--args", "sh -c 'exit 5'"], "exit-code"),
@@ -482,8 +482,8 @@ fn run_failing_rollback(lab: &Lab, update: &impl Fn(&str, &[&str])) -> String {
             "rollback",
             "--rollback-failure-action",
             "pause",
-            "--rollback-monitor",
-            "2s",
+            MONITOR_UNTIL_FAILURE,
+            "--rollback-monitor=20s",
             "--mount",
             &mount,
             "lab/app:1.0",
@@ -755,7 +755,7 @@ fn restore_leader(lab: &Lab, node: u32) {
 
 /// Checks the timeline, its links from changes to failures, its persistence, and the report.
 pub fn records_timeline(lab: &Lab) {
-    lab.service("story", 2, &["--env", "DB_PASSWORD=hunter2"]);
+    lab.service("story", 2, &["--env", "DB_PASSWORD=hunter2", MONITOR_UNTIL_FAILURE]);
     wait_until_healthy(lab);
     let mut tui = open_tui(lab, 1);
     // Filter for the image change so that task events don't scroll it away.
