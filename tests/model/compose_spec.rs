@@ -10,7 +10,7 @@ use skep::{
         plan::{
             Attachment, Blocker, Condition, ConfirmMode, Confirmation, Conversion, Dependency,
             DependencyFailure, Recording, Severity, StackObject, StackPlan, StackWarning,
-            Unsupported, WriteTarget, compose_spec_keys,
+            Unsupported, WriteTarget, WrittenObjects, compose_spec_keys,
         },
     },
     cluster::{Mode, RestartCondition, TaskState, UpdateState},
@@ -20,7 +20,7 @@ use skep::{
 
 use crate::{
     cluster_fixture::{Cluster, NOW, cluster},
-    stacks::write,
+    stacks::{existing_object, write},
 };
 
 fn convert(mut service: Value) -> Conversion {
@@ -343,6 +343,31 @@ fn failed_or_rolled_back_migration_stops_the_deploy() {
         );
         assert_eq!(tracker.write_progress(), (1, 2));
     }
+}
+
+#[test]
+fn undo_removes_new_services_only_after_a_new_migration_has_ended() {
+    let mut deploy = Recording { known_objects: Default::default(), ..recording(&[]) };
+    deploy.writes.iter_mut().for_each(|write| write.target = WriteTarget::New(String::new()));
+    let (mut written, mut found) = (WrittenObjects::default(), Vec::new());
+    for step in &plan(&deploy, &cluster().manager("m1")).steps()[..2] {
+        written.record(step, true);
+        found.push(existing_object(StackObject::Service, &step.name, &step.after));
+    }
+    let undo = Recording::rollback("shop", &written, &found);
+    let removals = |cluster: &Cluster| plan(&undo, cluster).steps().len();
+    assert_eq!(removals(&shop(TaskState::Running)), 0);
+    assert_eq!(removals(&shop(TaskState::Preparing)), 0);
+    for ended in [TaskState::Failed, TaskState::Complete].map(shop) {
+        assert_eq!(removals(&ended), 2);
+        assert_eq!(plan(&undo, &ended).warnings, []);
+    }
+    let mut retrying = shop(TaskState::Failed).task(1, TaskState::Ready, "", 0);
+    retrying.tasks.last_mut().unwrap().desired = TaskState::Ready;
+    assert_eq!(removals(&retrying), 2);
+    let mut endless = shop(TaskState::Running);
+    endless.last().restart.condition = RestartCondition::Any;
+    assert_eq!(removals(&endless), 2);
 }
 
 fn warnings_of(plan: &StackPlan, name: &str) -> Vec<StackWarning> {

@@ -374,7 +374,7 @@ fn deployed() -> Deployed {
     Deployed { written, changed, created }
 }
 
-fn existing_object(kind: StackObject, name: &str, spec: &Value) -> ReadBack {
+pub fn existing_object(kind: StackObject, name: &str, spec: &Value) -> ReadBack {
     let mut raw = json!({ "ID": format!("id-of-{name}"), "Version": { "Index": 9 }, "Spec": spec });
     if kind == StackObject::Network {
         raw = json!({ "Id": format!("id-of-{name}"), "Name": name });

@@ -205,3 +205,33 @@ pub fn deploys_in_dependency_order(lab: &Lab) {
     assert_eq!(code, 0, "{output}");
     lab.try_docker(1, &["stack", "rm", "ordered"]);
 }
+
+/// The migration is new in this deploy, and outlasts the deploy's timeout.
+pub fn rollback_lets_a_new_migration_finish(lab: &Lab) {
+    let file = lab.path("unhurried.yml");
+    let deploy = |text: &str, timeout: &str| {
+        std::fs::write(&file, text).unwrap();
+        let flags =
+            ["--compose-spec", "--yes", "--resolve-image=never", "--rollback-on-failure", timeout];
+        skep_stack(lab, "deploy", "unhurried", &[file.to_str().unwrap().to_owned()], &flags)
+    };
+    let (database, _) = ORDERED.split_once("  migrate:").unwrap();
+    let (code, output) = deploy(&format!("{database}volumes: {{ data: {{}} }}"), "--timeout=3m");
+    assert_eq!(code, 0, "{output}");
+
+    let blocked = "echo >>/data/runs && until cat /data/go; do sleep 1; done &&";
+    let stack = ORDERED.replace("sleep 1 &&", blocked).replace("STATUS", "0");
+    let (code, output) = deploy(&stack, "--timeout=10s");
+    assert_eq!(code, 1, "{output}");
+    let migration = lab.inspect("unhurried_migrate", "{{.ID}}");
+    let shell = |script: &str| {
+        let run = ["run", "--rm", "--network=none", "-v", "unhurried_data:/data", "lab/app:1.0"];
+        lab.docker(1, &[&run[..], &["sh", "-c", script]].concat())
+    };
+    shell("echo >/data/go");
+    let (code, output) = deploy(&stack, "--timeout=3m");
+    assert_eq!(code, 0, "{output}");
+    assert_eq!(lab.inspect("unhurried_migrate", "{{.ID}}"), migration);
+    assert_eq!(shell("busybox wc -l </data/runs"), "1");
+    lab.try_docker(1, &["stack", "rm", "unhurried"]);
+}

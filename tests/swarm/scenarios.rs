@@ -71,6 +71,10 @@ pub const ALL: &[(&str, Scenario)] = &[
     ("stacks: stop and start skip a finished one-shot", rotation::stops_and_starts_stack),
     ("compose: the plan of an exported stack is empty", compose::exports_match_their_stacks),
     ("compose: a deploy follows depends_on", compose::deploys_in_dependency_order),
+    (
+        "compose: a rollback lets a new migration finish",
+        compose::rollback_lets_a_new_migration_finish,
+    ),
     ("stacks: stored specs match the fixtures", notation::stored_specs_match_fixtures),
     ("stacks: a deploy writes only the objects that changed", stacks::deploy_applies_only_changes),
     ("differential: generated plans match the engine", differential::plans_match_the_engine),

@@ -131,8 +131,7 @@ pub struct Step {
     pub command: String,
     /// For a node change, what happens to the tasks that are evicted from the node.
     pub evictions: Vec<EvictionImpact>,
-    /// True for an updated service that must run to completion before its dependents are written.
-    /// An undo skips it, because restoring its spec would interrupt it or rerun the old version.
+    /// True for a service that must run to completion before its dependents are written.
     pub is_migration: bool,
 }
 

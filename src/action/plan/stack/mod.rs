@@ -128,7 +128,7 @@ pub struct StackChange {
     query: NodeQuery,
     /// Whether the change is destructive, and therefore requires a typed confirmation.
     is_dangerous: bool,
-    /// Whether other services wait for this updated service to complete.
+    /// Whether other services wait for this service to complete.
     is_migration: bool,
     /// Whether an unchanged service is missing tasks or is still being updated.
     is_unconverged: bool,

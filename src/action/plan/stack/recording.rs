@@ -143,6 +143,8 @@ pub struct Recording {
     /// This is `None` if no deploy is undone, or if services are recreated. A recreated service has
     /// a new ID, so it was not part of the previous deploy.
     pub undone: Option<Vec<(ServiceId, u64)>>,
+    /// The names of the migrations that the deploy being undone created.
+    pub new_migrations: Vec<String>,
     /// Whether this creates or rotates one secret or config, or undoes that. It is then no deploy,
     /// and `stack` is the name of that object.
     pub is_standalone: bool,

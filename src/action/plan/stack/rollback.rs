@@ -13,7 +13,7 @@ use crate::{
         Change, Document, PastDeploy, ReadBack, Step, Target, history::with_force_update_of,
         references::relink_references, rollout::policy::set_policy,
     },
-    cluster::{ServiceId, Store, same_spec},
+    cluster::{RestartCondition, ServiceId, Store, TaskState, same_spec},
     text::shell_quote,
 };
 
@@ -142,7 +142,7 @@ impl WrittenObjects {
                 ObjectState::Original => {
                     "the write may still take effect; check again in a minute".to_owned()
                 }
-                ObjectState::AsWritten if object.last_write.is_migration => return None,
+                ObjectState::AsWritten if object.is_updated_migration() => return None,
                 ObjectState::AsWritten => "not rolled back".into(),
                 ObjectState::ChangedByOthers => "changed by another update".into(),
                 ObjectState::Unreadable(reason) => format!("unreadable: {reason}"),
@@ -157,6 +157,12 @@ impl WrittenObject {
     /// Returns the kind and name, such as `service shop_web`.
     fn title(&self) -> String {
         format!("{} {}", self.kind.as_str(), self.name)
+    }
+
+    /// An undo skips an updated migration. Restoring its spec would interrupt it or rerun the old
+    /// version.
+    fn is_updated_migration(&self) -> bool {
+        self.last_write.is_migration && !self.before.is_null()
     }
 
     fn state<'r>(&self, current: &'r ReadBack) -> ObjectState<'r> {
@@ -224,13 +230,16 @@ impl Recording {
             };
             match object.state(current) {
                 ObjectState::Original => recording.keep_unchanged(object.kind, current),
-                ObjectState::AsWritten if object.last_write.is_migration => {
+                ObjectState::AsWritten if object.is_updated_migration() => {
                     recording.warnings.push(skipped(SkipReason::Migration));
                 }
                 ObjectState::AsWritten => {
                     if let ReadBack::Found(current) = current {
                         let read = to_engine_json(object.kind, current);
                         recording.known_objects.insert(object.kind, read);
+                    }
+                    if object.last_write.is_migration {
+                        recording.new_migrations.push(object.name.clone());
                     }
                     recording.writes.push(object.undo_write(current));
                 }
@@ -305,24 +314,21 @@ impl Recording {
     }
 
     /// Drops the removal of any object that a service still uses, which the engine would reject.
+    /// Drops every removal while a new migration runs, because it may need any of the new objects.
     pub(super) fn without_blocked_removals(&self, store: &Store) -> Cow<'_, Self> {
         if !self.writes.iter().any(|write| matches!(write.target, WriteTarget::Removed(_))) {
             return Cow::Borrowed(self);
         }
-        let relations = store.relations();
+        let migration = self.new_migrations.iter().find(|name| is_unfinished(name, store));
         let mut skipped = Vec::new();
         for (index, write) in self.writes.iter().enumerate() {
             let WriteTarget::Removed(id) = &write.target else { continue };
-            let users = match write.kind {
-                StackObject::Network => relations.on_network(&id.as_str().into()),
-                StackObject::Secret => relations.with_secret(&id.as_str().into()),
-                StackObject::Config => relations.with_config(&id.as_str().into()),
-                StackObject::Service => continue,
+            let reason = match migration {
+                Some(migration) => Some(SkipReason::MigrationRunning(migration.clone())),
+                None => self.remaining_user(write.kind, id, store).map(SkipReason::UsedBy),
             };
-            if let Some(user) = users.iter().find(|user| !self.releases(user, id)) {
+            if let Some(reason) = reason {
                 let name = self.known_objects.by_id(write.kind, id).map_or(id.as_str(), name_of);
-                let user = store.service(user).map_or(user.as_str(), |service| &service.name);
-                let reason = SkipReason::UsedBy(user.to_owned());
                 skipped.push((
                     index,
                     StackWarning::Skipped { kind: write.kind, name: name.into(), reason },
@@ -337,6 +343,19 @@ impl Recording {
         Cow::Owned(recording)
     }
 
+    /// Returns the name of a service that still uses the object `id` after these writes.
+    fn remaining_user(&self, kind: StackObject, id: &str, store: &Store) -> Option<String> {
+        let relations = store.relations();
+        let users = match kind {
+            StackObject::Network => relations.on_network(&id.into()),
+            StackObject::Secret => relations.with_secret(&id.into()),
+            StackObject::Config => relations.with_config(&id.into()),
+            StackObject::Service => return None,
+        };
+        let user = users.iter().find(|user| !self.releases(user, id))?;
+        Some(store.service(user).map_or(user.as_str(), |service| &service.name).to_owned())
+    }
+
     /// Returns true if the service `user` no longer uses `object` after these writes.
     fn releases(&self, user: &ServiceId, object: &str) -> bool {
         self.writes.iter().filter(|write| write.kind == StackObject::Service).any(|write| {
@@ -349,6 +368,17 @@ impl Recording {
             }
         })
     }
+}
+
+/// Returns true if a node is running the migration `name`, or is about to. A migration that always
+/// restarts never finishes, so it doesn't count.
+fn is_unfinished(name: &str, store: &Store) -> bool {
+    store.service_by_name(name).is_some_and(|service| {
+        // A retry has the desired state `ready` until the restart delay has passed.
+        let mut tasks = store.tasks_of(&service.id).filter(|task| task.desired != TaskState::Ready);
+        service.restart.condition != RestartCondition::Any
+            && tasks.any(|task| task.node.is_some() && !task.state.is_terminal())
+    })
 }
 
 impl Recording {

@@ -35,6 +35,7 @@ pub(super) fn plan_service(
             let mut change = StackChange::new(write, name_of(&write.body), Value::Null, body);
             change.task_summary = predict_start(&mut change, "", recording, store);
             change.restarts = Some(0);
+            change.is_migration = recording.must_complete(&change.name);
             change.descriptions = new_service::describe(&write.body);
             return Some(change);
         }

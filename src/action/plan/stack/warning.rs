@@ -139,6 +139,9 @@ pub enum SkipReason {
     /// Other services wait for this one to complete.
     #[error("it would run its previous version again")]
     Migration,
+    /// The removal could interrupt this migration, which the deploy created.
+    #[error("the migration {0} has not finished")]
+    MigrationRunning(String),
     /// Reading the object failed.
     #[error("it can't be read ({0})")]
     Unreadable(String),
