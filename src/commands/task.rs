@@ -1,6 +1,6 @@
 //! `skep task restart`, `skep run`, `skep exec --all`, `skep cp` and the transfers.
 
-use std::time::Duration;
+use std::{io::IsTerminal, time::Duration};
 
 use anyhow::{Context, Error, Result, anyhow};
 
@@ -17,13 +17,13 @@ use super::{
 use crate::{
     action::plan::{
         task::{CopyDirection, TaskOperation, TaskPlan, TaskRequest},
-        transfer::TransferRequest,
+        transfer::{Transfer, TransferRequest},
     },
     cli::ConfirmArgs,
     cluster::Store,
     connect::{ClusterSelection, CredentialStore},
     grant::ClusterNo,
-    session::{OpenShells, TaskJob, TaskOutcome, TaskServices},
+    session::{OpenShells, TaskJob, TaskOutcome, TaskServices, inspect_archive},
     state::History,
     ui::{ExitSignals, relay_task},
 };
@@ -92,8 +92,12 @@ pub(super) async fn run(
         }
     }
     let (preview, grant) = (plan.preview(&store), grants.as_ref().map(|(grant, _)| grant));
-    let approved =
-        reviewer.review(&preview, grant, |grant, answer| plan.approve(grant, answer)).await?;
+    let approved = reviewer
+        .review(&preview, grant, |grant, answer| plan.clone().approve(grant, answer))
+        .await?;
+    if args.dry_run {
+        check_input(&plan).await?;
+    }
     let Some((approved, (grant, shell_grant))) = approved.zip(grants) else { return Ok(0) };
 
     let (open_shells, shell_warnings) = OpenShells::new();
@@ -133,6 +137,20 @@ fn plan(request: &TaskRequest, store: &Store, codes: FailureCodes) -> Result<Tas
         let code = if refusal.is_usage_error() { USAGE } else { codes.not_started };
         Err(refusal).exit_code(code)
     })
+}
+
+/// Reads the archive of a restore, so that a dry run fails if the restore would reject that archive.
+async fn check_input(plan: &TaskPlan) -> Result<()> {
+    if let TaskOperation::Transfer(plan) = &plan.operation
+        && let Ok(Transfer::Restore(restore)) = plan.transfer.clone()
+        && (restore.input.is_some() || !std::io::stdin().is_terminal())
+    {
+        print_notices(&["checking the archive".to_owned()]);
+        let contents = tokio::task::spawn_blocking(move || inspect_archive(&restore)).await?;
+        let contents = contents.context("the restore would fail")?;
+        print_notices(&[format!("the archive is valid ({contents})")]);
+    }
+    Ok(())
 }
 
 /// Returns true for the operations that, like `skep exec`, need confirmation only in production.

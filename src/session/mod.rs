@@ -70,7 +70,8 @@ pub use shell::{
 };
 pub use stacks::{StackRequest, with_sent_credentials};
 pub use tasks::{
-    OutputLine, TaskEvent, TaskHandle, TaskJob, TaskOutcome, TaskServices, archive, unpack,
+    OutputLine, TaskEvent, TaskHandle, TaskJob, TaskOutcome, TaskServices, archive,
+    inspect_archive, unpack,
 };
 pub use watch::budget::Budget;
 pub use watch::usage::{RequestStats, Usage};

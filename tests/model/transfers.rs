@@ -196,6 +196,32 @@ fn move_replaces_the_pin_and_saves_data_that_it_did_not_write_itself() {
 }
 
 #[test]
+fn interrupted_move_restarts_only_a_service_that_was_running() {
+    let hold = |spec: &Value, request| {
+        let mut swarm = swarm();
+        swarm.tasks.clear();
+        let (db, labels) = (swarm.last(), spec["Labels"].as_object().unwrap().iter());
+        db.labels = labels.map(|(k, v)| (k.as_str().into(), v.as_str().unwrap().into())).collect();
+        db.mode = Mode::Replicated(spec["Mode"]["Replicated"]["Replicas"].as_u64().unwrap());
+        db.spec = spec.to_string().into();
+        let store = store_with(&swarm, [survey(vec![volume(vec![])]), survey(vec![])]);
+        match plan(&store, request).unwrap().0 {
+            Transfer::Move(plan) | Transfer::UndoMove(plan) => plan.hold,
+            _ => panic!(),
+        }
+    };
+    let mut stopped = spec("n1");
+    stopped["Mode"]["Replicated"]["Replicas"] = 0.into();
+    stopped["Labels"] = json!({ "skep.stopped": "1", "skep.stopped.node": "id-of-n1" });
+    for original in [spec("n1"), stopped] {
+        let left = hold(&original, move_to_n2()).stopped(("t1", "me"), Some(&node("n2"))).unwrap();
+        for request in [move_to_n2(), TransferRequest::UndoMove { service: "db".into() }] {
+            assert_eq!(hold(&left, request).released(left.clone()).unwrap(), original);
+        }
+    }
+}
+
+#[test]
 fn move_refuses_what_would_leave_data_behind_or_not_fit() {
     let refusal = |swarm: &Cluster, free| {
         let target = NodeSurvey { free: Some(free), ..survey(vec![]) };

@@ -113,6 +113,11 @@ pub fn data_survives_backup_move_and_restore(lab: &Lab) {
     let file = session.ssh.path("kept.tar.gz").display().to_string();
     session.expect(1, &format!("volume backup kept -o {file}"));
     session.expect(0, &format!("volume backup kept --stop -o {file}"));
+    let (archive, truncated) = (fs::read(&file).unwrap(), format!("{file}.cut"));
+    fs::write(&truncated, &archive[..archive.len() / 2]).unwrap();
+    for (code, input) in [(0, &file), (1, &truncated), (1, &format!("{file}.missing"))] {
+        session.expect(code, &format!("volume restore kept --replace --dry-run {input}"));
+    }
     session.expect(0, "service move kept --to node3");
     session.assert_runs_with("kept", 3, &original);
 
@@ -180,6 +185,12 @@ pub fn failed_transfers_lose_nothing(lab: &Lab) {
 
     session.kill_at(to_node5, "copying safe on node4");
     session.expect(0, "service move safe --undo");
+    session.assert_runs_with("safe", 4, &original);
+    session.expect(0, "service stop safe");
+    session.kill_at(to_node5, "copying safe on node4");
+    session.expect(0, "service move safe --undo");
+    assert_eq!(lab.inspect("safe", "{{.Spec.Mode.Replicated.Replicas}}"), "0");
+    session.expect(0, "service start safe");
     session.assert_runs_with("safe", 4, &original);
     session.kill_at(to_node5, "copying");
     session.expect(0, to_node5);

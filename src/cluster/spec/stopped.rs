@@ -25,6 +25,8 @@ pub const TRANSFER_LABEL: &str = "skep.transfer";
 pub const TRANSFER_OWNER_LABEL: &str = "skep.transfer.process";
 /// The service label that holds the ID of the node that the service is being moved to.
 pub const TRANSFER_TARGET_LABEL: &str = "skep.transfer.target";
+/// The service label that is present if the service was already stopped before the transfer.
+pub const TRANSFER_STAYS_STOPPED_LABEL: &str = "skep.transfer.stays-stopped";
 
 const REPLICAS: &str = "/Mode/Replicated/Replicas";
 
@@ -55,7 +57,15 @@ pub fn undo_stop(spec: &mut Value) {
 
 /// Removes the labels with which a transfer marks a service that it has stopped.
 pub fn remove_transfer_labels(spec: &mut Value) {
-    remove_labels(spec, &[TRANSFER_LABEL, TRANSFER_OWNER_LABEL, TRANSFER_TARGET_LABEL]);
+    remove_labels(
+        spec,
+        &[
+            TRANSFER_LABEL,
+            TRANSFER_OWNER_LABEL,
+            TRANSFER_TARGET_LABEL,
+            TRANSFER_STAYS_STOPPED_LABEL,
+        ],
+    );
 }
 
 fn remove_labels(spec: &mut Value, keys: &[&str]) {

@@ -14,7 +14,7 @@ use self::job::JobContext;
 pub use self::{
     copy::unpack,
     job::{OutputLine, TaskEvent, TaskHandle, TaskOutcome, TaskServices},
-    transfer::archive,
+    transfer::{archive, inspect_archive},
 };
 use super::jobs::catch_panic;
 use crate::action::plan::{

@@ -28,8 +28,8 @@ use crate::{
         Constraint, Mode, NodeId, Service, ServiceId, may_run,
         spec::{
             PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, TRANSFER_LABEL,
-            TRANSFER_OWNER_LABEL, TRANSFER_TARGET_LABEL, is_stopped_spec, items, remove_start_pin,
-            remove_transfer_labels, undo_stop,
+            TRANSFER_OWNER_LABEL, TRANSFER_STAYS_STOPPED_LABEL, TRANSFER_TARGET_LABEL,
+            is_stopped_spec, items, remove_start_pin, remove_transfer_labels, undo_stop,
         },
     },
 };
@@ -70,6 +70,9 @@ impl Hold {
         set_field(&mut spec, &["Labels", TRANSFER_OWNER_LABEL], owner)?;
         if let Some(target) = target {
             set_field(&mut spec, &["Labels", TRANSFER_TARGET_LABEL], target.as_str())?;
+        }
+        if !self.restarts {
+            set_field(&mut spec, &["Labels", TRANSFER_STAYS_STOPPED_LABEL], "true")?;
         }
         Ok(spec)
     }
@@ -155,11 +158,13 @@ impl Draft<'_> {
         }
         let grace = spec["TaskTemplate"]["ContainerSpec"]["StopGracePeriod"].as_u64();
         let node = store.node(&site.id).filter(|_| needs_pin);
+        let was_stopped_by_transfer =
+            service.transfer().is_some() && service.label(TRANSFER_STAYS_STOPPED_LABEL).is_none();
         Ok(Hold {
             id: service.id.clone(),
             node: site.id.clone(),
             pin: node.map(|node| pin_constraint(node, store)),
-            restarts: !service.is_stopped() || service.transfer().is_some(),
+            restarts: !service.is_stopped() || was_stopped_by_transfer,
             stop_grace: grace.map_or(DEFAULT_STOP_GRACE, Duration::from_nanos),
             name,
             spec,

@@ -109,9 +109,10 @@ pub(super) fn undo(draft: &mut Draft<'_>, service: &str) -> Planned<Transfer> {
         MovedVolume { destination, size: None }
     };
     let volumes = local_volumes(service).into_iter().map(to_moved).collect();
-    draft.details = vec![("start on", source.name.clone()), ("clean up", target.name.clone())];
-    draft.summary = format!("The service starts on {} with its untouched data.", source.name);
-    draft.command = format!("docker service scale {}=1", shell_quote(&service.name));
+    draft.details = vec![("return to", source.name.clone()), ("clean up", target.name.clone())];
+    let (outcome, replicas) = if hold.restarts { ("starts", 1) } else { ("stays stopped", 0) };
+    draft.summary = format!("The service {outcome} on {} with its untouched data.", source.name);
+    draft.command = format!("docker service scale {}={replicas}", shell_quote(&service.name));
     let (pin, is_in_stack) = (String::new(), service.stack.is_some());
     Ok(Transfer::UndoMove(Move { hold, source, target, volumes, pin, is_in_stack }))
 }

@@ -20,6 +20,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use futures_util::FutureExt;
 
+pub use self::restore::inspect_archive;
 use super::{
     copy::Interrupted,
     job::{JobContext, TaskEvent, TaskOutcome, result_of},

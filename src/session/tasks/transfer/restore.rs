@@ -46,6 +46,33 @@ fn decompress(mut file: File) -> io::Result<Box<dyn Read>> {
     })
 }
 
+/// Fails if the archive with this manifest is empty, or too large for the node.
+fn require_restorable(restore: &Restore, manifest: &Manifest) -> Result<()> {
+    ensure!(!manifest.has_no_entries(), "the archive is empty");
+    let needed = match restore.destination.existing {
+        Existing::Data { size, .. } => manifest.bytes.max(size.unwrap_or(0)),
+        Existing::Nothing | Existing::Leftover => manifest.bytes,
+    };
+    if let Some(free) = restore.free.filter(|free| *free < needed) {
+        let node = restore.destination.site.name.clone();
+        bail!(TransferRefusal::NoSpace { node, needed, free });
+    }
+    Ok(())
+}
+
+/// Checks the archive for a dry run, and returns a description of its contents. This blocks until
+/// the whole archive has been read.
+///
+/// # Errors
+/// Fails if the restore would reject the archive.
+pub fn inspect_archive(restore: &Restore) -> Result<String> {
+    let archive = open_input(restore.input.as_deref()).and_then(decompress);
+    let archive = archive.context("can't read the archive")?;
+    let manifest = Manifest::copy(archive, Root::CONTENTS, io::sink(), Root::CONTENTS)?;
+    require_restorable(restore, &manifest)?;
+    Ok(describe(&manifest))
+}
+
 impl Run<'_> {
     pub(super) async fn restore(self, restore: &Restore) -> Result<String> {
         let Destination { volume, site, .. } = &restore.destination;
@@ -83,15 +110,7 @@ impl Run<'_> {
             Manifest::copy(archive, Root::CONTENTS, io::sink(), Root::CONTENTS)
         };
         let manifest = self.stream((None, None), None, check).await?;
-        ensure!(!manifest.has_no_entries(), "the archive is empty");
-        let needed = match restore.destination.existing {
-            Existing::Data { size, .. } => manifest.bytes.max(size.unwrap_or(0)),
-            Existing::Nothing | Existing::Leftover => manifest.bytes,
-        };
-        if let Some(free) = restore.free.filter(|free| *free < needed) {
-            let node = restore.destination.site.name.clone();
-            bail!(TransferRefusal::NoSpace { node, needed, free });
-        }
+        require_restorable(restore, &manifest)?;
         Ok((file, Arc::new(manifest)))
     }
 
