@@ -123,6 +123,27 @@ pub enum CliCommand {
     },
     /// Spread tasks evenly across the nodes, starting replacements first
     Rebalance(RebalanceArgs),
+    /// List the hosts, paths and ports that lead to services, with their faults
+    Routes {
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Find where a request fails (exit 0 yes, 2 no, 3 not fully tested)
+    #[command(
+        after_help = "Examples:\n  skep reach https://shop.example/cart\n  skep reach shop_api db:5432"
+    )]
+    Reach {
+        /// The URL to request, or the service or task to connect from
+        #[arg(value_name = "URL|FROM")]
+        from: String,
+        /// The service or host name to connect to, with an optional port
+        #[arg(value_name = "TO[:PORT]")]
+        to: Option<String>,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
     /// List the services, tasks, nodes or stacks that use the most memory or CPU
     Top {
         /// What to list: service, task, node or stack

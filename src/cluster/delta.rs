@@ -33,6 +33,8 @@ pub struct ClusterInfo {
     pub engine: Arc<str>,
     /// The negotiated API version.
     pub api: Arc<str>,
+    /// True if the connected manager is known to reject API version 1.24, as Engine 29 does.
+    pub rejects_oldest_api: bool,
     /// The validity period of node certificates.
     pub cert_expiry: std::time::Duration,
     /// The Swarm's `TaskHistoryRetentionLimit` setting.

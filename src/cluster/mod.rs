@@ -33,6 +33,7 @@ mod transfer;
 mod unavailable;
 mod usage;
 mod versions;
+mod wiring;
 
 pub use addresses::AddressUsage;
 pub use attachments::{AttachedContainer, NetworkInUse};
@@ -118,4 +119,10 @@ pub use usage::{
 };
 pub use versions::{
     VERSION_HEADINGS, VersionCell, VersionRow, majority_versions, version_matrix, version_widths,
+};
+pub use wiring::{
+    Affected, ContainerWiring, Dependency, Effect, Entrance, EntryPoint, Fault, FaultKind,
+    FaultStage, HostReference, ListenFault, NetworkFacts, Origin, Protocol, Proxy, Request,
+    Resolution, Route, RouteFault, RouteState, RouteStatus, Router, SocketCheck, SocketQuery,
+    Topology, Wiring, listen_fault,
 };

@@ -22,13 +22,16 @@ mod maintenance;
 mod monitor;
 mod network;
 mod network_objects;
+mod node_session;
 mod nodes;
 mod outdated;
 mod output;
 mod port_forward;
 mod prune;
+mod reach;
 mod read_swarms;
 mod report;
+mod routes;
 mod service;
 mod silence;
 mod snapshot;
@@ -218,6 +221,11 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
             let since = parse_since(since)?;
             report::run(choice, &thresholds, history(&file, demo.as_ref()), since, out.as_deref())
                 .await
+        }
+        Some(CliCommand::Routes { json }) => routes::run(choice, *json).await,
+        Some(CliCommand::Reach { from, to, json }) => {
+            let arguments: Vec<&str> = [from].into_iter().chain(to).map(String::as_str).collect();
+            reach::run(choice, &history(&file, demo.as_ref()), &arguments, *json).await
         }
         Some(CliCommand::Top { by, sort, json }) => top::run(choice, *by, *sort, *json).await,
         Some(CliCommand::Nodes { login, json }) => nodes::run(choice, *login, *json).await,

@@ -1,35 +1,25 @@
 //! `skep network check`: diagnoses overlay networks.
 
-use std::time::Duration;
-
-use anyhow::{Context, Error, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use serde_json::{Value, json};
 
 use super::{
     apply::{PlanOutput, Reviewer},
     error::{READ_ONLY, UNKNOWN, USAGE, WithExitCode},
-    exec::terminate_shells,
     grants::shell_grant,
+    node_session::NodeSession,
     output::{print, print_notices, print_wrapped},
-    read_swarms::{load_cluster, now, single_cluster},
+    read_swarms::single_cluster,
     table::json_text,
     target,
-    tui::whoami,
 };
 use crate::{
-    action::{
-        audit::Audit,
-        plan::{ApprovedProbes, ProbePlan},
-    },
+    action::plan::{ApprovedProbes, ProbePlan},
     cli::{ConfirmArgs, NetworkCheckArgs},
-    cluster::{Network, NetworkId, NodeId, Store},
-    connect::{ClusterSelection, ClusterTarget, SshPrompts},
-    engine::Engine,
+    cluster::{Network, NetworkId, Store},
+    connect::{ClusterSelection, ClusterTarget},
     grant::{ClusterNo, ShellGrant},
-    session::{
-        NodeEngines, OpenShells, ProbeResults, ShellStarter, add_standalone_containers,
-        check_networks, missing_lists, run_probes,
-    },
+    session::{ProbeResults, ShellStarter, add_standalone_containers, check_networks, run_probes},
     state::History,
     triage::network_check::{LineStyle, NetworkReport, NetworkResult, NetworkStatus},
     ui::ExitSignals,
@@ -37,8 +27,6 @@ use crate::{
 
 /// The exit code if a network has an issue.
 const UNHEALTHY: u8 = 2;
-/// How long to wait for probe containers to be removed.
-const CLEANUP_TIMEOUT: Duration = Duration::from_secs(16);
 /// The number of columns that a matrix may use.
 const MATRIX_WIDTH: usize = 78;
 
@@ -55,46 +43,28 @@ pub(super) async fn run(
         let error = anyhow!("read-only: probes run commands in containers. Omit --probe.");
         return Err(error).exit_code(READ_ONLY);
     }
-    let loaded = load_cluster(&cluster, async |_: &Engine| ()).await;
-    let (mut loaded, ()) = loaded.map_err(Error::msg).exit_code(UNKNOWN)?;
+    let mut session = NodeSession::open(&cluster).await?;
     if args.probe {
-        add_standalone_containers(&mut loaded.store, &loaded.engine).await.exit_code(UNKNOWN)?;
+        add_standalone_containers(&mut session.loaded.store, &session.manager)
+            .await
+            .exit_code(UNKNOWN)?;
     }
-    let store = &loaded.store;
-    if let Some(missing) = missing_lists(store) {
-        return Err(anyhow!(missing)).exit_code(UNKNOWN);
-    }
+    let store = &session.loaded.store;
     let networks = select_networks(store, args.name.as_deref()).exit_code(USAGE)?;
-    // The loaded engine has an overall timeout, which a prompt or a slow probe would use up.
-    let mut manager = Engine::new(loaded.engine.connector().clone());
-    manager.probe(now).await.exit_code(UNKNOWN)?;
-    let (engines, _) = NodeEngines::start(cluster.nodes.clone());
-    engines.use_manager(manager.clone(), NodeId::from(&*store.info().manager_id));
 
     let mut runs = None;
     if let Some(grant) = grant.filter(|_| args.probe) {
         target::announce(&cluster);
         let plan = ProbePlan::new(&grant, &networks, store).exit_code(USAGE)?;
         let approved = confirm(plan, &grant, &cluster, args.yes).await?;
-        let (open_shells, warnings) = OpenShells::new();
-        let id = &store.info().id;
-        let starter = ShellStarter {
-            grant,
-            audit: Audit::new(history.audit.clone(), whoami()),
-            records: history.shells(),
-            open_shells: open_shells.clone(),
-            swarm: if id.is_empty() { manager.endpoint().to_string() } else { id.to_string() },
-            nodes: engines.clone(),
-            debug_image: cluster.nodes.config.debug_image.clone(),
-            ssh_prompts: SshPrompts::Never,
-        };
+        let shells = session.shells(grant, &cluster, history);
         let mut signals = ExitSignals::new()?;
         let finished = tokio::select! {
             biased;
             code = signals.next() => Err(code),
-            finished = probe(&starter, &approved) => Ok(finished),
+            finished = probe(&shells.starter, &approved) => Ok(finished),
         };
-        terminate_shells(open_shells, warnings, CLEANUP_TIMEOUT).await;
+        shells.close().await;
         match finished {
             Ok(finished) => runs = Some(finished),
             Err(code) => return Ok(code),
@@ -104,7 +74,7 @@ pub(super) async fn run(
     let mut signals = ExitSignals::new()?;
     let report = tokio::select! {
         code = signals.next() => return Ok(code),
-        report = check_networks(manager, &engines, &ids, runs) => report.exit_code(UNKNOWN)?,
+        report = check_networks(session.manager, &session.nodes, &ids, runs) => report.exit_code(UNKNOWN)?,
     };
     match args.json {
         true => print(&json_text(&to_json(&report))),

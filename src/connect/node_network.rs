@@ -1,6 +1,6 @@
 //! Opens TCP connections in the network namespace of an engine's node.
 
-use std::{io, net::SocketAddr, process::Stdio};
+use std::{io, net::SocketAddr, process::Stdio, time::Duration};
 
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -8,7 +8,10 @@ use tokio::{
     process::Command,
 };
 
-use super::Connector;
+use super::{Connector, Endpoint};
+
+/// The timeout for a command on this machine.
+const LOCAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A TCP connection that starts on a node.
 pub struct Tunnel {
@@ -36,15 +39,30 @@ impl Connector {
              parent=$(sed -n 's/^PPid:[^0-9]*//p' /proc/{pid}/status) && \
              [ /proc/$parent/net/dev -ef /proc/self/net/dev ] && echo same"
         );
-        let output = match self.run(&script).await {
-            Some(output) => output.unwrap_or_default().into_bytes(),
-            None => {
-                let mut shell = Command::new("sh");
-                shell.args(["-c", &script]).stdin(Stdio::null()).kill_on_drop(true);
-                shell.output().await.map(|output| output.stdout).unwrap_or_default()
-            }
-        };
-        output.ends_with(b"same\n")
+        self.run_sh(&script).await.is_ok_and(|output| output.ends_with("same\n"))
+    }
+
+    /// Runs a shell command on the SSH host, or on this machine for a local socket.
+    ///
+    /// # Errors
+    /// Returns the reason that the command could not run.
+    pub async fn run_on_host(&self, command: &str) -> Result<String, String> {
+        match self.endpoint() {
+            Endpoint::Ssh(_) | Endpoint::Unix(_) => self.run_sh(command).await,
+            _ => Err("this needs SSH access to the node".into()),
+        }
+    }
+
+    async fn run_sh(&self, command: &str) -> Result<String, String> {
+        if let Some(result) = self.run(command).await {
+            return result.map_err(|error| error.to_string());
+        }
+        let mut shell = Command::new("sh");
+        shell.args(["-c", command]).stdin(Stdio::null()).kill_on_drop(true);
+        let output = tokio::time::timeout(LOCAL_TIMEOUT, shell.output()).await;
+        let output = output.map_err(|_| "the command timed out")?;
+        let output = output.map_err(|error| format!("can't start sh: {error}"))?;
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
     /// Connects to `address` from the SSH host, or from this machine if the endpoint doesn't use SSH.

@@ -70,7 +70,7 @@ impl TlsFiles {
     ///
     /// # Errors
     /// Fails if a file is missing or invalid.
-    pub(super) fn load(&self) -> Result<Arc<ClientConfig>, TlsError> {
+    pub fn load(&self) -> Result<Arc<ClientConfig>, TlsError> {
         #[allow(deprecated, reason = "aws-lc needs a C toolchain and complicates static builds")]
         let provider = Arc::new(ring::default_provider());
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))

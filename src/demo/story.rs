@@ -13,6 +13,7 @@ use super::{
 };
 
 pub(super) const DAY: Nanos = 86_400 * SECOND;
+const TRAEFIK_IMAGE: &str = "traefik:v3.7";
 
 /// Builds the Swarm to serve.
 ///
@@ -25,6 +26,7 @@ pub(super) fn build(options: &Options) -> Result<Sim, StartError> {
         (Some(size), _) => generate_swarm(&mut sim, size),
         (None, "story") => {
             build_shop(&mut sim);
+            add_routes(&mut sim);
             schedule_story(&mut sim);
         }
         (None, "calm") => build_shop(&mut sim),
@@ -356,6 +358,60 @@ fn build_shop(sim: &mut Sim) {
         sim.add_service(spec, age);
     }
     sim.image_behaviors.insert("tools/backup:5".into(), ImageBehavior::Exit(20 * SECOND, 0));
+}
+
+/// Puts Traefik in front of the shop, and adds a blog that Traefik can't reach because the two share
+/// no network.
+fn add_routes(sim: &mut Sim) {
+    let route = |spec: &mut Value, name: &str, network: &str| {
+        for (key, value) in [
+            ("enable".to_owned(), "true".to_owned()),
+            ("swarm.network".to_owned(), network.to_owned()),
+            (format!("http.routers.{name}.rule"), format!("Host(`{name}.example`)")),
+            (format!("http.services.{name}.loadbalancer.server.port"), "8080".to_owned()),
+        ] {
+            spec["Labels"][format!("traefik.{key}")] = value.into();
+        }
+    };
+    let edit = |sim: &mut Sim, name: &str, change: &dyn Fn(&mut Value)| {
+        let Some(service) = sim.find_service(name) else { return };
+        let (id, mut spec, age) =
+            (service.id.clone(), service.spec.clone(), sim.now - service.updated);
+        change(&mut spec);
+        sim.remove_service(&id);
+        sim.add_service(spec, age);
+    };
+    edit(sim, "edge_proxy", &|spec| {
+        spec["Labels"]["com.docker.stack.image"] = TRAEFIK_IMAGE.into();
+        let container = &mut spec["TaskTemplate"]["ContainerSpec"];
+        container["Image"] = TRAEFIK_IMAGE.into();
+        container["Args"] = json!([
+            "--providers.swarm.exposedByDefault=false",
+            "--entryPoints.websecure.address=:8443",
+            "--entryPoints.websecure.http.tls=true",
+        ]);
+        let socket = "/var/run/docker.sock";
+        container["Mounts"] =
+            json!([{ "Type": "bind", "Source": socket, "Target": socket, "ReadOnly": true }]);
+    });
+    edit(sim, "shop_web", &|spec| {
+        route(spec, "shop", "edge_public");
+        spec["TaskTemplate"]["ContainerSpec"]["Env"] =
+            json!(["THEME=honey", "API_URL=http://api:8080"]);
+    });
+    let mode = json!({ "Replicated": { "Replicas": 1 } });
+    let params = ServiceParams {
+        stack: "shop",
+        name: "blog",
+        image: "shop/blog:1.4",
+        mode,
+        env: &["DB_HOST=db"],
+        networks: &["shop_net"],
+        ..DEFAULT_PARAMS
+    };
+    let mut blog = spec(sim, &params);
+    route(&mut blog, "blog", "edge_public");
+    sim.add_service(blog, DAY / 24);
 }
 
 /// Schedules the story: a successful deploy, a bad image that pauses an update, a crash loop, a node

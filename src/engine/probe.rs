@@ -19,6 +19,9 @@ use crate::{
 /// Timeout for `/_ping` and `/info`. A live engine responds in milliseconds, even without quorum.
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// The API version of the first engine that rejects version 1.24 by default.
+const ENGINE_29_API: &str = "1.52";
+
 /// Number of attempts for `/info`, which hangs during a leader election. Without retries, a manager
 /// that serves lists could stay unidentified for the lifetime of the connection.
 const INFO_ATTEMPTS: usize = 3;
@@ -102,7 +105,9 @@ impl Engine {
             remote_time.map(|remote_time| clock_offset(remote_time, requested_at, round_trip));
         let skew = choose_clock_offset(exact, header_probe.skew, round_trip);
         self.check_manager(&info)?;
-        Ok(Probe { info: info.cluster(self.api()), info_error: None, skew, round_trip })
+        let rejects_oldest_api = header_probe.info.rejects_oldest_api;
+        let info = ClusterInfo { rejects_oldest_api, ..info.cluster(self.api()) };
+        Ok(Probe { info, info_error: None, skew, round_trip })
     }
 
     /// Diagnoses stalled list requests with `/info`, which usually responds immediately even
@@ -262,12 +267,11 @@ impl Engine {
                 skep_version: API_MIN,
             });
         }
-        if newest <= max {
-            self.gate.set_api(&remote);
+        self.gate.set_api(if newest <= max { &remote } else { API_MAX });
+        if Some(newest) < parse_api_version(ENGINE_29_API) {
             return Ok(header_probe);
         }
-        self.gate.set_api(API_MAX);
-        // The engine is newer than skep and may have dropped support for skep's API version.
+        // The engine may have dropped support for old API versions, or even for skep's.
         #[derive(Deserialize, Default)]
         #[serde(default)]
         struct Version {
@@ -276,7 +280,7 @@ impl Engine {
         }
         let version = match self.gate.get_unversioned("/version", PROBE_TIMEOUT).await {
             // If the version is unsupported, the engine reports that on the first real request.
-            Err(error) if error.is_forbidden() => return Ok(header_probe),
+            Err(error) if error.is_forbidden() || newest <= max => return Ok(header_probe),
             response => response?.read_body().await?,
         };
         let version: Version = serde_json::from_slice(&version).unwrap_or_default();
@@ -287,7 +291,9 @@ impl Engine {
                 skep_version: API_MAX,
             });
         }
-        Ok(header_probe)
+        let rejects_oldest_api = parse_api_version(&version.min) > parse_api_version("1.24");
+        let info = ClusterInfo { rejects_oldest_api, ..ClusterInfo::default() };
+        Ok(Probe { info, ..header_probe })
     }
 }
 

@@ -34,8 +34,8 @@ use self::{
 };
 use crate::{
     action::plan::{
-        Recording, StackObject, StackWarning, compose_spec_keys, ignored_key_warnings,
-        unused_networks,
+        Recording, StackObject, StackWarning, compose_spec_keys, container_names,
+        ignored_key_warnings, unused_networks,
     },
     engine::Engine,
 };
@@ -51,7 +51,9 @@ pub async fn record(engine: &Engine, deploy: &DeployOptions) -> Result<Recording
     deploy.reject_devices().await?;
     let variables = &Variables::load(deploy).await?;
     if deploy.compose_spec {
-        return compose::record(engine, deploy, variables).await;
+        let recording = compose::record(engine, deploy, variables).await?;
+        let container_names = container_names(&deploy.stack, &compose_texts(deploy).await);
+        return Ok(Recording { container_names, ..recording });
     }
     let recorded = record_files(engine, deploy, variables).await;
     let files = compose_texts(deploy).await;
@@ -65,6 +67,7 @@ pub async fn record(engine: &Engine, deploy: &DeployOptions) -> Result<Recording
     let unset = variables.find_unset(deploy, &files).await;
     recording.warnings.extend((!unset.is_empty()).then_some(StackWarning::UnsetVariables(unset)));
     recording.command = deploy.command();
+    recording.container_names = container_names(&deploy.stack, &files);
     Ok(recording)
 }
 

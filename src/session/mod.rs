@@ -23,6 +23,7 @@ mod outbox;
 mod plugins;
 mod probe;
 mod protocol;
+mod reach;
 mod registrar;
 mod registry;
 mod sampler;
@@ -49,7 +50,7 @@ pub use logs::ends::read_log_tails;
 pub use logs::{LogEvent, LogLine, LogQuery, ReadLogsError, read_logs};
 pub use network::{
     NetworkCheckError, ProbeResults, add_peer_lists, add_standalone_containers, check_networks,
-    missing_lists, run_probes,
+    missing_lists, read_sockets, run_probes,
 };
 pub use nodes::facts::read_node_facts;
 pub use nodes::storage::{NodeReads, load_retained_images, read_disk_usage, read_images};
@@ -61,6 +62,7 @@ pub use protocol::{
     Command, ConnectionStatus, Event, FollowedLog, Generation, LogSourceId, ManagerStatus, RawKind,
     Reachability, SessionEvent, StorageEvent, StorageRequest, Token,
 };
+pub use reach::Tracer;
 pub use registry::{read_image_facts, resolve_image};
 pub use sampler::SampleSources;
 pub use sessions::Sessions;

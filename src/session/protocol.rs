@@ -27,14 +27,18 @@ use crate::{
     cluster::{
         Container, ContainerExit, ContainerId, CurrentSpec, Delta, DiskScope, DiskUsage, Drift,
         EngineEvent, Entry, Leaderless, NetworkId, NodeFacts, NodeId, NodeQuery, Period,
-        ProblemOnset, RolledBackDeploy, SampleBatch, SampleTarget, Service, ServiceId, StoredImage,
-        StoredVolume, SwarmSettings, TaskId, Timestamp,
+        ProblemOnset, RolledBackDeploy, SampleBatch, SampleTarget, Service, ServiceId, SocketCheck,
+        SocketQuery, StoredImage, StoredVolume, SwarmSettings, TaskId, Timestamp,
     },
     connect::Transport,
     engine::{DecodedList, LogFrame},
     grant::ClusterNo,
     state::DeployedFiles,
-    triage::{SuppressedProblem, network_check::NetworkReport},
+    triage::{
+        SuppressedProblem,
+        network_check::NetworkReport,
+        reach::{ReachQuery, ReachReport},
+    },
 };
 
 /// The sequence number of a connection. Messages from older connections are discarded.
@@ -198,6 +202,10 @@ pub enum Command {
     Storage(Token, StorageRequest),
     /// Checks an overlay network, after running the approved probes if there are any.
     CheckNetwork(Token, NetworkId, Option<Box<ApprovedProbes>>),
+    /// Traces a connection or a request.
+    Reach(Token, Box<ReachQuery>),
+    /// Reads the listening sockets of tasks. With `waits`, a new task gets time to open its ports.
+    ReadSockets { token: Token, queries: Vec<SocketQuery>, waits: bool },
     /// Starts an approved shell.
     Shell(Token, Box<ApprovedShell>, ShellIo),
     /// Starts a port forward.
@@ -393,6 +401,10 @@ pub enum Event {
     Storage(Token, Box<StorageEvent>),
     /// The result of a network check.
     NetworkChecked(Token, Result<Box<NetworkReport>, String>),
+    /// The response to [`Command::Reach`].
+    Reached(Token, Result<ReachReport, String>),
+    /// The response to [`Command::ReadSockets`].
+    Sockets(Token, Vec<SocketCheck>),
     /// The result of starting a shell.
     Shell(Token, Box<Result<ShellHandle, ShellError>>),
     /// A message from a port forward.

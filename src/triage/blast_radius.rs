@@ -3,7 +3,9 @@
 use std::{collections::HashSet, sync::Arc};
 
 use super::context::format_names;
-use crate::cluster::{Node, ServiceId, Store, TaskState, services_at_risk_on, simulate_eviction};
+use crate::cluster::{
+    Affected, Node, ServiceId, Store, TaskState, services_at_risk_on, simulate_eviction,
+};
 use crate::text::pluralize;
 
 /// How the loss of a node affects one service.
@@ -60,6 +62,8 @@ impl ServiceImpact {
 pub struct BlastRadius {
     /// The services that have tasks on the node, most affected first.
     pub services: Vec<ServiceImpact>,
+    /// The sites and clients of the services that go down.
+    pub affected: Option<Affected>,
     /// The number of tasks that cannot be rescheduled although others of their service can.
     pub unschedulable_tasks: usize,
     /// The remaining, total and required number of managers. `None` if the node is a worker.
@@ -109,7 +113,9 @@ pub fn blast_radius(store: &Store, node: &Node) -> BlastRadius {
         moved.map(|service_move| service_move.unschedulable).sum::<u64>() as usize;
     let lost = (!node.is_up())
         .then(|| store.tasks_on(&node.id).filter(|task| task.state == TaskState::Running).count());
-    BlastRadius { services, unschedulable_tasks, managers, lost }
+    let down = leaving.iter().filter(|impact| impact.running > 0 && impact.running_elsewhere == 0);
+    let affected = store.affected_by(down.map(|impact| &impact.service));
+    BlastRadius { services, affected, unschedulable_tasks, managers, lost }
 }
 
 impl BlastRadius {
@@ -211,6 +217,7 @@ impl BlastRadius {
                 ));
             }
         }
+        lines.extend(self.affected.iter().map(|affected| format!("this affects {affected}")));
         let halved = names_where(|h| {
             h.halved && !h.goes_down() && !h.is_unschedulable && !h.replacements_fail()
         });

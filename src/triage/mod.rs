@@ -16,6 +16,7 @@ pub mod incident;
 pub mod network_check;
 mod onset;
 mod preceding_change;
+pub mod reach;
 mod rule;
 mod rules;
 mod silences;

@@ -52,6 +52,8 @@ pub enum Family {
     Waiting,
     /// The distribution of a service's tasks across nodes.
     Spread,
+    /// Routes and the names by which services connect to each other.
+    Wiring,
     /// A setting that is missing from a spec.
     Spec,
 }
@@ -83,9 +85,10 @@ pub struct Rule {
 }
 
 impl Rule {
-    /// Returns true if the rule's findings depend on the tasks of other services.
+    /// Returns true if the rule's findings depend on the tasks or specs of other services.
     pub fn depends_on_other_services(&self) -> bool {
         matches!(self.family, Family::Placement | Family::Address)
+            || matches!(self.id, RuleId::DependencyUnreachable | RuleId::ServiceDown)
     }
 }
 

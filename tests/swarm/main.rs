@@ -5,7 +5,8 @@
 //! unless `SKEP_SWARM` is set, in which case it fails if the Swarm can't start. Several runs can
 //! share one machine. Command-line arguments select the scenarios whose titles contain any of them.
 //! If the first argument is `workload`, the [`workload`] suite runs instead of the scenarios. If it
-//! is `mesh`, that suite sends its requests through the routing mesh of a virtual machine.
+//! is `mesh`, that suite sends its requests through the routing mesh of a virtual machine. If it is
+//! `wiring`, the [`wiring`] suite runs.
 //!
 //! Environment variables:
 //!
@@ -67,6 +68,7 @@ mod usage;
 mod versions;
 mod virtual_machine;
 mod volumes;
+mod wiring;
 mod workload;
 mod writes;
 
@@ -99,6 +101,7 @@ fn main() -> ExitCode {
         std::env::args().skip(1).filter(|arg| !arg.starts_with('-')).collect();
     match filters.split_first().map(|(name, rest)| (&**name, rest)) {
         Some(("workload", cells)) => return workload::run(cells, workload::Route::HostPorts),
+        Some(("wiring", mutations)) => return wiring::run(mutations),
         Some(("mesh", cells)) => return workload::run(cells, workload::Route::Mesh),
         _ => {}
     }

@@ -78,8 +78,10 @@ pub(super) fn abandoned_task<'s>(service: &Service, store: &'s Store) -> Option<
         return None;
     }
     let history = TaskHistory::new(store.tasks_of(&service.id));
-    let slots =
-        history.idle_slots(service).into_iter().filter(|(_, idle)| *idle == IdleState::GivenUp);
+    let slots = history
+        .idle_slots(service, store)
+        .into_iter()
+        .filter(|(_, idle)| *idle == IdleState::GivenUp);
     // A global service needs no task on a node that is no longer eligible.
     let needed = slots.map(|(slot, _)| slot).filter(|(_, node)| {
         node.is_none_or(|id| store.node(id).is_some_and(|node| may_run(service, node)))

@@ -126,7 +126,7 @@ fn slots<'s>(service: &Service, store: &'s Store) -> Slots<'s> {
     let mut slots = Slots::new();
     // A job keeps its template when only its number of completions changes.
     let is_current = |t: &&Task| store.is_up_to_date(t, service) && service.is_current_iteration(t);
-    let idle_slots = service.idle_slots(store.tasks_of(&service.id).filter(is_current));
+    let idle_slots = service.idle_slots(store.tasks_of(&service.id).filter(is_current), store);
     for task in store.tasks_of(&service.id).filter(is_current) {
         let node = task.node.as_ref().and_then(|n| store.node(n));
         let is_up = node.is_none_or(crate::cluster::Node::is_up);

@@ -47,7 +47,7 @@ pub use diff::{DiffLine, Mark, specs as diff_specs, texts as text_diff};
 pub use document::{Document, DocumentError, ReadBack};
 pub use editable::{from_editable, locate_refusal, to_editable};
 pub(in crate::action) use effects::placement::explain_shortage;
-pub use effects::{OverlapCause, Starts, assess_move, assess_node_loss};
+pub use effects::{NewFault, OverlapCause, Starts, assess_move, assess_node_loss};
 pub use fix::Fix;
 pub use flags::{FlagError, FlagUsage, UpdateFlag, UpdateFlags};
 pub use form::{Draft, FORM_SECTIONS, FormRow, FormSection, InputError, Setting};
@@ -66,7 +66,10 @@ pub use operation::{
 pub use outcome::Outcome;
 pub use plugin::{ApprovedPlugin, PluginPlan, PluginRefusal};
 pub use preview::{ObjectChange, Preview, PreviewLine};
-pub use probe::{ApprovedProbes, PlannedProbe, ProbeId, ProbePlan, TooManyProbes};
+pub use probe::{
+    ApprovedProbes, PlannedProbe, ProbeId, ProbePlan, TaskProbe, TooManyProbes,
+    host_connection_command, host_listeners_command,
+};
 use rebase::rebase;
 pub use refusal::{NoPreviousSpec, Refusal, Skipped};
 pub use resolved_image::ResolvedImage;
@@ -86,7 +89,8 @@ pub use stack::{
     ContentSource, CreatedIds, CredentialHasher, Credentials, DotEnv, ForeignNetwork, KnownObjects,
     RecordedWrite, Recording, Rotation, SilenceError, SilenceRequest, SkipReason, StackAction,
     StackChange, StackObject, StackPlan, StackWarning, UnsetVariables, WriteTarget, WrittenObjects,
-    config_in_use, id_of, ignored_key_warnings, matches_write, name_of, unused_networks,
+    config_in_use, container_names, id_of, ignored_key_warnings, matches_write, name_of,
+    unused_networks,
 };
 pub use swarm::{ApprovedSwarmChange, SwarmChange, SwarmReport, TokenRotation};
 pub use tag_check::{
@@ -172,6 +176,12 @@ impl Step {
         let Some(edited) = self.change.edited_spec() else { return self.change.clone() };
         let rebased = Change::Spec(Box::new(rebase(&self.before, edited, &current.spec)));
         rebased.with_modifiers_of(&self.change)
+    }
+
+    /// Returns true if the step may change the ports that a service opens or is expected to open.
+    pub fn may_change_ports(&self) -> bool {
+        let parts = ["TaskTemplate", "EndpointSpec", "Labels"];
+        !self.after.is_null() && parts.iter().any(|part| self.before[part] != self.after[part])
     }
 
     /// Returns a short description of the step, such as `scale web 3 → 5`.
@@ -393,6 +403,12 @@ impl Plan {
             }
         }
         plan.warnings.extend(quorum_risk.map(Warning::from));
+        let services =
+            plan.steps.iter().filter(|step| step.target.kind() == StackObject::Service.as_str());
+        let services = services.map(|step| (step.name.as_str(), &step.after)).collect();
+        for risk in (effects::WiringChange { services, ..Default::default() }).risks(store) {
+            plan.warn(risk);
+        }
         if let Some(resolved) = change.resolved_image().filter(|_| !plan.is_empty()) {
             plan.warnings.splice(0..0, resolved.risks().into_iter().map(Warning::from));
         }

@@ -9,9 +9,11 @@ use std::{
     time::Duration,
 };
 
-use super::{Adjustment, OverlapCause, Shortage, Starts, VolumeChange, command::quote_arg};
+use super::{
+    Adjustment, NewFault, OverlapCause, Shortage, Starts, VolumeChange, command::quote_arg,
+};
 use crate::{
-    cluster::{NoRestart, NodeState, RegistryError, StartFirstConflict, UpdateState},
+    cluster::{Affected, NoRestart, NodeState, RegistryError, StartFirstConflict, UpdateState},
     text::{format_duration_exact, name_list, pluralize},
 };
 
@@ -101,6 +103,11 @@ pub enum Risk {
         volume: String,
         service: String,
     },
+
+    /// The change breaks a route or a dependency.
+    Miswired(Box<NewFault>),
+    /// These sites and clients depend on the services that go down.
+    Affects(Affected),
 
     AllReplicasStop,
     DownUntilStarted,
@@ -393,6 +400,7 @@ impl Warning {
             | Risk::BindMountsStay { services } => {
                 services.iter().map(|service| key(Some(service))).collect()
             }
+            Risk::Miswired(new) => vec![key(Some(&new.fault.service_name.to_string()))],
             risk => vec![key(risk.service())],
         }
     }
@@ -505,6 +513,9 @@ impl Risk {
             | Self::VolumesRemain { .. }
             | Self::ConnectionMoves { .. } => Severity::Note,
 
+            Self::Miswired(new) if new.is_regression => Severity::Danger,
+            Self::Miswired(_) | Self::Affects(_) => Severity::Caution,
+
             Self::Evicted { impact, .. } => match impact {
                 Impact::Outage
                 | Impact::ReplicasUnplaced
@@ -560,6 +571,8 @@ impl Risk {
                     "To run {service} on another node with its data, use 'skep service move' first."
                 )
             }
+            Self::Miswired(new) => new.message(),
+            Self::Affects(affected) => format!("The downtime affects {affected}."),
             Self::AllReplicasStop => "The service goes down because all replicas stop.".into(),
             Self::DownUntilStarted => "A stopped service is down until you start it.".into(),
             Self::NextRunCanceled => "The next scheduled run will not start.".into(),

@@ -17,6 +17,9 @@ const LARGE_SERVICE_TASKS: usize = 1_000;
 /// A task that was healthy for this long is a server rather than a one-shot.
 const MIN_SERVER_UPTIME: Duration = Duration::from_secs(120);
 
+/// A task that ran for this long is a server, even without a health check.
+const MIN_UNCHECKED_SERVER_UPTIME: Duration = Duration::from_secs(7 * 86_400);
+
 /// The state of a slot that has no running task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IdleState {
@@ -75,20 +78,21 @@ impl Service {
     pub fn idle_slots<'t>(
         &self,
         tasks: impl Iterator<Item = &'t Task>,
+        store: &Store,
     ) -> HashMap<SlotKey<'t>, IdleState> {
-        TaskHistory::new(tasks).idle_slots(self)
+        TaskHistory::new(tasks).idle_slots(self, store)
     }
 }
 
 impl<'t> TaskHistory<'t> {
-    /// Returns the idle slots. Unlike [`classify_idle_slots`], this also uses the service's ports
-    /// and replica count to find slots that should be running and never will be.
-    pub fn idle_slots(&self, service: &Service) -> HashMap<SlotKey<'t>, IdleState> {
+    /// Returns the idle slots. Unlike [`classify_idle_slots`], this also uses the service's routes,
+    /// clients and replica count to find slots that should be running and never will be.
+    pub fn idle_slots(&self, service: &Service, store: &Store) -> HashMap<SlotKey<'t>, IdleState> {
         let (mut idle, mut stopped) = (HashMap::new(), Vec::new());
         for slot in self.slots().filter_map(VacantSlot::new) {
             let last = slot.last;
             let state = match slot.idle_state() {
-                Some(IdleState::Done) if !service.ports.is_empty() || was_healthy_server(last) => {
+                Some(IdleState::Done) if was_server(last, service, store) => {
                     Some(IdleState::GivenUp)
                 }
                 // A global service needs no task on a node that stopped matching its constraints.
@@ -119,6 +123,21 @@ impl<'t> TaskHistory<'t> {
 /// Returns false for a task that a scale-down is removing.
 fn occupies_slot(task: &Task) -> bool {
     task.desired != TaskState::Remove
+}
+
+/// Returns true if `task`, which exited with code 0, should have kept running. A host shutdown ends
+/// a server that way, and the restart condition `on-failure` then leaves it down.
+fn was_server(task: &Task, service: &Service, store: &Store) -> bool {
+    let is_scheduled = service.labels.iter().any(|(key, _)| key.starts_with("swarm.cronjob."));
+    let lifetime = task.created.zip(task.since).map(|(created, exited)| created.age(exited));
+    let is_relied_on = || {
+        lifetime.is_some_and(|lifetime| lifetime >= MIN_UNCHECKED_SERVER_UPTIME)
+            || service.has_router_labels()
+            || store.wiring().clients_of(&service.id).next().is_some()
+    };
+    !service.ports.is_empty()
+        || was_healthy_server(task)
+        || !service.mode.is_job() && !is_scheduled && is_relied_on()
 }
 
 /// Returns true if `task` ran for minutes with a passing health check.
@@ -210,7 +229,7 @@ impl Store {
         };
         let idle = match self.service(id) {
             Some(service) if self.tasks_known && may_be_idle(service) => IdleSlots::count(
-                service.idle_slots(self.tasks_of(id).filter(is_known)).into_values(),
+                service.idle_slots(self.tasks_of(id).filter(is_known), self).into_values(),
             ),
             _ => IdleSlots::default(),
         };

@@ -33,4 +33,5 @@ pub use stack::{IMAGE_LABEL, ImageUse, STACK_LABEL, Stack};
 pub use task::{Attachment, ContainerExit, SlotKey, Task, TaskHealthCheck, TaskSpec, TaskState};
 pub use volume::Volume;
 
+pub(super) use stack::image_parts;
 use stack::stack_of;

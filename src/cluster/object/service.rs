@@ -6,7 +6,7 @@ use super::{
     Resources, Task, open_enum::open_enum, stack::image_parts, volume::is_node_local_filesystem,
 };
 use crate::cluster::{
-    ConfigId, NetworkId, NodeId, SecretId, ServiceId, Timestamp, changes,
+    ConfigId, ContainerWiring, NetworkId, NodeId, SecretId, ServiceId, Timestamp, changes,
     spec::{STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL},
 };
 
@@ -324,6 +324,8 @@ pub struct Service {
     pub networks: Vec<NetworkId>,
     /// Additional DNS names for the service on each network.
     pub aliases: Vec<(NetworkId, Arc<str>)>,
+    /// The host names and the proxy settings in the container spec.
+    pub wiring: Arc<ContainerWiring>,
     pub endpoint_mode: EndpointMode,
     /// Virtual IPs in CIDR notation, such as `10.0.1.2/24`.
     pub vips: Vec<(NetworkId, Arc<str>)>,
@@ -360,10 +362,10 @@ pub struct Service {
 }
 
 impl Service {
-    /// Returns true if the service has ports or a health check, which implies that its process
-    /// should never exit.
+    /// Returns true if the service has ports, a router or a health check, which implies that its
+    /// process should never exit.
     pub fn is_server(&self) -> bool {
-        !self.ports.is_empty() || self.health_check
+        !self.ports.is_empty() || self.health_check || self.has_router_labels()
     }
 
     /// Returns true if the service was stopped with skep and has not been started since.
@@ -420,6 +422,7 @@ impl Service {
             limits: Resources::default(),
             networks: Vec::new(),
             aliases: Vec::new(),
+            wiring: Arc::default(),
             endpoint_mode: EndpointMode::Vip,
             vips: Vec::new(),
             secrets: Vec::new(),

@@ -60,7 +60,7 @@ impl Network {
 
 impl Node {
     /// Returns the IP addresses by which the manager knows this node.
-    fn ip_addresses(&self) -> impl Iterator<Item = IpAddr> {
+    pub fn ip_addresses(&self) -> impl Iterator<Item = IpAddr> {
         let raft = self.manager.as_ref().and_then(|m| m.addr.parse::<SocketAddr>().ok());
         self.addr.parse::<IpAddr>().ok().into_iter().chain(raft.map(|raft| raft.ip()))
     }

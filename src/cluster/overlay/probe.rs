@@ -172,6 +172,8 @@ pub struct ProbeOutput {
     /// True if the node's kernel has no IPVS.
     pub lacks_ipvs: bool,
     pub ports: HashMap<u32, ConnectResult>,
+    /// Whether a TCP connection to each task address succeeded.
+    pub tasks: HashMap<IpAddr, bool>,
     /// True if the host that ran the script does not have the node's address.
     pub is_foreign_address: bool,
     pub listeners: Vec<SocketAddr>,
@@ -218,6 +220,9 @@ impl ProbeOutput {
                         _ => return None,
                     };
                     output.ports.insert(port.parse().ok()?, result);
+                }
+                ["task", address, result] => {
+                    output.tasks.insert(address.parse().ok()?, *result == "ok");
                 }
                 ["listen", socket] => output.listeners.push(parse_socket(socket)?),
                 ["foreign-address"] => output.is_foreign_address = true,

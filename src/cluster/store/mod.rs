@@ -67,6 +67,8 @@ pub struct Store {
     pub(super) absent: HashMap<(StatePart, Arc<str>), Timestamp>,
     /// Built from the services on first use.
     pub(super) relations: OnceLock<Relations>,
+    /// Built from the specs and the networks on first use.
+    pub(super) wiring: OnceLock<super::Wiring>,
     /// Stacks that have drifted from their last deploy.
     pub(super) drifts: Option<Vec<Drift>>,
     /// The results of the latest plan's lookups on the nodes.

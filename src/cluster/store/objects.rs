@@ -87,6 +87,7 @@ impl Store {
             StatePart::Networks => {
                 self.networks.clear();
                 self.unlisted.clear();
+                self.invalidate_wiring();
             }
             StatePart::Secrets => self.secrets.clear(),
             StatePart::Configs => self.configs.clear(),
@@ -100,6 +101,9 @@ impl Store {
     fn objects_changed(&mut self, part: StatePart) {
         self.bump_revision(DataKind::from_part(part));
         self.dirty.swarm = true;
+        if part == StatePart::Networks {
+            self.invalidate_wiring();
+        }
         let exists = |id: &str| match part {
             StatePart::Networks => self.network(id).is_some(),
             StatePart::Secrets => self.secrets.contains_key(id),

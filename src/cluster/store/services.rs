@@ -19,6 +19,14 @@ impl Store {
         }
         self.bump_revision(DataKind::Services);
         self.relations.take();
+        let has_same_wiring = |new: &Arc<Service>| {
+            self.services
+                .get(&new.id)
+                .is_some_and(|old| old.spec == new.spec && old.ports == new.ports)
+        };
+        if services.len() != self.services.len() || !services.iter().all(has_same_wiring) {
+            self.invalidate_wiring();
+        }
         let mut old = std::mem::take(&mut self.services);
         self.services.reserve(services.len());
         for mut service in services {
@@ -100,6 +108,15 @@ impl Store {
             let before = service.previous_replicas().filter(|replicas| *replicas > 0)?;
             Some((self.spec_changed_at(service)?, before))
         })
+    }
+
+    /// Discards the cached wiring. A finished task counts as a server's if the service has clients.
+    pub(super) fn invalidate_wiring(&mut self) {
+        if self.wiring.take().is_some() {
+            let groups = self.by_service.iter().filter(|(_, g)| g.idle.done + g.idle.given_up > 0);
+            let idle: Vec<ServiceId> = groups.map(|(id, _)| id.clone()).collect();
+            idle.iter().for_each(|id| self.service_changed(id));
+        }
     }
 
     fn service_changed(&mut self, id: &ServiceId) {

@@ -20,7 +20,7 @@ pub(super) use self::{
 use super::{
     error::{READ_ONLY, USAGE, WithExitCode},
     output::print_notices,
-    read_swarms::{LoadedCluster, first_manager, load_cluster, single_cluster},
+    read_swarms::{LoadedCluster, first_manager, load_cluster, now, single_cluster},
     target,
     tui::whoami,
     write_grant,
@@ -38,7 +38,9 @@ use crate::{
     connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore},
     engine::Engine,
     grant::{ClusterNo, Grant, WriteGrant},
-    session::{Budget, Command, NodeEngines, SessionConfig, read_log_tails, read_node_facts},
+    session::{
+        Budget, Command, NodeEngines, SessionConfig, read_log_tails, read_node_facts, read_sockets,
+    },
     state::History,
     text::parse_ago,
     ui::ExitSignals,
@@ -216,6 +218,26 @@ impl PlanApplier {
             approved = self.reviewer.review(preview, self.grant.as_ref(), approve) => {
                 Ok(approved?.map_or(Decision::Exit(ApplyOutcome::NoChanges), Decision::Approved))
             }
+        }
+    }
+
+    /// Warns about routes that lead to a closed port of a service that the last plan has rolled out.
+    pub async fn warn_about_closed_ports(&mut self) {
+        let changed = self.runner.tracker.services.iter().filter(|s| s.step().may_change_ports());
+        let changed: Vec<&str> = changed.map(|service| service.name.as_str()).collect();
+        let Some(store) = self.runner.converged_store.take() else { return };
+        let queries =
+            store.route_socket_queries(now(), |service| changed.contains(&&*service.name));
+        let read = async {
+            queries.iter().find(|query| !query.is_simulated)?;
+            let (engine, _) = first_manager(&self.cluster).await.ok()?;
+            let (nodes, _) = NodeEngines::start(self.cluster.nodes.clone());
+            nodes.use_manager(engine, NodeId::from(&*store.info().manager_id));
+            Some(read_sockets(nodes, queries, true).await)
+        };
+        tokio::select! {
+            _ = self.signals.next() => {}
+            sockets = read => print_notices(&store.closed_port_warnings(&sockets.unwrap_or_default())),
         }
     }
 

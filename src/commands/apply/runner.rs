@@ -72,13 +72,15 @@ pub(in crate::commands) struct Runner {
     pub options: WaitOptions,
     /// Tracks the latest plan, along with the writes and services of the earlier ones.
     pub tracker: PlanTracker,
+    /// The state of the cluster when the latest plan had converged.
+    pub(super) converged_store: Option<Store>,
     log: ProgressLog,
 }
 
 impl Runner {
     pub fn new(options: WaitOptions) -> Self {
         let tracker = PlanTracker::new(String::new(), Vec::new(), now());
-        Self { options, tracker, log: ProgressLog::new(options.quiet) }
+        Self { options, tracker, converged_store: None, log: ProgressLog::new(options.quiet) }
     }
 
     /// Sends `commands`, which apply `steps`. Then follows the written services and the services of
@@ -120,6 +122,8 @@ impl Runner {
         };
         if matches!(outcome, ApplyOutcome::Interrupted(_) | ApplyOutcome::Detached) {
             self.shut_down(session, outcome).await;
+        } else if outcome == ApplyOutcome::Converged {
+            self.converged_store = Some(std::mem::take(&mut session.store));
         }
         Ok(outcome)
     }

@@ -7,7 +7,10 @@ use clap::{Command, builder::Styles};
 const WIDTH: usize = 80;
 /// The commands under each heading. All remaining commands are listed last.
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("Inspect", &["check", "logs", "top", "nodes", "images", "df", "snapshot", "report"]),
+    (
+        "Inspect",
+        &["check", "logs", "routes", "reach", "top", "nodes", "images", "df", "snapshot", "report"],
+    ),
     ("Deploy and change", &["stack", "service", "task", "secret", "config", "network"]),
     ("Work in containers", &["exec", "run", "cp", "port-forward"]),
     ("Maintain", &["node", "rebalance", "volume", "image", "prune"]),

@@ -58,7 +58,7 @@ pub(super) async fn scale(
         PlanInput::read(loaded, &targets, change).await
     };
     let outcome = applier.plan_and_apply(input).await?;
-    Ok(finish(&applier, outcome).await)
+    Ok(finish(&mut applier, outcome).await)
 }
 
 /// Applies Docker's update flags to a service. A canary monitors each task for `canary_watch`.
@@ -108,7 +108,7 @@ pub(super) async fn update(
             )]);
         }
     }
-    Ok(finish(&applier, outcome).await)
+    Ok(finish(&mut applier, outcome).await)
 }
 
 /// Rolls a service back to its previous spec.
@@ -126,7 +126,7 @@ pub(super) async fn rollback(
         Ok(PlanInput::new(document, change))
     };
     let outcome = applier.plan_and_apply(input).await?;
-    Ok(finish(&applier, outcome).await)
+    Ok(finish(&mut applier, outcome).await)
 }
 
 /// Returns the change that undoes the last update. After a canary rollout, the engine's previous
@@ -153,8 +153,9 @@ async fn read_service(name: &str, loaded: &LoadedCluster) -> Result<Document> {
     Ok(read(&loaded.engine, &target).await?)
 }
 
-/// Reports why a rollout has failed, and returns the exit code.
-async fn finish(applier: &PlanApplier, outcome: ApplyOutcome) -> u8 {
+/// Reports why a rollout has failed or serves no requests, and returns the exit code.
+async fn finish(applier: &mut PlanApplier, outcome: ApplyOutcome) -> u8 {
+    applier.warn_about_closed_ports().await;
     if outcome == ApplyOutcome::Failed {
         applier.print_failed_logs().await;
     }

@@ -51,6 +51,7 @@ pub(super) async fn run(
         Ok(plan)
     };
     let result = deployer.apply(&request, make_plan).await;
+    deployer.applier.warn_about_closed_ports().await;
     let has_failed = matches!(result, Ok(ApplyOutcome::Failed) | Err(_));
     if matches!(result, Ok(ApplyOutcome::Converged)) && !deployer.original_policies.is_empty() {
         return deployer.restore_policies(&files.name).await;

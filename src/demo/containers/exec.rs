@@ -63,6 +63,10 @@ pub(in crate::demo) fn create(
     let command: Vec<&str> = request.cmd.iter().map(String::as_str).collect();
     let output = match (helper_target, command.as_slice()) {
         (Some(_), ["busybox", "nc", _, port]) => Some(helper::connect(sim, &found, port)),
+        (None, ["sh", "-c", _, "listeners"]) => Some(Ok(helper::list_sockets(sim, &found))),
+        (None, ["sh", "-c", _, "connection", host, port, ..]) => {
+            Some(Ok(helper::test_connection(sim, host, port)))
+        }
         _ => run(&command, &found.env, files_of(sim, node, container)?),
     };
     let output = output.ok_or_else(|| {

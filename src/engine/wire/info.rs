@@ -106,6 +106,7 @@ impl WireInfo {
             manager_id: self.swarm.node_id.as_str().into(),
             engine: self.server_version.as_str().into(),
             api: api.into(),
+            rejects_oldest_api: false,
             cert_expiry: super::duration_from_nanos(
                 self.swarm.cluster.spec.ca_config.node_cert_expiry,
             ),

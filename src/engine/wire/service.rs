@@ -17,8 +17,8 @@ use super::{
 };
 use crate::{
     cluster::{
-        EndpointMode, EngineTaskCounts, FailureAction, Mode, NetworkId, Port, PublishMode,
-        STACK_LABEL, Service, ServiceId, UpdateConfig, UpdateState, UpdateStatus,
+        ContainerWiring, EndpointMode, EngineTaskCounts, FailureAction, Mode, NetworkId, Port,
+        PublishMode, STACK_LABEL, Service, ServiceId, UpdateConfig, UpdateState, UpdateStatus,
     },
     engine::DecodeError,
     text::truncate_message,
@@ -270,6 +270,7 @@ impl TryFrom<WireService<'_>> for Service {
                     attachment.aliases.iter().map(|name| alias(attachment, name))
                 })
                 .collect(),
+            wiring: template.container_spec.map(ContainerWiring::read).unwrap_or_default().into(),
             endpoint_mode: match &*spec.endpoint_spec.mode {
                 "" => EndpointMode::Vip,
                 word => EndpointMode::from_api(word),

@@ -118,6 +118,10 @@ impl Actor {
             Command::CheckNetwork(token, network, probes) => {
                 self.check_network(token, (network, probes), engine, starter);
             }
+            Command::Reach(token, query) => self.reach(token, *query, engine, starter),
+            Command::ReadSockets { token, queries, waits } => {
+                self.read_sockets(token, queries, waits)
+            }
             Command::Forward(token, approved) => self.start_forward(token, &approved, starter),
             Command::StopForward(token) => self.stop_forward(token),
             Command::ExposedPorts(token, node, id) => self.read_exposed_ports(token, node, id),
@@ -256,6 +260,8 @@ impl Actor {
                     Command::CheckNetwork(token, ..) => {
                         self.out.send(Event::NetworkChecked(token, Err(reason.to_owned()))).await?;
                     }
+                    Command::Reach(token, _) => self.out.send(Event::Reached(token, Err(reason.to_owned()))).await?,
+                    Command::ReadSockets { token, queries, waits } => self.read_sockets(token, queries, waits),
                     Command::Forward(token, _) => {
                         let error = ForwardError::Manager(reason.to_owned());
                         self.out.send(Event::Forward(token, ForwardEvent::Ended(error))).await?;

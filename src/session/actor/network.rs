@@ -1,19 +1,53 @@
-//! Handles the UI's requests for a network check.
+//! Handles the UI's requests for a network check, a trace, and the sockets of tasks.
 
 use super::Actor;
 use crate::{
     action::plan::ApprovedProbes,
-    cluster::NetworkId,
+    cluster::{NetworkId, SocketQuery},
     engine::Engine,
     session::{
+        Tracer,
+        clock::wall_clock,
         jobs::catch_panic,
-        network::{check_networks, run_probes},
+        load::load,
+        network::{check_networks, missing_lists, read_sockets, run_probes},
         protocol::{Event, Token},
         shell::ShellStarter,
     },
+    triage::reach::ReachQuery,
 };
 
 impl Actor {
+    /// Traces `query` in the background, against freshly loaded lists.
+    pub(super) fn reach(
+        &self,
+        token: Token,
+        query: ReachQuery,
+        manager: &Engine,
+        starter: Option<&ShellStarter>,
+    ) {
+        let starter = starter.filter(|_| self.config.shell.is_some()).cloned();
+        let (out, mut manager, nodes) = (self.out.clone(), manager.clone(), self.nodes.clone());
+        let endpoint = manager.endpoint().to_string();
+        let trace = async move {
+            let probe = manager.probe(wall_clock).await.map_err(|error| error.to_string())?;
+            let (store, at) = load(&manager, &probe).await.map_err(|error| error.to_string())?;
+            missing_lists(&store).map_or(Ok(()), Err)?;
+            let (manager, starter) = (manager.connector(), starter.as_ref());
+            Tracer { store: &store, at, manager, nodes: &nodes, starter }.trace(&query).await
+        };
+        tokio::spawn(async move {
+            let result = catch_panic(&endpoint, trace).await;
+            out.send(Event::Reached(token, result.unwrap_or_else(|error| Err(error.to_string()))))
+                .await
+        });
+    }
+
+    pub(super) fn read_sockets(&self, token: Token, queries: Vec<SocketQuery>, waits: bool) {
+        let (out, checks) = (self.out.clone(), read_sockets(self.nodes.clone(), queries, waits));
+        tokio::spawn(async move { out.send(Event::Sockets(token, checks.await)).await });
+    }
+
     /// Checks `network` in the background, after running the probes if there are any.
     pub(super) fn check_network(
         &self,

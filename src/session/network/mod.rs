@@ -2,6 +2,7 @@
 
 mod peers;
 mod probe;
+mod sockets;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,9 +11,11 @@ use std::{
 
 use futures_util::{StreamExt, future::join_all, stream};
 
+pub(super) use self::probe::run_script;
 pub use self::{
     peers::add_peer_lists,
     probe::{ProbeResults, run_probes},
+    sockets::read_sockets,
 };
 use super::{
     clock::wall_clock,

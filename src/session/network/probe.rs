@@ -1,13 +1,12 @@
 //! Runs approved network probes and collects their output.
 
-use std::{process::Stdio, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
 
 use crate::{
     action::plan::{ApprovedProbes, ApprovedShell, ProbeId},
     cluster::{NodeId, PortRun, ProbeOutput, ProbeRun},
-    connect::Transport,
     engine::TerminalSize,
     session::shell::{ShellError, ShellIo, ShellOutcome, ShellOutput, ShellStarter},
     text::format_duration,
@@ -70,11 +69,7 @@ async fn probe_node(
 ) -> Result<ProbeOutput, String> {
     let command = approved.node_command(node).ok_or("the node has no reachable IPv4 address")?;
     let engine = starter.nodes.engine(node).await.map_err(|error| error.reason)?;
-    let text = match engine.connector().run(&command).await {
-        Some(result) => result.map_err(|error| error.to_string())?,
-        None if engine.connector().transport() == Transport::Local => run_locally(&command).await?,
-        None => return Err("this needs SSH access to the node".into()),
-    };
+    let text = engine.connector().run_on_host(&command).await?;
     match ProbeOutput::parse(&text) {
         None => Err("the host did not run the probe".into()),
         Some(output) if output.is_foreign_address => {
@@ -83,14 +78,6 @@ async fn probe_node(
         Some(output) if output.ports.is_empty() => Err("the host has neither nc nor Bash".into()),
         Some(output) => Ok(output),
     }
-}
-
-async fn run_locally(command: &str) -> Result<String, String> {
-    let mut shell = tokio::process::Command::new("sh");
-    shell.args(["-c", command]).stdin(Stdio::null()).kill_on_drop(true);
-    let output = tokio::time::timeout(TIMEOUT, shell.output()).await;
-    let output = output.map_err(|_| timed_out())?.map_err(|e| format!("can't start sh: {e}"))?;
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 fn timed_out() -> String {
@@ -118,7 +105,7 @@ async fn run_probe(
 }
 
 /// Runs the script once. Returns `None` if the container lacks the programs that it needs.
-async fn run_script(
+pub(in crate::session) async fn run_script(
     starter: &ShellStarter,
     shell: &ApprovedShell,
 ) -> Result<Option<ProbeOutput>, String> {

@@ -150,7 +150,7 @@ pub(super) fn counts_and_idle_slots<'t>(
     if service.mode.is_job() {
         return (missing, HashMap::new());
     }
-    let mut idle_slots = tasks.idle_slots(service);
+    let mut idle_slots = tasks.idle_slots(service, cx.store);
     idle_slots.retain(|_, idle| {
         let overdue =
             matches!(idle, IdleState::NextRun(at) if cx.has_elapsed(*at, cx.thresholds.grace));

@@ -1,14 +1,14 @@
 //! Interprets the connections to published ports, and finds the cause of those that failed.
 
-use std::{collections::BTreeSet, net::SocketAddr};
+use std::net::SocketAddr;
 
 use super::{
     diagnosis::Diagnosis,
     issue::{IssueKind, NetworkIssue},
 };
 use crate::{
-    cluster::{ConnectResult, NodeId, PortRun, PublishedPort},
-    text::{name_list, pluralize},
+    cluster::{ConnectResult, ListenFault, NodeId, PortRun, PublishedPort, listen_fault},
+    text::pluralize,
 };
 
 /// The state of a published port on one node.
@@ -138,33 +138,14 @@ fn server_issue(
     run: &PortRun,
     port: &PublishedPort,
     listeners: &[SocketAddr],
-) -> Option<(IssueKind, String)> {
-    let target = port.target;
-    let on_target: Vec<_> = listeners.iter().filter(|s| u32::from(s.port()) == target).collect();
-    if on_target.iter().any(|socket| socket.ip().is_unspecified()) {
-        return None;
-    }
-    if let Some(socket) = on_target.first() {
-        return Some((IssueKind::BoundAddress, format!("listens only on {socket}")));
-    }
-    let is_published = |number: u32| {
-        run.targets
-            .ports
-            .iter()
-            .any(|other| other.service == port.service && other.target == number)
+) -> Option<(IssueKind, ListenFault)> {
+    let siblings = run.targets.ports.iter().filter(|other| other.service == port.service);
+    let published: Vec<u32> = siblings.map(|other| other.target).collect();
+    let fault = listen_fault((port.target, &[]), &published, listeners)?;
+    let kind = match fault {
+        ListenFault::BoundAddress(_) => IssueKind::BoundAddress,
+        ListenFault::WrongPort { .. } => IssueKind::WrongTargetPort,
+        ListenFault::NotListening(_) => IssueKind::NotListening,
     };
-    // Docker's DNS server listens on a loopback address in every task.
-    let others =
-        listeners.iter().filter(|s| !s.ip().is_loopback() && !is_published(s.port().into()));
-    let others: BTreeSet<String> = others.map(|socket| socket.port().to_string()).collect();
-    Some(match others.is_empty() {
-        true => (IssueKind::NotListening, format!("does not listen on port {target}")),
-        false => {
-            let others = name_list(others.iter().map(String::as_str));
-            (
-                IssueKind::WrongTargetPort,
-                format!("listens on {others}, not on the target port {target}"),
-            )
-        }
-    })
+    Some((kind, fault))
 }

@@ -6,15 +6,15 @@ use crate::{
     triage::{Remedy, ServiceContext, rule::Finding},
 };
 
-/// Returns true if the service publishes a port.
-fn publishes_port(service: &Service) -> bool {
-    service.ports.iter().any(|p| p.published > 0)
+/// Returns true if the service publishes a port or has a router.
+fn is_published(service: &Service) -> bool {
+    service.ports.iter().any(|p| p.published > 0) || service.has_router_labels()
 }
 
 /// Reports a published service whose spec has no health check. The image may define one, but the
 /// API does not expose that.
 pub fn no_health_check(s: &ServiceContext<'_>) -> Option<Finding> {
-    (publishes_port(s.service) && !s.service.health_check && !s.service.mode.is_job()).then(|| {
+    (is_published(s.service) && !s.service.health_check && !s.service.mode.is_job()).then(|| {
         Finding::advice(format!("{} has no health check in its spec", s.service.name))
             .explanation("Unless the image defines a health check, a hung task counts as running and updates can't detect a bad image.")
             .remedy(Remedy::Edit, "add a health check (Healthcheck)")

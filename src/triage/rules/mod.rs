@@ -20,6 +20,7 @@ pub mod stuck;
 pub mod transfer;
 pub mod update;
 pub mod usage;
+pub mod wiring;
 
 use std::fmt;
 
@@ -64,6 +65,8 @@ macro_rules! rules {
 rules! {
     QuorumLost = "quorum-lost", Quorum, Critical, Standalone, 100, Swarm(quorum::lost), "too few managers are reachable for quorum, so nothing can be changed or rescheduled";
     ServiceDown = "service-down", Shortage, Critical, Symptom, 95, Service(service::down), "a service has no running tasks although it should";
+    ProxyBroken = "proxy-broken", Wiring, Critical, Standalone, 94, Shared(wiring::proxy_broken), "Traefik can't list the Swarm's services, for example because it runs on a worker";
+    RouteBroken = "route-broken", Wiring, Critical, Standalone, 92, Shared(wiring::route_broken), "a site is down because Traefik drops its router or can't connect to its tasks";
     StaleVolume = "stale-volume", Dependency, Critical, Standalone, 90, Service(transfer::stale_volume), "a task runs on a copy of a volume that a move has superseded or that a transfer has left incomplete";
     RollbackPaused = "rollback-paused", Update, Critical, Symptom, 85, Service(update::rollback_paused), "an update failed, and its rollback failed too";
     UpdatePaused = "update-paused", Update, Critical, Symptom, 80, Service(update::paused), "an update paused partway because its tasks failed";
@@ -73,6 +76,8 @@ rules! {
     UpdateEndless = "update-endless", Update, Critical, Symptom, 68, Service(update::continuing_despite_failures), "an update with failure action continue is running or has completed, but all new tasks fail";
     UpdateStuck = "update-stuck", Update, Warning, Symptom, 62, Service(update::stuck), "an update is stuck because its new task has an error or can't be scheduled, for example next to the old task with start-first";
     DiskFull = "disk-full", Node, Warning, Standalone, 61, Node(nodes::disk_full), "tasks are failing because their node is out of disk space";
+    NameAmbiguous = "name-ambiguous", Wiring, Warning, Standalone, 60, Shared(wiring::name_ambiguous), "a host name that a service uses resolves to several services, or to another stack's instead of its own";
+    RouteDegraded = "route-degraded", Wiring, Warning, Standalone, 60, Shared(wiring::route_degraded), "some requests to a site fail or reach another service, or its certificate resolver does not exist";
     ServiceBelow = "service-below", Shortage, Warning, Symptom, 60, Service(service::below), "a service has fewer running tasks than desired";
     PeerMissing = "peer-missing", Node, Warning, Standalone, 58, Shared(overlay::peer_missing), "a node runs tasks on overlay networks but is missing from their peers, usually because port 7946 is blocked";
     GlobalMissing = "global-missing", Tasks, Warning, Symptom, 55, Service(service::global_missing), "a global service has no task on an eligible node";
@@ -136,6 +141,7 @@ rules! {
     NoNodeVolume = "no-node-volume", Placement, Warning, Cause, 0, Service(placement::volume), "no node can reach the CSI volume";
     NoNodeAvailable = "no-node-available", Placement, Warning, Cause, 0, Service(placement::unavailable), "all eligible nodes are down, paused or drained";
     AttemptsUsedUp = "attempts-used-up", Job, Warning, Cause, 0, Service(jobs::attempts_used_up), "the restart policy allows no further restarts";
+    DependencyUnreachable = "dependency-unreachable", Exit, Warning, Cause, 0, Service(wiring::dependency_unreachable), "the process exits with an error, and uses the name of a service that it can't resolve";
     ExitCode = "exit-code", Exit, Warning, Cause, 0, Service(exits::exit_code), "the process exited with any other non-zero code";
     ExitZero = "exit-zero", Exit, Warning, Cause, 0, Service(exits::exit_zero), "the process keeps exiting with code 0 although its restart policy expects it to keep running";
     TaskError = "task-error", Exit, Warning, Cause, 0, Service(exits::unrecognized_error), "an engine error that no other rule recognizes, quoted verbatim";
@@ -166,6 +172,7 @@ rules! {
     SecretUnused = "secret-unused", Dependency, Advice, Advice, 7, Swarm(objects::secret_unused), "unused secrets that are more than a day old";
     ConfigUnused = "config-unused", Dependency, Advice, Advice, 7, Swarm(objects::config_unused), "unused configs that are more than a day old";
     NetworkUnused = "network-unused", Dependency, Advice, Advice, 7, Swarm(objects::network_unused), "unused networks that are more than a day old";
+    DependencyUnattached = "dependency-unattached", Wiring, Advice, Advice, 16, Shared(wiring::dependency_unattached), "services that name a service on another network";
     StartFirstData = "start-first-data", Spec, Advice, Advice, 15, Service(advice::start_first_with_data), "services whose start-first updates run two copies on the same data";
     NoHealthCheck = "no-health-check", Spec, Advice, Advice, 10, Service(advice::no_health_check), "published services with no health check in their spec";
     NoLimits = "no-limits", Spec, Advice, Advice, 9, Service(advice::no_limits), "services without a memory limit";

@@ -136,7 +136,12 @@ pub fn down(s: &ServiceContext<'_>) -> Option<Finding> {
             brief += REPLACEMENT_STARTING;
         }
     }
-    Some(add_context(s, finding.brief(brief)))
+    let mut finding = add_context(s, finding.brief(brief));
+    if let Some(affected) = s.cx.store.affected_by([&s.service.id]) {
+        finding.explanation =
+            format!("This affects {affected}. {}", finding.explanation).trim_end().into();
+    }
+    Some(finding)
 }
 
 /// Returns true if a non-server process keeps exiting with code 0 and nothing else fails. This may

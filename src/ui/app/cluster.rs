@@ -81,6 +81,7 @@ pub struct Cluster {
     last_derived: (u64, bool),
     subscriptions: Subscriptions,
     pub(in crate::ui) sampling: Sampling,
+    pub(in crate::ui) sockets: super::sockets::Sockets,
     pub(in crate::ui) operations: Operations,
     pub(in crate::ui) forwards: Vec<OpenForward>,
     pub(in crate::ui) popup_memory: PopupMemory,
@@ -115,6 +116,7 @@ impl Cluster {
             last_derived: (0, false),
             subscriptions: Subscriptions::default(),
             sampling: Sampling::default(),
+            sockets: super::sockets::Sockets::default(),
             operations: Operations::default(),
             forwards: Vec::new(),
             popup_memory: PopupMemory::default(),
@@ -270,6 +272,7 @@ impl Cluster {
         self.toasts.expire(now);
         self.dirty |= self.model.update();
         self.update_operations();
+        self.check_rolled_out_ports();
         self.record_successes();
         self.write_report();
         let commands = self.model.watcher.take_commands();

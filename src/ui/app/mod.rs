@@ -11,6 +11,7 @@ pub(in crate::ui) mod popups;
 pub(in crate::ui) mod sampling;
 pub(in crate::ui) mod session_events;
 pub(in crate::ui) mod settings;
+mod sockets;
 pub(in crate::ui) mod startup_options;
 pub(in crate::ui) mod storage;
 mod subscriptions;
@@ -368,6 +369,9 @@ impl App {
             is_shown.then(|| self.layers[index].container_node(&self.clusters[index])).flatten();
         self.clusters[index].subscribe(watched_services, visible_nodes, container_node);
         self.clusters[index].sample(sampled);
+        if is_shown && self.layers[index].screens.view == View::Routes {
+            self.clusters[index].refresh_route_sockets();
+        }
     }
 
     /// Returns true if any deferred work remains. Pending table rows count only once the previous

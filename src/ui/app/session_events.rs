@@ -95,6 +95,19 @@ impl Workspace<'_> {
             Event::NetworkChecked(token, report) => {
                 self.operator().handle_network_report(token, report);
             }
+            Event::Reached(token, report) => {
+                if let Some(Popup::Page(page)) =
+                    self.popups.iter_mut().rfind(|p| matches!(p, Popup::Page(_)))
+                    && let PageKind::Reach { token: pending, result } = &mut page.kind
+                    && *pending == token
+                {
+                    *result = Some(report);
+                }
+            }
+            Event::Sockets(token, checks) => {
+                self.cluster.handle_sockets(token, checks);
+                self.screens.routes.table.invalidate();
+            }
             Event::Shell(token, started) => self.operator().handle_shell_start(token, *started),
             Event::Forward(token, event) => self.cluster.handle_forward_event(token, event),
             Event::ExposedPorts(token, ports) => self.operator().handle_exposed_ports(token, ports),

@@ -3,6 +3,7 @@
 use crate::{
     action::plan::{Change, ScaleTo},
     cluster::{ConfigId, NodeId, ServiceId, Store, Subject},
+    triage::reach::{QueryError, ReachQuery},
     ui::{
         app::{settings::Request, workspace::Workspace},
         input::{
@@ -16,9 +17,6 @@ use crate::{
         },
     },
 };
-
-/// The error shown when `reach` is not given two services.
-const REACH_USAGE: &str = "Usage: reach FROM TO";
 
 impl Workspace<'_> {
     /// Runs a palette command.
@@ -81,7 +79,7 @@ impl Workspace<'_> {
             let act = match (action, View::from_name(verb)) {
                 (Some(action), _) => action.kind,
                 (None, Some(view)) => ActionKind::GoTo(view),
-                (None, None) if verb == "reach" => return Err(REACH_USAGE.into()),
+                (None, None) if verb == "reach" => return Err(QueryError::Usage.to_string()),
                 (None, None) if verb == "ctx" => ActionKind::Contexts,
                 (None, None) => {
                     let unknown = || match verb.parse::<u16>() {
@@ -132,10 +130,10 @@ impl Workspace<'_> {
             return Ok(());
         }
         if verb == "reach" {
-            let (from, to) = name.split_once(' ').ok_or(REACH_USAGE)?;
-            let (from, to) = (lookup(from.trim())?, lookup(to.trim())?);
+            let query = ReachQuery::parse(&Vec::from_iter(name.split_whitespace()));
+            let query = query.map_err(|error| error.to_string())?;
             self.popups.pop();
-            self.open_reachability(from, to);
+            self.open_reach(query);
             return Ok(());
         }
         let act = match verb {

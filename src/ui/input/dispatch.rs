@@ -7,6 +7,7 @@ use crate::{
     action::plan::{Change, ContentKind, NodeChange},
     cluster::{Availability, ContainerId, NodeId, Role, Subject, Timestamp},
     session::Command,
+    triage::reach::ReachQuery,
     ui::{
         app::{
             Effect,
@@ -160,6 +161,10 @@ impl Workspace<'_> {
             Handled::FollowUp(FollowUp::Silence(problem)) => {
                 self.operator().toggle_silence(&problem)
             }
+            Handled::FollowUp(FollowUp::Reach(url)) => match ReachQuery::parse(&[&url]) {
+                Ok(query) => self.open_reach(query),
+                Err(error) => self.cluster.show_toast(error.to_string()),
+            },
             Handled::FollowUp(FollowUp::Go(view)) => self.act(ActionKind::GoTo(view)),
             Handled::FollowUp(FollowUp::PromptHighlight(text)) => {
                 self.popups.push(Popup::Line(LinePrompt::highlight(&text)));

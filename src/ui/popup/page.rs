@@ -9,9 +9,10 @@ use ratatui::{
 
 use crate::{
     action::plan::{mask_document, to_yaml},
-    cluster::{NodeId, ServiceId, Subject},
+    cluster::{NodeId, Subject},
     config::Slot,
     session::Token,
+    triage::reach::ReachReport,
     ui::{
         app::cluster::Cluster,
         chrome::{clear, draw_border},
@@ -47,8 +48,8 @@ pub enum PageKind {
     Describe { subject: Subject, document: Option<DocumentResult>, token: Token },
     /// The impact of losing a node, computed from the live model.
     BlastRadius(NodeId),
-    /// Whether one service can reach another.
-    Connectivity(ServiceId, ServiceId),
+    /// The trace of a connection or a request. The result is `None` while the trace runs.
+    Reach { token: Token, result: Option<Result<ReachReport, String>> },
     /// A diff of two configs.
     Compare(Box<Comparison>),
     /// A stack as a Compose file, or a diff of two stacks.
@@ -100,7 +101,7 @@ impl Page {
             | PageKind::Stats
             | PageKind::Live(_)
             | PageKind::Versions
-            | PageKind::Connectivity(..)
+            | PageKind::Reach { .. }
             | PageKind::Compare(_) => None,
         }
     }
@@ -283,8 +284,8 @@ impl PopupBehavior for Page {
             PageKind::BlastRadius(id) => {
                 describe::blast_radius_lines(cluster, id, body.width as usize)
             }
-            PageKind::Connectivity(from, to) => {
-                describe::connectivity::lines(cluster, (from, to), body.width as usize)
+            PageKind::Reach { result, .. } => {
+                describe::connectivity::reach_lines(cluster, result.as_ref(), body.width as usize)
             }
             PageKind::Compare(comparison) => {
                 keys.push(reveal);

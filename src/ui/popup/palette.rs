@@ -144,7 +144,7 @@ const SERVICE_COMMANDS: [(&str, &str); 14] = [
     ("run", "run a command once"),
     ("exec-all", "run a command in all tasks"),
     ("yaml", "view a service as YAML"),
-    ("reach", "check service connectivity"),
+    ("reach", "test FROM TO[:PORT], or a URL"),
 ];
 
 /// Commands that take a node name, with their descriptions.

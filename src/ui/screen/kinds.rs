@@ -17,6 +17,7 @@ macro_rules! kinds {
             Problems: problems, "Problems", ["pb", "problem"], ["7"];
             Stacks: stacks, "Stacks", ["stk", "stack"], ["9"];
             Networks: networks, "Networks", ["net", "network"], [];
+            Routes: routes, "Routes", ["route", "ing", "ingress"], [];
             Secrets: secrets, "Secrets", ["sec", "secret"], [];
             Configs: configs, "Configs", ["cfg", "cm", "config"], [];
             Images: images, "Images", ["img", "image"], [];

@@ -21,6 +21,7 @@ pub(in crate::ui) mod open;
 pub(in crate::ui) mod overview;
 pub(in crate::ui) mod problems;
 pub(in crate::ui) mod registry;
+pub(in crate::ui) mod routes;
 pub(in crate::ui) mod screen_state;
 pub(in crate::ui) mod secrets;
 pub(in crate::ui) mod services;
@@ -118,6 +119,8 @@ pub(in crate::ui) enum FollowUp {
     Silence(Box<crate::triage::Problem>),
     /// Scales a service other than the one under the cursor.
     Scale(ServiceId),
+    /// Traces a request to this URL.
+    Reach(String),
     /// Switches to another screen.
     Go(View),
     /// Prompts for text to highlight, starting with the given text.

@@ -5,6 +5,7 @@ use crate::{
     cluster::{ConfigId, NodeId, ServiceId, Subject},
     session::{Command, RawKind, Token},
     text::clean,
+    triage::reach::ReachQuery,
     ui::{
         app::workspace::Workspace,
         input::actions::ActionKind,
@@ -421,11 +422,11 @@ impl Workspace<'_> {
         self.popups.push(Popup::Page(Page::new(title, kind)));
     }
 
-    /// Opens the page that shows whether one service can reach another.
-    pub(in crate::ui) fn open_reachability(&mut self, from: ServiceId, to: ServiceId) {
-        let name = |id| self.cluster.service_name(id);
-        let title = format!("Can {} reach {}?", name(&from), name(&to));
-        self.popups.push(Popup::Page(Page::new(title, PageKind::Connectivity(from, to))));
+    /// Starts a trace, and opens the page that shows its result.
+    pub(in crate::ui) fn open_reach(&mut self, query: ReachQuery) {
+        let (title, token) = (query.to_string(), self.cluster.new_token());
+        self.cluster.send_command(Command::Reach(token, query.into()));
+        self.popups.push(Popup::Page(Page::new(title, PageKind::Reach { token, result: None })));
     }
 
     pub(in crate::ui) fn open_blast_radius(&mut self, id: NodeId) {

@@ -20,6 +20,7 @@ mod spec_risks;
 mod turnover;
 mod update;
 pub(super) mod volumes;
+mod wiring;
 
 use self::cause::Cause;
 pub(super) use self::{
@@ -28,10 +29,12 @@ pub(super) use self::{
     prediction::Prediction,
     turnover::{Turnover, running_tasks},
     update::{SpecUpdate, replaces_tasks},
+    wiring::WiringChange,
 };
 pub use self::{
     overlap::OverlapCause,
     turnover::{Starts, assess_move, assess_node_loss},
+    wiring::NewFault,
 };
 use super::{Risk, RolloutRole};
 use crate::cluster::{Service, ServiceId, Store};

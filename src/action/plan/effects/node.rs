@@ -82,6 +82,8 @@ fn add_service_risks(id: &NodeId, store: &Store, node: &mut Prediction) {
         node.query.merge(query);
     }
     node.risks.extend(merge_impacts(risks.into_iter()));
+    let down = node.leaving.iter().filter(|l| l.running > 0 && l.running_elsewhere == 0);
+    node.risks.extend(store.affected_by(down.map(|leaving| &leaving.service)).map(Risk::Affects));
 }
 
 /// Summarizes where evicted tasks go, or returns `if_none` if no task stops.

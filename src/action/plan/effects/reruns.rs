@@ -67,7 +67,7 @@ pub(super) fn predict_idle_slot_starts(
     empty: Option<u64>,
     store: &Store,
 ) -> Reruns {
-    let idle = service.idle_slots(store.tasks_of(&service.id));
+    let idle = service.idle_slots(store.tasks_of(&service.id), store);
     let starts = empty.unwrap_or(idle.len() as u64);
     let slots =
         |is: fn(&IdleState) -> bool| (idle.values().filter(|i| is(i)).count() as u64).min(starts);
@@ -90,7 +90,7 @@ pub(super) fn predict_rollback_reruns(
     empty: Option<u64>,
     store: &Store,
 ) -> Reruns {
-    let idle = service.idle_slots(store.tasks_of(&service.id));
+    let idle = service.idle_slots(store.tasks_of(&service.id), store);
     let finished =
         idle.values().filter(|idle| !matches!(idle, IdleState::NextRun(_))).count() as u64;
     match finished.min(empty.unwrap_or(finished)) {
@@ -111,7 +111,7 @@ pub(super) fn monitor_period(policy: &Value) -> Duration {
 /// Returns a warning if the service's tasks exit by design and `policy` reacts to that. The engine
 /// counts any exit during the monitor period as a failure (measured on 20.10 to 28.5).
 pub(super) fn early_exit_risk(policy: &Value, service: &Service, store: &Store) -> Option<Risk> {
-    let idle = service.idle_slots(store.tasks_of(&service.id));
+    let idle = service.idle_slots(store.tasks_of(&service.id), store);
     let exits = idle.values().any(|idle| matches!(idle, IdleState::Done | IdleState::NextRun(_)));
     if !exits || policy["MaxFailureRatio"].as_f64().is_some_and(|ratio| ratio >= 1.0) {
         return None;

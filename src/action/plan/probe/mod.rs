@@ -3,8 +3,11 @@
 //! A probe is a fixed script that runs like any other shell command, so it needs the shell grant and
 //! is audited and cleaned up in the same way.
 
+mod single;
+
 use std::sync::Arc;
 
+pub use self::single::{TaskProbe, host_connection_command, host_listeners_command};
 use super::{
     ApprovalError, ApprovedShell, ConfirmMode, Confirmation, Preview, PreviewLine, Severity,
     ShellPlan,

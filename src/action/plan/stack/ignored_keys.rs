@@ -37,6 +37,18 @@ pub fn ignored_key_warnings(file: &str) -> Vec<StackWarning> {
     warnings
 }
 
+/// Returns each `container_name` in the files, with the full name of its service.
+pub fn container_names(stack: &str, files: &[String]) -> Vec<(String, String)> {
+    let mut names = Vec::new();
+    for file in files.iter().filter_map(|file| serde_norway::from_str::<Value>(file).ok()) {
+        for (service, settings) in entries(&file["services"]) {
+            let name = settings["container_name"].as_str();
+            names.extend(name.map(|name| (name.to_owned(), format!("{stack}_{service}"))));
+        }
+    }
+    names
+}
+
 /// Returns the networks that the files define but no service joins. Docker does not create them.
 pub fn unused_networks<'f>(files: impl Iterator<Item = &'f str>) -> Vec<String> {
     let (mut defined, mut joined) = (Vec::new(), Vec::new());

@@ -33,7 +33,7 @@ pub use content::{
     Content, ContentAction, ContentError, ContentKind, ContentRequest, ContentSource, config_in_use,
 };
 pub use credentials::CredentialHasher;
-pub use ignored_keys::{ignored_key_warnings, unused_networks};
+pub use ignored_keys::{container_names, ignored_key_warnings, unused_networks};
 pub use object::StackObject;
 pub use order::{Condition, Dependency, DependencyFailure, Gate, Readiness, Stage};
 pub(in crate::action::plan) use ports::check_ports_available;

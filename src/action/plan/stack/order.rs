@@ -96,7 +96,7 @@ impl Dependency {
         let history = TaskHistory::new(tasks.filter(|task| {
             service.is_current_iteration(task) && task.desired != TaskState::Remove
         }));
-        let idle = history.idle_slots(service);
+        let idle = history.idle_slots(service, store);
         let has_ended = |task: &Task| {
             matches!(idle.get(&task.slot_key()), Some(IdleState::Done | IdleState::GivenUp))
                 || task.state.is_failure() && service.restart.condition == RestartCondition::None

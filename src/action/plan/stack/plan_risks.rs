@@ -9,7 +9,7 @@ use super::{
     rotate::{may_be_same_family, reference_fields},
 };
 use crate::{
-    action::plan::{Risk, VolumeChange, document::replicas},
+    action::plan::{Risk, VolumeChange, document::replicas, effects::WiringChange},
     cluster::{
         Drift, FieldDiff, ServiceDrift, Store, field_label,
         rotation::{is_truncated_version, rotation_family},
@@ -23,6 +23,7 @@ pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, sto
     if recording.is_standalone {
         return;
     }
+    plan.warnings.extend(wiring_risks(plan, recording, store).into_iter().map(StackWarning::from));
     if !recording.restores_policies {
         plan.warnings.extend(no_digest_warnings(plan, recording));
         plan.warnings.extend(missing_image_warning(plan, recording, store));
@@ -52,6 +53,21 @@ pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, sto
         plan.warnings.push(StackWarning::InactiveServices(recording.inactive_services.clone()));
     }
     plan.warnings.extend(orphans.into_iter().map(|service| StackWarning::NotInFiles { service }));
+}
+
+/// Returns the routes and dependencies that the deploy breaks.
+fn wiring_risks(plan: &StackPlan, recording: &Recording, store: &Store) -> Vec<Risk> {
+    let mut wiring = WiringChange::default();
+    for change in plan.changes.iter().filter(|change| change.action != StackAction::Unchanged) {
+        match (change.kind, change.action) {
+            (StackObject::Service, _) => wiring.services.push((&change.name, &change.after)),
+            (StackObject::Network, StackAction::Create) => wiring.networks.push(&change.after),
+            _ => {}
+        }
+    }
+    let names = recording.container_names.iter();
+    wiring.container_names = names.map(|(name, service)| (&**name, &**service)).collect();
+    wiring.risks(store)
 }
 
 /// Warns about volumes whose mount options differ from those that the stack already uses.

@@ -129,6 +129,8 @@ pub struct Recording {
     pub blockers: Vec<Blocker>,
     /// The dependencies of each service that the deploy honors, by the service's name.
     pub dependencies: BTreeMap<String, Vec<Dependency>>,
+    /// The `container_name` values in the Compose files, each with the name of its service.
+    pub container_names: Vec<(String, String)>,
     /// The names of the stack's services that belong to inactive profiles.
     pub inactive_services: Vec<String>,
     /// The IDs of services that are known to have the recorded registry credentials already.

@@ -254,6 +254,7 @@ impl PageBuilder<'_> {
             let (from, to) = (port.published, port.target);
             self.field("port", format!("{from} → {to}/{} {location}", port.protocol));
         }
+        self.connections(s);
         if s.networks.is_empty() && s.ports.iter().all(|p| p.published == 0) {
             self.field("", "no networks or published ports");
         }

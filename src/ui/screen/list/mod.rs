@@ -2,7 +2,7 @@
 
 pub(in crate::ui) mod secrets_and_configs;
 
-use std::{borrow::Cow, time::Duration};
+use std::{borrow::Cow, collections::HashSet, time::Duration};
 
 use ratatui::{Frame, layout::Rect, text::Line};
 
@@ -12,8 +12,9 @@ use crate::{
     ui::{
         app::{cluster::Cluster, model::Model},
         chrome::{draw_border, draw_empty, draw_notes, title, unavailable_message},
+        input::actions::ActionKind,
         screen::{
-            Count, Cx, Screen,
+            Count, Cx, Handled, Screen,
             usage::columns::{draw_rows_with_usage, sampled_rows},
         },
         table::{
@@ -53,6 +54,14 @@ pub(in crate::ui) trait ListKind {
 
     /// The index of the column that the list is sorted by at first.
     const INITIAL_SORT: usize = 0;
+
+    /// See [`Screen::footer`].
+    const FOOTER: Option<&'static [(ActionKind, &'static str)]> = None;
+
+    /// Handles an action on the selected row.
+    fn handle_action(_: ActionKind, _: &Self::Row) -> Handled {
+        Handled::No
+    }
 
     /// Returns the column titles.
     fn titles() -> Vec<&'static str> {
@@ -159,6 +168,14 @@ impl<K: ListKind> Screen for List<K> {
         draw_rows_with_usage(cx, frame, inner, (table, K::COLUMNS), Some);
     }
 
+    fn footer(&self) -> Option<&'static [(ActionKind, &'static str)]> {
+        K::FOOTER
+    }
+
+    fn handle_action(&mut self, act: ActionKind, _: &mut Cluster) -> Handled {
+        self.table.current().map_or(Handled::No, |row| K::handle_action(act, row))
+    }
+
     fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {
         sampled_rows(cx, &self.table, K::COLUMNS).map(K::subject).collect()
     }
@@ -184,7 +201,9 @@ impl<K: ListKind> Screen for List<K> {
     fn action_targets(&self, _: &Cluster) -> Vec<Subject> {
         let chosen = self.table.action_targets();
         let rows = self.table.rows().iter().filter(|row| chosen.contains(&row.id()));
-        rows.map(K::subject).collect()
+        // Several rows may stand for one object.
+        let mut seen = HashSet::new();
+        rows.map(K::subject).filter(|subject| seen.insert(subject.clone())).collect()
     }
 
     fn count(&self, cluster: &Cluster) -> Count {

@@ -1,0 +1,223 @@
+//! Predicts the routes and dependencies that a change breaks, also in other stacks.
+
+use std::{collections::HashSet, mem::discriminant};
+
+use serde_json::Value;
+
+use super::placement::with_spec;
+use crate::{
+    action::plan::{Risk, document::replicas},
+    cluster::{
+        ContainerWiring, Effect, Fault, FaultKind, FaultStage, Mode, NetworkFacts, NetworkId, Node,
+        Port, PublishMode, Route, STACK_LABEL, Service, ServiceId, Store, Topology, Wiring,
+        may_run, spec::items,
+    },
+    text::name_list,
+};
+
+/// The parts of a change that can affect routes and dependencies.
+#[derive(Default)]
+pub(in crate::action::plan) struct WiringChange<'a> {
+    /// The name and the new spec of each service that is written. The spec is null for a removal.
+    pub services: Vec<(&'a str, &'a Value)>,
+    /// The specs of the networks that are created.
+    pub networks: Vec<&'a Value>,
+    /// See [`Topology::container_names`].
+    pub container_names: Vec<(&'a str, &'a str)>,
+}
+
+/// A fault that a change introduces.
+#[derive(Clone, Debug, PartialEq)]
+pub struct NewFault {
+    pub fault: Fault,
+    /// The addresses of the routes that have the fault. Empty for other faults.
+    pub sites: Vec<String>,
+    /// True if the fault breaks a route or a connection that works now.
+    pub is_regression: bool,
+}
+
+impl NewFault {
+    pub(in crate::action::plan) fn message(&self) -> String {
+        let Self { fault, sites, is_regression } = self;
+        let sites = name_list(sites.iter().map(String::as_str));
+        let consequence = match (fault.effect, fault.stage()) {
+            (_, FaultStage::Name) => "Connections may reach the wrong service".into(),
+            (Effect::Degraded, FaultStage::Proxy) if sites.is_empty() => {
+                "Routes may be lost".into()
+            }
+            (_, FaultStage::Proxy) if sites.is_empty() => "No route will work".into(),
+            _ if sites.is_empty() => "Connections will fail".into(),
+            (Effect::Down, _) if *is_regression => format!("Takes {sites} down"),
+            (Effect::Down, _) => format!("{sites} will not work"),
+            _ => format!("{sites} will be unreliable"),
+        };
+        format!("{consequence}: {}. {}", fault.cause(), fault.fix())
+    }
+}
+
+impl WiringChange<'_> {
+    /// Compares the wiring of the cluster as it would be with the current one.
+    pub fn risks(&self, store: &Store) -> Vec<Risk> {
+        if self.services.is_empty() {
+            return Vec::new();
+        }
+        let mut topology = Topology::of(store);
+        for spec in &self.networks {
+            let name = spec["Name"].as_str().unwrap_or_default();
+            let is_internal = spec["Internal"] == true;
+            let facts = NetworkFacts {
+                name: name.into(),
+                is_internal,
+                is_host: false,
+                is_swarm_scoped: true,
+            };
+            topology.networks.insert(name.into(), facts);
+        }
+        let written = self.services.iter().filter(|(_, spec)| !spec.is_null());
+        let planned: Vec<Service> =
+            written.map(|(name, spec)| planned_service(name, spec, store, &topology)).collect();
+        let names: HashSet<&str> = self.services.iter().map(|(name, _)| *name).collect();
+        let (current, mut services): (Vec<&Service>, Vec<&Service>) =
+            store.services().partition(|service| names.contains(&*service.name));
+        services.extend(&planned);
+        let topology =
+            Topology { services, container_names: self.container_names.clone(), ..topology };
+        let (before, after) = (store.wiring(), Wiring::new(&topology));
+
+        let is_down_afterward = |service: &&Service| {
+            service.wants_tasks() && planned.iter().all(|s| s.id != service.id || !s.wants_tasks())
+        };
+        let down: Vec<&ServiceId> =
+            current.into_iter().filter(is_down_afterward).map(|s| &s.id).collect();
+        let mut faults = route_faults(before, &after, store);
+        faults.extend(planned.iter().flat_map(|service| proxy_faults(service, store)));
+        faults.extend(dependency_faults(before, &after, &topology, &down));
+        let affected = store.affected_by(down).map(Risk::Affects);
+        faults.into_iter().map(|fault| Risk::Miswired(fault.into())).chain(affected).collect()
+    }
+}
+
+/// Returns the service that `spec` describes, as far as the wiring depends on it.
+fn planned_service(name: &str, spec: &Value, store: &Store, topology: &Topology<'_>) -> Service {
+    let id = store.service_by_name(name).map_or_else(|| name.into(), |service| service.id.clone());
+    let mut blank = Service::unreadable(id, name.into(), None);
+    blank.mode = replicas(spec).map_or(Mode::Global, Mode::Replicated);
+    let network_id = |attachment: &Value| -> NetworkId {
+        let target = attachment["Target"].as_str().unwrap_or_default();
+        let named = topology.networks.iter().find(|(_, network)| *network.name == *target);
+        named.map_or_else(|| target.into(), |(id, _)| id.clone())
+    };
+    let attachments = match items(&spec["TaskTemplate"]["Networks"]) {
+        [] => items(&spec["Networks"]),
+        attachments => attachments,
+    };
+    let aliases = attachments.iter().flat_map(|attachment| {
+        let names = items(&attachment["Aliases"]).iter().filter_map(Value::as_str);
+        names.map(|alias| (network_id(attachment), alias.into()))
+    });
+    let number = |value: &Value| value.as_u64().and_then(|n| n.try_into().ok()).unwrap_or(0);
+    let port = |port: &Value| Port {
+        protocol: port["Protocol"].as_str().unwrap_or("tcp").into(),
+        target: number(&port["TargetPort"]),
+        published: number(&port["PublishedPort"]),
+        mode: PublishMode::from_api(port["PublishMode"].as_str().unwrap_or("ingress")),
+    };
+    Service {
+        stack: spec["Labels"][STACK_LABEL].as_str().map(Into::into),
+        networks: attachments.iter().map(network_id).collect(),
+        aliases: aliases.collect(),
+        ports: items(&spec["EndpointSpec"]["Ports"]).iter().map(port).collect(),
+        wiring: ContainerWiring::read(&spec["TaskTemplate"]["ContainerSpec"]).into(),
+        is_unreadable: false,
+        ..with_spec(&blank, spec)
+    }
+}
+
+fn is_same_kind(a: &Fault, b: &Fault) -> bool {
+    a.service == b.service && discriminant(&a.kind) == discriminant(&b.kind) && b.effect >= a.effect
+}
+
+fn route_faults(before: &Wiring, after: &Wiring, store: &Store) -> Vec<NewFault> {
+    let mut faults: Vec<NewFault> = Vec::new();
+    for route in after.routes() {
+        let Some(fault) = route.faults.first().filter(|fault| fault.is_certain()) else { continue };
+        let address = route.address();
+        let earlier: Vec<&Route> =
+            before.routes_to(&route.service).filter(|r| r.address() == address).collect();
+        if earlier.iter().flat_map(|route| &route.faults).any(|old| is_same_kind(fault, old)) {
+            continue;
+        }
+        let is_regression = store.tally(&route.service).running > 0
+            && !matches!(fault.kind, FaultKind::UnknownResolver { .. })
+            && earlier
+                .iter()
+                .any(|route| route.faults.iter().all(|old| old.effect != Effect::Down));
+        match faults.iter_mut().find(|known| known.fault == *fault) {
+            Some(known) => {
+                known.is_regression |= is_regression;
+                known.sites.extend((!known.sites.contains(&address)).then_some(address));
+            }
+            None => {
+                faults.push(NewFault { fault: fault.clone(), sites: vec![address], is_regression })
+            }
+        }
+    }
+    faults
+}
+
+/// Returns the new faults of a proxy on the nodes that it may run on.
+fn proxy_faults(planned: &Service, store: &Store) -> Vec<NewFault> {
+    let faults_of = |service: &Service| {
+        let proxy = service.wiring.proxy.as_ref()?;
+        let nodes: Vec<&Node> = store.nodes().filter(|node| may_run(service, node)).collect();
+        Some(proxy.faults(service, &nodes, store.info()))
+    };
+    let current = store.service(&planned.id);
+    let before = current.and_then(faults_of).unwrap_or_default();
+    let faults = faults_of(planned).into_iter().flatten().filter(Fault::is_certain);
+    let faults = faults.filter(|fault| !before.iter().any(|old| is_same_kind(fault, old)));
+    let is_regression = current.is_some() && before.is_empty();
+    faults.map(|fault| NewFault { fault, sites: Vec::new(), is_regression }).collect()
+}
+
+/// Returns the new faults of names. A name that doesn't resolve counts only if it resolves now, or
+/// if it resolved under Compose.
+fn dependency_faults(
+    before: &Wiring,
+    after: &Wiring,
+    topology: &Topology<'_>,
+    down: &[&ServiceId],
+) -> Vec<NewFault> {
+    let mut faults = Vec::new();
+    for client in topology.services.iter().filter(|service| service.wants_tasks()) {
+        for reference in &client.wiring.references {
+            let [old, new] = [before, after].map(|wiring| {
+                wiring.dependencies_of(&client.id).find(|d| d.reference.host == reference.host)
+            });
+            // The clients of a service that goes down are reported as affected.
+            let worked = old.filter(|old| old.fault.is_none());
+            let has_lost_path =
+                worked.is_some_and(|old| old.servers.iter().any(|id| !down.contains(&id)));
+            let fault = match new.map(|new| &new.fault) {
+                Some(Some(fault)) => fault.clone(),
+                None if has_lost_path => Fault::new(
+                    client,
+                    FaultKind::NameRemoved { reference: reference.clone() },
+                    Effect::Down,
+                ),
+                _ => continue,
+            };
+            let is_new = match (&fault.kind, fault.stage()) {
+                (FaultKind::ContainerName { .. }, _) => true,
+                (_, FaultStage::Name) => {
+                    old.and_then(|old| old.fault.as_ref()).is_none_or(|old| old.kind != fault.kind)
+                }
+                _ => has_lost_path,
+            };
+            let is_regression = worked.is_some();
+            faults.extend(is_new.then_some(NewFault { fault, sites: Vec::new(), is_regression }));
+        }
+    }
+    faults.sort_by(|a, b| a.fault.service_name.cmp(&b.fault.service_name));
+    faults
+}

@@ -1,0 +1,325 @@
+//! The faults of routes and dependencies, with their causes and fixes.
+
+use std::sync::Arc;
+
+use super::{HostReference, Protocol};
+use crate::{
+    cluster::{Service, ServiceId},
+    text::name_list,
+};
+
+/// What a fault does to requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Effect {
+    /// The specs don't prove that requests fail. Such a fault raises no warning, and only explains
+    /// a request that did fail.
+    Uncertain,
+    /// Some requests fail or reach the wrong service.
+    Degraded,
+    /// All requests fail.
+    Down,
+}
+
+/// The part of a request's path in which a fault lies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FaultStage {
+    Proxy,
+    Router,
+    Network,
+    Name,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fault {
+    /// The service whose spec has the fault.
+    pub service: ServiceId,
+    pub service_name: Arc<str>,
+    pub kind: FaultKind,
+    pub effect: Effect,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum FaultKind {
+    /// Traefik reads the local Docker socket on these workers, which can't list services.
+    ProxyOnWorker {
+        nodes: Vec<String>,
+    },
+    /// Traefik reads a Docker socket that is not mounted.
+    ProxyWithoutSocket {
+        path: String,
+    },
+    /// Traefik 3 has the flag of version 2's Swarm mode.
+    ProxyRemovedFlag,
+    /// Traefik requests an API version that the engine rejects.
+    ProxyTooOld,
+    /// No Traefik reads the labels of services, and `proxy` reads those of containers.
+    NoSwarmProvider {
+        proxy: String,
+    },
+
+    ContainerLabels,
+    NotEnabled,
+    /// The service has `traefik.enable=false`.
+    Disabled,
+    /// The service's labels don't meet the proxy's `constraints`.
+    Excluded {
+        proxy: String,
+    },
+    Version1Labels,
+    BothPrefixes,
+    InvalidLabel {
+        key: String,
+    },
+    NoPort {
+        protocol: Protocol,
+        name: String,
+    },
+    InvalidRule {
+        router: String,
+    },
+    /// A router names no service, and its labels define several.
+    NoServiceChosen {
+        router: String,
+    },
+    /// A router refers to a `service` or a `middleware` that Traefik does not have.
+    UnknownObject {
+        router: String,
+        kind: &'static str,
+        name: String,
+    },
+    UnknownEntryPoint {
+        name: String,
+        known: Vec<String>,
+    },
+    UnknownResolver {
+        name: String,
+    },
+    /// Other services define the `router`, `middleware` or `service` with different settings.
+    NameConflict {
+        kind: &'static str,
+        name: String,
+        others: Vec<String>,
+    },
+    /// Traefik balances one of its services across `others` as well.
+    MergedService {
+        name: String,
+        others: Vec<String>,
+    },
+
+    /// The proxy is not on `network`, which it is told to use, or on any network of the service.
+    ProxyNetworkMissing {
+        proxy: String,
+        network: Option<String>,
+    },
+    /// Traefik picks any of the service's networks, and is itself only on `shared`.
+    ArbitraryNetwork {
+        label: Option<String>,
+        key: &'static str,
+        shared: String,
+    },
+
+    NoSharedNetwork {
+        reference: HostReference,
+        server: String,
+    },
+    /// The server has the alias only on a network that the client is not on.
+    AliasElsewhere {
+        reference: HostReference,
+        server: String,
+    },
+    ContainerName {
+        reference: HostReference,
+        server: String,
+    },
+    /// A change leaves a name without any holder.
+    NameRemoved {
+        reference: HostReference,
+    },
+    AmbiguousName {
+        reference: HostReference,
+        servers: Vec<String>,
+    },
+    /// The name resolves to another stack's `servers` instead of `own`.
+    OtherStack {
+        reference: HostReference,
+        servers: Vec<String>,
+        own: String,
+    },
+}
+
+impl Fault {
+    pub fn new(service: &Service, kind: FaultKind, effect: Effect) -> Self {
+        Self { service: service.id.clone(), service_name: service.name.clone(), kind, effect }
+    }
+
+    pub fn is_certain(&self) -> bool {
+        self.effect > Effect::Uncertain
+    }
+
+    /// Returns the value in JSON output.
+    pub fn id(&self) -> &'static str {
+        self.classify().0
+    }
+
+    pub fn stage(&self) -> FaultStage {
+        self.classify().1
+    }
+
+    fn classify(&self) -> (&'static str, FaultStage) {
+        use {FaultKind as K, FaultStage::*};
+        match self.kind {
+            K::ProxyOnWorker { .. } => ("proxy-on-worker", Proxy),
+            K::ProxyWithoutSocket { .. } => ("proxy-without-socket", Proxy),
+            K::ProxyRemovedFlag => ("proxy-removed-flag", Proxy),
+            K::ProxyTooOld => ("proxy-too-old", Proxy),
+            K::NoSwarmProvider { .. } => ("no-swarm-provider", Proxy),
+            K::ContainerLabels => ("container-labels", Router),
+            K::NotEnabled => ("not-enabled", Router),
+            K::Disabled => ("disabled", Router),
+            K::Excluded { .. } => ("excluded", Router),
+            K::Version1Labels => ("version-1-labels", Router),
+            K::BothPrefixes => ("both-prefixes", Router),
+            K::InvalidLabel { .. } => ("invalid-label", Router),
+            K::NoPort { .. } => ("no-port", Router),
+            K::InvalidRule { .. } => ("invalid-rule", Router),
+            K::NoServiceChosen { .. } => ("no-service-chosen", Router),
+            K::UnknownObject { .. } => ("unknown-object", Router),
+            K::UnknownEntryPoint { .. } => ("unknown-entry-point", Router),
+            K::UnknownResolver { .. } => ("unknown-resolver", Router),
+            K::NameConflict { .. } => ("name-conflict", Router),
+            K::MergedService { .. } => ("merged-service", Router),
+            K::ProxyNetworkMissing { .. } => ("proxy-network-missing", Network),
+            K::ArbitraryNetwork { .. } => ("arbitrary-network", Network),
+            K::NoSharedNetwork { .. } => ("no-shared-network", Network),
+            K::AliasElsewhere { .. } => ("alias-elsewhere", Network),
+            K::ContainerName { .. } => ("container-name", Network),
+            K::NameRemoved { .. } => ("name-removed", Network),
+            K::AmbiguousName { .. } => ("ambiguous-name", Name),
+            K::OtherStack { .. } => ("other-stack", Name),
+        }
+    }
+
+    /// Describes the fault in a clause without a final period.
+    pub fn cause(&self) -> String {
+        use FaultKind as K;
+        let service = &self.service_name;
+        let list = |names: &[String]| name_list(names.iter().map(String::as_str));
+        match &self.kind {
+            K::ProxyOnWorker { nodes } => {
+                format!("{service} can't list services on a worker ({})", list(nodes))
+            }
+            K::ProxyWithoutSocket { path } => format!("{service} does not mount {path}"),
+            K::ProxyRemovedFlag => format!("{service} has swarmMode, which Traefik 3 rejects"),
+            K::ProxyTooOld => format!("{service} uses API version 1.24, which its engine rejects"),
+            K::NoSwarmProvider { proxy } => format!("{proxy} does not read the labels of services"),
+            K::ContainerLabels => format!("the Traefik labels of {service} are container labels"),
+            K::NotEnabled => format!("{service} does not have the label traefik.enable=true"),
+            K::Disabled => format!("{service} has the label traefik.enable=false"),
+            K::Excluded { proxy } => format!("the constraints of {proxy} exclude {service}"),
+            K::Version1Labels => format!("{service} has labels that only Traefik 1 reads"),
+            K::BothPrefixes => {
+                format!("{service} has both traefik.docker.* and traefik.swarm.* labels")
+            }
+            K::InvalidLabel { key } => format!("Traefik can't decode the label {key} of {service}"),
+            K::NoPort { .. } => format!("the labels of {service} give Traefik no port"),
+            K::InvalidRule { router } => format!("the rule of router {router} is invalid"),
+            K::NoServiceChosen { router } => {
+                format!("router {router} names none of the Traefik services of {service}")
+            }
+            K::UnknownObject { router, kind, name } => {
+                format!("router {router} uses the {kind} {name}, which Traefik does not have")
+            }
+            K::UnknownEntryPoint { name, .. } => format!("Traefik has no entry point {name}"),
+            K::UnknownResolver { name } => format!("Traefik has no certificate resolver {name}"),
+            K::NameConflict { kind, name, others } => {
+                format!("{service} and {} define the {kind} {name} differently", list(others))
+            }
+            K::MergedService { name, others } => {
+                format!("{service} shares the Traefik service {name} with {}", list(others))
+            }
+            K::ProxyNetworkMissing { proxy, network: Some(network) } => {
+                format!("{proxy} connects to {service} on {network}, but is not on that network")
+            }
+            K::ProxyNetworkMissing { proxy, network: None } => {
+                format!("{service} shares no network with {proxy}")
+            }
+            K::ArbitraryNetwork { label: Some(label), .. } => {
+                format!("{service} is not on {label}, so Traefik picks any of its networks")
+            }
+            K::ArbitraryNetwork { shared, .. } => {
+                format!("Traefik picks any network of {service}, but can use only {shared}")
+            }
+            K::NoSharedNetwork { reference, server } => {
+                format!("{service} uses {reference}, but shares no network with {server}")
+            }
+            K::AliasElsewhere { reference, server } => {
+                format!("{service} uses {reference}, a name of {server} on another network")
+            }
+            K::ContainerName { reference, server } => {
+                format!("{service} uses {reference}, the container_name of {server}")
+            }
+            K::NameRemoved { reference } => {
+                format!("{service} uses {reference}, and no service has that name anymore")
+            }
+            K::AmbiguousName { reference, servers } => {
+                format!("{service} uses {reference}, which resolves to {}", list(servers))
+            }
+            K::OtherStack { reference, servers, own } => {
+                format!(
+                    "{service} uses {reference}, which resolves to {}, not {own}",
+                    list(servers)
+                )
+            }
+        }
+    }
+
+    /// Returns a sentence that says how to fix the fault.
+    pub fn fix(&self) -> String {
+        use FaultKind as K;
+        match &self.kind {
+            K::ProxyOnWorker { .. } => "Add the constraint node.role==manager.".into(),
+            K::ProxyWithoutSocket { .. } => "Mount the Docker socket.".into(),
+            K::ProxyRemovedFlag => "Use --providers.swarm instead.".into(),
+            K::ProxyTooOld => "Upgrade Traefik to 2.11.31, 3.6.1 or later.".into(),
+            K::NoSwarmProvider { .. } => {
+                "Add --providers.swarm, or --providers.docker.swarmMode for Traefik 2.".into()
+            }
+            K::ContainerLabels => "Move them under deploy.labels.".into(),
+            K::NotEnabled => "Add it under deploy.labels.".into(),
+            K::Disabled => "Set it to true.".into(),
+            K::Excluded { .. } => "Add the label that the constraints require.".into(),
+            K::Version1Labels => "Replace them with traefik.http.* labels.".into(),
+            K::BothPrefixes => "Remove the traefik.docker.* labels.".into(),
+            K::InvalidLabel { .. } => "Correct its spelling or its value.".into(),
+            K::NoPort { protocol, name } => format!(
+                "Add traefik.{}.services.{name}.loadbalancer.server.port.",
+                protocol.as_str()
+            ),
+            K::InvalidRule { .. } => "Write it like Host(`a.example`) || Host(`b.example`).".into(),
+            K::NoServiceChosen { .. } => "Add the router's service label.".into(),
+            K::UnknownObject { kind, .. } => {
+                format!("Correct the name, or start the service that defines the {kind}.")
+            }
+            K::UnknownEntryPoint { known, .. } => {
+                format!("Use one of these: {}.", known.join(", "))
+            }
+            K::UnknownResolver { .. } => "Correct the name, or define the resolver.".into(),
+            K::NameConflict { .. } | K::MergedService { .. } => {
+                "Rename one. Traefik's names are shared by all stacks.".into()
+            }
+            K::ProxyNetworkMissing { network: Some(_), .. } => {
+                "Name a network that both are on, or attach the proxy.".into()
+            }
+            K::ProxyNetworkMissing { .. } | K::NoSharedNetwork { .. } => {
+                "Attach both to one overlay network.".into()
+            }
+            K::ArbitraryNetwork { key, shared, .. } => format!("Set the label {key}={shared}."),
+            K::AliasElsewhere { server, .. } | K::OtherStack { own: server, .. } => {
+                format!("Use the full name, {server}.")
+            }
+            K::ContainerName { server, .. } => format!("Swarm ignores that key. Use {server}."),
+            K::NameRemoved { .. } => "Change the client as well.".into(),
+            K::AmbiguousName { .. } => "Use the service's full name.".into(),
+        }
+    }
+}

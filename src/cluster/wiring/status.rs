@@ -1,0 +1,180 @@
+//! The current state of each route, from its faults, its tasks and their sockets.
+
+use std::sync::Arc;
+
+use hashbrown::HashMap;
+
+use super::{Effect, Entrance, FaultKind, Route, SocketCheck};
+use crate::cluster::{PublishMode, Service, ServiceId, Store};
+
+/// The states of a route, worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RouteState {
+    Broken,
+    /// Some requests fail or reach the wrong service.
+    Degraded,
+    /// The task has only just started, and has not opened its port yet.
+    Starting,
+    /// The service is stopped, or its labels turn the router off.
+    Off,
+    /// No fault was found, but part of the route could not be checked.
+    Unchecked,
+    Ok,
+}
+
+impl RouteState {
+    /// Returns the state's label, which is also its value in JSON output.
+    pub fn id(self) -> &'static str {
+        match self {
+            Self::Broken => "broken",
+            Self::Degraded => "degraded",
+            Self::Starting => "starting",
+            Self::Off => "off",
+            Self::Unchecked => "unchecked",
+            Self::Ok => "ok",
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RouteFault {
+    /// The value in JSON output.
+    pub id: &'static str,
+    /// A clause without a final period.
+    pub cause: String,
+    pub fix: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RouteStatus {
+    pub route: Route,
+    pub address: String,
+    pub service_name: Arc<str>,
+    /// The name of the proxy, or the mode of the published port.
+    pub via: String,
+    pub running: u64,
+    pub desired: u64,
+    pub state: RouteState,
+    pub faults: Vec<RouteFault>,
+    /// The reason that part of the route could not be checked.
+    pub not_checked: Option<String>,
+}
+
+impl RouteStatus {
+    /// Formats the service and its port, such as `shop_web:8080`.
+    pub fn target(&self) -> String {
+        let port = self.route.target_port.map(|port| format!(":{port}")).unwrap_or_default();
+        format!("{}{port}", self.service_name)
+    }
+
+    pub fn tasks(&self) -> String {
+        format!("{}/{}", self.running, self.desired)
+    }
+}
+
+impl Store {
+    /// Returns the state of every route. `sockets` may be incomplete or describe earlier tasks.
+    pub fn route_statuses(&self, sockets: &[SocketCheck]) -> Vec<RouteStatus> {
+        let sockets: HashMap<&ServiceId, &SocketCheck> =
+            sockets.iter().map(|check| (&check.query.service, check)).collect();
+        let status = |route: &Route| {
+            let service = self.service(&route.service)?;
+            let container = self.representative_task(service).and_then(|t| t.container.as_ref());
+            let check = sockets.get(&service.id).filter(|c| Some(&c.query.container) == container);
+            Some(self.route_status(route, service, check.copied()))
+        };
+        self.wiring().routes().iter().filter_map(status).collect()
+    }
+
+    /// Returns the state of a route to `service`, whose sockets are in `check` if they were read.
+    pub fn route_status(
+        &self,
+        route: &Route,
+        service: &Service,
+        check: Option<&SocketCheck>,
+    ) -> RouteStatus {
+        let proxy = route.router().and_then(|router| self.service(router.proxy.as_ref()?));
+        let progress = self.service_progress(service);
+        let mut status = RouteStatus {
+            route: route.clone(),
+            address: route.address(),
+            service_name: service.name.clone(),
+            via: match &route.entrance {
+                Entrance::Port(port) if port.mode == PublishMode::Host => "host port".into(),
+                Entrance::Port(_) => "routing mesh".into(),
+                Entrance::Router(_) => proxy.map_or("unknown proxy", |proxy| &proxy.name).into(),
+            },
+            running: progress.running,
+            desired: progress.desired,
+            state: RouteState::Off,
+            faults: Vec::new(),
+            not_checked: None,
+        };
+        let is_disabled = route.faults.iter().any(|fault| fault.kind == FaultKind::Disabled);
+        if !service.wants_tasks() || service.mode.is_job() || is_disabled {
+            return status;
+        }
+        let (mut state, mut faults) = (RouteState::Ok, Vec::new());
+        let mut add = |worse: RouteState, id, cause, fix: &str| {
+            state = state.min(worse);
+            faults.push(RouteFault { id, cause, fix: fix.to_owned() });
+        };
+        for fault in self.route_faults(route) {
+            match fault.effect {
+                Effect::Down => add(RouteState::Broken, fault.id(), fault.cause(), &fault.fix()),
+                Effect::Degraded => {
+                    add(RouteState::Degraded, fault.id(), fault.cause(), &fault.fix())
+                }
+                Effect::Uncertain => {
+                    status.not_checked = Some(format!("whether it matters that {}", fault.cause()));
+                }
+            }
+        }
+        for needed in [service].into_iter().chain(proxy.filter(|proxy| proxy.id != service.id)) {
+            if self.service_progress(needed).running == 0 {
+                let cause = format!("{} has no running task", needed.name);
+                add(RouteState::Broken, "no-tasks", cause, "Run skep check for the cause.");
+            }
+        }
+        match check.and_then(|check| Some((check, check.route_fault(route)?))) {
+            Some((check, _)) if check.query.is_starting => state = state.min(RouteState::Starting),
+            Some((_, fault)) => add(
+                RouteState::Broken,
+                fault.id(),
+                format!("{} {fault}", service.name),
+                fault.fix(),
+            ),
+            None => {}
+        }
+        let gap = match check.map(|check| &check.listeners) {
+            _ if route.router().is_some() && proxy.is_none() => {
+                Some("the routers, because no service runs Traefik".into())
+            }
+            _ if route.tcp_port().is_none() || status.running == 0 => None,
+            None => Some("the sockets of tasks that have not been read yet".into()),
+            Some(listeners) => listeners.clone().err(),
+        };
+        status.not_checked = status.not_checked.or(gap);
+        let best =
+            if status.not_checked.is_some() { RouteState::Unchecked } else { RouteState::Ok };
+        RouteStatus { state: state.min(best), faults, ..status }
+    }
+
+    /// Describes the routes that `sockets` show to be dead, for the end of a rollout.
+    pub fn closed_port_warnings(&self, sockets: &[SocketCheck]) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for check in sockets {
+            let Some(service) = self.service(&check.query.service) else { continue };
+            for route in self.wiring().routes_to(&service.id) {
+                let Some(fault) = check.route_fault(route) else { continue };
+                let (address, name) = (route.address(), &service.name);
+                warnings.push(match check.query.is_starting {
+                    true => format!("{address} is not served yet: {name} {fault}. If it starts slowly, check again with skep routes."),
+                    false => format!("{address} is not served: {name} {fault}. {}", fault.fix()),
+                });
+            }
+        }
+        warnings.dedup();
+        warnings
+    }
+}

@@ -1,0 +1,122 @@
+//! A Traefik router, and the requests that it matches.
+
+use super::{
+    EntryPoint, Protocol,
+    expression::{Expression, matches_regex},
+    labels::{Object, parse_bool},
+};
+use crate::cluster::ServiceId;
+
+const HOST_FUNCTIONS: [&str; 3] = ["host", "hostheader", "hostsni"];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Router {
+    pub name: String,
+    pub protocol: Protocol,
+    /// The Traefik service that reads the router, if one runs in the Swarm.
+    pub proxy: Option<ServiceId>,
+    /// The rule as it is written.
+    pub rule: String,
+    pub priority: i64,
+    /// The names of the entry points. Empty for the default ones.
+    pub entry_points: Vec<String>,
+    pub has_tls: bool,
+    pub has_middlewares: bool,
+    pub(super) expression: Expression,
+}
+
+/// The parts of a GET request that a rule can test.
+#[derive(Clone, Copy, Debug)]
+pub struct Request<'a> {
+    /// The host name in lowercase.
+    pub host: &'a str,
+    pub path: &'a str,
+}
+
+impl Router {
+    pub(super) fn new(object: &Object, proxy: Option<ServiceId>) -> Self {
+        let rule = object.option("rule").unwrap_or_default();
+        let priority = object.option("priority").and_then(|number| number.parse().ok());
+        let has_tls = object.option("tls").and_then(parse_bool) == Some(true)
+            || object.options.keys().any(|key| key.starts_with("tls."));
+        // The host of an invalid rule still shows which site the router is meant for.
+        let expression = Expression::parse(rule).unwrap_or_else(|| {
+            let words = rule.split(|c: char| !c.is_ascii_alphanumeric() && !".-".contains(c));
+            let hosts: Vec<String> = words.filter(|w| w.contains('.')).map(Into::into).collect();
+            if hosts.is_empty() {
+                Expression::Unknown
+            } else {
+                Expression::Call("host".into(), hosts)
+            }
+        });
+        Self {
+            name: object.name.clone(),
+            protocol: object.protocol,
+            proxy,
+            rule: rule.to_owned(),
+            priority: priority.filter(|number| *number != 0).unwrap_or(rule.len() as i64),
+            entry_points: object.list("entrypoints").into_iter().map(str::to_owned).collect(),
+            has_tls,
+            has_middlewares: !object.list("middlewares").is_empty(),
+            expression,
+        }
+    }
+
+    /// Returns the host names in the rule.
+    pub fn hosts(&self) -> Vec<&str> {
+        let hosts = self.expression.calls(&HOST_FUNCTIONS).into_iter().flatten();
+        hosts.map(String::as_str).filter(|host| *host != "*").collect()
+    }
+
+    /// Returns the first path or path prefix in the rule.
+    pub fn path(&self) -> Option<&str> {
+        let paths = self.expression.calls(&["path", "pathprefix"]).into_iter().flatten();
+        paths.map(String::as_str).next().filter(|path| *path != "/")
+    }
+
+    /// Returns the first host and path, such as `shop.example/api`, or else the router's name.
+    pub fn address(&self) -> String {
+        match (self.hosts().first(), self.path()) {
+            (None, None) => format!("router {}", self.name),
+            (host, path) => format!("{}{}", host.unwrap_or(&"*"), path.unwrap_or_default()),
+        }
+    }
+
+    /// Returns a URL that the router is meant to serve.
+    pub fn url(&self) -> Option<String> {
+        let host = *self.hosts().first().filter(|_| self.protocol == Protocol::Http)?;
+        let scheme = if self.has_tls { "https" } else { "http" };
+        Some(format!("{scheme}://{host}{}", self.path().unwrap_or("/")))
+    }
+
+    pub fn uses(&self, entry_point: &EntryPoint) -> bool {
+        match self.entry_points.is_empty() {
+            true => entry_point.is_default,
+            false => self.entry_points.iter().any(|n| n.eq_ignore_ascii_case(&entry_point.name)),
+        }
+    }
+
+    /// Returns whether the rule matches `request`, or `None` if that depends on more, such as a
+    /// header or the client's address.
+    pub fn matches(&self, Request { host, path }: Request<'_>) -> Option<bool> {
+        self.expression.evaluate(&|function, arguments| {
+            let test = |argument: &String| match function {
+                // Traefik 2 has its own syntax for patterns, as in `{name:[a-z]+}`.
+                _ if argument.contains('{') => None,
+                "host" | "hostheader" | "hostsni" => match argument.strip_prefix('*') {
+                    Some(suffix) => (!host.ends_with(suffix)).then_some(false),
+                    None => Some(argument.trim_end_matches('.').eq_ignore_ascii_case(host)),
+                },
+                "hostregexp" => matches_regex(argument, host),
+                "path" => Some(argument == path),
+                "pathprefix" => Some(path.starts_with(argument)),
+                "pathregexp" => matches_regex(argument, path),
+                "method" => Some(argument.eq_ignore_ascii_case("GET")),
+                _ => None,
+            };
+            let results: Vec<Option<bool>> = arguments.iter().map(test).collect();
+            let is_known = results.contains(&Some(true)) || !results.contains(&None);
+            is_known.then(|| results.contains(&Some(true)))
+        })
+    }
+}

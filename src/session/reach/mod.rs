@@ -1,0 +1,134 @@
+//! Makes the observations that a trace of a connection or a request needs.
+
+mod request;
+
+use super::{
+    network::{read_sockets, run_script},
+    nodes::NodeEngines,
+    shell::ShellStarter,
+};
+use crate::{
+    action::plan::{TaskProbe, task::find_task},
+    cluster::{ProbeOutput, Service, SocketCheck, Store, Task, Timestamp},
+    connect::Connector,
+    triage::reach::{
+        ConnectionTest, ReachQuery, ReachReport, ServiceTrace, TargetUrl, UrlTrace, Verdict,
+    },
+};
+
+/// The maximum number of dependencies that are traced to explain a server error.
+const MAX_DEPENDENCIES: usize = 6;
+
+/// Answers [`ReachQuery`]s about one cluster.
+pub struct Tracer<'a> {
+    pub store: &'a Store,
+    /// When the store was loaded.
+    pub at: Timestamp,
+    /// The connection to the manager, through whose host requests are sent.
+    pub manager: &'a Connector,
+    pub nodes: &'a NodeEngines,
+    /// Runs the tests inside tasks. Without it, those steps are not tested.
+    pub starter: Option<&'a ShellStarter>,
+}
+
+impl<'a> Tracer<'a> {
+    /// Traces the connection or the request.
+    ///
+    /// # Errors
+    /// Fails if the query's source is neither a service nor a task.
+    pub async fn trace(&self, query: &ReachQuery) -> Result<ReachReport, String> {
+        let store = self.store;
+        match query {
+            ReachQuery::Url(url) => Ok(self.trace_url(url).await),
+            ReachQuery::Service { from, host, port } => {
+                let no_such_service =
+                    || format!("No such service: {from}.{}", store.full_name_hint(from));
+                let source = match store.service_by_name(from) {
+                    Some(service) => (service, store.representative_task(service)),
+                    None => {
+                        let task = find_task(store, from).map_err(|_| no_such_service())?;
+                        (store.service(&task.service).ok_or_else(no_such_service)?, Some(task))
+                    }
+                };
+                Ok(self.trace_service(source, (host, *port)).await)
+            }
+        }
+    }
+
+    async fn trace_service(
+        &self,
+        source: (&'a Service, Option<&'a Task>),
+        target: (&str, Option<u16>),
+    ) -> ReachReport {
+        let mut trace = ServiceTrace::new(self.store, source, target);
+        if let Some(check) = self.sockets(trace.server()).await {
+            trace.add_sockets(&check);
+        }
+        let Some(test) = trace.connection_test() else { return trace.finish(None) };
+        let output = self.connect(&test).await;
+        trace.finish(Some((test, output)))
+    }
+
+    async fn trace_url(&self, first_url: &TargetUrl) -> ReachReport {
+        let mut url = first_url.clone();
+        loop {
+            let mut trace = UrlTrace::new(self.store, &url);
+            let exchange = match trace.destination() {
+                Some(destination) => Some(request::get(self, destination, &url).await),
+                None => None,
+            };
+            // Only a plain HTTP request is ever redirected, so this repeats at most once.
+            let location = exchange.as_ref().and_then(|exchange| exchange.location.as_deref());
+            if let Some(target) = location.and_then(|location| url.https_redirect(location)) {
+                url = target;
+                continue;
+            }
+            if let Some(check) = self.sockets(trace.backend()).await {
+                trace.add_sockets(&check);
+            }
+            if let Some(exchange) = exchange {
+                trace.add_exchange(exchange);
+            }
+            if let Some(test) = trace.connection_test() {
+                trace.add_connection(&test, self.connect(&test).await);
+            }
+            for dependency in trace.suspect_dependencies().into_iter().take(MAX_DEPENDENCIES) {
+                let Some(client) = self.store.service(&dependency.client) else { continue };
+                let source = (client, self.store.representative_task(client));
+                let report = self.trace_service(source, (&dependency.reference.host, None)).await;
+                trace.add_dependency(&report);
+                if report.verdict == Verdict::No {
+                    break;
+                }
+            }
+            return trace.finish((url != *first_url).then_some(first_url));
+        }
+    }
+
+    /// Reads the sockets of `service` on its node, or else inside its task.
+    async fn sockets(&self, service: Option<&Service>) -> Option<SocketCheck> {
+        let service = service?;
+        let query = self.store.socket_query(service, self.at)?;
+        let mut check = read_sockets(self.nodes.clone(), vec![query], false).await.pop()?;
+        if check.listeners.is_err()
+            && let Some(task) = self.store.representative_task(service)
+            && let Ok(output) = self.run(task, TaskProbe::Listeners).await
+        {
+            check.listeners = Ok(output.listeners);
+        }
+        Some(check)
+    }
+
+    async fn connect(&self, test: &ConnectionTest<'_>) -> Result<ProbeOutput, String> {
+        let addresses = test.tasks.iter().map(|(_, address)| *address).collect();
+        let probe = TaskProbe::Connection { host: test.host.clone(), port: test.port, addresses };
+        self.run(test.source, probe).await
+    }
+
+    async fn run(&self, task: &Task, probe: TaskProbe) -> Result<ProbeOutput, String> {
+        let starter = self.starter.ok_or("read-only mode allows no test from inside a task")?;
+        let shell = probe.approve(&starter.grant, task, self.store).map_err(|e| e.to_string())?;
+        let no_shell = || format!("{} has no shell to run a test in", shell.plan().name);
+        run_script(starter, &shell).await?.ok_or_else(no_shell)
+    }
+}

@@ -1,0 +1,515 @@
+//! Traces a request from a published port through Traefik's router to a task.
+
+use std::{cmp::Reverse, collections::BTreeSet};
+
+use super::{ConnectionTest, ReachReport, Step, StepKind, StepState, TargetUrl, Verdict};
+use crate::cluster::{
+    Dependency, Effect, Entrance, EntryPoint, Fault, FaultKind, FaultStage, Node, NodeState, Port,
+    ProbeOutput, Protocol, Proxy, PublishMode, Request, Route, Router, Service, SocketCheck, Store,
+    Topology,
+};
+
+/// The maximum number of hosts that are listed if none matches.
+const MAX_HOSTS: usize = 12;
+
+/// The node and the port that the request is sent to.
+#[derive(Clone, Copy, Debug)]
+pub struct Destination<'s> {
+    pub node: &'s Node,
+    pub port: u16,
+}
+
+/// The result of one GET request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Exchange {
+    /// The status code.
+    pub result: Result<u16, RequestError>,
+    pub location: Option<String>,
+    /// The reason that a browser would reject the server's certificate.
+    pub certificate_error: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RequestError {
+    /// skep could not send the request, for a reason that says nothing about the site.
+    NotSent(String),
+    Refused,
+    /// The connection was accepted, but no response arrived in time.
+    TimedOut,
+    /// The server closed the connection or doesn't speak the protocol.
+    Protocol(String),
+}
+
+/// The steps of a request from outside.
+#[derive(Debug)]
+pub struct UrlTrace<'s> {
+    store: &'s Store,
+    url: &'s TargetUrl,
+    steps: Vec<Step>,
+    /// Steps that have failed only if the response shows that they did.
+    suspects: Vec<Step>,
+    /// The service that receives the request first.
+    front: Option<&'s Service>,
+    destination: Option<Destination<'s>>,
+    route: Option<&'s Route>,
+    /// True if a middleware may respond instead of the service.
+    has_middlewares: bool,
+    /// True if one successful response does not disprove a failed step.
+    may_succeed_wrongly: bool,
+    exchange: Option<Exchange>,
+}
+
+impl<'s> UrlTrace<'s> {
+    /// Checks everything that the store can show.
+    pub fn new(store: &'s Store, url: &'s TargetUrl) -> Self {
+        let mut trace = Self {
+            store,
+            url,
+            steps: Vec::new(),
+            suspects: Vec::new(),
+            front: None,
+            destination: None,
+            route: None,
+            has_middlewares: false,
+            may_succeed_wrongly: false,
+            exchange: None,
+        };
+        let request = Request { host: &url.host, path: url.path() };
+        let routes = store.wiring().routes().iter();
+        let mut routers: Vec<_> =
+            routes.filter_map(|route| Some((route, route.router()?))).collect();
+        routers.retain(|(_, router)| {
+            (router.protocol == Protocol::Http || router.protocol == Protocol::Tcp && url.is_https)
+                && router.matches(request) != Some(false)
+        });
+        routers.sort_by_key(|(_, r)| Reverse((r.matches(request).is_some(), r.priority)));
+        if routers.first().is_some_and(|(_, router)| router.matches(request).is_some()) {
+            routers.retain(|(_, router)| router.matches(request).is_some());
+        }
+        trace.enter(&routers);
+        if let Some(service) = trace.backend().filter(|s| trace.front.is_none_or(|f| f.id != s.id))
+        {
+            trace.steps.push(Step::tasks(StepKind::Tasks, service, store));
+        }
+        trace
+    }
+
+    fn note(&mut self, kind: StepKind, state: StepState, text: String) {
+        self.steps.push(Step::new(kind, state, text));
+    }
+
+    /// Finds the service that receives the request, and follows the request into it.
+    fn enter(&mut self, routers: &[(&'s Route, &'s Router)]) {
+        let (store, number) = (self.store, u32::from(self.url.port()));
+        let published = store.wiring().routes().iter().filter_map(|route| match &route.entrance {
+            Entrance::Port(port) if &*port.protocol == "tcp" => {
+                Some((route, store.service(&route.service)?, port))
+            }
+            _ => None,
+        });
+        let router = routers.first().map(|(_, router)| *router);
+        let proxy = router.and_then(|router| store.service(router.proxy.as_ref()?));
+        let on_port = published.clone().filter(|(.., port)| port.published == number);
+        let is_proxy = |service: &Service| proxy.is_some_and(|proxy| proxy.id == service.id);
+        if let Some((route, front, port)) =
+            on_port.min_by_key(|(_, s, _)| (!is_proxy(s), !s.wants_tasks()))
+        {
+            self.note(
+                StepKind::Entry,
+                StepState::Ok,
+                format!("{} publishes port {number}", front.name),
+            );
+            self.arrive(front, port, routers);
+            if front.wiring.proxy.is_none() {
+                self.route = Some(route);
+                if let Some(router) = router {
+                    let text = format!(
+                        "the request goes to {}, not to router {}",
+                        front.name, router.name
+                    );
+                    self.note(StepKind::Router, StepState::NotTested, text);
+                }
+            }
+            return;
+        }
+        let Some((router, proxy)) = router.zip(proxy) else {
+            self.route = routers.first().map(|(route, _)| *route);
+            return match router {
+                None => self.steps.push(self.no_route()),
+                Some(_) => {
+                    let text = format!("no service publishes port {number}, and none runs Traefik");
+                    self.note(StepKind::Entry, StepState::NotTested, text);
+                }
+            };
+        };
+        if Topology::of(store).uses_host_network(proxy) {
+            self.note(
+                StepKind::Entry,
+                StepState::Ok,
+                format!("{} uses the host network", proxy.name),
+            );
+            let port = Port {
+                protocol: "tcp".into(),
+                target: number,
+                published: number,
+                mode: PublishMode::Host,
+            };
+            return self.arrive(proxy, &port, routers);
+        }
+        // A load balancer in front of the Swarm may forward the standard port to another one.
+        let entry_points =
+            proxy.wiring.proxy.as_ref().and_then(Proxy::entry_points).unwrap_or_default();
+        let serves = |port: &Port| {
+            let mut here = entry_points.iter().filter(|entry| entry.port == Some(port.target));
+            port.target == number
+                || here.any(|entry| router.uses(entry) && router.has_tls == self.url.is_https)
+        };
+        let mut others = published.filter(|(_, service, port)| is_proxy(service) && serves(port));
+        let text = format!("no service publishes port {number}");
+        match others.next() {
+            Some((.., port)) if self.url.explicit_port.is_none() => {
+                let text =
+                    format!("{text}, so skep used port {} of {}", port.published, proxy.name);
+                self.note(StepKind::Entry, StepState::NotTested, text);
+                self.arrive(proxy, port, routers);
+            }
+            other => {
+                let fix = match other {
+                    Some((.., port)) => format!("{} is on port {}.", proxy.name, port.published),
+                    None => format!(
+                        "Publish it on {}, unless a tunnel delivers the requests.",
+                        proxy.name
+                    ),
+                };
+                self.steps.push(Step::failed(StepKind::Entry, text, fix));
+            }
+        }
+    }
+
+    /// Follows the request from `port` into `front`.
+    fn arrive(&mut self, front: &'s Service, port: &Port, routers: &[(&'s Route, &'s Router)]) {
+        let store = self.store;
+        let is_candidate = |node: &&Node| {
+            let runs_here = |task| store.is_serving(task) && task.node.as_ref() == Some(&node.id);
+            node.state == NodeState::Ready
+                && (port.mode != PublishMode::Host || store.tasks_of(&front.id).any(runs_here))
+        };
+        let nodes = store.nodes().filter(is_candidate);
+        let node = nodes.min_by_key(|n| (n.id.as_str() != &*store.info().manager_id, &n.hostname));
+        let kind = if front.wiring.proxy.is_some() { StepKind::Proxy } else { StepKind::Tasks };
+        self.steps.push(Step::tasks(kind, front, store));
+        self.front = Some(front);
+        if self.has_failed() {
+            return;
+        }
+        let number = u16::try_from(port.published).ok();
+        self.destination = node.zip(number).map(|(node, port)| Destination { node, port });
+        let Some(proxy) = &front.wiring.proxy else { return };
+        let entry_points = proxy.entry_points();
+        let entry = entry_points.iter().flatten().find(|entry| entry.port == Some(port.target));
+        if entry.is_none() && entry_points.is_some() {
+            let text =
+                format!("{} has no entry point on the target port {}", front.name, port.target);
+            self.steps.push(Step::failed(
+                StepKind::Entry,
+                text,
+                "Correct the port or the entry point's address.",
+            ));
+        } else if self.url.is_https || entry.is_none_or(|entry| !entry.redirects) {
+            self.choose_router((front, proxy), entry, routers);
+        }
+    }
+
+    /// Finds the router that is meant to serve a request to `entry`, and adds its faults.
+    fn choose_router(
+        &mut self,
+        (front, proxy): (&Service, &Proxy),
+        entry: Option<&EntryPoint>,
+        routers: &[(&'s Route, &'s Router)],
+    ) {
+        let is_https = self.url.is_https;
+        let obstacle = |router: &Router| {
+            let has_tls = router.has_tls || entry.map_or(is_https, |entry| entry.has_tls);
+            if router.proxy.as_ref() != Some(&front.id) {
+                Some(("belongs to another proxy".to_owned(), "Use that proxy's port.".to_owned()))
+            } else if let Some(entry) = entry.filter(|entry| !router.uses(entry)) {
+                let fix = "Add it to the router's entrypoints, or use another scheme or port.";
+                Some((format!("does not use the entry point {}", entry.name), fix.to_owned()))
+            } else if has_tls != is_https {
+                let (scheme, value) = if is_https { ("HTTP", "Set") } else { ("HTTPS", "Remove") };
+                Some((
+                    format!("serves only {scheme}"),
+                    format!("Use {scheme}, or {} its tls label.", value.to_lowercase()),
+                ))
+            } else {
+                None
+            }
+        };
+        let mut usable = routers.iter().filter(|(_, router)| obstacle(router).is_none());
+        let Some(&(route, router)) = usable.next().or(routers.first()) else {
+            self.add_faults(self.store.proxy_faults(front));
+            let step = self.no_route();
+            return self.steps.push(match proxy.may_have_other_routers() {
+                true => Step { state: StepState::NotTested, ..step },
+                false => step,
+            });
+        };
+        self.route = Some(route);
+        self.has_middlewares = router.has_middlewares || entry.is_some_and(|e| e.has_middlewares);
+        self.add_faults(self.store.route_faults(route));
+        let name = |route: &Route| self.store.service(&route.service).map(|s| s.name.to_string());
+        let service = name(route).unwrap_or_default();
+        let fallback = usable.find(|(other, _)| other.service != route.service);
+        self.may_succeed_wrongly |= fallback.is_some();
+        if self.has_failed() {
+            return;
+        }
+        if let Some((text, fix)) = obstacle(router) {
+            self.route = None;
+            return self.suspects.push(Step::failed(
+                StepKind::Router,
+                format!("router {} {text}", router.name),
+                fix,
+            ));
+        }
+        let step = match fallback.filter(|(_, other)| other.priority == router.priority) {
+            Some((other, _)) => {
+                let other = name(other).unwrap_or_default();
+                let text = format!(
+                    "routers of both {service} and {other} match, and only one gets the requests"
+                );
+                Step {
+                    state: StepState::Warning,
+                    ..Step::failed(StepKind::Router, text, "Change one rule, or set a priority.")
+                }
+            }
+            None => Step::new(
+                StepKind::Router,
+                StepState::Ok,
+                format!("router {} leads to {service}", router.name),
+            ),
+        };
+        self.steps.push(step);
+    }
+
+    fn add_faults(&mut self, faults: Vec<Fault>) {
+        for fault in faults {
+            let step = Step::from_fault(&fault);
+            match (fault.effect, &fault.kind) {
+                (Effect::Uncertain, _) => self.suspects.push(step),
+                (_, FaultKind::UnknownResolver { .. }) => {
+                    self.steps.push(Step {
+                        kind: StepKind::Certificate,
+                        state: StepState::Warning,
+                        ..step
+                    });
+                }
+                (effect, _) => {
+                    self.may_succeed_wrongly |= effect == Effect::Degraded;
+                    self.steps.push(step);
+                }
+            }
+        }
+    }
+
+    /// Returns the step for a URL that no router matches.
+    fn no_route(&self) -> Step {
+        let routers = self.store.wiring().routes().iter().filter_map(Route::router);
+        let mut sites = BTreeSet::new();
+        for router in routers {
+            let path = router.path().unwrap_or_default();
+            sites.extend(
+                router
+                    .hosts()
+                    .into_iter()
+                    .map(|host| (host != self.url.host, format!("{host}{path}"))),
+            );
+        }
+        let mut listed: Vec<String> =
+            sites.iter().take(MAX_HOSTS).map(|(_, site)| site.clone()).collect();
+        listed.extend(
+            (sites.len() > MAX_HOSTS).then(|| format!("and {} more", sites.len() - MAX_HOSTS)),
+        );
+        let fix = match listed.is_empty() {
+            true => {
+                "No service has a Traefik router. skep routes lists the published ports.".into()
+            }
+            false => format!("These exist: {}.", listed.join(", ")),
+        };
+        let text = format!(
+            "no router in the services' labels matches {}{}",
+            self.url.host,
+            self.url.path()
+        );
+        Step::failed(StepKind::Router, text, fix)
+    }
+
+    fn has_failed(&self) -> bool {
+        self.steps.iter().any(Step::has_failed)
+    }
+
+    /// Returns the service that is meant to respond.
+    pub fn backend(&self) -> Option<&'s Service> {
+        self.store.service(&self.route?.service)
+    }
+
+    /// Adds the sockets of the [`Self::backend`].
+    pub fn add_sockets(&mut self, check: &SocketCheck) {
+        if let (Some(route), Some(service)) = (self.route, self.backend())
+            && let Some(port) = route.tcp_port()
+        {
+            self.steps.push(Step::socket(service, port, check, check.route_fault(route)));
+        }
+    }
+
+    pub fn destination(&self) -> Option<Destination<'s>> {
+        self.destination
+    }
+
+    /// Adds the result of the request, which decides which suspects have really failed.
+    pub fn add_exchange(&mut self, exchange: Exchange) {
+        self.exchange = Some(exchange);
+        let (is_not_found, is_gateway_error) =
+            (self.status() == Some(404), self.is_gateway_error());
+        if self.has_failed() {
+            return;
+        }
+        for suspect in std::mem::take(&mut self.suspects) {
+            if is_not_found || is_gateway_error && suspect.kind == StepKind::Network {
+                self.steps.push(suspect);
+            }
+        }
+    }
+
+    fn status(&self) -> Option<u16> {
+        self.exchange.as_ref()?.result.clone().ok()
+    }
+
+    fn has_timed_out(&self) -> bool {
+        self.exchange.as_ref().is_some_and(|e| e.result == Err(RequestError::TimedOut))
+    }
+
+    /// Returns true if the response suggests that the proxy could not connect to a task.
+    fn is_gateway_error(&self) -> bool {
+        matches!(self.status(), Some(502 | 504)) || self.has_timed_out()
+    }
+
+    /// Returns a connection from the proxy to the tasks, if that may explain the response.
+    pub fn connection_test(&self) -> Option<ConnectionTest<'s>> {
+        let route = self.route.filter(|_| self.is_gateway_error() && !self.has_failed())?;
+        let port = u16::try_from(route.router().and(route.tcp_port())?).ok();
+        let source = self.store.representative_task(self.front?)?;
+        let test = ConnectionTest::new(self.store, source, self.backend(), (String::new(), port));
+        Some(ConnectionTest { host: test.tasks.first()?.1.to_string(), ..test })
+    }
+
+    pub fn add_connection(
+        &mut self,
+        test: &ConnectionTest<'_>,
+        output: Result<ProbeOutput, String>,
+    ) {
+        self.steps.push(test.step(self.store, output));
+    }
+
+    /// Returns the backend's dependencies, if one of them may explain the response.
+    pub fn suspect_dependencies(&self) -> Vec<&'s Dependency> {
+        let is_error = self.status().is_some_and(|status| status >= 500) || self.has_timed_out();
+        let route = self.route.filter(|_| is_error && !self.has_failed());
+        route.into_iter().flat_map(|r| self.store.wiring().dependencies_of(&r.service)).collect()
+    }
+
+    /// Adds the result of tracing one of [`Self::suspect_dependencies`].
+    pub fn add_dependency(&mut self, report: &ReachReport) {
+        let step = report.decisive_step().cloned();
+        self.steps.extend(step.map(|step| Step { kind: StepKind::Dependency, ..step }));
+    }
+
+    /// Completes the trace. `redirected_from` is the URL that redirected to this one.
+    pub fn finish(mut self, redirected_from: Option<&TargetUrl>) -> ReachReport {
+        if let Some(from) = redirected_from {
+            let text = format!("{from} redirects to {}", self.url);
+            self.steps.insert(0, Step::new(StepKind::Redirect, StepState::Ok, text));
+        }
+        if !self.steps.iter().any(|step| step.kind == StepKind::Dependency) {
+            let wiring = self.store.wiring();
+            let dependencies =
+                self.route.into_iter().flat_map(|r| wiring.dependencies_of(&r.service));
+            let faults = dependencies.filter_map(|dependency| dependency.fault.as_ref());
+            self.steps.extend(faults.filter(|fault| fault.stage() == FaultStage::Name).map(
+                |fault| Step {
+                    kind: StepKind::Dependency,
+                    state: StepState::Warning,
+                    ..Step::from_fault(fault)
+                },
+            ));
+        }
+        let is_explained = self.has_failed();
+        // A request to another port or service says little about the URL.
+        let is_detour = self.steps.iter().any(|step| {
+            step.state == StepState::NotTested
+                && (step.kind == StepKind::Entry
+                    || step.kind == StepKind::Router && self.route.is_some())
+        });
+        let mut verdict = if is_explained { Verdict::No } else { Verdict::NotFullyTested };
+        if let (Some(exchange), Some(destination)) = (self.exchange.take(), self.destination) {
+            let mut request = self.request_step(&exchange, destination);
+            self.steps.extend(exchange.certificate_error.map(|error| Step {
+                fix: "Browsers will show a warning.".into(),
+                ..Step::new(StepKind::Certificate, StepState::Warning, error)
+            }));
+            match (request.state, is_explained) {
+                (StepState::Ok, false) if !is_detour => verdict = Verdict::Yes,
+                (StepState::Ok, true) if !self.may_succeed_wrongly => {
+                    request.text += ", although a step has failed";
+                    request.fix =
+                        "Traefik may not have read the last change yet. Try again.".into();
+                    (request.state, verdict) = (StepState::NotTested, Verdict::NotFullyTested);
+                }
+                (StepState::NotTested, true) if exchange.result.is_ok() => {
+                    (request.state, request.fix) = (StepState::Failed, String::new());
+                }
+                (StepState::Failed, _) => verdict = Verdict::No,
+                _ => {}
+            }
+            self.steps.push(request);
+        }
+        ReachReport { verdict, steps: self.steps }
+    }
+
+    fn request_step(
+        &self,
+        exchange: &Exchange,
+        Destination { node, port }: Destination<'_>,
+    ) -> Step {
+        let (kind, place) = (StepKind::Request, format!("{}:{port}", node.hostname));
+        let front = self.front.map_or("the server", |service| &service.name);
+        let backend = self.backend().map_or(front, |service| &service.name);
+        let status = match &exchange.result {
+            Ok(status) => *status,
+            Err(RequestError::NotSent(reason)) => {
+                return Step::new(kind, StepState::NotTested, reason);
+            }
+            Err(error) => {
+                let text = match error {
+                    RequestError::Refused => format!("{place} refused the connection"),
+                    RequestError::Protocol(reason) => {
+                        format!("{place} sent no valid response ({reason})")
+                    }
+                    _ => format!("{place} accepted the connection, but did not respond"),
+                };
+                let fix = format!("See the logs of {backend}, and run skep network check --probe.");
+                return Step::failed(kind, text, fix);
+            }
+        };
+        let text = format!("GET {} through {place} returned {status}", self.url);
+        match status {
+            502 | 504 => Step::failed(kind, text, format!("Check the scheme that {front} uses for {backend}, and their logs.")),
+            500.. => Step::failed(kind, text, format!("See the logs of {backend}.")),
+            _ if status >= 400 || status >= 300 && (self.has_middlewares || self.route.is_none()) => Step {
+                fix: "The proxy or a middleware may have sent that response. Try a path that returns 200.".into(),
+                ..Step::new(kind, StepState::NotTested, text)
+            },
+            _ => Step::new(kind, StepState::Ok, text),
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Rules for the faults between services: broken routes, and names that don't lead to their server.
+
+use std::collections::BTreeMap;
+
+use super::exits::exit_code;
+use crate::{
+    cluster::{Effect, Fault, FaultStage, Route, Service, ServiceId, Subject},
+    text::name_list,
+    triage::{Context, Onset, Remedy, ServiceContext, Severity, rule::Finding},
+};
+
+/// Reports the services with a router that serves no request.
+pub fn route_broken(cx: &Context<'_>) -> Vec<Finding> {
+    route_findings(cx, Effect::Down, Severity::Critical, ("is down", "are down"))
+}
+
+/// Reports the services with a router that fails or misdirects some requests.
+pub fn route_degraded(cx: &Context<'_>) -> Vec<Finding> {
+    route_findings(cx, Effect::Degraded, Severity::Warning, ("is unreliable", "are unreliable"))
+}
+
+fn route_findings(
+    cx: &Context<'_>,
+    effect: Effect,
+    severity: Severity,
+    (singular, plural): (&str, &str),
+) -> Vec<Finding> {
+    let mut by_service: BTreeMap<&ServiceId, Vec<(&Route, &Fault)>> = BTreeMap::new();
+    for route in cx.store.wiring().routes() {
+        if let Some(fault) = route.faults.first().filter(|fault| fault.effect == effect) {
+            by_service.entry(&fault.service).or_default().push((route, fault));
+        }
+    }
+    let finding = |routes: Vec<(&Route, &Fault)>| {
+        let mut sites: Vec<String> = routes.iter().map(|(route, _)| route.address()).collect();
+        sites.dedup();
+        let state = if sites.len() == 1 { singular } else { plural };
+        let summary = format!("{} {state}", name_list(sites.iter().map(String::as_str)));
+        let mut finding = fault_finding(severity, &summary, routes[0].1);
+        for (route, fault) in routes.iter().filter(|(_, fault)| *fault != routes[0].1).take(5) {
+            finding = finding.fact(None, format!("{}: {}", route.address(), fault.cause()));
+        }
+        finding
+    };
+    by_service.into_values().map(finding).collect()
+}
+
+/// Reports a Traefik service that can't list the Swarm's services.
+pub fn proxy_broken(cx: &Context<'_>) -> Vec<Finding> {
+    let finding = |proxy: &Service| {
+        let faults = cx.store.proxy_faults(proxy).into_iter().filter(Fault::is_certain);
+        let fault = faults.max_by_key(|fault| fault.effect)?;
+        let (severity, summary) = match fault.effect {
+            Effect::Down => (Severity::Critical, "has no routes"),
+            _ => (Severity::Warning, "has no routes on some nodes"),
+        };
+        let mut finding = fault_finding(severity, &format!("{} {summary}", proxy.name), &fault);
+        if let Some(affected) = cx.store.affected_by([&proxy.id]) {
+            finding.explanation += &format!(" This affects {affected}.");
+        }
+        Some(finding.brief(format!(" {summary}")))
+    };
+    cx.store
+        .services()
+        .filter(|service| service.wiring.proxy.is_some())
+        .filter_map(finding)
+        .collect()
+}
+
+/// Reports the clients whose connections may reach the wrong service.
+pub fn name_ambiguous(cx: &Context<'_>) -> Vec<Finding> {
+    let faults = cx.store.wiring().dependencies().iter().filter_map(|d| d.fault.as_ref());
+    let mut faults: Vec<&Fault> =
+        faults.filter(|fault| fault.stage() == FaultStage::Name).collect();
+    faults.retain(|fault| cx.store.service(&fault.service).is_some_and(Service::wants_tasks));
+    faults.dedup_by_key(|fault| fault.service.clone());
+    let finding = |fault: &Fault| {
+        let finding = Finding::warning(fault.cause(), Onset::Unknown)
+            .brief(" may connect to the wrong service")
+            .explanation(format!("Its connections may reach the wrong service. {}", fault.fix()));
+        finding
+            .about(Subject::Service(fault.service.clone()))
+            .remedy(Remedy::Update, "change the name that it uses")
+    };
+    faults.into_iter().map(finding).collect()
+}
+
+/// Explains the failures of a client with a host name that it can't resolve.
+pub fn dependency_unreachable(s: &ServiceContext<'_>) -> Option<Finding> {
+    let exit = exit_code(s)?;
+    let fault = unresolvable(s.cx, s.service)?;
+    let explanation =
+        format!("The process can't resolve that name, if it needs it. {}", fault.fix());
+    let finding = Finding { message: format!("{}; {}", exit.message, fault.cause()), ..exit };
+    Some(finding.explanation(explanation).remedy(Remedy::Update, "change the networks"))
+}
+
+/// Reports a host name that a service can't resolve. This is only advice, because a shared env file
+/// gives the name to services that never use it.
+pub fn dependency_unattached(cx: &Context<'_>) -> Vec<Finding> {
+    let finding = |service: &Service| {
+        let fault = unresolvable(cx, service).filter(|_| service.wants_tasks())?;
+        let explanation =
+            format!("This is harmless if the service never uses the name. {}", fault.fix());
+        let finding = Finding::advice(fault.cause()).explanation(explanation);
+        Some(
+            finding
+                .about(Subject::Service(service.id.clone()))
+                .remedy(Remedy::Update, "change the networks"),
+        )
+    };
+    cx.store.services().filter(|s| !s.wiring.references.is_empty()).filter_map(finding).collect()
+}
+
+fn unresolvable<'a>(cx: &Context<'a>, client: &'a Service) -> Option<&'a Fault> {
+    let mut dependencies = cx.store.wiring().dependencies_of(&client.id);
+    dependencies.find(|dependency| !dependency.connects())?.fault.as_ref()
+}
+
+fn fault_finding(severity: Severity, summary: &str, fault: &Fault) -> Finding {
+    Finding::new(severity, format!("{summary}: {}", fault.cause()), Onset::Unknown)
+        .brief(format!(": {summary}"))
+        .about(Subject::Service(fault.service.clone()))
+        .explanation(fault.fix())
+        .remedy(Remedy::Edit, "change the spec")
+}
