@@ -31,6 +31,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: chmod 1777 /tmp && apt-get update && apt-get install --yes kmod
+      - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run swarm
   targets:
     strategy:

@@ -45,7 +45,10 @@ use std::{
 
 use ratatui::{Terminal, backend::CrosstermBackend};
 use skep::{
-    cluster::{Delta, ListId, ListScope, NodeState, Store, Task, TaskState},
+    cluster::{
+        ContainerWiring, Delta, ListId, ListScope, NodeState, Store, Task, TaskState, Topology,
+        Wiring,
+    },
     engine::TaskReader,
     triage::{Thresholds, Triage, problems},
     ui::draw,
@@ -197,12 +200,30 @@ fn triage() {
     for n in 0..4_997 {
         c = c.node(&format!("node-{n:04}"));
     }
+    c = c.network("back", "10.0.0.0/8");
+    // Traefik routes to every service, and each of them names the previous one.
     for s in 0..2_000 {
         c = c.service(&format!("stack_svc{s:04}"), 50);
+        let container = match s {
+            0 => {
+                serde_json::json!({ "Image": "traefik:v3.7", "Args": ["--providers.swarm.endpoint=tcp://api:2375"] })
+            }
+            _ => serde_json::json!({ "Env": [format!("API_URL=http://stack_svc{:04}", s - 1)] }),
+        };
+        c.last().wiring = ContainerWiring::read(&container).into();
+        c.last().labels = vec![
+            (
+                format!("traefik.http.routers.r{s}.rule").into(),
+                format!("Host(`{s}.example`)").into(),
+            ),
+            (format!("traefik.http.services.s{s}.loadbalancer.server.port").into(), "80".into()),
+        ];
     }
     let mut store = c.store();
     let thresholds = Thresholds::default();
     let full_evaluation = median(5, || {
+        // The store caches the wiring, so derive it again as a spec change would.
+        black_box(Wiring::new(&Topology::of(&store)));
         black_box(problems(&store, NOW, &thresholds));
     });
     let detail = format!("{:.0} ms", ms(full_evaluation));

@@ -73,3 +73,4 @@ mod updates;
 mod usage;
 mod volume_archives;
 mod watcher;
+mod wiring;

@@ -87,7 +87,7 @@ fn slot_left_by_a_scale_down_is_not_given_up() {
         "",
         300,
     );
-    assert!(c.services[0].idle_slots(c.tasks.iter()).is_empty());
+    assert!(c.services[0].idle_slots(c.tasks.iter(), &c.store()).is_empty());
 }
 
 #[test]

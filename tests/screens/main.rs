@@ -38,6 +38,7 @@ mod plans;
 mod problem_order;
 mod registries;
 mod rollouts;
+mod routes;
 mod shell;
 mod silences;
 mod small_screen;

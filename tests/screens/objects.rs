@@ -247,25 +247,6 @@ fn leaving_a_stack_clears_the_service_filter() {
     assert!(screen.contains("not used by any service"), "{screen}");
 }
 
-#[test]
-fn reach_page_shows_whether_one_service_can_reach_another() {
-    let mut cluster = objects();
-    let proxy = cluster.services.iter_mut().find(|s| &*s.name == "edge_proxy").unwrap();
-    proxy.vips.push((NetworkId::from("id-of-back"), "10.0.1.5/24".into()));
-    let isolated = cluster.services.iter_mut().find(|s| &*s.name == "shop_db").unwrap();
-    isolated.networks.clear();
-    let mut driver = Driver::new(&cluster, false);
-    // Each Enter completes one name.
-    driver.keys(":reach shop_w<enter>edge<enter>");
-    insta::assert_snapshot!("reach", driver.screen(100, 40));
-    driver.keys("<esc>:reach shop_web shop_db<enter>");
-    let screen = driver.screen(100, 40);
-    assert!(screen.contains("no shared network"), "{screen}");
-    driver.keys("<esc>:reach shop_web nobody<enter>");
-    let screen = driver.screen(100, 40);
-    assert!(screen.contains("No such service: nobody"), "{screen}");
-}
-
 /// Filters also match attributes that have no column.
 #[test]
 fn object_filter_matches_any_attribute() {
@@ -370,22 +351,6 @@ fn logs_of_marked_configs_cover_all_services_that_use_them() {
         _ => None,
     });
     assert_eq!(requests, Some(7), "expected the tasks of shop_web and shop_db");
-}
-
-/// Published ports are irrelevant on the host network.
-#[test]
-fn host_network_service_is_reachable_at_its_node_addresses() {
-    let mut cluster = objects().network("hostnet", "");
-    let network = cluster.networks.last_mut().unwrap();
-    network.driver = "host".into();
-    network.scope = "local".into();
-    let service = cluster.services.iter_mut().find(|s| &*s.name == "shop_db").unwrap();
-    service.networks = [NetworkId::from("id-of-hostnet")].into();
-    let mut driver = Driver::new(&cluster, false);
-    driver.keys(":reach shop_web shop_db<enter>");
-    let screen = driver.screen(120, 40);
-    assert!(screen.contains("by node address"), "{screen}");
-    assert!(!screen.contains("unreachable"), "{screen}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{HostReference, Protocol};
+use super::{HostReference, Origin, Protocol};
 use crate::{
     cluster::{Service, ServiceId},
     text::name_list,
@@ -248,6 +248,9 @@ impl Fault {
             }
             K::ArbitraryNetwork { shared, .. } => {
                 format!("Traefik picks any network of {service}, but can use only {shared}")
+            }
+            K::NoSharedNetwork { reference, server } if reference.origin == Origin::Query => {
+                format!("{service} shares no network with {server}")
             }
             K::NoSharedNetwork { reference, server } => {
                 format!("{service} uses {reference}, but shares no network with {server}")

@@ -51,6 +51,7 @@ pub const TOPICS: &[Topic] = topics! {
     "Finding problems": {
         "rules" => "The problems that skep detects",
         "logs" => "Reading, searching and saving logs",
+        "routes" | "reach" | "traefik" => "Why a request fails although every task runs",
         "usage" => "CPU and memory, skep top and Prometheus",
         "nodes" => "Node access, host metrics and containers",
         "networks" => "Diagnosing overlay networks",

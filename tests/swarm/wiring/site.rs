@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::{
     lab::{Lab, wait},
+    node_reach,
     reach::Ssh,
 };
 
@@ -55,7 +56,7 @@ pub fn stack(services: Value) -> Value {
 }
 
 impl Stacks {
-    fn new() -> Self {
+    fn new(lab: &Lab) -> Self {
         let path = std::env::var_os("PATH").unwrap();
         let program =
             std::env::split_paths(&path).map(|dir| dir.join("traefik")).find(|p| p.exists());
@@ -73,7 +74,7 @@ impl Stacks {
         ]);
         traefik["ports"] = json!([port(80), port(443)]);
         traefik["volumes"] = json!([
-            "/run/docker.sock:/var/run/docker.sock:ro",
+            format!("{}:/var/run/docker.sock:ro", lab.path("{{.Node.Hostname}}.sock").display()),
             format!("{}:/traefik:ro", program.display()),
         ]);
         traefik["deploy"]["placement"] = json!({ "constraints": ["node.role==manager"] });
@@ -116,11 +117,15 @@ pub struct Site<'l> {
 impl<'l> Site<'l> {
     pub fn start(lab: &'l Lab) -> Self {
         build_images(lab);
+        for node in [1, 2] {
+            let socket = lab.path(&format!("n{node}/docker.sock"));
+            std::os::unix::fs::symlink(socket, lab.path(&format!("node{node}.sock"))).unwrap();
+        }
         lab.docker(1, &["network", "create", "--driver=overlay", "edge"]);
         let marker = "service create -d --no-resolve-image --name marker --network edge \
                       --endpoint-mode dnsrr app httpd -f -p 8080 -h /www";
         lab.docker(1, &Vec::from_iter(marker.split_whitespace()));
-        let original = Stacks::new();
+        let original = Stacks::new(lab);
         let stacks = Stacks { edge: Value::Null, shop: Value::Null, ..original.clone() };
         Self { lab, ssh: Ssh::new(&[lab]), original, stacks, polls: 0 }
     }
@@ -206,8 +211,8 @@ impl<'l> Site<'l> {
     }
 
     fn skep(&self, args: &[&str]) -> (i32, String) {
-        let endpoint = format!("ssh://root@{}", self.lab.address(1));
-        self.ssh.skep(&[&["-H", &endpoint], args].concat())
+        let config = node_reach::config(&self.ssh, self.lab, "", &[]);
+        self.ssh.skep(&[&["--config", &config, "-H", &self.lab.ssh_endpoint(1)], args].concat())
     }
 
     pub fn skep_json(&self, args: &[&str]) -> (i32, Value) {

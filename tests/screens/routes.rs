@@ -1,0 +1,92 @@
+//! Tests the Routes view and the page of `reach`.
+
+use serde_json::json;
+use skep::{
+    cluster::{ContainerWiring, NetworkId, SocketCheck},
+    session::{Command, Event},
+    triage::reach::{Exchange, ReachQuery, UrlTrace},
+    ui::Effect,
+};
+
+use crate::{
+    cluster_fixture::{Cluster, cluster},
+    driver::Driver,
+};
+
+/// Returns a shop behind Traefik, and a blog that is not on Traefik's network.
+fn sites() -> Cluster {
+    let mut c =
+        cluster().manager("m1").network("back", "10.0.1.0/24").network("blog", "10.0.2.0/24");
+    c = c.service("edge_traefik", 1).port(80);
+    let flags = ["--providers.swarm.endpoint=tcp://socket:2375"];
+    c.last().wiring =
+        ContainerWiring::read(&json!({ "Image": "traefik:v3.7", "Args": flags })).into();
+    for (stack, network) in [("shop", "id-of-back"), ("blog", "id-of-blog")] {
+        c = c.service(&format!("{stack}_web"), 2);
+        c.last().networks = vec![NetworkId::from(network)];
+        c.last().labels = vec![
+            (
+                format!("traefik.http.routers.{stack}.rule").into(),
+                format!("Host(`{stack}.example`)").into(),
+            ),
+            (format!("traefik.http.services.{stack}.loadbalancer.server.port").into(), "80".into()),
+        ];
+    }
+    c
+}
+
+fn last_command<T>(driver: &Driver, select: impl Fn(&Command) -> Option<T>) -> T {
+    let selected = |effect: &Effect| match effect {
+        Effect::Session(_, command) => select(command),
+        _ => None,
+    };
+    driver.effects.iter().rev().find_map(selected).unwrap()
+}
+
+#[test]
+fn routes_show_faults_first_and_enter_traces_the_selected_site() {
+    let c = sites();
+    let mut driver = Driver::new(&c, true);
+    driver.keys(":routes<enter>");
+    let (token, queries) = last_command(&driver, |command| match command {
+        Command::ReadSockets { token, queries, .. } => Some((*token, queries.clone())),
+        _ => None,
+    });
+    let listeners = Ok(vec!["0.0.0.0:80".parse().unwrap()]);
+    let checks =
+        queries.into_iter().map(|query| SocketCheck { query, listeners: listeners.clone() });
+    driver.send(Event::Sockets(token, checks.collect()));
+    insta::assert_snapshot!("routes", driver.screen(80, 24));
+
+    driver.keys("<enter>");
+    let (token, url) = last_command(&driver, |command| match command {
+        Command::Reach(token, query) => match &**query {
+            ReachQuery::Url(url) => Some((*token, url.clone())),
+            ReachQuery::Service { .. } => None,
+        },
+        _ => None,
+    });
+    let store = c.store();
+    let mut trace = UrlTrace::new(&store, &url);
+    trace.add_exchange(Exchange { result: Ok(504), location: None, certificate_error: None });
+    driver.send(Event::Reached(token, Ok(trace.finish(None))));
+    insta::assert_snapshot!("reach", driver.screen(80, 24));
+}
+
+#[test]
+fn palette_completes_service_names_and_passes_other_hosts_unchanged() {
+    let mut driver = Driver::new(&sites(), false);
+    for (keys, arguments) in [
+        // Each Enter completes one name.
+        (":reach shop_w<enter>edge<enter>", &["shop_web", "edge_traefik"][..]),
+        ("<esc>:reach shop_web db:5432<enter>", &["shop_web", "db:5432"]),
+        ("<esc>:reach https://shop.example/a<enter>", &["https://shop.example/a"]),
+    ] {
+        driver.keys(keys);
+        let query = last_command(&driver, |command| match command {
+            Command::Reach(_, query) => Some((**query).clone()),
+            _ => None,
+        });
+        assert_eq!(Ok(query), ReachQuery::parse(arguments));
+    }
+}
