@@ -174,6 +174,12 @@ fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
     let updating = |c: Cluster| c.update(UpdateState::Updating, "update in progress");
     vec![
         (RuleId::QuorumLost, with(healthy_cluster(), |c| { set_reachability(c, 1, Reachability::Unreachable); set_reachability(c, 2, Reachability::Unreachable); }).into(), "1 of 3 managers reachable, 2 needed (lost: m2, m3)"),
+        (RuleId::ProxyBroken, crate::wiring::rule_scenario(RuleId::ProxyBroken).into(), "swarmMode"),
+        (RuleId::RouteBroken, crate::wiring::rule_scenario(RuleId::RouteBroken).into(), "shop.example"),
+        (RuleId::RouteDegraded, crate::wiring::rule_scenario(RuleId::RouteDegraded).into(), "shop.example"),
+        (RuleId::NameAmbiguous, crate::wiring::rule_scenario(RuleId::NameAmbiguous).into(), "shop_db, staging_db"),
+        (RuleId::DependencyUnreachable, crate::wiring::rule_scenario(RuleId::DependencyUnreachable).into(), "db (DB_HOST)"),
+        (RuleId::DependencyUnattached, crate::wiring::rule_scenario(RuleId::DependencyUnattached).into(), "db (DB_HOST)"),
         (RuleId::MemoryNearLimit, usage::rule_scenario().into(), "95% of its 100 MiB memory limit"),
         (RuleId::NodeDiskFilling, usage::rule_scenario().into(), "runs out of disk space in about 3h"),
         (RuleId::OomRepeated, crate::hosts::killed_at(&[250, 170, 100]).into(), "3 times in 2h"),

@@ -101,6 +101,29 @@ fn swarm(specs: &[Value]) -> Cluster {
     c
 }
 
+/// Returns a Swarm in which `rule` fires.
+pub fn rule_scenario(rule: RuleId) -> Cluster {
+    let api = client("shop_api", &["proxy"], "DB_HOST=db");
+    match rule {
+        RuleId::ProxyBroken => swarm(&[traefik("v3.0", &["--providers.docker.swarmMode"])]),
+        RuleId::RouteBroken => swarm(&[traefik_3(), site("shop_web", &["shop_back"], "web")]),
+        RuleId::RouteDegraded => {
+            swarm(&[traefik_3(), site("shop_web", &["proxy", "shop_back"], "web")])
+        }
+        RuleId::NameAmbiguous => {
+            swarm(&[api, spec("shop_db", &["proxy"]), spec("staging_db", &["proxy"])])
+        }
+        RuleId::DependencyUnreachable => {
+            let mut c = swarm(&[spec("shop_db", &["shop_back"]), api]);
+            c.tasks.pop();
+            [10, 20, 30]
+                .iter()
+                .fold(c, |c, age| c.task(1, TaskState::Failed, "task: non-zero exit (1)", *age))
+        }
+        _ => swarm(&[spec("shop_db", &["shop_back"]), api]),
+    }
+}
+
 fn route_faults(store: &Store) -> Vec<(&'static str, Effect)> {
     let faults = store.wiring().routes().iter().flat_map(|route| store.route_faults(route));
     faults.map(|fault| (fault.id(), fault.effect)).collect()
@@ -338,8 +361,8 @@ fn deploy_warns_about_faults_that_it_causes_in_another_stack() {
     let new = [site("staging_web", &["proxy"], "web"), spec("staging_db", &["proxy"])];
     let expected = [
         ("shop_web".into(), "name-conflict", Severity::Danger),
-        ("staging_web".into(), "name-conflict", Severity::Caution),
         ("shop_api".into(), "ambiguous-name", Severity::Danger),
+        ("staging_web".into(), "name-conflict", Severity::Caution),
     ];
     assert_eq!(deploy_faults(&running, &new, ""), expected);
     let already_broken = [&running[..], &new].concat();
@@ -411,6 +434,7 @@ fn task_that_exited_zero_is_down_only_with_evidence_of_a_server() {
         Arc::make_mut(&mut task.spec).restart.condition = RestartCondition::OnFailure;
         (task.state, task.desired) = (TaskState::Complete, TaskState::Shutdown);
         (task.created, task.since) = (Some(ago(days * 86_400 + 700)), Some(ago(600)));
+        task.updated = task.since;
         let rules: Vec<RuleId> = alerts(&c.store()).into_iter().map(|(rule, ..)| rule).collect();
         assert_eq!(
             rules,

@@ -398,7 +398,7 @@ fn unreadable_lists_are_shown_as_unknown_not_empty() {
     driver.advance_secs(1);
     let screen = driver.screen(80, 24);
     let unknown = screen.lines().filter(|line| line.starts_with('│') && line.contains("  ?  "));
-    assert_eq!(unknown.count(), 10, "{screen}");
+    assert_eq!(unknown.count(), 11, "{screen}");
     driver.keys("w");
     let screen = driver.screen(120, 40);
     assert!(!screen.contains("0/0"), "{screen}");

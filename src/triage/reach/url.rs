@@ -468,7 +468,8 @@ impl<'s> UrlTrace<'s> {
                 (StepState::NotTested, true) if exchange.result.is_ok() => {
                     (request.state, request.fix) = (StepState::Failed, String::new());
                 }
-                (StepState::Failed, _) => verdict = Verdict::No,
+                (StepState::Failed, true) => request.fix.clear(),
+                (StepState::Failed, false) => verdict = Verdict::No,
                 _ => {}
             }
             self.steps.push(request);

@@ -236,7 +236,8 @@ fn build_images(lab: &Lab) {
         for (archive, change, image) in [
             ("db.tar", "USER app", "db"),
             ("app.tar", "USER root", "app"),
-            ("app.tar", r#"ENTRYPOINT ["/traefik"]"#, "traefik:v3.7.1"),
+            // Traefik needs the dynamic loader, which this archive has.
+            ("db.tar", r#"ENTRYPOINT ["/traefik"]"#, "traefik:v3.7.1"),
         ] {
             lab.docker(
                 node,
