@@ -235,7 +235,7 @@ fn build_images(lab: &Lab) {
     for node in [1, 2] {
         for (archive, change, image) in [
             ("db.tar", "USER app", "db"),
-            ("app.tar", "USER root", "app"),
+            ("app.tar", "USER 0", "app"),
             // Traefik needs the dynamic loader, which this archive has.
             ("db.tar", r#"ENTRYPOINT ["/traefik"]"#, "traefik:v3.7.1"),
         ] {
