@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{NodeId, NodeSurvey, Store, StoredImage, SurveyQuery, Task, reference_key};
+use super::{NodeId, NodeSurvey, Platform, Store, StoredImage, SurveyQuery, Task, reference_key};
 use crate::text::name_list;
 
 /// The lookups that a plan needs.
@@ -16,6 +16,10 @@ pub struct NodeQuery {
     pub nodes: BTreeSet<NodeId>,
     /// The images that some of those nodes must have or be able to pull.
     pub images: BTreeMap<Arc<str>, ImageNeed>,
+    /// The host paths that must exist on each node.
+    pub paths: BTreeMap<NodeId, BTreeSet<Arc<str>>>,
+    /// The images whose platform and user are read on each node that has them.
+    pub inspections: BTreeMap<NodeId, BTreeSet<Arc<str>>>,
     /// What a backup, a restore, a move or an image copy needs to know.
     pub survey: Option<SurveyQuery>,
 }
@@ -46,6 +50,12 @@ pub struct NodeContents {
     pub volumes: BTreeSet<Arc<str>>,
     /// The containers by ID, including stopped ones.
     pub containers: HashMap<Arc<str>, ContainerStorage>,
+    /// Whether each requested host path exists. A path that could not be checked has no entry.
+    pub paths: BTreeMap<Arc<str>, bool>,
+    /// The platform of each inspected image.
+    pub image_platforms: BTreeMap<Arc<str>, Platform>,
+    /// The `USER` of each inspected image. Empty means root.
+    pub image_users: BTreeMap<Arc<str>, Arc<str>>,
 }
 
 /// The image and the volumes of one container.
@@ -70,10 +80,28 @@ impl NodeQuery {
         self.nodes.is_empty() && self.survey.is_none()
     }
 
+    /// Requests whether `path` exists on `node`.
+    pub fn add_path(&mut self, node: &NodeId, path: &str) {
+        self.nodes.insert(node.clone());
+        self.paths.entry(node.clone()).or_default().insert(path.into());
+    }
+
+    /// Requests the platform and the user of `image` on `node`.
+    pub fn add_inspection(&mut self, node: &NodeId, image: &Arc<str>) {
+        self.nodes.insert(node.clone());
+        self.inspections.entry(node.clone()).or_default().insert(Arc::clone(image));
+    }
+
     /// Adds the lookups of `other`.
     pub fn merge(&mut self, other: Self) {
         self.nodes.extend(other.nodes);
         self.survey = self.survey.take().or(other.survey);
+        for (node, paths) in other.paths {
+            self.paths.entry(node).or_default().extend(paths);
+        }
+        for (node, images) in other.inspections {
+            self.inspections.entry(node).or_default().extend(images);
+        }
         for (image, need) in other.images {
             let merged = self.images.entry(image).or_default();
             merged.nodes.extend(need.nodes);
@@ -85,13 +113,18 @@ impl NodeQuery {
     pub fn describe_gaps(&self, store: &Store) -> Option<String> {
         let facts = store.node_facts();
         let unread = self.nodes.iter().filter(|node| !facts.nodes.contains_key(*node));
-        let mut hosts: Vec<String> = unread.map(|node| store.node_label(node)).collect();
-        hosts.sort_unstable();
-        let mut gaps = Vec::new();
-        if !hosts.is_empty() {
-            let hosts = name_list(hosts.iter().map(String::as_str));
-            gaps.push(format!("images and volumes on {hosts}"));
-        }
+        let unchecked = self.paths.iter().filter(|(node, paths)| {
+            let checked = facts.nodes.get(*node).map(|contents| &contents.paths);
+            !checked.is_some_and(|checked| paths.iter().all(|path| checked.contains_key(path)))
+        });
+        let describe = |subject: &str, nodes: Vec<&NodeId>| {
+            let mut hosts: Vec<String> = nodes.iter().map(|node| store.node_label(node)).collect();
+            hosts.sort_unstable();
+            let names = name_list(hosts.iter().map(String::as_str));
+            (!hosts.is_empty()).then(|| format!("{subject} on {names}"))
+        };
+        let mut gaps = Vec::from_iter(describe("images and volumes", unread.collect()));
+        gaps.extend(describe("bind sources", unchecked.map(|(node, _)| node).collect()));
         let mut unknown = self.images.keys().filter_map(|image| match facts.pulls.get(image)? {
             Pull::Unknown(reason) => Some((image.split('@').next()?, reason)),
             _ => None,

@@ -69,11 +69,9 @@ pub enum EngineError {
         "{endpoint}: the Swarm is locked. Unlock it with :swarm in skep, or run 'docker swarm unlock' on that node ({message})"
     )]
     Locked { endpoint: String, message: String },
-    /// The node's Swarm certificates have expired.
-    #[error(
-        "{endpoint}: the Swarm's certificates have expired. Leave the Swarm and join again ({message})"
-    )]
-    CertsExpired { endpoint: String, message: String },
+    /// The engine can't load its Swarm certificate.
+    #[error("{endpoint}: {}. {} ({message})", .fault.summary(), .fault.advice())]
+    SwarmCertificate { endpoint: String, fault: super::CertificateFault, message: String },
     /// The manager can't reach a majority of the managers.
     #[error(
         "{endpoint}: no quorum: {}. If the other managers have a leader, this one is cut off. Otherwise, bring managers back online",
@@ -214,7 +212,7 @@ impl EngineError {
             | Self::TwoSwarms { .. }
             | Self::Worker { .. }
             | Self::Locked { .. }
-            | Self::CertsExpired { .. }
+            | Self::SwarmCertificate { .. }
             | Self::TooOld { .. }
             | Self::TooNew { .. }
             | Self::NotFound { .. }
@@ -381,7 +379,9 @@ pub(super) fn from_status(
     } else if contains("is encrypted and needs to be unlocked") {
         EngineError::Locked { endpoint, message }
     } else if contains("certificates have expired") {
-        EngineError::CertsExpired { endpoint, message }
+        // The engine's second sentence advises leaving the Swarm, even if only the clock is wrong.
+        let message = message.split(". ").next().unwrap_or_default().to_owned();
+        EngineError::SwarmCertificate { endpoint, fault: super::CertificateFault::Unknown, message }
     } else if contains("HTTP request to an HTTPS server") {
         let message = "the engine requires TLS. Set DOCKER_TLS_VERIFY=1 or use https://".into();
         EngineError::Tls { endpoint, message }

@@ -1,6 +1,6 @@
 //! The images that are stored on a node.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bollard::{
     Docker,
@@ -10,7 +10,7 @@ use bollard::{
 use serde::Deserialize;
 
 use super::{client::Engine, error::Result, gate::Limits, lists::percent_encode};
-use crate::text::truncate_message;
+use crate::{cluster::Platform, text::truncate_message};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -57,6 +57,8 @@ impl From<ImageSummary> for Image {
 #[serde(rename_all = "PascalCase")]
 pub(super) struct ImageDetails {
     config: Option<ImageConfig>,
+    os: Option<String>,
+    architecture: Option<String>,
     pub metadata: Option<ImageInspectMetadata>,
 }
 
@@ -81,6 +83,17 @@ impl Engine {
     pub async fn image_entrypoint(&self, image: &str) -> Result<Vec<String>> {
         let image = self.image_details(image).await?;
         Ok(image.config.and_then(|config| config.entrypoint).unwrap_or_default())
+    }
+
+    /// Returns the platform and the `USER` of an image on this node.
+    ///
+    /// # Errors
+    /// Fails if the request fails or the node does not have the image.
+    pub async fn image_platform_and_user(&self, image: &str) -> Result<(Platform, Arc<str>)> {
+        let image = self.image_details(image).await?;
+        let text = |text: Option<String>| Arc::from(truncate_message(&text.unwrap_or_default()));
+        let platform = Platform { os: text(image.os), arch: text(image.architecture) };
+        Ok((platform, text(image.config.and_then(|config| config.user))))
     }
 
     /// Inspects an image on this node.

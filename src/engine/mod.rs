@@ -7,6 +7,7 @@
 //! Retries, scheduling and state are deliberately left to the session.
 
 mod attachments;
+mod certificate;
 mod client;
 mod decode_error;
 mod distribution;
@@ -31,6 +32,7 @@ mod typed;
 mod wire;
 mod writes;
 
+pub use certificate::CertificateFault;
 pub use client::{Engine, ResponseCost};
 pub use decode_error::DecodeError;
 pub use error::{EngineError, Result};

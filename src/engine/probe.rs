@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 
 use super::{
+    CertificateFault,
     client::{API_MAX, API_MIN, Engine},
     error::{EngineError, Result},
     gate::{EngineResponse, Limits},
@@ -167,7 +168,8 @@ impl Engine {
                 });
             }
             "error" if message.contains("certificate") => {
-                return Err(EngineError::CertsExpired { endpoint, message });
+                let fault = CertificateFault::from_message(&swarm.error);
+                return Err(EngineError::SwarmCertificate { endpoint, fault, message });
             }
             _ => {}
         }

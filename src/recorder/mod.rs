@@ -62,6 +62,7 @@ pub async fn record(engine: &Engine, deploy: &DeployOptions) -> Result<Recording
         (error, _) => error,
     })?;
     recording.warnings.extend(extra_warnings(&files));
+    recording.note_env_files(&files);
     let unset = variables.find_unset(deploy, &files).await;
     recording.warnings.extend((!unset.is_empty()).then_some(StackWarning::UnsetVariables(unset)));
     recording.command = deploy.command();

@@ -30,7 +30,7 @@ pub use blast_radius::{BlastRadius, ServiceImpact, blast_radius};
 pub use context::{Context, ServiceContext};
 pub use onset::Onset;
 pub use rule::{Evidence, Family, Role, Rule};
-pub use rules::{RULES, RuleId, rule};
+pub use rules::{RULES, RuleId, health::HealthFailure, rule};
 pub use silences::ActiveSilences;
 pub use stored_onsets::describe_inexact_onset;
 pub use thresholds::{GRACE, Thresholds};

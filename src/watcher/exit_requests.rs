@@ -6,10 +6,11 @@ use std::{
     time::Duration,
 };
 
+use super::Watcher;
 use crate::{
-    cluster::{NodeId, ServiceId, Store, Task, TaskId, Timestamp},
+    cluster::{Node, NodeId, ServiceId, Store, Task, TaskId, TaskState, Timestamp},
     session::Command,
-    triage::Problem,
+    triage::{Problem, RuleId},
 };
 
 /// The number of tracked tasks above which deleted tasks are pruned.
@@ -18,38 +19,43 @@ const PRUNE_THRESHOLD: usize = 1_000;
 /// same way.
 const MAX_REQUESTS_PER_WINDOW: usize = 3;
 const RATE_LIMIT_WINDOW: Duration = Duration::from_secs(120);
+/// The time before a failed login is tried again. Hosts ban clients that fail often.
+const LOGIN_INTERVAL: Duration = Duration::from_secs(15 * 60);
 
 /// Deduplicates and rate-limits requests for the exit details of failed tasks.
 #[derive(Debug, Default)]
 pub(super) struct ExitRequests {
-    tasks: HashSet<TaskId>,
+    /// The requested tasks, each with whether it had stopped by then.
+    tasks: HashSet<(TaskId, bool)>,
     /// For each service, the start of the current window and the number of requests in it.
     counts: HashMap<ServiceId, (Timestamp, usize)>,
+    /// The time of the last login to each node that has not connected since.
+    logins: HashMap<NodeId, Timestamp>,
 }
 
 impl ExitRequests {
-    /// Returns a request for the tasks on `nodes` that have failed, are evidence for an open
-    /// problem, and have not been requested yet.
+    /// Returns a request for the failed tasks that are evidence for an open problem and have not
+    /// been requested yet. A node that is not among the `connected` ones is included only for a
+    /// task that is worth a login.
     pub fn next<'a>(
         &mut self,
         store: &Store,
         problems: &[Arc<Problem>],
-        nodes: impl Iterator<Item = &'a NodeId>,
+        connected: impl Iterator<Item = &'a NodeId>,
         now: Timestamp,
     ) -> Option<Command> {
-        // Index the failed tasks, because there are far fewer of them than evidence entries.
-        let failed: HashMap<&TaskId, &Task> = nodes
-            .flat_map(|node| store.tasks_on(node))
-            .filter(|task| task.state.is_failure() && !self.tasks.contains(&task.id))
-            .map(|task| (&task.id, task))
-            .collect();
-        if failed.is_empty() {
-            return None;
-        }
+        let connected: HashSet<&NodeId> = connected.collect();
+        self.logins.retain(|node, at| !connected.contains(node) && at.age(now) < LOGIN_INTERVAL);
         let mut requests = Vec::new();
-        for task in evidence_task_ids(problems).filter_map(|id| failed.get(id)) {
+        for task in tasks_to_inspect(store, problems) {
             let (Some(node), Some(container)) = (&task.node, &task.container) else { continue };
-            if self.try_request(task, now) {
+            let needs_login = !connected.contains(node);
+            let is_reachable = !needs_login
+                || task.needs_exit_details()
+                    && !self.logins.contains_key(node)
+                    && store.node(node).is_some_and(Node::is_up);
+            if is_reachable && self.try_request(task, now) {
+                self.logins.extend(needs_login.then(|| (node.clone(), now)));
                 requests.push((task.id.clone(), node.clone(), Arc::clone(container)));
             }
         }
@@ -63,7 +69,8 @@ impl ExitRequests {
         if since.age(now) >= RATE_LIMIT_WINDOW {
             (*since, *count) = (now, 0);
         }
-        let allowed = *count < MAX_REQUESTS_PER_WINDOW && self.tasks.insert(task.id.clone());
+        let allowed = *count < MAX_REQUESTS_PER_WINDOW
+            && self.tasks.insert((task.id.clone(), task.state.is_terminal()));
         *count += usize::from(allowed);
         allowed
     }
@@ -71,10 +78,33 @@ impl ExitRequests {
     /// Drops deleted tasks and services once too many tasks are tracked.
     fn prune(&mut self, store: &Store) {
         if self.tasks.len() > PRUNE_THRESHOLD {
-            self.tasks.retain(|task| store.task(task).is_some());
+            self.tasks.retain(|(task, _)| store.task(task).is_some());
             self.counts.retain(|service, _| store.service(service).is_some());
         }
     }
+}
+
+impl Watcher {
+    /// Returns the tasks whose containers may explain an open problem. A task may appear repeatedly.
+    pub fn tasks_to_inspect(&self) -> impl Iterator<Item = &Task> {
+        tasks_to_inspect(self.store(), self.problems())
+    }
+}
+
+/// Returns the evidence that has failed, has exited unexpectedly or is stuck in its health check.
+fn tasks_to_inspect<'a>(
+    store: &'a Store,
+    problems: &'a [Arc<Problem>],
+) -> impl Iterator<Item = &'a Task> {
+    problems.iter().flat_map(move |problem| {
+        let is_stuck = problem.cause == Some(RuleId::StuckStarting);
+        let evidence = evidence_task_ids(std::slice::from_ref(problem));
+        evidence.filter_map(|id| store.task(id)).filter(move |task| {
+            task.state.is_failure()
+                || task.completed_unexpectedly()
+                || is_stuck && task.state == TaskState::Starting
+        })
+    })
 }
 
 /// Returns the tasks that the open problems and their related problems cite as evidence.

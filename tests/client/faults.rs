@@ -49,6 +49,7 @@ async fn check_explains_why_an_engine_is_unusable() {
     assert_check_unknown(&["locked"], "docker swarm unlock").await;
     assert_check_unknown(&["no-swarm"], "docker swarm init").await;
     assert_check_unknown(&["expired"], "certificates have expired").await;
+    assert_check_unknown(&["expired"], "leaving deletes all services").await;
     assert_check_unknown(&["old"], "engine too old: it supports API 1.40").await;
     assert_check_unknown(&["new"], "engine too new: it requires API 1.90").await;
 }

@@ -114,7 +114,7 @@ fn after_old_oom_kill(error: &str, is_reboot: bool) -> (Cluster, Store) {
 }
 
 fn exit(out_of_memory: bool) -> ContainerExit {
-    ContainerExit { out_of_memory, error: "".into(), health_output: "".into() }
+    ContainerExit { out_of_memory, ..ContainerExit::default() }
 }
 
 #[test]

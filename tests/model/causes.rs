@@ -1,6 +1,9 @@
 //! Tests root cause analysis: why the eligible nodes reject a task, and why a task failed, based on
 //! the task's own spec.
 
+mod diagnosis;
+mod plans;
+
 use std::sync::Arc;
 
 use skep::{

@@ -272,6 +272,7 @@ fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
         (RuleId::StackVersions, with(healthy_cluster().service("shop_web", 2).service("shop_api", 2), |c| c.last().image = "shop/api:1.9".into()).into(), "stack shop runs multiple versions of shop/api: 1.8 (shop_web) and 1.9 (shop_api)"),
         (RuleId::StackDrift, with(healthy_cluster().service("shop_web", 2), |c| c.drifts.push(drift("TaskTemplate.ContainerSpec.Image", ago(120)))).into(), "shop has drifted: web: image web:1 → web:2 (ann: update image)"),
         (RuleId::DeployUnfinished, with(healthy_cluster().service("shop_web", 2), |c| c.drifts.push(unfinished(ago(120)))).into(), "shop: the deploy by ann stopped after 1 of 2 changes; possibly not applied: update shop_web"),
+        (RuleId::SubnetCoversNodes, healthy_cluster().network("back", "10.0.0.0/24").into(), "tasks on network back can't reach m1 or other hosts in 10.0.0.0/24"),
         (RuleId::SecretUnused, healthy_cluster().secret("db_password").secret("old-1").secret("old-2").into(), "2 secrets are not used by any service: old-1, old-2"),
         (RuleId::ConfigUnused, healthy_cluster().config("nginx").into(), "1 config is not used by any service: nginx"),
         (RuleId::NetworkUnused, healthy_cluster().network("back", "10.9.0.0/24").network("front", "10.9.1.0/24").into(), "1 network is not used by any service: front"),
@@ -385,8 +386,10 @@ fn role_change_gets_a_minute_to_take_effect() {
         let all = promoted(120, engine);
         find(&all, RuleId::RolePending).expect("role-pending should fire").remedies[0].1.clone()
     };
-    assert_eq!(remedy(&same_version), "restart the engine on n4");
-    assert!(remedy("29.0.1").ends_with("restart the engine on m1, m2, m3, one node at a time"));
+    assert_eq!(remedy(&same_version), "restart the engine on n4, which stops its containers");
+    assert!(remedy("29.0.1").ends_with(
+        "restart the engine on m1, m2, m3, one node at a time, which stops their containers"
+    ));
     let demoted = with(healthy_cluster(), |c| {
         (c.nodes[2].role, c.nodes[2].updated) = (Role::Worker, Some(ago(120)));
     });

@@ -2,8 +2,13 @@
 //! on the eligible nodes, the failed task's own spec, and a job's most recent run. If no rule
 //! applies, the engine's error is shown.
 
+use std::{fs, path::Path};
+
 use super::{
     lab::{Lab, MONITOR_UNTIL_FAILURE, wait},
+    node_reach::config,
+    reach::Ssh,
+    stacks::write_compose_file,
     triage::{create, problems, remove, wait_until_healthy},
     tui::LONG_TIMEOUT,
 };
@@ -90,5 +95,118 @@ pub fn reports_correct_cause(lab: &Lab) {
     for name in ["holder", "guest", "far", "train", "strange", "undone", "nightly", "standing"] {
         remove(lab, name);
     }
+    predicted_failures_come_true(lab);
     wait_until_healthy(lab);
+}
+
+/// A stack in which each service but `fine` has one fault. `fine` has the harmless counterparts.
+const FAULTY_STACK: &str = r#"
+version: "3.9"
+x-base: &base
+  image: lab/app:1.0
+  stop_grace_period: 1s
+  deploy:
+    placement: { constraints: [node.hostname==node2] }
+    restart_policy: { delay: 2s }
+x-check: &check { interval: 1s, timeout: 2s, retries: 2 }
+services:
+  bind: { <<: *base, command: sleep 999, volumes: ["./absent:/data"] }
+  foreign: { <<: *base, image: "lab/foreign:1" }
+  own:
+    <<: *base
+    command: httpd -f -p 8080 -h /bin
+    healthcheck: { <<: *check, test: "wget -qO /dev/null http://own:8080/sh" }
+  path:
+    <<: *base
+    command: sh -c 'cat $$PW_FILE'
+    environment: { PW_FILE: /run/secrets/password }
+    secrets: [pw]
+  mode:
+    <<: *base
+    command: cat /run/secrets/pw
+    user: "1000"
+    secrets: [{ source: pw, mode: 0400 }]
+  fine:
+    <<: *base
+    hostname: fine
+    user: "1000"
+    command: sh -c 'cat $$PW_FILE && httpd -f -p 8080 -h /bin'
+    environment: { PW_FILE: /run/secrets/pw }
+    secrets: [{ source: pw, uid: "1000", mode: 0400 }]
+    volumes: ["./pw:/present:ro"]
+    healthcheck: { interval: 1s, start_period: 5m, test: "wget -qO /dev/null http://fine:8080/sh" }
+secrets: { pw: { file: ./pw } }
+"#;
+
+/// Imports an image for s390x on node 2, whose command no other architecture can execute.
+fn import_foreign_image(lab: &Lab, dir: &Path) {
+    const ELF_MACHINE_OFFSET: usize = 18;
+    let mut program = fs::read("/bin/busybox").unwrap();
+    program[ELF_MACHINE_OFFSET] = 0x16;
+    let mut header = tar::Header::new_gnu();
+    header.set_size(program.len() as u64);
+    header.set_mode(0o755);
+    let path = dir.join("foreign.tar");
+    let mut archive = tar::Builder::new(fs::File::create(&path).unwrap());
+    archive.append_data(&mut header, "app", &program[..]).unwrap();
+    archive.finish().unwrap();
+    let import = ["import", "--platform", "linux/s390x", "-c", "CMD [\"/app\"]"];
+    lab.docker(2, &[&import[..], &[path.to_str().unwrap(), "lab/foreign:1"]].concat());
+}
+
+/// Plans and deploys [`FAULTY_STACK`]. The plan and the diagnosis must name the same causes.
+fn predicted_failures_come_true(lab: &Lab) {
+    let (ssh, dir) = (Ssh::new(&[lab]), tempfile::tempdir().unwrap());
+    let (endpoint, config) = (lab.endpoint(1), config(&ssh, lab, "ssh = \"root@{addr}\"", &[]));
+    let skep =
+        |args: &[&str]| ssh.skep(&[&["--config", &config, "-H", &endpoint], args].concat()).1;
+    fs::write(dir.path().join("pw"), "x").unwrap();
+    import_foreign_image(lab, dir.path());
+    let file = write_compose_file(dir.path(), "faulty.yml", FAULTY_STACK).remove(0);
+    let stack = ["-c", &file, "--resolve-image", "never", "faulty"];
+    let expected = [
+        ("faulty_bind", "/absent"),
+        ("faulty_foreign", "s390x"),
+        ("faulty_own", "calls own"),
+        ("faulty_path", "PW_FILE"),
+        ("faulty_mode", "can't read secret faulty_pw"),
+    ];
+    let names_all = |text: &str| {
+        let names = |(service, cause): &(&str, &str)| {
+            text.lines().any(|line| line.contains(service) && line.contains(cause))
+        };
+        expected.iter().all(names)
+    };
+    // A node that is slow to respond is left out of a plan, so try again.
+    let mut plan = String::new();
+    wait(LONG_TIMEOUT, "the plan names every fault", || {
+        plan = skep(&[&["stack", "plan"], &stack[..]].concat());
+        names_all(&plan)
+    });
+    assert!(!plan.lines().any(|line| line.starts_with("! faulty_fine")), "{plan}");
+
+    lab.docker(1, &[&["stack", "deploy"], &stack[..]].concat());
+    let mut report = String::new();
+    wait(LONG_TIMEOUT, "the report names every cause", || {
+        report = skep(&["report"]).replace('\\', "");
+        names_all(&report)
+    });
+    lab.wait_for_replicas("faulty_fine", "1");
+
+    // A server that shuts down cleanly hides its failed health check from the managers.
+    let server = "sh -c 'trap exit TERM; while sleep 0.2; do :; done'";
+    let check = ["--health-cmd", "curl localhost", "--health-retries", "2"];
+    let update = ["service", "update", "--yes", "--timeout", "2m", "--args", server];
+    let output =
+        skep(&[&update[..], &check, &["--health-start-period", "1s", "faulty_fine"]].concat());
+    assert!(output.contains("curl: not found"), "{output}");
+
+    lab.docker(1, &["stack", "rm", "faulty"]);
+    wait(LONG_TIMEOUT, "the foreign image is removed", || {
+        lab.try_docker(2, &["image", "rm", "lab/foreign:1"]).status.success()
+    });
+    wait(LONG_TIMEOUT, "the stack's network is removed", || {
+        !lab.try_docker(1, &["network", "inspect", "faulty_default"]).status.success()
+    });
+    ssh.assert_no_leftovers();
 }

@@ -62,7 +62,10 @@ pub(super) fn describe_failure(task: &Task, service: &Service, store: &Store) ->
     };
     let location = task.node.as_ref().map(|node| format!(" on {}", store.hostname(node)));
     let (name, location) = (store.task_name(task), location.unwrap_or_default());
-    (task.id.clone(), format!("{name} {}{location}: {reason}", task.state))
+    let output = store.container_exit(&task.id).map(|exit| &*exit.health_output);
+    let output = output.filter(|output| !output.is_empty());
+    let output = output.map_or(String::new(), |output| format!("; check output: {output}"));
+    (task.id.clone(), format!("{name} {}{location}: {reason}{output}", task.state))
 }
 
 /// Returns the task that the engine's update message names as the cause of a failure.

@@ -11,7 +11,9 @@ use std::{
 
 use super::{Adjustment, OverlapCause, Shortage, Starts, VolumeChange, command::quote_arg};
 use crate::{
-    cluster::{NoRestart, NodeState, RegistryError, StartFirstConflict, UpdateState},
+    cluster::{
+        NoRestart, NodeState, RegistryError, StartFirstConflict, UpdateState, spec::SpecFault,
+    },
     text::{format_duration_exact, name_list, pluralize},
 };
 
@@ -95,6 +97,30 @@ pub enum Risk {
     SubnetHidesNode {
         subnet: ipnet::IpNet,
         node: String,
+    },
+    /// A network has fewer addresses than its tasks, virtual IPs and nodes need.
+    SubnetTooSmall {
+        network: String,
+        needed: u64,
+        capacity: u64,
+    },
+    /// The change introduces a fault that keeps the service's tasks from working.
+    FaultInSpec {
+        service: String,
+        fault: SpecFault,
+    },
+    /// The source of a bind mount does not exist on `nodes`, which may get a task.
+    BindSourceMissing {
+        service: String,
+        path: String,
+        nodes: Vec<String>,
+    },
+    /// The copy of the image on `nodes` was built for an architecture that they don't have.
+    ImageForOtherPlatform {
+        service: String,
+        image: String,
+        architecture: String,
+        nodes: Vec<String>,
     },
     /// A new service can write to a volume that `service` mounts.
     VolumeShared {
@@ -404,6 +430,9 @@ impl Risk {
         match self {
             Self::VolumeMayMove { service, .. }
             | Self::MovableWithData { service }
+            | Self::FaultInSpec { service, .. }
+            | Self::BindSourceMissing { service, .. }
+            | Self::ImageForOtherPlatform { service, .. }
             | Self::PinRemoved { service, .. }
             | Self::UnknownLabelValue { service, .. }
             | Self::VolumeUnmounted { service, .. }
@@ -460,6 +489,10 @@ impl Risk {
             | Self::VolumeShared { .. }
             | Self::SubnetOverlaps { .. }
             | Self::SubnetHidesNode { .. }
+            | Self::SubnetTooSmall { .. }
+            | Self::FaultInSpec { .. }
+            | Self::BindSourceMissing { .. }
+            | Self::ImageForOtherPlatform { .. }
             | Self::BindMountsStay { .. }
             | Self::PortsNotApplied { .. }
             | Self::NextRunCanceled
@@ -550,6 +583,23 @@ impl Risk {
             Self::SubnetHidesNode { subnet, node } => {
                 format!("Tasks on this network can't reach {node} or other hosts in {subnet}.")
             }
+            Self::SubnetTooSmall { network, needed, capacity } => format!(
+                "Some tasks can't start, because network {network} has {capacity} addresses and \
+                 needs at least {needed}. Use a larger subnet."
+            ),
+            Self::FaultInSpec { service, fault } => {
+                format!("{service} may fail: {fault}. To fix it, {}.", fault.fix())
+            }
+            Self::BindSourceMissing { service, path, nodes } => format!(
+                "{service} can't start on {}, where {path} does not exist. Swarm doesn't create \
+                 bind sources.",
+                list(nodes)
+            ),
+            Self::ImageForOtherPlatform { service, image, architecture, nodes } => format!(
+                "{service} can't run on {} without emulation, because {image} is built for \
+                 {architecture}.",
+                list(nodes)
+            ),
             Self::VolumeShared { volume, service } => {
                 format!(
                     "This service can change the data of {service}. Both mount the volume {volume}."

@@ -105,7 +105,8 @@ impl<'t> ServiceHistory<'t> {
     ///
     /// A slot has recovered if a later task ran much longer than the crashed one, even if that task
     /// has since been moved. It has also recovered if a later task completed its work or ran until
-    /// its node was lost or restarted, or if the next task was not a retry.
+    /// its node was lost or restarted, or if the next task was not a retry. The crashes of an
+    /// abandoned spec count only if the later specs have failed too.
     fn collect_unresolved(
         &self,
         slot: SlotHistory<'_, 't>,
@@ -114,6 +115,7 @@ impl<'t> ServiceHistory<'t> {
         unresolved: &mut Vec<Crash<'t>>,
     ) {
         let (mut running, mut longest_run, mut required) = (None, Duration::ZERO, Duration::MAX);
+        let mut has_failed_since = false;
         for (index, task) in slot.tasks().enumerate().rev() {
             let run_time = slot.run_time(index);
             if !crashed.contains(&task.id) {
@@ -125,8 +127,14 @@ impl<'t> ServiceHistory<'t> {
                     TaskState::Running if task.is_wanted() => running = Some(task),
                     _ => longest_run = longest_run.max(run_time),
                 }
+                let never_ran = task.state.is_terminal() && task.container.is_none();
+                has_failed_since |= never_ran && !self.has_abandoned_spec(task);
                 continue;
             }
+            if !has_failed_since && self.has_abandoned_spec(task) {
+                return;
+            }
+            has_failed_since = true;
             required = required.min(self.recovery_time(run_time));
             // A single crash does not trigger extra polling, so rely on the clock in that case.
             let has_run_long_enough = |task: &Task| match crashed.len() {
@@ -144,6 +152,14 @@ impl<'t> ServiceHistory<'t> {
             }
             unresolved.push(Crash { task, run_time });
         }
+    }
+
+    /// Returns true if the spec of `task` was already out of use before the last change, as after
+    /// a rollback. A start-first rollback creates no task that could outlive the failed ones.
+    fn has_abandoned_spec(&self, task: &Task) -> bool {
+        let template = task.spec.template;
+        template != self.service.template
+            && self.service.previous_template.is_some_and(|previous| previous != template)
     }
 
     /// Returns true if the task after the crash at `index` came from a scale-up. A retry is created

@@ -1,10 +1,10 @@
 //! Swarm networks and their subnets.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
-use ipnet::Ipv4Net;
+use ipnet::{IpNet, Ipv4Net};
 
-use super::stack_of;
+use super::{Node, stack_of};
 use crate::cluster::{NetworkId, Timestamp};
 
 /// The label on built-in networks such as `host` and `bridge`. Services can join them, but they do
@@ -49,6 +49,20 @@ pub struct Subnet {
 }
 
 impl Subnet {
+    /// Returns the number of assignable addresses in `subnets`, or `None` if none is IPv4.
+    pub fn total_capacity(subnets: &[Self]) -> Option<u64> {
+        subnets.iter().filter_map(Self::address_capacity).reduce(u64::saturating_add)
+    }
+
+    /// Returns the first by name of the `nodes` whose address is in the subnet. Tasks on an overlay
+    /// network with this subnet can't reach that address.
+    pub fn hidden_node<'n>(&self, nodes: impl Iterator<Item = &'n Node>) -> Option<&'n Node> {
+        let subnet: IpNet = self.subnet.parse().ok()?;
+        let is_inside =
+            |node: &&Node| node.addr.parse::<IpAddr>().is_ok_and(|a| subnet.contains(&a));
+        nodes.filter(is_inside).min_by_key(|node| &node.hostname)
+    }
+
     /// Returns the number of assignable IPv4 addresses. This excludes reserved addresses, and the
     /// network, broadcast and gateway addresses if they are in the range.
     ///
@@ -76,8 +90,7 @@ fn bounds(range: &str) -> Option<(u64, u64)> {
 impl Network {
     /// Returns the number of assignable IPv4 addresses, or `None` if there is no IPv4 subnet.
     pub fn address_capacity(&self) -> Option<u64> {
-        let sizes: Vec<u64> = self.subnets.iter().filter_map(Subnet::address_capacity).collect();
-        (!sizes.is_empty()).then(|| sizes.iter().sum())
+        Subnet::total_capacity(&self.subnets)
     }
 
     /// Formats the subnets as a comma-separated list.
@@ -107,10 +120,7 @@ mod tests {
 
     #[test]
     fn capacity_excludes_special_and_reserved_addresses() {
-        let capacity = |subnets: &[Subnet]| {
-            let sizes: Vec<u64> = subnets.iter().filter_map(Subnet::address_capacity).collect();
-            (!sizes.is_empty()).then(|| sizes.iter().sum::<u64>())
-        };
+        let capacity = Subnet::total_capacity;
         let plain = |subnet: &str| Subnet { subnet: subnet.into(), ..Subnet::default() };
         assert_eq!(capacity(&[plain("10.0.0.0/29")]), Some(5));
         assert_eq!(capacity(&[plain("10.0.0.0/24"), plain("10.0.1.0/24")]), Some(506));

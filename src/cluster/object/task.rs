@@ -108,6 +108,12 @@ pub struct ContainerExit {
     pub error: Arc<str>,
     /// The output of the last failed health check, or empty if none failed.
     pub health_output: Arc<str>,
+    /// The number of consecutive health checks that failed last.
+    pub failed_checks: u32,
+    /// The user that the container ran as, from the spec or the image. Empty means root.
+    pub user: Arc<str>,
+    /// The image's platform, if the container's last output is `exec format error`.
+    pub unexecutable_platform: Option<super::Platform>,
 }
 
 /// A task's address on a network.
@@ -201,6 +207,16 @@ impl Task {
         self.state == TaskState::Complete
             && self.spec.restart.condition == RestartCondition::Any
             && !self.spec.restart.is_periodic()
+    }
+
+    /// Returns true if the task's exit details are worth a login to its node. That is the case for
+    /// the output of a health check, and for the exit codes of an image for another architecture,
+    /// unless the scheduler has checked the platform.
+    pub fn needs_exit_details(&self) -> bool {
+        let has_check = matches!(self.spec.health, TaskHealthCheck::Defined(_));
+        self.err.ends_with("unhealthy container")
+            || has_check && matches!(self.state, TaskState::Complete | TaskState::Starting)
+            || matches!(self.exit_code, Some(1 | 255)) && self.spec.platforms.is_empty()
     }
 
     /// Returns true if missing logs should be attributed to the log driver `none`. The engine

@@ -6,8 +6,10 @@
 mod diff;
 mod element;
 mod element_syntax;
+mod faults;
 mod field;
 mod fingerprint;
+mod health_hosts;
 mod moving;
 mod normalize;
 mod path;
@@ -21,6 +23,7 @@ pub use self::{
     diff::{Difference, FieldDiff, changes, describe_differences, differences},
     element::Element,
     element_syntax::{ParseElementError, split_assignment},
+    faults::{QuotedVariables, SpecFault, variables},
     field::{Case, Choice, Fallback, Field, Kind, Support, Topic, field_label},
     fingerprint::{TemplateParts, endpoint_fingerprint, template_fingerprint},
     moving::{

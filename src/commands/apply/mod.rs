@@ -18,6 +18,7 @@ pub(super) use self::{
     runner::{ApplyOutcome, Runner, WaitOptions},
 };
 use super::{
+    container_exits::read_container_exits,
     error::{READ_ONLY, USAGE, WithExitCode},
     output::print_notices,
     read_swarms::{LoadedCluster, first_manager, load_cluster, single_cluster},
@@ -41,6 +42,7 @@ use crate::{
     session::{Budget, Command, NodeEngines, SessionConfig, read_log_tails, read_node_facts},
     state::History,
     text::parse_ago,
+    triage::HealthFailure,
     ui::ExitSignals,
 };
 
@@ -219,8 +221,36 @@ impl PlanApplier {
         }
     }
 
-    /// Prints the last log lines of the tasks that made the last rollout fail.
+    /// Prints the output of the health checks that made the last rollout fail.
+    async fn print_failed_checks(&self) {
+        let unhealthy = &self.runner.unhealthy_tasks;
+        if unhealthy.is_empty() {
+            return;
+        }
+        let Ok((engine, probe)) = first_manager(&self.cluster).await else { return };
+        let manager = (&engine, &NodeId::from(&*probe.info.manager_id));
+        let tasks: Vec<_> = unhealthy.iter().map(|(_, task)| task).collect();
+        let exits = read_container_exits(&tasks, manager, |_| false, &self.cluster).await;
+        for (service, task) in unhealthy {
+            let exit = exits.iter().find(|(id, _)| *id == task.id);
+            let output = exit.map_or("", |(_, exit)| &exit.health_output);
+            if !output.is_empty() {
+                print_notices(&[
+                    format!("health check output of {service} (task {}):", task.id.short()),
+                    format!("  {output}"),
+                ]);
+                let failure = HealthFailure::from_output(output);
+                if failure != HealthFailure::Other {
+                    print_notices(&[failure.explanation().to_owned()]);
+                }
+            }
+        }
+    }
+
+    /// Prints the health check output and the last log lines of the tasks that made the last
+    /// rollout fail.
     pub async fn print_failed_logs(&self) {
+        self.print_failed_checks().await;
         let services = self.runner.tracker.unconverged();
         let failed: Vec<_> =
             services.filter_map(|s| Some((&s.name, s.failing()?.0.clone()))).collect();

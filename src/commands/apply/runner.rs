@@ -8,10 +8,10 @@ use tokio::sync::mpsc;
 use super::progress::{ProgressLog, describe_unconverged, retry_message};
 use crate::{
     action::{
-        follow::{PlanStatus, PlanTracker, StopCause},
+        follow::{ActionTracker, PlanStatus, PlanTracker, StopCause},
         plan::{Dependency, Step},
     },
-    cluster::{Delta, ServiceId, Store, Timestamp},
+    cluster::{Delta, ServiceId, Store, Task, TaskState, Timestamp},
     commands::{error::FAILED, output::print_notices, read_swarms::now},
     grant::ClusterNo,
     session::{Command, ConnectionStatus, Event, SessionConfig, SessionEvent, Sessions},
@@ -72,13 +72,16 @@ pub(in crate::commands) struct Runner {
     pub options: WaitOptions,
     /// Tracks the latest plan, along with the writes and services of the earlier ones.
     pub tracker: PlanTracker,
+    /// After a failure, the latest task of each unconverged service that may have failed its health
+    /// check, with the service's name.
+    pub unhealthy_tasks: Vec<(String, Task)>,
     log: ProgressLog,
 }
 
 impl Runner {
     pub fn new(options: WaitOptions) -> Self {
         let tracker = PlanTracker::new(String::new(), Vec::new(), now());
-        Self { options, tracker, log: ProgressLog::new(options.quiet) }
+        Self { options, tracker, unhealthy_tasks: Vec::new(), log: ProgressLog::new(options.quiet) }
     }
 
     /// Sends `commands`, which apply `steps`. Then follows the written services and the services of
@@ -118,10 +121,25 @@ impl Runner {
             code = signals.next() => ApplyOutcome::Interrupted(code),
             outcome = self.follow(&mut session) => outcome?,
         };
+        if outcome == ApplyOutcome::Failed {
+            self.unhealthy_tasks = self.find_unhealthy_tasks(&session.store);
+        }
         if matches!(outcome, ApplyOutcome::Interrupted(_) | ApplyOutcome::Detached) {
             self.shut_down(session, outcome).await;
         }
         Ok(outcome)
+    }
+
+    fn find_unhealthy_tasks(&self, store: &Store) -> Vec<(String, Task)> {
+        let latest = |service: &ActionTracker| {
+            // If the wait timed out during the start period, no task has failed yet.
+            let tasks = service.services().flat_map(|id| store.tasks_of(id));
+            let starting = tasks.filter(|task| task.state == TaskState::Starting);
+            let failed = service.failing().and_then(|(id, _)| store.task(id));
+            let task = failed.or_else(|| starting.min_by_key(|task| task.created))?;
+            task.needs_exit_details().then(|| (service.name.clone(), task.clone()))
+        };
+        self.tracker.unconverged().filter_map(latest).collect()
     }
 
     /// Prints which steps were applied and which were not, after an operation stops early.

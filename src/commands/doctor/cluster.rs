@@ -134,9 +134,7 @@ fn explain(error: &EngineError) -> (&'static str, &'static str) {
             ("a worker, not a manager", "Connect to a manager. 'skep check' lists them.")
         }
         EngineError::Locked { .. } => ("the Swarm is locked", "Run 'docker swarm unlock' there."),
-        EngineError::CertsExpired { .. } => {
-            ("the Swarm's certificates have expired", "Leave the Swarm and join it again.")
-        }
+        EngineError::SwarmCertificate { fault, .. } => (fault.summary(), fault.advice()),
         EngineError::NoQuorum { .. } => {
             ("no quorum", "Bring more than half of the managers back online.")
         }

@@ -2,11 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use bollard::{Docker, models::ContainerInspectResponse};
+use bollard::{
+    Docker,
+    models::{ContainerInspectResponse, HealthcheckResult},
+};
 use bytes::Bytes;
 
 use crate::{
-    cluster::{Container, ContainerExit, ContainerId},
+    cluster::{Container, ContainerExit, ContainerId, Platform, Timestamp},
     engine::{
         client::{Engine, ResponseCost},
         error::Result,
@@ -24,17 +27,49 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of bytes stored from a container's error or health check output.
 const MAX_MESSAGE_BYTES: usize = 200;
 
+/// A container that ran longer than this has executed its command.
+const MAX_FAILED_EXEC_TIME: Duration = Duration::from_secs(3);
+
 /// Extracts the details that explain why a container exited.
 fn exit_details(container: ContainerInspectResponse) -> ContainerExit {
     let state = container.state.unwrap_or_default();
-    let checks = state.health.and_then(|health| health.log).unwrap_or_default();
+    let health = state.health.unwrap_or_default();
+    let mut checks = health.log.unwrap_or_default();
+    let interrupted = i64::from(checks.pop_if(|check| was_interrupted(check)).is_some());
+    let user = container.config.and_then(|config| config.user).unwrap_or_default();
     let failed = checks.into_iter().rev().find(|check| check.exit_code.unwrap_or(0) != 0);
     ContainerExit {
         out_of_memory: state.oom_killed.unwrap_or_default(),
         error: single_line(&state.error.unwrap_or_default()).into(),
         health_output: single_line(&failed.and_then(|check| check.output).unwrap_or_default())
             .into(),
+        failed_checks: health
+            .failing_streak
+            .unwrap_or(0)
+            .saturating_sub(interrupted)
+            .try_into()
+            .unwrap_or(0),
+        user: single_line(&user).into(),
+        unexecutable_platform: None,
     }
+}
+
+/// Returns true if a health check failed only because its container stopped.
+fn was_interrupted(check: &HealthcheckResult) -> bool {
+    let output = check.output.as_deref().unwrap_or_default();
+    check.exit_code == Some(137)
+        || output.contains("cannot exec in a stopped")
+        || check.exit_code == Some(-1) && output.contains("is not running")
+}
+
+/// Returns true if the container exited at once with a code that runc uses for a failed `execve`.
+fn may_have_failed_to_execute(container: &ContainerInspectResponse) -> bool {
+    container.state.as_ref().is_some_and(|state| {
+        let time = |text: &Option<String>| Timestamp::parse(text.as_deref()?);
+        let run = time(&state.started_at).zip(time(&state.finished_at));
+        matches!(state.exit_code, Some(1 | 255))
+            && run.is_some_and(|(start, end)| start.age(end) < MAX_FAILED_EXEC_TIME)
+    })
 }
 
 /// Collapses `text` into a single line and truncates it.
@@ -52,7 +87,25 @@ impl Engine {
     /// # Errors
     /// Fails if the request fails or the response is invalid.
     pub async fn container_exit_details(&self, container: &str) -> Result<ContainerExit> {
-        self.container_details(container, PROBE_TIMEOUT).await.map(exit_details)
+        let details = self.container_details(container, PROBE_TIMEOUT).await?;
+        let unexecutable_platform = match &details.image {
+            Some(image) if may_have_failed_to_execute(&details) => {
+                self.unexecutable_platform(container, image).await
+            }
+            _ => None,
+        };
+        Ok(ContainerExit { unexecutable_platform, ..exit_details(details) })
+    }
+
+    /// Returns the platform of `image` if `container` could not execute its command. The runtime
+    /// reports that only in the container's log.
+    async fn unexecutable_platform(&self, container: &str, image: &str) -> Option<Platform> {
+        let path =
+            format!("/containers/{}/logs?stdout=1&stderr=1&tail=1", percent_encode(container));
+        let response = self.get(&path, PROBE_TIMEOUT, Limits::OPTIONAL).await.ok()?;
+        let last_line = response.read_body().await.ok()?;
+        last_line.trim_ascii_end().ends_with(b"exec format error").then_some(())?;
+        self.image_platform_and_user(image).await.ok().map(|(platform, _)| platform)
     }
 
     /// Inspects a container on this node.
@@ -114,5 +167,14 @@ mod tests {
         let exit = parse(&json);
         assert!(exit.out_of_memory && exit.error.len() < 300, "{}", exit.error);
         assert_eq!(&*exit.health_output, "db unreachable");
+    }
+
+    #[test]
+    fn health_check_that_was_killed_with_its_container_does_not_count() {
+        let exit = parse(
+            r#"{"State":{"Health":{"FailingStreak":2,"Log":[
+            {"ExitCode":127,"Output":"curl: not found"},{"ExitCode":137,"Output":""}]}}}"#,
+        );
+        assert_eq!((&*exit.health_output, exit.failed_checks), ("curl: not found", 1));
     }
 }

@@ -77,7 +77,7 @@ async fn check_local(socket: &Path, info: &NodeInfo) -> Result<(), String> {
     };
     let kernel = info.machine.kernel.as_deref().unwrap_or_default();
     let is_local = is_same("osrelease", kernel)
-        && (is_same("hostname", &info.hostname) || is_engine(socket).await);
+        && (is_same("hostname", &info.hostname) || engine_pid(socket).await.is_some());
     if is_local { Ok(()) } else { Err("the engine behind this socket runs on another host".into()) }
 }
 
@@ -135,12 +135,11 @@ pub(super) async fn log_sizes(
     Ok(section(&output, "logs").filter_map(entry).collect())
 }
 
-/// Returns true if the process listening on `socket` is dockerd, or systemd for socket activation.
-async fn is_engine(socket: &Path) -> bool {
-    let Ok(stream) = tokio::net::UnixStream::connect(socket).await else { return false };
-    let Some(pid) = stream.peer_cred().ok().and_then(|peer| peer.pid()) else { return false };
-    let name = std::fs::read_to_string(format!("/proc/{pid}/comm"));
-    name.is_ok_and(|name| matches!(name.trim(), "dockerd" | "systemd"))
+/// Returns the process that listens on `socket` if it is dockerd, or systemd for socket activation.
+pub(super) async fn engine_pid(socket: &Path) -> Option<i32> {
+    let pid = tokio::net::UnixStream::connect(socket).await.ok()?.peer_cred().ok()?.pid()?;
+    let name = std::fs::read_to_string(format!("/proc/{pid}/comm")).ok()?;
+    matches!(name.trim(), "dockerd" | "systemd").then_some(pid)
 }
 
 /// Returns the lines between the `@name` marker and the next marker.

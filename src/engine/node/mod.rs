@@ -6,6 +6,7 @@ mod archive;
 mod containers;
 mod disk_usage;
 mod host_metrics;
+mod host_paths;
 mod stats;
 mod storage;
 mod transfer;

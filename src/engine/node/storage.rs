@@ -101,6 +101,7 @@ impl Engine {
             images: images.iter().map(stored_image).collect(),
             volumes: volumes.volumes.into_iter().flatten().map(|v| v.name.into()).collect(),
             containers: containers.into_iter().filter_map(storage).collect(),
+            ..NodeContents::default()
         })
     }
 

@@ -1,6 +1,6 @@
-//! Fetches container exit details in the background, from nodes that are already connected.
+//! Fetches container exit details in the background.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use super::NodeEngines;
 use crate::{
@@ -8,21 +8,27 @@ use crate::{
     session::{jobs::catch_panic, outbox::EventSender, protocol::Event},
 };
 
-/// Fetches the exit details of each task's container in sequence. Skips containers that no longer
-/// exist and nodes that are not connected.
+/// Fetches the exit details of each task's container, logging in to its node if necessary. Skips
+/// containers that no longer exist and nodes that need a prompt.
 pub(in crate::session) fn fetch_container_exits(
     engines: &NodeEngines,
     out: &EventSender,
     tasks: Vec<(TaskId, NodeId, Arc<str>)>,
 ) {
-    let (engines, out) = (engines.clone(), out.clone());
-    tokio::spawn(async move {
-        for (task, node, container) in tasks {
-            let Some(engine) = engines.connected_engine(&node).await else { continue };
-            let exit = catch_panic(node.short(), engine.container_exit_details(&container)).await;
-            if let Ok(Ok(exit)) = exit {
-                let Ok(()) = out.send(Event::ContainerExited(task, exit)).await else { return };
+    let mut by_node: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
+    for (task, node, container) in tasks {
+        by_node.entry(node).or_default().push((task, container));
+    }
+    for (node, tasks) in by_node {
+        let (engines, out) = (engines.clone(), out.clone());
+        tokio::spawn(async move {
+            let Ok(engine) = engines.engine(&node).await else { return };
+            for (task, container) in tasks {
+                let exit = engine.container_exit_details(&container);
+                if let Ok(Ok(exit)) = catch_panic(node.short(), exit).await {
+                    let Ok(()) = out.send(Event::ContainerExited(task, exit)).await else { return };
+                }
             }
-        }
-    });
+        });
+    }
 }

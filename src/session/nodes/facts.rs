@@ -1,12 +1,15 @@
 //! Runs the lookups of a plan against the engines of the nodes.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, timeout_at};
 
 use super::{NodeEngines, storage::MAX_CONCURRENT_NODES, survey::survey_nodes};
-use crate::cluster::{NodeFacts, NodeId, NodeQuery, Pull, RegistryError, is_image_id};
+use crate::{
+    cluster::{NodeContents, NodeFacts, NodeId, NodeQuery, Pull, RegistryError, is_image_id},
+    engine::Engine,
+};
 
 /// The time allowed for reading the nodes, and again for the registry lookups.
 const TIMEOUT: Duration = Duration::from_secs(4);
@@ -20,9 +23,17 @@ pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFact
     let deadline = Instant::now() + TIMEOUT;
     let read = |node: NodeId| {
         let engines = engines.clone();
+        let paths = query.paths.get(&node).cloned().unwrap_or_default();
+        let images = query.inspections.get(&node).cloned().unwrap_or_default();
         async move {
-            let read = async { engines.engine(&node).await.ok()?.contents().await.ok() };
-            let contents = timeout_at(deadline, read).await.ok()??;
+            let engine = timeout_at(deadline, engines.engine(&node)).await.ok()?.ok()?;
+            let (contents, paths) = tokio::join!(
+                timeout_at(deadline, engine.contents()),
+                timeout_at(deadline, engine.existing_paths(&paths))
+            );
+            let mut contents = contents.ok()?.ok()?;
+            contents.paths = paths.unwrap_or_default();
+            let _ = timeout_at(deadline, inspect_images(&engine, images, &mut contents)).await;
             Some((node, contents))
         }
     };
@@ -42,6 +53,17 @@ pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFact
     }
     facts.pulls = stream::iter(lookups).buffer_unordered(MAX_CONCURRENT_NODES).collect().await;
     facts
+}
+
+/// Adds the platform and the user of each of `images` that the node has to `contents`.
+async fn inspect_images(engine: &Engine, images: BTreeSet<Arc<str>>, contents: &mut NodeContents) {
+    for image in images {
+        let Some(stored) = contents.image(&image) else { continue };
+        if let Ok((platform, user)) = engine.image_platform_and_user(&stored.id).await {
+            contents.image_platforms.insert(Arc::clone(&image), platform);
+            contents.image_users.insert(image, user);
+        }
+    }
 }
 
 /// Has `node` look up `image` in its registry, without credentials.

@@ -243,6 +243,24 @@ impl<'a> ServiceContext<'a> {
             && (has_other_spec || update.completed.is_none() || task.since <= update.completed)
     }
 
+    /// Returns the tasks of a paused or rolled-back update that exited with code 0 although they
+    /// should have kept running. That is how an unhealthy server that shuts down cleanly appears.
+    pub fn exits_of_failed_update(&self) -> Vec<&'a Task> {
+        let has_failed = |update: &&UpdateStatus| {
+            !self.has_problem_after_rollback
+                && (update.is_rollback() || update.state == UpdateState::Paused)
+        };
+        let Some(update) = self.service.update.as_ref().filter(has_failed) else {
+            return Vec::new();
+        };
+        let mut tasks = self.tasks().to_vec();
+        tasks.retain(|t| {
+            t.completed_unexpectedly() && t.created >= update.started && self.is_relevant(t)
+        });
+        tasks.sort_by_key(|task| (std::cmp::Reverse(task.since), &task.id));
+        tasks
+    }
+
     /// Returns true if a new problem has appeared since the rollback completed: the restored spec
     /// is failing, nothing is running, or replicas are missing much later.
     fn has_problem_after_rollback(&self) -> bool {

@@ -23,7 +23,7 @@ pub fn bind_missing(s: &ServiceContext<'_>) -> Option<Finding> {
         Finding::cause(format!("bind mount source {path} does not exist on {}", s.hosts(&tasks)))
             .explanation("The source path must exist on every node that can run the task. The engine does not create it.")
             .remedy(Remedy::Update, "use a volume, or constrain the service to nodes that have the path")
-            .remedy(Remedy::Describe, "create the path on those nodes")
+            .remedy(Remedy::Describe, "create the path on those nodes, and copy any existing data to it")
             .tasks(s.cx, tasks),
     )
 }

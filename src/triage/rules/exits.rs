@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::service::only_exits_cleanly;
+use super::{
+    service::only_exits_cleanly,
+    spec_faults::{Stage, with_spec_faults},
+};
 use crate::{
     cluster::{Crash, OBSERVATION_PERIOD, Task, TaskHealthCheck},
     text::{format_bytes, format_duration, pluralize},
@@ -20,7 +23,7 @@ const REPEATED_OOM_KILLS: usize = 3;
 const OOM_WINDOW: Duration = Duration::from_secs(6 * 3_600);
 
 /// Formats the failure count as a suffix such as `, 4 failures, every ~4m`.
-fn times(s: &ServiceContext<'_>, tasks: &[&Task]) -> String {
+pub(super) fn times(s: &ServiceContext<'_>, tasks: &[&Task]) -> String {
     short_count_suffix(s, tasks) + &interval_suffix(s)
 }
 
@@ -35,7 +38,7 @@ fn interval_suffix(s: &ServiceContext<'_>) -> String {
 }
 
 /// Formats the failure count as a suffix such as `, 4 failures`. A single failure is omitted.
-fn short_count_suffix(s: &ServiceContext<'_>, tasks: &[&Task]) -> String {
+pub(super) fn short_count_suffix(s: &ServiceContext<'_>, tasks: &[&Task]) -> String {
     match tasks.iter().filter(|t| t.state.is_failure()).count() {
         ..=1 => String::new(),
         n => format!(", {} failures", short_count(s, n)),
@@ -271,25 +274,6 @@ pub fn killed(s: &ServiceContext<'_>) -> Option<Finding> {
     })
 }
 
-/// Explains `dockerexec: unhealthy container` after exit code 137 or 143. The engine stopped the
-/// container because its health check ran out of retries.
-pub fn unhealthy(s: &ServiceContext<'_>) -> Option<Finding> {
-    let tasks = s.tasks_with_error(|class| matches!(class, ErrorClass::Unhealthy(_)));
-    let detail = tasks
-        .iter()
-        .find_map(|t| s.cx.store.container_exit(&t.id).filter(|e| !e.health_output.is_empty()));
-    let detail =
-        detail.map_or(String::new(), |end| format!("; check output: {}", end.health_output));
-    (!tasks.is_empty()).then(|| {
-        Finding::cause(format!("stopped because its health check failed{}{detail}", times(s, &tasks)))
-            .brief(format!("unhealthy{}{detail}", short_count_suffix(s, &tasks)))
-            .explanation("The container started but failed its health check. It is either not responding or not ready within the start period.")
-            .remedy(Remedy::Logs, "read the task's last output")
-            .remedy(Remedy::Edit, "extend the start period or change the check (Healthcheck)")
-            .tasks(s.cx, tasks)
-    })
-}
-
 /// Explains exit code 143, which means that something other than Swarm sent SIGTERM.
 pub fn terminated(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::Exit(143));
@@ -342,15 +326,16 @@ pub fn start_failed(s: &ServiceContext<'_>) -> Option<Finding> {
 pub fn exit_zero(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks: Vec<&Task> =
         s.retained_loop_tasks().into_iter().filter(|t| t.completed_unexpectedly()).collect();
-    if tasks.iter().any(|task| matches!(task.spec.health, TaskHealthCheck::Defined(_))) {
-        return Some(
+    if let Some(&task) = tasks.iter().find(|t| matches!(t.spec.health, TaskHealthCheck::Defined(_)))
+    {
+        let finding =
             Finding::cause("exits with code 0 and restarts, possibly because its health check fails")
                 .brief(format!("exit 0, {} restarts", short_count(s, tasks.len())))
                 .explanation("The engine stops an unhealthy container. If the process shuts down cleanly, this looks like a normal exit.")
                 .remedy(Remedy::Logs, "read the task's last output")
                 .remedy(Remedy::Edit, "fix the health check or give it more time (Healthcheck)")
-                .tasks(s.cx, tasks),
-        );
+                .tasks(s.cx, tasks);
+        return Some(with_spec_faults(finding, s, task, Stage::HealthCheck));
     }
     (!tasks.is_empty()).then(|| {
         Finding::cause("exits with code 0 and restarts")
@@ -367,7 +352,7 @@ pub fn exit_code(s: &ServiceContext<'_>) -> Option<Finding> {
     let is_application_exit =
         |class: &ErrorClass| matches!(class, ErrorClass::Exit(code) if !matches!(code, 137 | 143));
     let tasks = s.tasks_with_error(is_application_exit);
-    let newest = tasks.first()?;
+    let newest = *tasks.first()?;
     let mut codes: Vec<i64> = tasks.iter().filter_map(|t| t.exit_code).collect();
     codes.sort_unstable();
     codes.dedup();
@@ -377,14 +362,13 @@ pub fn exit_code(s: &ServiceContext<'_>) -> Option<Finding> {
         0 => newest.err.to_string(),
         _ => format!("exit {all}"),
     };
-    Some(
-        Finding::cause(format!("{detail}{}", times(s, &tasks)))
-            .brief(format!("{detail}{}", short_count_suffix(s, &tasks)))
-            .explanation("The process exited with an error. See the logs.")
-            .remedy(Remedy::Logs, "read the task's last output")
-            .remedy(Remedy::Rollback, "restore the previous spec")
-            .tasks(s.cx, tasks),
-    )
+    let finding = Finding::cause(format!("{detail}{}", times(s, &tasks)))
+        .brief(format!("{detail}{}", short_count_suffix(s, &tasks)))
+        .explanation("The process exited with an error. See the logs.")
+        .remedy(Remedy::Logs, "read the task's last output")
+        .remedy(Remedy::Rollback, "restore the previous spec")
+        .tasks(s.cx, tasks);
+    Some(with_spec_faults(finding, s, newest, Stage::Process))
 }
 
 /// Quotes engine errors that no other rule recognizes.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    cluster::Task,
+    cluster::{Platform, Task, supports_platform},
     text::pluralize,
     triage::{Onset, Remedy, ServiceContext, error_class::ErrorClass, rule::Finding},
 };
@@ -96,10 +96,16 @@ pub fn registry_unreachable(s: &ServiceContext<'_>) -> Option<Finding> {
 
 /// Explains `no matching manifest for linux/arm64` and `exec format error`.
 pub fn platform(s: &ServiceContext<'_>) -> Option<Finding> {
-    let tasks = s.tasks_with_error(|class| *class == ErrorClass::WrongPlatform);
-    let image = tasks.first()?.image_tag();
+    let rejected = s.tasks_with_error(|class| *class == ErrorClass::WrongPlatform);
+    let (tasks, built_for) = match unexecutable_tasks(s) {
+        Some((tasks, platform)) if rejected.is_empty() => {
+            (tasks, format!(" ({}/{})", platform.os, platform.arch))
+        }
+        _ => (rejected, String::new()),
+    };
+    let (image, hosts) = (tasks.first()?.image_tag(), s.hosts(&tasks));
     Some(
-        Finding::cause(format!("image {image} has the wrong platform for {}", s.hosts(&tasks)))
+        Finding::cause(format!("image {image} has the wrong platform{built_for} for {hosts}"))
             .explanation("The image was built for a different architecture than these nodes have.")
             .remedy(
                 Remedy::Update,
@@ -107,6 +113,25 @@ pub fn platform(s: &ServiceContext<'_>) -> Option<Finding> {
             )
             .tasks(s.cx, tasks),
     )
+}
+
+/// Returns the tasks that exited because their node can't execute the image, and its platform. One
+/// inspected container stands for all exits of that spec on nodes of the same architecture.
+fn unexecutable_tasks<'a>(s: &ServiceContext<'a>) -> Option<(Vec<&'a Task>, &'a Platform)> {
+    let store = s.cx.store;
+    let node = |task: &Task| store.node(task.node.as_ref()?);
+    let (sample, platform) = s.history.failures.iter().find_map(|task| {
+        let platform = store.container_exit(&task.id)?.unexecutable_platform.as_ref()?;
+        // A script without a `#!` line causes the same error.
+        (!supports_platform(std::slice::from_ref(platform), node(task)?))
+            .then_some((task, platform))
+    })?;
+    let mut tasks = s.tasks_with_error(|class| matches!(class, ErrorClass::Exit(1 | 255)));
+    tasks.retain(|task| {
+        task.spec.template == sample.spec.template
+            && node(task).map(|node| &node.arch) == node(sample).map(|node| &node.arch)
+    });
+    Some((tasks, platform))
 }
 
 /// Reports running tasks that have the same tag but different digests, or a digest on only some of

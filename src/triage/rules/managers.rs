@@ -57,9 +57,12 @@ pub fn role_pending(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         .collect();
     other_versions.sort_by(|a, b| a.hostname.cmp(&b.hostname));
     Some(if other_versions.is_empty() {
-        finding.remedy(Remedy::Node, format!("restart the engine on {}", node.hostname))
+        finding.remedy(
+            Remedy::Node,
+            format!("restart the engine on {}, which stops its containers", node.hostname),
+        )
     } else {
-        finding.remedy(Remedy::Node, format!("engine versions differ; if the log shows 'missing selected ALPN property', restart the engine on {}, one node at a time", hostnames(&other_versions)))
+        finding.remedy(Remedy::Node, format!("engine versions differ; if the log shows 'missing selected ALPN property', restart the engine on {}, one node at a time, which stops their containers", hostnames(&other_versions)))
     })
 }
 

@@ -105,6 +105,30 @@ pub fn network_full(cx: &Context<'_>) -> Vec<Finding> {
     full.into_iter().map(to_finding).collect()
 }
 
+/// Reports overlay networks that hide the nodes' own network from their tasks. Swarm's default
+/// address pool, 10.0.0.0/8, does not avoid the addresses of the nodes.
+pub fn subnet_covers_nodes(cx: &Context<'_>) -> Vec<Finding> {
+    let to_finding = |network: &Network| {
+        let mut subnets = network.subnets.iter();
+        let (subnet, node) =
+            subnets.find_map(|s| Some((&s.subnet, s.hidden_node(cx.store.nodes())?)))?;
+        let message = format!(
+            "tasks on network {} can't reach {} or other hosts in {subnet}",
+            network.name, node.hostname
+        );
+        Some(
+            Finding::advice(message)
+                .about(Subject::Network(network.id.clone()))
+                .explanation("The network's subnet contains the node's address, so tasks look for that address on the overlay.")
+                .remedy(Remedy::Update, "if tasks need those hosts, use a network with another subnet"),
+        )
+    };
+    let mut overlays: Vec<&Network> =
+        cx.store.networks().filter(|network| &*network.driver == "overlay").collect();
+    overlays.sort_by_key(|network| (&network.name, &network.id));
+    overlays.into_iter().filter_map(to_finding).collect()
+}
+
 /// Reports a port that several services publish. Host-mode ports can coexist because the scheduler
 /// keeps them on separate nodes, but the routing mesh binds its port on every node.
 pub fn port_conflict(cx: &Context<'_>) -> Option<Finding> {
@@ -292,7 +316,13 @@ pub fn secret_unused(cx: &Context<'_>) -> Option<Finding> {
     let explanation =
         "Unused secrets are often left over from a rotation and still contain old credentials.";
     let names = unused(cx, StatePart::Secrets, all);
-    unused_finding(names, "secret", "secrets", explanation, "docker secret rm")
+    unused_finding(
+        names,
+        "secret",
+        "secrets",
+        explanation,
+        "docker secret rm, which deletes the value for good",
+    )
 }
 
 /// Reports configs that no service uses, other than skep's own records.
@@ -306,7 +336,13 @@ pub fn config_unused(cx: &Context<'_>) -> Option<Finding> {
     let all = configs.map(|c| (c.id.as_str(), &*c.name, c.created, used(&c.id)));
     let explanation = "Every manager stores unused configs and includes them in each snapshot of the Swarm state.";
     let names = unused(cx, StatePart::Configs, all);
-    unused_finding(names, "config", "configs", explanation, "docker config rm")
+    unused_finding(
+        names,
+        "config",
+        "configs",
+        explanation,
+        "docker config rm, which deletes the content for good",
+    )
 }
 
 /// Reports networks that no service uses. Attachable networks are skipped, because managers do not

@@ -183,7 +183,7 @@ fn forced_recovery(cx: &Context<'_>) -> String {
         None => ("one manager", "<its IP address>".to_owned()),
     };
     format!(
-        "Only if the others are gone for good, not just unreachable, run this on {manager}, which restarts its tasks: docker swarm init --advertise-addr {address} --force-new-cluster"
+        "Only if the others are gone for good, not just unreachable, run this on {manager}, which restarts its tasks and drops the other managers: docker swarm init --advertise-addr {address} --force-new-cluster"
     )
 }
 

@@ -1,6 +1,7 @@
 //! Rules for tasks that are stuck before `running`. The states in order are new, allocated,
 //! pending, assigned, accepted, preparing, ready and starting (swarmkit `api/types.proto`).
 
+use super::health::with_check_diagnosis;
 use crate::{
     cluster::{NodeState, Subject, Task, TaskHealthCheck, TaskState},
     text::pluralize,
@@ -119,11 +120,9 @@ pub fn starting(s: &ServiceContext<'_>) -> Option<Finding> {
             "Either the engine has not started the container, or a health check defined in the image has not passed yet.",
         ),
     };
-    Some(
-        Finding::cause(format!("{task_count} in starting on {location}{suffix}"))
-            .explanation(explanation)
-            .remedy(Remedy::Tasks, "inspect the tasks")
-            .tasks(s.cx, tasks)
-            .remedy(Remedy::Logs, "read the startup output"),
-    )
+    let finding = Finding::cause(format!("{task_count} in starting on {location}{suffix}"))
+        .explanation(explanation)
+        .remedy(Remedy::Tasks, "inspect the tasks")
+        .remedy(Remedy::Logs, "read the startup output");
+    Some(with_check_diagnosis(finding, s, &tasks).tasks(s.cx, tasks))
 }

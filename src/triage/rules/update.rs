@@ -50,7 +50,13 @@ fn failed_tasks<'s>(s: &ServiceContext<'s>, update: &UpdateStatus) -> Vec<&'s Ta
             t.since >= update.started
         }
     };
-    s.history.failures.iter().copied().filter(is_from_update).collect()
+    s.history
+        .failures
+        .iter()
+        .copied()
+        .filter(is_from_update)
+        .chain(s.exits_of_failed_update())
+        .collect()
 }
 
 /// Returns the update's tasks that completed successfully, if nothing else stopped the update.

@@ -17,6 +17,8 @@ mod prediction;
 pub(super) mod reruns;
 pub(super) mod scaling;
 mod spec_risks;
+mod startup;
+pub(super) mod subnets;
 mod turnover;
 mod update;
 pub(super) mod volumes;
@@ -33,7 +35,7 @@ pub use self::{
     overlap::OverlapCause,
     turnover::{Starts, assess_move, assess_node_loss},
 };
-use super::{Risk, RolloutRole};
+use super::{Request, Risk, RolloutRole};
 use crate::cluster::{Service, ServiceId, Store};
 
 /// Predicts what happens to the tasks of `service`.
@@ -57,6 +59,8 @@ fn predict(service: &Service, cause: Cause<'_>, store: &Store) -> Prediction {
                 store,
             ));
             prediction.absorb(update.turnover(service, &updated, store).assess(store));
+            let before = Some((service, &update.document.spec));
+            prediction.absorb(startup::predict_startup(before, &updated, update.after, store));
             if update.profile.rollout == RolloutRole::EarlierSpec && update.replaces_tasks() {
                 let before = &update.document.spec;
                 prediction.absorb(predict_moved_tag(before, update.after, service, store));
@@ -99,5 +103,10 @@ pub(super) fn predict_update(update: SpecUpdate<'_>, store: &Store) -> Predictio
         },
     };
     prediction.risks.extend(spec_risks::collect(update, service, store));
+    // A stack plan counts the addresses of all its services together.
+    if update.profile.request != Request::Deploy {
+        let written = [(update.document.name.as_str(), update.after)];
+        prediction.risks.extend(subnets::shortages(&written, &[], store));
+    }
     prediction
 }

@@ -14,8 +14,8 @@ use crate::{
         shortage::shortages,
     },
     cluster::{
-        Mode, OldTasks, PlacementCapacity, Platform, Port, PublishMode, Resources, Service,
-        ServiceId, StartFirstConflict, Store, placement_capacity, start_first_conflict,
+        EndpointMode, Mode, OldTasks, PlacementCapacity, Platform, Port, PublishMode, Resources,
+        Service, ServiceId, StartFirstConflict, Store, placement_capacity, start_first_conflict,
     },
     text::pluralize,
 };
@@ -114,16 +114,8 @@ fn keep_running(tasks: u64) -> String {
     pluralize(tasks, "task keeps running", "tasks keep running")
 }
 
-/// Predicts the placement of a service that will be created.
-///
-/// A service that is recreated passes the `id` of the old one. The services in `removed` free their
-/// resources first.
-pub(in crate::action::plan) fn predict_new_service(
-    spec: &Value,
-    id: &str,
-    removed: &[ServiceId],
-    store: &Store,
-) -> Prediction {
+/// Returns the service that `spec` creates, with the fields that decide where its tasks run.
+pub(super) fn new_service(spec: &Value, id: &str) -> Service {
     let mut new =
         Service::unreadable(id.into(), spec["Name"].as_str().unwrap_or_default().into(), None);
     let mode = &spec["Mode"];
@@ -136,7 +128,23 @@ pub(in crate::action::plan) fn predict_new_service(
     } else {
         Mode::Replicated(1)
     };
-    let new = with_spec(&new, spec);
+    if spec["EndpointSpec"]["Mode"] == "dnsrr" {
+        new.endpoint_mode = EndpointMode::RoundRobin;
+    }
+    with_spec(&new, spec)
+}
+
+/// Predicts the placement of a service that will be created.
+///
+/// A service that is recreated passes the `id` of the old one. The services in `removed` free their
+/// resources first.
+pub(in crate::action::plan) fn predict_new_service(
+    spec: &Value,
+    id: &str,
+    removed: &[ServiceId],
+    store: &Store,
+) -> Prediction {
+    let new = new_service(spec, id);
     let room = placement_capacity(&new, OldTasks::StopFirst, removed, store);
     let risks = shortages(&room, &new).map(Risk::Unschedulable).collect();
     let summary = match new.mode {
@@ -149,6 +157,7 @@ pub(in crate::action::plan) fn predict_new_service(
         Prediction { unplaced: unplaced(&room, &new), summary, risks, ..Prediction::default() };
     let recreated = store.service(&new.id);
     prediction.absorb(super::mounts::predict_mounts(recreated, &new, spec, store));
+    prediction.absorb(super::startup::predict_startup(None, &new, spec, store));
     let starts = (replicas(spec) != Some(0)).then_some(Starts::Additions);
     let is_image_resolved = new.image.contains('@');
     prediction.absorb(

@@ -134,7 +134,7 @@ impl<'a> Turnover<'a> {
     }
 
     /// Returns the nodes that may get a new task.
-    fn candidates<'s>(&self, store: &'s Store) -> Vec<&'s Node> {
+    pub(super) fn candidates<'s>(&self, store: &'s Store) -> Vec<&'s Node> {
         let service = self.service;
         let data_node = service.stopped_on().filter(|_| self.starts == Some(Starts::Later));
         let is_candidate = |node: &&Node| {

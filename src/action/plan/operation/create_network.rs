@@ -8,9 +8,12 @@ use serde_json::{Value, json};
 use super::{Change, Names, Operation, Profile, Request, RolloutRole, Targets};
 use crate::{
     action::plan::{
-        Document, Refusal, Risk, StackObject, Target,
+        Document, Refusal, StackObject, Target,
         command::quote_arg,
-        effects::{Prediction, SpecUpdate},
+        effects::{
+            Prediction, SpecUpdate,
+            subnets::{conflicts, overlaps},
+        },
         mask::mask_env,
         validate::{PREDEFINED_NETWORKS, check_name},
     },
@@ -77,10 +80,6 @@ impl NewNetwork {
     }
 }
 
-fn overlaps(a: &IpNet, b: &IpNet) -> bool {
-    a.contains(b) || b.contains(a)
-}
-
 impl Operation for &NewNetwork {
     fn profile(&self) -> Profile {
         Profile {
@@ -138,29 +137,8 @@ impl Operation for &NewNetwork {
         format!("docker network create {} {}", args.join(" "), quote_arg(name))
     }
 
-    fn predict(&self, _: SpecUpdate<'_>, store: &Store) -> Prediction {
-        let mut risks = Vec::new();
-        for subnet in &self.subnets {
-            let is_overlapping =
-                |other: &str| other.parse().is_ok_and(|other| overlaps(subnet, &other));
-            let networks =
-                store.networks().filter(|n| n.subnets.iter().any(|s| is_overlapping(&s.subnet)));
-            if let Some(network) = networks.min_by_key(|network| &network.name) {
-                risks.push(Risk::SubnetOverlaps {
-                    subnet: *subnet,
-                    network: network.name.to_string(),
-                });
-            }
-            let is_inside =
-                |address: &str| address.parse::<IpAddr>().is_ok_and(|a| subnet.contains(&a));
-            let nodes = store.nodes().filter(|node| is_inside(&node.addr));
-            if let Some(node) = nodes.min_by_key(|node| &node.hostname) {
-                risks.push(Risk::SubnetHidesNode {
-                    subnet: *subnet,
-                    node: node.hostname.to_string(),
-                });
-            }
-        }
+    fn predict(&self, update: SpecUpdate<'_>, store: &Store) -> Prediction {
+        let risks = conflicts(update.after, store);
         Prediction { summary: "no tasks are affected".into(), risks, ..Prediction::default() }
     }
 }

@@ -71,6 +71,12 @@ impl Content {
     pub fn from_spec(spec: &Value) -> Option<Self> {
         STANDARD.decode(spec["Data"].as_str()?).ok().map(Self)
     }
+
+    /// Returns true for a single line with a newline. `echo` and editors add one, which then
+    /// becomes part of a password.
+    pub(super) fn is_line_with_newline(&self) -> bool {
+        self.0.strip_suffix(b"\n").is_some_and(|line| !line.contains(&b'\n'))
+    }
 }
 
 impl fmt::Debug for Content {
@@ -330,13 +336,12 @@ pub(super) fn describe_content(change: &mut StackChange, recording: &Recording) 
     // The name of a reused secret already stands for its content.
     change.warnings.retain(|warning| *warning != StackWarning::SecretNotCompared);
     let content = Content::from_spec(&change.after);
+    let has_newline = content.as_ref().is_some_and(Content::is_line_with_newline);
     let Some(Content(bytes)) = content.filter(|_| change.action == StackAction::Create) else {
         return;
     };
     let mut description = pluralize(bytes.len(), "byte", "bytes");
-    // `echo` adds a newline, which then becomes part of a password.
-    let is_one_line = bytes.strip_suffix(b"\n").is_some_and(|line| !line.contains(&b'\n'));
-    if change.kind == StackObject::Secret && is_one_line {
+    if change.kind == StackObject::Secret && has_newline {
         description += ", including a trailing newline";
     }
     change.descriptions = vec![description];

@@ -60,7 +60,7 @@ pub fn unused_networks<'f>(files: impl Iterator<Item = &'f str>) -> Vec<String> 
     defined
 }
 
-fn entries(map: &Value) -> impl Iterator<Item = (&str, &Value)> {
+pub(super) fn entries(map: &Value) -> impl Iterator<Item = (&str, &Value)> {
     let map = map.as_mapping().into_iter().flatten();
     map.filter_map(|(key, value)| Some((key.as_str()?, value)))
 }

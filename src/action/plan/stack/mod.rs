@@ -5,6 +5,7 @@ mod blocker;
 mod compose;
 mod content;
 mod credentials;
+mod env_files;
 mod fields;
 mod ignored_keys;
 mod images;
@@ -243,6 +244,8 @@ impl StackPlan {
             }
             change.warnings.extend(plan_risks::volume_options(&change, recording));
             change.warnings.extend(plan_risks::started_service(&change));
+            change.warnings.extend(plan_risks::new_object_warnings(&change, recording, store));
+            change.warnings.extend(env_files::kept_quotes(&change, recording));
             plan.changes.push(change);
         }
         plan.blockers.extend(order::plan_waits(&mut plan.changes, recording, store));

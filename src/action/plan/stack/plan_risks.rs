@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::{
-    Recording, StackAction, StackChange, StackObject, StackPlan, StackWarning, name_of,
+    Content, Recording, StackAction, StackChange, StackObject, StackPlan, StackWarning, name_of,
     rotate::{may_be_same_family, reference_fields},
 };
 use crate::{
-    action::plan::{Risk, VolumeChange, document::replicas},
+    action::plan::{Risk, VolumeChange, document::replicas, effects::subnets},
     cluster::{
         Drift, FieldDiff, ServiceDrift, Store, field_label,
         rotation::{is_truncated_version, rotation_family},
-        spec::{is_stopped_spec, items},
+        spec::{is_stopped_spec, items, variables},
     },
 };
 
@@ -23,6 +23,7 @@ pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, sto
     if recording.is_standalone {
         return;
     }
+    plan.warnings.extend(address_shortages(plan, store));
     if !recording.restores_policies {
         plan.warnings.extend(no_digest_warnings(plan, recording));
         plan.warnings.extend(missing_image_warning(plan, recording, store));
@@ -52,6 +53,36 @@ pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, sto
         plan.warnings.push(StackWarning::InactiveServices(recording.inactive_services.clone()));
     }
     plan.warnings.extend(orphans.into_iter().map(|service| StackWarning::NotInFiles { service }));
+}
+
+/// Warns about networks that have too few addresses for the stack's tasks.
+fn address_shortages(plan: &StackPlan, store: &Store) -> Vec<StackWarning> {
+    let changed = |kind: StackObject| {
+        plan.changes.iter().filter(move |c| c.kind == kind && c.action != StackAction::Unchanged)
+    };
+    let services: Vec<_> = changed(StackObject::Service).map(|c| (&*c.name, &c.after)).collect();
+    let networks: Vec<&Value> = changed(StackObject::Network).map(|c| &c.after).collect();
+    subnets::shortages(&services, &networks, store).into_iter().map(StackWarning::from).collect()
+}
+
+/// Returns the warnings about a network or a secret that `change` creates.
+pub(super) fn new_object_warnings(
+    change: &StackChange,
+    recording: &Recording,
+    store: &Store,
+) -> Vec<StackWarning> {
+    match change.kind {
+        _ if change.action != StackAction::Create => Vec::new(),
+        StackObject::Network => {
+            subnets::conflicts(&change.after, store).into_iter().map(StackWarning::from).collect()
+        }
+        // The plan for a single secret has this in its description.
+        StackObject::Secret if !recording.is_standalone => {
+            let content = Content::from_spec(&change.after).filter(Content::is_line_with_newline);
+            Vec::from_iter(content.map(|_| StackWarning::TrailingNewline))
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Warns about volumes whose mount options differ from those that the stack already uses.
@@ -137,10 +168,6 @@ pub(super) fn reverted_drift(change: &StackChange, drift: &Drift) -> Option<Stac
 /// Warns about variables whose new value is the old one with its quotes, variable references or
 /// comment removed. This happens when an unchanged env file is first read by Compose.
 pub(super) fn reparsed_variables(change: &StackChange) -> Option<StackWarning> {
-    fn variables(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
-        let entries = items(&spec["TaskTemplate"]["ContainerSpec"]["Env"]).iter();
-        entries.filter_map(|entry| entry.as_str()?.split_once('='))
-    }
     let before: BTreeMap<&str, &str> = variables(&change.before).collect();
     let is_reparsed = |(name, new): &(&str, &str)| {
         before.get(name).is_some_and(|old| {

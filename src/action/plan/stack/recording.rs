@@ -131,6 +131,8 @@ pub struct Recording {
     pub dependencies: BTreeMap<String, Vec<Dependency>>,
     /// The names of the stack's services that belong to inactive profiles.
     pub inactive_services: Vec<String>,
+    /// The services whose `env_file` Docker reads, each with the names in its `environment`.
+    pub env_file_users: BTreeMap<String, BTreeSet<String>>,
     /// The IDs of services that are known to have the recorded registry credentials already.
     pub current_credentials: HashSet<String>,
     /// The command that was recorded.

@@ -11,7 +11,7 @@ use serde::{Serialize, Serializer};
 use super::{StackObject, UnsetVariables};
 use crate::{
     action::plan::{Risk, Severity, Warning, WarningKey},
-    cluster::{NetworkInUse, UnfinishedDeploy},
+    cluster::{NetworkInUse, UnfinishedDeploy, spec::QuotedVariables},
     text::{format_duration_exact, pluralize},
 };
 
@@ -45,6 +45,8 @@ pub enum StackWarning {
     InterruptsMigration,
     /// These variables lose characters that Compose interprets in an env file, and Docker does not.
     VariablesReparsed(Vec<String>),
+    /// These variables keep the quotes that they have in an env file.
+    QuotesKept(QuotedVariables),
     /// These services belong to inactive profiles and are left alone.
     InactiveServices(Vec<String>),
     /// The Compose files define networks that no service uses.
@@ -60,6 +62,8 @@ pub enum StackWarning {
     NetworkDiffers(Vec<String>),
     /// The content of a secret can't be read.
     SecretNotCompared,
+    /// A new secret is one line that ends with a newline.
+    TrailingNewline,
     /// The content of a config differs from its file.
     ConfigChanged,
     /// A secret or config is created under a new name.
@@ -200,6 +204,7 @@ impl StackWarning {
             | Self::UnusedNetworks(_)
             | Self::VolumesRemain(_)
             | Self::SecretNotCompared
+            | Self::TrailingNewline
             | Self::Rotated { .. }
             | Self::OneServiceAtATime
             | Self::UnchangedJob
@@ -310,6 +315,10 @@ impl fmt::Display for StackWarning {
             ),
             Self::SecretNotCompared => f.write_str(
                 "Secrets can't be compared in advance. The deploy stops if this one has changed.",
+            ),
+            Self::QuotesKept(variables) => variables.fmt(f),
+            Self::TrailingNewline => f.write_str(
+                "The secret ends with a newline, which some programs read as part of a password.",
             ),
             Self::ConfigChanged => f.write_str("Configs are immutable."),
             Self::Rotated { kind, name, new_name } => {

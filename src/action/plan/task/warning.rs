@@ -32,7 +32,7 @@ pub enum TaskRefusal {
     NoCommand,
     #[error(
         "{task} would not come back, because {reason}. To replace all of the service's tasks, use \
-         a force update: docker service update --force {service}"
+         a force update: skep service update --force {service}"
     )]
     NoReplacement { task: String, service: String, reason: NoRestart },
     #[error("{task} runs to completion, so stopping it would abort or repeat its work")]

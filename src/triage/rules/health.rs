@@ -1,0 +1,140 @@
+//! Explains tasks that the engine stopped because their health check failed.
+
+use super::{
+    exits::{short_count_suffix, times},
+    spec_faults::{Stage, with_fix, with_spec_faults, with_suffix},
+};
+use crate::{
+    cluster::{ContainerExit, HealthCheck, Task, TaskHealthCheck},
+    triage::{Remedy, ServiceContext, error_class::ErrorClass, rule::Finding},
+};
+
+/// What the output of a failed health check reveals.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HealthFailure {
+    /// The image lacks the check's program or a shell.
+    MissingCommand,
+    UnknownHost,
+    Refused,
+    TimedOut,
+    /// The output is unavailable or not recognized.
+    Other,
+}
+
+impl HealthFailure {
+    /// Classifies the messages of the engine, of shells and of common clients.
+    pub fn from_output(output: &str) -> Self {
+        let lower = output.to_ascii_lowercase();
+        let has_any = |phrases: &[&str]| phrases.iter().any(|phrase| lower.contains(phrase));
+        let is_from_shell =
+            lower.contains("sh: ") && has_any(&[": not found", "command not found"]);
+        let is_from_runtime = lower.starts_with("oci runtime exec failed")
+            && has_any(&["executable file not found", "no such file or directory"]);
+        if is_from_shell || is_from_runtime {
+            Self::MissingCommand
+        } else if has_any(&["bad address", "resolve host", "translate host name", "no such host"]) {
+            Self::UnknownHost
+        } else if has_any(&["connection refused", "connect to server", "econnrefused"]) {
+            Self::Refused
+        } else if lower.starts_with("health check exceeded timeout") {
+            Self::TimedOut
+        } else {
+            Self::Other
+        }
+    }
+
+    pub fn explanation(self) -> &'static str {
+        match self {
+            Self::MissingCommand => {
+                "The image lacks a program that the health check runs. No start period fixes that."
+            }
+            Self::UnknownHost => {
+                "The health check can't resolve a host name. A service's name resolves only while it has a healthy task."
+            }
+            Self::Refused => {
+                "Nothing listened at the address of the health check. The port is wrong, localhost resolved to IPv6, or the server was still starting."
+            }
+            Self::TimedOut => "The health check did not finish within its timeout.",
+            Self::Other => {
+                "The container started but failed its health check. It is either not responding or not ready within the start period."
+            }
+        }
+    }
+
+    fn fix(self) -> &'static str {
+        match self {
+            Self::MissingCommand => "change the health check, or add its program to the image",
+            Self::UnknownHost => "use 127.0.0.1 in the health check, or correct the name",
+            Self::Refused => {
+                "check the health check's port, use 127.0.0.1, or extend the start period"
+            }
+            Self::TimedOut => "raise the health check's timeout, or make it faster",
+            Self::Other => "extend the start period or change the check (Healthcheck)",
+        }
+    }
+}
+
+/// Returns true if a task that exited with code 0 had used up the retries of its health check.
+/// Swarm reports no error if an unhealthy container shuts down cleanly.
+fn ran_out_of_retries(task: &Task, exit: &ContainerExit) -> bool {
+    let check = match task.spec.health {
+        TaskHealthCheck::Defined(check) => check,
+        TaskHealthCheck::Inherited | TaskHealthCheck::Disabled => HealthCheck::DEFAULT,
+    };
+    exit.failed_checks >= check.retries
+}
+
+/// Explains `dockerexec: unhealthy container`, and clean exits that a node attributes to the health
+/// check.
+pub fn unhealthy(s: &ServiceContext<'_>) -> Option<Finding> {
+    let exit = |task: &Task| s.cx.store.container_exit(&task.id);
+    let mut tasks = s.tasks_with_error(|class| matches!(class, ErrorClass::Unhealthy(_)));
+    let mut completed = s.retained_loop_tasks();
+    completed.retain(|task| task.completed_unexpectedly());
+    if completed.is_empty() {
+        completed = s.exits_of_failed_update();
+    }
+    if completed.iter().any(|task| exit(task).is_some_and(|end| ran_out_of_retries(task, end))) {
+        tasks.extend(completed);
+        tasks.sort_by_key(|task| std::cmp::Reverse(task.since));
+    }
+    if tasks.is_empty() {
+        return None;
+    }
+    let finding =
+        Finding::cause(format!("stopped because its health check failed{}", times(s, &tasks)))
+            .brief(format!("unhealthy{}", short_count_suffix(s, &tasks)))
+            .explanation(HealthFailure::Other.explanation())
+            .remedy(Remedy::Logs, "read the task's last output")
+            .remedy(Remedy::Edit, HealthFailure::Other.fix());
+    Some(with_check_diagnosis(finding, s, &tasks).tasks(s.cx, tasks))
+}
+
+/// Adds the output of the health check of `tasks` to `finding`, and bases the advice on it.
+pub(super) fn with_check_diagnosis(
+    mut finding: Finding,
+    s: &ServiceContext<'_>,
+    tasks: &[&Task],
+) -> Finding {
+    let output = output(s, tasks);
+    if let Some(output) = output {
+        finding = with_suffix(finding, &format!("; check output: {output}"));
+    }
+    let failure = output.map_or(HealthFailure::Other, HealthFailure::from_output);
+    if failure != HealthFailure::Other {
+        finding = with_fix(finding.explanation(failure.explanation()), failure.fix());
+    }
+    // Nothing else matters until the check can run.
+    match tasks.first().filter(|_| failure != HealthFailure::MissingCommand) {
+        Some(task) => with_spec_faults(finding, s, task, Stage::HealthCheck),
+        None => finding,
+    }
+}
+
+/// Returns the check output of the first of `tasks` that has any, among those of the same spec.
+fn output<'s>(s: &ServiceContext<'s>, tasks: &[&Task]) -> Option<&'s str> {
+    let template = tasks.first()?.spec.template;
+    let same_spec = tasks.iter().filter(|task| task.spec.template == template);
+    let exits = same_spec.filter_map(|task| s.cx.store.container_exit(&task.id));
+    exits.map(|exit| &*exit.health_output).find(|output| !output.is_empty())
+}

@@ -1,0 +1,174 @@
+//! Tests the causes that come from a failed task's spec or container.
+
+use std::{sync::Arc, time::Duration};
+
+use serde_json::json;
+use skep::{
+    cluster::{
+        ContainerExit, Delta, HealthCheck, Platform, TaskHealthCheck, TaskState, UpdateState,
+        spec::SpecFault,
+    },
+    session::{Command, ConnectionStatus, Event, Generation},
+    triage::{HealthFailure, Problem, Remedy, RuleId, Thresholds, problems},
+    watcher::Watcher,
+};
+
+use super::all_problems;
+use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
+
+const UNHEALTHY: &str = "task: non-zero exit (137): dockerexec: unhealthy container";
+
+/// Returns a service on the worker `n2` whose last three tasks have ended in `state` with `err`.
+fn ending(state: TaskState, err: &str) -> Cluster {
+    let mut c = cluster().manager("m1").node("n2").service("shop_web", 1);
+    c.tasks.clear();
+    for age in [25, 15, 5] {
+        c = c.task(1, state.clone(), err, age);
+    }
+    for task in &mut c.tasks {
+        task.node = Some("id-of-n2".into());
+        Arc::make_mut(&mut task.spec).health = TaskHealthCheck::Defined(HealthCheck::DEFAULT);
+    }
+    c
+}
+
+/// Returns the worst problem once the node has reported `exit` for the oldest task.
+fn problem(c: &Cluster, exit: ContainerExit) -> Arc<Problem> {
+    let mut store = c.store();
+    store.apply(Delta::ContainerExited(c.tasks[0].id.clone(), exit), NOW);
+    problems(&store, NOW, &Thresholds::default()).remove(0)
+}
+
+fn failed_checks(count: u32, output: &str) -> ContainerExit {
+    ContainerExit { failed_checks: count, health_output: output.into(), ..ContainerExit::default() }
+}
+
+#[test]
+fn advice_for_an_unhealthy_task_follows_the_output_of_its_check() {
+    let runtime = "OCI runtime exec failed: exec failed: unable to start container process: exec:";
+    for (output, expected) in [
+        ("/bin/sh: 1: curl: not found".to_owned(), HealthFailure::MissingCommand),
+        ("bash: line 1: curl: command not found".into(), HealthFailure::MissingCommand),
+        (format!("{runtime} \"curl\": executable file not found"), HealthFailure::MissingCommand),
+        ("wget: bad address 'db:80'".into(), HealthFailure::UnknownHost),
+        ("wget: can't connect to remote host: Connection refused".into(), HealthFailure::Refused),
+        ("Health check exceeded timeout (1s)".into(), HealthFailure::TimedOut),
+        ("wget: server returned error: HTTP/1.1 404 Not Found".into(), HealthFailure::Other),
+        ("cat: can't open '/ready': No such file or directory".into(), HealthFailure::Other),
+    ] {
+        assert_eq!(HealthFailure::from_output(&output), expected, "{output}");
+        let problem = problem(&ending(TaskState::Failed, UNHEALTHY), failed_checks(3, &output));
+        assert!(problem.explanation.ends_with(expected.explanation()), "{problem:?}");
+        assert!(problem.message.ends_with(&output), "{problem:?}");
+    }
+}
+
+#[test]
+fn clean_exit_is_blamed_on_the_health_check_only_after_its_last_retry() {
+    let cause = |count| problem(&ending(TaskState::Complete, ""), failed_checks(count, "no")).cause;
+    assert_eq!([cause(3), cause(1)], [Some(RuleId::Unhealthy), Some(RuleId::ExitZero)]);
+}
+
+#[test]
+fn rollback_after_one_clean_exit_is_blamed_on_the_health_check() {
+    let mut c = ending(TaskState::Complete, "").update(UpdateState::RollbackCompleted, "");
+    c.tasks.truncate(1);
+    c.last().template += 1;
+    c.last().update.as_mut().unwrap().completed = Some(ago(20));
+    c = c.task(1, TaskState::Running, "", 22);
+    let problem = problem(&c, failed_checks(3, "no"));
+    assert_eq!((problem.rule, problem.cause), (RuleId::UpdateRolledBack, Some(RuleId::Unhealthy)));
+}
+
+#[test]
+fn fault_in_the_spec_becomes_the_first_step_for_the_failures_that_it_can_explain() {
+    let own_name = SpecFault::HealthCheckCallsOwnName { host: "shop_web".into() };
+    let unmounted = SpecFault::SecretFileNotMounted { variable: "PW_FILE".into() };
+    let check = json!({ "Healthcheck": { "Test": ["CMD", "curl", "http://shop_web"] } });
+    let variable = json!({ "Env": ["PW_FILE=/run/secrets/pw"] });
+    for (container, err, fault, is_named) in [
+        (&check, UNHEALTHY, &own_name, true),
+        (&check, "task: non-zero exit (1)", &own_name, false),
+        (&variable, "task: non-zero exit (1)", &unmounted, true),
+    ] {
+        let mut c = ending(TaskState::Failed, err);
+        let template = json!({ "ContainerSpec": container, "Networks": [{ "Target": "back" }] });
+        c.last().spec = json!({ "Name": "shop_web", "TaskTemplate": template }).to_string().into();
+        let problem = &all_problems(&c)[0];
+        assert_eq!(problem.message.ends_with(&fault.to_string()), is_named, "{problem:?}");
+        assert_eq!(problem.remedies[0] == (Remedy::Edit, fault.fix().into()), is_named);
+    }
+}
+
+#[test]
+fn exec_format_error_is_blamed_on_the_platform_only_if_it_differs() {
+    let cause = |arch: Option<&str>| {
+        let platform = arch.map(|arch| Platform { os: "linux".into(), arch: arch.into() });
+        let exit = ContainerExit { unexecutable_platform: platform, ..ContainerExit::default() };
+        problem(&ending(TaskState::Failed, "task: non-zero exit (255)"), exit).cause
+    };
+    assert_eq!(cause(Some("s390x")), Some(RuleId::ImagePlatform));
+    assert_eq!([cause(Some("amd64")), cause(None)], [Some(RuleId::ExitCode); 2]);
+}
+
+/// Returns the number of containers that `watcher` asks to inspect once it has seen `c`.
+fn inspections(watcher: &mut Watcher, c: &Cluster, list: u64) -> usize {
+    let deltas = [Delta::Cluster(c.info())].into_iter().chain(c.deltas(list)).collect();
+    watcher.handle_event(Event::Update(Generation(1), deltas, NOW));
+    watcher.update_problems();
+    let count =
+        |command| if let Command::ContainerExits(tasks) = command { tasks.len() } else { 0 };
+    watcher.take_commands().into_iter().map(count).sum()
+}
+
+#[test]
+fn watcher_logs_in_to_a_node_once_for_a_failed_health_check_but_not_for_a_crash() {
+    let connected = || {
+        let mut watcher = Watcher::new("m1".into(), Thresholds::default(), NOW);
+        let live =
+            ConnectionStatus::Live { endpoint: "m1".into(), skew: 0, round_trip: Duration::ZERO };
+        watcher.handle_event(Event::Connection(Generation(1), live));
+        watcher
+    };
+    let crashing = ending(TaskState::Failed, "task: non-zero exit (3)");
+    assert_eq!(inspections(&mut connected(), &crashing, 1), 0);
+    let (mut watcher, unhealthy) = (connected(), ending(TaskState::Failed, UNHEALTHY));
+    assert_eq!(inspections(&mut watcher, &unhealthy, 1), 1);
+    let mut later = unhealthy.task(1, TaskState::Failed, UNHEALTHY, 1);
+    later.tasks[3].node = Some("id-of-n2".into());
+    assert_eq!(inspections(&mut watcher, &later, 2), 0, "the first login has not succeeded");
+}
+
+#[test]
+fn failures_of_a_rolled_back_spec_raise_no_crash_loop_after_the_next_change() {
+    // A start-first update to template 2 failed, while the task of template 1 kept running.
+    let has_problem = |previous_template| {
+        let mut c = cluster().manager("m1").service("web", 1);
+        for age in [60, 55, 50] {
+            c = c.task(1, TaskState::Failed, "task: non-zero exit (1)", age);
+        }
+        // The rollback canceled the next attempt.
+        c = c.task(1, TaskState::Shutdown, "", 48);
+        c.tasks.last_mut().unwrap().container = None;
+        c.tasks[1..].iter_mut().for_each(|task| Arc::make_mut(&mut task.spec).template = 2);
+        let service = c.last();
+        (service.template, service.previous_template) = (3, Some(previous_template));
+        (service.updated, service.previous) = (Some(ago(3)), Some(r#"{"Name":"web"}"#.into()));
+        c = c.task(1, TaskState::Starting, "", 1);
+        Arc::make_mut(&mut c.tasks[5].spec).template = 3;
+        all_problems(&c).iter().any(|problem| problem.rule == RuleId::CrashLoop)
+    };
+    assert!(!has_problem(1));
+    assert!(has_problem(2), "without the rollback, the change may not have fixed the crashes");
+}
+
+#[test]
+fn network_whose_subnet_contains_a_node_gets_advice() {
+    let has_advice = |subnet: &str, driver: &str| {
+        let mut c = cluster().manager("m1").node("n2").network("back", subnet);
+        c.networks[0].driver = driver.into();
+        all_problems(&c).iter().any(|problem| problem.rule == RuleId::SubnetCoversNodes)
+    };
+    assert!(has_advice("10.0.0.0/24", "overlay"));
+    assert!(!has_advice("10.0.1.0/24", "overlay") && !has_advice("10.0.0.0/24", "macvlan"));
+}
