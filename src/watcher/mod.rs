@@ -20,7 +20,7 @@ use self::{connection::ConnectionHistory, exit_requests::ExitRequests};
 use crate::{
     cluster::{
         Delta, EngineEvent, EntryLevel, Leaderless, MAX_ELECTION_TIME, Machine, NodeId, Period,
-        Store, Task, Timestamp,
+        Store, Timestamp,
     },
     session::{Command, ConnectionStatus, Event, Generation, NodeAccessStatus},
     text::format_duration_exact,
@@ -300,7 +300,7 @@ impl Watcher {
             && self.store.quorum().fault_tolerance().is_none()
     }
 
-    /// Requests container exit details for failed tasks on nodes that are already reachable.
+    /// Requests container exit details for the failed tasks that problems refer to.
     fn request_exit_details(&mut self) {
         let manager = NodeId::from(&*self.store.info().manager_id);
         let connected = self.node_status.iter().filter(|(_, status)| status.access.is_connected());
@@ -309,13 +309,6 @@ impl Watcher {
         let now = self.now;
         let command = self.exit_requests.next(&self.store, self.triage.problems(), nodes, now);
         self.commands.extend(command);
-    }
-
-    /// Returns the failed tasks that open problems cite as evidence. A task may appear repeatedly.
-    pub fn failed_evidence_tasks(&self) -> impl Iterator<Item = &Task> {
-        exit_requests::evidence_task_ids(self.problems())
-            .filter_map(|id| self.store.task(id))
-            .filter(|task| task.state.is_failure())
     }
 
     /// Acknowledges or mutes a problem, and has the session store that. `None` clears either state.

@@ -280,7 +280,7 @@ pub fn cert_expiry(cx: &Context<'_>, node: &Node) -> Option<Finding> {
             earliest,
         )
         .explanation("Nodes renew their certificates at 50-80% of their lifetime, but only while connected.")
-        .remedy(Remedy::Describe, "only if it stays down after it starts: demote it if it is a manager, run docker swarm leave on it, rejoin it and restore its labels"),
+        .remedy(Remedy::Describe, "only if it stays down after it starts: check its clock. Then demote it if it is a manager, run docker swarm leave on it, which stops its tasks, rejoin it and restore its labels"),
     )
 }
 
