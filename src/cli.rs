@@ -1,5 +1,6 @@
 //! Command-line arguments. Doc comments on the arguments are their `--help` text.
 
+mod logs;
 mod service;
 mod transfer;
 
@@ -10,6 +11,7 @@ use clap::{
     builder::{BoolishValueParser, PossibleValue, PossibleValuesParser},
 };
 
+pub use self::logs::{LogsArgs, MinLevel, NodeLogsArgs, SelectArgs};
 pub use self::service::{ListArgs, NetworkCreateArgs, RolloutArgs, UpdateArgs};
 pub use self::transfer::{BackupArgs, ImageCommand, MoveArgs, RestoreArgs, VolumeCommand};
 use crate::{
@@ -115,7 +117,7 @@ pub enum CliCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Drain or activate a node
+    /// Drain or activate a node, or print its own logs
     Node {
         /// The subcommand.
         #[command(subcommand)]
@@ -210,29 +212,7 @@ pub enum CliCommand {
         fault: Vec<String>,
     },
     /// Print service logs in chronological order, including those of stopped tasks
-    Logs {
-        /// Service names, stack names or service ID prefixes
-        #[arg(required = true, value_name = "SERVICE")]
-        services: Vec<String>,
-        /// Show logs since an RFC 3339 timestamp or a duration (90s, 15m, 2h)
-        #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
-        since: Option<String>,
-        /// Number of lines to show from the end of each task's log, or "all"
-        #[arg(long, value_name = "N", default_value = "1000")]
-        tail: String,
-        /// Show only lines that match a regular expression (case-insensitive if all lowercase)
-        #[arg(long, value_name = "REGEX")]
-        grep: Option<String>,
-        /// Follow log output
-        #[arg(long, short)]
-        follow: bool,
-        /// Print one JSON object per line
-        #[arg(long)]
-        json: bool,
-        /// Show timestamps
-        #[arg(long, short)]
-        timestamps: bool,
-    },
+    Logs(LogsArgs),
     /// Run a shell or a command in a task's container (exits with the command's code, 125 if
     /// unreachable, 126 if it can't start)
     Exec {
@@ -443,6 +423,16 @@ pub struct ApplyArgs {
 /// The subcommands of `skep node`.
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
+    /// A change of the node's availability.
+    #[command(flatten)]
+    Availability(AvailabilityCommand),
+    /// Print the engine's or the kernel's log from a node's systemd journal
+    Logs(NodeLogsArgs),
+}
+
+/// The subcommands of `skep node` that change the node's availability.
+#[derive(Debug, Subcommand)]
+pub enum AvailabilityCommand {
     /// Move all tasks off a node and wait until they have left
     Drain {
         /// Hostname or ID of the node

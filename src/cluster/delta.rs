@@ -4,7 +4,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use super::{
     Config, ContainerExit, Drift, Leaderless, Machine, Network, NetworkId, Node, NodeFacts, NodeId,
-    SampleBatch, Secret, Service, ServiceId, StatePart, Task, TaskId, Timestamp,
+    OutageCause, SampleBatch, Secret, Service, ServiceId, StatePart, Task, TaskId, Timestamp,
 };
 
 /// Identifies one task list request. Later requests have larger IDs.
@@ -120,6 +120,8 @@ pub enum Delta {
     TasksAbort(ListId),
     /// Exit details of a task's container, fetched from its node.
     ContainerExited(TaskId, ContainerExit),
+    /// What a node's own logs show about one of its outages.
+    OutageExplained(NodeId, OutageCause),
     /// Usage samples from one source, or the reason that it has none.
     Samples(SampleBatch),
     /// The host metrics of a node, read from the node itself.

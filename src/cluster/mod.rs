@@ -17,6 +17,7 @@ mod leaderless;
 mod machine;
 mod node_facts;
 mod object;
+mod outage;
 mod overlay;
 mod quorum;
 mod registry;
@@ -69,6 +70,7 @@ pub use object::{
     UpdateConfig, UpdateState, UpdateStatus, Volume, format_resource, rotation, rotation_base_name,
     summarize_change, uses_slot,
 };
+pub use outage::{Outage, OutageCause, OutageVerdict};
 pub use overlay::{
     ConnectResult, NetworkView, PingResult, PortRun, PortTargets, ProbeOutput, ProbeRun,
     ProbeTargets, PublishedPort, ServiceEntry, ServiceTarget, StandaloneContainer, TaskTarget,

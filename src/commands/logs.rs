@@ -2,49 +2,97 @@
 
 use std::{
     collections::HashMap,
-    io::{self, Write},
+    io::{self, IsTerminal, Write},
     time::Duration,
 };
 
 use anyhow::{Result, anyhow};
-use regex::{Regex, RegexBuilder};
 use serde_json::json;
 
 use super::{
-    error::FAILED,
+    error::{FAILED, USAGE, WithExitCode},
     output::{check_write, flush_stdout, print_notices},
+    parse_tail, parse_time,
+    read_swarms::now,
 };
 use crate::{
+    cli::{LogsArgs, MinLevel, SelectArgs},
     cluster::{TaskId, Timestamp},
-    connect::{ClusterSelection, Connector, Endpoint},
-    logs::ansi,
-    session::{LogEvent, LogLine, LogQuery, RespondsToLists, read_logs, select_manager},
-    text::{clean, sanitize_json, sanitize_multiline},
+    connect::{ClusterSelection, Connector},
+    logs::{Criteria, LineKind, LogLevel, SelectedLine, ansi},
+    session::{
+        LogEvent, LogLine, LogQuery, LogSelection, RespondsToLists, TailLimit, read_logs,
+        select_manager,
+    },
+    text::{clean, filter::Filter, sanitize_json, sanitize_multiline},
 };
 
+/// The number of lines that are read from each log unless a period is given.
+pub(super) const DEFAULT_TAIL: usize = 1_000;
+/// The line between two groups of context lines, as in grep.
+pub(super) const GROUP_SEPARATOR: &str = "--";
+
+/// Validates the options that select lines.
+pub(super) fn parse_selection(args: &SelectArgs) -> Result<LogSelection> {
+    let text = args.grep.as_deref().map(Filter::regex).unwrap_or_default();
+    if let Some(error) = text.error() {
+        return Err(anyhow!("--grep: {error}")).exit_code(USAGE);
+    }
+    let criteria = Criteria {
+        text,
+        matches_escapes: true,
+        level: match args.level {
+            None => LogLevel::None,
+            Some(MinLevel::Warn) => LogLevel::Warning,
+            Some(MinLevel::Error) => LogLevel::Error,
+        },
+        before: args.before_context.or(args.context_lines).unwrap_or(0),
+        after: args.after_context.or(args.context_lines).unwrap_or(0),
+        ..Criteria::default()
+    };
+    let time =
+        |flag, text: &Option<String>| text.as_deref().map(|t| parse_time(flag, t)).transpose();
+    let (since, until) = (time("--since", &args.since)?, time("--until", &args.until)?);
+    let selection = LogSelection { criteria, since, until };
+    selection.clone().resolve(now()).exit_code(USAGE)?;
+    Ok(selection)
+}
+
 /// Prints logs until they end or stdout is closed.
-pub(super) async fn run(
-    choice: ClusterSelection,
-    query: LogQuery,
-    mut printer: LogPrinter,
-) -> Result<u8> {
-    let mut endpoints: Vec<Endpoint> =
-        choice.clusters.into_iter().flat_map(|c| c.endpoints).collect();
+pub(super) async fn run(choice: ClusterSelection, args: &LogsArgs) -> Result<u8> {
+    let selection = parse_selection(&args.select)?;
+    let tail = match &args.tail {
+        Some(tail) => parse_tail(tail)?.map_or(TailLimit::All, TailLimit::Explicit),
+        None if selection.since.or(selection.until).is_some() => TailLimit::All,
+        None => TailLimit::Default(DEFAULT_TAIL),
+    };
+    let mut printer = LogPrinter {
+        json: args.json,
+        timestamps: args.timestamps,
+        terminal: io::stdout().is_terminal(),
+        has_context: selection.criteria.has_context(),
+        ..LogPrinter::default()
+    };
+    let (services, follow) = (args.services.clone(), args.select.follow);
+    let query = LogQuery { services, selection, tail, follow, route: args.route };
+    let managers =
+        choice.clusters.iter().flat_map(|c| c.endpoints.iter().map(|e| (e.clone(), &c.nodes)));
+    let (mut endpoints, mut node_settings): (Vec<_>, Vec<_>) = managers.unzip();
     let mut reason = choice.notices.join("; ");
-    let follow = query.follow;
     check_write(flush_stdout())?;
     let mut has_failed = false;
     // If the logs can't be read through the selected manager, select another one.
     while !endpoints.is_empty() {
-        let endpoint = match select_manager(&endpoints, &RespondsToLists).await {
-            Ok(selected) => endpoints.remove(selected.manager.index),
+        let index = match select_manager(&endpoints, &RespondsToLists).await {
+            Ok(selected) => selected.manager.index,
             // The error of a manager that responded is more informative.
             Err(_) if has_failed => break,
             Err(error) => return Err(error.into()),
         };
         let (event, mut lines) = tokio::sync::mpsc::channel(256);
-        let query = query.clone();
-        let reader = tokio::spawn(read_logs(Connector::new(endpoint), query, event));
+        let (connector, nodes) =
+            (Connector::new(endpoints.remove(index)), node_settings.remove(index));
+        let reader = tokio::spawn(read_logs(connector, nodes.clone(), query.clone(), event));
         let mut out = std::io::BufWriter::new(std::io::stdout().lock());
         // When following, buffer lines briefly so that different tasks can be sorted by time.
         let mut flush_interval = tokio::time::interval(Duration::from_millis(250));
@@ -68,9 +116,9 @@ pub(super) async fn run(
                         print_notices(&[text]);
                         Ok(())
                     }
-                    Some(LogEvent::Lines(lines)) => {
-                        printer.push_lines(lines);
-                        if follow { Ok(()) } else { printer.print_settled(&mut out) }
+                    Some(LogEvent::Lines(task, lines, position)) => {
+                        printer.push_lines(&task, lines, position);
+                        if follow { Ok(()) } else { printer.print_settled(&mut out).and_then(|()| out.flush()) }
                     }
                     None => break,
                 },
@@ -97,121 +145,100 @@ pub(super) async fn run(
     Err(anyhow!(reason))
 }
 
+/// Writes a message and a newline. On a terminal, control sequences are removed. In a pipe, the
+/// message is passed through byte for byte.
+pub(super) fn write_message(out: &mut impl Write, text: &[u8], terminal: bool) -> io::Result<()> {
+    if terminal {
+        let text = String::from_utf8_lossy(text);
+        out.write_all(sanitize_multiline(&ansi::strip_escapes(&text)).as_bytes())?;
+    } else {
+        out.write_all(text)?;
+    }
+    out.write_all(b"\n")
+}
+
 /// Prints log lines from several tasks in timestamp order.
-pub struct LogPrinter {
-    grep: Option<Regex>,
+#[derive(Default)]
+struct LogPrinter {
     json: bool,
     timestamps: bool,
     terminal: bool,
+    /// Whether the lines include context around the matches.
+    has_context: bool,
+    has_printed: bool,
     buffered: Vec<LogLine>,
-    /// The timestamp of the latest line from each task that may still produce more.
-    active_tasks: HashMap<TaskId, Option<Timestamp>>,
+    /// For each task that may still produce lines, the time before which it has none.
+    active_tasks: HashMap<TaskId, i64>,
 }
 
 impl LogPrinter {
-    /// Creates a printer. `grep` is case-insensitive unless it contains an uppercase letter.
-    ///
-    /// On a terminal, control sequences are removed from messages. In a pipe, messages are passed
-    /// through byte for byte, and only the `task@node | ` prefix is sanitized so that it stays
-    /// parseable.
-    ///
-    /// # Errors
-    /// Fails if `grep` is not a valid regular expression.
-    pub fn new(grep: Option<&str>, json: bool, timestamps: bool, terminal: bool) -> Result<Self> {
-        let build = |pattern: &str| {
-            let ignore_case = !pattern.chars().any(char::is_uppercase);
-            RegexBuilder::new(pattern).case_insensitive(ignore_case).build().map_err(|e| {
-                let reason = e.to_string();
-                anyhow!("--grep: {}", reason.lines().last().unwrap_or_default().trim())
-            })
-        };
-        let grep = grep.map(build).transpose()?;
-        Ok(Self {
-            grep,
-            json,
-            timestamps,
-            terminal,
-            buffered: Vec::new(),
-            active_tasks: HashMap::new(),
-        })
-    }
-
     /// Sets the tasks whose logs will be read.
-    pub fn set_tasks(&mut self, tasks: Vec<TaskId>) {
-        self.active_tasks = tasks.into_iter().map(|task| (task, None)).collect();
+    fn set_tasks(&mut self, tasks: Vec<TaskId>) {
+        self.active_tasks = tasks.into_iter().map(|task| (task, 0)).collect();
     }
 
     /// Marks a task as finished or idle, so that other tasks' lines no longer wait for it.
-    pub fn mark_idle(&mut self, task: &TaskId) {
+    fn mark_idle(&mut self, task: &TaskId) {
         self.active_tasks.remove(task);
     }
 
     /// Prints the buffered lines whose order is final, because no task can still send an earlier
     /// line.
-    ///
-    /// # Errors
-    /// Fails if writing to `out` fails.
-    pub fn print_settled(&mut self, out: &mut impl Write) -> io::Result<()> {
+    fn print_settled(&mut self, out: &mut impl Write) -> io::Result<()> {
         // Once every task has finished, all lines are final.
         let cutoff = self.active_tasks.values().min().copied();
-        let is_settled = |line: &LogLine| cutoff.is_none_or(|cutoff| line.at <= cutoff);
+        let is_settled =
+            |line: &LogLine| cutoff.is_none_or(|cutoff| line.selected.line.at <= cutoff);
         if !self.buffered.first().is_some_and(is_settled) {
             return Ok(());
         }
-        self.buffered.sort_by_key(|line| line.at);
+        self.buffered.sort_by_key(|line| line.selected.line.at);
         let later = self.buffered.split_off(self.buffered.partition_point(is_settled));
         self.print(out)?;
         self.buffered = later;
         Ok(())
     }
 
-    /// Buffers the lines that match the filter. All of `lines` must come from the same task.
-    pub fn push_lines(&mut self, lines: Vec<LogLine>) {
-        if let Some(last) = lines.last()
-            && let Some(newest) = self.active_tasks.get_mut(&last.task_id)
-        {
-            *newest = (*newest).max(last.at);
+    /// Buffers lines from `task`, which has no further lines before `position`.
+    fn push_lines(&mut self, task: &TaskId, lines: Vec<LogLine>, position: i64) {
+        if let Some(newest) = self.active_tasks.get_mut(task) {
+            *newest = position.max(*newest);
         }
-        let matches_filter = |line: &LogLine| match &self.grep {
-            None => true,
-            Some(regex) => regex.is_match(&String::from_utf8_lossy(&line.text)),
-        };
-        self.buffered.extend(lines.into_iter().filter(matches_filter));
+        self.buffered.extend(lines);
     }
 
     /// Prints all buffered lines in timestamp order.
-    ///
-    /// # Errors
-    /// Fails if writing to `out` fails.
-    pub fn print(&mut self, out: &mut impl Write) -> io::Result<()> {
+    fn print(&mut self, out: &mut impl Write) -> io::Result<()> {
         // The sort is stable, so lines with the same timestamp keep their order.
-        self.buffered.sort_by_key(|line| line.at);
+        self.buffered.sort_by_key(|line| line.selected.line.at);
         for line in std::mem::take(&mut self.buffered) {
-            let at = line.at.map_or(String::new(), |at| at.to_string());
+            let SelectedLine { line: raw, is_match, starts_group, .. } = &line.selected;
+            let at =
+                if raw.at == 0 { String::new() } else { Timestamp::from_nanos(raw.at).to_string() };
             if self.json {
-                let object = json!({
+                let mut object = json!({
                     "at": at,
                     "service": line.service,
                     "task": line.task,
                     "task_id": line.task_id.as_str(),
                     "node": line.node,
-                    "stream": if line.stderr { "stderr" } else { "stdout" },
-                    "text": String::from_utf8_lossy(&line.text),
+                    "stream": if raw.kind == LineKind::Stderr { "stderr" } else { "stdout" },
+                    "text": String::from_utf8_lossy(&raw.text),
                 });
+                if let Some(fields) = object.as_object_mut().filter(|_| self.has_context) {
+                    fields.insert("match".into(), (*is_match).into());
+                }
                 writeln!(out, "{}", sanitize_json(&object.to_string()))?;
                 continue;
+            }
+            if std::mem::replace(&mut self.has_printed, true) && self.has_context && *starts_group {
+                writeln!(out, "{GROUP_SEPARATOR}")?;
             }
             if self.timestamps {
                 write!(out, "{at} ")?;
             }
             write!(out, "{}@{} | ", clean(&line.task), clean(&line.node))?;
-            if self.terminal {
-                let text = String::from_utf8_lossy(&line.text);
-                out.write_all(sanitize_multiline(&ansi::strip_escapes(&text)).as_bytes())?;
-            } else {
-                out.write_all(&line.text)?;
-            }
-            out.write_all(b"\n")?;
+            write_message(out, &raw.text, self.terminal)?;
         }
         Ok(())
     }

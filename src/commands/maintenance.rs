@@ -14,7 +14,7 @@ use crate::{
         Change, NodeChange, Plan,
         maintenance::{Maintenance, MaintenanceError, MaintenancePlan},
     },
-    cli::{NodeCommand, RebalanceArgs},
+    cli::{AvailabilityCommand, RebalanceArgs},
     cluster::{Availability, NodeId, Store},
     connect::ClusterSelection,
     grant::ClusterNo,
@@ -25,10 +25,10 @@ use crate::{
 pub(super) async fn node(
     choice: ClusterSelection,
     history: History,
-    command: &NodeCommand,
+    command: &AvailabilityCommand,
 ) -> Result<u8> {
-    let (NodeCommand::Drain { name, apply, .. } | NodeCommand::Activate { name, apply, .. }) =
-        command;
+    let (AvailabilityCommand::Drain { name, apply, .. }
+    | AvailabilityCommand::Activate { name, apply, .. }) = command;
     let mut applier = PlanApplier::new(choice, "node", history, apply)?;
     let mut loaded = tokio::select! {
         biased;
@@ -37,11 +37,11 @@ pub(super) async fn node(
     };
     let node = find_node(&loaded.store, name)?;
     let outcome = match command {
-        NodeCommand::Drain { graceful: true, .. } => {
+        AvailabilityCommand::Drain { graceful: true, .. } => {
             drain_gracefully(&mut applier, &mut loaded, node).await?
         }
-        NodeCommand::Drain { .. } => drain(&mut applier, &mut loaded, node).await?,
-        NodeCommand::Activate { detach, .. } => {
+        AvailabilityCommand::Drain { .. } => drain(&mut applier, &mut loaded, node).await?,
+        AvailabilityCommand::Activate { detach, .. } => {
             activate(&mut applier, &mut loaded, node, !detach && !apply.confirm.dry_run).await?
         }
     };

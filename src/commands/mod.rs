@@ -22,7 +22,9 @@ mod maintenance;
 mod monitor;
 mod network;
 mod network_objects;
+mod node_logs;
 mod nodes;
+mod outage_causes;
 mod outdated;
 mod output;
 mod port_forward;
@@ -41,7 +43,7 @@ mod tui;
 mod unread_input;
 mod volume;
 
-use std::{io::IsTerminal, path::Path, time::Duration};
+use std::{path::Path, time::Duration};
 
 use anyhow::{Context, Error, Result, anyhow};
 use clap::CommandFactory;
@@ -55,7 +57,6 @@ pub use self::{
     completions::complete_names,
     contexts::{ContextRow, contexts_text},
     grants::{cleanup_grant, shell_grant, write_grant},
-    logs::LogPrinter,
     nodes::{NodeRow, node_json, nodes_text},
     output::print_usage,
     snapshot::{snapshot_json, snapshot_text},
@@ -66,8 +67,8 @@ pub use crate::action::plan::task::find_task;
 use crate::{
     action::plan::{ContentKind, task::TaskRequest, transfer::TransferRequest},
     cli::{
-        Cli, CliCommand, ConfirmArgs, ImageCommand, NetworkCommand, StackCommand, TaskCommand,
-        VolumeCommand,
+        Cli, CliCommand, ConfirmArgs, ImageCommand, NetworkCommand, NodeCommand, StackCommand,
+        TaskCommand, VolumeCommand,
     },
     cluster::{Since, Timestamp},
     config::{ConfigFile, EXAMPLE_CONFIG, NodeConfig, default_path, shadowed_path, state_dir},
@@ -76,7 +77,6 @@ use crate::{
         unopened_clusters,
     },
     demo,
-    session::LogQuery,
     state::{self, History, Retention, SpecHistory},
     text::parse_ago,
 };
@@ -203,25 +203,18 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
             }
             monitor::run(choice, &file, history(&file, demo.as_ref()), settings.budget, args).await
         }
-        Some(CliCommand::Logs { services, since, tail, grep, follow, json, timestamps }) => {
-            let query = LogQuery {
-                services: services.clone(),
-                since: since.as_deref().map(parse_since).transpose()?,
-                tail: parse_tail(tail)?,
-                follow: *follow,
-            };
-            let on_terminal = std::io::stdout().is_terminal();
-            let printer = LogPrinter::new(grep.as_deref(), *json, *timestamps, on_terminal);
-            logs::run(choice, query, printer.exit_code(USAGE)?).await
-        }
+        Some(CliCommand::Logs(args)) => logs::run(choice, args).await,
         Some(CliCommand::Report { since, out }) => {
-            let since = parse_since(since)?;
+            let since = parse_time("--since", since)?;
             report::run(choice, &thresholds, history(&file, demo.as_ref()), since, out.as_deref())
                 .await
         }
         Some(CliCommand::Top { by, sort, json }) => top::run(choice, *by, *sort, *json).await,
         Some(CliCommand::Nodes { login, json }) => nodes::run(choice, *login, *json).await,
-        Some(CliCommand::Node { command }) => {
+        Some(CliCommand::Node { command: NodeCommand::Logs(args) }) => {
+            node_logs::run(choice, args).await
+        }
+        Some(CliCommand::Node { command: NodeCommand::Availability(command) }) => {
             maintenance::node(choice, history(&file, demo.as_ref()), command).await
         }
         Some(CliCommand::Rebalance(args)) => {
@@ -327,12 +320,12 @@ fn demo_cluster(demo: &demo::Demo) -> ClusterTarget {
     cluster
 }
 
-/// Parses a `--since` value, which is either a timestamp or a duration before now.
-fn parse_since(text: &str) -> Result<Since> {
+/// Parses the value of `flag`, which is either a timestamp or a duration before now.
+fn parse_time(flag: &str, text: &str) -> Result<Since> {
     let since = Timestamp::parse(text).map(Since::At).or_else(|| parse_ago(text).map(Since::Ago));
     since
         .with_context(|| {
-            format!("invalid --since value '{text}'. Examples: 90s, 15m, 2h, 2026-11-21T14:03:12Z")
+            format!("invalid {flag} value '{text}'. Examples: 90s, 15m, 2h, 2026-11-21T14:03:12Z")
         })
         .exit_code(USAGE)
 }

@@ -8,11 +8,12 @@ use std::{
 use anyhow::{Result, anyhow};
 
 use crate::{
-    cluster::{Delta, Leaderless, MAX_ELECTION_TIME, Period, Store, Timestamp},
+    cluster::{Delta, Leaderless, MAX_ELECTION_TIME, Period, Since, Store, Timestamp},
     commands::{
         ClusterSnapshot,
         container_exits::add_container_exits,
         error::{USAGE, WithExitCode},
+        outage_causes::add_outage_causes,
     },
     connect::{ClusterTarget, Connector},
     engine::{Engine, Probe},
@@ -83,11 +84,11 @@ pub(super) async fn load_cluster<T>(
 }
 
 /// Takes a snapshot of every cluster. If `history` is given, each snapshot includes the stored
-/// history of its Swarm.
+/// history of its Swarm, and the causes of the node outages since the given time.
 pub(super) async fn read_swarms(
     clusters: Vec<ClusterTarget>,
     thresholds: &Thresholds,
-    history: Option<History>,
+    history: Option<(History, Since)>,
 ) -> Snapshots {
     let reads = clusters.iter().map(|cluster| read_cluster(cluster, thresholds, history.as_ref()));
     let mut combined = Snapshots::default();
@@ -145,7 +146,7 @@ async fn load_after_election(cluster: &ClusterTarget) -> LoadedSwarms {
 async fn read_cluster(
     cluster: &ClusterTarget,
     thresholds: &Thresholds,
-    history: Option<&History>,
+    history: Option<&(History, Since)>,
 ) -> Snapshots {
     let started_at = Instant::now();
     let name = cluster.name.as_deref();
@@ -179,7 +180,7 @@ async fn read_cluster(
         let (endpoint, skew) = (manager.engine.endpoint().clone(), manager.probe.skew);
         let mut watcher =
             Watcher::with_store(store, endpoint.to_string(), thresholds.clone(), at, skew);
-        if let Some(history) = history.cloned() {
+        if let Some((history, since)) = history.cloned() {
             let swarm = watcher.store().info().id.to_string();
             let retained = Period { from: history.retention.start(at), to: at };
             let load = tokio::task::spawn_blocking(move || history.load(&swarm, at));
@@ -191,6 +192,7 @@ async fn read_cluster(
             watcher.handle_event(Event::Watched(past.watched));
             watcher.store_mut().replay_events(&events);
             snapshots.notices.extend(past.read_errors);
+            add_outage_causes(&mut watcher, &manager.engine, cluster, since.resolve(at)).await;
         }
         let age = started_at.elapsed();
         watcher.evaluate_all();

@@ -30,7 +30,7 @@ pub(super) async fn run(
 ) -> Result<u8> {
     let mut text = String::new();
     let mut missing = choice.notices;
-    let result = read_swarms(choice.clusters, thresholds, Some(history)).await;
+    let result = read_swarms(choice.clusters, thresholds, Some((history, since))).await;
     print_notices(&result.notices);
     for entry in result.results {
         match entry {

@@ -124,6 +124,20 @@ impl Connector {
         Some(self.0.ssh.as_ref()?.run(command).await)
     }
 
+    /// Returns a process that runs `command` with `sh`: over SSH, or on this machine if the endpoint
+    /// is a local socket. Returns `None` for TCP.
+    ///
+    /// # Errors
+    /// Fails if the SSH login fails.
+    pub async fn shell(&self, command: &str) -> Option<Result<tokio::process::Command, SshError>> {
+        if let Endpoint::Unix(_) = self.0.endpoint {
+            let mut shell = tokio::process::Command::new("sh");
+            shell.args(["-c", command]);
+            return Some(Ok(shell));
+        }
+        Some(self.0.ssh.as_ref()?.shell(command).await)
+    }
+
     /// Lets the remote host detect a lost connection for as long as the result is kept.
     ///
     /// The engine locks a container while it receives an upload. An sshd that has nothing to send

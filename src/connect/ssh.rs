@@ -166,15 +166,21 @@ impl Ssh {
         ssh.spawn().ok()
     }
 
-    /// Runs a command on the remote host and returns its stdout, regardless of its exit status.
-    pub async fn run(&self, command: &str) -> Result<String, SshError> {
-        let (dir, _) = self.ensure_master(SshPrompts::Never).await?;
-        let _turn = COMMAND_PERMITS.acquire().await;
+    /// Returns a process that runs `command` on the remote host, whose engine need not be running.
+    pub async fn shell(&self, command: &str) -> Result<Command, SshError> {
+        let dir = self.start_if_needed(&mut *self.master.lock().await, SshPrompts::Never).await?;
         let mut ssh = self.multiplexed_command(&dir);
         // Quote the command so that any login shell passes it to `sh` as a single argument.
         ssh.arg("-T")
             .args(self.destination_args())
             .arg(format!("exec sh -c {}", shell_quote(command)));
+        Ok(ssh)
+    }
+
+    /// Runs a command on the remote host and returns its stdout, regardless of its exit status.
+    pub async fn run(&self, command: &str) -> Result<String, SshError> {
+        let mut ssh = self.shell(command).await?;
+        let _turn = COMMAND_PERMITS.acquire().await;
         ssh.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         let mut child = ssh.spawn().map_err(|e| ssh_error(format!("cannot start ssh: {e}")))?;
         let (Some(stdout), Some(stderr)) = (child.stdout.take(), child.stderr.take()) else {
@@ -243,6 +249,22 @@ impl Ssh {
     /// Starts the master if necessary. Returns its socket directory and the route to the engine.
     async fn ensure_master(&self, prompts: SshPrompts) -> Result<(PathBuf, Route), SshError> {
         let mut guard = self.master.lock().await;
+        let dir = self.start_if_needed(&mut guard, prompts).await?;
+        let cached_route = *self.route.borrow();
+        let route = match cached_route {
+            Some(route) => route,
+            None => self.detect_route(&dir).await?,
+        };
+        self.route.send_replace(Some(route));
+        Ok((dir, route))
+    }
+
+    /// Starts the master unless it is running, and returns its socket directory.
+    async fn start_if_needed(
+        &self,
+        guard: &mut Option<Master>,
+        prompts: SshPrompts,
+    ) -> Result<PathBuf, SshError> {
         let alive = guard.as_mut().is_some_and(Master::is_alive);
         if !alive && guard.is_some() && self.node.is_some() {
             return Err(ssh_error("the ssh connection to the node was lost".into()));
@@ -259,17 +281,8 @@ impl Ssh {
                 self.route.send_replace(None);
             }
         }
-        let Some(master) = guard.as_ref() else {
-            return Err(ssh_error("ssh did not start".into()));
-        };
-        let dir = master.dir.clone();
-        let cached_route = *self.route.borrow();
-        let route = match cached_route {
-            Some(route) => route,
-            None => self.detect_route(&dir).await?,
-        };
-        self.route.send_replace(Some(route));
-        Ok((dir, route))
+        let dir = guard.as_ref().map(|master| master.dir.clone());
+        dir.ok_or_else(|| ssh_error("ssh did not start".into()))
     }
 
     /// Starts the master and waits until it is logged in.

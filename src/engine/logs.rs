@@ -10,6 +10,7 @@ use super::{
     error::{EngineError, Result},
     gate::{EngineResponse, Limits},
     lists::percent_encode,
+    node::{journal::JournalStream, log_file::FileSearch},
 };
 use crate::{
     cluster::{ContainerId, TaskId, Timestamp},
@@ -62,7 +63,28 @@ pub struct LogRequest {
 }
 
 /// An open log that yields lines as they arrive.
-pub struct LogStream {
+pub struct LogStream(Source);
+
+enum Source {
+    Api(Box<ApiStream>),
+    Files(Box<FileSearch>),
+    Journal(Box<JournalStream>),
+}
+
+impl From<FileSearch> for LogStream {
+    fn from(search: FileSearch) -> Self {
+        Self(Source::Files(Box::new(search)))
+    }
+}
+
+impl From<JournalStream> for LogStream {
+    fn from(journal: JournalStream) -> Self {
+        Self(Source::Journal(Box::new(journal)))
+    }
+}
+
+/// A log that the Engine API serves.
+struct ApiStream {
     response: EngineResponse,
     reader: LogReader,
     /// An error that is held back until the lines received before it have been returned.
@@ -116,7 +138,8 @@ impl Engine {
             u8::from(request.follow),
         );
         let response = self.get(&path, OPEN_TIMEOUT, Limits::STREAM).await?;
-        Ok(LogStream { response, reader: LogReader::default(), pending_error: None })
+        let stream = ApiStream { response, reader: LogReader::default(), pending_error: None };
+        Ok(LogStream(Source::Api(Box::new(stream))))
     }
 }
 
@@ -125,6 +148,16 @@ impl LogStream {
     ///
     /// A log may be idle indefinitely, so there is no timeout. This method is cancel safe.
     pub async fn next(&mut self) -> Result<Option<Vec<LogFrame>>> {
+        match &mut self.0 {
+            Source::Api(stream) => stream.next().await,
+            Source::Files(search) => search.next().await,
+            Source::Journal(journal) => journal.next().await,
+        }
+    }
+}
+
+impl ApiStream {
+    async fn next(&mut self) -> Result<Option<Vec<LogFrame>>> {
         if let Some(error) = self.pending_error.take() {
             return Err(error);
         }
@@ -167,6 +200,16 @@ impl LogStream {
 }
 
 impl LogReader {
+    /// Creates a reader for [`Self::feed_entry`].
+    pub(super) fn for_entries() -> Self {
+        Self { framed: Some(true), ..Self::default() }
+    }
+
+    /// Decodes the payload of one frame, and appends the completed lines to `lines`.
+    pub(super) fn feed_entry(&mut self, output: Output, payload: &[u8], lines: &mut Vec<LogFrame>) {
+        self.split_lines(usize::from(output == Output::Stderr), payload, lines);
+    }
+
     /// Decodes `bytes` and returns the completed lines, along with any error that ends the log.
     pub fn feed(&mut self, bytes: &[u8]) -> (Vec<LogFrame>, Option<LogDecodeError>) {
         self.raw.extend_from_slice(bytes);
@@ -239,14 +282,18 @@ impl LogReader {
     /// The engine splits a long line into 16 KiB frames, each with its own timestamp. A frame that
     /// does not end in a newline continues in the next frame of the same stream.
     fn split_lines(&mut self, stream: usize, bytes: &[u8], lines: &mut Vec<LogFrame>) {
+        if self.framed == Some(true) && starts_new_line(&self.partial[stream], bytes) {
+            let text = std::mem::take(&mut self.partial[stream]);
+            lines.push(self.frame(stream, text));
+        }
         let continuing = self.is_truncated[stream] || !self.partial[stream].is_empty();
         let bytes =
             if continuing && self.framed == Some(true) { strip_timestamp(bytes) } else { bytes };
-        for segment in bytes.split_inclusive(|b| *b == b'\n') {
-            let (segment, ends_line) = match segment.strip_suffix(b"\n") {
-                Some(segment) => (segment, true),
-                None => (segment, false),
-            };
+        let mut rest = bytes;
+        while !rest.is_empty() {
+            let end = memchr::memchr(b'\n', rest);
+            let (segment, ends_line) = (&rest[..end.unwrap_or(rest.len())], end.is_some());
+            rest = &rest[segment.len() + usize::from(ends_line)..];
             if self.is_truncated[stream] {
                 self.is_truncated[stream] = !ends_line;
                 continue;
@@ -278,6 +325,17 @@ impl LogReader {
             if is_framed || at.is_none() { text.to_vec() } else { strip_inner_timestamps(text) };
         LogFrame { at, output, text }
     }
+}
+
+/// Returns true if `frame` does not continue the unterminated line `partial`, because that line is
+/// no sequence of full chunks and has another timestamp. The `local` driver of Engine 20.10 drops
+/// the newline after a split line.
+fn starts_new_line(partial: &[u8], frame: &[u8]) -> bool {
+    if partial.is_empty() {
+        return false;
+    }
+    let ((started_at, skip), (at, _)) = (leading_timestamp(partial), leading_timestamp(frame));
+    at.is_some() && at != started_at && !(partial.len() - skip).is_multiple_of(LINE_CHUNK_LEN)
 }
 
 /// Removes the timestamps that the engine inserts every 16 KiB in a long TTY line. TTY output has
@@ -339,6 +397,16 @@ mod tests {
             (lines[1].at, &*lines[1].text),
             (Timestamp::parse(TIME.trim()), &b"the next"[..])
         );
+    }
+
+    #[test]
+    fn split_line_without_a_newline_ends_at_the_next_timestamp() {
+        let chunk = "x".repeat(LINE_CHUNK_LEN);
+        let frames =
+            [format!("{TIME}{chunk}"), format!("{TIME}end"), "2026-12-24T14:44:04Z next\n".into()];
+        let (lines, _) = LogReader::default().feed(&frames.map(|text| framed(&text)).concat());
+        let lengths: Vec<usize> = lines.iter().map(|line| line.text.len()).collect();
+        assert_eq!(lengths, [LINE_CHUNK_LEN + 3, 4]);
     }
 
     #[test]

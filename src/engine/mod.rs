@@ -44,6 +44,10 @@ pub use json_array::DecodeErrors;
 pub use lists::{FILTERED_TASKS_TIMEOUT, TaskList};
 pub use logs::{LogDecodeError, LogFrame, LogReader, LogRequest, LogStream, Output};
 pub use node::{ArchiveStream, ContainerCounters, ContainerNetwork, HELPER_MOUNT, NodeInfo};
+pub use node::{
+    journal::{JournalKind, open_journal},
+    log_file::RequiredText,
+};
 pub use probe::Probe;
 pub use relay::RelayedResponse;
 pub use shell::{

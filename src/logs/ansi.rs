@@ -61,7 +61,7 @@ pub fn plain_text(line: &[u8]) -> String {
 
 /// Returns `line` without its escape sequences.
 pub fn strip_escapes(line: &str) -> std::borrow::Cow<'_, str> {
-    if !line.bytes().any(|b| b == 0x1b || b == 0xc2) {
+    if memchr::memchr2(0x1b, 0xc2, line.as_bytes()).is_none() {
         return line.into();
     }
     styled_spans(line).into_iter().map(|(_, text)| text).collect::<String>().into()

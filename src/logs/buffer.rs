@@ -5,7 +5,7 @@ use std::{
     hash::Hash,
 };
 
-use super::{ansi, format, severity::LogLevel};
+use super::{LineRole, LogLevel, SelectedLine, TraceTracker, ansi};
 use crate::text::truncate_middle;
 
 /// The origin of a log line.
@@ -38,6 +38,7 @@ pub struct Line<S> {
     pub at: i64,
     pub source: S,
     pub kind: LineKind,
+    /// The level of the line. A stack trace has the level of its first line.
     pub severity: LogLevel,
     /// Whether this line continues the previous one, as in a stack trace.
     pub is_continuation: bool,
@@ -47,6 +48,30 @@ pub struct Line<S> {
     /// inherits the value of the previous line so that other sources can't come between them.
     order: i64,
     pub text: Box<str>,
+}
+
+impl<S> Line<S> {
+    /// Returns true if the line is an error that doesn't merely continue the previous line.
+    pub fn starts_error(&self) -> bool {
+        self.severity == LogLevel::Error && self.kind != LineKind::Ruler && !self.is_continuation
+    }
+}
+
+/// Returns how many entries a line of `len` bytes counts as when the engine applies `tail`.
+pub fn entry_count(len: usize) -> usize {
+    1 + len / (16 << 10)
+}
+
+/// What a buffer remembers about the lines that it has received from one source.
+#[derive(Clone, Debug, Default)]
+struct SourceState {
+    /// The merge timestamp of the last line.
+    order: i64,
+    /// For stdout and stderr, the trace state and whether the last line passed the filter.
+    traces: [(TraceTracker, bool); 2],
+    /// The timestamp of the oldest line.
+    oldest: Option<i64>,
+    entries: usize,
 }
 
 /// The most recent lines from a set of sources, merged by time.
@@ -60,7 +85,7 @@ pub struct Buffer<S> {
     passing: usize,
     /// Lines before this index have not been checked against the current filter yet.
     unfiltered: usize,
-    last_order: HashMap<S, i64>,
+    sources: HashMap<S, SourceState>,
     /// The latest error for each source that could not be read.
     errors: HashMap<S, String>,
 }
@@ -79,6 +104,11 @@ impl<S> Default for Buffer<S> {
 }
 
 impl<S> Buffer<S> {
+    /// Creates a buffer whose sequence numbers start after `seq`.
+    pub fn numbered_after(seq: u64) -> Self {
+        Self { next: seq, ..Self::default() }
+    }
+
     /// Creates a buffer that holds at most `limit` lines.
     pub fn with_limit(limit: usize) -> Self {
         Self {
@@ -89,7 +119,7 @@ impl<S> Buffer<S> {
             limit: limit.max(1),
             passing: 0,
             unfiltered: 0,
-            last_order: HashMap::new(),
+            sources: HashMap::new(),
             errors: HashMap::new(),
         }
     }
@@ -104,43 +134,77 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
         incoming: impl IntoIterator<Item = RawLine>,
         filter: impl Fn(&Line<S>) -> bool,
     ) {
-        let mut order = self.last_order.get(source).copied().unwrap_or(i64::MIN);
-        let mut new_lines: Vec<Line<S>> = Vec::new();
-        for line in incoming {
-            let text = decode_and_truncate(&line.text);
-            let is_continuation =
-                line.kind != LineKind::Ruler && format::is_continuation(&text) && order != i64::MIN;
-            if !is_continuation {
-                order = order.max(line.at);
-            }
-            let severity = match (line.kind, is_continuation) {
-                (LineKind::Ruler, _) | (_, true) => LogLevel::None,
-                _ => LogLevel::detect(&ansi::strip_escapes(&text)),
-            };
-            self.next += 1;
-            self.bytes += text.len();
-            let mut line = Line {
-                seq: self.next,
-                at: line.at,
-                source: source.clone(),
-                kind: line.kind,
-                severity,
-                is_continuation,
-                passes: false,
-                order,
-                text,
-            };
-            line.passes = filter(&line)
-                || is_continuation && new_lines.last().is_some_and(|head: &Line<S>| head.passes);
-            self.passing += usize::from(line.passes);
+        let mut state = self.sources.remove(source).unwrap_or_default();
+        let mut new_lines = Vec::new();
+        for raw in incoming {
+            let stream = usize::from(raw.kind == LineKind::Stderr);
+            let text = decode_and_truncate(&raw.text);
+            let role = state.traces[stream].0.classify(&ansi::strip_escapes(&text));
+            let mut line = self.new_line(source, &mut state, (&raw, text), role);
+            let previous_passes = &mut state.traces[stream].1;
+            line.passes = filter(&line) || role.is_continuation && *previous_passes;
+            *previous_passes = line.passes;
             new_lines.push(line);
         }
-        self.last_order.insert(source.clone(), order);
-        self.merge(new_lines);
+        self.sources.insert(source.clone(), state);
+        self.insert(new_lines);
+    }
+
+    /// Merges the results of a search of one source into the buffer. All of them are shown.
+    pub fn extend_selected(&mut self, source: &S, selected: &[SelectedLine]) {
+        let mut state = self.sources.remove(source).unwrap_or_default();
+        let new_line = |SelectedLine { line, role, .. }: &SelectedLine| {
+            self.new_line(source, &mut state, (line, decode_and_truncate(&line.text)), *role)
+        };
+        let new_lines = selected.iter().map(new_line).collect();
+        self.sources.insert(source.clone(), state);
+        self.insert(new_lines);
+    }
+
+    fn new_line(
+        &mut self,
+        source: &S,
+        state: &mut SourceState,
+        (raw, text): (&RawLine, Box<str>),
+        LineRole { level, is_continuation }: LineRole,
+    ) -> Line<S> {
+        if !is_continuation || state.order == 0 {
+            state.order = state.order.max(raw.at);
+        }
+        if raw.at != 0 {
+            state.oldest = Some(state.oldest.map_or(raw.at, |oldest| oldest.min(raw.at)));
+        }
+        state.entries += entry_count(raw.text.len());
+        self.next += 1;
+        Line {
+            seq: self.next,
+            at: raw.at,
+            source: source.clone(),
+            kind: raw.kind,
+            severity: level,
+            is_continuation,
+            passes: true,
+            order: state.order,
+            text,
+        }
+    }
+
+    /// Merges lines into the buffer, and evicts the oldest lines if it is full. The lines may be
+    /// copies from another buffer, in that buffer's order.
+    pub fn insert(&mut self, lines: Vec<Line<S>>) {
+        self.bytes += lines.iter().map(|line| line.text.len()).sum::<usize>();
+        self.passing += lines.iter().filter(|line| line.passes).count();
+        self.merge(lines);
         while self.lines.len() > self.limit || self.bytes > MAX_TOTAL_BYTES && self.lines.len() > 1
         {
             self.drop_oldest();
         }
+    }
+
+    /// Returns the time of the oldest line from `source`, provided that the source has sent at least
+    /// `tail` entries. The source may then have older lines that were not requested.
+    pub fn cut_off_at(&self, source: &S, tail: usize) -> Option<i64> {
+        self.sources.get(source).filter(|state| state.entries >= tail)?.oldest
     }
 
     /// Adds lines that predate all buffered lines from `source`. If they don't all fit within the
@@ -153,12 +217,15 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
     ) {
         let capacity = self.limit.saturating_sub(self.lines.len());
         let skip = incoming.len().saturating_sub(capacity);
-        let newest = self.last_order.remove(source);
+        let newest = self.sources.remove(source).unwrap_or_default();
         self.extend(source, incoming.into_iter().skip(skip), filter);
-        if let Some(newest) = newest {
-            let order = self.last_order.entry(source.clone()).or_insert(newest);
-            *order = (*order).max(newest);
-        }
+        let older = self.sources.entry(source.clone()).or_default();
+        *older = SourceState {
+            order: newest.order.max(older.order),
+            oldest: older.oldest.or(newest.oldest),
+            entries: newest.entries + older.entries,
+            traces: newest.traces,
+        };
     }
 
     fn drop_oldest(&mut self) {
@@ -205,7 +272,6 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
     ) {
         self.next += 1;
         let text = decode_and_truncate(text.as_bytes());
-        self.bytes += text.len();
         let mut line = Line {
             seq: self.next,
             at,
@@ -218,8 +284,7 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
             text,
         };
         line.passes = filter(&line);
-        self.passing += usize::from(line.passes);
-        self.merge(vec![line]);
+        self.insert(vec![line]);
     }
 
     /// Returns the index of the first line at or after time `at`.
@@ -232,6 +297,9 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
     pub fn refilter(&mut self) {
         self.unfiltered = self.lines.len();
         self.passing = 0;
+        for trace in self.sources.values_mut().flat_map(|state| &mut state.traces) {
+            trace.1 = false;
+        }
     }
 
     /// Applies `filter` to at most `max_lines` unchecked lines. Returns true if any lines remain.

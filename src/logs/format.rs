@@ -1,20 +1,21 @@
-//! Detects continuation lines and formats JSON log lines.
+//! Shortens log lines for display: formats JSON and finds an application's own timestamp.
 
+use std::sync::LazyLock;
+
+use regex::Regex;
 use serde_json::Value;
 
-/// Returns true if `line` continues the previous line, as a stack trace frame does.
-pub fn is_continuation(line: &str) -> bool {
-    let trimmed = line.trim_start();
-    if trimmed.is_empty() {
-        return false;
-    }
-    let indented = line.starts_with('\t') || line.starts_with("  ");
-    indented
-        || trimmed.starts_with("Caused by: ")
-        || trimmed.starts_with("... ") && trimmed.ends_with(" more")
-        || trimmed.starts_with("at ") && trimmed.ends_with(')')
-        || line == "}"
-        || line == ")"
+static LEADING_TIMESTAMP: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    let date = r"[0-9]{4}[-/][0-9]{2}[-/][0-9]{2}[T ]|[A-Z][a-z]{2} [ 0-9][0-9] ";
+    let zone = r"Z| ?[-+][0-9]{2}:?[0-9]{2}| UTC";
+    let time = format!(r"(?:{date})?[0-9]{{2}}:[0-9]{{2}}:[0-9]{{2}}(?:[.,][0-9]+)?(?:{zone})?");
+    let key = "(?:time|timestamp|ts|t)=";
+    Regex::new(&format!(r#"^(?:{time}|\[{time}\]|{key}{time}|{key}"{time}")[ \t]"#)).ok()
+});
+
+/// Returns the length in bytes of the timestamp that starts `line`, including the space after it.
+pub fn leading_timestamp_len(line: &str) -> usize {
+    LEADING_TIMESTAMP.as_ref().and_then(|regex| regex.find(line)).map_or(0, |found| found.end())
 }
 
 /// The keys for the level, message, and error, which are shown first and in that order.
@@ -92,18 +93,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stack_trace_lines_are_continuations() {
-        for line in [
-            "\tat com.example.Foo.bar(Foo.java:12)",
-            "  File \"x.py\", line 1",
-            "Caused by: x",
-            "... 12 more",
-            "at a (b.js:1)",
+    fn leading_timestamp_is_found_in_common_formats() {
+        for prefix in [
+            "2026-11-21T14:03:12.123456789Z ",
+            "2026/11/21 14:03:12 ",
+            "2026-11-21 14:03:12,123 ",
+            "2026-11-21 14:03:12.123 UTC ",
+            "[2026-11-21 14:03:12 +0000] ",
+            "time=\"2026-11-21T14:03:12+01:00\" ",
+            "ts=2026-11-21T14:03:12Z ",
+            "Nov  1 14:03:12 ",
+            "14:03:12.123 ",
         ] {
-            assert!(is_continuation(line), "{line}");
+            assert_eq!(leading_timestamp_len(&format!("{prefix}[1] up")), prefix.len(), "{prefix}");
         }
-        for line in ["at last", " one space", "", "plain", "2026 INFO x"] {
-            assert!(!is_continuation(line), "{line}");
+        for line in ["at 14:03:12 x", "2026-11-21 is due", "14:03:12", "12:34:56:78:9a:bc up"] {
+            assert_eq!(leading_timestamp_len(line), 0, "{line}");
         }
     }
 

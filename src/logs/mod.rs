@@ -1,11 +1,17 @@
-//! Log processing, free of I/O: a bounded buffer that merges sources by time, plus detection of log
-//! levels, continuation lines, JSON, and ANSI colors.
+//! Log processing, free of I/O: a bounded buffer that merges sources by time, the selection of
+//! matching lines, and detection of log levels, stack traces, JSON, and ANSI colors.
 
 pub mod ansi;
 mod buffer;
 mod format;
+mod histogram;
+mod select;
 mod severity;
+mod trace;
 
-pub use buffer::{Buffer, Line, LineKind, MAX_LINE_BYTES, MAX_LINES, RawLine};
-pub use format::{compact, expand};
+pub use buffer::{Buffer, Line, LineKind, MAX_LINE_BYTES, MAX_LINES, RawLine, entry_count};
+pub use format::{compact, expand, leading_timestamp_len};
+pub use histogram::{Histogram, LineCount};
+pub use select::{Criteria, MAX_CONTEXT_LINES, SelectedLine, Selector};
 pub use severity::LogLevel;
+pub use trace::{LineRole, TraceTracker};

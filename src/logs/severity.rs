@@ -141,14 +141,16 @@ fn level_from_keyword(text: &str) -> Option<LogLevel> {
     const CRASH_PREFIXES: [&str; 4] =
         ["Traceback (most recent call last)", "panic: ", "Exception in thread", "Unhandled"];
     if CRASH_PREFIXES.iter().any(|prefix| text.starts_with(prefix))
-        || text.contains("' panicked at ")
+        || text.contains("thread '") && text.contains(" panicked at ")
     {
         return Some(LogLevel::Error);
     }
-    // Match `java.lang.IllegalStateException: ...` or `TypeError: ...`.
+    // Match `java.lang.NullPointerException`, `TypeError: ...` or `Error [ERR_X]: ...`.
     let first = text.split([' ', ':']).next().unwrap_or_default();
+    let rest = &text[first.len()..];
     let is_exception = first.ends_with("Exception") || first.ends_with("Error");
-    if is_exception && first.len() > "Error".len() && text[first.len()..].starts_with(": ") {
+    let is_qualified_name = rest.is_empty() && first.contains('.');
+    if is_exception && (rest.starts_with(": ") || rest.starts_with(" [ERR_") || is_qualified_name) {
         return Some(LogLevel::Error);
     }
     let mut word_count = 0;

@@ -64,6 +64,7 @@ fn node_command(store: &Store, problem: &Problem, id: &NodeId, remedy: Remedy) -
         // Unlike Docker's commands, these show their effect and ask for confirmation.
         Remedy::Drain => format!("skep node drain {node}"),
         Remedy::Activate => format!("skep node activate {node}"),
+        Remedy::NodeLogs => format!("skep node logs {node}"),
         Remedy::Demote => format!("docker node demote {node}"),
         Remedy::Delete => format!("docker node rm {node}"),
         _ => return None,

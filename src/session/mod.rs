@@ -46,7 +46,13 @@ pub use content::read_content;
 pub use export::read_stack;
 pub use forward::{ForwardError, ForwardEvent, ForwardTraffic, start_forward};
 pub use logs::ends::read_log_tails;
-pub use logs::{LogEvent, LogLine, LogQuery, ReadLogsError, read_logs};
+pub use logs::{
+    LogEvent, LogLine, LogQuery, LogSelection, ReadLogsError, TailLimit,
+    access::LogAccess,
+    follow::INITIAL_TAIL,
+    read_logs,
+    search::{LogRoute, LogSearch, SearchUpdate, SearchedLog},
+};
 pub use network::{
     NetworkCheckError, ProbeResults, add_peer_lists, add_standalone_containers, check_networks,
     missing_lists, run_probes,
@@ -83,7 +89,7 @@ pub use load::{connect_and_probe, load_once};
 pub use crate::{
     action::execute::Outcome,
     connect::Transport,
-    engine::{DecodeErrors, DecodedList, LogFrame, Output, TerminalSize},
+    engine::{DecodeErrors, DecodedList, JournalKind, LogFrame, Output, TerminalSize},
     recorder::DeployOptions,
     state::DeployedFiles,
 };

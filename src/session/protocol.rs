@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use crate::session::{
     forward::ForwardEvent,
+    logs::search::{LogSearch, SearchUpdate},
     nodes::{NodeAccessError, NodeAccessStatus},
     shell::{ShellError, ShellHandle, ShellIo},
     stacks::StackRequest,
@@ -26,12 +27,12 @@ use crate::{
     },
     cluster::{
         Container, ContainerExit, ContainerId, CurrentSpec, Delta, DiskScope, DiskUsage, Drift,
-        EngineEvent, Entry, Leaderless, NetworkId, NodeFacts, NodeId, NodeQuery, Period,
-        ProblemOnset, RolledBackDeploy, SampleBatch, SampleTarget, Service, ServiceId, StoredImage,
-        StoredVolume, SwarmSettings, TaskId, Timestamp,
+        EngineEvent, Entry, Leaderless, NetworkId, NodeFacts, NodeId, NodeQuery, Outage,
+        OutageCause, Period, ProblemOnset, RolledBackDeploy, SampleBatch, SampleTarget, Service,
+        ServiceId, StoredImage, StoredVolume, SwarmSettings, TaskId, Timestamp,
     },
     connect::Transport,
-    engine::{DecodedList, LogFrame},
+    engine::{DecodedList, JournalKind, LogFrame},
     grant::ClusterNo,
     state::DeployedFiles,
     triage::{SuppressedProblem, network_check::NetworkReport},
@@ -72,13 +73,15 @@ impl RawKind {
     }
 }
 
-/// Identifies the task or container that produces a log.
+/// Identifies the task, container or host that produces a log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum LogSourceId {
     /// A task, whose log is read through the manager.
     Task(TaskId),
     /// A container, whose log is read directly from the engine on its node.
     Container(NodeId, ContainerId),
+    /// A node's own log, which is read from the journal of its host.
+    Journal(NodeId, JournalKind),
 }
 
 impl LogSourceId {
@@ -86,7 +89,7 @@ impl LogSourceId {
     pub fn task(&self) -> Option<&TaskId> {
         match self {
             Self::Task(id) => Some(id),
-            Self::Container(..) => None,
+            Self::Container(..) | Self::Journal(..) => None,
         }
     }
 
@@ -95,6 +98,7 @@ impl LogSourceId {
         match self {
             Self::Task(id) => id.short(),
             Self::Container(_, id) => id.short(),
+            Self::Journal(id, _) => id.short(),
         }
     }
 }
@@ -212,6 +216,10 @@ pub enum Command {
     Logs(Token, Vec<FollowedLog>),
     /// Loads older log lines, given each log's oldest loaded timestamp and its loaded line count.
     OlderLogs(Token, Vec<(LogSourceId, Timestamp, usize)>),
+    /// Replaces the set of log searches. A search whose token is already known is not started again.
+    SearchLogs(Vec<(Token, LogSearch)>),
+    /// Reads the nodes' own logs to find the causes of these outages.
+    ExplainOutages(Vec<Outage>),
     /// Stores these timeline entries for later runs.
     StoreTimeline(Vec<Entry>),
     /// Stores which problems are muted.
@@ -420,6 +428,10 @@ pub enum Event {
     Lines(Token, LogSourceId, Vec<LogFrame>),
     /// Older lines of a log, up to the size of one batch.
     OlderLines(Token, LogSourceId, Vec<LogFrame>),
+    /// An update on the search of one log.
+    LogSearch(Token, LogSourceId, SearchUpdate),
+    /// One of the responses to [`Command::ExplainOutages`].
+    OutageExplained(NodeId, OutageCause),
     /// The log of a stopped task or container was read to the end.
     LogEnd(Token, LogSourceId),
     /// The lines between these two times are lost because the engine no longer has them.

@@ -6,6 +6,7 @@
 mod amount;
 mod count;
 mod duration;
+pub mod filter;
 mod sanitize;
 mod shell;
 mod truncate;

@@ -139,6 +139,7 @@ pub fn remedy_label(remedy: Remedy) -> &'static str {
         Remedy::Tasks => "view tasks",
         Remedy::Node => "view nodes",
         Remedy::Events => "view events",
+        Remedy::NodeLogs => "view node logs",
     }
 }
 
@@ -163,6 +164,7 @@ impl Incident<'_> {
         let mut out = String::new();
         self.summary(&mut out);
         self.findings(&mut out);
+        self.outages(&mut out);
         self.actions(&mut out);
         self.timeline(&mut out);
         self.versions(&mut out);
@@ -368,6 +370,26 @@ impl Incident<'_> {
                         inline_code(&truncate_message(line))
                     );
                 }
+            }
+        }
+    }
+
+    /// Lists what the nodes' own logs show about the outages that have ended.
+    fn outages(&self, out: &mut String) {
+        let causes = self.store.nodes().flat_map(|node| {
+            self.store.outage_causes(&node.id).iter().map(move |cause| (&node.hostname, cause))
+        });
+        let mut causes: Vec<_> = causes.filter(|(_, cause)| cause.lost_at >= self.since).collect();
+        causes.sort_by_key(|(hostname, cause)| (cause.lost_at, *hostname));
+        if !causes.is_empty() {
+            let _ = writeln!(out, "\n## Node outages\n");
+        }
+        for (hostname, cause) in causes {
+            let text =
+                escape_markdown(&format!("{hostname} went down: {}", cause.verdict.describe()));
+            let _ = writeln!(out, "- {} {text}", cause.lost_at.format_date_time());
+            for (at, quote) in &cause.quotes {
+                let _ = writeln!(out, "  - {} {}", at.format_time(), inline_code(quote));
             }
         }
     }

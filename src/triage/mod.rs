@@ -95,6 +95,8 @@ pub enum Remedy {
     Node,
     /// Go to the event list.
     Events,
+    /// Read the log of a node's engine.
+    NodeLogs,
 }
 
 /// A change that was made shortly before a problem started.

@@ -251,6 +251,27 @@ impl TrackedProblem {
         }
     }
 
+    /// Adds the cause to the problem of a lost node. The cause is known only once the node is back,
+    /// when no rule reports the problem any longer.
+    pub fn explain_outage(&mut self, store: &Store) {
+        use super::rules::nodes::{outage_evidence, outage_explanation};
+        let is_loss = matches!(self.worst.rule, RuleId::NodeDown | RuleId::NodeDisconnected);
+        let crate::cluster::Subject::Node(node) = &self.worst.subject else { return };
+        let lost_at = store.observations().node(node).and_then(|seen| seen.losses.back());
+        let cause = lost_at.and_then(|at| store.outage_cause(node, *at));
+        let Some(cause) = cause.filter(|_| is_loss && self.resolved_since.is_some()) else {
+            return;
+        };
+        let evidence = outage_evidence(store.hostname(node), cause);
+        if !self.worst.evidence.starts_with(&evidence) {
+            let problem = Arc::make_mut(&mut self.worst);
+            problem.evidence.splice(..0, evidence);
+            if let Some(explanation) = outage_explanation(cause) {
+                problem.explanation = explanation;
+            }
+        }
+    }
+
     /// Returns the problem annotated with its history and its acknowledgment, mute and silence.
     pub fn annotated(
         &mut self,

@@ -384,6 +384,7 @@ impl Triage {
                 let silence = self.silences.covering(store, &entry.problem);
                 let silence = silence.filter(|_| entry.resolved_since.is_none());
                 let suppression = self.suppressed.get(key).map(|q| q.quiet);
+                entry.explain_outage(store);
                 self.problems.push(entry.annotated(suppression, silence));
             }
         }

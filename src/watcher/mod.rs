@@ -13,7 +13,12 @@
 mod connection;
 mod exit_requests;
 
-use std::{borrow::Cow, collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    borrow::Cow,
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 pub use self::connection::{Connection, ConnectionState};
 use self::{connection::ConnectionHistory, exit_requests::ExitRequests};
@@ -32,6 +37,9 @@ const STALE_AFTER: Duration = Duration::from_secs(6);
 
 /// How often the period in which skep has been watching is stored.
 const STORE_WATCHED_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The age up to which the cause of an outage is looked up, in nanoseconds.
+const MAX_OUTAGE_AGE: i64 = 3_600_000_000_000;
 
 /// The overall health of a cluster, ordered from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,6 +84,8 @@ pub struct Watcher {
     exit_requests: ExitRequests,
     /// True if problems or nodes have changed since exit details were last requested.
     needs_exit_details: bool,
+    /// The node and the start of each recent outage whose cause has been requested.
+    requested_outages: HashSet<(NodeId, Timestamp)>,
     /// The engine's stored events, until the lists have loaded and show which of them are new.
     past_events: Vec<EngineEvent>,
     /// The end of the last watched period that was stored.
@@ -97,6 +107,7 @@ impl Watcher {
             node_status_revision: 0,
             exit_requests: ExitRequests::default(),
             needs_exit_details: false,
+            requested_outages: HashSet::new(),
             past_events: Vec::new(),
             watched_until: None,
             commands: Vec::new(),
@@ -159,6 +170,9 @@ impl Watcher {
             Event::Node(node, status) => self.set_node_status(node, *status),
             Event::ContainerExited(task, exit) => {
                 self.store.apply(Delta::ContainerExited(task, exit), manager_now);
+            }
+            Event::OutageExplained(node, cause) => {
+                self.store.apply(Delta::OutageExplained(node, cause), manager_now);
             }
             Event::Samples(batch) => self.store.apply(Delta::Samples(batch), manager_now),
             Event::Drifts(drifts) => self.store.apply(Delta::Drifts(drifts), manager_now),
@@ -255,6 +269,7 @@ impl Watcher {
         let changed = self.triage.update(&mut self.store, now);
         if std::mem::take(&mut self.needs_exit_details) || changed {
             self.request_exit_details();
+            self.request_outage_causes(now);
         }
         if !self.store.info().id.is_empty() {
             let onsets = self.triage.take_onsets(&self.store, now);
@@ -309,6 +324,18 @@ impl Watcher {
         let now = self.now;
         let command = self.exit_requests.next(&self.store, self.triage.problems(), nodes, now);
         self.commands.extend(command);
+    }
+
+    /// Requests the cause of each recent outage once its node is back.
+    fn request_outage_causes(&mut self, now: Timestamp) {
+        let since = now.add_nanos(-MAX_OUTAGE_AGE);
+        self.requested_outages.retain(|(_, lost_at)| *lost_at >= since);
+        let mut outages = self.store.unexplained_outages(since);
+        outages
+            .retain(|outage| self.requested_outages.insert((outage.node.clone(), outage.lost_at)));
+        if !outages.is_empty() {
+            self.commands.push(Command::ExplainOutages(outages));
+        }
     }
 
     /// Returns the failed tasks that open problems cite as evidence. A task may appear repeatedly.

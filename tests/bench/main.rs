@@ -26,6 +26,7 @@ mod clusters;
 mod cost;
 mod crashes;
 mod forward;
+mod log_search;
 mod monitor;
 mod outages;
 mod process;
@@ -414,6 +415,7 @@ fn main() {
         ("incident-real", || crashes::real(Scenario::Incident)),
         ("usage-real", usage::engine_cpu),
         ("backup-real", volumes::backup),
+        ("log-search-real", log_search::routes),
         ("forward-real", forward::against_ssh),
         ("outages", outages::outages),
         ("pending", cost::pending),

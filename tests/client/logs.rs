@@ -190,3 +190,40 @@ async fn malformed_task_is_reported_as_missing_logs() {
         "{stderr}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn search_reports_the_tasks_that_it_could_not_cover() {
+    let (healthy, _dir) = serve("calm", &[]);
+    let (host, faulty_node) = (host(&healthy), nodes(&host(&healthy), "shop_web").await.remove(0));
+    let search = ["logs", "shop_web", "--since", "20m", "--until", "15m", "--grep", "checkout"];
+    let (code, lines, stderr) = skep(&[&["-H", &host], &search[..]].concat()).await;
+    assert_eq!((code, &*stderr), (0, ""));
+    assert!(!lines.is_empty() && lines.lines().all(|line| line.contains("/checkout")), "{lines}");
+
+    let (demo, _dir) = serve("calm", &[&format!("broken-logs={faulty_node}")]);
+    let (code, _, stderr) = skep(&[&["-H", &super::host(&demo)], &search[..]].concat()).await;
+    assert!(code == 1 && stderr.contains(&format!(" on {faulty_node}: ")), "{code} {stderr}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_selection_is_a_usage_error() {
+    for options in
+        ["--since 5m --until 1h", "--until soon", "-C 10001", "--until 1m -f", "--grep ("]
+    {
+        let args: Vec<&str> =
+            "--demo calm logs shop_web".split(' ').chain(options.split(' ')).collect();
+        let (code, lines, stderr) = skep(&args).await;
+        assert_eq!((code, &*lines), (64, ""), "{options}: {stderr}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn demo_nodes_have_an_engine_log() {
+    let args = ["--demo", "calm", "node", "logs", "node-2", "--since", "1h", "--level", "warn"];
+    let (code, lines, stderr) = skep(&args).await;
+    assert_eq!((code, &*stderr), (0, ""));
+    assert!(
+        !lines.is_empty() && lines.lines().all(|line| line.contains("level=warning")),
+        "{lines}"
+    );
+}

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use skep::{
-    cluster::{ClusterInfo, Delta},
+    cluster::{ClusterInfo, Delta, OutageCause, OutageVerdict},
     session::{Command, ConnectionStatus, Event, Generation},
     triage::{Quiet, RuleId, Thresholds},
     watcher::{ClusterHealth, Notification, Watcher},
@@ -52,6 +52,42 @@ fn problem_opens_and_resolves_as_updates_arrive() {
     send_state(&mut watcher, 2, &healthy_cluster());
     let node_down = watcher.problems().iter().find(|problem| problem.rule == RuleId::NodeDown);
     assert_eq!(node_down.and_then(|problem| problem.resolved_at), Some(ago(-2)));
+}
+
+#[test]
+fn outage_is_looked_up_once_after_the_node_is_back_and_explains_its_problem() {
+    let requested = |watcher: &mut Watcher| -> Vec<_> {
+        let outages = |command| match command {
+            Command::ExplainOutages(outages) => outages,
+            _ => Vec::new(),
+        };
+        watcher.take_commands().into_iter().flat_map(outages).collect()
+    };
+    let mut watcher = watcher_of(&healthy_cluster());
+    watcher.set_now(ago(-2));
+    send_state(&mut watcher, 2, &cluster_with_a_down_node());
+    assert_eq!(requested(&mut watcher), []);
+    watcher.set_now(ago(-4));
+    send_state(&mut watcher, 3, &healthy_cluster());
+    let [outage] = <[_; 1]>::try_from(requested(&mut watcher)).unwrap();
+    assert!(outage.window.contains(ago(-3)) && !outage.window.contains(ago(600)));
+
+    let quote = (ago(1), "Out of memory: Killed process 812 (java)".to_owned());
+    let verdict = OutageVerdict::HostRebooted(ago(-3));
+    let cause = OutageCause {
+        lost_at: outage.lost_at,
+        verdict: verdict.clone(),
+        quotes: vec![quote.clone()],
+    };
+    watcher.handle_event(Event::OutageExplained(outage.node, cause));
+    for (generation, secs) in [(4, -6), (5, -8)] {
+        watcher.set_now(ago(secs));
+        send_state(&mut watcher, generation, &healthy_cluster());
+    }
+    assert_eq!(requested(&mut watcher), []);
+    let problem = watcher.problems().iter().find(|p| p.rule == RuleId::NodeDown).unwrap();
+    assert!(problem.explanation.contains(&verdict.describe()), "{problem:?}");
+    assert_eq!(problem.evidence.iter().filter(|evidence| evidence.text == quote.1).count(), 1);
 }
 
 #[test]

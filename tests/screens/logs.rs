@@ -9,10 +9,11 @@ use skep::{
 use crate::{
     cluster_fixture::{Cluster, NOW, ago, cluster, shop},
     driver::Driver,
+    log_search::finish_search,
 };
 
 /// Opens the log of `service`. Returns the driver, the request token and the followed tasks.
-fn open_log(cluster: &Cluster, service: &str) -> (Driver, Token, Vec<TaskId>) {
+pub fn open_log(cluster: &Cluster, service: &str) -> (Driver, Token, Vec<TaskId>) {
     let mut driver = Driver::new(cluster, false);
     driver.keys(&format!("2/{service}<enter>l"));
     let (token, tasks) = logs_request(&driver);
@@ -29,7 +30,7 @@ fn logs_request(driver: &Driver) -> (Token, Vec<TaskId>) {
     request.expect("logs should have been requested")
 }
 
-fn send_lines(driver: &mut Driver, token: Token, task: &TaskId, lines: &[(i64, &str)]) {
+pub fn send_lines(driver: &mut Driver, token: Token, task: &TaskId, lines: &[(i64, &str)]) {
     let frames = lines.iter().map(|(secs, text)| LogFrame {
         at: Some(ago(*secs)),
         output: Output::Stdout,
@@ -74,11 +75,15 @@ fn log_is_filtered_by_level_task_stream_and_text() {
     assert!(shows(&driver, "one task") && !shows(&driver, "of the second"));
     driver.keys("TS");
     assert!(shows(&driver, "stdout"));
-    driver.keys("SS/second<enter>");
+    driver.keys("SS/second");
     assert!(shows(&driver, "1/3") && !shows(&driver, "of the first"));
+    driver.keys("<enter>");
+    finish_search(&mut driver, &[], None);
     // The filter also applies to new lines.
-    send_lines(&mut driver, token, &tasks[1], &[(1, "second again"), (1, "other")]);
-    assert!(shows(&driver, "2/5") && shows(&driver, "second again") && !shows(&driver, "other"));
+    send_lines(&mut driver, token, &tasks[1], &[(-1, "second again"), (-1, "other")]);
+    assert!(
+        shows(&driver, "2 lines") && shows(&driver, "second again") && !shows(&driver, "other")
+    );
     driver.keys("<esc>");
     assert!(shows(&driver, "of the first"));
     // When the stream filter hides every line, Esc clears it, as the hint says.

@@ -36,6 +36,7 @@ mod forward_process;
 mod harm;
 mod hostile;
 mod lab;
+mod log_search;
 mod logs;
 mod maintenance;
 mod monitor;

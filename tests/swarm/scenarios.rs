@@ -274,6 +274,11 @@ pub const ALL: &[(&str, Scenario)] = &[
         "logs: handles unreadable drivers, older lines and malicious output",
         logs::handles_edge_cases,
     ),
+    (
+        "log search: all routes find the same lines",
+        super::log_search::all_routes_find_the_same_lines,
+    ),
+    ("node logs: the journal explains an outage", super::log_search::journal_explains_an_outage),
 ];
 
 /// Slow scenarios, which run only with `SKEP_SWARM=full`.

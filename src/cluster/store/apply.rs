@@ -55,6 +55,7 @@ impl Store {
                 self.lists.remove(&list);
             }
             Delta::ContainerExited(task, exit) => self.set_container_exit(task, exit),
+            Delta::OutageExplained(node, cause) => self.record_outage_cause(node, cause),
             Delta::Samples(batch) => self.record_samples(batch, at),
             Delta::Machine(node, machine) => self.record_machine(node, machine, at),
             Delta::Drifts(drifts) => self.replace_drifts(drifts),

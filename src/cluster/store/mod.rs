@@ -73,6 +73,8 @@ pub struct Store {
     pub(super) node_facts: Arc<super::NodeFacts>,
     /// Container exit details, for the tasks whose nodes have been queried.
     pub(super) container_exits: HashMap<TaskId, ContainerExit>,
+    /// What the nodes' own logs show about their outages.
+    pub(super) outage_causes: HashMap<NodeId, Vec<super::OutageCause>>,
     usage: UsageSamples,
     pub(super) dirty: DirtySet,
     pub(super) observations: Observations,

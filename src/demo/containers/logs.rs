@@ -2,7 +2,10 @@
 //! times, so every reader sees the same lines.
 
 use super::find_standalone;
-use crate::demo::sim::{Nanos, SECOND, Sim, SimTask};
+use crate::demo::{
+    sim::{Nanos, SECOND, Sim, SimTask},
+    story::DAY,
+};
 
 /// One line of a container's log.
 pub(in crate::demo) struct ContainerLine {
@@ -63,6 +66,23 @@ fn log_script(image: &str) -> LogScript {
             lines: &["10.0.0.7 - - \"GET / HTTP/2\" 200", "10.0.0.9 - - \"GET /api HTTP/2\" 200"],
             exit_lines: &["stopping"],
         },
+        "engine.journal" => LogScript {
+            interval: SECOND * 150,
+            lines: &[
+                "level=info msg=\"NetworkDB stats - netPeers:5 entries:42 Queue qLen:0\"",
+                "level=info msg=\"ignoring event\" module=libcontainerd topic=/tasks/delete",
+                "level=warning msg=\"memberlist: Refuting a suspect message\"",
+            ],
+            exit_lines: &[],
+        },
+        "kernel.journal" => LogScript {
+            interval: SECOND * 400,
+            lines: &[
+                "eth0: renamed from veth5c1d2e7",
+                "br0: port 3(veth4) entered forwarding state",
+            ],
+            exit_lines: &[],
+        },
         _ => LogScript {
             interval: SECOND * 5,
             lines: &["alive", "still alive", "all is well"],
@@ -71,7 +91,12 @@ fn log_script(image: &str) -> LogScript {
     }
 }
 
-/// A container that produces log lines.
+/// Returns the log source ID of one of a node's own logs, if `name` is the name of such a log.
+pub(in crate::demo) fn journal_id(node: &str, name: &str) -> Option<String> {
+    matches!(name, "engine.journal" | "kernel.journal").then(|| format!("{name}@{node}"))
+}
+
+/// A container or a node that produces log lines.
 pub(in crate::demo) struct LogSource {
     image: String,
     /// The start time, or 0 if the container hasn't started.
@@ -89,6 +114,18 @@ impl LogSource {
         if let Some((image, started, ended)) = find_standalone(sim, id) {
             return Some(Self {
                 image: image.into(),
+                started,
+                ended,
+                details: String::new(),
+                command: None,
+            });
+        }
+        if let Some((name, node)) = id.split_once('@') {
+            let node = sim.nodes.get(node)?;
+            let (started, ended) =
+                (sim.now - sim.now % DAY - DAY, (!node.up).then_some(node.updated));
+            return Some(Self {
+                image: name.into(),
                 started,
                 ended,
                 details: String::new(),

@@ -69,7 +69,7 @@ async fn run_local(command: &str) -> Result<String, String> {
 }
 
 /// Checks that the engine behind `socket` runs on this host.
-async fn check_local(socket: &Path, info: &NodeInfo) -> Result<(), String> {
+pub(super) async fn check_local(socket: &Path, info: &NodeInfo) -> Result<(), String> {
     let read_kernel_value =
         |name: &str| std::fs::read_to_string(format!("/proc/sys/kernel/{name}"));
     let is_same = |name: &str, expected: &str| {

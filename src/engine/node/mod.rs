@@ -3,9 +3,12 @@
 
 mod address;
 mod archive;
+mod command;
 mod containers;
 mod disk_usage;
 mod host_metrics;
+pub(super) mod journal;
+pub(super) mod log_file;
 mod stats;
 mod storage;
 mod transfer;

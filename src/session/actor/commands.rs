@@ -8,7 +8,7 @@ use crate::{
     session::{
         export::fetch_stacks,
         forward::{ForwardError, ForwardEvent},
-        logs::{access::LogAccess, ends, follow},
+        logs::{ends, follow},
         nodes::{container_exits::fetch_container_exits, containers},
         operations::{self, PlanRunner},
         outbox::UiClosed,
@@ -41,6 +41,8 @@ impl Actor {
             Command::OlderLogs(view, tasks) => {
                 follow::load_older_lines(&self.log_reader(engine), &self.out, view, tasks);
             }
+            Command::SearchLogs(searches) => self.search_logs(searches),
+            Command::ExplainOutages(outages) => self.explain_outages(outages),
             Command::StoreTimeline(entries) => self.persist(Record::Entries(entries)),
             Command::StoreMuted(muted) => self.persist(Record::Muted(muted)),
             Command::StoreOnsets(onsets) => self.persist(Record::Onsets(onsets)),
@@ -140,11 +142,6 @@ impl Actor {
         }
     }
 
-    /// Returns log access through this manager and through the engines of individual nodes.
-    pub(super) fn log_reader(&self, engine: &Engine) -> LogAccess {
-        LogAccess { manager: engine.clone(), nodes: Some(self.nodes.clone()) }
-    }
-
     fn list_containers(&mut self, node: Option<NodeId>) {
         self.containers.set(node, &self.nodes, self.config.budget, &self.out);
     }
@@ -195,6 +192,8 @@ impl Actor {
                 command = self.inbox.recv() => match command.ok_or(UiClosed)? {
                     Command::Watch(services) => self.watched = services,
                     Command::Logs(view, tasks) => self.logs = (view, tasks),
+                    Command::SearchLogs(searches) => self.search_logs(searches),
+                    Command::ExplainOutages(outages) => self.explain_outages(outages),
                     Command::StoreTimeline(entries) => self.persist(Record::Entries(entries)),
                     Command::StoreMuted(muted) => self.persist(Record::Muted(muted)),
                     Command::StoreOnsets(onsets) => self.persist(Record::Onsets(onsets)),

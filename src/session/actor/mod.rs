@@ -3,6 +3,7 @@
 
 mod commands;
 mod forward;
+mod logs;
 mod network;
 mod registry;
 mod storage;
@@ -11,6 +12,7 @@ mod tasks;
 
 use std::{
     collections::HashMap,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -38,7 +40,7 @@ use crate::{
         drift::DriftWatch,
         exit_feed::{ExitFeed, MAX_QUEUED_EXITS},
         jobs::catch_panic,
-        logs::follow::Tails,
+        logs::{access::LogAccess, follow::Tails, search::Searches},
         nodes::{NodeAccessStatus, NodeEngines, containers::ContainerPoller},
         operations::PlanRunner,
         outbox::{EventSender, UiClosed},
@@ -102,7 +104,11 @@ pub(super) struct Actor {
     watched: Vec<ServiceId>,
     logs: (Token, Vec<FollowedLog>),
     tails: Tails,
+    searches: Searches,
+    /// Log access through the manager that was last in use.
+    last_log_access: Option<LogAccess>,
     nodes: NodeEngines,
+    node_settings: Arc<NodeSettings>,
     exit_sender: mpsc::Sender<TaskExit>,
     /// The task exits that the manager's engine and the connected nodes report.
     exits: mpsc::Receiver<TaskExit>,
@@ -179,6 +185,7 @@ impl Actor {
         let (sender, runtime) = (out.clone(), tokio::runtime::Handle::current());
         let debug_image = config.nodes.config.debug_image.clone();
         let prometheus = config.nodes.prometheus.take();
+        let node_settings = Arc::new(config.nodes.clone());
         let (nodes, updates) = NodeEngines::start(std::mem::take(&mut config.nodes));
         let sampler = Sampler::new(SampleSources { nodes: nodes.clone(), prometheus }, out.clone());
         tokio::spawn(forward_node_updates(updates, out.clone()));
@@ -202,7 +209,10 @@ impl Actor {
             watched: Vec::new(),
             logs: (Token(0), Vec::new()),
             tails: Tails::default(),
+            searches: Searches::default(),
+            last_log_access: None,
             nodes,
+            node_settings,
             exit_sender,
             exits,
             containers: ContainerPoller::default(),
@@ -535,6 +545,7 @@ impl Actor {
         // An endpoint that denies Swarm events denies container events too.
         let _exit_feed = (!watch.lacks_events())
             .then(|| ExitFeed::start(engine.clone(), self.exit_sender.clone()));
+        self.last_log_access = Some(self.log_reader(&engine));
         self.tails.set(&self.log_reader(&engine), &self.out, self.logs.0, &self.logs.1);
         let started_at = Instant::now();
         // Run the first probe early, because the race ended before every manager had responded.

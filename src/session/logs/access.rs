@@ -1,42 +1,97 @@
-//! Opens task logs through the manager and container logs through the node's own engine.
+//! Opens task logs through the manager, and container logs and journals on the node itself.
+
+use std::sync::Arc;
 
 use crate::{
-    engine::{Engine, EngineError, LogRequest, LogStream},
-    session::{nodes::NodeEngines, protocol::LogSourceId},
+    cluster::{ContainerId, NodeId},
+    connect::{Connector, Endpoint, NodeSettings},
+    engine::{Engine, EngineError, JournalKind, LogRequest, LogStream, open_journal},
+    session::{
+        nodes::{NodeEngines, login::route_to},
+        protocol::LogSourceId,
+    },
 };
 
-/// The engines from which logs are read.
+/// The engines and hosts from which logs are read.
 #[derive(Clone, Debug)]
-pub(in crate::session) struct LogAccess {
+pub struct LogAccess {
     /// The manager in use.
-    pub manager: Engine,
-    /// The engines of the nodes, or `None` if only task logs are read.
-    pub nodes: Option<NodeEngines>,
+    pub(in crate::session) manager: Engine,
+    pub(in crate::session) nodes: NodeEngines,
+    pub(in crate::session) settings: Arc<NodeSettings>,
 }
 
 impl LogAccess {
+    /// Creates access for a command that has no session. `manager` runs on `manager_node`.
+    pub fn new(manager: Engine, manager_node: NodeId, settings: NodeSettings) -> Self {
+        let (nodes, _) = NodeEngines::start(settings.clone());
+        nodes.use_manager(manager.clone(), manager_node);
+        Self { manager, nodes, settings: Arc::new(settings) }
+    }
+
     /// Returns the manager's endpoint.
     pub fn endpoint(&self) -> String {
         self.manager.endpoint().to_string()
     }
 
-    /// Opens a log on the engine that serves it.
+    /// Opens a log where it is served.
+    ///
+    /// # Errors
+    /// Fails if the node is inaccessible or rejects the request.
     pub async fn open(
         &self,
         source: &LogSourceId,
         request: LogRequest,
     ) -> Result<LogStream, EngineError> {
-        match (source, &self.nodes) {
-            (LogSourceId::Task(task), _) => self.manager.task_logs(task, request).await,
-            (LogSourceId::Container(node, container), Some(nodes)) => {
-                let engine = nodes.engine(node).await;
-                let engine = engine
-                    .map_err(|error| EngineError::NodeInaccessible { message: error.reason })?;
-                engine.container_logs(container, request).await
+        match source {
+            LogSourceId::Task(task) => self.manager.task_logs(task, request).await,
+            LogSourceId::Container(node, container) => {
+                self.engine(node).await?.container_logs(container, request).await
             }
-            (LogSourceId::Container(..), None) => Err(EngineError::NodeInaccessible {
-                message: "only task logs are available here".into(),
-            }),
+            LogSourceId::Journal(node, kind) => self.open_journal(node, *kind, request).await,
         }
+    }
+
+    /// Returns true if `node` is connected, or if the user has set up a way to reach the nodes.
+    /// Work that the user didn't aim at a node tries no other logins.
+    pub(super) async fn expects_access(&self, node: &NodeId) -> bool {
+        matches!(self.manager.endpoint(), Endpoint::Ssh(_))
+            || self.settings.config.is_set()
+            || self.nodes.connected_engine(node).await.is_some()
+    }
+
+    pub(super) async fn engine(&self, node: &NodeId) -> Result<Engine, EngineError> {
+        let engine = self.nodes.engine(node).await;
+        engine.map_err(|error| EngineError::NodeInaccessible { message: error.reason })
+    }
+
+    async fn open_journal(
+        &self,
+        node: &NodeId,
+        kind: JournalKind,
+        request: LogRequest,
+    ) -> Result<LogStream, EngineError> {
+        let error = match self.engine(node).await {
+            // The simulated Swarm has no hosts, so its engines serve the journals.
+            Ok(engine) if self.is_simulated(&engine, node).await => {
+                let name = ContainerId::from(&*format!("{}.journal", kind.as_str()));
+                return engine.container_logs(&name, request).await;
+            }
+            Ok(engine) => return engine.journal(kind, request).await,
+            Err(error) => error,
+        };
+        // The journal matters most when the engine is down, and SSH may still work then.
+        let Ok(details) = self.manager.node(node).await else { return Err(error) };
+        let route = route_to(&self.settings, &details, &self.manager).ok();
+        let route = route.filter(|route| matches!(route.endpoint, Endpoint::Ssh(_)));
+        let Some(route) = route.filter(|_| !details.is_embedded()) else { return Err(error) };
+        let jump_host = route.jump.then(|| self.manager.connector().clone());
+        let host = Connector::to_node(route.endpoint, jump_host);
+        open_journal(&host, Some(&details.hostname), kind, request).await.map_err(|_| error)
+    }
+
+    async fn is_simulated(&self, engine: &Engine, node: &NodeId) -> bool {
+        matches!(engine.endpoint(), Endpoint::Unix(_))
+            && self.manager.node(node).await.is_ok_and(|node| node.is_embedded())
     }
 }

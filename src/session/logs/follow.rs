@@ -23,10 +23,11 @@ use crate::session::{
 use crate::{
     cluster::Timestamp,
     engine::{EngineError, LogFrame, LogRequest, LogStream, Output},
+    logs::{LineKind, SelectedLine},
 };
 
 /// Number of existing lines to read when a task's log is first opened.
-const DEFAULT_TAIL: usize = 500;
+pub const INITIAL_TAIL: usize = 500;
 /// Bounds of the backoff before a failed or closed stream is reopened.
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
@@ -46,7 +47,7 @@ pub(in crate::session) struct StartPosition {
 
 impl Default for StartPosition {
     fn default() -> Self {
-        Self { tail: Some(DEFAULT_TAIL), since: None }
+        Self { tail: Some(INITIAL_TAIL), since: None }
     }
 }
 
@@ -75,7 +76,7 @@ struct LogState {
 /// When a node reconnects, the engine resends the log from the start within the same stream
 /// (observed on 20.10 to 28.5).
 #[derive(Debug, Default)]
-struct DeliveredLines {
+pub(super) struct DeliveredLines {
     /// Timestamp of the newest line.
     newest: Option<Timestamp>,
     /// The newest timestamp of each output stream. The streams are timestamped independently and
@@ -110,6 +111,23 @@ impl DeliveredLines {
         let is_before_window = self.recent.len() == DEDUP_WINDOW
             && self.recent.front().is_some_and(|(oldest, _)| frame.at < *oldest);
         self.closed || is_before_window || self.lookup.contains(&Self::key(frame))
+    }
+
+    /// Removes the lines that an earlier batch of a search has delivered, and records the others.
+    pub fn drop_resent(&mut self, lines: &mut Vec<SelectedLine>) {
+        let mut entries = Vec::new();
+        lines.retain_mut(|SelectedLine { line, .. }| {
+            let frame = LogFrame {
+                at: (line.at != 0).then(|| Timestamp::from_nanos(line.at)),
+                output: if line.kind == LineKind::Stderr { Output::Stderr } else { Output::Stdout },
+                text: std::mem::take(&mut line.text),
+            };
+            let is_new = !self.is_duplicate(&frame);
+            entries.extend(is_new.then(|| (frame.at, output(&frame), Self::key(&frame))));
+            line.text = frame.text;
+            is_new
+        });
+        entries.into_iter().for_each(|entry| self.record(entry));
     }
 
     /// Frees the fingerprints once the log has ended and has been delivered in full.
@@ -218,7 +236,7 @@ pub(in crate::session) fn load_older_lines(
         tokio::spawn(async move {
             let request = LogRequest {
                 follow: false,
-                tail: Some(loaded_count + DEFAULT_TAIL * 2),
+                tail: Some(loaded_count + INITIAL_TAIL * 2),
                 since: None,
             };
             let mut lines = Vec::new();
@@ -490,8 +508,8 @@ mod tests {
     #[tokio::test]
     async fn state_of_unfollowed_logs_is_eventually_evicted() {
         let manager = Engine::new(Connector::new(Endpoint::Unix("/none".into())));
-        let (access, (out, _told)) =
-            (LogAccess { manager, nodes: None }, EventSender::standalone(1));
+        let access = LogAccess::new(manager, "m1".into(), Default::default());
+        let (out, _events) = EventSender::standalone(1);
         let mut tails = Tails::default();
         let source = |n: usize| LogSourceId::Task(format!("t{n}").as_str().into());
         let task = |n: usize| FollowedLog { source: source(n), alive: true };

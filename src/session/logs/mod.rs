@@ -3,8 +3,10 @@
 pub(super) mod access;
 pub(super) mod ends;
 pub(super) mod follow;
+mod outage;
 #[cfg(test)]
 mod scripted;
+pub(super) mod search;
 mod silence;
 
 use std::{
@@ -20,6 +22,7 @@ use crate::session::{
     logs::{
         access::LogAccess,
         follow::{NODE_NOT_RESPONDING, StartPosition, Tails},
+        search::{LogRoute, LogSearch, SearchUpdate, SearchedLog, Searches},
         silence::{Overdue, SilenceTracker},
     },
     outbox::EventSender,
@@ -28,14 +31,18 @@ use crate::session::{
 };
 use crate::{
     cluster::{Delta, ListId, ListScope, ServiceId, Since, StatePart, Store, TaskId, Timestamp},
-    connect::Connector,
-    engine::{Engine, EngineError, LogFrame, Output, ServiceReader},
+    connect::{Connector, NodeSettings},
+    engine::{Engine, EngineError, LogRequest, ServiceReader},
+    logs::{Criteria, SelectedLine, Selector, entry_count},
+    text::pluralize,
 };
 
 /// Interval between refreshes of the task list.
 const TASK_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval between checks for unresponsive logs.
 const SILENCE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Timeout for checking whether a log has lines before its tail.
+const OLDER_LINES_TIMEOUT: Duration = Duration::from_secs(8);
 const VIEW: Token = Token(1);
 const NO_LOG_DRIVER: &str = "the log driver 'none' stores no logs. Choose another with 'docker service update --log-driver'.";
 
@@ -44,19 +51,50 @@ const NO_LOG_DRIVER: &str = "the log driver 'none' stores no logs. Choose anothe
 pub struct LogQuery {
     /// Names of services or stacks.
     pub services: Vec<String>,
-    /// Skips lines older than this time.
-    pub since: Option<Since>,
-    /// Number of lines to read from the end of each task's log, or `None` for all lines.
-    pub tail: Option<usize>,
+    pub selection: LogSelection,
+    pub tail: TailLimit,
     /// Whether to keep streaming new lines.
     pub follow: bool,
+    /// If set, logs are searched by this route only.
+    pub route: Option<LogRoute>,
+}
+
+/// Selects lines within a log, for a period that may be relative to the manager's clock.
+#[derive(Clone, Debug)]
+pub struct LogSelection {
+    /// The conditions other than the period.
+    pub criteria: Criteria,
+    pub since: Option<Since>,
+    pub until: Option<Since>,
+}
+
+impl LogSelection {
+    /// Returns the criteria at time `now`.
+    ///
+    /// # Errors
+    /// Fails if the period ends before it starts.
+    pub fn resolve(self, now: Timestamp) -> Result<Criteria, ReadLogsError> {
+        let [since, until] = [self.since, self.until].map(|at| Some(at?.resolve(now).nanos()));
+        if since.zip(until).is_some_and(|(since, until)| since > until) {
+            return Err(ReadLogsError::EmptyPeriod);
+        }
+        Ok(Criteria { since, until, ..self.criteria })
+    }
+}
+
+/// How many lines are read from the end of each task's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TailLimit {
+    All,
+    /// A limit that the user chose.
+    Explicit(usize),
+    /// A limit that the user may be unaware of. A search reports the lines that it skips.
+    Default(usize),
 }
 
 /// A line and the task that wrote it.
 #[derive(Clone, Debug)]
 pub struct LogLine {
-    /// The timestamp according to the node's clock, if the engine sent one.
-    pub at: Option<Timestamp>,
     /// Name of the service.
     pub service: String,
     /// Name of the task.
@@ -64,10 +102,7 @@ pub struct LogLine {
     pub task_id: TaskId,
     /// Hostname of the task's node.
     pub node: String,
-    /// Whether the line was written to stderr.
-    pub stderr: bool,
-    /// The line without its line ending.
-    pub text: Vec<u8>,
+    pub selected: SelectedLine,
 }
 
 /// An event produced while reading logs.
@@ -78,8 +113,8 @@ pub enum LogEvent {
     Started(Vec<TaskId>),
     /// A task's log has ended or is idle, so other tasks' lines no longer need to wait for it.
     Idle(TaskId),
-    /// Lines from one task, in order.
-    Lines(Vec<LogLine>),
+    /// Selected lines from one task, in order, and the time before which it has no further lines.
+    Lines(TaskId, Vec<LogLine>, i64),
     /// A warning that a log is unreadable or incomplete.
     Warning(String),
 }
@@ -92,6 +127,8 @@ pub enum ReadLogsError {
     /// `hint` suggests a similar name, or is empty.
     #[error("no such service or stack: {name}.{hint} Run 'skep snapshot' to list them.")]
     NoSuchService { name: String, hint: String },
+    #[error("--until is earlier than --since")]
+    EmptyPeriod,
 }
 
 /// Reads logs and sends them to `output` until they end or, with `follow`, until the receiver is
@@ -101,24 +138,39 @@ pub enum ReadLogsError {
 /// Returns an error if the engine is unusable or a service does not exist.
 pub async fn read_logs(
     connector: Connector,
+    nodes: NodeSettings,
     query: LogQuery,
     output: mpsc::Sender<LogEvent>,
 ) -> Result<usize, ReadLogsError> {
     let mut engine = Engine::new(connector);
     let probe = engine.probe(wall_clock).await?;
+    let access = LogAccess::new(engine.clone(), (&*probe.info.manager_id).into(), nodes);
     let mut context = LogContext { engine, store: Store::default(), ids: Vec::new(), list: 0 };
     context.store.apply(Delta::Cluster(probe.info), wall_clock());
     context.resolve_services(&query.services).await?;
     let (out, mut receiver) = EventSender::standalone(256);
     let now = wall_clock().add_nanos(probe.skew);
-    let since = query.since.map(|since| since.resolve(now));
-    let mut tails = Tails::starting_at(StartPosition { tail: query.tail, since });
-    let access = LogAccess { manager: context.engine.clone(), nodes: None };
+    let criteria = query.selection.resolve(now)?;
+    let since = criteria.since.map(Timestamp::from_nanos);
+    let tail = match query.tail {
+        TailLimit::All => None,
+        TailLimit::Explicit(lines) | TailLimit::Default(lines) => Some(lines),
+    };
+    let searches_history = criteria.until.is_some() || tail.is_none() && criteria.filters_content();
+    if !query.follow && (searches_history || query.route.is_some()) {
+        let search = LogSearch { logs: Vec::new(), criteria, tail, route: query.route };
+        return context.search(&access, search, &output).await;
+    }
+    let mut tails = Tails::starting_at(StartPosition { tail, since });
+    let mut reports_skipped =
+        matches!(query.tail, TailLimit::Default(_)) && criteria.filters_content();
+    let mut older_checks = Jobs::new(access.endpoint());
+    let mut pending_checks = 0;
     let mut silence = SilenceTracker::default();
     let mut unreadable: HashMap<TaskId, String> = HashMap::new();
     // Enforce the limit here, because an engine may ignore it and keep sending.
-    let max_lines = query.tail.filter(|_| !query.follow);
-    let mut line_count: HashMap<TaskId, usize> = HashMap::new();
+    let max_lines = tail.filter(|_| !query.follow);
+    let mut reads: HashMap<TaskId, TaskRead> = HashMap::new();
     let mut refresh = tokio::time::interval(TASK_REFRESH_INTERVAL);
     refresh.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut lists = Jobs::new(context.engine.endpoint().to_string());
@@ -143,28 +195,28 @@ pub async fn read_logs(
                     // The list is requested again on the next tick.
                     Err(_) => {}
                     Ok(deltas) => {
-                        let mut tasks = context.tasks(deltas, query.follow);
-                        tasks.retain(|log| {
-                            let Some(task) = log.source.task().filter(|id| context.discards_logs(id)) else {
-                                return true;
-                            };
-                            pending.extend(context.record_unreadable(&mut unreadable, task.clone(), NO_LOG_DRIVER.into()));
-                            false
-                        });
+                        let tasks = context.tasks(deltas, query.follow, &mut unreadable, &mut pending);
                         if is_first_list {
                             let ids = tasks.iter().filter_map(|log| log.source.task().cloned());
                             let ids: Vec<TaskId> = ids.collect();
-                            if let Some(reason) = context.store.unavailable().reason(StatePart::Tasks) {
-                                has_gaps = true;
-                                let output = format!("some logs are missing because tasks cannot be read: {reason}");
-                                pending.push(LogEvent::Warning(output));
-                            }
+                            let warning = context.incomplete_list_warning();
+                            has_gaps = warning.is_some();
+                            pending.extend(warning);
                             silence.start(ids.iter().cloned());
                             pending.push(LogEvent::Started(ids));
                         }
                         tails.set(&access, &out, VIEW, &tasks);
                         is_first_list = false;
                     }
+                }
+            }
+            Some(has_older) = older_checks.next() => {
+                pending_checks -= 1;
+                if has_older.unwrap_or(true) && std::mem::take(&mut reports_skipped) {
+                    let lines = pluralize(tail.unwrap_or(0), "line", "lines");
+                    pending.push(LogEvent::Warning(format!(
+                        "Only the last {lines} of each task were searched. Add --since or --tail all."
+                    )));
                 }
             }
             () = tokio::time::sleep(SILENCE_CHECK_INTERVAL), if !is_first_list && !query.follow => {
@@ -178,16 +230,29 @@ pub async fn read_logs(
                 match event {
                     Event::Lines(_, LogSourceId::Task(task), mut frames) => {
                         silence.record_activity(&task);
-                        let line_count = line_count.entry(task.clone()).or_default();
+                        let read = reads.entry(task.clone()).or_insert_with(|| TaskRead {
+                            selector: Selector::new(criteria.clone()),
+                            oldest: frames.first().and_then(|frame| frame.at),
+                            lines: 0,
+                            entries: 0,
+                        });
                         if let Some(max_lines) = max_lines {
-                            frames.truncate(max_lines - *line_count);
+                            frames.truncate(max_lines - read.lines);
                         }
-                        *line_count += frames.len();
-                        let reached_limit = max_lines == Some(*line_count);
+                        let was_full = Some(read.entries) >= tail;
+                        read.lines += frames.len();
+                        read.entries += frames.iter().map(|frame| entry_count(frame.text.len())).sum::<usize>();
+                        if reports_skipped && !was_full && Some(read.entries) >= tail {
+                            pending_checks += 1;
+                            older_checks.spawn(has_older_lines(context.engine.clone(), task.clone(), read.oldest));
+                        }
+                        let reached_limit = max_lines == Some(read.lines);
                         if query.follow {
                             unreadable.remove(&task);
                         }
-                        pending.push(LogEvent::Lines(context.lines(&task, frames)));
+                        let mut lines = Vec::new();
+                        frames.into_iter().for_each(|frame| read.selector.push(frame.into(), &mut lines));
+                        pending.push(context.lines(task.clone(), lines, read.selector.position()));
                         if reached_limit {
                             silence.close(&task);
                             pending.push(LogEvent::Idle(task));
@@ -211,6 +276,7 @@ pub async fn read_logs(
                     Event::LogEnd(_, LogSourceId::Task(task)) => {
                         silence.close(&task);
                         unreadable.remove(&task);
+                        reads.remove(&task);
                         pending.push(LogEvent::Idle(task));
                     }
                     _ => {}
@@ -236,10 +302,34 @@ pub async fn read_logs(
                 return Ok(missing(&unreadable, has_gaps));
             }
         }
-        if !is_first_list && !query.follow && silence.is_empty() {
+        if !is_first_list && !query.follow && silence.is_empty() && pending_checks == 0 {
             return Ok(missing(&unreadable, has_gaps));
         }
     }
+}
+
+/// How much of a task's log has been read.
+struct TaskRead {
+    selector: Selector,
+    oldest: Option<Timestamp>,
+    lines: usize,
+    /// The number of lines as the engine counts them for `tail`.
+    entries: usize,
+}
+
+/// Returns false only if the task's log is known to have no line before `oldest`.
+async fn has_older_lines(manager: Engine, task: TaskId, oldest: Option<Timestamp>) -> bool {
+    let first_line = async {
+        let request = LogRequest { follow: false, tail: None, since: None };
+        let mut stream = manager.task_logs(&task, request).await.ok()?;
+        loop {
+            if let Some(frame) = stream.next().await.ok()??.first() {
+                return frame.at;
+            }
+        }
+    };
+    let first = tokio::time::timeout(OLDER_LINES_TIMEOUT, first_line).await.ok().flatten();
+    first.is_none() || first < oldest
 }
 
 struct LogContext {
@@ -250,6 +340,62 @@ struct LogContext {
 }
 
 impl LogContext {
+    /// Runs `search` on all tasks. Returns the number of logs that could not be searched in full.
+    async fn search(
+        &mut self,
+        access: &LogAccess,
+        search: LogSearch,
+        output: &mpsc::Sender<LogEvent>,
+    ) -> Result<usize, ReadLogsError> {
+        let (mut unreadable, mut pending) = (HashMap::new(), Vec::new());
+        let deltas = self.list().await?;
+        let tasks = self.tasks(deltas, false, &mut unreadable, &mut pending);
+        let list_warning = self.incomplete_list_warning();
+        let list_gaps = usize::from(list_warning.is_some());
+        pending.extend(list_warning);
+        let ids = tasks.iter().filter_map(|log| log.source.task().cloned());
+        pending.push(LogEvent::Started(ids.collect()));
+        let mut remaining = tasks.len();
+        let logs = tasks.into_iter().map(|log| SearchedLog::new(log.source, &self.store)).collect();
+        let (out, mut events) = EventSender::standalone(16);
+        let mut searches = Searches::default();
+        searches.set(access, &out, vec![(VIEW, LogSearch { logs, ..search })]);
+        loop {
+            for event in pending.drain(..) {
+                if output.send(event).await.is_err() {
+                    remaining = 0;
+                }
+            }
+            let event = if remaining > 0 { events.recv().await } else { None };
+            let Some(SessionEvent::Cluster(
+                _,
+                Event::LogSearch(_, LogSourceId::Task(task), update),
+            )) = event
+            else {
+                return Ok(unreadable.len() + list_gaps + remaining);
+            };
+            match update {
+                SearchUpdate::Progress { lines, position, .. } => {
+                    pending.push(self.lines(task, lines, position));
+                }
+                SearchUpdate::Finished(result) => {
+                    remaining -= 1;
+                    pending.push(LogEvent::Idle(task.clone()));
+                    if let Err(reason) = result {
+                        let reason = self.silence_reason(&task).unwrap_or(reason);
+                        pending.extend(self.record_unreadable(&mut unreadable, task, reason));
+                    }
+                }
+            }
+        }
+    }
+
+    fn incomplete_list_warning(&self) -> Option<LogEvent> {
+        let reason = self.store.unavailable().reason(StatePart::Tasks)?;
+        let message = format!("some logs are missing because tasks cannot be read: {reason}");
+        Some(LogEvent::Warning(message))
+    }
+
     async fn resolve_services(&mut self, names: &[String]) -> Result<(), ReadLogsError> {
         let nodes = catch_rejection(self.engine.nodes()).await?;
         let mut reader = ServiceReader::default();
@@ -294,13 +440,28 @@ impl LogContext {
     }
 
     /// Applies `deltas` and returns the tasks that have a log. Without `follow`, each log is read
-    /// only up to its current end.
-    fn tasks(&mut self, deltas: Vec<Delta>, follow: bool) -> Vec<FollowedLog> {
+    /// only up to its current end. Tasks that discard their logs are reported in `warnings`.
+    fn tasks(
+        &mut self,
+        deltas: Vec<Delta>,
+        follow: bool,
+        unreadable: &mut HashMap<TaskId, String>,
+        warnings: &mut Vec<LogEvent>,
+    ) -> Vec<FollowedLog> {
         for delta in deltas {
             self.store.apply(delta, wall_clock());
         }
         let all = self.ids.iter().flat_map(|id| self.store.tasks_of(id));
-        let with_log = all.filter(|t| t.container.is_some());
+        let (discarded, with_log): (Vec<_>, Vec<_>) =
+            all.filter(|t| t.container.is_some()).partition(|t| self.discards_logs(&t.id));
+        for task in discarded {
+            warnings.extend(self.record_unreadable(
+                unreadable,
+                task.id.clone(),
+                NO_LOG_DRIVER.into(),
+            ));
+        }
+        let with_log = with_log.into_iter();
         let alive = |t: &crate::cluster::Task| follow && !t.state.is_terminal();
         with_log.map(|t| FollowedLog { source: t.id.clone().into(), alive: alive(t) }).collect()
     }
@@ -341,23 +502,18 @@ impl LogContext {
         node.map_or_else(String::new, |n| self.store.hostname(n).to_owned())
     }
 
-    fn lines(&self, id: &TaskId, frames: Vec<LogFrame>) -> Vec<LogLine> {
-        let task = self.store.task(id);
-        let name = self.name(id);
-        let service = task.and_then(|t| self.store.service(&t.service));
+    fn lines(&self, id: TaskId, lines: Vec<SelectedLine>, position: i64) -> LogEvent {
+        let service = self.store.task(&id).and_then(|t| self.store.service(&t.service));
         let service = service.map_or_else(String::new, |s| s.name.to_string());
-        let node = self.node(id);
-        frames
-            .into_iter()
-            .map(|f| LogLine {
-                at: f.at,
-                service: service.clone(),
-                task: name.clone(),
-                task_id: id.clone(),
-                node: node.clone(),
-                stderr: f.output == Output::Stderr,
-                text: f.text,
-            })
-            .collect()
+        let (name, node) = (self.name(&id), self.node(&id));
+        let line = |selected| LogLine {
+            service: service.clone(),
+            task: name.clone(),
+            task_id: id.clone(),
+            node: node.clone(),
+            selected,
+        };
+        let lines = lines.into_iter().map(line).collect();
+        LogEvent::Lines(id, lines, position)
     }
 }

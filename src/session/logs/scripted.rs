@@ -130,7 +130,7 @@ impl ScriptedEngine {
     }
 
     fn access(&self) -> LogAccess {
-        LogAccess { manager: self.engine.clone(), nodes: None }
+        LogAccess::new(self.engine.clone(), "m1".into(), Default::default())
     }
 
     fn requests(&self, n: usize) -> String {

@@ -8,7 +8,8 @@ use super::{NodeAccess, NodeAccessError, node_entry::NodeConnection, registry::E
 use crate::{
     cluster::{Node, NodeId},
     connect::{
-        Connector, Endpoint, NodeAddress, NodeRoute, NodeSettings, SshError, SshPrompts, node_route,
+        Connector, Endpoint, NodeAddress, NodeRoute, NodeSettings, RouteError, SshError,
+        SshPrompts, node_route,
     },
     engine::{Engine, NodeInfo},
     session::clock::wall_clock,
@@ -47,9 +48,7 @@ pub(super) async fn log_in(
         node_removed: error.is_not_found(node.as_str()),
         ..NodeAccessError::new(error.to_string(), "check that the node is still in the Swarm")
     })?;
-    let raft_addr = details.manager.as_ref().map(|m| &*m.addr);
-    let address = NodeAddress::new(node.as_str(), &details.hostname, raft_addr, &details.addr);
-    let route = node_route(&settings, &address, manager.endpoint());
+    let route = route_to(&settings, &details, &manager);
     if details.is_embedded()
         && !route.as_ref().is_ok_and(|r| matches!(r.endpoint, Endpoint::Unix(_)))
     {
@@ -65,6 +64,17 @@ pub(super) async fn log_in(
     let info = info.map_err(|e| NodeAccessError::new(e.to_string(), hint(&settings)))?;
     let access = NodeAccess::from_transport(engine.transport(), route.jump);
     verify_identity(engine, info, access, &node, &details.hostname)
+}
+
+/// Returns the route to the engine of `node`.
+pub(in crate::session) fn route_to(
+    settings: &NodeSettings,
+    node: &Node,
+    manager: &Engine,
+) -> Result<NodeRoute, RouteError> {
+    let raft_addr = node.manager.as_ref().map(|m| &*m.addr);
+    let address = NodeAddress::new(node.id.as_str(), &node.hostname, raft_addr, &node.addr);
+    node_route(settings, &address, manager.endpoint())
 }
 
 fn fallback_name(node: &NodeId) -> String {

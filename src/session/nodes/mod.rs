@@ -6,7 +6,7 @@
 pub(in crate::session) mod container_exits;
 pub(in crate::session) mod containers;
 pub(in crate::session) mod facts;
-mod login;
+pub(in crate::session) mod login;
 mod node_entry;
 mod registry;
 pub(in crate::session) mod storage;

@@ -3,10 +3,12 @@
 use std::{cmp::Reverse, time::Duration};
 
 use crate::{
-    cluster::{Availability, Node, NodeState, Role, Task, TaskState, Timestamp},
+    cluster::{
+        Availability, Node, NodeState, OutageCause, OutageVerdict, Role, Task, TaskState, Timestamp,
+    },
     text::{format_duration, pluralize},
     triage::{
-        Context, Onset, Remedy,
+        Context, Evidence, Onset, Remedy,
         context::{
             RECENT_WINDOW,
             expected_delays::{has_disk_full_error, has_space_again},
@@ -77,7 +79,8 @@ pub fn down(cx: &Context<'_>, node: &Node) -> Option<Finding> {
             .fact(since, format!("{} {}{}", node.hostname, node.state, status_suffix(node)))
             .tasks(cx, tasks)
             .remedy(Remedy::Describe, "see what was running there and what is affected")
-            .remedy(Remedy::Events, "see what led up to this"),
+            .remedy(Remedy::Events, "see what led up to this")
+            .remedy(Remedy::NodeLogs, "read the engine's log, if the host is reachable"),
     )
 }
 
@@ -187,12 +190,33 @@ pub fn flapping(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         )
         .explanation("The network is unstable, or the engine keeps restarting.")
         .remedy(Remedy::Drain, "keep tasks off it until it is stable")
-        .remedy(Remedy::Describe, "see what is running there");
+        .remedy(Remedy::Describe, "see what is running there")
+        .remedy(Remedy::NodeLogs, "read the engine's log");
         for at in lost {
-            finding = finding.fact(at, format!("{} went down", node.hostname));
+            let Some(cause) = cx.store.outage_cause(&node.id, at) else {
+                finding = finding.fact(at, format!("{} went down", node.hostname));
+                continue;
+            };
+            finding.evidence.extend(outage_evidence(&node.hostname, cause));
+            if let Some(explanation) = outage_explanation(cause) {
+                finding.explanation = explanation;
+            }
         }
         finding
     })
+}
+
+/// Returns the verdict on an outage, followed by the log lines that it quotes.
+pub fn outage_evidence(hostname: &str, cause: &OutageCause) -> Vec<Evidence> {
+    let verdict = (cause.lost_at, format!("{hostname} went down: {}", cause.verdict.describe()));
+    let facts = std::iter::once(verdict).chain(cause.quotes.iter().cloned());
+    facts.map(|(at, text)| Evidence { at: Some(at), text, task: None }).collect()
+}
+
+/// Returns a problem's explanation for a node's last outage, unless its cause is unknown.
+pub fn outage_explanation(cause: &OutageCause) -> Option<String> {
+    let is_known = !matches!(cause.verdict, OutageVerdict::Unknown(_));
+    is_known.then(|| format!("In the last outage, {}.", cause.verdict.describe()))
 }
 
 /// Reports tasks that remain on a drained node. The orchestrator replaces tasks immediately, so any

@@ -56,6 +56,7 @@ impl Workspace<'_> {
             | Event::PastEvents(_)
             | Event::Node(..)
             | Event::ContainerExited(..)
+            | Event::OutageExplained(..)
             | Event::Samples(_)
             | Event::Drifts(_) => {}
             Event::LastLines(task, lines) => {
@@ -132,6 +133,11 @@ impl Workspace<'_> {
                     log.push_older_frames(&task, frames);
                 }
             }
+            Event::LogSearch(token, source, update) => {
+                if let Some(log) = &mut self.screens.logs.log {
+                    log.push_search_update(token, &source, update);
+                }
+            }
             Event::LogEnd(..) => {}
             Event::LogGap(token, task, from, to) => {
                 if let Some(log) = self.screens.logs.log.as_mut().filter(|l| l.token == token) {
@@ -140,7 +146,7 @@ impl Workspace<'_> {
             }
             Event::LogError(token, task, reason) => {
                 if let Some(log) = self.screens.logs.log.as_mut().filter(|l| l.token == token) {
-                    log.buffer.set_error(task, reason);
+                    log.followed.set_error(task, reason);
                 }
             }
         }

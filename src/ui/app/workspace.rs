@@ -42,7 +42,7 @@ impl Layers {
 
     /// Returns true if a log filter is still being applied.
     pub fn is_filtering(&self) -> bool {
-        self.screens.logs.log.as_ref().is_some_and(|log| log.buffer.is_filtering())
+        self.screens.logs.log.as_ref().is_some_and(|log| log.followed.is_filtering())
     }
 
     /// Returns true if the visible task table has rows waiting to be updated.
@@ -250,11 +250,8 @@ impl Workspace<'_> {
     }
 
     fn refresh_logs(&mut self) {
-        let Some(log) = &mut self.screens.logs.log else { return };
-        log.run_pending_work();
-        if log.update_tasks(self.cluster.model.live()) {
-            let command = Command::Logs(log.token, log.tasks.clone());
-            self.cluster.send_command(command);
-        }
+        let is_typing = self.screens.focus() == View::Logs
+            && matches!(self.popups.last(), Some(Popup::Line(prompt)) if prompt.is_filter());
+        self.screens.logs.update_requests(self.cluster, is_typing);
     }
 }

@@ -3,6 +3,7 @@
 use crate::{
     action::plan::{Change, ScaleTo},
     cluster::{ConfigId, NodeId, ServiceId, Store, Subject},
+    session::JournalKind,
     ui::{
         app::{settings::Request, workspace::Workspace},
         input::{
@@ -180,7 +181,7 @@ impl Workspace<'_> {
     /// Runs a command that takes a node name. Returns `None` if `verb` is not a node command.
     fn node_command(&mut self, verb: &str, name: &str) -> Option<Result<(), String>> {
         let operation = operation_named(verb, &[Requirement::Node]);
-        if operation.is_none() && !matches!(verb, "blast" | "node" | "containers") {
+        if operation.is_none() && !matches!(verb, "blast" | "node" | "containers" | "node-logs") {
             return None;
         }
         let id = match find_node(self.cluster.model.store(), name) {
@@ -194,6 +195,7 @@ impl Workspace<'_> {
         match (operation, verb) {
             (Some(act), _) => self.act_on(act, &[Subject::Node(id)]),
             (None, "blast") => self.open_blast_radius(id),
+            (None, "node-logs") => self.open_node_logs(id, JournalKind::Engine),
             (None, "containers") => self.open_containers_of(id, None),
             (None, _) => self.describe_subject(Subject::Node(id)),
         }

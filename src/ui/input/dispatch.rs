@@ -315,6 +315,7 @@ impl Workspace<'_> {
                 self.operator().prompt_for_image_copy(image.as_deref());
             }
             ActionKind::OpenLogs => self.open_logs(),
+            ActionKind::NodeLogs => self.open_selected_node_logs(),
             ActionKind::PreviousLog => self.open_previous_log(),
             ActionKind::OpenMoreLogs => self.open_stack_logs_for_selection(),
             ActionKind::Containers => match self.selected_node_and_container() {
@@ -373,7 +374,7 @@ impl Workspace<'_> {
             ActionKind::WidenRange | ActionKind::NarrowRange => {
                 let key = self.cluster.key_hint(ActionKind::GoTo(View::Events));
                 self.cluster
-                    .show_toast(format!("The time range applies to the Events view. Press {key}."));
+                    .show_toast(format!("The time range applies to logs and to Events ({key})."));
             }
             ActionKind::Acknowledge | ActionKind::Mute | ActionKind::Silence => {
                 let key = self.cluster.key_hint(ActionKind::GoTo(View::Problems));
@@ -382,6 +383,7 @@ impl Workspace<'_> {
             }
             // The palette can run these from any view. They apply to the open log, if any.
             ActionKind::Highlight
+            | ActionKind::ShowContext
             | ActionKind::NextMatch
             | ActionKind::PreviousMatch
             | ActionKind::NextError

@@ -41,6 +41,10 @@ impl LinePrompt {
         Self { purpose: Purpose::Highlight, input: LineEditor::with_text(current) }
     }
 
+    pub fn is_filter(&self) -> bool {
+        self.purpose == Purpose::Filter
+    }
+
     fn apply(&self) -> Reaction {
         let (purpose, text) = (self.purpose, self.input.text().to_owned());
         Reaction::stay_and(move |host| purpose.set(host, &text))

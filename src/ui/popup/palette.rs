@@ -148,7 +148,7 @@ const SERVICE_COMMANDS: [(&str, &str); 14] = [
 ];
 
 /// Commands that take a node name, with their descriptions.
-const NODE_COMMANDS: [(&str, &str); 9] = [
+const NODE_COMMANDS: [(&str, &str); 10] = [
     ("drain", "drain a node"),
     ("activate", "activate a node"),
     ("pause-node", "pause scheduling on a node"),
@@ -158,6 +158,14 @@ const NODE_COMMANDS: [(&str, &str); 9] = [
     ("blast", "show a node's blast radius"),
     ("node", "describe a node"),
     ("containers", "list a node's containers"),
+    ("node-logs", "view a node's engine log"),
+];
+
+/// Commands for the open log, with their descriptions.
+const LOG_COMMANDS: [(&str, &str); 3] = [
+    ("since ", "show the log since TIME: 10m, 14:32"),
+    ("until ", "show the log until TIME: 10m, 14:32"),
+    ("goto ", "jump to TIME in the log: 10m, 14:32"),
 ];
 
 /// Stack subcommands, with their descriptions.
@@ -308,6 +316,12 @@ impl Palette {
                 STACK_COMMANDS
                     .iter()
                     .map(|(name, description)| suggestion((*name).into(), description, "")),
+            );
+        }
+        if context == KeyContext::Log {
+            let matching = LOG_COMMANDS.iter().filter(|(name, _)| name.starts_with(verb));
+            results.extend(
+                matching.map(|(name, description)| suggestion((*name).into(), description, "")),
             );
         }
         if clusters.len() > 1 && "cluster".starts_with(verb) {

@@ -26,7 +26,7 @@ pub(in crate::ui) fn lines(view_state: ScreenState<'_>) -> Vec<Line<'static>> {
     lines.push(Line::default());
     push_model_stats(
         cluster,
-        view_state.screens.logs.log.as_ref().map_or(0, |log| log.buffer.dropped()),
+        view_state.screens.logs.log.as_ref().map_or(0, |log| log.followed.dropped()),
         &mut lines,
     );
     if let Some(performance) = &cluster.performance {

@@ -1,11 +1,12 @@
 //! Table state: the ordered rows, and a selection that stays on its object when rows move.
 
 pub mod columns;
-pub(in crate::ui) mod filter;
 pub(in crate::ui) mod hidden;
 pub(in crate::ui) mod layout;
 pub(in crate::ui) mod order;
 pub(in crate::ui) mod rows;
+
+pub(in crate::ui) use crate::text::filter;
 
 use std::{cell::Cell, collections::HashSet, hash::Hash};
 

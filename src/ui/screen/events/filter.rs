@@ -19,7 +19,7 @@ pub enum MinSeverity {
 }
 
 /// The selectable time periods in seconds, shortest first. An index past the end means no limit.
-const PERIODS: [u64; 4] = [600, 3_600, 6 * 3_600, 24 * 3_600];
+pub(in crate::ui) const PERIODS: [u64; 4] = [600, 3_600, 6 * 3_600, 24 * 3_600];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EventFilter {

@@ -1,14 +1,16 @@
 //! Palette commands for logs, and actions that open the logs of several services.
 
 use crate::{
-    cluster::{ServiceId, Subject, Task, Timestamp},
+    cluster::{NodeId, ServiceId, Subject, Task, Timestamp},
+    session::JournalKind,
     text::parse_ago,
+    triage::{Family, RuleId},
     ui::{
         app::{Effect, workspace::Workspace},
         input::actions::ActionKind,
         screen::{
             kinds::View,
-            logs::{LogSource, TimestampFormat},
+            logs::{LogPane, LogSource, TimestampFormat, pane::time_of},
         },
         table::filter::Filter,
     },
@@ -71,6 +73,51 @@ impl Workspace<'_> {
         self.screens.go(View::Logs, self.cluster);
     }
 
+    /// Opens the engine's log of the selected node. In that log, switches to the kernel's and back.
+    pub(in crate::ui) fn open_selected_node_logs(&mut self) {
+        let store = self.cluster.model.store();
+        let node = match self.view_state().subject() {
+            Some(Subject::Node(id) | Subject::Container(id, _)) => Some(id),
+            Some(Subject::Task(id, _)) => store.task(&id).and_then(|task| task.node.clone()),
+            _ => None,
+        };
+        let Some(node) = node else {
+            return self.cluster.show_toast("Select a node first, or use :node-logs NAME.");
+        };
+        let mut kind = JournalKind::Engine;
+        let at = match (self.screens.focus(), &self.screens.logs.log) {
+            (View::Problems, _) => {
+                let last_loss =
+                    store.observations().node(&node).and_then(|seen| seen.losses.back());
+                let problem = self.screens.problems.problem(self.cluster);
+                let is_about_outage = problem.is_some_and(|p| {
+                    p.family() == Family::NodeLoss || p.rule == RuleId::NodeFlapping
+                });
+                let onset = problem.and_then(|problem| problem.since.at_latest());
+                last_loss.copied().filter(|_| is_about_outage).or(onset)
+            }
+            (View::Events, _) => self.screens.events.entry(self.cluster).map(|entry| entry.at),
+            (View::Logs, Some(log)) => {
+                if log.source == LogSource::Journal(node.clone(), kind) {
+                    kind = JournalKind::Kernel;
+                }
+                let index = log.cursor_index().filter(|_| !log.is_following());
+                index.and_then(|index| time_of(&log.buffer().lines()[index]))
+            }
+            _ => None,
+        };
+        self.open_node_logs(node, kind);
+        if let (Some(at), Some(log)) = (at, &mut self.screens.logs.log) {
+            log.seek_time(at);
+        }
+    }
+
+    pub(in crate::ui) fn open_node_logs(&mut self, node: NodeId, kind: JournalKind) {
+        let title = self.cluster.model.store().hostname(&node).to_owned();
+        self.follow_log(LogSource::Journal(node, kind), title);
+        self.go_to(View::Logs);
+    }
+
     pub(in crate::ui) fn open_problem_logs(&mut self) {
         let mut ids: Vec<ServiceId> = self
             .cluster
@@ -103,8 +150,8 @@ impl Workspace<'_> {
         Ok(())
     }
 
-    /// Runs `logs problems`, `stack NAME`, `goto TIME`, `keys a,b`, `save FILE`, or `tee FILE`.
-    /// Returns `None` for any other command.
+    /// Runs `logs problems`, `stack NAME`, `goto TIME`, `since TIME`, `until TIME`, `keys a,b`,
+    /// `save FILE`, or `tee FILE`. Returns `None` for any other command.
     pub(in crate::ui) fn log_command(
         &mut self,
         verb: &str,
@@ -130,6 +177,7 @@ impl Workspace<'_> {
                 Ok(())
             }
             ("goto", Some(when)) => self.go_to_time(when),
+            ("since" | "until", when) => self.set_period(verb == "since", when),
             ("save", Some(file)) => self.save(file, false),
             ("tee", Some(file)) => self.save(file, true),
             ("tee", None) => {
@@ -148,16 +196,24 @@ impl Workspace<'_> {
     fn go_to_time(&mut self, when: &str) -> Result<(), String> {
         let now = self.cluster.model.now;
         let log = self.screens.logs.log.as_mut().ok_or("no log is open")?;
-        let local = log.timestamp_format == TimestampFormat::Local;
-        let at = parse_time(when, now, local)
-            .ok_or_else(|| format!("invalid time '{when}'; use 14:32, 14:32:05, or -15m"))?;
-        log.follow();
-        let oldest = log.buffer.lines().front().map(|l| l.at);
-        log.seek_time(at);
-        let needs_older_lines = oldest.is_none_or(|oldest| oldest > at.nanos());
-        if needs_older_lines {
-            self.screens.logs.load_older(self.cluster);
+        log.seek_time(parse_time_in(log, when, now)?);
+        self.screens.go(View::Logs, self.cluster);
+        Ok(())
+    }
+
+    /// Sets the start or the end of the period. Without a time, that side becomes open.
+    fn set_period(&mut self, is_start: bool, when: Option<&str>) -> Result<(), String> {
+        let now = self.cluster.model.now;
+        let log = self.screens.logs.log.as_mut().ok_or("no log is open")?;
+        let at = when.map(|when| parse_time_in(log, when, now)).transpose()?;
+        let (since, until) = if is_start { (at, log.filter.until) } else { (log.filter.since, at) };
+        if since.zip(until).is_some_and(|(since, until)| since > until) {
+            return Err("the period would end before it starts".into());
         }
+        let span = when.and_then(parse_ago).filter(|_| is_start && until.is_none());
+        log.update_filter(|filter| {
+            (filter.since, filter.until, filter.span) = (since, until, span)
+        });
         self.screens.go(View::Logs, self.cluster);
         Ok(())
     }
@@ -165,8 +221,8 @@ impl Workspace<'_> {
     fn save(&mut self, file: &str, keep_appending: bool) -> Result<(), String> {
         let path = self.cluster.settings.base_dirs().resolve(file);
         let log = self.screens.logs.log.as_mut().ok_or("no log is open")?;
-        let lines = log.buffer.lines();
-        let shown = (0..lines.len()).filter(|index| log.buffer.is_shown(*index));
+        let lines = log.buffer().lines();
+        let shown = (0..lines.len()).filter(|index| log.buffer().is_shown(*index));
         let text: String = shown.map(|index| log.format_for_export(&lines[index])).collect();
         let count = text.lines().count();
         if keep_appending {
@@ -185,8 +241,17 @@ impl Workspace<'_> {
     }
 }
 
-/// Parses a time of day (`14:32`, `14:32:05`) or a relative time (`-15m`, `-1h30m`, `90s`).
+/// Parses a time in the zone that `log` shows.
+fn parse_time_in(log: &LogPane, text: &str, now: Timestamp) -> Result<Timestamp, String> {
+    parse_time(text, now, log.timestamp_format == TimestampFormat::Local)
+        .ok_or_else(|| format!("invalid time '{text}'; use 14:32, 14:32:05, or -15m"))
+}
+
+/// Parses a time of day (`14:32`, `14:32:05`), an age (`-15m`, `90s`) or an RFC 3339 timestamp.
 fn parse_time(text: &str, now: Timestamp, local: bool) -> Option<Timestamp> {
+    if let Some(at) = Timestamp::parse(text) {
+        return Some(at);
+    }
     if let Some(ago) = parse_ago(text) {
         return Some(now.add_nanos(-i64::try_from(ago.as_nanos()).ok()?));
     }

@@ -15,10 +15,10 @@ use crate::{
     logs::{
         Line, LineKind, LogLevel,
         ansi::{self, AnsiColor, TextStyle},
-        compact, expand,
+        compact, expand, leading_timestamp_len,
     },
     session::LogSourceId,
-    text::clean,
+    text::{clean, filter::Filter},
     triage::pluralize,
     ui::{
         app::cluster::Cluster,
@@ -26,7 +26,11 @@ use crate::{
         input::actions::ActionKind,
         screen::{
             Cx,
-            logs::{LogPane, LogSource, TimestampFormat, pane::time_of},
+            logs::{
+                LogPane, LogSource, TimestampFormat, coverage,
+                pane::{discards_logs, time_of},
+                search::NO_LOG_DRIVER,
+            },
         },
         widget::text,
     },
@@ -37,6 +41,7 @@ const LABEL_COLORS: [Slot; 5] = [Slot::Info, Slot::Ok, Slot::Title, Slot::Busy, 
 const NAME: usize = 24;
 /// Maximum number of rows for an expanded or wrapped line.
 const MAX_ROWS_PER_LINE: usize = 200;
+const MIN_HEIGHT_FOR_HISTOGRAM: u16 = 4;
 
 pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
     let (cluster, focused) = (cx.cluster, cx.focused);
@@ -50,8 +55,21 @@ pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'
             format!("select a service, task or node and press {one}, or {stack} for a whole stack");
         return draw_message(cluster, frame, inner, &message);
     };
-    let inner = draw_border(cluster, frame, area, title_line(cluster, log), focused);
+    let mut inner = draw_border(cluster, frame, area, title_line(cluster, log), focused);
     let errors = read_errors(cluster, log);
+    let (covered, slot) = coverage::describe(cluster, log, errors.len());
+    if !covered.is_empty() && area.height > 1 {
+        let covered =
+            format!(" {} ", text::truncate(&covered, usize::from(inner.width).saturating_sub(2)));
+        let border = Rect { y: area.bottom() - 1, height: 1, ..inner };
+        frame.render_widget(Span::styled(covered, cluster.style(slot)), border);
+    }
+    if inner.height >= MIN_HEIGHT_FOR_HISTOGRAM
+        && let Some(row) = coverage::histogram_row(cluster, log, inner.width.into())
+    {
+        frame.render_widget(row, Rect { height: 1, ..inner });
+        inner = Rect { y: inner.y + 1, height: inner.height - 1, ..inner };
+    }
     let error_rows = errors.len().min(3).min(inner.height as usize / 3);
     let height = (inner.height as usize).saturating_sub(error_rows);
     let time_width = match log.timestamp_format {
@@ -67,14 +85,14 @@ pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'
     log.window.set((height, width));
     let visible = log.visible_lines(height, |line| line_height(log, line, width));
     if visible.is_empty() {
-        let message = match (log.buffer.lines().is_empty(), log.tasks.is_empty()) {
-            (false, _) if log.buffer.is_filtering() => "searching…".into(),
-            (false, _) => "nothing matches the filter; Esc clears it".into(),
-            (true, true) => no_logs_message(cluster, log),
-            (true, false) if log.tasks.iter().all(|task| discards_logs(cluster, &task.source)) => {
+        let store = cluster.model.store();
+        let message = match coverage::empty_message(log) {
+            Some(message) => message.into(),
+            None if log.tasks.is_empty() => no_logs_message(cluster, log),
+            None if log.tasks.iter().all(|task| discards_logs(store, &task.source)) => {
                 "Logging is disabled. Choose another log driver to see logs.".into()
             }
-            (true, false) => "no lines yet".into(),
+            None => "no lines yet".into(),
         };
         draw_message(cluster, frame, inner, &message);
     }
@@ -84,7 +102,7 @@ pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'
     let mut y = inner.y;
     let bottom = inner.y + height as u16;
     for index in visible {
-        let line = &log.buffer.lines()[index];
+        let line = &log.buffer().lines()[index];
         let on_cursor = !log.is_following() && Some(index) == cursor;
         let marked = marked.is_some_and(|(first, last)| (first..=last).contains(&index));
         let style = match (on_cursor, marked) {
@@ -127,10 +145,13 @@ pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'
 fn read_errors(cluster: &Cluster, log: &LogPane) -> Vec<(String, String)> {
     let store = cluster.model.store();
     let mut errors: Vec<(String, String)> = Vec::new();
-    for task in log.tasks.iter().filter(|task| discards_logs(cluster, &task.source)) {
-        errors.push((name(log, &task.source), "the log driver 'none' stores no logs".into()));
+    for task in log.tasks.iter().filter(|task| discards_logs(store, &task.source)) {
+        errors.push((name(log, &task.source), NO_LOG_DRIVER.into()));
     }
-    for task in log.tasks.iter().filter(|t| t.alive) {
+    // A node's own log can be readable while the node is down.
+    for task in
+        log.tasks.iter().filter(|t| t.alive && !matches!(t.source, LogSourceId::Journal(..)))
+    {
         let node = log.writers.get(&task.source).and_then(|w| store.node(w.node.as_ref()?));
         if let Some(node) = node.filter(|n| !n.is_up()) {
             let reason = format!("{} is {}", node.hostname, node.state);
@@ -138,7 +159,7 @@ fn read_errors(cluster: &Cluster, log: &LogPane) -> Vec<(String, String)> {
         }
     }
     // Stream errors are added last so that a cause reported by the Swarm takes precedence.
-    let troubles = log.buffer.errors().filter(|(task, reason)| {
+    let troubles = log.followed.errors().filter(|(task, reason)| {
         // "Not found" is expected for a task that the Swarm has removed.
         let is_gone = task.task().is_some_and(|id| store.task(id).is_none());
         !(is_gone && reason.ends_with("not found"))
@@ -147,12 +168,6 @@ fn read_errors(cluster: &Cluster, log: &LogPane) -> Vec<(String, String)> {
     errors.sort_by(|a, b| a.0.cmp(&b.0));
     errors.dedup_by(|a, b| a.0 == b.0);
     errors
-}
-
-fn discards_logs(cluster: &Cluster, writer: &LogSourceId) -> bool {
-    let store = cluster.model.store();
-    let Some(task) = writer.task().and_then(|id| store.task(id)) else { return false };
-    store.service(&task.service).is_some_and(|service| task.discards_logs(service))
 }
 
 fn draw_message(cluster: &Cluster, frame: &mut Frame<'_>, inner: Rect, message: &str) {
@@ -177,9 +192,31 @@ fn title_line<'a>(cluster: &Cluster, log: &LogPane) -> Row<'a> {
     for label in log.filter.labels() {
         push(format!(" {label}"), Slot::Info);
     }
-    if !log.filter.is_empty() {
-        let more = if log.buffer.is_filtering() { "…" } else { "" };
-        push(format!(" {}/{}{more} ", log.buffer.passing(), log.buffer.lines().len()), Slot::Dim);
+    let clock = |at: Timestamp| coverage::clock(cluster, log, at.nanos());
+    match (log.filter.span.filter(|_| log.filter.until.is_none()), log.filter.since) {
+        (Some(span), _) => {
+            push(format!(" last {}", crate::text::format_duration_exact(span)), Slot::Info)
+        }
+        (None, Some(since)) => push(format!(" since {}", clock(since)), Slot::Info),
+        (None, None) => {}
+    }
+    if let Some(until) = log.filter.until {
+        push(format!(" until {}", clock(until)), Slot::Info);
+    }
+    match &log.matches {
+        _ if log.excerpt.is_some() => push(" unfiltered ".into(), Slot::Dim),
+        Some(matches) => {
+            let (total, dropped) = (matches.histogram.total(), matches.buffer.dropped());
+            let more = if matches.search.is_running() { "…" } else { "" };
+            push(format!(" {}{more} ", pluralize(total, "line", "lines")), Slot::Dim);
+            if dropped > 0 {
+                push(format!("({dropped} older not shown) "), Slot::Warn);
+            }
+        }
+        None if !log.filter.is_empty() => {
+            push(format!(" {}/{} ", log.followed.passing(), log.followed.lines().len()), Slot::Dim);
+        }
+        None => {}
     }
     if !log.highlight.text.is_empty() {
         push(format!(" &{} ", text::clean(&log.highlight.text)), Slot::Info);
@@ -193,12 +230,12 @@ fn title_line<'a>(cluster: &Cluster, log: &LogPane) -> Row<'a> {
     if log.is_loading_older() {
         push(" loading older lines… ".into(), Slot::Busy);
     }
-    if log.buffer.dropped() > 0 {
-        push(format!(" {} old lines dropped ", log.buffer.dropped()), Slot::Warn);
+    if log.followed.dropped() > 0 && log.matches.is_none() {
+        push(format!(" {} old lines dropped ", log.followed.dropped()), Slot::Warn);
     }
-    if log.unfollowed_count > 0 {
+    if !log.unfollowed.is_empty() {
         push(
-            format!(" {} not followed ", pluralize(log.unfollowed_count, "task", "tasks")),
+            format!(" {} not followed ", pluralize(log.unfollowed.len(), "task", "tasks")),
             Slot::Warn,
         );
     }
@@ -215,6 +252,7 @@ fn source_summary(cluster: &Cluster, log: &LogPane) -> String {
             let host = text::clean(cluster.model.store().hostname(&container.node)).into_owned();
             format!("container on {host}")
         }
+        LogSource::Journal(_, kind) => kind.as_str().to_owned(),
         _ => pluralize(log.tasks.len(), "task", "tasks"),
     }
 }
@@ -228,7 +266,9 @@ fn line_height(log: &LogPane, line: &Line<LogSourceId>, width: usize) -> usize {
         return 1;
     }
     let collapsed = collapsed_text(line, &log.json_keys, width * MAX_ROWS_PER_LINE);
-    text::hard_wrap(&clean(&collapsed), width).take(MAX_ROWS_PER_LINE).count()
+    text::hard_wrap(&clean(&collapsed[hidden_len(log, line, &collapsed)..]), width)
+        .take(MAX_ROWS_PER_LINE)
+        .count()
 }
 
 /// Truncates `text` to about what fits in `columns`, so that huge lines stay cheap to draw.
@@ -249,6 +289,23 @@ fn collapsed_text<'l>(
     match json.then(|| compact(&line.text, keys)).flatten() {
         Some(short) => short.into(),
         None => ansi::strip_escapes(clip(&line.text, columns)),
+    }
+}
+
+/// Returns how many bytes at the start of `text` are hidden, because they are the application's own
+/// timestamp and the pane shows the engine's.
+fn hidden_len(log: &LogPane, line: &Line<LogSourceId>, text: &str) -> usize {
+    if log.timestamp_format == TimestampFormat::Off || line.at == 0 {
+        return 0;
+    }
+    let len = leading_timestamp_len(text);
+    // A match must stay visible.
+    let starts_within =
+        |filter: &Filter| filter.match_ranges(text).first().is_some_and(|r| r.start < len);
+    if len > 0 && [&log.highlight, &log.filter.text].into_iter().any(starts_within) {
+        0
+    } else {
+        len
     }
 }
 
@@ -334,11 +391,17 @@ fn render_line<'a>(
         let has_ansi = line.text.contains('\u{1b}');
         let columns = if log.wrap { width * MAX_ROWS_PER_LINE } else { log.scroll_x + width };
         let plain = collapsed_text(line, &log.json_keys, columns);
-        let segments = if has_ansi {
+        let mut segments = if has_ansi {
             ansi::styled_spans(clip(&line.text, columns))
         } else {
             vec![(TextStyle::default(), &*plain)]
         };
+        let mut hidden = hidden_len(log, line, &plain);
+        for (_, segment) in &mut segments {
+            let skipped = hidden.min(segment.len());
+            *segment = segment.get(skipped..).unwrap_or(segment);
+            hidden -= skipped;
+        }
         let line_spans = spans(cluster, log, &segments, base);
         if log.wrap {
             wrap_spans(&line_spans, width)

@@ -1,15 +1,17 @@
 //! The Logs screen, which merges the lines of several tasks by time and has pager-style keys.
 
 pub(in crate::ui) mod commands;
+mod coverage;
 pub(in crate::ui) mod draw;
 pub(in crate::ui) mod pane;
+mod search;
 
 use ratatui::{Frame, layout::Rect};
 
 use crate::{
     cluster::{ServiceId, Subject, TaskId},
     logs::{LineKind, LogLevel, ansi},
-    session::Command,
+    session::{Command, Token},
     text::clean,
     ui::{
         app::{Effect, cluster::Cluster},
@@ -28,6 +30,10 @@ pub(in crate::ui) use pane::{
 pub struct Logs {
     /// The open log, if any.
     pub log: Option<LogPane>,
+    /// The token of the latest search. Searches are numbered separately from other requests.
+    last_search: Token,
+    /// The searches that the session was last asked to run.
+    requested_searches: Vec<Token>,
 }
 
 fn show_no_log_hint(cluster: &mut Cluster) {
@@ -44,8 +50,26 @@ impl Logs {
         self.log.as_mut()
     }
 
+    /// Has the session follow and search the logs that the pane needs. `is_typing` is true while the
+    /// filter prompt is open.
+    pub(in crate::ui) fn update_requests(&mut self, cluster: &mut Cluster, is_typing: bool) {
+        let Some(log) = &mut self.log else { return };
+        log.run_pending_work();
+        if log.update_tasks(cluster.model.live()) {
+            cluster.send_command(Command::Logs(log.token, log.tasks.clone()));
+        }
+        let now = cluster.watcher().manager_now();
+        log.start_searches(cluster.model.live(), now, &mut self.last_search, is_typing);
+        let tokens: Vec<Token> = log.running_searches().map(|(token, _)| token).collect();
+        if tokens != self.requested_searches {
+            self.requested_searches = tokens;
+            let searches = log.running_searches().map(|(token, search)| (token, search.clone()));
+            cluster.send_command(Command::SearchLogs(searches.collect()));
+        }
+    }
+
     /// Requests the lines that precede the oldest buffered line.
-    pub(in crate::ui) fn load_older(&mut self, cluster: &mut Cluster) {
+    fn load_older(&mut self, cluster: &mut Cluster) {
         let Some(log) = self.log.as_mut() else { return };
         let request = log.begin_loading_older();
         if !request.is_empty() {
@@ -71,6 +95,8 @@ impl Logs {
 /// The key hints shown in the footer.
 const FOOTER: &[(ActionKind, &str)] = &[
     (ActionKind::Filter, "filter"),
+    (ActionKind::ShowContext, "context"),
+    (ActionKind::NodeLogs, "engine/kernel"),
     (ActionKind::Highlight, "highlight"),
     (ActionKind::NextError, "next error"),
     (ActionKind::PreviousError, "previous"),
@@ -114,7 +140,7 @@ impl Screen for Logs {
                 let newest = slot.tasks(store).max_by_key(|task| task.created);
                 newest.map(|task| Subject::Task(task.id.clone(), task.service.clone()))
             }
-            LogSource::Node(id) => Some(Subject::Node(id.clone())),
+            LogSource::Node(id) | LogSource::Journal(id, _) => Some(Subject::Node(id.clone())),
             LogSource::Container(container) => {
                 Some(Subject::Container(container.node.clone(), container.id.clone()))
             }
@@ -153,6 +179,13 @@ impl Screen for Logs {
                     toggle_filter(log, act);
                 }
             }
+            ActionKind::WidenRange | ActionKind::NarrowRange => {
+                let (longer, now) = (act == ActionKind::WidenRange, cluster.model.now);
+                if let Some(log) = self.require_log(cluster) {
+                    log.update_filter(|filter| filter.step_period(longer, now));
+                }
+            }
+            ActionKind::ShowContext => self.toggle_context(cluster),
             ActionKind::Wrap => {
                 let Some(log) = self.require_log(cluster) else { return Handled::Yes };
                 log.wrap = !log.wrap;
@@ -176,6 +209,12 @@ impl Screen for Logs {
     fn is_action_enabled(&self, act: ActionKind, _: &Cluster) -> Option<bool> {
         match act {
             ActionKind::Mark => Some(self.log.is_some()),
+            ActionKind::ShowContext => Some(
+                self.log.as_ref().is_some_and(|log| log.matches.is_some() && log.excerpt.is_none()),
+            ),
+            ActionKind::NodeLogs => Some(
+                self.log.as_ref().is_some_and(|log| matches!(log.source, LogSource::Journal(..))),
+            ),
             ActionKind::NextMatch | ActionKind::PreviousMatch => {
                 Some(self.log.as_ref().is_some_and(|log| !log.highlight.is_empty()))
             }
@@ -193,21 +232,24 @@ impl Screen for Logs {
 
     fn handle_escape(&mut self) -> bool {
         let was_filtered = self.handles_escape();
-        if let Some(log) = self.log.as_mut().filter(|_| was_filtered) {
-            // Clear the task, node, stream, and severity filters along with the text filter.
+        if let Some(log) = self.log.as_mut().filter(|_| was_filtered)
+            && !log.close_excerpt()
+            && !log.cancel_search()
+        {
+            // Clear the period and all other filters along with the text filter.
             log.update_filter(|filter| *filter = LogFilter::default());
         }
         was_filtered
     }
 
     fn handles_escape(&self) -> bool {
-        self.log.as_ref().is_some_and(|log| !log.filter.is_empty())
+        self.log.as_ref().is_some_and(|log| !log.filter.is_empty() || log.excerpt.is_some())
     }
 }
 
 /// Toggles or cycles the task, node, stream, or severity filter, depending on `act`.
 fn toggle_filter(log: &mut LogPane, act: ActionKind) {
-    let current_source = log.cursor_index().map(|index| log.buffer.lines()[index].source.clone());
+    let current_source = log.cursor_index().map(|index| log.buffer().lines()[index].source.clone());
     match act {
         ActionKind::OnlyTask => {
             let restriction = if log.filter.task.is_some() { None } else { current_source };
@@ -241,13 +283,24 @@ fn toggle_filter(log: &mut LogPane, act: ActionKind) {
 }
 
 impl Logs {
+    /// Shows the line under the cursor among the other lines of its task, or returns from there.
+    fn toggle_context(&mut self, cluster: &mut Cluster) {
+        let Some(log) = self.require_log(cluster) else { return };
+        if log.close_excerpt() {
+            return;
+        }
+        let line = log.cursor_index().map(|index| &log.buffer().lines()[index]);
+        match line.and_then(|line| Some((pane::time_of(line)?, line.source.clone()))) {
+            Some((at, source)) => log.open_excerpt(at, Some(source)),
+            None => cluster.show_toast("Select a line first."),
+        }
+    }
+
     fn find_error(&mut self, forward: bool, cluster: &mut Cluster) {
         let Some(log) = self.require_log(cluster) else { return };
-        let is_error =
-            |l: &crate::logs::Line<_>| l.severity == LogLevel::Error && l.kind != LineKind::Ruler;
-        if !log.find(forward, is_error) {
-            let direction = if forward { "after" } else { "before" };
-            cluster.show_toast(format!("No error {direction} this line."));
+        if !log.find(forward, crate::logs::Line::starts_error) {
+            let direction = if forward { "later" } else { "earlier" };
+            cluster.show_toast(format!("The loaded lines have no {direction} error."));
         }
     }
 
@@ -266,8 +319,8 @@ impl Logs {
                 && pattern.passes([&*ansi::strip_escapes(&line.text)].into_iter())
         };
         if !log.find(forward, is_match) {
-            let direction = if forward { "after" } else { "before" };
-            cluster.show_toast(format!("No match {direction} this line."));
+            let direction = if forward { "later" } else { "earlier" };
+            cluster.show_toast(format!("The loaded lines have no {direction} match."));
         }
     }
 
@@ -275,7 +328,7 @@ impl Logs {
     fn toggle_expanded(&mut self, cluster: &mut Cluster) {
         let Some(log) = self.require_log(cluster) else { return };
         let Some(index) = log.cursor_index() else { return };
-        let seq = log.buffer.lines()[index].seq;
+        let seq = log.buffer().lines()[index].seq;
         if !log.expanded.remove(&seq) {
             log.expanded.insert(seq);
         }
@@ -302,11 +355,11 @@ impl Logs {
     fn copy_lines(&mut self, cluster: &mut Cluster) {
         let Some(log) = self.require_log(cluster) else { return };
         let range = log.selected_lines();
-        let lines = range.iter().map(|index| &log.buffer.lines()[*index]);
+        let lines = range.iter().map(|index| &log.buffer().lines()[*index]);
         // Pasting a newline into a shell runs the text, so keep newlines only between lines.
         let text: String = match (log.anchor.is_some(), range.as_slice()) {
             (false, [index]) => {
-                let line = ansi::strip_escapes(&log.buffer.lines()[*index].text);
+                let line = ansi::strip_escapes(&log.buffer().lines()[*index].text);
                 clean(line.trim_end_matches(['\r', '\n'])).into_owned()
             }
             _ => lines.map(|line| log.format_for_export(line)).collect(),

@@ -4,20 +4,25 @@ use std::{
     cell::Cell,
     collections::{HashMap, HashSet},
     path::PathBuf,
+    time::Duration,
 };
 
+use super::search::{Excerpt, Matches};
 use crate::{
-    cluster::{ContainerId, NodeId, ServiceId, Store, Task, TaskId, Timestamp},
-    logs::{Buffer, Line, LineKind, LogLevel, RawLine, ansi},
-    session::{FollowedLog, LogFrame, LogSourceId, Output, Token},
+    cluster::{ContainerId, NodeId, ServiceId, Since, Store, Task, TaskId, Timestamp},
+    logs::{Buffer, Criteria, Line, LineKind, LogLevel, RawLine, ansi},
+    session::{FollowedLog, JournalKind, LogFrame, LogSourceId, Token},
     text::{clean, sanitize_multiline},
-    ui::table::{
-        filter::Filter,
-        rows::{Navigable, Rows},
+    ui::{
+        screen::events::filter::PERIODS,
+        table::{
+            filter::Filter,
+            rows::{Navigable, Rows},
+        },
     },
 };
 
-/// The tasks or container that a log is read from.
+/// The tasks, container or host that a log is read from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogSource {
     /// All tasks of these services, including finished tasks and tasks that start later.
@@ -30,6 +35,8 @@ pub enum LogSource {
     Node(NodeId),
     /// A single container, which need not belong to a task.
     Container(LoggedContainer),
+    /// A node's own log.
+    Journal(NodeId, JournalKind),
 }
 
 /// A container whose log is read directly from its node's engine.
@@ -70,7 +77,7 @@ impl LogSource {
             Self::Services(ids) => ids.len() == 1,
             Self::Tasks(ids) => ids.len() == 1,
             Self::Slot(_) => true,
-            Self::Node(_) | Self::Container(_) => false,
+            Self::Node(_) | Self::Container(_) | Self::Journal(..) => false,
         }
     }
 }
@@ -126,13 +133,55 @@ pub struct LogFilter {
     pub stream: Option<LineKind>,
     /// The minimum log level.
     pub severity: LogLevel,
+    pub since: Option<Timestamp>,
+    pub until: Option<Timestamp>,
+    /// The length of the period, if the user chose the period by its length.
+    pub span: Option<Duration>,
 }
 
 impl LogFilter {
+    /// Returns true if lines that are not loaded should be searched too.
+    pub fn needs_search(&self) -> bool {
+        !self.text.is_empty() || self.severity > LogLevel::None || self.has_period()
+    }
+
+    fn has_period(&self) -> bool {
+        self.since.or(self.until).is_some()
+    }
+
+    /// Returns the conditions that a search applies within each log.
+    pub(super) fn criteria(&self) -> Criteria {
+        Criteria {
+            text: self.text.clone(),
+            level: self.severity,
+            stream: self.stream,
+            since: self.since.map(Timestamp::nanos),
+            until: self.until.map(Timestamp::nanos),
+            ..Criteria::default()
+        }
+    }
+
+    pub(super) fn includes_source(&self, source: &LogSourceId) -> bool {
+        self.task.as_ref().is_none_or(|task| task == source)
+            && self.host.as_ref().is_none_or(|(_, tasks)| tasks.contains(source))
+    }
+
+    /// Selects the next longer or shorter of the periods that Events offers.
+    pub(super) fn step_period(&mut self, longer: bool, now: Timestamp) {
+        let end = self.until.unwrap_or(now);
+        let current = self.span.or(self.since.map(|since| since.age(end))).unwrap_or(Duration::MAX);
+        let mut periods = PERIODS.into_iter().map(Duration::from_secs);
+        self.span = match longer {
+            true => periods.find(|period| *period > current),
+            false => periods.rfind(|period| *period < current).or(Some(current)),
+        };
+        self.since = self.span.map(|span| Since::Ago(span).resolve(end));
+    }
+
     fn passes(&self, line: &Line<LogSourceId>) -> bool {
-        if self.task.as_ref().is_some_and(|t| *t != line.source)
-            || self.host.as_ref().is_some_and(|(_, tasks)| !tasks.contains(&line.source))
-        {
+        let is_outside =
+            |at| self.since.is_some_and(|t| at < t) || self.until.is_some_and(|t| at > t);
+        if !self.includes_source(&line.source) || time_of(line).is_some_and(is_outside) {
             return false;
         }
         if line.kind == LineKind::Ruler {
@@ -146,10 +195,10 @@ impl LogFilter {
 
     /// Returns true if the filter hides nothing.
     pub fn is_empty(&self) -> bool {
-        self.text.is_empty() && self.labels().is_empty()
+        self.text.is_empty() && self.labels().is_empty() && !self.has_period()
     }
 
-    /// Returns a label for each active filter other than the text filter.
+    /// Returns a label for each active filter other than the text and the period.
     pub fn labels(&self) -> Vec<String> {
         let mut words = Vec::new();
         if self.task.is_some() {
@@ -200,7 +249,12 @@ pub struct LogPane {
     pub source: LogSource,
     /// The title shown in the pane's border.
     pub title: String,
-    pub buffer: Buffer<LogSourceId>,
+    /// The lines of the followed streams.
+    pub followed: Buffer<LogSourceId>,
+    /// The results of searching the history, which are shown instead of `followed`.
+    pub matches: Option<Matches>,
+    /// The lines around one time, which are shown instead of `followed` and `matches`.
+    pub excerpt: Option<Excerpt>,
     pub filter: LogFilter,
     /// The text to highlight.
     pub highlight: Filter,
@@ -208,8 +262,8 @@ pub struct LogPane {
     pub writers: HashMap<LogSourceId, LogWriter>,
     /// The tasks or container currently being followed.
     pub tasks: Vec<FollowedLog>,
-    /// The number of tasks that are not followed because of the [`MAX_STREAMS`] limit.
-    pub unfollowed_count: usize,
+    /// The tasks that are not followed because of the [`MAX_STREAMS`] limit. Searches include them.
+    pub unfollowed: Vec<LogSourceId>,
     /// The sequence number of the line under the cursor, or `None` when following.
     pub cursor: Option<u64>,
     /// The sequence number of the last visible line when not following.
@@ -248,12 +302,14 @@ impl LogPane {
             token,
             source,
             title,
-            buffer: Buffer::default(),
+            followed: Buffer::default(),
+            matches: None,
+            excerpt: None,
             filter: LogFilter::default(),
             highlight: Filter::default(),
             writers: HashMap::new(),
             tasks: Vec::new(),
-            unfollowed_count: 0,
+            unfollowed: Vec::new(),
             cursor: None,
             bottom: Cell::new(None),
             total_at_pause: 0,
@@ -282,8 +338,17 @@ impl LogPane {
         if self.store_revision.replace(store.revision()) == Some(store.revision()) {
             return false;
         }
-        if let LogSource::Container(container) = &self.source {
-            return self.follow_container(container.clone());
+        match self.source.clone() {
+            LogSource::Container(LoggedContainer { node, id, name, alive }) => {
+                let source = LogSourceId::Container(node.clone(), id);
+                return self.follow_only(FollowedLog { source, alive }, name, node);
+            }
+            LogSource::Journal(node, kind) => {
+                let log =
+                    FollowedLog { source: LogSourceId::Journal(node.clone(), kind), alive: true };
+                return self.follow_only(log, store.hostname(&node).to_owned(), node);
+            }
+            _ => {}
         }
         self.prune_writers();
         let mut candidates: Vec<&Task> = match &self.source {
@@ -291,7 +356,7 @@ impl LogPane {
             LogSource::Node(id) => store.tasks_on(id).filter(|t| t.is_live()).collect(),
             LogSource::Tasks(ids) => ids.iter().filter_map(|id| store.task(id)).collect(),
             LogSource::Slot(slot) => slot.tasks(store).collect(),
-            LogSource::Container(_) => Vec::new(),
+            LogSource::Container(_) | LogSource::Journal(..) => Vec::new(),
         };
         // A task that never had a container has no log, so only its error is shown.
         for task in candidates.iter().filter(|t| t.container.is_none() && !t.err.is_empty()) {
@@ -299,11 +364,11 @@ impl LogPane {
         }
         candidates.retain(|t| t.container.is_some());
         candidates.sort_by_key(|t| (!t.is_live(), std::cmp::Reverse(t.created), t.id.clone()));
-        self.unfollowed_count = candidates.len().saturating_sub(MAX_STREAMS);
-        candidates.truncate(MAX_STREAMS);
-        for task in &candidates {
+        for task in candidates.iter().take(MAX_STREAMS) {
             self.register_writer(task, store);
         }
+        let unfollowed = candidates.drain(MAX_STREAMS.min(candidates.len())..);
+        self.unfollowed = unfollowed.map(|task| task.id.clone().into()).collect();
         let mut tasks: Vec<FollowedLog> = candidates
             .iter()
             .map(|t| FollowedLog { source: t.id.clone().into(), alive: !t.state.is_terminal() })
@@ -316,18 +381,25 @@ impl LogPane {
         true
     }
 
-    /// Starts following a container's log. Returns false if it was already being followed.
-    fn follow_container(&mut self, container: LoggedContainer) -> bool {
-        let LoggedContainer { node, id, name, alive } = container;
-        let writer_id = LogSourceId::Container(node.clone(), id);
-        if self.writers.contains_key(&writer_id) {
+    /// Starts following a log that belongs to no task. Returns false if it is already followed.
+    fn follow_only(&mut self, log: FollowedLog, name: String, node: NodeId) -> bool {
+        if self.writers.contains_key(&log.source) {
             return false;
         }
         let label = name.clone();
         let writer = LogWriter { name, label, node: Some(node), color: 0, ended: false };
-        self.writers.insert(writer_id.clone(), writer);
-        self.tasks = vec![FollowedLog { source: writer_id, alive }];
+        self.writers.insert(log.source.clone(), writer);
+        self.tasks = vec![log];
         true
+    }
+
+    /// Registers the tasks that only a search reads, so that their lines have labels.
+    pub(super) fn register_unfollowed(&mut self, store: &Store) {
+        for source in self.unfollowed.clone() {
+            if let Some(task) = source.task().and_then(|id| store.task(id)) {
+                self.register_writer(task, store);
+            }
+        }
     }
 
     /// Drops tasks that have no buffered lines. Weeks of crash looping would accumulate many.
@@ -336,7 +408,8 @@ impl LogPane {
             return;
         }
         let mut in_use: HashSet<&LogSourceId> = self.tasks.iter().map(|t| &t.source).collect();
-        in_use.extend(self.buffer.lines().iter().map(|line| &line.source));
+        let matches = self.matches.iter().flat_map(|matches| matches.search.scans.keys());
+        in_use.extend(matches.chain(self.followed.lines().iter().map(|line| &line.source)));
         self.writers.retain(|task, _| in_use.contains(task));
     }
 
@@ -380,22 +453,28 @@ impl LogPane {
             let message =
                 format!("{display_name} {}{location}{exit}{no_container_note}{err}", task.state);
             let severity = if task.state.is_failure() { LogLevel::Error } else { LogLevel::None };
-            let filter = &self.filter;
-            let at = task.since.map_or(0, Timestamp::nanos);
-            self.buffer.insert_ruler(&id, at, severity, &message, |line| filter.passes(line));
+            self.push_ruler(&id, task.since.map_or(0, Timestamp::nanos), severity, &message);
+        }
+    }
+
+    fn push_ruler(&mut self, task: &LogSourceId, at: i64, severity: LogLevel, message: &str) {
+        let previous_total = self.followed.total();
+        self.followed.insert_ruler(task, at, severity, message, |line| self.filter.passes(line));
+        if let Some(matches) = &mut self.matches {
+            matches.add_followed(added_lines(&self.followed, previous_total).into_iter());
         }
     }
 
     /// Adds new lines to the buffer. Returns the text to append to the `:tee` file, if any.
     pub fn push_frames(&mut self, task: &LogSourceId, frames: Vec<LogFrame>) -> Option<String> {
-        let previous_total = self.buffer.total();
-        let incoming = frames.into_iter().map(incoming);
-        self.buffer.extend(task, incoming, |line| self.filter.passes(line));
+        let previous_total = self.followed.total();
+        let incoming = frames.into_iter().map(RawLine::from);
+        self.followed.extend(task, incoming, |line| self.filter.passes(line));
+        if let Some(matches) = &mut self.matches {
+            matches.add_followed(added_lines(&self.followed, previous_total).into_iter());
+        }
         self.tee.as_ref()?;
-        let added = usize::try_from(self.buffer.total() - previous_total).unwrap_or(usize::MAX);
-        let lines = self.buffer.lines().iter().rev().filter(|l| l.seq > previous_total).take(added);
-        let mut new_lines: Vec<_> = lines.filter(|l| l.passes).collect();
-        new_lines.sort_by_key(|l| l.seq);
+        let new_lines = added_lines(&self.followed, previous_total);
         let text: String = new_lines.into_iter().map(|l| self.format_for_export(l)).collect();
         (!text.is_empty()).then_some(text)
     }
@@ -404,11 +483,11 @@ impl LogPane {
     pub fn push_older_frames(&mut self, task: &LogSourceId, frames: Vec<LogFrame>) {
         self.loading_older.remove(task);
         self.exhausted &= frames.is_empty();
-        let incoming = frames.into_iter().map(incoming).collect();
-        let previous_total = self.buffer.total();
-        self.buffer.extend_older(task, incoming, |line| self.filter.passes(line));
+        let incoming = frames.into_iter().map(RawLine::from).collect();
+        let previous_total = self.followed.total();
+        self.followed.extend_older(task, incoming, |line| self.filter.passes(line));
         // Older lines don't count as having arrived since the pane stopped following.
-        self.total_at_pause += self.buffer.total().saturating_sub(previous_total);
+        self.total_at_pause += self.followed.total().saturating_sub(previous_total);
     }
 
     /// Adds a marker for a range of lines that can't be recovered.
@@ -416,8 +495,7 @@ impl LogPane {
         let name = self.writers.get(task).map_or("", |w| w.name.as_str());
         let secs = from.nanos_until(to) as f64 / 1e9;
         let message = format!("{name}: {secs:.1}s gap (the engine no longer has these lines)");
-        let (at, filter) = (from.nanos().saturating_add(1), &self.filter);
-        self.buffer.insert_ruler(task, at, LogLevel::Error, &message, |line| filter.passes(line));
+        self.push_ruler(task, from.nanos().saturating_add(1), LogLevel::Error, &message);
     }
 
     /// Formats a line for a file or the clipboard.
@@ -430,38 +508,42 @@ impl LogPane {
     /// Continues any incremental filtering and pending seek. Returns true if there is more to
     /// filter.
     pub fn run_pending_work(&mut self) -> bool {
-        if self.buffer.is_filtering() {
-            self.buffer.filter_batch(FILTER_BATCH_SIZE, |line| self.filter.passes(line));
+        if self.followed.is_filtering() {
+            self.followed.filter_batch(FILTER_BATCH_SIZE, |line| self.filter.passes(line));
         }
         let target = match &self.seek {
             None => None,
             Some(Seek::Time(at)) => {
-                // Wait for an earlier line, which proves that this is the first line after `at`.
-                let lines = self.buffer.lines();
-                let index = self.buffer.first_index_since(at.nanos());
-                (index < lines.len() && (index > 0 || self.exhausted)).then(|| lines[index].seq)
+                // The seek stays pending, because a closer line may still arrive from another log.
+                let buffer = self.buffer();
+                let index = buffer.first_index_since(at.nanos());
+                let first = (index..buffer.lines().len()).find(|index| buffer.is_shown(*index));
+                first.map(|index| buffer.lines()[index].seq)
             }
             Some(Seek::End(task)) => {
-                let lines = self.buffer.lines().iter();
+                let lines = self.buffer().lines().iter();
                 let end = lines.rev().find(|l| l.source == *task && l.kind == LineKind::Ruler);
                 let followed = self.tasks.iter().any(|t| t.source == *task);
                 let is_task_output =
                     |l: &Line<LogSourceId>| l.source == *task && l.kind != LineKind::Ruler;
-                let ready = !followed || self.buffer.lines().iter().any(is_task_output);
+                let ready = !followed || self.buffer().lines().iter().any(is_task_output);
                 end.filter(|_| ready).map(|l| l.seq)
             }
         };
         if let Some(seq) = target {
-            self.seek = None;
+            let seek = self.seek.take().filter(|seek| matches!(seek, Seek::Time(_)));
             self.stop_at(seq);
+            self.seek = seek;
         }
-        self.buffer.is_filtering()
+        self.followed.is_filtering()
     }
 
     /// Modifies the filter and reapplies it to the buffer.
     pub fn update_filter(&mut self, change: impl FnOnce(&mut LogFilter)) {
+        self.close_searches();
+        self.seek = None;
         change(&mut self.filter);
-        self.buffer.refilter();
+        self.followed.refilter();
         self.run_pending_work();
     }
 
@@ -473,7 +555,7 @@ impl LogPane {
     /// Returns the number of lines received since the pane stopped following, or `None` if it is
     /// still following.
     pub fn lines_since_pause(&self) -> Option<u64> {
-        (!self.is_following()).then(|| self.buffer.total().saturating_sub(self.total_at_pause))
+        (!self.is_following()).then(|| self.followed.total().saturating_sub(self.total_at_pause))
     }
 
     /// Stops or resumes following.
@@ -481,9 +563,9 @@ impl LogPane {
         match self.cursor {
             Some(_) => self.follow(),
             None => {
-                let newest = self.previous_visible(self.buffer.lines().len());
+                let newest = self.previous_visible(self.buffer().lines().len());
                 if let Some(index) = newest {
-                    self.stop_at(self.buffer.lines()[index].seq);
+                    self.stop_at(self.buffer().lines()[index].seq);
                 }
             }
         }
@@ -494,35 +576,37 @@ impl LogPane {
         self.cursor = None;
         self.bottom.set(None);
         self.anchor = None;
+        self.seek = None;
     }
 
     pub(in crate::ui) fn stop_at(&mut self, seq: u64) {
         if self.cursor.is_none() {
-            self.total_at_pause = self.buffer.total();
+            self.total_at_pause = self.followed.total();
         }
         self.cursor = Some(seq);
+        self.seek = None;
     }
 
     /// Returns the index of the closest line before `index` that passes the filter.
     fn previous_visible(&self, index: usize) -> Option<usize> {
-        (0..index.min(self.buffer.lines().len())).rev().find(|i| self.buffer.is_shown(*i))
+        (0..index.min(self.buffer().lines().len())).rev().find(|i| self.buffer().is_shown(*i))
     }
 
     /// Returns the index of the closest line after `index` that passes the filter.
     fn next_visible(&self, index: usize) -> Option<usize> {
-        (index + 1..self.buffer.lines().len()).find(|i| self.buffer.is_shown(*i))
+        (index + 1..self.buffer().lines().len()).find(|i| self.buffer().is_shown(*i))
     }
 
     /// Returns the index of the line under the cursor, or of the newest line when following.
     pub fn cursor_index(&self) -> Option<usize> {
-        let len = self.buffer.lines().len();
+        let len = self.buffer().lines().len();
         match self.cursor {
             None => self.previous_visible(len),
-            Some(seq) => match self.buffer.position(seq) {
-                Some(index) if self.buffer.is_shown(index) => Some(index),
+            Some(seq) => match self.buffer().position(seq) {
+                Some(index) if self.buffer().is_shown(index) => Some(index),
                 Some(index) => self.previous_visible(index).or_else(|| self.next_visible(index)),
                 // The line was evicted from the buffer, so the oldest line is the closest.
-                None => (0..len).find(|i| self.buffer.is_shown(*i)),
+                None => (0..len).find(|i| self.buffer().is_shown(*i)),
             },
         }
     }
@@ -540,11 +624,22 @@ impl LogPane {
             }
             remaining -= 1;
         }
+        if let Some(excerpt) = &self.excerpt {
+            // Moving past either end loads the lines around that end.
+            let (line, only) = (&excerpt.buffer.lines()[index], excerpt.only.clone());
+            let is_at_end =
+                remaining == delta.unsigned_abs() && delta != 0 && self.anchor.is_none();
+            return match time_of(line).filter(|at| is_at_end && *at != excerpt.at) {
+                Some(at) => self.open_excerpt(at, only),
+                None => self.stop_at(line.seq),
+            };
+        }
         if delta > 0 && remaining > 0 && self.anchor.is_none() {
             return self.follow();
         }
-        self.stop_at(self.buffer.lines()[index].seq);
-        self.older_requested |= delta < 0 && remaining > 0 && !self.exhausted;
+        self.stop_at(self.buffer().lines()[index].seq);
+        self.older_requested |=
+            delta < 0 && remaining > 0 && !self.exhausted && self.matches.is_none();
     }
 
     /// Returns true if older lines were requested since the last call.
@@ -556,8 +651,8 @@ impl LogPane {
     pub fn find(&mut self, forward: bool, predicate: impl Fn(&Line<LogSourceId>) -> bool) -> bool {
         let Some(mut index) = self.cursor_index() else { return false };
         // When following, a backward search includes the newest line.
-        if self.cursor.is_none() && !forward && predicate(&self.buffer.lines()[index]) {
-            self.stop_at(self.buffer.lines()[index].seq);
+        if self.cursor.is_none() && !forward && predicate(&self.buffer().lines()[index]) {
+            self.stop_at(self.buffer().lines()[index].seq);
             return true;
         }
         loop {
@@ -565,15 +660,17 @@ impl LogPane {
                 if forward { self.next_visible(index) } else { self.previous_visible(index) };
             let Some(next) = next else { return false };
             index = next;
-            if predicate(&self.buffer.lines()[index]) {
-                self.stop_at(self.buffer.lines()[index].seq);
+            if predicate(&self.buffer().lines()[index]) {
+                self.stop_at(self.buffer().lines()[index].seq);
                 return true;
             }
         }
     }
 
-    /// Moves to the first line at or after `time`, once that line has loaded.
+    /// Moves to the first line at or after `time`, which is fetched if it is not loaded.
     pub fn seek_time(&mut self, time: Timestamp) {
+        self.close_excerpt();
+        self.follow();
         self.seek = Some(Seek::Time(time));
         self.run_pending_work();
     }
@@ -590,7 +687,8 @@ impl LogPane {
             return Vec::new();
         }
         let mut buffered: HashMap<&LogSourceId, (i64, usize)> = HashMap::new();
-        for line in self.buffer.lines().iter().filter(|l| l.kind != LineKind::Ruler && l.at != 0) {
+        for line in self.followed.lines().iter().filter(|l| l.kind != LineKind::Ruler && l.at != 0)
+        {
             let entry = buffered.entry(&line.source).or_insert((line.at, 0));
             *entry = (entry.0.min(line.at), entry.1 + 1);
         }
@@ -617,7 +715,7 @@ impl LogPane {
         height: usize,
         line_height: impl Fn(&Line<LogSourceId>) -> usize,
     ) -> Vec<usize> {
-        let lines = self.buffer.lines();
+        let lines = self.buffer().lines();
         let fill = |bottom: usize| {
             let mut indexes = Vec::new();
             let mut used = 0;
@@ -637,8 +735,8 @@ impl LogPane {
         if self.cursor.is_none() {
             return fill(cursor);
         }
-        let previous_bottom = self.bottom.get().and_then(|seq| self.buffer.position(seq));
-        let previous_bottom = previous_bottom.filter(|index| self.buffer.is_shown(*index));
+        let previous_bottom = self.bottom.get().and_then(|seq| self.buffer().position(seq));
+        let previous_bottom = previous_bottom.filter(|index| self.buffer().is_shown(*index));
         let bottom =
             previous_bottom.or_else(|| self.previous_visible(lines.len())).unwrap_or(cursor);
         let mut indexes = fill(bottom);
@@ -672,8 +770,8 @@ impl LogPane {
     /// Returns the indexes of the selected lines, or of the cursor line if there is no selection.
     pub fn selected_lines(&self) -> Vec<usize> {
         let Some(cursor) = self.cursor_index() else { return Vec::new() };
-        let other = self.anchor.and_then(|seq| self.buffer.position(seq)).unwrap_or(cursor);
-        (cursor.min(other)..=cursor.max(other)).filter(|i| self.buffer.is_shown(*i)).collect()
+        let other = self.anchor.and_then(|seq| self.buffer().position(seq)).unwrap_or(cursor);
+        (cursor.min(other)..=cursor.max(other)).filter(|i| self.buffer().is_shown(*i)).collect()
     }
 }
 
@@ -682,9 +780,19 @@ pub(super) fn time_of(line: &Line<LogSourceId>) -> Option<Timestamp> {
     (line.at != 0).then(|| Timestamp::from_nanos(line.at))
 }
 
-fn incoming(frame: LogFrame) -> RawLine {
-    let kind = if frame.output == Output::Stderr { LineKind::Stderr } else { LineKind::Stdout };
-    RawLine { at: frame.at.map_or(0, Timestamp::nanos), kind, text: frame.text }
+/// Returns the lines that pass the filter and were added after `previous_total`, oldest first.
+fn added_lines(buffer: &Buffer<LogSourceId>, previous_total: u64) -> Vec<&Line<LogSourceId>> {
+    let count = usize::try_from(buffer.total() - previous_total).unwrap_or(usize::MAX);
+    let added = buffer.lines().iter().rev().filter(|line| line.seq > previous_total).take(count);
+    let mut lines: Vec<_> = added.filter(|line| line.passes).collect();
+    lines.reverse();
+    lines
+}
+
+/// Returns true if the log belongs to a task with the log driver `none`.
+pub(super) fn discards_logs(store: &Store, source: &LogSourceId) -> bool {
+    let Some(task) = source.task().and_then(|id| store.task(id)) else { return false };
+    store.service(&task.service).is_some_and(|service| task.discards_logs(service))
 }
 
 impl Navigable for LogPane {
@@ -698,6 +806,7 @@ impl Navigable for LogPane {
         } else if self.anchor.is_some() {
             self.step_lines(isize::MAX);
         } else {
+            self.close_excerpt();
             self.follow();
         }
     }

@@ -278,6 +278,7 @@ fn action_for(remedy: Remedy) -> ActionKind {
         Remedy::Tasks => ActionKind::Enter,
         Remedy::Node => ActionKind::GoTo(View::Nodes),
         Remedy::Events => ActionKind::GoTo(View::Events),
+        Remedy::NodeLogs => ActionKind::NodeLogs,
     }
 }
 

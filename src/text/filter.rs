@@ -1,11 +1,11 @@
-//! Table filters: plain text, `/regex/`, or `~fuzzy`. A leading `!` inverts the filter.
+//! Filters for tables and logs: plain text, `/regex/`, or `~fuzzy`. A leading `!` inverts the filter.
 
 use regex::{Regex, RegexBuilder};
 
 /// The minimum length at which plain text is also matched as an ID prefix.
 pub const MIN_ID_PREFIX_LEN: usize = 4;
 
-/// A parsed table filter.
+/// A parsed filter.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
     /// The filter as the user typed it.
@@ -26,7 +26,60 @@ enum Pattern {
     Invalid(String),
 }
 
+impl Pattern {
+    fn regex(pattern: &str, size_limit: usize) -> Self {
+        let mut builder = RegexBuilder::new(pattern);
+        match builder.case_insensitive(ignores_case(pattern)).size_limit(size_limit).build() {
+            Ok(regex) => Self::Regex(Box::new(regex)),
+            Err(error) => {
+                let message = error.to_string();
+                let last = message.lines().last().unwrap_or_default();
+                Self::Invalid(last.trim_start_matches("error: ").to_owned())
+            }
+        }
+    }
+}
+
+fn ignores_case(pattern: &str) -> bool {
+    !pattern.chars().any(char::is_uppercase)
+}
+
+/// Splits a regular expression at each `.`. Returns `None` if it uses any other operator.
+fn regex_literals(pattern: &str) -> Option<Vec<String>> {
+    let (mut literals, mut chars) = (vec![String::new()], pattern.chars());
+    while let Some(c) = chars.next() {
+        match c {
+            '.' => literals.push(String::new()),
+            '\\' => {
+                let is_literal = |c: &char| c.is_ascii_punctuation() && !matches!(c, '<' | '>');
+                literals.last_mut()?.push(chars.next().filter(is_literal)?);
+            }
+            '^' | '$' | '|' | '?' | '*' | '+' | '(' | ')' | '[' | ']' | '{' | '}' => return None,
+            c => literals.last_mut()?.push(c),
+        }
+    }
+    Some(literals)
+}
+
 impl Filter {
+    /// Creates a filter from a regular expression. See [`Self::error`] for an invalid one.
+    pub fn regex(pattern: &str) -> Self {
+        Self { text: pattern.to_owned(), kind: Pattern::regex(pattern, 10 << 20), invert: false }
+    }
+
+    /// Returns the literals that every passing text contains, and whether their case is ignored.
+    /// Returns `None` unless the filter is plain text or an equally simple regular expression.
+    pub fn required_literals(&self) -> Option<(Vec<String>, bool)> {
+        match &self.kind {
+            _ if self.invert => None,
+            Pattern::Text(needle) => Some((vec![needle.text.clone()], !needle.is_case_sensitive)),
+            Pattern::Regex(regex) => {
+                Some((regex_literals(regex.as_str())?, ignores_case(regex.as_str())))
+            }
+            Pattern::All | Pattern::Fuzzy(_) | Pattern::Invalid(_) => None,
+        }
+    }
+
     /// Parses a filter. Matching is case-insensitive unless the filter contains an uppercase
     /// letter.
     pub fn new(text: &str) -> Self {
@@ -37,20 +90,7 @@ impl Filter {
         let kind = if rest.is_empty() {
             Pattern::All
         } else if let Some(pattern) = rest.strip_prefix('/') {
-            let pattern = pattern.strip_suffix('/').unwrap_or(pattern);
-            let ignore_case = !pattern.chars().any(char::is_uppercase);
-            match RegexBuilder::new(pattern)
-                .case_insensitive(ignore_case)
-                .size_limit(1 << 20)
-                .build()
-            {
-                Ok(regex) => Pattern::Regex(Box::new(regex)),
-                Err(error) => {
-                    let message = error.to_string();
-                    let last = message.lines().last().unwrap_or_default();
-                    Pattern::Invalid(last.trim_start_matches("error: ").to_owned())
-                }
-            }
+            Pattern::regex(pattern.strip_suffix('/').unwrap_or(pattern), 1 << 20)
         } else if let Some(fuzzy) = rest.strip_prefix('~') {
             Pattern::Fuzzy(Needle::new(fuzzy))
         } else {

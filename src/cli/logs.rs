@@ -1,0 +1,85 @@
+//! The arguments of `skep logs` and `skep node logs`.
+
+use clap::{Args, ValueEnum, builder::RangedU64ValueParser};
+
+use crate::{logs::MAX_CONTEXT_LINES, session::LogRoute};
+
+/// The options of `skep logs`.
+#[derive(Debug, Args)]
+pub struct LogsArgs {
+    /// Service names, stack names or service ID prefixes
+    #[arg(required = true, value_name = "SERVICE")]
+    pub services: Vec<String>,
+    /// Which lines are shown.
+    #[command(flatten)]
+    pub select: SelectArgs,
+    /// Number of lines to read from the end of each task's log, or "all" [default: 1000, or all
+    /// with --since or --until]
+    #[arg(long, value_name = "N")]
+    pub tail: Option<String>,
+    /// Print one JSON object per line
+    #[arg(long)]
+    pub json: bool,
+    /// Show timestamps
+    #[arg(long, short)]
+    pub timestamps: bool,
+    /// Search by one route only, to compare the routes
+    #[arg(long, hide = true, conflicts_with = "follow")]
+    pub route: Option<LogRoute>,
+}
+
+/// The options of `skep node logs`.
+#[derive(Debug, Args)]
+pub struct NodeLogsArgs {
+    /// Hostname or ID of the node
+    #[arg(value_name = "NAME")]
+    pub name: String,
+    /// Show the kernel's log instead of the engine's
+    #[arg(long)]
+    pub kernel: bool,
+    /// Which lines are shown.
+    #[command(flatten)]
+    pub select: SelectArgs,
+}
+
+/// The options that select the lines of a log.
+#[derive(Debug, Args)]
+pub struct SelectArgs {
+    /// Show logs since an RFC 3339 timestamp or a duration (90s, 15m, 2h)
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    pub since: Option<String>,
+    /// Show logs until an RFC 3339 timestamp or a duration (90s, 15m, 2h)
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "follow")]
+    pub until: Option<String>,
+    /// Show only lines that match a regular expression (case-insensitive if all lowercase)
+    #[arg(long, value_name = "REGEX")]
+    pub grep: Option<String>,
+    /// Show only lines of at least this severity, with their stack traces
+    #[arg(long, value_name = "LEVEL")]
+    pub level: Option<MinLevel>,
+    /// Show N lines after each match
+    #[arg(long, short = 'A', value_name = "N", value_parser = context_lines())]
+    pub after_context: Option<usize>,
+    /// Show N lines before each match
+    #[arg(long, short = 'B', value_name = "N", value_parser = context_lines())]
+    pub before_context: Option<usize>,
+    /// Show N lines before and after each match
+    // `--context` selects a Docker context.
+    #[arg(short = 'C', value_name = "N", value_parser = context_lines())]
+    pub context_lines: Option<usize>,
+    /// Follow log output
+    #[arg(long, short)]
+    pub follow: bool,
+}
+
+/// The values of `--level`.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum MinLevel {
+    #[value(alias = "warning")]
+    Warn,
+    Error,
+}
+
+fn context_lines() -> RangedU64ValueParser<usize> {
+    RangedU64ValueParser::new().range(..=MAX_CONTEXT_LINES as u64)
+}

@@ -1,0 +1,150 @@
+//! Groups the lines of a stack trace with the line that starts the trace.
+
+use super::LogLevel;
+
+/// The role of a line within its log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LineRole {
+    /// The level of the line, or of the line that it continues if that level is higher.
+    pub level: LogLevel,
+    /// Whether the line continues the previous line, as a stack frame does.
+    pub is_continuation: bool,
+}
+
+/// The position within a trace whose lines are not all indented.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Trace {
+    #[default]
+    None,
+    Go,
+    /// A Python traceback, which ends with the unindented exception.
+    Python,
+    /// The line after `panicked at`, which is the panic message.
+    RustMessage,
+    Rust,
+}
+
+/// Classifies the lines of one output stream, which must be passed in order.
+#[derive(Clone, Debug, Default)]
+pub struct TraceTracker {
+    /// The level of the last line that was not a continuation.
+    head: Option<LogLevel>,
+    trace: Trace,
+}
+
+impl TraceTracker {
+    /// Returns the role of `line`, which must not contain escape sequences.
+    pub fn classify(&mut self, line: &str) -> LineRole {
+        let level = LogLevel::detect(line);
+        let (is_in_trace, trace) = match self.trace {
+            Trace::Go if is_go_trace_line(line) => (true, Trace::Go),
+            Trace::Python if line.starts_with(' ') => (true, Trace::Python),
+            Trace::Python => (true, Trace::None),
+            Trace::RustMessage => (true, Trace::Rust),
+            Trace::Rust if is_rust_trace_line(line) => (true, Trace::Rust),
+            _ => (false, trace_started_by(line)),
+        };
+        self.trace = trace;
+        let continues = |head: &LogLevel| {
+            is_in_trace || is_frame(line) || *head == LogLevel::Error && follows_error(line)
+        };
+        match self.head.filter(continues) {
+            Some(head) => LineRole { level: level.max(head), is_continuation: true },
+            None => {
+                self.head = Some(level);
+                LineRole { level, is_continuation: false }
+            }
+        }
+    }
+}
+
+fn trace_started_by(line: &str) -> Trace {
+    if line.starts_with("panic: ") || line.starts_with("fatal error: ") || is_goroutine(line) {
+        Trace::Go
+    } else if line.starts_with("Traceback (most recent call last)") {
+        Trace::Python
+    } else if line.starts_with("thread '") && line.contains(" panicked at ") {
+        // Before Rust 1.73, the message was on the first line.
+        if line.ends_with(':') { Trace::RustMessage } else { Trace::Rust }
+    } else {
+        Trace::None
+    }
+}
+
+fn is_goroutine(line: &str) -> bool {
+    line.starts_with("goroutine ") && line.ends_with("]:")
+}
+
+fn is_go_trace_line(line: &str) -> bool {
+    let is_call = line.ends_with(')')
+        && line.split_once('(').is_some_and(|(name, _)| !name.is_empty() && !name.contains(' '));
+    let prefixes = ["\t", "[signal ", "created by ", "exit status ", "runtime stack:"];
+    line.is_empty() || is_call || is_goroutine(line) || prefixes.iter().any(|p| line.starts_with(p))
+}
+
+fn is_rust_trace_line(line: &str) -> bool {
+    line.starts_with(' ') || line.starts_with("note: ") || line == "stack backtrace:"
+}
+
+/// Returns true if `line` continues the previous line in any language.
+fn is_frame(line: &str) -> bool {
+    let trimmed = line.trim_start();
+    let is_indented = line.starts_with('\t') || line.starts_with("  ");
+    is_indented && !trimmed.is_empty()
+        || trimmed.starts_with("Caused by:")
+        || trimmed.starts_with("... ") && trimmed.ends_with(" more")
+        || trimmed.starts_with("at ") && trimmed.ends_with(')')
+        || line == "}"
+        || line == ")"
+}
+
+/// Returns true if `line` belongs to a trace, provided that an error precedes it.
+fn follows_error(line: &str) -> bool {
+    let prefixes =
+        ["During handling of the above exception", "The above exception was the", "Node.js v"];
+    line.is_empty() || is_goroutine(line) || prefixes.iter().any(|p| line.starts_with(p))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TRACES: [&str; 7] = [
+        "panic: runtime error: invalid memory address\n[signal SIGSEGV: code=0x1]\n\n\
+         goroutine 1 [running]:\nmain.(*Shop).Pay(0x0, {0x4b, 0x2})\n\t/app/main.go:12 +0x1d\n\
+         created by main.main in goroutine 1\n\t/app/main.go:5 +0x25\nexit status 2",
+        "Traceback (most recent call last):\n  File \"a.py\", line 2, in <module>\n    pay()\n\
+         KeyError: 'id'\n\nDuring handling of the above exception, another exception occurred:\n\n\
+         Traceback (most recent call last):\n  File \"a.py\", line 4, in <module>\nshop.Declined: 51",
+        "12:00:01 ERROR [main] payment failed\njava.lang.NullPointerException\n\
+         \tat shop.Pay.run(Pay.java:12)\nCaused by: java.io.IOException: closed\n\t... 12 more",
+        "TypeError [ERR_INVALID_ARG_TYPE]: path must be a string\n    at open (node:fs:1:2) {\n\
+         \x20 code: 'ERR_INVALID_ARG_TYPE'\n}\n\nNode.js v20.11.0",
+        "thread 'main' panicked at src/main.rs:2:5:\nno payment provider\nstack backtrace:\n\
+         \x20  0: shop::main\n             at ./src/main.rs:2:5\nnote: Some details are omitted",
+        "thread 'main' (41) panicked at src/main.rs:2:5:\nassertion failed\n  left: 1\n right: 2",
+        "thread 'main' panicked at 'boom', src/main.rs:2:5\nnote: run with `RUST_BACKTRACE=1`",
+    ];
+
+    #[test]
+    fn every_line_of_a_trace_is_an_error_and_its_neighbors_are_not() {
+        for trace in TRACES {
+            let mut tracker = TraceTracker::default();
+            assert_eq!(tracker.classify("listening on :80"), LineRole::default());
+            for line in trace.lines() {
+                assert_eq!(tracker.classify(line).level, LogLevel::Error, "{line:?} in {trace}");
+            }
+            assert_eq!(tracker.classify("GET / (cached)"), LineRole::default(), "after {trace}");
+        }
+    }
+
+    #[test]
+    fn ordinary_lines_are_not_continuations() {
+        let mut tracker = TraceTracker::default();
+        for line in ["  first", "at last", " one space", "", "main.main()", "2026 INFO x"] {
+            assert!(!tracker.classify(line).is_continuation, "{line}");
+        }
+        let role = tracker.classify("  indented");
+        assert_eq!(role, LineRole { level: LogLevel::Info, is_continuation: true });
+    }
+}
