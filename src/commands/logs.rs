@@ -165,7 +165,8 @@ struct LogPrinter {
     terminal: bool,
     /// Whether the lines include context around the matches.
     has_context: bool,
-    has_printed: bool,
+    /// The task that wrote the last printed line.
+    last_task: Option<TaskId>,
     buffered: Vec<LogLine>,
     /// For each task that may still produce lines, the time before which it has none.
     active_tasks: HashMap<TaskId, i64>,
@@ -187,12 +188,11 @@ impl LogPrinter {
     fn print_settled(&mut self, out: &mut impl Write) -> io::Result<()> {
         // Once every task has finished, all lines are final.
         let cutoff = self.active_tasks.values().min().copied();
-        let is_settled =
-            |line: &LogLine| cutoff.is_none_or(|cutoff| line.selected.line.at <= cutoff);
+        let is_settled = |line: &LogLine| cutoff.is_none_or(|cutoff| line.selected.order <= cutoff);
         if !self.buffered.first().is_some_and(is_settled) {
             return Ok(());
         }
-        self.buffered.sort_by_key(|line| line.selected.line.at);
+        self.buffered.sort_by_key(|line| line.selected.order);
         let later = self.buffered.split_off(self.buffered.partition_point(is_settled));
         self.print(out)?;
         self.buffered = later;
@@ -210,7 +210,7 @@ impl LogPrinter {
     /// Prints all buffered lines in timestamp order.
     fn print(&mut self, out: &mut impl Write) -> io::Result<()> {
         // The sort is stable, so lines with the same timestamp keep their order.
-        self.buffered.sort_by_key(|line| line.selected.line.at);
+        self.buffered.sort_by_key(|line| line.selected.order);
         for line in std::mem::take(&mut self.buffered) {
             let SelectedLine { line: raw, is_match, starts_group, .. } = &line.selected;
             let at =
@@ -231,7 +231,10 @@ impl LogPrinter {
                 writeln!(out, "{}", sanitize_json(&object.to_string()))?;
                 continue;
             }
-            if std::mem::replace(&mut self.has_printed, true) && self.has_context && *starts_group {
+            let last_task = self.last_task.replace(line.task_id.clone());
+            if self.has_context
+                && last_task.is_some_and(|last| *starts_group || last != line.task_id)
+            {
                 writeln!(out, "{GROUP_SEPARATOR}")?;
             }
             if self.timestamps {

@@ -47,13 +47,14 @@ pub(super) async fn run(choice: ClusterSelection, args: &NodeLogsArgs) -> Result
     let read_error =
         |error| anyhow!("cannot read the {} log of {}: {error}", kind.as_str(), args.name);
     let (separates_groups, on_terminal) = (criteria.has_context(), std::io::stdout().is_terminal());
-    let (mut selector, mut count) = (Selector::new(criteria), 0);
+    let (mut selector, mut count, mut newest) = (Selector::new(criteria), 0, None);
     loop {
         let mut stream = access.open(&source, request).await.map_err(read_error)?;
         while !selector.is_done()
             && let Some(frames) = stream.next().await.map_err(read_error)?
         {
             let (mut lines, mut text) = (Vec::new(), Vec::new());
+            newest = frames.last().and_then(|frame| frame.at).or(newest);
             frames.into_iter().for_each(|frame| selector.push(frame.into(), &mut lines));
             for selected in lines {
                 if separates_groups && selected.starts_group && count > 0 {
@@ -73,10 +74,13 @@ pub(super) async fn run(choice: ClusterSelection, args: &NodeLogsArgs) -> Result
                 "Showing the last {DEFAULT_TAIL} entries. Use --since for more."
             )]);
         }
+        if newest.is_none() && request.since.is_none() {
+            print_notices(&[format!("The journal has no entries from the {}.", kind.as_str())]);
+        }
         if !args.select.follow || request.follow {
             return Ok(0);
         }
-        let since = (count > 0).then(|| Timestamp::from_nanos(selector.position() + 1));
+        let since = newest.map(|at| at.add_nanos(1));
         request = LogRequest { follow: true, tail: None, since };
     }
 }

@@ -65,6 +65,9 @@ pub struct SelectedLine {
     pub is_match: bool,
     /// Whether this line is the first of a group of consecutive selected lines.
     pub starts_group: bool,
+    /// The time by which to merge the line with other logs. With context, the lines of a group share
+    /// this time, so that they stay together.
+    pub order: i64,
 }
 
 /// Applies [`Criteria`] to the lines of one log, which must be passed in order.
@@ -77,7 +80,8 @@ pub struct Selector {
     held: VecDeque<SelectedLine>,
     /// The number of context lines that the last match still needs.
     remaining_after: usize,
-    is_in_group: bool,
+    /// The time of the first line of the group that the next selected line would continue.
+    group_start: Option<i64>,
     has_matched: bool,
     is_done: bool,
     newest: i64,
@@ -90,7 +94,7 @@ impl Selector {
             traces: Default::default(),
             held: VecDeque::new(),
             remaining_after: 0,
-            is_in_group: false,
+            group_start: None,
             has_matched: false,
             is_done: false,
             newest: 0,
@@ -105,7 +109,13 @@ impl Selector {
             return;
         }
         let (is_match, role) = self.evaluate(&line);
-        self.held.push_back(SelectedLine { line, role, is_match, starts_group: false });
+        self.held.push_back(SelectedLine {
+            order: line.at,
+            line,
+            role,
+            is_match,
+            starts_group: false,
+        });
         if is_match || self.remaining_after > 0 {
             self.remaining_after =
                 if is_match { self.criteria.after } else { self.remaining_after - 1 };
@@ -114,7 +124,7 @@ impl Selector {
             self.release(out);
         } else if self.held.len() > self.criteria.before {
             self.held.pop_front();
-            self.is_in_group = false;
+            self.group_start = None;
         }
     }
 
@@ -130,14 +140,19 @@ impl Selector {
         self.is_done
     }
 
-    /// Returns the time before which no further line will be selected.
+    /// Returns the lowest [`SelectedLine::order`] that a further line can have.
     pub fn position(&self) -> i64 {
-        self.held.front().map_or(self.newest, |held| held.line.at)
+        let open_group = self.group_start.filter(|_| self.criteria.has_context());
+        open_group.or(self.held.front().map(|held| held.line.at)).unwrap_or(self.newest)
     }
 
     fn release(&mut self, out: &mut Vec<SelectedLine>) {
         for mut line in self.held.drain(..) {
-            line.starts_group = !std::mem::replace(&mut self.is_in_group, true);
+            line.starts_group = self.group_start.is_none();
+            let group_start = *self.group_start.get_or_insert(line.line.at);
+            if self.criteria.has_context() {
+                line.order = group_start;
+            }
             out.push(line);
         }
     }

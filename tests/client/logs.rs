@@ -219,7 +219,7 @@ async fn invalid_selection_is_a_usage_error() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn demo_nodes_have_an_engine_log() {
-    let args = ["--demo", "calm", "node", "logs", "node-2", "--since", "1h", "--level", "warn"];
+    let args = ["--demo", "calm", "node", "logs", "mgr-2", "--since", "1h", "--level", "warn"];
     let (code, lines, stderr) = skep(&args).await;
     assert_eq!((code, &*stderr), (0, ""));
     assert!(

@@ -7,6 +7,9 @@ use crate::demo::{
     story::DAY,
 };
 
+/// The number of lines that a log keeps. Older lines are gone, as after a rotation.
+const RETAINED_LINES: usize = 6_000;
+
 /// One line of a container's log.
 pub(in crate::demo) struct ContainerLine {
     pub at: Nanos,
@@ -185,9 +188,8 @@ pub(in crate::demo) fn lines(
     let has_normal_output = !(exited && end - started < 3 * SECOND);
     if has_normal_output {
         let (mut first, last) = (count(from), count(end));
-        if let Some(tail) = tail {
-            first = first.max(last - i64::try_from(tail).unwrap_or(i64::MAX));
-        }
+        let kept = tail.unwrap_or(usize::MAX).min(RETAINED_LINES);
+        first = first.max(last - i64::try_from(kept).unwrap_or(i64::MAX));
         for k in first..last {
             let at = started + k * script.interval;
             let text = script.lines[usize::try_from(k).unwrap_or(0) % script.lines.len()];

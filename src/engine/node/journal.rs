@@ -16,6 +16,8 @@ use crate::{
 /// The exit code of [`HOSTNAME_CHECK`] on a different host.
 const WRONG_HOST: i32 = 99;
 const HOSTNAME_CHECK: &str = r#"[ -z "$EXPECTED" ] || [ "$(uname -n)" = "$EXPECTED" ] || exit 99;"#;
+/// Reports on stderr if the host has no journal, which JSON output would not.
+const JOURNAL_CHECK: &str = "journalctl --system --no-pager -n 0 >/dev/null || exit;";
 /// The shell's exit code for a missing program.
 const NOT_INSTALLED: i32 = 127;
 
@@ -77,7 +79,8 @@ pub async fn open_journal(
     request: LogRequest,
 ) -> Result<LogStream> {
     // Without `--system`, a user who lacks permission gets an empty log instead of an error.
-    let mut script = format!("{HOSTNAME_CHECK} journalctl --system --no-pager --all -o json ");
+    let mut script =
+        format!("{HOSTNAME_CHECK} {JOURNAL_CHECK} journalctl --system --no-pager --all -o json ");
     script += match kind {
         JournalKind::Engine => "-u docker -u snap.docker.dockerd",
         // `-k` would cover only the current boot.

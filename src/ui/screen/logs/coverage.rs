@@ -52,8 +52,9 @@ pub(super) fn describe(cluster: &Cluster, log: &LogPane, unreadable: usize) -> (
         return (format!("loaded {} to now{count}{hint}", clock(since)), Slot::Dim);
     };
     if search.is_running() {
-        let percent =
-            100.0 * search.scans.values().map(share_done).sum::<f64>() / search.scans.len() as f64;
+        let end = log.filter.until.unwrap_or(cluster.model.now);
+        let percent = 100.0 * search.scans.values().map(|scan| share_done(scan, end)).sum::<f64>()
+            / search.scans.len() as f64;
         let count = describe_count(log, search.complete_count(), search.scans.len());
         return (format!("searching… {:.0}%{count}; Esc cancels", percent.floor()), Slot::Busy);
     }
@@ -74,12 +75,12 @@ fn searched_since(log: &LogPane, search: &Search) -> Option<i64> {
     since.filter(|since| log.filter.until.is_none_or(|until| *since <= until.nanos()))
 }
 
-fn share_done(scan: &Scan) -> f64 {
+fn share_done(scan: &Scan, end: Timestamp) -> f64 {
     let offset = |at: i64| at.saturating_sub(scan.oldest) as f64;
     match scan.result {
         Some(_) => 1.0,
         None if scan.oldest == 0 => 0.0,
-        None => (offset(scan.position) / offset(scan.end).max(1.0)).clamp(0.0, 0.99),
+        None => (offset(scan.position) / offset(end.nanos()).max(1.0)).clamp(0.0, 0.99),
     }
 }
 

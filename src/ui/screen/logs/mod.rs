@@ -58,8 +58,7 @@ impl Logs {
         if log.update_tasks(cluster.model.live()) {
             cluster.send_command(Command::Logs(log.token, log.tasks.clone()));
         }
-        let now = cluster.watcher().manager_now();
-        log.start_searches(cluster.model.live(), now, &mut self.last_search, is_typing);
+        log.start_searches(cluster.model.live(), &mut self.last_search, is_typing);
         let tokens: Vec<Token> = log.running_searches().map(|(token, _)| token).collect();
         if tokens != self.requested_searches {
             self.requested_searches = tokens;
@@ -95,8 +94,6 @@ impl Logs {
 /// The key hints shown in the footer.
 const FOOTER: &[(ActionKind, &str)] = &[
     (ActionKind::Filter, "filter"),
-    (ActionKind::ShowContext, "context"),
-    (ActionKind::NodeLogs, "engine/kernel"),
     (ActionKind::Highlight, "highlight"),
     (ActionKind::NextError, "next error"),
     (ActionKind::PreviousError, "previous"),
@@ -105,6 +102,30 @@ const FOOTER: &[(ActionKind, &str)] = &[
     (ActionKind::Wrap, "wrap"),
     (ActionKind::Copy, "copy"),
     (ActionKind::Enter, "expand"),
+    (ActionKind::Help, "help"),
+];
+
+/// The key hints shown with the results of a search.
+const SEARCH_FOOTER: &[(ActionKind, &str)] = &[
+    (ActionKind::Filter, "filter"),
+    (ActionKind::ShowContext, "context"),
+    (ActionKind::WidenRange, "longer"),
+    (ActionKind::NarrowRange, "shorter"),
+    (ActionKind::OnlySeverity, "severity"),
+    (ActionKind::PreviousError, "previous error"),
+    (ActionKind::Copy, "copy"),
+    (ActionKind::Enter, "expand"),
+    (ActionKind::Help, "help"),
+];
+
+/// The key hints shown with a node's own log.
+const JOURNAL_FOOTER: &[(ActionKind, &str)] = &[
+    (ActionKind::Filter, "filter"),
+    (ActionKind::NodeLogs, "engine/kernel"),
+    (ActionKind::PreviousError, "previous error"),
+    (ActionKind::OnlySeverity, "severity"),
+    (ActionKind::Wrap, "wrap"),
+    (ActionKind::Copy, "copy"),
     (ActionKind::Help, "help"),
 ];
 
@@ -209,12 +230,9 @@ impl Screen for Logs {
     fn is_action_enabled(&self, act: ActionKind, _: &Cluster) -> Option<bool> {
         match act {
             ActionKind::Mark => Some(self.log.is_some()),
-            ActionKind::ShowContext => Some(
-                self.log.as_ref().is_some_and(|log| log.matches.is_some() && log.excerpt.is_none()),
-            ),
-            ActionKind::NodeLogs => Some(
-                self.log.as_ref().is_some_and(|log| matches!(log.source, LogSource::Journal(..))),
-            ),
+            ActionKind::WidenRange => {
+                Some(self.log.as_ref().is_some_and(|log| log.filter.since.is_some()))
+            }
             ActionKind::NextMatch | ActionKind::PreviousMatch => {
                 Some(self.log.as_ref().is_some_and(|log| !log.highlight.is_empty()))
             }
@@ -223,7 +241,11 @@ impl Screen for Logs {
     }
 
     fn footer(&self) -> Option<&'static [(ActionKind, &'static str)]> {
-        self.log.is_some().then_some(FOOTER)
+        self.log.as_ref().map(|log| match log.source {
+            _ if log.matches.is_some() && log.excerpt.is_none() => SEARCH_FOOTER,
+            LogSource::Journal(..) => JOURNAL_FOOTER,
+            _ => FOOTER,
+        })
     }
 
     fn is_following(&self) -> bool {

@@ -35,24 +35,23 @@ pub struct Search {
 /// The progress of a search in one log. Times are in nanoseconds, and 0 if unknown.
 #[derive(Debug, Default)]
 pub struct Scan {
-    /// The search supplies the lines up to this time, and the followed stream those after it.
-    pub end: i64,
     /// The time of the first line that was read.
     pub oldest: i64,
+    /// The search has delivered the matches up to this time.
     pub position: i64,
     pub result: Option<Result<(), String>>,
 }
 
 impl Search {
-    fn new(token: Token, criteria: Criteria, logs: Vec<(LogSourceId, i64)>, store: &Store) -> Self {
+    fn new(token: Token, criteria: Criteria, logs: Vec<LogSourceId>, store: &Store) -> Self {
         let (mut request, mut scans) =
             (LogSearch { criteria, ..LogSearch::default() }, BTreeMap::new());
-        for (source, end) in logs {
+        for source in logs {
             let result = discards_logs(store, &source).then(|| Err(NO_LOG_DRIVER.to_owned()));
             if result.is_none() {
                 request.logs.push(SearchedLog::new(source.clone(), store));
             }
-            scans.insert(source, Scan { end, result, ..Scan::default() });
+            scans.insert(source, Scan { result, ..Scan::default() });
         }
         Self { token, request, scans, is_canceled: false }
     }
@@ -92,36 +91,40 @@ pub struct Matches {
     pub buffer: Buffer<LogSourceId>,
     /// All matches, including those that the buffer has evicted.
     pub histogram: Histogram,
-    /// The fingerprints of the matches that were already loaded, which the search finds again.
+    /// The fingerprints of the followed matches that the search has yet to reach.
     loaded: HashMap<u64, usize>,
 }
 
 impl Matches {
-    /// Adds copies of followed lines.
-    fn add_copies(&mut self, lines: Vec<Line<LogSourceId>>) {
-        for line in lines.iter().filter(|line| line.kind != LineKind::Ruler) {
-            self.histogram.add(line.at, line.severity == LogLevel::Error);
-        }
-        self.buffer.insert(lines);
-    }
-
-    /// Adds the followed lines that have just arrived, unless the search supplies them.
+    /// Adds copies of followed lines, unless the search has already delivered them.
     pub(super) fn add_followed<'l>(&mut self, lines: impl Iterator<Item = &'l Line<LogSourceId>>) {
-        let is_new = |line: &&Line<LogSourceId>| {
-            let scan = self.search.scans.get(&line.source).filter(|_| line.kind != LineKind::Ruler);
-            scan.is_none_or(|scan| line.at > scan.end || line.at == 0)
-        };
-        self.add_copies(lines.filter(is_new).cloned().collect());
+        let mut copies = Vec::new();
+        for line in lines {
+            if line.kind != LineKind::Ruler {
+                let scan = self.search.scans.get(&line.source);
+                if scan.is_some_and(|scan| line.at != 0 && line.at <= scan.position) {
+                    continue;
+                }
+                if !self.search.is_canceled && scan.is_some_and(|scan| scan.result.is_none()) {
+                    *self
+                        .loaded
+                        .entry(fingerprint(&line.source, line.at, &line.text))
+                        .or_default() += 1;
+                }
+                self.histogram.add(line.at, line.severity == LogLevel::Error);
+            }
+            copies.push(line.clone());
+        }
+        self.buffer.insert(copies);
     }
 
     fn add_found(&mut self, source: &LogSourceId, update: SearchUpdate) {
         let mut lines = self.search.record(source, update);
-        let end = self.search.scans.get(source).map_or(0, |scan| scan.end);
         lines.retain(|SelectedLine { line: RawLine { at, text, .. }, .. }| {
             let text = String::from_utf8_lossy(text);
             let key = fingerprint(source, *at, &truncate_middle(&text, MAX_LINE_BYTES));
             let loaded = self.loaded.get_mut(&key).filter(|count| **count > 0);
-            loaded.map(|count| *count -= 1).is_none() && *at <= end
+            loaded.map(|count| *count -= 1).is_none()
         });
         for SelectedLine { line, role, .. } in &lines {
             self.histogram.add(line.at, role.level == LogLevel::Error);
@@ -189,13 +192,7 @@ impl LogPane {
 
     /// Starts the searches that the filter and the cursor need. `is_typing` defers the search of the
     /// history until the filter is complete.
-    pub fn start_searches(
-        &mut self,
-        store: &Store,
-        now: Timestamp,
-        last_token: &mut Token,
-        is_typing: bool,
-    ) {
+    pub fn start_searches(&mut self, store: &Store, last_token: &mut Token, is_typing: bool) {
         let mut new_token = || {
             last_token.0 += 1;
             *last_token
@@ -207,7 +204,7 @@ impl LogPane {
                 self.update_filter(|_| {});
             }
         } else if self.matches.is_none() && self.filter.needs_search() && !self.tasks.is_empty() {
-            self.search_history(store, now, new_token());
+            self.search_history(store, new_token());
         }
         if let (Some(Seek::Time(at)), None, None) = (&self.seek, &self.excerpt, &self.matches)
             && self.loaded_since().is_some_and(|since| at.nanos() < since)
@@ -223,7 +220,6 @@ impl LogPane {
             let (anchor, lines) = (Some(excerpt.at.nanos()), EXCERPT_LINES);
             let criteria = Criteria { anchor, before: lines, after: lines, ..Criteria::default() };
             let logs: Vec<_> = excerpt.only.clone().map_or(all_logs, |source| vec![source]);
-            let logs = logs.into_iter().map(|source| (source, 0)).collect();
             excerpt.search = Some(Search::new(new_token(), criteria, logs, store));
         }
     }
@@ -232,24 +228,14 @@ impl LogPane {
         self.tasks.iter().map(|log| &log.source).chain(&self.unfollowed)
     }
 
-    fn search_history(&mut self, store: &Store, now: Timestamp, token: Token) {
+    fn search_history(&mut self, store: &Store, token: Token) {
         self.register_unfollowed(store);
-        let (mut newest, mut loaded) = (HashMap::new(), HashMap::new());
-        for line in self.followed.lines().iter().filter(|line| line.kind != LineKind::Ruler) {
-            let at = newest.entry(&line.source).or_insert(line.at);
-            *at = line.at.max(*at);
-            if line.passes {
-                *loaded.entry(fingerprint(&line.source, line.at, &line.text)).or_default() += 1;
-            }
-        }
-        // A stream that is behind or broken must not limit the search.
-        let end = |source| newest.get(source).map_or(now.nanos(), |at| now.nanos().max(*at));
-        let logs = self.all_logs().filter(|source| self.filter.includes_source(source));
-        let logs = logs.map(|source| (source.clone(), end(source))).collect();
+        let logs =
+            self.all_logs().filter(|log| self.filter.includes_source(log)).cloned().collect();
         let search = Search::new(token, self.filter.criteria(), logs, store);
         let (buffer, histogram) = (Buffer::numbered_after(FETCHED_SEQ), Histogram::default());
-        let mut matches = Matches { search, buffer, histogram, loaded };
-        matches.add_copies(self.followed.lines().iter().filter(|l| l.passes).cloned().collect());
+        let mut matches = Matches { search, buffer, histogram, loaded: HashMap::new() };
+        matches.add_followed(self.followed.lines().iter().filter(|line| line.passes));
         self.matches = Some(matches);
     }
 
