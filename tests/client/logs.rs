@@ -227,3 +227,16 @@ async fn demo_nodes_have_an_engine_log() {
         "{lines}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn context_groups_of_different_tasks_are_not_interleaved() {
+    let args = ["--demo", "calm", "logs", "shop_web", "--since", "1m", "--grep", "checkout", "-C1"];
+    let (code, text, stderr) = skep(&args).await;
+    assert_eq!((code, &*stderr), (0, ""));
+    assert!(text.contains("\n--\n"), "{text}");
+    for group in text.split("\n--\n") {
+        let task = |line: &str| line.split('@').next().map(str::to_owned);
+        let is_one_task = group.lines().all(|line| task(line) == task(group));
+        assert!(is_one_task && group.contains("/checkout"), "{group}");
+    }
+}

@@ -16,6 +16,17 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// How long before an outage an OOM kill or a full disk is considered related, in nanoseconds.
 const LEAD_TIME: i64 = 300_000_000_000;
 const MAX_QUOTE_BYTES: usize = 300;
+/// The messages of dockerd and systemd when the engine starts. With `--log-level warn`, only
+/// systemd's remain.
+const START_MESSAGES: [&str; 3] =
+    [r#"msg="Starting up""#, "Starting docker.service", "Starting Docker Application"];
+/// The messages of dockerd and systemd when the engine is told to stop.
+const STOP_MESSAGES: [&str; 4] = [
+    "Processing signal 'terminated'",
+    "Daemon shutdown complete",
+    "Stopping docker.service",
+    "Stopping Docker Application",
+];
 
 /// What the logs show in the period before a node came back.
 #[derive(Debug, Default)]
@@ -49,11 +60,10 @@ impl Evidence {
         }
         if kind == JournalKind::Engine {
             self.has_engine_entries = true;
-            self.is_shut_down |= text.contains("Processing signal 'terminated'")
-                || text.contains("Daemon shutdown complete");
-            if text.contains(r#"msg="Starting up""#) {
+            self.is_shut_down |= STOP_MESSAGES.iter().any(|message| text.contains(message));
+            if START_MESSAGES.iter().any(|message| text.contains(message)) {
                 let was_clean = std::mem::take(&mut self.is_shut_down);
-                // After the first start, a clean stop is the end of a failed attempt.
+                // Only the first start shows how the outage began.
                 let was_clean = self.engine_start.map_or(was_clean, |(_, first)| first);
                 self.engine_start = window.contains(at).then_some((at, was_clean));
             }
@@ -139,6 +149,8 @@ mod tests {
         assert_eq!(evidence(&[(50, ""), (150, START)]).verdict(), restarted(false));
         assert_eq!(evidence(&[(150, ""), (160, START)]).verdict(), OutageVerdict::HostRebooted(at));
         assert_eq!(evidence(&[(50, START), (250, START)]).verdict(), OutageVerdict::NoRestart);
+        let systemd = [(90, "Stopping docker.service"), (150, "Starting docker.service")];
+        assert_eq!(evidence(&systemd).verdict(), restarted(true));
         assert!(matches!(evidence(&[]).verdict(), OutageVerdict::Unknown(_)));
     }
 
