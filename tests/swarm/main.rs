@@ -37,6 +37,7 @@ mod forward_process;
 mod harm;
 mod hostile;
 mod lab;
+mod log_search;
 mod logs;
 mod maintenance;
 mod monitor;

@@ -3,10 +3,13 @@
 
 mod address;
 mod archive;
+mod command;
 mod containers;
 mod disk_usage;
 mod host_metrics;
 mod host_paths;
+pub(super) mod journal;
+pub(super) mod log_file;
 mod stats;
 mod storage;
 mod transfer;
