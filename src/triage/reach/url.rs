@@ -161,8 +161,10 @@ impl<'s> UrlTrace<'s> {
             proxy.wiring.proxy.as_ref().and_then(Proxy::entry_points).unwrap_or_default();
         let serves = |port: &Port| {
             let mut here = entry_points.iter().filter(|entry| entry.port == Some(port.target));
+            let is_other_scheme = matches!(port.published, 80 | 443);
             port.target == number
-                || here.any(|entry| router.uses(entry) && router.has_tls == self.url.is_https)
+                || !is_other_scheme
+                    && here.any(|entry| router.uses(entry) && router.has_tls == self.url.is_https)
         };
         let mut others = published.filter(|(_, service, port)| is_proxy(service) && serves(port));
         let text = format!("no service publishes port {number}");
