@@ -17,7 +17,9 @@ use skep::{
     grant::ClusterNo,
     triage::{
         RuleId, Thresholds, blast_radius, problems,
-        reach::{Exchange, QueryError, ReachQuery, RequestError, StepKind, UrlTrace, Verdict},
+        reach::{
+            Exchange, QueryError, ReachQuery, RequestError, Response, StepKind, UrlTrace, Verdict,
+        },
     },
 };
 
@@ -458,22 +460,53 @@ fn closed_port_is_a_fault_only_after_the_startup_time() {
     assert_eq!(store.route_statuses(&[])[0].state, RouteState::Unchecked);
 }
 
+/// Returns the verdict and its step, if the response has this status and body length.
+fn trace(
+    store: &Store,
+    url: &str,
+    result: Result<(u16, u64), RequestError>,
+) -> (Verdict, StepKind) {
+    let Ok(ReachQuery::Url(url)) = ReachQuery::parse(&[url]) else { panic!("{url}") };
+    let result = result.map(|(status, length)| Response {
+        status,
+        location: None,
+        content_length: Some(length),
+    });
+    let mut trace = UrlTrace::new(store, &url);
+    trace.add_exchange(Exchange { result, certificate_error: None });
+    let report = trace.finish(None);
+    (report.verdict, report.decisive_step().unwrap().kind)
+}
+
 #[test]
 fn response_that_the_proxy_may_have_sent_is_not_fully_tested() {
     let store = swarm(&shop()).store();
-    let trace = |url: &str, result| {
-        let Ok(ReachQuery::Url(url)) = ReachQuery::parse(&[url]) else { panic!("{url}") };
-        let mut trace = UrlTrace::new(&store, &url);
-        trace.add_exchange(Exchange { result, location: None, certificate_error: None });
-        let report = trace.finish(None);
-        (report.verdict, report.decisive_step().unwrap().kind)
-    };
-    assert_eq!(trace("shop.example", Ok(200)), (Verdict::Yes, StepKind::Request));
-    for result in [Ok(401), Ok(404), Err(RequestError::NotSent(String::new()))] {
+    let trace = |url, result| trace(&store, url, result);
+    assert_eq!(trace("shop.example", Ok((200, 2))), (Verdict::Yes, StepKind::Request));
+    for result in [Ok((401, 17)), Ok((404, 19)), Err(RequestError::NotSent(String::new()))] {
         assert_eq!(trace("shop.example", result), (Verdict::NotFullyTested, StepKind::Request));
     }
-    assert_eq!(trace("shop.example", Ok(503)), (Verdict::No, StepKind::Request));
-    assert_eq!(trace("blog.example", Ok(404)), (Verdict::No, StepKind::Router));
+    assert_eq!(trace("shop.example", Ok((503, 0))), (Verdict::No, StepKind::Request));
+    assert_eq!(trace("blog.example", Ok((404, 19))), (Verdict::No, StepKind::Router));
+}
+
+#[test]
+fn uncertain_fault_explains_only_a_response_that_it_can_cause() {
+    let two_networks =
+        swarm(&[traefik("v3.7", &[]), site("shop_web", &["proxy", "shop_back"], "web")]).store();
+    let labels = [("swarm.network", "proxy"), ("docker.network", "proxy")];
+    let both_prefixes =
+        swarm(&[traefik("latest", &[]), with_labels(site("shop_web", &["proxy"], "web"), &labels)])
+            .store();
+    let unexplained = (Verdict::NotFullyTested, StepKind::Request);
+    for (store, response, expected) in [
+        (&two_networks, (404, 19), unexplained),
+        (&two_networks, (504, 15), (Verdict::No, StepKind::Network)),
+        (&both_prefixes, (404, 19), (Verdict::No, StepKind::Router)),
+        (&both_prefixes, (404, 153), unexplained),
+    ] {
+        assert_eq!(trace(store, "shop.example", Ok(response)), expected, "{response:?}");
+    }
 }
 
 #[test]

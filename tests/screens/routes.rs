@@ -4,7 +4,7 @@ use serde_json::json;
 use skep::{
     cluster::{ContainerWiring, NetworkId, SocketCheck},
     session::{Command, Event},
-    triage::reach::{Exchange, ReachQuery, UrlTrace},
+    triage::reach::{Exchange, ReachQuery, Response, UrlTrace},
     ui::Effect,
 };
 
@@ -68,7 +68,10 @@ fn routes_show_faults_first_and_enter_traces_the_selected_site() {
     });
     let store = c.store();
     let mut trace = UrlTrace::new(&store, &url);
-    trace.add_exchange(Exchange { result: Ok(504), location: None, certificate_error: None });
+    trace.add_exchange(Exchange {
+        result: Ok(Response { status: 504, ..Response::default() }),
+        certificate_error: None,
+    });
     driver.send(Event::Reached(token, Ok(trace.finish(None))));
     insta::assert_snapshot!("reach", driver.screen(80, 24));
 }

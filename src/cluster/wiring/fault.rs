@@ -106,6 +106,15 @@ pub enum FaultKind {
         others: Vec<String>,
     },
 
+    /// A router of `other` has the same rule and priority.
+    SameRule {
+        other: String,
+    },
+    /// Traefik redirects the router's requests to HTTPS, which the router does not serve.
+    NoHttps {
+        router: String,
+    },
+
     /// The proxy is not on `network`, which it is told to use, or on any network of the service.
     ProxyNetworkMissing {
         proxy: String,
@@ -156,6 +165,11 @@ impl Fault {
         self.effect > Effect::Uncertain
     }
 
+    /// Returns true if another service also serves the route's requests.
+    pub(super) fn is_shared_route(&self) -> bool {
+        matches!(self.kind, FaultKind::MergedService { .. } | FaultKind::SameRule { .. })
+    }
+
     /// Returns the value in JSON output.
     pub fn id(&self) -> &'static str {
         self.classify().0
@@ -188,6 +202,8 @@ impl Fault {
             K::UnknownResolver { .. } => ("unknown-resolver", Router),
             K::NameConflict { .. } => ("name-conflict", Router),
             K::MergedService { .. } => ("merged-service", Router),
+            K::SameRule { .. } => ("same-rule", Router),
+            K::NoHttps { .. } => ("no-https", Router),
             K::ProxyNetworkMissing { .. } => ("proxy-network-missing", Network),
             K::ArbitraryNetwork { .. } => ("arbitrary-network", Network),
             K::NoSharedNetwork { .. } => ("no-shared-network", Network),
@@ -235,7 +251,16 @@ impl Fault {
                 format!("{service} and {} define the {kind} {name} differently", list(others))
             }
             K::MergedService { name, others } => {
-                format!("{service} shares the Traefik service {name} with {}", list(others))
+                format!(
+                    "{service} shares its requests with {}, which also defines the Traefik service {name}",
+                    list(others)
+                )
+            }
+            K::SameRule { other } => {
+                format!("{service} and {other} have the same rule, so only one gets the requests")
+            }
+            K::NoHttps { router } => {
+                format!("Traefik redirects to HTTPS, which router {router} does not serve")
             }
             K::ProxyNetworkMissing { proxy, network: Some(network) } => {
                 format!("{proxy} connects to {service} on {network}, but is not on that network")
@@ -310,6 +335,8 @@ impl Fault {
             K::NameConflict { .. } | K::MergedService { .. } => {
                 "Rename one. Traefik's names are shared by all stacks.".into()
             }
+            K::SameRule { .. } => "Change one rule, or set a priority.".into(),
+            K::NoHttps { .. } => "Give the router tls=true and the HTTPS entry point.".into(),
             K::ProxyNetworkMissing { network: Some(_), .. } => {
                 "Name a network that both are on, or attach the proxy.".into()
             }

@@ -264,6 +264,15 @@ impl Service {
         self.mode != Mode::Replicated(0) && !self.is_stopped()
     }
 
+    /// Returns true if other tasks can know this service as `host`.
+    pub fn has_name(&self, host: &str) -> bool {
+        let aliases = self.aliases.iter().map(|(_, alias)| alias);
+        aliases
+            .chain(&self.wiring.hostname)
+            .chain([&self.name])
+            .any(|n| n.eq_ignore_ascii_case(host))
+    }
+
     /// Returns true if the service's labels define a Traefik router or service.
     pub fn has_router_labels(&self) -> bool {
         traefik::has_routes(&self.labels)
@@ -306,7 +315,10 @@ impl Store {
         while let Some(id) = queue.pop() {
             // A proxy that loses a dependency, such as a tracing backend, still serves other sites.
             let is_affected = |route: &&Route| route.service == *id || down.contains(id);
-            let routes = wiring.routes_involving(id).filter(is_affected);
+            let is_shared = |route: &Route| {
+                route.service == *id && route.faults.iter().any(Fault::is_shared_route)
+            };
+            let routes = wiring.routes_involving(id).filter(is_affected).filter(|r| !is_shared(r));
             sites.extend(routes.filter_map(Route::router).map(Router::address));
             for dependency in wiring.clients_of(id) {
                 let client = self.service(&dependency.client);

@@ -69,7 +69,7 @@ impl ListenFault {
     pub fn fix(&self) -> &'static str {
         match self {
             Self::BoundAddress(_) => "Configure the server to listen on 0.0.0.0.",
-            Self::WrongPort { .. } => "Change the target port, or the port that the server uses.",
+            Self::WrongPort { .. } => "Correct the port, or configure the server to use it.",
             Self::NotListening(_) => "The server has not opened its port. See the service's logs.",
         }
     }
@@ -84,7 +84,7 @@ impl fmt::Display for ListenFault {
             Self::WrongPort { port, others } => {
                 let others: Vec<String> = others.iter().map(u16::to_string).collect();
                 let others = name_list(others.iter().map(String::as_str));
-                write!(f, "listens on {others}, not on the target port {port}")
+                write!(f, "listens on {others}, not on port {port}")
             }
         }
     }
@@ -163,6 +163,11 @@ impl SocketCheck {
     /// Returns true if the task is known not to listen on a port that a route leads to.
     pub fn has_closed_port(&self) -> bool {
         self.query.routed_ports.iter().any(|port| self.fault_on(*port).is_some())
+    }
+
+    /// Returns true if `fault` may disappear once the server has finished starting.
+    pub fn may_be_starting(&self, fault: &ListenFault) -> bool {
+        self.query.is_starting && !matches!(fault, ListenFault::BoundAddress(_))
     }
 
     /// Returns the reason that the task can't serve `route`.

@@ -126,18 +126,20 @@ impl Store {
                     add(RouteState::Degraded, fault.id(), fault.cause(), &fault.fix())
                 }
                 Effect::Uncertain => {
-                    status.not_checked = Some(format!("whether it matters that {}", fault.cause()));
+                    status.not_checked = Some(format!("a possible fault ({})", fault.cause()));
                 }
             }
         }
         for needed in [service].into_iter().chain(proxy.filter(|proxy| proxy.id != service.id)) {
             if self.service_progress(needed).running == 0 {
                 let cause = format!("{} has no running task", needed.name);
-                add(RouteState::Broken, "no-tasks", cause, "Run skep check for the cause.");
+                add(RouteState::Broken, "no-tasks", cause, "See its problems or its tasks.");
             }
         }
         match check.and_then(|check| Some((check, check.route_fault(route)?))) {
-            Some((check, _)) if check.query.is_starting => state = state.min(RouteState::Starting),
+            Some((check, fault)) if check.may_be_starting(&fault) => {
+                state = state.min(RouteState::Starting)
+            }
             Some((_, fault)) => add(
                 RouteState::Broken,
                 fault.id(),
@@ -168,7 +170,7 @@ impl Store {
             for route in self.wiring().routes_to(&service.id) {
                 let Some(fault) = check.route_fault(route) else { continue };
                 let (address, name) = (route.address(), &service.name);
-                warnings.push(match check.query.is_starting {
+                warnings.push(match check.may_be_starting(&fault) {
                     true => format!("{address} is not served yet: {name} {fault}. If it starts slowly, check again with skep routes."),
                     false => format!("{address} is not served: {name} {fault}. {}", fault.fix()),
                 });

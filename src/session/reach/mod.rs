@@ -78,7 +78,8 @@ impl<'a> Tracer<'a> {
                 None => None,
             };
             // Only a plain HTTP request is ever redirected, so this repeats at most once.
-            let location = exchange.as_ref().and_then(|exchange| exchange.location.as_deref());
+            let location =
+                exchange.as_ref().and_then(|e| e.result.as_ref().ok()?.location.as_deref());
             if let Some(target) = location.and_then(|location| url.https_redirect(location)) {
                 url = target;
                 continue;
@@ -92,10 +93,9 @@ impl<'a> Tracer<'a> {
             if let Some(test) = trace.connection_test() {
                 trace.add_connection(&test, self.connect(&test).await);
             }
-            for dependency in trace.suspect_dependencies().into_iter().take(MAX_DEPENDENCIES) {
-                let Some(client) = self.store.service(&dependency.client) else { continue };
+            for (client, host) in trace.suspect_dependencies().into_iter().take(MAX_DEPENDENCIES) {
                 let source = (client, self.store.representative_task(client));
-                let report = self.trace_service(source, (&dependency.reference.host, None)).await;
+                let report = self.trace_service(source, (host, None)).await;
                 trace.add_dependency(&report);
                 if report.verdict == Verdict::No {
                     break;

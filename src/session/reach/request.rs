@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http_body_util::Empty;
 use hyper::{
     Request,
-    header::{ACCEPT, HOST, LOCATION, USER_AGENT},
+    header::{ACCEPT, CONTENT_LENGTH, HOST, LOCATION, USER_AGENT},
 };
 use hyper_util::rt::TokioIo;
 use rustls::{CertificateError, pki_types::ServerName};
@@ -23,14 +23,11 @@ use crate::{
     action::plan::host_connection_command,
     cluster::{ConnectResult, ProbeOutput},
     connect::{Connector, Endpoint, TlsFiles, Transport, Tunnel},
-    triage::reach::{Destination, Exchange, RequestError, TargetUrl},
+    triage::reach::{Destination, Exchange, RequestError, Response, TargetUrl},
 };
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
-
-/// The status code, and the target if it is a redirect.
-type Response = (u16, Option<String>);
 
 pub(super) async fn get(
     tracer: &Tracer<'_>,
@@ -57,11 +54,8 @@ pub(super) async fn get(
             }
         }
     };
-    let (result, location) = match exchange.await {
-        Ok((status, location)) => (Ok(status), location),
-        Err(error) => (Err(error), None),
-    };
-    Exchange { result, location, certificate_error }
+    let result = exchange.await;
+    Exchange { result, certificate_error }
 }
 
 fn address_of(
@@ -143,8 +137,12 @@ async fn send_request(
     let mut driver = tokio::task::JoinSet::new();
     driver.spawn(connection);
     let response = sender.send_request(request).await.map_err(io::Error::other)?;
-    let location = response.headers().get(LOCATION).filter(|_| response.status().is_redirection());
-    Ok((response.status().as_u16(), location.and_then(|l| l.to_str().ok()).map(str::to_owned)))
+    let header = |name| response.headers().get(name)?.to_str().ok();
+    Ok(Response {
+        status: response.status().as_u16(),
+        location: header(LOCATION).filter(|_| response.status().is_redirection()).map(Into::into),
+        content_length: header(CONTENT_LENGTH).and_then(|length| length.parse().ok()),
+    })
 }
 
 fn describe_certificate_error(error: &io::Error, host: &str) -> Option<String> {

@@ -10,7 +10,7 @@ mod url;
 pub use self::{
     query::{QueryError, ReachQuery, TargetUrl},
     service::{ConnectionTest, ServiceTrace},
-    url::{Destination, Exchange, RequestError, UrlTrace},
+    url::{Destination, Exchange, RequestError, Response, UrlTrace},
 };
 use crate::{
     cluster::{Fault, FaultStage, ListenFault, Service, SocketCheck, Store},
@@ -140,7 +140,7 @@ impl Step {
             0 if service.wants_tasks() => Self::failed(
                 kind,
                 format!("{name} has no running task"),
-                "Run skep check for the cause.",
+                "See its problems or its tasks.",
             ),
             0 => Self::failed(kind, format!("{name} is stopped"), "Start it or scale it up."),
             count => {

@@ -50,6 +50,7 @@ impl ReachQuery {
             [site] if site.contains(['.', '/', ':']) => {
                 TargetUrl::parse(&format!("http://{site}")).map(Self::Url)
             }
+            [_, to] if to.contains("://") && !to.starts_with("http") => Err(QueryError::Usage),
             [from, to] if to.contains("://") => {
                 let url = TargetUrl::parse(to)?;
                 Ok(Self::Service { from: (*from).into(), port: Some(url.port()), host: url.host })

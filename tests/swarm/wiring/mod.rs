@@ -77,6 +77,8 @@ fn select(filters: &[String]) -> Vec<Mutation> {
 fn judge(site: &mut Site<'_>, stacks: Stacks, expected: Expected) {
     let warnings = site.deploy(stacks);
     if expected == Expected::Works {
+        // A Traefik that has just been replaced needs a moment to read the labels.
+        wait(FAILURE_TIMEOUT, "a request succeeds", || site.request_succeeds());
         assert!((0..6).all(|_| site.request_succeeds()), "the mutation is not harmless");
     } else {
         wait(FAILURE_TIMEOUT, "a request fails", || !site.request_succeeds());

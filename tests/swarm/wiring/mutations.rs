@@ -18,6 +18,7 @@ pub type Mutation = (&'static str, Expected, fn(&mut Stacks));
 
 const RULE: &str = "http.routers.shop.rule";
 const PORT: &str = "http.services.shop.loadbalancer.server.port";
+const REDIRECT: &str = "--entryPoints.web.http.redirections.entryPoint.to=websecure";
 
 #[rustfmt::skip]
 pub const MUTATIONS: &[Mutation] = &[
@@ -40,6 +41,9 @@ pub const MUTATIONS: &[Mutation] = &[
     ("two networks and no label", Proven("arbitrary-network"), |s| s.remove("swarm.network")),
     ("another stack reuses the router", Proven("name-conflict"), |s| s.other = stack(json!({ "app": neighbor("shop") }))),
     ("another stack reuses the service", Proven("merged-service"), |s| s.other = stack(json!({ "app": with_service("shop") }))),
+    ("another stack copies all labels", Proven("merged-service"), |s| s.other = stack(json!({ "app": same_host("shop") }))),
+    ("another stack copies the rule", Proven("same-rule"), |s| s.other = stack(json!({ "app": same_host("other") }))),
+    ("redirect to a router without TLS", Proven("no-https"), |s| s.flag(REDIRECT)),
     ("Traefik on a worker", Proven("proxy-on-worker"), |s| s.traefik()["deploy"]["placement"]["constraints"][0] = json!("node.role==worker")),
     ("Traefik without the socket", Proven("proxy-without-socket"), |s| drop(s.traefik()["volumes"].as_array_mut().unwrap().remove(0))),
     ("another stack's db answers first", Proven("other-stack"), |s| s.other = stack(json!({ "db": empty_database() }))),
@@ -55,6 +59,7 @@ pub const MUTATIONS: &[Mutation] = &[
     ("server bound to loopback", Observed("socket", Some("bound-address")), |s| s.app()["command"] = json!("httpd -f -p 127.0.0.1:8080 -h /www")),
     ("HTTPS to a plain server", Observed("request", None), |s| s.set("http.services.shop.loadbalancer.server.scheme", "https")),
     ("database on another network", Observed("dependency", Some("no-shared-network")), |s| s.db()["networks"] = json!(["default"])),
+    ("database removed", Observed("dependency", None), |s| drop(s.shop["services"].as_object_mut().unwrap().remove("db"))),
     ("database scaled to 0", Observed("dependency", None), |s| s.db()["deploy"]["replicas"] = json!(0)),
     ("database on another port", Observed("dependency", Some("wrong-target-port")), |s| { s.env("DB_PORT", "5433"); s.env("DB_URL", "postgres://db:5433") }),
 
@@ -71,6 +76,7 @@ pub const MUTATIONS: &[Mutation] = &[
     ("middleware with its suffix", Works, |s| { s.set("http.middlewares.gzip.compress", "true"); s.set("http.routers.shop.middlewares", "gzip@swarm") }),
     ("dashboard with a dummy port", Works, |s| { s.flag("--api"); s.traefik()["deploy"]["labels"] = dashboard(); s.env("A", "1") }),
     ("redirect to HTTPS", Works, |s| { s.set("http.routers.shop.tls", "true"); s.other = stack(json!({ "app": redirect() })) }),
+    ("redirect on the entry point", Works, |s| { s.flag(REDIRECT); s.flag("--entryPoints.websecure.http.tls") }),
     ("another stack has an app too", Works, |s| s.other = stack(json!({ "app": neighbor("other") }))),
     ("another stack has a private db", Works, |s| s.other = stack(json!({ "app": app("other", "other"), "db": with_networks(empty_database(), "back") }))),
     ("a canary shares the router", Works, |s| s.shop["services"]["canary"] = s.app().clone()),
@@ -130,10 +136,17 @@ fn with_service(name: &str) -> Value {
     app
 }
 
+/// Returns another stack's application with the shop's rule.
+fn same_host(name: &str) -> Value {
+    let mut app = neighbor(name);
+    app["deploy"]["labels"][format!("traefik.http.routers.{name}.rule")] =
+        "Host(`shop.test`)".into();
+    app
+}
+
 fn redirect() -> Value {
-    let mut app = neighbor("other");
+    let mut app = same_host("other");
     let labels = &mut app["deploy"]["labels"];
-    labels["traefik.http.routers.other.rule"] = "Host(`shop.test`)".into();
     labels["traefik.http.routers.other.middlewares"] = "secure".into();
     labels["traefik.http.middlewares.secure.redirectscheme.scheme"] = "https".into();
     app

@@ -169,10 +169,13 @@ impl<'l> Site<'l> {
         warnings
     }
 
-    /// Waits until Traefik has read the current labels, unless a mutation has broken Traefik itself.
+    /// Waits until Traefik has read the current labels. A mutation of Traefik may prevent that.
     fn wait_for_traefik(&mut self) {
         if self.stacks.edge != self.original.edge && self.stacks.shop == self.original.shop {
-            return;
+            let has_started = || {
+                ["http", "https"].iter().any(|s| !self.get(&format!("{s}://none.test/")).is_empty())
+            };
+            return wait(TIMEOUT, "Traefik responds", has_started);
         }
         self.polls += 1;
         let host = format!("poll{}.test", self.polls);

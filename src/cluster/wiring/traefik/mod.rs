@@ -8,6 +8,7 @@ mod expression;
 mod labels;
 mod proxy;
 mod router;
+mod shadowing;
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
@@ -55,9 +56,13 @@ pub(super) fn routes(topology: &Topology<'_>, services: &[&Service]) -> Vec<Rout
     let mut routes = Vec::new();
     for backend in &backends {
         let routers = backend.labels.objects.iter().filter(|object| object.kind == Kind::Router);
-        routes.extend(routers.map(|router| configuration.route(backend, router)));
+        routes.extend(routers.map(|router| (backend, configuration.route(backend, router))));
     }
-    routes
+    shadowing::add_faults(&mut routes);
+    for (_, route) in &mut routes {
+        route.faults.sort_by_key(|fault| Reverse(fault.effect));
+    }
+    routes.into_iter().map(|(_, route)| route).collect()
 }
 
 /// An object in the labels of a service.
@@ -99,7 +104,6 @@ impl<'a> Configuration<'a> {
             let mut used = entry_points.iter().filter(|entry| router.uses(entry)).peekable();
             router.has_tls |= used.peek().is_some() && used.all(|entry| entry.has_tls);
         }
-        faults.sort_by_key(|fault| Reverse(fault.effect));
         Route {
             service: target.map_or(backend, |(owner, _)| owner).service.id.clone(),
             entrance: Entrance::Router(router.into()),
@@ -174,8 +178,10 @@ impl<'a> RouterCheck<'_, 'a> {
         };
         let (owner, service) = target;
         if !self.check_conflict(target) {
-            // Services that also share the router are balanced on purpose, as in a canary release.
-            let routers = self.rivals((backend, object));
+            // Services of one stack that also share the router are balanced on purpose, as in a
+            // canary release.
+            let mut routers = self.rivals((backend, object));
+            routers.retain(|(other, _)| other.service.stack == backend.service.stack);
             let mut merged = self.rivals(target);
             merged
                 .retain(|(other, _)| routers.iter().all(|(b, _)| b.service.id != other.service.id));

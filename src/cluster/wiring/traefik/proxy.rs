@@ -40,8 +40,8 @@ pub struct EntryPoint {
     pub port: Option<u32>,
     /// True if the entry point turns on TLS for all its routers.
     pub has_tls: bool,
-    /// True if the entry point redirects requests to another one.
-    pub redirects: bool,
+    /// The entry point to which this one redirects all requests, with the scheme HTTPS.
+    pub https_redirect: Option<String>,
     /// True if the entry point adds middlewares to all its routers.
     pub has_middlewares: bool,
     /// True if routers that name no entry point use this one.
@@ -173,7 +173,11 @@ impl Proxy {
             name: name.to_owned(),
             port: address.and_then(|a| a.trim_end_matches("/tcp").rsplit(':').next()?.parse().ok()),
             has_tls: has(name, "tls"),
-            redirects: has(name, "redirections"),
+            https_redirect: {
+                let redirect = |key| option(name, &format!("http.redirections.entrypoint.{key}"));
+                let is_total = redirect("priority").is_none() && redirect("scheme") != Some("http");
+                redirect("to").filter(|_| is_total).map(str::to_ascii_lowercase)
+            },
             has_middlewares: option(name, "http.middlewares").is_some(),
             is_default: name != "traefik" && (!has_marked || is_marked(name)),
         };

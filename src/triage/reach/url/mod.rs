@@ -1,12 +1,14 @@
 //! Traces a request from a published port through Traefik's router to a task.
 
+mod response;
+
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use super::{ConnectionTest, ReachReport, Step, StepKind, StepState, TargetUrl, Verdict};
+pub use self::response::{Exchange, RequestError, Response};
+use super::{Step, StepKind, StepState, TargetUrl};
 use crate::cluster::{
-    Dependency, Effect, Entrance, EntryPoint, Fault, FaultKind, FaultStage, Node, NodeState, Port,
-    ProbeOutput, Protocol, Proxy, PublishMode, Request, Route, Router, Service, SocketCheck, Store,
-    Topology,
+    Effect, Entrance, EntryPoint, Fault, FaultKind, Node, NodeState, Port, Protocol, Proxy,
+    PublishMode, Request, Route, Router, Service, SocketCheck, Store, Topology,
 };
 
 /// The maximum number of hosts that are listed if none matches.
@@ -17,27 +19,6 @@ const MAX_HOSTS: usize = 12;
 pub struct Destination<'s> {
     pub node: &'s Node,
     pub port: u16,
-}
-
-/// The result of one GET request.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Exchange {
-    /// The status code.
-    pub result: Result<u16, RequestError>,
-    pub location: Option<String>,
-    /// The reason that a browser would reject the server's certificate.
-    pub certificate_error: Option<String>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RequestError {
-    /// skep could not send the request, for a reason that says nothing about the site.
-    NotSent(String),
-    Refused,
-    /// The connection was accepted, but no response arrived in time.
-    TimedOut,
-    /// The server closed the connection or doesn't speak the protocol.
-    Protocol(String),
 }
 
 /// The steps of a request from outside.
@@ -217,7 +198,7 @@ impl<'s> UrlTrace<'s> {
                 text,
                 "Correct the port or the entry point's address.",
             ));
-        } else if self.url.is_https || entry.is_none_or(|entry| !entry.redirects) {
+        } else if self.url.is_https || entry.is_none_or(|entry| entry.https_redirect.is_none()) {
             self.choose_router((front, proxy), entry, routers);
         }
     }
@@ -238,10 +219,10 @@ impl<'s> UrlTrace<'s> {
                 let fix = "Add it to the router's entrypoints, or use another scheme or port.";
                 Some((format!("does not use the entry point {}", entry.name), fix.to_owned()))
             } else if has_tls != is_https {
-                let (scheme, value) = if is_https { ("HTTP", "Set") } else { ("HTTPS", "Remove") };
+                let (scheme, value) = if is_https { ("HTTP", "set") } else { ("HTTPS", "remove") };
                 Some((
                     format!("serves only {scheme}"),
-                    format!("Use {scheme}, or {} its tls label.", value.to_lowercase()),
+                    format!("Use {scheme}, or {value} its tls label."),
                 ))
             } else {
                 None
@@ -259,10 +240,7 @@ impl<'s> UrlTrace<'s> {
         self.route = Some(route);
         self.has_middlewares = router.has_middlewares || entry.is_some_and(|e| e.has_middlewares);
         self.add_faults(self.store.route_faults(route));
-        let name = |route: &Route| self.store.service(&route.service).map(|s| s.name.to_string());
-        let service = name(route).unwrap_or_default();
-        let fallback = usable.find(|(other, _)| other.service != route.service);
-        self.may_succeed_wrongly |= fallback.is_some();
+        self.may_succeed_wrongly |= usable.any(|(other, _)| other.service != route.service);
         if self.has_failed() {
             return;
         }
@@ -274,31 +252,25 @@ impl<'s> UrlTrace<'s> {
                 fix,
             ));
         }
-        let step = match fallback.filter(|(_, other)| other.priority == router.priority) {
-            Some((other, _)) => {
-                let other = name(other).unwrap_or_default();
-                let text = format!(
-                    "routers of both {service} and {other} match, and only one gets the requests"
-                );
-                Step {
-                    state: StepState::Warning,
-                    ..Step::failed(StepKind::Router, text, "Change one rule, or set a priority.")
-                }
-            }
-            None => Step::new(
-                StepKind::Router,
-                StepState::Ok,
-                format!("router {} leads to {service}", router.name),
-            ),
-        };
-        self.steps.push(step);
+        let service = self.backend().map_or("", |service| &service.name);
+        self.note(
+            StepKind::Router,
+            StepState::Ok,
+            format!("router {} leads to {service}", router.name),
+        );
     }
 
     fn add_faults(&mut self, faults: Vec<Fault>) {
         for fault in faults {
             let step = Step::from_fault(&fault);
             match (fault.effect, &fault.kind) {
-                (Effect::Uncertain, _) => self.suspects.push(step),
+                (Effect::Uncertain, FaultKind::Disabled | FaultKind::Excluded { .. }) => {
+                    self.suspects.push(step);
+                }
+                (Effect::Uncertain, _) => {
+                    let text = format!("the likely cause is that {}", step.text);
+                    self.suspects.push(Step { text, ..step });
+                }
                 (_, FaultKind::UnknownResolver { .. }) => {
                     self.steps.push(Step {
                         kind: StepKind::Certificate,
@@ -366,153 +338,5 @@ impl<'s> UrlTrace<'s> {
 
     pub fn destination(&self) -> Option<Destination<'s>> {
         self.destination
-    }
-
-    /// Adds the result of the request, which decides which suspects have really failed.
-    pub fn add_exchange(&mut self, exchange: Exchange) {
-        self.exchange = Some(exchange);
-        let (is_not_found, is_gateway_error) =
-            (self.status() == Some(404), self.is_gateway_error());
-        if self.has_failed() {
-            return;
-        }
-        for suspect in std::mem::take(&mut self.suspects) {
-            if is_not_found || is_gateway_error && suspect.kind == StepKind::Network {
-                self.steps.push(suspect);
-            }
-        }
-    }
-
-    fn status(&self) -> Option<u16> {
-        self.exchange.as_ref()?.result.clone().ok()
-    }
-
-    fn has_timed_out(&self) -> bool {
-        self.exchange.as_ref().is_some_and(|e| e.result == Err(RequestError::TimedOut))
-    }
-
-    /// Returns true if the response suggests that the proxy could not connect to a task.
-    fn is_gateway_error(&self) -> bool {
-        matches!(self.status(), Some(502 | 504)) || self.has_timed_out()
-    }
-
-    /// Returns a connection from the proxy to the tasks, if that may explain the response.
-    pub fn connection_test(&self) -> Option<ConnectionTest<'s>> {
-        let route = self.route.filter(|_| self.is_gateway_error() && !self.has_failed())?;
-        let port = u16::try_from(route.router().and(route.tcp_port())?).ok();
-        let source = self.store.representative_task(self.front?)?;
-        let test = ConnectionTest::new(self.store, source, self.backend(), (String::new(), port));
-        Some(ConnectionTest { host: test.tasks.first()?.1.to_string(), ..test })
-    }
-
-    pub fn add_connection(
-        &mut self,
-        test: &ConnectionTest<'_>,
-        output: Result<ProbeOutput, String>,
-    ) {
-        self.steps.push(test.step(self.store, output));
-    }
-
-    /// Returns the backend's dependencies, if one of them may explain the response.
-    pub fn suspect_dependencies(&self) -> Vec<&'s Dependency> {
-        let is_error = self.status().is_some_and(|status| status >= 500) || self.has_timed_out();
-        let route = self.route.filter(|_| is_error && !self.has_failed());
-        route.into_iter().flat_map(|r| self.store.wiring().dependencies_of(&r.service)).collect()
-    }
-
-    /// Adds the result of tracing one of [`Self::suspect_dependencies`].
-    pub fn add_dependency(&mut self, report: &ReachReport) {
-        let step = report.decisive_step().cloned();
-        self.steps.extend(step.map(|step| Step { kind: StepKind::Dependency, ..step }));
-    }
-
-    /// Completes the trace. `redirected_from` is the URL that redirected to this one.
-    pub fn finish(mut self, redirected_from: Option<&TargetUrl>) -> ReachReport {
-        if let Some(from) = redirected_from {
-            let text = format!("{from} redirects to {}", self.url);
-            self.steps.insert(0, Step::new(StepKind::Redirect, StepState::Ok, text));
-        }
-        if !self.steps.iter().any(|step| step.kind == StepKind::Dependency) {
-            let wiring = self.store.wiring();
-            let dependencies =
-                self.route.into_iter().flat_map(|r| wiring.dependencies_of(&r.service));
-            let faults = dependencies.filter_map(|dependency| dependency.fault.as_ref());
-            self.steps.extend(faults.filter(|fault| fault.stage() == FaultStage::Name).map(
-                |fault| Step {
-                    kind: StepKind::Dependency,
-                    state: StepState::Warning,
-                    ..Step::from_fault(fault)
-                },
-            ));
-        }
-        let is_explained = self.has_failed();
-        // A request to another port or service says little about the URL.
-        let is_detour = self.steps.iter().any(|step| {
-            step.state == StepState::NotTested
-                && (step.kind == StepKind::Entry
-                    || step.kind == StepKind::Router && self.route.is_some())
-        });
-        let mut verdict = if is_explained { Verdict::No } else { Verdict::NotFullyTested };
-        if let (Some(exchange), Some(destination)) = (self.exchange.take(), self.destination) {
-            let mut request = self.request_step(&exchange, destination);
-            self.steps.extend(exchange.certificate_error.map(|error| Step {
-                fix: "Browsers will show a warning.".into(),
-                ..Step::new(StepKind::Certificate, StepState::Warning, error)
-            }));
-            match (request.state, is_explained) {
-                (StepState::Ok, false) if !is_detour => verdict = Verdict::Yes,
-                (StepState::Ok, true) if !self.may_succeed_wrongly => {
-                    request.text += ", although a step has failed";
-                    request.fix =
-                        "Traefik may not have read the last change yet. Try again.".into();
-                    (request.state, verdict) = (StepState::NotTested, Verdict::NotFullyTested);
-                }
-                (StepState::NotTested, true) if exchange.result.is_ok() => {
-                    (request.state, request.fix) = (StepState::Failed, String::new());
-                }
-                (StepState::Failed, true) => request.fix.clear(),
-                (StepState::Failed, false) => verdict = Verdict::No,
-                _ => {}
-            }
-            self.steps.push(request);
-        }
-        ReachReport { verdict, steps: self.steps }
-    }
-
-    fn request_step(
-        &self,
-        exchange: &Exchange,
-        Destination { node, port }: Destination<'_>,
-    ) -> Step {
-        let (kind, place) = (StepKind::Request, format!("{}:{port}", node.hostname));
-        let front = self.front.map_or("the server", |service| &service.name);
-        let backend = self.backend().map_or(front, |service| &service.name);
-        let status = match &exchange.result {
-            Ok(status) => *status,
-            Err(RequestError::NotSent(reason)) => {
-                return Step::new(kind, StepState::NotTested, reason);
-            }
-            Err(error) => {
-                let text = match error {
-                    RequestError::Refused => format!("{place} refused the connection"),
-                    RequestError::Protocol(reason) => {
-                        format!("{place} sent no valid response ({reason})")
-                    }
-                    _ => format!("{place} accepted the connection, but did not respond"),
-                };
-                let fix = format!("See the logs of {backend}, and run skep network check --probe.");
-                return Step::failed(kind, text, fix);
-            }
-        };
-        let text = format!("GET {} through {place} returned {status}", self.url);
-        match status {
-            502 | 504 => Step::failed(kind, text, format!("Check the scheme that {front} uses for {backend}, and their logs.")),
-            500.. => Step::failed(kind, text, format!("See the logs of {backend}.")),
-            _ if status >= 400 || status >= 300 && (self.has_middlewares || self.route.is_none()) => Step {
-                fix: "The proxy or a middleware may have sent that response. Try a path that returns 200.".into(),
-                ..Step::new(kind, StepState::NotTested, text)
-            },
-            _ => Step::new(kind, StepState::Ok, text),
-        }
     }
 }

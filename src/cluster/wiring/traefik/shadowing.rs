@@ -1,0 +1,78 @@
+//! Finds routers that are valid, but whose requests go to another router.
+
+use hashbrown::{HashMap, HashSet};
+
+use super::{Protocol, Router, backend::Backend};
+use crate::cluster::wiring::{Effect, FaultKind, Route};
+
+/// Adds the faults to `routes`, each of which comes with the service that defines its router.
+pub(super) fn add_faults(routes: &mut [(&Backend<'_>, Route)]) {
+    for (index, kind, effect) in find(routes) {
+        let (backend, route) = &mut routes[index];
+        route.faults.push(backend.fault(kind, effect));
+    }
+}
+
+/// Returns the faults, each with the index of its route.
+fn find(routes: &[(&Backend<'_>, Route)]) -> Vec<(usize, FaultKind, Effect)> {
+    let mut by_rule: HashMap<_, Vec<(usize, &Router)>> = HashMap::new();
+    let (mut redirected, mut served) = (Vec::new(), HashSet::new());
+    for (index, (backend, route)) in routes.iter().enumerate() {
+        let is_active = backend.is_certain
+            && backend.is_loaded()
+            && route.faults.iter().all(|fault| fault.effect != Effect::Down);
+        let router = route.router().filter(|r| r.proxy.is_some() && !r.hosts().is_empty());
+        let Some(router) = router else { continue };
+        if is_active && is_only_redirected(backend, router) {
+            redirected.push((index, router));
+            continue;
+        }
+        served.extend(router.hosts());
+        // Several services often define the same redirect to HTTPS.
+        if is_active && (router.has_tls || !router.has_middlewares) {
+            let key =
+                (&router.proxy, router.protocol, &router.rule, router.priority, router.has_tls);
+            by_rule.entry(key).or_default().push((index, router));
+        }
+    }
+    let mut faults = Vec::new();
+    for (index, router) in redirected {
+        if router.hosts().iter().all(|host| !served.contains(host)) {
+            faults.push((index, FaultKind::NoHttps { router: router.name.clone() }, Effect::Down));
+        }
+    }
+    for group in by_rule.values().filter(|group| group.len() > 1) {
+        for &(index, router) in group {
+            let is_rival = |(other_index, other): &&(usize, &Router)| {
+                let (own, theirs) = (&router.entry_points, &other.entry_points);
+                other.name != router.name
+                    && routes[*other_index].1.service != routes[index].1.service
+                    && (own == theirs || own.iter().any(|name| theirs.contains(name)))
+            };
+            if let Some((other, _)) = group.iter().find(is_rival) {
+                let other = routes[*other].0.service.name.to_string();
+                faults.push((index, FaultKind::SameRule { other }, Effect::Degraded));
+            }
+        }
+    }
+    faults
+}
+
+/// Returns true if a router without TLS uses only entry points that redirect to HTTPS, and their
+/// targets. An explicit priority can put a router ahead of the redirect.
+fn is_only_redirected(backend: &Backend<'_>, router: &Router) -> bool {
+    let proxy =
+        backend.proxies.iter().find(|(service, _)| router.proxy.as_ref() == Some(&service.id));
+    let has_default_priority = router.priority == router.rule.len() as i64;
+    let proxy = proxy
+        .filter(|_| router.protocol == Protocol::Http && !router.has_tls && has_default_priority);
+    proxy.and_then(|(_, proxy)| proxy.entry_points()).is_some_and(|all| {
+        let is_target =
+            |name: &str| all.iter().any(|entry| entry.https_redirect.as_deref() == Some(name));
+        let mut used = all.iter().filter(|entry| router.uses(entry));
+        used.clone().any(|entry| entry.https_redirect.is_some())
+            && used.all(|entry| {
+                entry.https_redirect.is_some() || is_target(&entry.name) && !entry.has_tls
+            })
+    })
+}

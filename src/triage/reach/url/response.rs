@@ -1,0 +1,223 @@
+//! Interprets the response to a request, and looks for the cause of an error.
+
+use super::{Destination, UrlTrace};
+use crate::{
+    cluster::{FaultStage, ProbeOutput, Service},
+    triage::reach::{ConnectionTest, ReachReport, Step, StepKind, StepState, TargetUrl, Verdict},
+};
+
+/// The length of the body with which Traefik responds if no router matches.
+const NOT_FOUND_LENGTH: u64 = "404 page not found\n".len() as u64;
+
+/// The result of one GET request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Exchange {
+    pub result: Result<Response, RequestError>,
+    /// The reason that a browser would reject the server's certificate.
+    pub certificate_error: Option<String>,
+}
+
+/// The head of a response.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Response {
+    pub status: u16,
+    /// The target of a redirect.
+    pub location: Option<String>,
+    pub content_length: Option<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RequestError {
+    /// skep could not send the request, for a reason that says nothing about the site.
+    NotSent(String),
+    Refused,
+    /// The connection was accepted, but no response arrived in time.
+    TimedOut,
+    /// The server closed the connection or doesn't speak the protocol.
+    Protocol(String),
+}
+
+impl<'s> UrlTrace<'s> {
+    pub fn add_exchange(&mut self, exchange: Exchange) {
+        self.exchange = Some(exchange);
+    }
+
+    fn response(&self) -> Option<&Response> {
+        self.exchange.as_ref()?.result.as_ref().ok()
+    }
+
+    fn status(&self) -> Option<u16> {
+        self.response().map(|response| response.status)
+    }
+
+    /// Returns true if the response looks like Traefik's own 404. A Go server's is the same.
+    fn may_be_unrouted(&self) -> bool {
+        self.front.is_some_and(|front| front.wiring.proxy.is_some())
+            && self
+                .response()
+                .is_some_and(|r| r.status == 404 && r.content_length == Some(NOT_FOUND_LENGTH))
+    }
+
+    /// Adds the suspects that fit the response, unless another step already explains it.
+    fn confirm_suspects(&mut self) {
+        let mut suspects = std::mem::take(&mut self.suspects);
+        suspects.retain(|suspect| match suspect.kind {
+            _ if self.has_failed() => false,
+            StepKind::Network => self.is_gateway_error(),
+            _ => self.may_be_unrouted(),
+        });
+        self.steps.append(&mut suspects);
+    }
+
+    fn has_timed_out(&self) -> bool {
+        self.exchange.as_ref().is_some_and(|e| e.result == Err(RequestError::TimedOut))
+    }
+
+    /// Returns true if the response suggests that the proxy could not connect to a task.
+    fn is_gateway_error(&self) -> bool {
+        matches!(self.status(), Some(502 | 504)) || self.has_timed_out()
+    }
+
+    /// Returns a connection from the proxy to the tasks, if that may explain the response.
+    pub fn connection_test(&self) -> Option<ConnectionTest<'s>> {
+        let route = self.route.filter(|_| self.is_gateway_error() && !self.has_failed())?;
+        let port = u16::try_from(route.router().and(route.tcp_port())?).ok();
+        let source = self.store.representative_task(self.front?)?;
+        let test = ConnectionTest::new(self.store, source, self.backend(), (String::new(), port));
+        Some(ConnectionTest { host: test.tasks.first()?.1.to_string(), ..test })
+    }
+
+    pub fn add_connection(
+        &mut self,
+        test: &ConnectionTest<'_>,
+        output: Result<ProbeOutput, String>,
+    ) {
+        self.steps.push(test.step(self.store, output));
+    }
+
+    /// Returns the backend with each host name of its spec that may explain the response. A name
+    /// without a domain that matches no service comes last, because its service may be gone.
+    pub fn suspect_dependencies(&self) -> Vec<(&'s Service, &'s str)> {
+        let is_error = self.status().is_some_and(|status| status >= 500) || self.has_timed_out();
+        let Some(client) = self.backend().filter(|_| is_error && !self.has_failed()) else {
+            return Vec::new();
+        };
+        let dependencies = self.store.wiring().dependencies_of(&client.id);
+        let mut hosts: Vec<&str> =
+            dependencies.map(|dependency| &*dependency.reference.host).collect();
+        for host in client.wiring.references.iter().map(|reference| &*reference.host) {
+            if !host.contains('.') && !client.has_name(host) && !hosts.contains(&host) {
+                hosts.push(host);
+            }
+        }
+        hosts.into_iter().map(|host| (client, host)).collect()
+    }
+
+    /// Adds the result of tracing one of [`Self::suspect_dependencies`].
+    pub fn add_dependency(&mut self, report: &ReachReport) {
+        let step = report.decisive_step().cloned();
+        self.steps.extend(step.map(|step| Step { kind: StepKind::Dependency, ..step }));
+    }
+
+    /// Completes the trace. `redirected_from` is the URL that redirected to this one.
+    pub fn finish(mut self, redirected_from: Option<&TargetUrl>) -> ReachReport {
+        self.confirm_suspects();
+        if let Some(from) = redirected_from {
+            let text = format!("{from} redirects to {}", self.url);
+            self.steps.insert(0, Step::new(StepKind::Redirect, StepState::Ok, text));
+        }
+        if !self.steps.iter().any(|step| step.kind == StepKind::Dependency) {
+            let wiring = self.store.wiring();
+            let dependencies =
+                self.route.into_iter().flat_map(|r| wiring.dependencies_of(&r.service));
+            let faults = dependencies.filter_map(|dependency| dependency.fault.as_ref());
+            self.steps.extend(faults.filter(|fault| fault.stage() == FaultStage::Name).map(
+                |fault| Step {
+                    kind: StepKind::Dependency,
+                    state: StepState::Warning,
+                    ..Step::from_fault(fault)
+                },
+            ));
+        }
+        let is_explained = self.has_failed();
+        // A request to another port or service says little about the URL.
+        let is_detour = self.steps.iter().any(|step| {
+            step.state == StepState::NotTested
+                && (step.kind == StepKind::Entry
+                    || step.kind == StepKind::Router && self.route.is_some())
+        });
+        let mut verdict = if is_explained { Verdict::No } else { Verdict::NotFullyTested };
+        if let (Some(exchange), Some(destination)) = (self.exchange.clone(), self.destination) {
+            let mut request = self.request_step(&exchange, destination);
+            self.steps.extend(exchange.certificate_error.map(|error| Step {
+                fix: "Browsers will show a warning.".into(),
+                ..Step::new(StepKind::Certificate, StepState::Warning, error)
+            }));
+            match (request.state, is_explained) {
+                (StepState::Ok, false) if !is_detour => verdict = Verdict::Yes,
+                (StepState::Ok, true) if !self.may_succeed_wrongly => {
+                    request.text += ", although a step has failed";
+                    request.fix =
+                        "Traefik may not have read the last change yet. Try again.".into();
+                    (request.state, verdict) = (StepState::NotTested, Verdict::NotFullyTested);
+                }
+                (StepState::NotTested, true) if exchange.result.is_ok() => {
+                    (request.state, request.fix) = (StepState::Failed, String::new());
+                }
+                (StepState::Failed, true) => request.fix.clear(),
+                (StepState::Failed, false) => verdict = Verdict::No,
+                _ => {}
+            }
+            self.steps.push(request);
+        }
+        ReachReport { verdict, steps: self.steps }
+    }
+
+    fn request_step(
+        &self,
+        exchange: &Exchange,
+        Destination { node, port }: Destination<'_>,
+    ) -> Step {
+        let (kind, place) = (StepKind::Request, format!("{}:{port}", node.hostname));
+        let front = self.front.map_or("the server", |service| &service.name);
+        let backend = self.backend().map_or("the service behind it", |service| &service.name);
+        let status = match &exchange.result {
+            Ok(response) => response.status,
+            Err(RequestError::NotSent(reason)) => {
+                return Step::new(kind, StepState::NotTested, reason);
+            }
+            Err(error) => {
+                let text = match error {
+                    RequestError::Refused => format!("{place} refused the connection"),
+                    RequestError::Protocol(reason) => {
+                        format!("{place} sent no valid response ({reason})")
+                    }
+                    _ => format!("{place} accepted the connection, but did not respond"),
+                };
+                let fix = format!("See the logs of {backend}, and run skep network check --probe.");
+                return Step::failed(kind, text, fix);
+            }
+        };
+        let text = format!("GET {} through {place} returned {status}", self.url);
+        let not_tested = |fix: String| Step { fix, ..Step::new(kind, StepState::NotTested, &text) };
+        match status {
+            500.. if self.route.is_none() => {
+                Step::failed(kind, text, format!("See the logs of {front} and of {backend}."))
+            }
+            502 | 504 => {
+                let fix =
+                    format!("Check the scheme that {front} uses for {backend}, and their logs.");
+                Step::failed(kind, text, fix)
+            }
+            500.. => Step::failed(kind, text, format!("See the logs of {backend}.")),
+            _ if self.may_be_unrouted() => not_tested(format!(
+                "Traefik sends that response if it has no such router. See the logs of {front}."
+            )),
+            400.. => not_tested("The proxy or a middleware may have sent that response.".into()),
+            300.. if self.has_middlewares || self.route.is_none() => {
+                not_tested("A middleware may have sent that redirect.".into())
+            }
+            _ => Step::new(kind, StepState::Ok, text),
+        }
+    }
+}
