@@ -21,8 +21,7 @@ use crate::{
     connect::{ClusterSelection, Connector},
     logs::{Criteria, LineKind, LogLevel, SelectedLine, ansi},
     session::{
-        LogEvent, LogLine, LogQuery, LogSelection, RespondsToLists, TailLimit, read_logs,
-        select_manager,
+        LogEvent, LogLine, LogQuery, LogSelection, RespondsToLists, read_logs, select_manager,
     },
     text::{clean, filter::Filter, sanitize_json, sanitize_multiline},
 };
@@ -40,7 +39,7 @@ pub(super) fn parse_selection(args: &SelectArgs) -> Result<LogSelection> {
     }
     let criteria = Criteria {
         text,
-        matches_escapes: true,
+        is_raw: true,
         level: match args.level {
             None => LogLevel::None,
             Some(MinLevel::Warn) => LogLevel::Warning,
@@ -62,9 +61,9 @@ pub(super) fn parse_selection(args: &SelectArgs) -> Result<LogSelection> {
 pub(super) async fn run(choice: ClusterSelection, args: &LogsArgs) -> Result<u8> {
     let selection = parse_selection(&args.select)?;
     let tail = match &args.tail {
-        Some(tail) => parse_tail(tail)?.map_or(TailLimit::All, TailLimit::Explicit),
-        None if selection.since.or(selection.until).is_some() => TailLimit::All,
-        None => TailLimit::Default(DEFAULT_TAIL),
+        Some(tail) => parse_tail(tail)?,
+        None if selection.since.or(selection.until).is_some() => None,
+        None => Some(DEFAULT_TAIL),
     };
     let mut printer = LogPrinter {
         json: args.json,

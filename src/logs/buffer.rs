@@ -289,7 +289,9 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
 
     /// Returns the index of the first line at or after time `at`.
     pub fn first_index_since(&self, at: i64) -> usize {
-        self.lines.partition_point(|line| line.order < at)
+        // A continuation line is ordered by the time of its first line, which is earlier.
+        let index = self.lines.partition_point(|line| line.order < at);
+        index - self.lines.range(..index).rev().take_while(|line| line.at >= at).count()
     }
 
     /// Starts filtering all lines again, newest first. Call [`Buffer::filter_batch`] with the new filter
@@ -406,6 +408,7 @@ mod tests {
             [incoming(1, "boom"), incoming(3, "\tat x"), incoming(5, "\tat y")],
             any,
         );
+        assert_eq!(buffer.first_index_since(5), 2);
         buffer.extend(&"b", [incoming(2, "b")], any);
         assert_eq!(joined_text(&buffer), "boom,\tat x,\tat y,b");
         buffer.refilter();

@@ -1,9 +1,11 @@
 //! Shortens log lines for display: formats JSON and finds an application's own timestamp.
 
-use std::sync::LazyLock;
+use std::{borrow::Cow, sync::LazyLock};
 
 use regex::Regex;
 use serde_json::Value;
+
+use crate::text::filter::Filter;
 
 static LEADING_TIMESTAMP: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let date = r"[0-9]{4}[-/][0-9]{2}[-/][0-9]{2}[T ]|[A-Z][a-z]{2} [ 0-9][0-9] ";
@@ -28,13 +30,22 @@ const LEADING_KEYS: [&[&str]; 3] = [
 const HIDDEN_KEYS: [&str; 8] =
     ["time", "ts", "timestamp", "@timestamp", "t", "pid", "hostname", "v"];
 
+/// The size from which a line is shown as it is, because JSON is parsed again on every frame.
+const MAX_COMPACTED_BYTES: usize = 16 << 10;
+
+/// Returns true if a line passes `filter` as plain text, or in the form in which JSON is shown.
+pub fn passes_as_shown(filter: &Filter, plain: &str) -> bool {
+    let compacted = std::iter::once_with(|| compact(plain, &[])).flatten();
+    filter.passes(std::iter::once(Cow::from(plain)).chain(compacted.map(Cow::from)))
+}
+
 /// Formats a JSON object on one line: level, message, error, and then other fields as `key=value`.
 ///
 /// If `keys` is not empty, only those fields follow the message. Returns `None` if `line` is not a
-/// JSON object.
+/// JSON object of a moderate size.
 pub fn compact(line: &str, keys: &[String]) -> Option<String> {
     let trimmed = line.trim();
-    if !(trimmed.starts_with('{') && trimmed.ends_with('}')) {
+    if !(line.starts_with('{') && trimmed.ends_with('}')) || line.len() >= MAX_COMPACTED_BYTES {
         return None;
     }
     let Value::Object(fields) = serde_json::from_str(trimmed).ok()? else { return None };
@@ -110,6 +121,14 @@ mod tests {
         for line in ["at 14:03:12 x", "2026-11-21 is due", "14:03:12", "12:34:56:78:9a:bc up"] {
             assert_eq!(leading_timestamp_len(line), 0, "{line}");
         }
+    }
+
+    #[test]
+    fn json_matches_as_written_and_as_shown() {
+        let line = r#"{"level":"info","msg":"caf\u00e9 \"A\"","status":502}"#;
+        let passes = |filter: &str| passes_as_shown(&Filter::new(filter), line);
+        assert!(passes("status=502") && passes("café \"A\"") && passes("\"status\":502"));
+        assert!(!passes("status=200") && !passes("!status=502"));
     }
 
     #[test]

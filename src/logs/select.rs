@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::{LineKind, LineRole, LogLevel, RawLine, TraceTracker, ansi};
+use super::{LineKind, LineRole, LogLevel, RawLine, TraceTracker, ansi, passes_as_shown};
 use crate::text::filter::Filter;
 
 /// The maximum number of context lines on each side of a match.
@@ -15,8 +15,9 @@ const MAX_DISORDER: i64 = 1_000_000_000;
 pub struct Criteria {
     /// The pattern, which is matched against a line without its escape sequences.
     pub text: Filter,
-    /// Whether the pattern may also match the line with its escape sequences.
-    pub matches_escapes: bool,
+    /// Whether lines are printed as they were written. The pattern may then also match their escape
+    /// sequences. Otherwise it may also match JSON in the form in which the UI shows it.
+    pub is_raw: bool,
     /// The minimum level. A stack trace has the level of its first line.
     pub level: LogLevel,
     /// If set, only lines from this stream match.
@@ -167,9 +168,12 @@ impl Selector {
         }
         let raw = String::from_utf8_lossy(&line.text);
         let text = ansi::strip_escapes(&raw);
-        let passes = |text: &str| criteria.text.passes([text].into_iter());
-        let has_pattern =
-            passes(&text) || criteria.matches_escapes && raw.len() > text.len() && passes(&raw);
+        let has_pattern = if criteria.is_raw {
+            let escaped = (raw.len() > text.len()).then_some(&*raw);
+            criteria.text.passes(std::iter::once(&*text).chain(escaped))
+        } else {
+            passes_as_shown(&criteria.text, &text)
+        };
         if criteria.level == LogLevel::None {
             // A node may have dropped the neighboring lines, so judge each line by itself.
             let level = if has_pattern { LogLevel::detect(&text) } else { LogLevel::None };

@@ -48,7 +48,7 @@ pub use export::read_stack;
 pub use forward::{ForwardError, ForwardEvent, ForwardTraffic, start_forward};
 pub use logs::ends::read_log_tails;
 pub use logs::{
-    LogEvent, LogLine, LogQuery, LogSelection, ReadLogsError, TailLimit,
+    LogEvent, LogLine, LogQuery, LogSelection, ReadLogsError,
     access::LogAccess,
     follow::INITIAL_TAIL,
     read_logs,

@@ -40,8 +40,14 @@ impl Pattern {
     }
 }
 
+/// Returns true unless a regular expression has an uppercase letter. `\S` and the like don't count.
 fn ignores_case(pattern: &str) -> bool {
-    !pattern.chars().any(char::is_uppercase)
+    let mut is_escaped = false;
+    !pattern.chars().any(|c| {
+        let is_literal = !is_escaped;
+        is_escaped = is_literal && c == '\\';
+        is_literal && c.is_uppercase()
+    })
 }
 
 /// Splits a regular expression at each `.`. Returns `None` if it uses any other operator.
@@ -291,6 +297,7 @@ mod tests {
         assert!(passes("/[/", "anything"), "an incomplete regex should hide nothing");
         assert!(Filter::new("/[/").error().is_some());
         assert!(passes("é", "CAFÉ"));
+        assert!(passes(r"/error\S* on/", "ERROR: on") && !passes(r"/\\S/", r"\s"));
         assert!(passes("~spi", "shop_API") && !passes("~ips", "shop_api"));
         assert_eq!(Filter::new("api").match_ranges("an API, api"), [3..6, 8..11]);
         assert_eq!(Filter::new("/a.i").match_ranges("api a-i"), [0..3, 4..7]);

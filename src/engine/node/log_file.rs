@@ -52,18 +52,25 @@ pub struct RequiredText {
 
 impl RequiredText {
     /// Returns the longest usable part of `filter`, or `None` if the filter is not a literal.
-    pub fn of(filter: &Filter) -> Option<Self> {
+    ///
+    /// Unless `is_raw`, the filter may match formatted JSON, which shares only words with its entry.
+    pub fn of(filter: &Filter, is_raw: bool) -> Option<Self> {
         let (literals, ignores_case) = filter.required_literals()?;
+        let ignores_case = ignores_case || !is_raw;
         // The driver escapes some characters, and awk folds the case of ASCII letters only.
         let is_unusable = |c: char| {
             let has_case = !c.to_uppercase().eq([c]) || !c.to_lowercase().eq([c]);
-            c.is_control()
+            !(is_raw || c.is_ascii_alphanumeric() || "-_.".contains(c))
+                || c.is_control()
                 || "\"\\<>&\u{2028}\u{2029}\u{fffd}".contains(c)
                 || ignores_case && !c.is_ascii() && has_case
         };
         let parts = literals.iter().flat_map(|literal| literal.split(is_unusable));
         let longest = parts.max_by_key(|part| part.len()).filter(|part| !part.is_empty())?;
-        let text: String = longest.chars().take(MAX_TEXT_CHARS).collect();
+        let mut text: String = longest.chars().take(MAX_TEXT_CHARS).collect();
+        if ignores_case {
+            text.make_ascii_lowercase();
+        }
         let ignores_case = ignores_case && text.contains(|c: char| c.is_ascii_alphabetic());
         Some(Self { text, ignores_case })
     }
@@ -178,7 +185,7 @@ mod tests {
             std::fs::write(dir.path().join(format!("log{suffix}")), content).unwrap();
         }
         let (local, path) = (Connector::new(Endpoint::default_socket()), dir.path().join("log"));
-        let text = RequiredText::of(&Filter::new(filter)).unwrap();
+        let text = RequiredText::of(&Filter::new(filter), true).unwrap();
         let mut search = FileSearch::start(&local, path.to_str().unwrap(), &text, None).await?;
         let mut lines = Vec::new();
         while let Some(frames) = search.next().await? {
@@ -215,8 +222,14 @@ mod tests {
     }
 
     #[test]
+    fn required_text_of_formatted_json_is_one_word_in_any_case() {
+        let required = RequiredText::of(&Filter::new("WARNING user=bob"), false);
+        assert_eq!(required, Some(RequiredText { text: "warning".into(), ignores_case: true }));
+    }
+
+    #[test]
     fn required_text_avoids_characters_that_the_driver_escapes() {
-        let text = |filter: &str| RequiredText::of(&Filter::new(filter)).map(|t| t.text);
+        let text = |filter: &str| RequiredText::of(&Filter::new(filter), true).map(|t| t.text);
         assert_eq!(text("a=\"order 17\"").as_deref(), Some("order 17"));
         assert_eq!(text("café").as_deref(), Some("caf"));
         assert_eq!(text(r"/10\.0\.1.7/").as_deref(), Some("10.0.1"));

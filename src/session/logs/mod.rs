@@ -52,7 +52,8 @@ pub struct LogQuery {
     /// Names of services or stacks.
     pub services: Vec<String>,
     pub selection: LogSelection,
-    pub tail: TailLimit,
+    /// If set, only this many lines are read from the end of each task's log.
+    pub tail: Option<usize>,
     /// Whether to keep streaming new lines.
     pub follow: bool,
     /// If set, logs are searched by this route only.
@@ -80,16 +81,6 @@ impl LogSelection {
         }
         Ok(Criteria { since, until, ..self.criteria })
     }
-}
-
-/// How many lines are read from the end of each task's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TailLimit {
-    All,
-    /// A limit that the user chose.
-    Explicit(usize),
-    /// A limit that the user may be unaware of. A search reports the lines that it skips.
-    Default(usize),
 }
 
 /// A line and the task that wrote it.
@@ -152,18 +143,14 @@ pub async fn read_logs(
     let now = wall_clock().add_nanos(probe.skew);
     let criteria = query.selection.resolve(now)?;
     let since = criteria.since.map(Timestamp::from_nanos);
-    let tail = match query.tail {
-        TailLimit::All => None,
-        TailLimit::Explicit(lines) | TailLimit::Default(lines) => Some(lines),
-    };
+    let tail = query.tail;
     let searches_history = criteria.until.is_some() || tail.is_none() && criteria.filters_content();
     if !query.follow && (searches_history || query.route.is_some()) {
         let search = LogSearch { logs: Vec::new(), criteria, tail, route: query.route };
         return context.search(&access, search, &output).await;
     }
     let mut tails = Tails::starting_at(StartPosition { tail, since });
-    let mut reports_skipped =
-        matches!(query.tail, TailLimit::Default(_)) && criteria.filters_content();
+    let mut reports_skipped = tail.is_some_and(|lines| lines > 0) && criteria.filters_content();
     let mut older_checks = Jobs::new(access.endpoint());
     let mut pending_checks = 0;
     let mut silence = SilenceTracker::default();
@@ -215,7 +202,7 @@ pub async fn read_logs(
                 if has_older.unwrap_or(true) && std::mem::take(&mut reports_skipped) {
                     let lines = pluralize(tail.unwrap_or(0), "line", "lines");
                     pending.push(LogEvent::Warning(format!(
-                        "Only the last {lines} of each task were searched. Add --since or --tail all."
+                        "Only the last {lines} of each task were searched. --tail all searches the rest."
                     )));
                 }
             }
@@ -244,7 +231,7 @@ pub async fn read_logs(
                         read.entries += frames.iter().map(|frame| entry_count(frame.text.len())).sum::<usize>();
                         if reports_skipped && !was_full && Some(read.entries) >= tail {
                             pending_checks += 1;
-                            older_checks.spawn(has_older_lines(context.engine.clone(), task.clone(), read.oldest));
+                            older_checks.spawn(has_older_lines(context.engine.clone(), task.clone(), since, read.oldest));
                         }
                         let reached_limit = max_lines == Some(read.lines);
                         if query.follow {
@@ -317,10 +304,15 @@ struct TaskRead {
     entries: usize,
 }
 
-/// Returns false only if the task's log is known to have no line before `oldest`.
-async fn has_older_lines(manager: Engine, task: TaskId, oldest: Option<Timestamp>) -> bool {
+/// Returns false only if the task's log is known to have no line from `since` to before `oldest`.
+async fn has_older_lines(
+    manager: Engine,
+    task: TaskId,
+    since: Option<Timestamp>,
+    oldest: Option<Timestamp>,
+) -> bool {
     let first_line = async {
-        let request = LogRequest { follow: false, tail: None, since: None };
+        let request = LogRequest { follow: false, tail: None, since };
         let mut stream = manager.task_logs(&task, request).await.ok()?;
         loop {
             if let Some(frame) = stream.next().await.ok()??.first() {

@@ -258,7 +258,7 @@ impl Job {
         let request = LogRequest { follow: false, tail: None, since };
         let stream = match (route, &log.container) {
             (LogRoute::Files, Some((node, container))) => {
-                let text = RequiredText::of(&criteria.text)
+                let text = RequiredText::of(&criteria.text, criteria.is_raw)
                     .filter(|_| !criteria.needs_every_line() && tail.is_none())
                     .ok_or_else(|| node_error("files are searched only for plain text"))?;
                 self.access.engine(node).await?.search_log_files(container, &text, since).await?

@@ -284,9 +284,7 @@ fn collapsed_text<'l>(
     keys: &[String],
     columns: usize,
 ) -> Cow<'l, str> {
-    // JSON is parsed again on every frame, so only compact lines of a moderate size.
-    let json = line.text.starts_with('{') && line.text.len() < 16 << 10;
-    match json.then(|| compact(&line.text, keys)).flatten() {
+    match compact(&line.text, keys) {
         Some(short) => short.into(),
         None => ansi::strip_escapes(clip(&line.text, columns)),
     }

@@ -10,7 +10,7 @@ use ratatui::{Frame, layout::Rect};
 
 use crate::{
     cluster::{ServiceId, Subject, TaskId},
-    logs::{LineKind, LogLevel, ansi},
+    logs::{LineKind, LogLevel, ansi, passes_as_shown},
     session::{Command, Token},
     text::clean,
     ui::{
@@ -338,7 +338,7 @@ impl Logs {
         };
         let is_match = |line: &crate::logs::Line<_>| {
             line.kind != LineKind::Ruler
-                && pattern.passes([&*ansi::strip_escapes(&line.text)].into_iter())
+                && passes_as_shown(&pattern, &ansi::strip_escapes(&line.text))
         };
         if !log.find(forward, is_match) {
             let direction = if forward { "later" } else { "earlier" };

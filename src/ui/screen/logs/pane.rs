@@ -10,7 +10,7 @@ use std::{
 use super::search::{Excerpt, Matches};
 use crate::{
     cluster::{ContainerId, NodeId, ServiceId, Since, Store, Task, TaskId, Timestamp},
-    logs::{Buffer, Criteria, Line, LineKind, LogLevel, RawLine, ansi},
+    logs::{Buffer, Criteria, Line, LineKind, LogLevel, RawLine, ansi, passes_as_shown},
     session::{FollowedLog, JournalKind, LogFrame, LogSourceId, Token},
     text::{clean, sanitize_multiline},
     ui::{
@@ -190,7 +190,7 @@ impl LogFilter {
         self.stream.is_none_or(|s| s == line.kind)
             && line.severity >= self.severity
             && (self.text.is_empty()
-                || self.text.passes([&*ansi::strip_escapes(&line.text)].into_iter()))
+                || passes_as_shown(&self.text, &ansi::strip_escapes(&line.text)))
     }
 
     /// Returns true if the filter hides nothing.
