@@ -111,6 +111,8 @@ pub fn all_routes_find_the_same_lines(lab: &Lab) {
         code == 0 && text.contains("Only the last 1000 lines") && !text.contains("first"),
         "{text}"
     );
+    let (_, text) = logs(&["rotated", "--tail", "10", "--grep", "Needle"]);
+    assert!(text.contains("Only the last 10 lines"), "{text}");
 
     let mut tui = ssh.open(&["--config", &config, "-H", &host]);
     tui.select_service("zipped");

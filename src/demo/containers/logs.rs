@@ -64,7 +64,7 @@ fn log_script(image: &str) -> LogScript {
             ],
             exit_lines: &["LOG:  received fast shutdown request"],
         },
-        "proxy" => LogScript {
+        "proxy" | "traefik" => LogScript {
             interval: SECOND * 2,
             lines: &["10.0.0.7 - - \"GET / HTTP/2\" 200", "10.0.0.9 - - \"GET /api HTTP/2\" 200"],
             exit_lines: &["stopping"],

@@ -35,7 +35,7 @@ fn load_of(image: &str) -> Load {
         "shop/api" => (0.31, 0.55, 90e3, 4e3),
         "shop/worker" => (0.22, 0.48, 12e3, 30e3),
         "postgres" => (0.58, 0.66, 310e3, 1.8e6),
-        "edge/proxy" => (0.06, 0.30, 640e3, 2e3),
+        "edge/proxy" | "traefik" => (0.06, 0.30, 640e3, 2e3),
         _ => (0.015, 0.35, 3e3, 1e3),
     };
     Load { cores, memory, network, disk }

@@ -98,7 +98,8 @@ impl<'a> Backend<'a> {
         let is_enabled =
             |p: &Proxy| enable.or(has_invalid_labels.then_some(true)).or(p.exposes_by_default());
         let has_both_kinds_of_labels = !service.wiring.traefik_labels.is_empty();
-        let conditions: [(&dyn Fn(&Proxy) -> Option<bool>, _, _); 3] = [
+        type Condition<'a> = &'a dyn Fn(&Proxy) -> Option<bool>;
+        let conditions: [(Condition, _, _); 3] = [
             (
                 &Proxy::reads_services,
                 FaultKind::NoSwarmProvider { proxy: proxy.clone() },

@@ -162,7 +162,7 @@ impl<'a> RouterCheck<'_, 'a> {
     /// to, which is `own` if the router's own labels define it.
     fn references(&mut self, own: Option<Definition<'a>>) -> Option<Definition<'a>> {
         let (backend, object) = (self.backend, self.object);
-        self.check_conflict((backend, object));
+        let is_deleted = self.check_conflict((backend, object));
         for name in object.list("middlewares") {
             if let Some(middleware) = self.look_up(Kind::Middleware, name) {
                 self.check_conflict(middleware);
@@ -177,7 +177,7 @@ impl<'a> RouterCheck<'_, 'a> {
             _ => own?,
         };
         let (owner, service) = target;
-        if !self.check_conflict(target) {
+        if !self.check_conflict(target) && !is_deleted {
             // Services of one stack that also share the router are balanced on purpose, as in a
             // canary release.
             let mut routers = self.rivals((backend, object));
