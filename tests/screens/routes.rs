@@ -20,7 +20,7 @@ fn sites() -> Cluster {
     c = c.service("edge_traefik", 1).port(80);
     let flags = ["--providers.swarm.endpoint=tcp://socket:2375"];
     c.last().wiring =
-        ContainerWiring::read(&json!({ "Image": "traefik:v3.7", "Args": flags })).into();
+        ContainerWiring::read(json!({ "Image": "traefik:v3.7", "Args": flags })).into();
     for (stack, network) in [("shop", "id-of-back"), ("blog", "id-of-blog")] {
         c = c.service(&format!("{stack}_web"), 2);
         c.last().networks = vec![NetworkId::from(network)];
