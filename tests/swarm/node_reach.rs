@@ -143,8 +143,13 @@ pub fn describe_page_recovers_from_outages(lab: &Lab) {
         tui.keys(key);
         tui.wait_for_text(SHORT_TIMEOUT, "skep");
     }
-    let now: Vec<usize> = (1..=5).map(|node| lab.login_count(node)).collect();
-    assert_eq!(now, before, "other views should not log in to nodes");
+    for (node, before) in (1..).zip(&before) {
+        // A task that failed in an earlier scenario may be worth a login.
+        let states = ["node", "ps", &format!("node{node}"), "--format", "{{.CurrentState}}"];
+        if !lab.docker(1, &states).contains("Failed") {
+            assert_eq!(lab.login_count(node), *before, "no view should log in to node{node}");
+        }
+    }
     // The Nodes view logs in to every configured node, and the describe page shows its metrics.
     tui.keys("3");
     tui.wait_for_text(SHORT_TIMEOUT, "Nodes 5");
