@@ -525,3 +525,18 @@ fn reach_rejects_invalid_arguments_and_follows_only_its_own_https_redirect() {
         ["https://shop.example/a", "https://login.example/", "http://shop.example/a", "/a"];
     assert_eq!(targets.map(|to| url.https_redirect(to).is_some()), [true, false, false, false]);
 }
+
+/// Traefik breaks such a tie at random, so real requests can't test it.
+#[test]
+fn routers_with_the_same_rule_are_reported_unless_a_priority_decides() {
+    let web = |name, router: &str, priority| {
+        let [rule, rank] = ["rule", "priority"].map(|key| format!("http.routers.{router}.{key}"));
+        with_labels(site(name, &["proxy"], router), &[(&rule, "Host(`a`)"), (&rank, priority)])
+    };
+    let faults = |priority| {
+        let services = [traefik_3(), web("shop_web", "a", "1"), web("staging_web", "b", priority)];
+        route_faults(&swarm(&services).store())
+    };
+    assert_eq!(faults("1"), [("same-rule", Effect::Degraded); 2]);
+    assert_eq!(faults("2"), []);
+}

@@ -42,7 +42,6 @@ pub const MUTATIONS: &[Mutation] = &[
     ("another stack reuses the router", Proven("name-conflict"), |s| s.other = stack(json!({ "app": neighbor("shop") }))),
     ("another stack reuses the service", Proven("merged-service"), |s| s.other = stack(json!({ "app": with_service("shop") }))),
     ("another stack copies all labels", Proven("merged-service"), |s| s.other = stack(json!({ "app": same_host("shop") }))),
-    ("another stack copies the rule", Proven("same-rule"), |s| s.other = stack(json!({ "app": same_host("other") }))),
     ("redirect to a router without TLS", Proven("no-https"), |s| s.flag(REDIRECT)),
     ("Traefik on a worker", Proven("proxy-on-worker"), |s| s.traefik()["deploy"]["placement"]["constraints"][0] = json!("node.role==worker")),
     ("Traefik without the socket", Proven("proxy-without-socket"), |s| drop(s.traefik()["volumes"].as_array_mut().unwrap().remove(0))),
