@@ -16,8 +16,8 @@ pub use self::service::{ListArgs, NetworkCreateArgs, RolloutArgs, UpdateArgs};
 pub use self::transfer::{BackupArgs, ImageCommand, MoveArgs, RestoreArgs, VolumeCommand};
 use crate::{
     action::plan::PortMapping,
-    commands::help::{TOPICS, help_template},
     config::FailOn,
+    help::{TOPICS, help_template},
 };
 
 /// A terminal UI for live Docker Swarm operation.

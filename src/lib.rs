@@ -25,6 +25,7 @@
 //! | [`text`] | Sanitizing untrusted text, and formatting durations and sizes |
 //! | [`demo`] | A simulated Swarm that serves the Engine API |
 
+pub mod access;
 pub mod action;
 pub mod cli;
 pub mod cluster;
@@ -33,14 +34,18 @@ pub mod config;
 pub mod connect;
 pub mod demo;
 pub mod engine;
+pub mod forward;
 pub mod grant;
+pub mod help;
 mod https;
+pub mod job;
 pub mod logs;
 pub mod monitor;
 pub mod notify;
 pub mod recorder;
 pub mod session;
 pub mod state;
+pub mod terminal;
 pub mod text;
 pub mod triage;
 pub mod ui;

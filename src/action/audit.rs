@@ -5,11 +5,12 @@ use std::{io, path::PathBuf};
 use serde_json::{Value, json};
 
 use super::plan::{
-    PluginPlan, ShellPlan, StackObject, Step, SwarmChange, Target,
+    PluginPlan, ShellPlan, Step, SwarmChange, Target,
     cleanup::{Removal, StoredObject},
 };
-use crate::cluster::AuditResult;
 use crate::{
+    action::spec::StackObject,
+    cluster::AuditResult,
     state::{DISK, append_lines},
     text::sanitize_json,
 };

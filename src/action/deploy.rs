@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use super::{
     execute::{Executor, Outcome, StepEvent, find},
     follow::is_intact,
-    plan::{ApprovedStack, CreatedIds, CredentialHasher, ReadBack, StackObject, Step, Target},
+    plan::{ApprovedStack, CreatedIds, CredentialHasher, ReadBack, Step, Target},
 };
 use crate::{
+    action::spec::StackObject,
     cluster::StackDeploy,
     state::{DeployProgressFile, Record},
 };

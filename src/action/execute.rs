@@ -10,14 +10,14 @@ use super::{
     audit::Audit,
     follow::{contains_change, describe_difference, is_intact, is_only_write},
     plan::{
-        ApprovalError, ApprovedPlan, Document, ReadBack, Request, StackObject, Step, Target,
-        matches_write, name_of, written_spec,
+        ApprovalError, ApprovedPlan, Document, ReadBack, Request, Step, Target, matches_write,
+        name_of, written_spec,
     },
     port_retry::retry_while_port_in_use,
 };
-use crate::cluster::AuditResult;
 use crate::{
-    cluster::StackDeploy,
+    action::spec::StackObject,
+    cluster::{AuditResult, StackDeploy},
     engine::{Engine, EngineError},
     grant::{ClusterNo, WriteGrant},
     state::{DeployProgressFile, HistoryWriter, Record, SpecHistory},

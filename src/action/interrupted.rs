@@ -4,10 +4,12 @@ use serde_json::Value;
 
 use super::{
     execute::{Executor, find},
-    plan::{Document, ReadBack, StackObject, Target, mask_document, to_yaml},
+    plan::{Document, ReadBack, Target},
 };
-
-use crate::cluster::AuditResult;
+use crate::{
+    action::spec::{StackObject, mask_document, to_yaml},
+    cluster::AuditResult,
+};
 
 /// The current state doesn't prove that this write succeeded: a later one may have done the same.
 const ATTRIBUTION_CAVEAT: &str = "by this write or a later one";

@@ -5,10 +5,12 @@
 
 pub mod audit;
 pub mod cleanup;
+pub mod compose;
 mod deploy;
 pub mod execute;
 pub mod follow;
 mod interrupted;
 pub mod plan;
 mod port_retry;
+pub mod spec;
 pub mod swarm;

@@ -2,69 +2,49 @@
 //! a Swarm.
 
 mod apply;
-mod check;
-mod cluster_snapshot;
-mod completions;
-mod container_exits;
-mod content;
-mod contexts;
-mod demo_serve;
-mod df;
-mod doctor;
-mod error;
-mod exec;
+pub(crate) mod change;
+pub(crate) mod containers;
 mod grants;
-pub mod help;
-mod images;
-mod log_in;
-mod logs;
-mod maintenance;
+pub(crate) mod inspect;
 mod monitor;
-mod network;
-mod network_objects;
-mod node_logs;
-mod node_session;
-mod nodes;
-mod outage_causes;
-mod outdated;
-mod output;
-mod port_forward;
-mod prune;
-mod reach;
-mod read_swarms;
-mod report;
-mod routes;
-mod service;
-mod silence;
-mod snapshot;
+pub(crate) mod setup;
+pub(crate) mod shared;
 mod stack;
-mod table;
-mod target;
-mod task;
-mod top;
 mod tui;
-mod unread_input;
-mod volume;
 
 use std::{path::Path, time::Duration};
 
 use anyhow::{Context, Error, Result, anyhow};
 use clap::CommandFactory;
 
-use self::error::{USAGE, WithExitCode};
-use self::output::{install_panic_hook, log_to_file, print, print_error, print_notices};
 pub use self::{
     apply::plan_text,
-    check::{CheckError, Verdict, check},
-    cluster_snapshot::ClusterSnapshot,
-    completions::complete_names,
-    contexts::{ContextRow, contexts_text},
     grants::{cleanup_grant, shell_grant, write_grant},
-    nodes::{NodeRow, node_json, nodes_text},
-    output::print_usage,
-    snapshot::{snapshot_json, snapshot_text},
+    inspect::{
+        check::{CheckError, Verdict, check},
+        nodes::{NodeRow, node_json, nodes_text},
+        snapshot::{snapshot_json, snapshot_text},
+    },
+    setup::{
+        completions::complete_names,
+        contexts::{ContextRow, contexts_text},
+    },
+    shared::{cluster_snapshot::ClusterSnapshot, output::print_usage},
     stack::{drift_json, drift_text, stack_plan_json},
     tui::keymap,
+};
+use self::{
+    change::{content, maintenance, network_objects, prune, service, silence, volume},
+    containers::{exec, port_forward, task},
+    inspect::{
+        check, df, images, logs, network, node_logs, nodes, outdated, reach, report, routes,
+        snapshot, top,
+    },
+    setup::{completions, contexts, demo_serve, doctor},
+    shared::{
+        error::{USAGE, WithExitCode},
+        output::{install_panic_hook, log_to_file, print, print_error, print_notices},
+    },
 };
 pub use crate::action::plan::task::find_task;
 use crate::{
@@ -79,7 +59,7 @@ use crate::{
         ClusterSelection, ClusterTarget, CredentialStore, DockerDir, Endpoint, choose,
         unopened_clusters,
     },
-    demo,
+    demo, help,
     state::{self, History, Retention, SpecHistory},
     text::parse_ago,
 };

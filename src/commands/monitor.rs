@@ -4,22 +4,22 @@ use anyhow::{Context, Result, anyhow, bail};
 use futures_util::future::join_all;
 use tokio::net::TcpListener;
 
-use super::{
-    error::{FAILED, USAGE, WithExitCode},
-    output::{print, print_notices},
-    read_swarms::now,
-    tui::whoami,
-};
 use crate::{
     cli::MonitorArgs,
+    commands::shared::{
+        error::{FAILED, USAGE, WithExitCode},
+        output::{print, print_notices},
+        read_swarms::now,
+        user::whoami,
+    },
     config::ConfigFile,
     connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore},
     monitor::{Monitor, MonitorOptions, NamedTarget},
     notify::{Message, Notice, Policy, Target},
     session::{Budget, SessionConfig, Sessions},
     state::History,
+    terminal::ExitSignals,
     text::clean,
-    ui::ExitSignals,
 };
 
 pub(super) async fn run(

@@ -4,17 +4,18 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, Error, Result, anyhow, bail};
 
-use super::{
-    cleanup_grant, credential_store,
-    error::{FAILED, USAGE, WithExitCode},
-    exec::terminate_shells,
-    history,
-    log_in::{LOGIN_TIMEOUT, log_in},
-    output::print_notices,
-    shell_grant, write_grant,
-};
+use super::{cleanup_grant, credential_store, history, shell_grant, write_grant};
 use crate::{
     cli::Cli,
+    commands::shared::user::whoami,
+    commands::{
+        containers::exec::terminate_shells,
+        shared::{
+            error::{FAILED, USAGE, WithExitCode},
+            log_in::{LOGIN_TIMEOUT, log_in},
+            output::print_notices,
+        },
+    },
     config::{
         ColorDepth, ConfigFile, KeyConfig, TerminalColors, Themes, badge_style, default_path,
         state_dir, themes_dir,
@@ -23,6 +24,7 @@ use crate::{
     demo,
     grant::ClusterNo,
     session::{Budget, SessionConfig, Sessions},
+    terminal,
     ui::{
         self, App, Appearance, AvailableCluster, Customization, ExitReason, KeyOverride, Keymap,
         OpenCluster, StartupOptions, TerminalOptions, View,
@@ -145,7 +147,7 @@ pub(super) async fn run(
             "stdout is not a terminal. In scripts, use 'skep snapshot [--json]' or 'skep check'."
         );
     }
-    let ascii = cli.ascii || file.ascii || !ui::is_utf8(|name| std::env::var(name).ok());
+    let ascii = cli.ascii || file.ascii || !terminal::is_utf8(|name| std::env::var(name).ok());
     let mut endpoints = choice.clusters.iter().flat_map(|cluster| &cluster.endpoints);
     let is_local_only = endpoints.all(|endpoint| matches!(endpoint, Endpoint::Unix(_)));
     let mut notices = choice.notices;
@@ -235,10 +237,10 @@ pub(super) async fn run(
     let mut sessions = Sessions::start(sessions, deferred);
     // Query the terminal's background color while waiting for the engines. The terminal is in raw
     // mode during the query, so a signal must not exit skep until it completes or times out.
-    let mut signals = ui::ExitSignals::new()?;
+    let mut signals = terminal::ExitSignals::new()?;
     tokio::select! {
         code = signals.next() => return Ok(code),
-        waited = ui::foreground() => waited?,
+        waited = terminal::foreground() => waited?,
     }
     let mut dark =
         tokio::task::spawn_blocking(move || (depth > ColorDepth::Mono).then(ui::is_dark).flatten());
@@ -308,36 +310,4 @@ pub(super) async fn run(
 fn config_name(cli: &Cli) -> String {
     let path = cli.config.clone().or_else(default_path);
     path.map_or_else(|| "file".into(), |path| path.display().to_string())
-}
-
-/// Returns the name of the user running skep.
-pub(super) fn whoami() -> String {
-    let candidates = ["SUDO_USER", "USER", "LOGNAME"].iter().filter_map(|v| std::env::var(v).ok());
-    candidates.into_iter().find(|name| !name.is_empty()).unwrap_or_else(|| {
-        let passwd = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
-        user_name(rustix::process::getuid().as_raw(), &passwd)
-    })
-}
-
-/// Looks up `uid` in the contents of `/etc/passwd`. Returns `uid N` if there is no entry.
-fn user_name(uid: u32, passwd: &str) -> String {
-    let name_of = |line: &str| {
-        let fields: Vec<&str> = line.split(':').collect();
-        let matches_uid = fields.get(2)?.parse() == Ok(uid);
-        matches_uid.then(|| fields[0].to_owned())
-    };
-    passwd.lines().find_map(name_of).unwrap_or_else(|| format!("uid {uid}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn user_name_comes_from_passwd_or_falls_back_to_the_uid() {
-        let passwd = "root:x:0:0:root:/root:/bin/sh\nann:x:1000:1000::/home/ann:/bin/sh\n";
-        assert_eq!(user_name(0, passwd), "root");
-        assert_eq!(user_name(1000, passwd), "ann");
-        assert_eq!(user_name(7, passwd), "uid 7");
-    }
 }

@@ -3,8 +3,8 @@
 use std::{collections::HashMap, time::Duration};
 
 use crate::{
+    access::{NodeAccess, NodeAccessStatus},
     cluster::{NodeId, Store, Timestamp},
-    session::{NodeAccess, NodeAccessStatus},
     text::pluralize,
 };
 

@@ -14,7 +14,10 @@ use super::{
     variables::Variables,
 };
 use crate::{
-    action::plan::{Attachment, Conversion, Recording, StackWarning},
+    action::{
+        compose::{Attachment, Conversion},
+        plan::{Recording, StackWarning},
+    },
     engine::Engine,
     text::{clean, truncate_message},
 };

@@ -20,7 +20,7 @@ use super::{
     variables::Variables,
 };
 use crate::{
-    action::plan::ATTACHMENT_DIR_VARIABLE,
+    action::compose::ATTACHMENT_DIR_VARIABLE,
     text::{clean, format_duration_exact, shell_quote, truncate_message},
 };
 

@@ -33,9 +33,10 @@ use self::{
     variables::Variables,
 };
 use crate::{
-    action::plan::{
-        Recording, StackObject, StackWarning, compose_spec_keys, container_names,
-        ignored_key_warnings, unused_networks,
+    action::{
+        compose::compose_spec_keys,
+        plan::{Recording, StackWarning, container_names, ignored_key_warnings, unused_networks},
+        spec::StackObject,
     },
     engine::Engine,
 };

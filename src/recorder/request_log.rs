@@ -3,9 +3,12 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use crate::action::plan::{
-    Credentials, KnownObjects, RecordedWrite, Recording, StackObject, StackWarning, WriteTarget,
-    id_of, name_of,
+use crate::action::{
+    plan::{
+        Credentials, KnownObjects, RecordedWrite, Recording, StackWarning, WriteTarget, id_of,
+        name_of,
+    },
+    spec::StackObject,
 };
 
 /// The requests recorded during one deploy.

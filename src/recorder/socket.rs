@@ -25,7 +25,10 @@ use super::{
     request_log::RequestLog,
 };
 use crate::{
-    action::plan::{Credentials, Recording, StackObject},
+    action::{
+        plan::{Credentials, Recording},
+        spec::StackObject,
+    },
     connect::create_private_dir,
     engine::{Engine, EngineError, RelayedResponse},
     text::{clean, truncate_message},

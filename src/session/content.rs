@@ -9,9 +9,12 @@ use std::{
 use tokio::task::{JoinError, spawn_blocking};
 
 use crate::{
-    action::plan::{
-        Content, ContentAction, ContentError, ContentKind, ContentRequest, ContentSource,
-        KnownObjects, Recording, StackObject,
+    action::{
+        plan::{
+            Content, ContentAction, ContentError, ContentKind, ContentRequest, ContentSource,
+            KnownObjects, Recording,
+        },
+        spec::StackObject,
     },
     engine::{Engine, EngineError},
 };

@@ -11,8 +11,9 @@ use std::{
 
 use tokio::sync::watch;
 
-use super::{clock::wall_clock, outbox::EventSender, protocol::Event};
+use super::{outbox::EventSender, protocol::Event};
 use crate::{
+    access::clock::wall_clock,
     action::plan::{SpecHistorySource, detect_drift},
     cluster::{
         Delta, Drift, Service, ServiceId, SpecVersion, Stack, Store, Timestamp, UnfinishedDeploy,

@@ -6,13 +6,13 @@ use futures_util::{StreamExt, stream};
 use serde_json::Value;
 
 use super::{
-    jobs::catch_panic,
     outbox::EventSender,
     protocol::{Event, Token},
     stacks::RecordError,
 };
 use crate::{
-    action::plan::{StackObject, StackSource, name_of},
+    access::panics::catch_panic,
+    action::{compose::StackSource, plan::name_of, spec::StackObject},
     cluster::{STACK_LABEL, spec::select},
     engine::Engine,
 };

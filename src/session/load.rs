@@ -3,18 +3,15 @@
 use std::time::{Duration, Instant};
 
 use crate::{
+    access::{clock::wall_clock, panics::catch_panic},
     cluster::{Delta, ListId, ListScope, Node, NodeId, ServiceId, StatePart, Store, Timestamp},
     connect::Connector,
     engine::{Engine, EngineError, FILTERED_TASKS_TIMEOUT, Probe, ServiceReader},
-    session::{
-        clock::wall_clock,
-        jobs::catch_panic,
-        watch::{
-            lists::{add_to_sample, task_list_end_deltas},
-            objects::{ObjectLists, resolve_references},
-            references::References,
-            refusals::{catch_rejection, node_deltas, service_deltas, unavailable},
-        },
+    session::watch::{
+        lists::{add_to_sample, task_list_end_deltas},
+        objects::{ObjectLists, resolve_references},
+        references::References,
+        refusals::{catch_rejection, node_deltas, service_deltas, unavailable},
     },
 };
 

@@ -5,36 +5,29 @@
 //! tagged with the generation of the connection that it came from.
 
 mod actor;
-mod cleanup;
-mod clock;
 mod connection;
+pub(crate) mod container_exits;
+pub(crate) mod containers;
 mod content;
 mod drift;
-mod exit_feed;
 mod export;
-mod forward;
-mod jobs;
 mod load;
 mod logs;
 mod network;
-mod nodes;
 mod operations;
 mod outbox;
 mod plugins;
 mod probe;
 mod protocol;
 mod reach;
-mod registrar;
 mod registry;
 mod sampler;
 mod sessions;
-mod shell;
 mod stacks;
-mod tasks;
+pub(crate) mod swarm_claims;
 mod watch;
 
 pub use actor::SessionConfig;
-pub use cleanup::start_cleanup;
 pub use connection::{
     leaderless::leaderless,
     one_shot::{
@@ -45,7 +38,6 @@ pub use connection::{
 };
 pub use content::read_content;
 pub use export::read_stack;
-pub use forward::{ForwardError, ForwardEvent, ForwardTraffic, start_forward};
 pub use logs::ends::read_log_tails;
 pub use logs::{
     LogEvent, LogLine, LogQuery, LogSelection, ReadLogsError,
@@ -58,10 +50,6 @@ pub use network::{
     NetworkCheckError, ProbeResults, add_peer_lists, add_standalone_containers, check_networks,
     missing_lists, read_sockets, run_probes,
 };
-pub use nodes::facts::read_node_facts;
-pub use nodes::storage::{NodeReads, load_retained_images, read_disk_usage, read_images};
-pub use nodes::survey::survey_nodes;
-pub use nodes::{NodeAccess, NodeAccessError, NodeAccessStatus, NodeEngines};
 pub use plugins::{PluginOutcome, PluginProcess, PluginReport};
 pub use probe::{ProbeError, describe_endpoint};
 pub use protocol::{
@@ -72,15 +60,7 @@ pub use reach::Tracer;
 pub use registry::{read_image_facts, resolve_image};
 pub use sampler::SampleSources;
 pub use sessions::Sessions;
-pub use shell::{
-    OpenShells, ShellError, ShellHandle, ShellInput, ShellIo, ShellOutcome, ShellOutput,
-    ShellStarter, ShellWarning, ShellWarningKind,
-};
 pub use stacks::{StackRequest, with_sent_credentials};
-pub use tasks::{
-    OutputLine, TaskEvent, TaskHandle, TaskJob, TaskOutcome, TaskServices, archive,
-    inspect_archive, unpack,
-};
 pub use watch::budget::Budget;
 pub use watch::usage::{RequestStats, Usage};
 

@@ -12,20 +12,19 @@ use std::{
 
 use tokio::sync::{mpsc, watch};
 
-use crate::session::{
-    clock::wall_clock,
-    drift::SwarmSpecs,
-    jobs::catch_panic,
-    outbox::{EventSender, UiClosed},
-    protocol::{Event, RawKind, Token},
-};
 use crate::{
+    access::{clock::wall_clock, panics::catch_panic},
     action::{
         execute::{self, Executor, Outcome, StepEvent},
         plan::{self, ApprovedPlan, ApprovedStack, ReadBack, ServiceHistory, Step, Target},
     },
     cluster::{Delta, Service, ServiceId, Store},
     engine::Engine,
+    session::{
+        drift::SwarmSpecs,
+        outbox::{EventSender, UiClosed},
+        protocol::{Event, RawKind, Token},
+    },
     state::{History, SpecHistory},
 };
 

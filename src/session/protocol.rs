@@ -4,23 +4,19 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use serde_json::Value;
 
-use crate::session::{
-    forward::ForwardEvent,
-    logs::search::{LogSearch, SearchUpdate},
-    nodes::{NodeAccessError, NodeAccessStatus},
-    shell::{ShellError, ShellHandle, ShellIo},
-    stacks::StackRequest,
-    tasks::{TaskJob, TaskOutcome},
-    watch::usage::Usage,
-};
 use crate::{
+    access::{
+        nodes::{NodeAccessError, NodeAccessStatus},
+        shell::{ShellError, ShellHandle, ShellIo},
+    },
     action::{
+        compose::StackSource,
         execute::Outcome,
         follow::ResolvedOutcome,
         plan::{
             ApprovedForward, ApprovedPlan, ApprovedProbes, ApprovedShell, ApprovedStack,
             ApprovedSwarmChange, Document, ImageFacts, ImageQuery, PastDeploy, ReadBack, Recording,
-            ResolvedImage, ServiceHistory, StackSource, SwarmReport, Target,
+            ResolvedImage, ServiceHistory, SwarmReport, Target,
             cleanup::{ApprovedCleanup, RemovalReport, RetainedImages},
             task::ApprovedTaskPlan,
         },
@@ -34,7 +30,14 @@ use crate::{
     },
     connect::Transport,
     engine::{DecodedList, JournalKind, LogFrame},
+    forward::ForwardEvent,
     grant::ClusterNo,
+    job::{TaskJob, TaskOutcome},
+    session::{
+        logs::search::{LogSearch, SearchUpdate},
+        stacks::StackRequest,
+        watch::usage::Usage,
+    },
     state::DeployedFiles,
     triage::{
         SuppressedProblem,

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 
-use super::nodes::{NodeEngines, storage::read_images_in_use};
 use crate::{
+    access::nodes::{NodeEngines, storage::read_images_in_use},
     action::plan::{Credentials, ImageFacts, ImageQuery, ResolvedImage},
     cluster::{Manifest, RegistryError},
     connect::{CredentialError, CredentialStore, RegistryAuth, registry_of},

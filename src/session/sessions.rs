@@ -7,16 +7,18 @@ use std::{
 
 use tokio::sync::mpsc;
 
-use crate::action::plan::ApprovedPlugin;
-use crate::grant::ClusterNo;
-use crate::session::{
-    actor::{Actor, SessionConfig},
-    outbox::EventSender,
-    plugins::{PluginLauncher, PluginProcess},
-    probe::describe_endpoint,
-    protocol::{Command, ConnectionStatus, Event, Reachability, SessionEvent},
-    registrar::Registrar,
-    shell::{OpenShells, ShellWarning},
+use crate::{
+    access::shell::{OpenShells, ShellWarning},
+    action::plan::ApprovedPlugin,
+    grant::ClusterNo,
+    session::{
+        actor::{Actor, SessionConfig},
+        outbox::EventSender,
+        plugins::{PluginLauncher, PluginProcess},
+        probe::describe_endpoint,
+        protocol::{Command, ConnectionStatus, Event, Reachability, SessionEvent},
+        swarm_claims::SwarmClaims,
+    },
 };
 
 /// The command and event channels of all sessions.
@@ -26,7 +28,7 @@ pub struct Sessions {
     deferred: HashMap<ClusterNo, SessionConfig>,
     /// The sender that is cloned for each session.
     out: mpsc::Sender<SessionEvent>,
-    registrar: Registrar,
+    claims: SwarmClaims,
     shells: OpenShells,
     plugins: PluginLauncher,
     /// Number of sessions that were started with managers, as opposed to spares.
@@ -47,7 +49,7 @@ impl Sessions {
     pub fn start(configs: Vec<SessionConfig>, deferred: Vec<SessionConfig>) -> Self {
         // An event can carry hundreds of tasks, so a long queue would raise peak memory.
         let (out, events) = mpsc::channel(64);
-        let (registrar, requests) = Registrar::new();
+        let (claims, requests) = SwarmClaims::new();
         let (shells, shell_warnings) = OpenShells::new();
         let (commands, first_deferred) = (HashMap::new(), configs.len());
         let deferred = deferred.into_iter().enumerate();
@@ -57,7 +59,7 @@ impl Sessions {
             commands,
             deferred,
             out,
-            registrar,
+            claims,
             shells,
             plugins: PluginLauncher::default(),
             initial_count: 0,
@@ -75,7 +77,7 @@ impl Sessions {
             tokio::spawn(actor.run());
         }
         sessions.initial_count = sessions.commands.len() - spares.len();
-        tokio::spawn(Registrar::serve(requests, spares));
+        tokio::spawn(SwarmClaims::serve(requests, spares));
         sessions
     }
 
@@ -84,7 +86,7 @@ impl Sessions {
         self.commands.insert(cluster_no, sender);
         self.plugins.add_cluster(cluster_no, &config);
         let out = EventSender::new(cluster_no, self.out.clone());
-        Actor::new(config, out, inbox, self.registrar.clone(), self.shells.clone())
+        Actor::new(config, out, inbox, self.claims.clone(), self.shells.clone())
     }
 
     /// Stops the sessions. The cleanup of their shells continues in the background.

@@ -5,20 +5,20 @@ use std::path::PathBuf;
 use tokio::task::{JoinError, JoinSet};
 
 use crate::{
+    access::panics::catch_panic,
     action::{
         execute::find,
         plan::{
             ContentRequest, KnownObjects, OriginalPolicy, PastDeploy, Preview, ReadBack, Recording,
-            Rotation, SilenceRequest, StackObject, StackPlan, StackWarning, Step, Target,
-            WrittenObjects, id_of,
+            Rotation, SilenceRequest, StackPlan, StackWarning, Step, Target, WrittenObjects, id_of,
         },
+        spec::StackObject,
     },
     cluster::STACK_LABEL,
     engine::{Engine, EngineError},
     recorder::{CliError, DeployOptions, record},
     session::{
         content::{RecordContentError, record_content},
-        jobs::catch_panic,
         outbox::EventSender,
         protocol::{Event, Token},
     },

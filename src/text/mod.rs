@@ -4,6 +4,7 @@
 //! This module imports nothing from the rest of the crate, so every layer can use it.
 
 mod amount;
+mod bar;
 mod count;
 mod duration;
 pub mod filter;
@@ -12,6 +13,7 @@ mod shell;
 mod truncate;
 
 pub use amount::{format_bytes, format_bytes_exact, format_bytes_ratio, format_cpus};
+pub use bar::bar;
 pub use count::{name_list, pluralize};
 pub use duration::{
     format_age, format_duration, format_duration_exact, format_elapsed, parse_ago, parse_duration,

@@ -27,12 +27,8 @@ pub use input::{
 };
 pub use screen::{kinds::View, wall::WallSettings};
 pub use terminal::{
-    ascii::is_utf8,
     event_loop::{ExitReason, TerminalOptions, run},
     external_editor::{EditRequest, EditResult, EditorError, EditorText},
-    shell::{RawModeGuard, relay_io, shell_io_options},
-    signals::{ExitSignals, foreground},
-    task_relay::relay_task,
     tty::{is_dark, is_terminal},
     user_files,
 };

@@ -23,11 +23,12 @@ use std::{
 pub use self::connection::{Connection, ConnectionState};
 use self::{connection::ConnectionHistory, exit_requests::ExitRequests};
 use crate::{
+    access::NodeAccessStatus,
     cluster::{
         Delta, EngineEvent, EntryLevel, Leaderless, MAX_ELECTION_TIME, Machine, NodeId, Period,
         Store, Timestamp,
     },
-    session::{Command, ConnectionStatus, Event, Generation, NodeAccessStatus},
+    session::{Command, ConnectionStatus, Event, Generation},
     text::format_duration_exact,
     triage::{ActiveSilences, Problem, Quiet, RuleId, Severity, Thresholds, Triage, rank},
 };

@@ -5,7 +5,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use skep::commands::help::TOPICS;
+use skep::help::TOPICS;
 
 use crate::{host, serve, skep};
 

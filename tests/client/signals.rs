@@ -14,7 +14,8 @@ use skep::{
     demo::{Demo, Faults, Options},
     session::{Budget, SessionConfig, Sessions},
     state::{History, SpecHistory},
-    ui::{App, ExitSignals, OpenCluster, StartupOptions, TerminalOptions, run},
+    terminal::ExitSignals,
+    ui::{App, OpenCluster, StartupOptions, TerminalOptions, run},
 };
 
 use super::tui::{LONG_TIMEOUT, Tui};

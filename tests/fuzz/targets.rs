@@ -3,7 +3,7 @@
 use std::{fs, path::PathBuf};
 
 use skep::{
-    action::plan::{from_yaml, to_yaml},
+    action::spec::{from_yaml, to_yaml},
     cluster::Task,
     config::ConfigFile,
     connect::Endpoint,

@@ -2,12 +2,10 @@
 
 use serde_json::{Value, json};
 use skep::{
+    access::{NodeAccess, NodeAccessError, NodeAccessStatus},
     cluster::{ContainerId, NodeId, TaskState},
     engine::decode_containers,
-    session::{
-        Command, Event, FollowedLog, LogFrame, LogSourceId, NodeAccess, NodeAccessError,
-        NodeAccessStatus, Output, Token,
-    },
+    session::{Command, Event, FollowedLog, LogFrame, LogSourceId, Output, Token},
     ui::Effect,
 };
 

@@ -1,7 +1,7 @@
 //! The diffs that plans and describe pages show.
 
 use serde_json::{Value, json};
-use skep::action::plan::{Mark, diff_specs};
+use skep::action::spec::{Mark, diff_specs};
 
 fn diff(before: &Value, after: &Value) -> Vec<String> {
     let sign = |mark| match mark {

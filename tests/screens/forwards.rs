@@ -2,7 +2,8 @@
 
 use skep::{
     action::plan::{ForwardPlan, PortMapping},
-    session::{Command, Event, ForwardError, ForwardEvent, ForwardTraffic, Token},
+    forward::{ForwardError, ForwardEvent, ForwardTraffic},
+    session::{Command, Event, Token},
     ui::Effect,
 };
 

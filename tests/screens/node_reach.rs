@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use skep::{
+    access::{NodeAccess, NodeAccessStatus},
     cluster::{Disk, DiskScope, DiskUsage, Machine, NodeId},
     grant::ClusterNo,
-    session::{Command, Event, NodeAccess, NodeAccessStatus, StorageEvent, StorageRequest},
+    session::{Command, Event, StorageEvent, StorageRequest},
     ui::{Effect, OpenCluster},
 };
 

@@ -1,12 +1,10 @@
 //! Shells in task containers: the prompt, confirmation, terminal handover and status messages.
 
 use skep::{
+    access::{ShellError, ShellHandle, ShellOutcome, ShellWarning, ShellWarningKind},
     commands::{shell_grant, write_grant},
     grant::ClusterNo,
-    session::{
-        ConnectionStatus, Event, Generation, ShellError, ShellHandle, ShellOutcome, ShellWarning,
-        ShellWarningKind, Token,
-    },
+    session::{ConnectionStatus, Event, Generation, Token},
     ui::{Effect, Msg, OpenCluster, ShellExit},
 };
 use tokio::sync::{mpsc, watch};

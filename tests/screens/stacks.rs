@@ -4,9 +4,12 @@ use std::{sync::Arc, time::Duration};
 
 use serde_json::{Value, json};
 use skep::{
-    action::plan::{
-        Document, KnownObjects, PastDeploy, PastService, ReadBack, RecordedWrite, Recording,
-        SkipReason, StackObject, StackPlan, StackWarning, Target, WriteTarget,
+    action::{
+        plan::{
+            Document, KnownObjects, PastDeploy, PastService, ReadBack, RecordedWrite, Recording,
+            SkipReason, StackPlan, StackWarning, Target, WriteTarget,
+        },
+        spec::StackObject,
     },
     cluster::{Delta, FailureAction, StackDeploy, TaskState, UpdateConfig, UpdateState},
     commands::write_grant,

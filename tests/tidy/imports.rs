@@ -22,20 +22,28 @@ const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
     ("connect", &["config", "text"]),
     ("triage", &["cluster", "text"]),
     ("state", &["cluster", "triage", "text"]),
-    ("action/plan", &["cluster", "grant", "text"]),
+    ("help", &["text"]),
+    ("action/spec", &["cluster", "text"]),
+    // A conversion produces parts of a recording, and a stack plan reports what it can't convert.
+    ("action/compose", &["cluster", "action::spec", "action::plan", "text"]),
+    ("action/plan", &["cluster", "action::spec", "action::compose", "grant", "text"]),
     // The pure logic that tracks an applied plan. The UI uses it to show progress.
-    ("action/follow", &["cluster", "action::plan", "action::follow", "text"]),
+    ("action/follow", &["cluster", "action::spec", "action::plan", "text"]),
     ("action", &["cluster", "engine", "action", "grant", "state", "text"]),
     ("engine", &["connect", "cluster", "grant", "text"]),
-    ("recorder", &["action::plan", "connect", "engine", "text"]),
+    ("recorder", &["action::spec", "action::compose", "action::plan", "connect", "engine", "text"]),
+    ("access", &["engine", "connect", "cluster", "action", "grant", "state", "text"]),
+    ("job", &["access", "engine", "connect", "cluster", "action", "grant", "text"]),
+    ("forward", &["access", "engine", "connect", "cluster", "action", "text"]),
+    ("terminal", &["access", "job", "action::plan", "engine::Output", "session", "logs", "text"]),
     (
         "session",
         &[
             "engine", "connect", "cluster", "triage", "action", "logs", "grant", "state",
-            "recorder", "https", "text",
+            "recorder", "https", "access", "job", "forward", "text",
         ],
     ),
-    ("watcher", &["cluster", "triage", "session", "text"]),
+    ("watcher", &["cluster", "triage", "session", "access", "text"]),
     ("notify", &["cluster", "triage", "config", "logs", "session", "watcher", "https", "text"]),
     (
         "monitor",
@@ -46,8 +54,14 @@ const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
         &[
             "cluster",
             "triage",
+            "action::spec",
+            "action::compose",
             "action::plan",
             "action::follow",
+            "access",
+            "job",
+            "forward",
+            "terminal",
             "logs",
             "config",
             "grant",
@@ -59,7 +73,8 @@ const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// The only session types that the layers above it may import: those of the protocol.
+/// The only types of sessions and their I/O layers that the pure layers may import: those that
+/// commands and events carry.
 const SESSION_PROTOCOL_TYPES: &[&str] = &[
     "Command",
     "Event",
@@ -268,7 +283,7 @@ fn layers_import_only_allowed_modules() {
                 violations.push(format!("{name} imports {}", path.join("::")));
             }
             if matches!(*layer, "ui" | "watcher" | "notify" | "monitor")
-                && head == "session"
+                && matches!(head, "session" | "access" | "job" | "forward")
                 && !SESSION_PROTOCOL_TYPES.contains(&path[1].as_str())
             {
                 violations.push(format!(
@@ -282,6 +297,21 @@ fn layers_import_only_allowed_modules() {
     let unused: Vec<_> =
         ALLOWED_IMPORTS.iter().filter(|(layer, _)| !used.contains(layer)).collect();
     assert!(unused.is_empty(), "these rules match no file: {unused:?}");
+}
+
+#[test]
+fn only_the_tui_command_imports_the_ui_and_the_cli_imports_no_command() {
+    let src = root().join("src");
+    for (file, source) in &*SOURCES {
+        let name = file.strip_prefix(&src).unwrap().to_string_lossy();
+        let forbidden = match &*name {
+            "commands/tui.rs" => continue,
+            name if name.starts_with("commands") => "ui",
+            name if name.starts_with("cli") => "commands",
+            _ => continue,
+        };
+        assert!(source.paths.found.iter().all(|path| path[0] != forbidden), "{name}");
+    }
 }
 
 /// Every write requires a grant. Grants are created in a single module, which no layer may import.

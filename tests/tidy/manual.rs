@@ -9,12 +9,12 @@ use clap::{Arg, Command, CommandFactory};
 use pulldown_cmark::{Event, Options, Parser, Tag};
 use skep::{
     cli::Cli,
-    commands::help::TOPICS,
     config::{ColorDepth, EXAMPLE_CONFIG, TerminalColors, Themes},
     engine::{
         ALLOWED_CLEANUP_REQUESTS, ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_TRANSFER_REQUESTS,
         ALLOWED_WRITES,
     },
+    help::TOPICS,
     triage::{RULES, Role, Rule},
     ui::{
         Keymap,

@@ -9,8 +9,9 @@ use super::{
     unknown_outcome::{NOT_APPLIED_DETAIL, Resolution},
 };
 use crate::{
-    action::plan::{
-        Change, Document, NodeChange, ReadBack, StackObject, Step, Target, overrides_original,
+    action::{
+        plan::{Change, Document, NodeChange, ReadBack, Step, Target, overrides_original},
+        spec::StackObject,
     },
     cluster::{AuditResult, Service, ServiceId, Store, TaskId, Timestamp},
 };

@@ -19,9 +19,9 @@ use super::{
     unknown_outcome::{LATE_WRITE_WINDOW, NOT_APPLIED_DETAIL},
 };
 use crate::{
-    action::plan::{
-        ApprovedStack, Dependency, Document, Gate, Outcome, StackObject, Step, Target,
-        WrittenObjects,
+    action::{
+        plan::{ApprovedStack, Dependency, Document, Gate, Outcome, Step, Target, WrittenObjects},
+        spec::StackObject,
     },
     cluster::{AuditResult, Service, Store, TaskState, Timestamp, confirmed_crash_loop},
 };

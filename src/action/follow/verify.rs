@@ -6,7 +6,10 @@
 use serde_json::{Map, Value};
 
 use crate::{
-    action::plan::{StackObject, Step, Target, written_spec},
+    action::{
+        plan::{Step, Target, written_spec},
+        spec::StackObject,
+    },
     cluster::{changes, same_field, same_spec, spec::Field},
 };
 

@@ -3,8 +3,11 @@
 use serde_json::{Map, Value};
 
 use self::DocumentError::Missing;
-use super::{StackObject, Target, id_of, name_of};
-use crate::cluster::{CurrentSpec, NodeId, ServiceId, StackDeploy, StatePart, Store};
+use super::{Target, id_of, name_of};
+use crate::{
+    action::spec::StackObject,
+    cluster::{CurrentSpec, NodeId, ServiceId, StackDeploy, StatePart, Store},
+};
 
 /// A freshly read object with its complete spec.
 #[derive(Clone, Debug, PartialEq)]
@@ -197,11 +200,6 @@ fn not_an_object_error(path: &[&str], found: &Value) -> DocumentError {
         Value::Object(_) => "an object",
     };
     DocumentError::NotAnObject { field, found }
-}
-
-/// Returns the container image of a service spec.
-pub(super) fn image_of(spec: &Value) -> Option<&str> {
-    spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str()
 }
 
 /// Returns a message for each network, secret or config in `spec` that no longer exists.

@@ -3,10 +3,10 @@
 use serde_json::Value;
 
 use super::{
-    Change, DocumentError, OverlapCause, Plan, Recording, Risk, RolloutRole, StackObject,
-    StackPlan, StackWarning, document::set_field, name_of,
+    Change, DocumentError, OverlapCause, Plan, Recording, Risk, RolloutRole, StackPlan,
+    StackWarning, document::set_field, name_of,
 };
-use crate::cluster::spec::items;
+use crate::{action::spec::StackObject, cluster::spec::items};
 
 const CONSTRAINTS: [&str; 3] = ["TaskTemplate", "Placement", "Constraints"];
 

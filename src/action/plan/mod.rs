@@ -5,7 +5,6 @@
 
 pub mod cleanup;
 mod command;
-mod diff;
 mod document;
 mod editable;
 mod effects;
@@ -14,22 +13,18 @@ mod flags;
 mod form;
 mod forward;
 mod history;
-mod image;
 pub mod maintenance;
-mod mask;
 mod operation;
 mod outcome;
 mod outdated;
 mod plugin;
 mod preview;
 mod probe;
-mod rebase;
 mod references;
 mod refusal;
 mod resolve;
 mod resolved_image;
 mod rollout;
-mod schema;
 mod shell;
 mod shortage;
 mod stack;
@@ -38,12 +33,9 @@ mod tag_check;
 mod target;
 pub mod task;
 pub mod transfer;
-mod validate;
-mod volume_options;
 mod warning;
-mod yaml;
 
-pub use diff::{DiffLine, Mark, specs as diff_specs, texts as text_diff};
+use crate::action::spec::rebase::rebase;
 pub use document::{Document, DocumentError, ReadBack};
 pub use editable::{from_editable, locate_refusal, to_editable};
 pub(in crate::action) use effects::placement::explain_shortage;
@@ -56,8 +48,6 @@ pub use history::{
     PastDeploy, PastService, RollbackTarget, ServiceHistory, SpecHistorySource, detect_drift,
     past_deploys,
 };
-pub use image::{ImageError, registry_name, strip_stale_digest};
-pub use mask::{mask_document, mask_env, mask_for_editing, mask_text};
 pub use operation::MaintenanceWrite;
 pub use operation::{
     Change, LabelError, Names, NewNetwork, NodeChange, NodeChangeState, Profile, Request,
@@ -70,7 +60,6 @@ pub use probe::{
     ApprovedProbes, PlannedProbe, ProbeId, ProbePlan, TaskProbe, TooManyProbes,
     host_connection_command, host_listeners_command,
 };
-use rebase::rebase;
 pub use refusal::{NoPreviousSpec, Refusal, Skipped};
 pub use resolved_image::ResolvedImage;
 pub use rollout::policy::{has_canary_policy, is_canary, overrides_original, update_policy};
@@ -80,34 +69,29 @@ pub use shortage::Shortage;
 use stack::check_ports_available;
 pub(in crate::action) use stack::written_spec;
 pub use stack::{
-    ATTACHMENT_DIR_VARIABLE, Attachment, Condition, ConfigFile, ConfigStyle, Conversion,
-    Dependency, DependencyFailure, Export, Gate, Omission, Readiness, StackDiff, StackSource,
-    Stage, Unsupported, compose_spec_keys,
-};
-pub use stack::{
     ApprovedStack, Blocker, Content, ContentAction, ContentError, ContentKind, ContentRequest,
     ContentSource, CreatedIds, CredentialHasher, Credentials, DotEnv, ForeignNetwork, KnownObjects,
     RecordedWrite, Recording, Rotation, SilenceError, SilenceRequest, SkipReason, StackAction,
-    StackChange, StackObject, StackPlan, StackWarning, UnsetVariables, WriteTarget, WrittenObjects,
+    StackChange, StackPlan, StackWarning, UnsetVariables, WriteTarget, WrittenObjects,
     config_in_use, container_names, id_of, ignored_key_warnings, matches_write, name_of,
     unused_networks,
 };
+pub use stack::{Condition, Dependency, DependencyFailure, Gate, Readiness, Stage};
 pub use swarm::{ApprovedSwarmChange, SwarmChange, SwarmReport, TokenRotation};
 pub use tag_check::{
     CheckGap, ImageFacts, ImageQuery, ImageStatus, TagCheck, summarize_tag_checks,
 };
 pub use target::Target;
 use target::TargetNames;
-pub use validate::{Adjustment, ApiVersion, DroppedField, Rejection, TemplateError};
-pub use volume_options::{OptionChange, VolumeChange};
 pub use warning::{Impact, OnFailure, Risk, Severity, Warning, WarningKey};
-pub use yaml::{EditError, from_yaml, to_yaml};
 
 use std::{cmp::Reverse, collections::HashSet};
 
 use serde_json::Value;
 
 use crate::{
+    action::spec::diff,
+    action::spec::{Adjustment, DiffLine, StackObject, VolumeChange},
     cluster::{EvictionImpact, NodeQuery, Service, Store, same_spec},
     grant::{ClusterNo, Grant, WriteGrant},
 };
@@ -140,6 +124,12 @@ pub struct Step {
 }
 
 impl Step {
+    /// Returns the diff for the audit file. A deploy records none for the objects that it creates or
+    /// removes.
+    pub(in crate::action) fn audit_diff(&self) -> Vec<String> {
+        if self.diff.is_empty() { Vec::new() } else { diff::audit_lines(&self.before, &self.after) }
+    }
+
     /// Returns a step that is never sent. It lets a plan wait for a service that needs no write.
     pub fn unchanged(document: &Document) -> Self {
         Self {

@@ -1,7 +1,10 @@
 //! Plans for running one of the user's plugins.
 
-use super::{ApprovalError, ConfirmMode, Confirmation, Preview, PreviewLine, mask::mask_command};
-use crate::grant::{ClusterNo, WriteGrant};
+use super::{ApprovalError, ConfirmMode, Confirmation, Preview, PreviewLine};
+use crate::{
+    action::spec::mask::mask_command,
+    grant::{ClusterNo, WriteGrant},
+};
 
 /// A local program to run, with all of its placeholders filled in.
 #[derive(Clone, Debug, PartialEq, Eq)]

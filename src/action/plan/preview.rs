@@ -1,8 +1,13 @@
 //! What the user reviews before a write. Every kind of plan produces a [`Preview`], and the popup
 //! and the command line show nothing else.
 
-use super::{ConfirmMode, DiffLine, Plan, Severity, StackAction, StackObject};
-use crate::{cluster::Store, grant::Grant, text::name_list};
+use super::{ConfirmMode, Plan, Severity, StackAction};
+use crate::{
+    action::spec::{DiffLine, StackObject},
+    cluster::Store,
+    grant::Grant,
+    text::name_list,
+};
 
 /// A plan as the user sees it. Its text may come from the cluster and is not sanitized.
 #[derive(Clone, Debug, PartialEq)]

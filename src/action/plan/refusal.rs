@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use super::{Adjustment, DocumentError, ImageError, Rejection, transfer::StaleUse};
+use super::{DocumentError, transfer::StaleUse};
+use crate::action::spec::{Adjustment, ImageError, Rejection};
 
 /// The reason why a change can't be planned for an object.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

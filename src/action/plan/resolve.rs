@@ -3,8 +3,8 @@
 //! Planning performs no I/O, so a plan that sets an image is built twice. The first plan names the
 //! image to resolve, and the second includes the result.
 
-use super::{Change, Plan, ResolvedImage, RolloutRole, Step, Target, document::image_of};
-use crate::cluster::Store;
+use super::{Change, Plan, ResolvedImage, RolloutRole, Step, Target};
+use crate::{action::spec::image::image_of, cluster::Store};
 
 impl Step {
     /// Returns the registry credentials to send, or `None` if the service keeps its stored ones.

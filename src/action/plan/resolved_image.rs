@@ -2,12 +2,11 @@
 
 use serde_json::{Map, Value};
 
-use super::{
-    Credentials, Refusal, Risk,
-    document::{image_of, set_field},
-    image::{registry_name, with_digest},
+use super::{Credentials, Refusal, Risk, document::set_field};
+use crate::{
+    action::spec::image::{image_of, registry_name, with_digest},
+    cluster::{Manifest, Platform, RegistryError},
 };
-use crate::cluster::{Manifest, Platform, RegistryError};
 
 const IMAGE_PATH: [&str; 3] = ["TaskTemplate", "ContainerSpec", "Image"];
 const PLATFORMS_PATH: [&str; 3] = ["TaskTemplate", "Placement", "Platforms"];

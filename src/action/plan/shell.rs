@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use super::{
-    ApprovalError, ConfirmMode, Confirmation, Preview, PreviewLine, Severity, mask::mask_command,
-};
+use super::{ApprovalError, ConfirmMode, Confirmation, Preview, PreviewLine, Severity};
 use crate::{
+    action::spec::mask::mask_command,
     cluster::{NodeId, ServiceId, Store, Task, TaskId, TaskState},
     grant::{ClusterNo, ShellGrant},
 };

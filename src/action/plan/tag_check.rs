@@ -9,12 +9,9 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    Change,
-    command::quote_arg,
-    image::{tagged_name, with_digest},
-};
+use super::{Change, command::quote_arg};
 use crate::{
+    action::spec::image::{tagged_name, with_digest},
     cluster::{
         ImageInUse, Manifest, NodeId, NodeListings, RegistryError, Service, ServiceId, Store,
         StoredImage, Task, reference_key,

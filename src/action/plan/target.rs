@@ -1,7 +1,10 @@
 //! The object that a plan changes, and the names used to refer to it.
 
-use super::{Document, StackObject};
-use crate::cluster::{NodeId, ServiceId, Store, Subject};
+use super::Document;
+use crate::{
+    action::spec::StackObject,
+    cluster::{NodeId, ServiceId, Store, Subject},
+};
 
 /// An object that a plan can create, change or remove.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -9,7 +9,7 @@ use super::{NOT_APPLIED, plan_text};
 use crate::{
     action::plan::{ApprovalError, ConfirmMode, Confirmation, Preview, Severity},
     cli::ConfirmArgs,
-    commands::{
+    commands::shared::{
         error::{FAILED, WithExitCode},
         output::print_wrapped,
     },

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use super::{NOT_APPLIED, look_up, read_documents};
 use crate::{
     action::plan::{CanaryError, Change, Document, Plan, Target},
-    commands::{output::print_notices, read_swarms::LoadedCluster},
+    commands::shared::{output::print_notices, read_swarms::LoadedCluster},
     connect::{ClusterTarget, CredentialStore},
     grant::ClusterNo,
     session::resolve_image,

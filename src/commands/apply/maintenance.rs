@@ -17,7 +17,7 @@ use crate::{
         },
     },
     cluster::{NodeId, Store},
-    commands::{output::print_notices, read_swarms::LoadedCluster},
+    commands::shared::{output::print_notices, read_swarms::LoadedCluster},
     session::{Command, ConnectionStatus, Event, Token},
     text::{format_duration_exact, shell_quote},
 };

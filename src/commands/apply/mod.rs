@@ -17,16 +17,9 @@ pub(super) use self::{
     maintenance::recovery_hint,
     runner::{ApplyOutcome, Runner, WaitOptions},
 };
-use super::{
-    container_exits::read_container_exits,
-    error::{READ_ONLY, USAGE, WithExitCode},
-    output::print_notices,
-    read_swarms::{LoadedCluster, first_manager, load_cluster, now, single_cluster},
-    target,
-    tui::whoami,
-    write_grant,
-};
+use super::write_grant;
 use crate::{
+    access::{NodeEngines, read_node_facts},
     action::{
         execute::read,
         plan::{
@@ -36,16 +29,22 @@ use crate::{
     },
     cli::{ApplyArgs, ConfirmArgs},
     cluster::{Delta, NodeId, NodeQuery, Store},
+    commands::shared::{
+        container_exits::read_container_exits,
+        error::{READ_ONLY, USAGE, WithExitCode},
+        output::print_notices,
+        read_swarms::{LoadedCluster, first_manager, load_cluster, now, single_cluster},
+        target,
+        user::whoami,
+    },
     connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore},
     engine::Engine,
     grant::{ClusterNo, Grant, WriteGrant},
-    session::{
-        Budget, Command, NodeEngines, SessionConfig, read_log_tails, read_node_facts, read_sockets,
-    },
+    session::{Budget, Command, SessionConfig, read_log_tails, read_sockets},
     state::History,
+    terminal::ExitSignals,
     text::parse_ago,
     triage::HealthFailure,
-    ui::ExitSignals,
 };
 
 /// The start of the error message for a plan that is not applied.

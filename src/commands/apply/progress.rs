@@ -10,7 +10,7 @@ use crate::{
         follow::{ActionTracker, Phase, PlanEvent, PlanStatus, PlanTracker, Rollout, StopCause},
         plan::Dependency,
     },
-    commands::output::{print, print_error, print_notices},
+    commands::shared::output::{print, print_error, print_notices},
     text::{clean, format_elapsed},
 };
 

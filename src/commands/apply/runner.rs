@@ -12,11 +12,11 @@ use crate::{
         plan::{Dependency, Step},
     },
     cluster::{Delta, ServiceId, Store, Task, TaskState, Timestamp},
-    commands::{error::FAILED, output::print_notices, read_swarms::now},
+    commands::shared::{error::FAILED, output::print_notices, read_swarms::now},
     grant::ClusterNo,
     session::{Command, ConnectionStatus, Event, SessionConfig, SessionEvent, Sessions},
+    terminal::ExitSignals,
     text::format_duration_exact,
-    ui::ExitSignals,
 };
 
 /// The interval between checks of the tracked services while no event arrives.

@@ -1,7 +1,10 @@
 //! Formats the preview of any plan as human-readable text.
 
 use crate::{
-    action::plan::{DiffLine, Mark, Preview, PreviewLine, Severity},
+    action::{
+        plan::{Preview, PreviewLine, Severity},
+        spec::{DiffLine, Mark},
+    },
     text::clean,
 };
 

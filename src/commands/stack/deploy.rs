@@ -11,9 +11,11 @@ use crate::{
     cluster::{StackDeploy, Timestamp},
     commands::{
         apply::{ApplyOutcome, Decision, PlanApplier, Runner, WaitOptions},
-        error::{USAGE, WithExitCode},
-        output::{print_error, print_notices},
-        tui::whoami,
+        shared::{
+            error::{USAGE, WithExitCode},
+            output::{print_error, print_notices},
+            user::whoami,
+        },
     },
     config::FailOn,
     connect::ClusterTarget,

@@ -14,10 +14,12 @@ use crate::{
         UnfinishedDeploy,
     },
     commands::{
-        error::FAILED,
-        output::{print, print_notices},
-        snapshot::time_json,
-        table::json_text,
+        inspect::snapshot::time_json,
+        shared::{
+            error::FAILED,
+            output::{print, print_notices},
+            table::json_text,
+        },
     },
     connect::ClusterTarget,
     state::{DISK, SpecHistory},

@@ -9,8 +9,11 @@ use std::{
 use anyhow::{Context, Error, Result, bail};
 
 use crate::{
-    action::plan::{ConfigStyle, Export, Rotation, StackPlan},
-    commands::{
+    action::{
+        compose::{ConfigStyle, Export},
+        plan::{Rotation, StackPlan},
+    },
+    commands::shared::{
         output::{print, print_notices, write_new_file},
         read_swarms::{LoadedCluster, load_cluster},
     },
@@ -19,7 +22,7 @@ use crate::{
     grant::ClusterNo,
     recorder::DeployOptions,
     session::{StackRequest, read_stack},
-    ui::ExitSignals,
+    terminal::ExitSignals,
 };
 
 const COMPOSE_FILE: &str = "compose.yml";

@@ -19,24 +19,24 @@ pub use self::{
 };
 use anyhow::{Error, Result, anyhow};
 
-use super::{
-    apply::{Reviewer, look_up, plan_text},
-    error::{FAILED, USAGE, WithExitCode},
-    output::{print, print_notices, print_wrapped},
-    read_swarms::{LoadedCluster, load_cluster, single_cluster},
-    table::json_text,
-};
+use super::apply::{Reviewer, look_up, plan_text};
 use crate::{
     action::plan::{Change, Recording, Rotation, StackPlan},
     cli::{ConfirmArgs, StackCommand, StackFiles},
     cluster::Delta,
+    commands::shared::{
+        error::{FAILED, USAGE, WithExitCode},
+        output::{print, print_notices, print_wrapped},
+        read_swarms::{LoadedCluster, load_cluster, single_cluster},
+        table::json_text,
+    },
     connect::{ClusterSelection, ClusterTarget},
     engine::Engine,
     grant::ClusterNo,
     recorder::DeployOptions,
     session::{StackRequest, with_sent_credentials},
     state::{History, SpecHistory},
-    ui::ExitSignals,
+    terminal::ExitSignals,
 };
 
 /// The exit code for "there are changes", as in `terraform plan -detailed-exitcode`.

@@ -6,15 +6,15 @@ use anyhow::{Error, Result};
 
 use crate::{
     cli::DockerListArgs,
-    commands::{
+    commands::shared::{
         output::{print, print_notices},
         read_swarms::first_manager,
     },
     connect::ClusterTarget,
     engine::Engine,
     recorder::query,
+    terminal::ExitSignals,
     text::clean,
-    ui::ExitSignals,
 };
 
 impl DockerListArgs {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Error, Result};
 
 use crate::{
-    commands::{
+    commands::shared::{
         output::{print, print_notices},
         read_swarms::first_manager,
     },

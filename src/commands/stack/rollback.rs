@@ -16,9 +16,11 @@ use crate::{
     },
     commands::{
         apply::ApplyOutcome,
-        error::FAILED,
-        output::{print_error, print_notices},
-        read_swarms::first_manager,
+        shared::{
+            error::FAILED,
+            output::{print_error, print_notices},
+            read_swarms::first_manager,
+        },
     },
     connect::ClusterTarget,
     engine::Engine,

@@ -2,20 +2,21 @@
 
 use super::{Actor, registry::unresolved};
 use crate::{
+    access::shell::{ShellError, ShellStarter},
     action::{audit::Audit, follow::ResolvedOutcome, plan::ReadBack},
     cluster::NodeId,
     engine::Engine,
+    forward::{ForwardError, ForwardEvent},
+    job::TaskOutcome,
     session::{
+        container_exits::fetch_container_exits,
+        containers,
         export::fetch_stacks,
-        forward::{ForwardError, ForwardEvent},
         logs::{ends, follow},
-        nodes::{container_exits::fetch_container_exits, containers},
         operations::{self, PlanRunner},
         outbox::UiClosed,
         protocol::{Command, Event},
-        shell::{ShellError, ShellStarter},
         stacks::list_dir,
-        tasks::TaskOutcome,
         watch::Watch,
     },
     state::Record,

@@ -4,13 +4,11 @@ use std::sync::Arc;
 
 use super::Actor;
 use crate::{
+    access::shell::ShellStarter,
     action::plan::{ApprovalError, ApprovedForward},
     cluster::NodeId,
-    session::{
-        forward::{ForwardEvent, start_forward},
-        protocol::{Event, Token},
-        shell::ShellStarter,
-    },
+    forward::{ForwardEvent, start_forward},
+    session::protocol::{Event, Token},
 };
 
 impl Actor {

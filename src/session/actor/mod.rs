@@ -2,8 +2,11 @@
 //! connection is lost, then fails over to another manager or retries after a backoff.
 
 mod commands;
+mod connection;
 mod forward;
+mod history;
 mod logs;
+mod managers;
 mod network;
 mod registry;
 mod storage;
@@ -22,36 +25,36 @@ use tokio::{
 };
 
 use crate::{
+    access::{
+        backoff::Backoff,
+        clock::wall_clock,
+        exit_feed::MAX_QUEUED_EXITS,
+        nodes::{NodeAccessStatus, NodeEngines},
+        shell::{OpenShells, ShellStarter},
+    },
     action::{audit::Audit, execute::Executor},
-    cluster::{Leaderless, NodeId, Period, ServiceId, Timestamp},
+    cluster::{Leaderless, NodeId, ServiceId},
     connect::{Connector, CredentialStore, NodeSettings, SshPrompts},
     engine::{Engine, EngineError, Probe, TaskExit},
     grant::{ClusterNo, ShellGrant, WriteGrant},
     session::{
-        clock::wall_clock,
         connection::{
-            backoff::Backoff,
-            failover::Failover,
             leaderless::leaderless,
             managers::{ConnectFailure, Managers},
-            race::{Race, RaceOutcome, Winner},
-            selector::{Manager, Rating},
+            race::Winner,
         },
+        containers::ContainerPoller,
         drift::DriftWatch,
-        exit_feed::{ExitFeed, MAX_QUEUED_EXITS},
-        jobs::catch_panic,
         logs::{access::LogAccess, follow::Tails, search::Searches},
-        nodes::{NodeAccessStatus, NodeEngines, containers::ContainerPoller},
         operations::PlanRunner,
         outbox::{EventSender, UiClosed},
         protocol::{Command, ConnectionStatus, Event, FollowedLog, Generation, Token},
-        registrar::{Join, Registrar},
         sampler::{SampleSources, Sampler},
-        shell::{OpenShells, ShellStarter},
         stacks::StackRecorder,
-        watch::{Watch, budget::Budget, failover_reason::FailoverReason},
+        swarm_claims::{Join, SwarmClaims},
+        watch::{budget::Budget, failover_reason::FailoverReason},
     },
-    state::{History, HistoryWriter, Record, SpecHistory},
+    state::{History, HistoryWriter},
 };
 
 /// Interval between attempts while the Swarm has no leader.
@@ -93,7 +96,7 @@ pub(super) struct Actor {
     config: SessionConfig,
     out: EventSender,
     inbox: mpsc::Receiver<Command>,
-    registrar: Registrar,
+    claims: SwarmClaims,
     join_sender: mpsc::Sender<Join>,
     joins: mpsc::Receiver<Join>,
     managers: Managers,
@@ -178,7 +181,7 @@ impl Actor {
         mut config: SessionConfig,
         out: EventSender,
         inbox: mpsc::Receiver<Command>,
-        registrar: Registrar,
+        claims: SwarmClaims,
         open_shells: OpenShells,
     ) -> Self {
         let (join_sender, joins) = mpsc::channel(8);
@@ -201,7 +204,7 @@ impl Actor {
             config,
             out,
             inbox,
-            registrar,
+            claims,
             join_sender,
             joins,
             swarm: None,
@@ -292,25 +295,6 @@ impl Actor {
         }
     }
 
-    /// Prepares a race among the managers. `failover_reason` is set if one of them is in use.
-    fn race(&self, failover_reason: Option<FailoverReason>) -> Race {
-        Race {
-            swarm: self.swarm.clone(),
-            avoided: self.managers.avoided(),
-            failover_reason,
-            generation: self.generation,
-            budget: self.config.budget,
-            out: self.out.clone(),
-        }
-    }
-
-    /// Hands this session's managers to the session that already owns the Swarm.
-    async fn merge(mut self, into: ClusterNo, join_sender: &mpsc::Sender<Join>) {
-        let (managers, read_only) = (self.managers.take_all(), self.config.grant.is_none());
-        let _ = join_sender.send(Join { managers, read_only }).await;
-        self.out.report_merged(into, read_only).await;
-    }
-
     async fn report_connection_lost(
         &mut self,
         reason: String,
@@ -331,133 +315,6 @@ impl Actor {
 
     async fn report_connection_status(&self, status: ConnectionStatus) {
         let _ = self.out.send(Event::Connection(self.generation, status)).await;
-    }
-
-    async fn report_managers(&mut self) {
-        if let Some(statuses) = self.managers.take_update() {
-            let _ = self.out.send(Event::Managers(statuses)).await;
-        }
-    }
-
-    /// Watches the cluster, switching managers as needed, until the connection is lost.
-    async fn stay_connected(&mut self, mut winner: Winner, backoff: &mut Backoff) -> SessionEnd {
-        loop {
-            if self.split_endpoint.as_deref()
-                == Some(&*winner.manager.engine.endpoint().to_string())
-            {
-                if let Err(error) = winner.manager.engine.ensure_single_swarm().await {
-                    self.managers.mark_failed(winner.manager.index, error.to_string());
-                    return SessionEnd::Lost(error);
-                }
-                self.split_endpoint = None;
-            }
-            let id = winner.manager.probe.info.id.to_string();
-            let (cluster_no, join_sender) = (self.out.cluster_no(), &self.join_sender);
-            if !id.is_empty() {
-                if let Some((into, join_sender)) =
-                    self.registrar.claim(&id, cluster_no, join_sender).await
-                {
-                    return SessionEnd::Merged(into, join_sender);
-                }
-                self.swarm = Some(id);
-            }
-            self.managers.set_current(Some(winner.manager.index));
-            let endpoint = winner.manager.engine.endpoint().to_string();
-            let end = catch_panic(&endpoint, self.run_connection(winner, backoff)).await;
-            let end = end.unwrap_or_else(ConnectionEnd::Lost);
-            self.tails.pause();
-            match end {
-                ConnectionEnd::UiClosed => return SessionEnd::UiClosed,
-                ConnectionEnd::Lost(error) => {
-                    self.record_split_endpoint(&error);
-                    return SessionEnd::Lost(error);
-                }
-                ConnectionEnd::Switched(reason, next) => {
-                    self.generation.0 += 1;
-                    self.report_connection_lost(reason, Duration::ZERO, None).await;
-                    winner = *next;
-                }
-            }
-        }
-    }
-
-    /// Records an endpoint at which two Swarms respond, and forgets the Swarm ID so that neither is
-    /// mistaken for the one being watched.
-    fn record_split_endpoint(&mut self, error: &EngineError) {
-        if let EngineError::TwoSwarms { endpoint, .. } = error {
-            self.split_endpoint = Some(endpoint.clone());
-            self.swarm = None;
-        }
-    }
-
-    /// Sends the stored history to the UI, once per Swarm. If there is any, the engine's events up to
-    /// `live_since` follow, to fill the gaps.
-    fn load_history(&mut self, engine: &Engine, live_since: Option<Timestamp>) {
-        if self.history_loaded_for == self.swarm {
-            return;
-        }
-        self.history_loaded_for.clone_from(&self.swarm);
-        let (history, out) = (self.config.history.clone(), self.out.clone());
-        let Some(swarm) = self.swarm.clone() else { return };
-        let (engine, retention) = (engine.clone(), history.retention);
-        tokio::spawn(async move {
-            let load = tokio::task::spawn_blocking(move || {
-                (
-                    history.load(&swarm, wall_clock()),
-                    history.deployed_files(&swarm).unwrap_or_default(),
-                )
-            });
-            if let Ok((past, files)) = load.await {
-                if !files.is_empty() {
-                    let _ = out.send(Event::DeployedFiles(files)).await;
-                }
-                let entries = past.with_gaps(wall_clock());
-                let _ = out.send(Event::Onsets(past.onsets)).await;
-                let _ = out.send(Event::History(entries, past.muted)).await;
-                let has_history = !past.watched.is_empty() || !past.entries.is_empty();
-                let _ = out.send(Event::Watched(past.watched)).await;
-                if let Some(to) = live_since.filter(|_| has_history) {
-                    let events = engine.past_events(Period { from: retention.start(to), to }).await;
-                    let _ = out.send(Event::PastEvents(events)).await;
-                }
-            }
-        });
-    }
-
-    /// Reloads the list of files that each stack was last deployed from and sends it to the UI.
-    fn read_deployed_files(&self) {
-        let (history, out) = (self.config.history.clone(), self.out.clone());
-        let Some(swarm) = self.swarm.clone() else { return };
-        tokio::spawn(async move {
-            let read = tokio::task::spawn_blocking(move || history.deployed_files(&swarm)).await;
-            if let Ok(Ok(files)) = read
-                && !files.is_empty()
-            {
-                let _ = out.send(Event::DeployedFiles(files)).await;
-            }
-        });
-    }
-
-    /// Returns the spec history and the ID of the current Swarm.
-    fn spec_history(&self) -> (SpecHistory, String) {
-        (self.config.history.versions.clone(), self.swarm.clone().unwrap_or_default())
-    }
-
-    fn persist(&self, record: Record) {
-        if let Some(swarm) = &self.swarm {
-            self.history_writer.enqueue(swarm, record, wall_clock());
-        }
-    }
-
-    /// Stores newly observed specs and passes changed services to drift detection.
-    fn persist_specs(&self, watch: &mut Watch) {
-        let new = watch.new_specs();
-        if !new.is_empty() && self.config.history.versions.is_enabled() {
-            self.persist(Record::Specs(new));
-        }
-        if let (Some(services), Some(swarm)) = (watch.new_services(), &self.swarm) {
-            self.drift.update(swarm, services);
-        }
     }
 
     /// Returns the sender through which other sessions hand over managers of this Swarm.
@@ -516,277 +373,6 @@ impl Actor {
                 let _ = out.send(Event::OrphanedShells(messages)).await;
             }
         });
-    }
-
-    /// Watches through one manager until it fails or a better one is found.
-    ///
-    /// A stable connection resets `backoff`. A connection that fails during the initial load does
-    /// not.
-    async fn run_connection(&mut self, winner: Winner, backoff: &mut Backoff) -> ConnectionEnd {
-        let (Manager { index, engine, probe }, mut watch) = (winner.manager, *winner.data);
-        let writes = self.plan_runner(&engine, &probe);
-        let is_writing = || writes.as_ref().is_some_and(PlanRunner::is_busy);
-        self.nodes.use_manager(engine.clone(), (&*probe.info.manager_id).into());
-        let starter = self.shell_starter(&engine, &probe);
-        self.clean_up_shells(starter.as_ref());
-        self.resolve_pending_writes(writes.as_ref());
-        watch.activate(self.generation).await;
-        let (skew, round_trip) = (probe.skew, probe.round_trip);
-        self.report_connection_status(ConnectionStatus::Live {
-            endpoint: engine.endpoint().to_string(),
-            skew,
-            round_trip,
-        })
-        .await;
-        self.report_managers().await;
-        self.load_history(&engine, watch.events_since());
-        self.persist_specs(&mut watch);
-        watch.watch(self.watched.clone());
-        // An endpoint that denies Swarm events denies container events too.
-        let _exit_feed = (!watch.lacks_events())
-            .then(|| ExitFeed::start(engine.clone(), self.exit_sender.clone()));
-        self.last_log_access = Some(self.log_reader(&engine));
-        self.tails.set(&self.log_reader(&engine), &self.out, self.logs.0, &self.logs.1);
-        let started_at = Instant::now();
-        // Run the first probe early, because the race ended before every manager had responded.
-        let mut probe_interval =
-            tokio::time::interval_at((started_at + FIRST_PROBE_DELAY).into(), PROBE_INTERVAL);
-        probe_interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut last_probed_at = started_at;
-        let mut probes = JoinSet::new();
-        let mut failover = Failover::default();
-        loop {
-            if !backoff.is_fresh() && started_at.elapsed() > STABLE_AFTER && watch.is_loaded() {
-                *backoff = Backoff::default();
-            }
-            self.missed_tasks &= !watch.has_received_tasks();
-            let due = failover.due(&watch).filter(|_| self.managers.len() > 1);
-            tokio::select! {
-                biased;
-                command = self.inbox.recv() => {
-                    let Some(command) = command else { return ConnectionEnd::UiClosed };
-                    self.handle_command(command, &engine, &mut watch, (writes.as_ref(), starter.as_ref()));
-                }
-                Some(join) = self.joins.recv() => self.add_managers(join).await,
-                event = watch.next() => {
-                    if let Err(error) = watch.handle_event(event).await.map_err(EngineError::for_former_manager) {
-                        return self.handle_connection_failure(index, watch, error).await;
-                    }
-                    self.persist_specs(&mut watch);
-                }
-                (reason, outcome) = failover.next() => {
-                    failover.start_cooldown(&reason, &watch);
-                    let winner = self.record_race(outcome).await.ok();
-                    // Switching would interrupt a running plan, which is not worth it just for
-                    // speed.
-                    let winner = winner.filter(|_| !(matches!(reason, FailoverReason::Slow) && is_writing()));
-                    if let Some(end) = winner.and_then(|winner| self.switch_manager(index, &watch, &reason, winner)) {
-                        return end;
-                    }
-                }
-                reason = wait_until_due(due) => failover.start(reason.clone(), self.race_others(index, reason)),
-                _ = probe_interval.tick() => {
-                    if self.managers.len() == 1 && last_probed_at.elapsed() < SINGLE_MANAGER_PROBE_INTERVAL {
-                        continue;
-                    }
-                    last_probed_at = Instant::now();
-                    for (index, mut engine) in self.managers.candidates(None) {
-                        probes.spawn(async move {
-                            let endpoint = engine.endpoint().to_string();
-                            let probe = catch_panic(&endpoint, engine.probe(wall_clock)).await;
-                            (index, engine, probe.and_then(|probe| probe))
-                        });
-                    }
-                }
-                Some(Ok((probed_index, engine, probe))) = probes.join_next() => {
-                    self.handle_probe(index, probed_index, engine, probe).await;
-                    let may_switch = failover.is_idle() && started_at.elapsed() > STABLE_AFTER && !is_writing();
-                    if may_switch && !self.managers.faster().is_empty() {
-                        failover.start(FailoverReason::Slow, self.race_others(index, FailoverReason::Slow));
-                    }
-                }
-                // This comes last, so that a node that floods skep with events delays nothing else.
-                Some(exit) = self.exits.recv() => watch.record_exit(exit),
-            }
-        }
-    }
-
-    /// Records that the connection to the current manager has failed.
-    async fn handle_connection_failure(
-        &mut self,
-        index: usize,
-        watch: Watch,
-        error: EngineError,
-    ) -> ConnectionEnd {
-        self.managers.record_error(index, &error);
-        if !watch.is_loaded() && !error.is_leaderless() {
-            // Otherwise the same manager would win the next race.
-            self.managers.avoid(index);
-            // Every reconnect refreshes the services, so stale tasks would appear equally current.
-            if std::mem::replace(&mut self.missed_tasks, true) {
-                watch.discard_tasks(&error).await;
-            }
-        }
-        ConnectionEnd::Lost(error)
-    }
-
-    /// Switches to the winner of a race, unless it is no better than the current manager.
-    fn switch_manager(
-        &mut self,
-        index: usize,
-        watch: &Watch,
-        reason: &FailoverReason,
-        winner: Winner,
-    ) -> Option<ConnectionEnd> {
-        if winner.rating == Rating::Partitioned {
-            return None;
-        }
-        let is_down =
-            matches!(reason, FailoverReason::Unresponsive(_) | FailoverReason::Partitioned);
-        if !is_down && winner.data.lacks_nodes() && !watch.lacks_nodes() {
-            self.managers.avoid(winner.manager.index);
-            return None;
-        }
-        let message = reason.message(&self.managers.endpoint(index));
-        if !matches!(reason, FailoverReason::Slow) {
-            self.managers.mark_failed(index, message.clone());
-            // The manager may still respond quickly to probes and win the next race.
-            if !watch.is_loaded() || !is_down {
-                self.managers.avoid(index);
-            }
-        }
-        Some(ConnectionEnd::Switched(message, Box::new(winner)))
-    }
-
-    /// Races the other managers to find a replacement for the current one.
-    fn race_others(
-        &self,
-        current: usize,
-        reason: FailoverReason,
-    ) -> impl Future<Output = RaceOutcome> + Send + use<> {
-        let others = match reason {
-            FailoverReason::Slow => self.managers.faster(),
-            _ => self.managers.candidates(Some(current)),
-        };
-        self.race(Some(reason)).run(others)
-    }
-
-    /// Handles the result of probing a manager.
-    async fn handle_probe(
-        &mut self,
-        in_use: usize,
-        probed_index: usize,
-        engine: Engine,
-        probe: Result<Probe, EngineError>,
-    ) {
-        match probe {
-            Ok(probe) => match self.swarm.clone() {
-                Some(our_id) if !probe.info.id.is_empty() && *our_id != *probe.info.id => {
-                    self.handle_foreign_manager(probed_index, &probe.info.id, &our_id).await;
-                }
-                // If either this manager or the current one does not report a Swarm ID, trust the
-                // user's configuration.
-                _ => self.managers.record_probe(probed_index, engine, &probe),
-            },
-            // Failures of the current manager are reported by the watch.
-            Err(_) if probed_index == in_use => {}
-            Err(error) => self.managers.record_error(probed_index, &error),
-        }
-        self.report_managers().await;
-    }
-
-    /// Records each manager's result from a race. Returns the winner, or the reason there is none.
-    async fn record_race(&mut self, mut outcome: RaceOutcome) -> Result<Winner, RaceError> {
-        if self.swarm.is_some() {
-            let failed = outcome.failed.into_iter();
-            outcome.failed =
-                failed.map(|(index, error)| (index, error.for_former_manager())).collect();
-        }
-        // Until the Swarm ID is known, the managers that responded may belong to any Swarm.
-        let mut others = Vec::new();
-        for Manager { index, engine, probe } in outcome.responded {
-            others.push((index, probe.info.id.to_string()));
-            self.managers.record_probe(index, engine, &probe);
-        }
-        for (index, error) in &outcome.failed {
-            self.managers.record_error(*index, error);
-            self.record_split_endpoint(error);
-        }
-        let winner = outcome.winners.pop();
-        let our_id = self.swarm.clone();
-        let our_id =
-            our_id.or_else(|| winner.as_ref().map(|w| w.manager.probe.info.id.to_string()));
-        // If every manager reports a different ID, the Swarm itself was recreated.
-        let was_recreated = winner.is_none() && outcome.foreign.len() == self.managers.len();
-        for (index, id) in outcome.foreign.iter().chain(&others).filter(|_| !was_recreated) {
-            // Trust a manager that does not report a Swarm ID.
-            let is_different = |our_id: &&str| our_id != id && !our_id.is_empty() && !id.is_empty();
-            if let Some(our_id) = our_id.as_deref().filter(is_different) {
-                self.handle_foreign_manager(*index, id, our_id).await;
-            }
-        }
-        self.report_managers().await;
-        if let Some(winner) = winner {
-            return Ok(winner);
-        }
-        let mut others: Vec<_> = outcome.foreign.iter().map(|(_, id)| id).collect();
-        others.dedup();
-        if let [new_id] = others.as_slice()
-            && was_recreated
-        {
-            self.swarm = None;
-            return Err(RaceError::SwarmRecreated(new_id.to_string()));
-        }
-        if outcome.failed.is_empty() {
-            return Err(RaceError::OnlyForeignManagers);
-        }
-        Err(RaceError::Failed(self.managers.failure_summary(&outcome.failed)))
-    }
-
-    /// Handles a manager that belongs to another Swarm. If the endpoints were not explicitly
-    /// configured as one cluster, the manager moves to another session. Otherwise it is marked
-    /// failed.
-    async fn handle_foreign_manager(&mut self, index: usize, id: &str, our_id: &str) {
-        if self.config.allow_multiple_swarms
-            && let Some(join_sender) = self.registrar.find_session(id, self.out.cluster_no()).await
-            && let Some(manager) = self.managers.detach(index)
-        {
-            let join = Join { managers: vec![manager], read_only: self.config.grant.is_none() };
-            let _ = join_sender.send(join).await;
-            return;
-        }
-        let reason =
-            format!("belongs to another Swarm ({}, not {})", short_id(id), short_id(our_id));
-        self.managers.mark_failed(index, reason);
-    }
-
-    /// Waits until the session has a manager. Returns false if the session is shut down first.
-    async fn wait_for_managers(&mut self) -> bool {
-        while self.managers.len() == 0 {
-            tokio::select! {
-                join = self.joins.recv() => {
-                    let Some(join) = join else { return false };
-                    self.add_managers(join).await;
-                    self.out.report_opened(self.managers.endpoint(0)).await;
-                }
-                command = self.inbox.recv() => match command {
-                    None => return false,
-                    Some(Command::Watch(services)) => self.watched = services,
-                    Some(_) => {}
-                }
-            }
-        }
-        true
-    }
-
-    async fn add_managers(&mut self, join: Join) {
-        self.managers.join(join.managers);
-        if join.read_only {
-            self.config.grant = None;
-            self.config.shell = None;
-            self.forward_tasks.abort_all();
-        }
-        self.report_managers().await;
     }
 }
 

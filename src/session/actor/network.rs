@@ -2,17 +2,15 @@
 
 use super::Actor;
 use crate::{
+    access::{clock::wall_clock, panics::catch_panic, shell::ShellStarter},
     action::plan::ApprovedProbes,
     cluster::{NetworkId, SocketQuery},
     engine::Engine,
     session::{
         Tracer,
-        clock::wall_clock,
-        jobs::catch_panic,
         load::load,
         network::{check_networks, missing_lists, read_sockets, run_probes},
         protocol::{Event, Token},
-        shell::ShellStarter,
     },
     triage::reach::ReachQuery,
 };

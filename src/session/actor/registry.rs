@@ -2,11 +2,11 @@
 
 use super::Actor;
 use crate::{
+    access::panics::catch_panic,
     action::plan::{ImageQuery, ResolvedImage},
     cluster::RegistryError,
     engine::Engine,
     session::{
-        jobs::catch_panic,
         protocol::{Event, Token},
         registry::{read_image_facts, resolve_image},
     },

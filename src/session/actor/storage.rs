@@ -2,6 +2,13 @@
 
 use super::Actor;
 use crate::{
+    access::{
+        NodeEngines,
+        nodes::{
+            facts::read_node_facts,
+            storage::{load_retained_images, read_disk_usage, read_images, read_volumes},
+        },
+    },
     action::{
         audit::Audit,
         cleanup::CleanupExecutor,
@@ -9,11 +16,8 @@ use crate::{
     },
     cluster::{DiskScope, NodeId},
     engine::Engine,
+    job::cleanup::start_cleanup,
     session::{
-        NodeEngines,
-        cleanup::start_cleanup,
-        nodes::facts::read_node_facts,
-        nodes::storage::{load_retained_images, read_disk_usage, read_images, read_volumes},
         outbox::{EventSender, UiClosed},
         protocol::{Event, StorageEvent, StorageRequest, Token},
     },

@@ -2,13 +2,14 @@
 
 use super::Actor;
 use crate::{
+    access::{clock::wall_clock, panics::catch_panic},
     action::{
         audit::Audit,
         plan::{ApprovedSwarmChange, Outcome, SwarmChange, SwarmReport},
         swarm::{apply, read_settings},
     },
     engine::{Engine, EngineError},
-    session::{clock::wall_clock, jobs::catch_panic, protocol::Event},
+    session::protocol::Event,
 };
 
 impl Actor {

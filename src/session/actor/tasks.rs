@@ -2,13 +2,13 @@
 
 use super::Actor;
 use crate::{
+    access::shell::ShellStarter,
     action::plan::task::{ApprovedTaskPlan, TaskOperation},
     engine::Engine,
+    job::{TaskEvent, TaskJob, TaskOutcome, TaskServices},
     session::{
         outbox::{EventSender, UiClosed},
         protocol::Event,
-        shell::ShellStarter,
-        tasks::{TaskEvent, TaskJob, TaskOutcome, TaskServices},
     },
 };
 

@@ -1,6 +1,5 @@
 //! Manages the connection to a Swarm: manager selection, failover and reconnection backoff.
 
-pub(in crate::session) mod backoff;
 pub(in crate::session) mod failover;
 pub(in crate::session) mod leaderless;
 pub(in crate::session) mod managers;

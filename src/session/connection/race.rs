@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::selector::{Loader, Manager, Rating, Selected, Selection, SwarmScope, select};
 use crate::{
+    access::clock::wall_clock,
     engine::{Engine, EngineError, Probe},
     session::{
-        clock::wall_clock,
         outbox::EventSender,
         protocol::Generation,
         watch::{Watch, budget::Budget, failover_reason::FailoverReason},

@@ -10,8 +10,8 @@ use futures_util::{StreamExt, stream::FuturesUnordered};
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
+    access::{clock::wall_clock, panics::catch_panic},
     engine::{Engine, EngineError, Probe},
-    session::{clock::wall_clock, jobs::catch_panic},
 };
 
 /// How long a manager has to deliver its data before the next manager is also tried.

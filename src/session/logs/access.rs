@@ -3,13 +3,11 @@
 use std::sync::Arc;
 
 use crate::{
+    access::nodes::{NodeEngines, login::route_to},
     cluster::{ContainerId, NodeId},
     connect::{Connector, Endpoint, NodeSettings},
     engine::{Engine, EngineError, JournalKind, LogRequest, LogStream, open_journal},
-    session::{
-        nodes::{NodeEngines, login::route_to},
-        protocol::LogSourceId,
-    },
+    session::protocol::LogSourceId,
 };
 
 /// The engines and hosts from which logs are read.

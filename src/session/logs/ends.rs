@@ -6,11 +6,12 @@ use futures_util::{StreamExt, stream};
 
 use super::follow::NODE_NOT_RESPONDING;
 use crate::{
+    access::panics::catch_panic,
     cluster::TaskId,
     connect::Connector,
     engine::{Engine, EngineError, LogFrame, LogRequest},
     logs::ansi::plain_text,
-    session::{jobs::catch_panic, load::connect_and_probe, outbox::EventSender, protocol::Event},
+    session::{load::connect_and_probe, outbox::EventSender, protocol::Event},
     text::format_duration_exact,
     triage::incident::LogTails,
 };

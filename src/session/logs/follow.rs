@@ -14,16 +14,16 @@ use std::{
 
 use tokio::{sync::Mutex, task::AbortHandle};
 
-use crate::session::{
-    jobs::catch_panic,
-    logs::access::LogAccess,
-    outbox::{EventSender, UiClosed},
-    protocol::{Event, FollowedLog, LogSourceId, Token},
-};
 use crate::{
+    access::panics::catch_panic,
     cluster::Timestamp,
     engine::{EngineError, LogFrame, LogRequest, LogStream, Output},
     logs::{LineKind, SelectedLine},
+    session::{
+        logs::access::LogAccess,
+        outbox::{EventSender, UiClosed},
+        protocol::{Event, FollowedLog, LogSourceId, Token},
+    },
 };
 
 /// Number of existing lines to read when a task's log is first opened.

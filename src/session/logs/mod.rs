@@ -16,24 +16,23 @@ use std::{
 
 use tokio::{sync::mpsc, time::MissedTickBehavior};
 
-use crate::session::{
-    clock::wall_clock,
-    jobs::Jobs,
-    logs::{
-        access::LogAccess,
-        follow::{NODE_NOT_RESPONDING, StartPosition, Tails},
-        search::{LogRoute, LogSearch, SearchUpdate, SearchedLog, Searches},
-        silence::{Overdue, SilenceTracker},
-    },
-    outbox::EventSender,
-    protocol::{Event, FollowedLog, LogSourceId, SessionEvent, Token},
-    watch::{lists::task_list_end_deltas, refusals::catch_rejection},
-};
 use crate::{
+    access::{clock::wall_clock, panics::WorkSet},
     cluster::{Delta, ListId, ListScope, ServiceId, Since, StatePart, Store, TaskId, Timestamp},
     connect::{Connector, NodeSettings},
     engine::{Engine, EngineError, LogRequest, ServiceReader},
     logs::{Criteria, SelectedLine, Selector, entry_count},
+    session::{
+        logs::{
+            access::LogAccess,
+            follow::{NODE_NOT_RESPONDING, StartPosition, Tails},
+            search::{LogRoute, LogSearch, SearchUpdate, SearchedLog, Searches},
+            silence::{Overdue, SilenceTracker},
+        },
+        outbox::EventSender,
+        protocol::{Event, FollowedLog, LogSourceId, SessionEvent, Token},
+        watch::{lists::task_list_end_deltas, refusals::catch_rejection},
+    },
     text::pluralize,
 };
 
@@ -151,7 +150,7 @@ pub async fn read_logs(
     }
     let mut tails = Tails::starting_at(StartPosition { tail, since });
     let mut reports_skipped = tail.is_some_and(|lines| lines > 0) && criteria.filters_content();
-    let mut older_checks = Jobs::new(access.endpoint());
+    let mut older_checks = WorkSet::new(access.endpoint());
     let mut pending_checks = 0;
     let mut silence = SilenceTracker::default();
     let mut unreadable: HashMap<TaskId, String> = HashMap::new();
@@ -160,7 +159,7 @@ pub async fn read_logs(
     let mut reads: HashMap<TaskId, TaskRead> = HashMap::new();
     let mut refresh = tokio::time::interval(TASK_REFRESH_INTERVAL);
     refresh.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut lists = Jobs::new(context.engine.endpoint().to_string());
+    let mut lists = WorkSet::new(context.engine.endpoint().to_string());
     let mut is_listing = false;
     let mut is_first_list = true;
     // An incomplete task list counts as one missing log.

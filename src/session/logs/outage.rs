@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use super::access::LogAccess;
 use crate::{
+    access::panics::catch_panic,
     cluster::{Outage, OutageCause, OutageVerdict, Period, Timestamp},
     engine::{EngineError, JournalKind, LogFrame, LogRequest, Output},
     logs::ansi::plain_text,
-    session::{jobs::catch_panic, protocol::LogSourceId},
+    session::protocol::LogSourceId,
     text::{format_duration_exact, truncate_middle},
 };
 

@@ -17,11 +17,11 @@ use super::{
     follow::{DeliveredLines, NODE_NOT_RESPONDING},
 };
 use crate::{
+    access::panics::catch_panic,
     cluster::{ContainerId, NodeId, Store, Task, Timestamp},
     engine::{EngineError, LogFrame, LogRequest, LogStream, Output, RequiredText},
     logs::{Criteria, LineKind, RawLine, SelectedLine, Selector},
     session::{
-        jobs::catch_panic,
         outbox::EventSender,
         protocol::{Event, LogSourceId, Token},
     },

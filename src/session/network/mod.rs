@@ -17,12 +17,12 @@ pub use self::{
     probe::{ProbeResults, run_probes},
     sockets::read_sockets,
 };
-use super::{
-    clock::wall_clock,
-    load::load,
-    nodes::{NodeEngines, storage::MAX_CONCURRENT_NODES},
-};
+use super::load::load;
 use crate::{
+    access::{
+        clock::wall_clock,
+        nodes::{NodeEngines, storage::MAX_CONCURRENT_NODES},
+    },
     cluster::{NetworkId, Node, NodeId, StatePart, Store},
     engine::{Engine, EngineError},
     triage::network_check::{Discrepancy, NetworkReport, NodeViews, Survey},

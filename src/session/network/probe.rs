@@ -5,10 +5,10 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{StreamExt, stream};
 
 use crate::{
+    access::shell::{ShellError, ShellIo, ShellOutcome, ShellOutput, ShellStarter},
     action::plan::{ApprovedProbes, ApprovedShell, ProbeId},
     cluster::{NodeId, PortRun, ProbeOutput, ProbeRun},
     engine::TerminalSize,
-    session::shell::{ShellError, ShellIo, ShellOutcome, ShellOutput, ShellStarter},
     text::format_duration,
 };
 

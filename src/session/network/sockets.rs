@@ -7,9 +7,9 @@ use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
+    access::nodes::{NodeEngines, storage::MAX_CONCURRENT_NODES},
     action::plan::host_listeners_command,
     cluster::{ProbeOutput, SocketCheck, SocketQuery},
-    session::nodes::{NodeEngines, storage::MAX_CONCURRENT_NODES},
 };
 
 /// The time allowed for one task, including the connection to its node.

@@ -2,12 +2,9 @@
 
 mod request;
 
-use super::{
-    network::{read_sockets, run_script},
-    nodes::NodeEngines,
-    shell::ShellStarter,
-};
+use super::network::{read_sockets, run_script};
 use crate::{
+    access::{nodes::NodeEngines, shell::ShellStarter},
     action::plan::{TaskProbe, task::find_task},
     cluster::{ProbeOutput, Service, SocketCheck, Store, Task, Timestamp},
     connect::Connector,

@@ -14,10 +14,13 @@ use futures_util::future::join_all;
 use tokio::{sync::watch, task::JoinHandle, time::Instant};
 
 use self::{node::NodeSampler, prometheus::Prometheus};
-use super::{NodeEngines, jobs::catch_panic, outbox::EventSender, protocol::Event};
-use crate::cluster::{
-    MAX_SAMPLED_NODES, Sample, SampleBatch, SampleError, SamplePace, SampleSource, SampleTarget,
-    TaskId,
+use super::{outbox::EventSender, protocol::Event};
+use crate::{
+    access::{NodeEngines, panics::catch_panic},
+    cluster::{
+        MAX_SAMPLED_NODES, Sample, SampleBatch, SampleError, SamplePace, SampleSource,
+        SampleTarget, TaskId,
+    },
 };
 
 /// The interval between two samples of a task.

@@ -7,9 +7,9 @@ use tokio::time::Instant;
 
 use super::{RoundError, RoundResult, SAMPLE_INTERVAL};
 use crate::{
+    access::{NodeAccessError, NodeEngines},
     cluster::{NodeId, SAMPLE_STALE_AFTER, SampleError, SampleTarget, TaskId},
     engine::{ContainerCounters, EngineError},
-    session::{NodeAccessError, NodeEngines},
 };
 
 /// The retry delay after a failed login.

@@ -11,8 +11,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::session::{clock::wall_clock, connection::backoff::Backoff};
 use crate::{
+    access::{backoff::Backoff, clock::wall_clock},
     cluster::{EngineEvent, Timestamp},
     engine::{Engine, EngineError, EventStream},
 };

@@ -10,10 +10,10 @@ use std::{
 use hashbrown::DefaultHashBuilder;
 
 use crate::{
+    access::clock::wall_clock,
     cluster::{Delta, ListId, ListScope, NodeId, ServiceId, Task, TaskId, TaskState, Timestamp},
     engine::{EngineError, ResponseCost, TaskList},
     session::{
-        clock::wall_clock,
         outbox::EventSender,
         protocol::{Event, Generation},
         watch::refusals::describe_gaps,

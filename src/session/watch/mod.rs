@@ -34,31 +34,32 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
-use crate::session::{
-    clock::wall_clock,
-    jobs::Jobs,
-    outbox::EventSender,
-    protocol::Generation,
-    watch::budget::{Budget, IDLE_AFTER, Pacer},
-    watch::changed_services::ChangedServices,
-    watch::feed::{Feed, FeedItem},
-    watch::heartbeat::Heartbeat,
-    watch::hot_services::HotServices,
-    watch::lists::{DeltaSender, TaskListSummary},
-    watch::new_specs::NewSpecs,
-    watch::objects::FetchedObjects,
-    watch::pacing::{PULSE, SCHEDULES},
-    watch::pending_exits::PendingExits,
-    watch::references::References,
-    watch::refusals::{Refusals, catch_rejection, node_deltas, service_deltas, unavailable},
-    watch::usage::{Meter, RequestKind, Usage},
-};
 use crate::{
+    access::{clock::wall_clock, panics::WorkSet},
     cluster::{
         CurrentSpec, Delta, ListId, ListScope, NetworkId, Node, NodeId, Service, ServiceId,
         StatePart, Timestamp,
     },
     engine::{DecodedList, Engine, EngineError, Probe, ResponseCost, ServiceReader, TaskExit},
+    session::{
+        outbox::EventSender,
+        protocol::Generation,
+        watch::{
+            budget::{Budget, IDLE_AFTER, Pacer},
+            changed_services::ChangedServices,
+            feed::{Feed, FeedItem},
+            heartbeat::Heartbeat,
+            hot_services::HotServices,
+            lists::{DeltaSender, TaskListSummary},
+            new_specs::NewSpecs,
+            objects::FetchedObjects,
+            pacing::{PULSE, SCHEDULES},
+            pending_exits::PendingExits,
+            references::References,
+            refusals::{Refusals, catch_rejection, node_deltas, service_deltas, unavailable},
+            usage::{Meter, RequestKind, Usage},
+        },
+    },
 };
 
 /// Result of [`Watch::next`].
@@ -127,7 +128,7 @@ pub(in crate::session) struct Watch {
     /// The networks whose peers are polled.
     peer_networks: Vec<NetworkId>,
     new_specs: NewSpecs,
-    jobs: Jobs<Finished>,
+    jobs: WorkSet<Finished>,
     reader: Option<ServiceReader>,
     budget: Budget,
     pacers: [Pacer; RequestKind::ALL.len()],
@@ -185,7 +186,7 @@ impl Watch {
             references: References::default(),
             peer_networks: Vec::new(),
             new_specs: NewSpecs::default(),
-            jobs: Jobs::new(endpoint),
+            jobs: WorkSet::new(endpoint),
             reader: None,
             budget,
             pacers: SCHEDULES.map(|schedule| Pacer::new(schedule, budget, now)),

@@ -4,15 +4,13 @@ use std::time::{Duration, Instant};
 
 use super::{Finished, Payload, Watch};
 use crate::{
+    access::clock::wall_clock,
     cluster::{ListId, ListScope},
     engine::{ResponseCost, ServiceReader},
-    session::{
-        clock::wall_clock,
-        watch::{
-            lists::{DeltaSender, stream_list},
-            objects::read_objects,
-            usage::RequestKind,
-        },
+    session::watch::{
+        lists::{DeltaSender, stream_list},
+        objects::read_objects,
+        usage::RequestKind,
     },
 };
 

@@ -7,19 +7,17 @@ use std::{
 
 use super::{Finished, Payload, Watch};
 use crate::{
+    access::clock::wall_clock,
     cluster::{
         Delta, EngineEvent, ListId, Node, NodeId, Reachability, Service, ServiceId, StatePart,
         needed,
     },
     engine::{EngineError, ServiceReader},
-    session::{
-        clock::wall_clock,
-        watch::{
-            hot_services::Surprise,
-            lists::TaskListSummary,
-            refusals::{Refusals, node_deltas, service_deltas, unavailable},
-            usage::RequestKind,
-        },
+    session::watch::{
+        hot_services::Surprise,
+        lists::TaskListSummary,
+        refusals::{Refusals, node_deltas, service_deltas, unavailable},
+        usage::RequestKind,
     },
 };
 

@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 
 use crate::{
+    access::NodeAccessError,
     cluster::{Container, ContainerId, Membership, NodeId, Subject, TaskId},
-    session::NodeAccessError,
     ui::app::model::Model,
 };
 

@@ -7,12 +7,11 @@ use ratatui::layout::Rect;
 use tokio::sync::oneshot;
 
 use crate::{
+    access::{ShellHandle, ShellOutcome, ShellWarning},
     action::plan::{ApprovedPlugin, ApprovedShell},
     grant::ClusterNo,
-    session::{
-        Command, PluginReport, SessionEvent, ShellHandle, ShellOutcome, ShellWarning, TaskJob,
-        Token,
-    },
+    job::TaskJob,
+    session::{Command, PluginReport, SessionEvent, Token},
     ui::terminal::{
         external_editor::{EditRequest, EditResult},
         user_files::FileEvent,

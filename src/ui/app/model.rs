@@ -3,11 +3,11 @@
 use std::{collections::HashMap, sync::Arc};
 
 use crate::{
+    access::{NodeAccess, NodeAccessStatus},
     cluster::{
         Consequence, DataKind, Node, NodeId, ServiceId, Store, Subject, Timestamp, consequences,
         majority_versions,
     },
-    session::{NodeAccess, NodeAccessStatus},
     text::format_age,
     triage::{Problem, Severity},
     ui::{

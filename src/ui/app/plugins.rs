@@ -10,7 +10,7 @@ use crate::{
     ui::{
         app::{Effect, cluster::Cluster, message::PluginRun, workspace::Workspace},
         input::plugin::Plugin,
-        popup::{Page, PageKind, Popup, plugin_output::PluginOutput, review::PluginReview},
+        popup::{Page, PageKind, Popup, pages::plugin_output::PluginOutput, review::PluginReview},
         screen::open::id_of,
     },
 };

@@ -1,8 +1,9 @@
 //! Applies session events to the UI state.
 
 use crate::{
+    access::NodeAccess,
     cluster::Timestamp,
-    session::{Event, NodeAccess, Token},
+    session::{Event, Token},
     ui::{
         app::{Effect, storage::Storage, workspace::Workspace},
         operate::operations::Operations,

@@ -21,8 +21,8 @@ use crate::{
         },
         operate::operations::Deferred,
         popup::{
-            Help, LinePrompt, Palette, Popup, Reaction, is_ctrl_c, task::TaskPromptKind,
-            transfer::TransferKind,
+            Help, LinePrompt, Palette, Popup, Reaction, is_ctrl_c,
+            prompts::{task::TaskPromptKind, transfer::TransferKind},
         },
         screen::{
             FollowUp, Handled, Screen,

@@ -2,7 +2,10 @@
 
 use super::{Operator, operations::PendingOperation};
 use crate::{
-    action::plan::{Content, ContentKind, Document, StackObject, Target, config_in_use},
+    action::{
+        plan::{Content, ContentKind, Document, Target, config_in_use},
+        spec::StackObject,
+    },
     cluster::Subject,
     session::Command,
     ui::{

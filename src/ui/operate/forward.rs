@@ -4,10 +4,11 @@ use super::Operator;
 use crate::{
     action::plan::{ApprovedForward, ForwardTarget, PortMapping},
     cluster::{Subject, Timestamp},
-    session::{Command, ForwardEvent, ForwardTraffic, Token},
+    forward::{ForwardEvent, ForwardTraffic},
+    session::{Command, Token},
     ui::{
         app::cluster::Cluster,
-        popup::{Popup, forward::ForwardPrompt},
+        popup::{Popup, prompts::forward::ForwardPrompt},
     },
 };
 

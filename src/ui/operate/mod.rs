@@ -8,7 +8,7 @@
 //! 3. [`input::dispatch`](crate::ui::input::dispatch) routes the key to the top popup or an action.
 //! 4. [`Operator`] resolves the targets, opens the prompt, requests the documents, builds the plan
 //!    and sends the command that applies it.
-//! 5. [`popup::value_prompt`](crate::ui::popup::value_prompt) prompts for a value.
+//! 5. [`popup::value_prompt`](crate::ui::popup::prompts::value_prompt) prompts for a value.
 //! 6. `session::actor::commands` receives the command in the cluster's session.
 //! 7. `session::operations` reads the documents, and later applies the approved plan.
 //! 8. [`app::session_events`](crate::ui::app::session_events) handles the responses.
@@ -60,8 +60,8 @@ use crate::{
         input::line_editor::LineEditor,
         popup::{
             Editor, PlanPopup, Popup, PromptKind, ValuePrompt, Waiting,
+            prompts::value_prompt::current_value,
             review::{ChangeReview, Review},
-            value_prompt::current_value,
         },
         screen::screen_state::services_in,
     },

@@ -18,7 +18,7 @@ use crate::{
     cluster::{Service, ServiceId, TaskHealthCheck, TaskId, TaskState, Timestamp, same_spec},
     config::Slot,
     session::StackRequest,
-    text::{format_duration, format_duration_exact, pluralize},
+    text::{bar, format_duration, format_duration_exact, pluralize},
     ui::{
         app::{Effect, cluster::Cluster, settings::StackPlanOptions},
         chrome::{clear, draw_border},
@@ -26,7 +26,7 @@ use crate::{
         operate::{maintenance_card, stack_card},
         popup::{Page, PageKind, Popup, Quit},
         screen::screen_state::ScreenState,
-        widget::{bar::bar, text},
+        widget::text,
     },
 };
 

@@ -2,7 +2,10 @@
 
 use super::{Operator, operations::PendingOperation};
 use crate::{
-    action::plan::{ImageFacts, ImageQuery, Plan, ResolvedImage, TagCheck, registry_name},
+    action::{
+        plan::{ImageFacts, ImageQuery, Plan, ResolvedImage, TagCheck},
+        spec::registry_name,
+    },
     session::{Command, Token},
     text::pluralize,
     ui::popup::{ImageUpdates, Popup},

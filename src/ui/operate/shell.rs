@@ -3,9 +3,10 @@
 
 use super::{Operator, operations::PendingOperation};
 use crate::{
+    access::{ShellError, ShellHandle, ShellOutcome, ShellWarning, ShellWarningKind},
     action::plan::{ApprovedShell, ShellPlan},
     cluster::{Subject, TaskId},
-    session::{ShellError, ShellHandle, ShellOutcome, ShellWarning, ShellWarningKind, Token},
+    session::Token,
     ui::app::{Effect, cluster::Cluster, message::ShellExit},
 };
 

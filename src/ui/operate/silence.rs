@@ -7,7 +7,7 @@ use crate::{
     triage::{Problem, Severity},
     ui::{
         app::settings::StackPlanOptions,
-        popup::{Popup, silence::SilencePrompt},
+        popup::{Popup, prompts::silence::SilencePrompt},
     },
 };
 

@@ -4,15 +4,18 @@ use super::Operator;
 use crate::{
     action::plan::task::{ApprovedTaskPlan, TaskOperation, TaskRequest},
     cluster::{Subject, TaskId},
-    session::{Command, TaskOutcome},
+    job::TaskOutcome,
+    session::Command,
     text::shell_quote,
     ui::{
         app::cluster::Cluster,
         popup::{
             Popup,
+            prompts::{
+                task::{TaskPrompt, TaskPromptKind},
+                transfer::TransferKind,
+            },
             review::TaskReview,
-            task::{TaskPrompt, TaskPromptKind},
-            transfer::TransferKind,
         },
     },
 };

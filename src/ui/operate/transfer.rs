@@ -6,8 +6,10 @@ use crate::{
     text::shell_quote,
     ui::popup::{
         Popup,
-        task::{TaskPrompt, TaskPromptKind},
-        transfer::TransferKind,
+        prompts::{
+            task::{TaskPrompt, TaskPromptKind},
+            transfer::TransferKind,
+        },
     },
 };
 

@@ -5,6 +5,7 @@ use ratatui::{Frame, layout::Rect};
 
 use crate::{
     config::Slot,
+    text::bar,
     ui::{
         app::cluster::Cluster,
         input::actions::{ActionKind, KeyContext},
@@ -15,7 +16,6 @@ use crate::{
         },
         screen::screen_state::ScreenState,
         table::rows::Navigable,
-        widget::bar::bar,
     },
 };
 

@@ -8,7 +8,10 @@ use serde_json::Value;
 use tui_textarea::{CursorMove, DataCursor, TextArea};
 
 use crate::{
-    action::plan::{Change, Document, EditError, from_editable, locate_refusal, to_editable},
+    action::{
+        plan::{Change, Document, from_editable, locate_refusal, to_editable},
+        spec::EditError,
+    },
     cluster::Store,
     config::Slot,
     ui::{

@@ -19,9 +19,9 @@ use crate::{
         },
         popup::{
             behavior::{PopupBehavior, Reaction, input_spans, redraw, title},
+            pages::stats,
             plan::wrap,
             scroll::{Scroll, draw_scrolled, scroll_keys},
-            stats,
         },
         screen::{kinds::View, screen_state::ScreenState},
         table::rows::Navigable,

@@ -3,62 +3,49 @@
 
 pub(in crate::ui) mod behavior;
 pub(in crate::ui) mod cleanup;
-pub(in crate::ui) mod content;
 pub(in crate::ui) mod contexts;
 pub(in crate::ui) mod copy;
-pub(in crate::ui) mod describe;
 pub(in crate::ui) mod editor;
-pub(in crate::ui) mod export;
 pub(in crate::ui) mod form;
-pub(in crate::ui) mod forward;
 pub(in crate::ui) mod help;
 pub(in crate::ui) mod image_updates;
-pub(in crate::ui) mod line_prompt;
 pub(in crate::ui) mod network_check;
-pub(in crate::ui) mod new_network;
-pub(in crate::ui) mod new_service;
-pub(in crate::ui) mod page;
+pub(crate) mod pages;
 pub(in crate::ui) mod palette;
 pub(in crate::ui) mod plan;
-pub(in crate::ui) mod plugin_output;
+pub(crate) mod prompts;
 pub(in crate::ui) mod quit;
 pub(in crate::ui) mod review;
 pub(in crate::ui) mod scroll;
-pub(in crate::ui) mod silence;
-pub(in crate::ui) mod stack_files;
-pub(in crate::ui) mod stats;
 pub(in crate::ui) mod swarm;
-pub(in crate::ui) mod task;
-mod text_prompt;
-pub(in crate::ui) mod transfer;
-pub(in crate::ui) mod value_prompt;
 pub(in crate::ui) mod waiting;
 
 use ratatui::{Frame, layout::Rect};
 
+use self::prompts::{forward, new_network, silence, task};
 use crate::ui::screen::screen_state::ScreenState;
 
+pub(in crate::ui) use self::pages::page::{DocumentResult, Page, PageKind};
+pub(in crate::ui) use self::prompts::content::ContentPrompt;
+pub(in crate::ui) use self::prompts::line_prompt::LinePrompt;
+pub(in crate::ui) use self::prompts::new_service::NewServiceMenu;
+pub(in crate::ui) use self::prompts::stack_files::StackPrompt;
+pub(in crate::ui) use self::prompts::value_prompt::{PromptKind, ValuePrompt};
 pub(in crate::ui) use crate::ui::popup::behavior::{
     Host, Placement, PopupBehavior, Reaction, is_ctrl_c,
 };
 pub(in crate::ui) use crate::ui::popup::cleanup::CleanupPopup;
-pub(in crate::ui) use crate::ui::popup::content::ContentPrompt;
 pub(in crate::ui) use crate::ui::popup::contexts::Contexts;
 pub(in crate::ui) use crate::ui::popup::copy::CopyMenu;
 pub(in crate::ui) use crate::ui::popup::editor::Editor;
 pub(in crate::ui) use crate::ui::popup::form::ServiceForm;
 pub(in crate::ui) use crate::ui::popup::help::Help;
 pub(in crate::ui) use crate::ui::popup::image_updates::ImageUpdates;
-pub(in crate::ui) use crate::ui::popup::line_prompt::LinePrompt;
 pub(in crate::ui) use crate::ui::popup::network_check::NetworkCheckPopup;
-pub(in crate::ui) use crate::ui::popup::new_service::NewServiceMenu;
-pub(in crate::ui) use crate::ui::popup::page::{DocumentResult, Page, PageKind};
 pub(in crate::ui) use crate::ui::popup::palette::{CompletionSources, Palette};
 pub(in crate::ui) use crate::ui::popup::plan::{PlanPopup, VersionsPopup, wrap};
 pub(in crate::ui) use crate::ui::popup::quit::Quit;
-pub(in crate::ui) use crate::ui::popup::stack_files::StackPrompt;
 pub(in crate::ui) use crate::ui::popup::swarm::SwarmPopup;
-pub(in crate::ui) use crate::ui::popup::value_prompt::{PromptKind, ValuePrompt};
 pub(in crate::ui) use crate::ui::popup::waiting::Waiting;
 
 /// An entry in the popup stack.

@@ -10,13 +10,13 @@ use ratatui::{
 };
 
 use crate::{
-    action::plan::mask_text,
+    access::{NodeAccess, NodeAccessError},
+    action::spec::mask_text,
     cluster::{
         Container, ContainerHealth, ContainerId, ContainerState, DataKind, Membership, NodeId,
         Store, Subject,
     },
     config::Slot,
-    session::{NodeAccess, NodeAccessError},
     ui::{
         app::{cluster::Cluster, containers::NodeContainers, model::Model},
         chrome::{draw_border, draw_empty, draw_rows_with_staleness, title},

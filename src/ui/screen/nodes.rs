@@ -7,6 +7,7 @@ use ratatui::{Frame, layout::Rect, text::Line};
 use crate::{
     cluster::{Availability, DataKind, Machine, Node, NodeId, NodeState, StatePart, Subject},
     config::Slot,
+    text::bar,
     ui::{
         app::{cluster::Cluster, model::Model, sampling::missing_from_nodes},
         chrome::{draw_border, draw_empty, title, unavailable_message},
@@ -23,7 +24,7 @@ use crate::{
             order::sort,
             rows::Rows,
         },
-        widget::{bar::bar, text},
+        widget::text,
     },
 };
 

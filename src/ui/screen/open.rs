@@ -12,8 +12,10 @@ use crate::{
         popup::{
             Popup,
             copy::CopyMenu,
-            describe::compare::{self, Comparison},
-            page::{Page, PageKind},
+            pages::{
+                describe::compare::{self, Comparison},
+                page::{Page, PageKind},
+            },
         },
         screen::{
             kinds::View,

@@ -10,6 +10,7 @@ use crate::{
         StatePart, Subject, Timestamp, UpdateState, worst_node_loss,
     },
     config::Slot,
+    text::bar,
     triage::Severity,
     ui::{
         app::{cluster::Cluster, model::Model},
@@ -26,7 +27,7 @@ use crate::{
             order::sort,
             rows::Rows,
         },
-        widget::{bar::bar, image, text},
+        widget::{image, text},
     },
 };
 

@@ -16,18 +16,22 @@ use ratatui::layout::Rect;
 use tokio::task::JoinSet;
 
 use crate::{
+    access::ShellIo,
     cluster::Timestamp,
     notify::hook,
-    session::{Command, Sessions, ShellIo},
+    session::{Command, Sessions},
+    terminal::{
+        shell::terminal_size,
+        signals::{ExitSignals, JobControl, JobSignal, can_be_resumed},
+    },
     ui::{
         app::{App, Effect, Msg, message::PluginRun},
         draw,
         terminal::{
             foreground::ForegroundProgram,
+            handover::TerminalHandover,
             keyboard::Keyboard,
             performance::{Performance, resident_memory},
-            shell::{handover::TerminalHandover, terminal_size},
-            signals::{ExitSignals, JobControl, JobSignal, can_be_resumed},
             ssh_backlog::SshBacklog,
             tty::RawTerminal,
             user_files::UserFiles,

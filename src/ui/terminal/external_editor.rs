@@ -17,11 +17,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use super::{
-    foreground::{INTERRUPT_GRACE, wait_for_program},
-    shell::handover::TerminalHandover,
-    signals::JobControl,
-};
+use super::foreground::{INTERRUPT_GRACE, wait_for_program};
+use crate::{terminal::signals::JobControl, ui::terminal::handover::TerminalHandover};
 
 /// The maximum size of the edited file.
 const MAX_FILE_BYTES: usize = 1 << 20;

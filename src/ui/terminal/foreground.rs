@@ -2,15 +2,17 @@
 
 use std::{io, time::Duration};
 
-use super::{
-    external_editor::EditRequest,
-    shell::handover::TerminalHandover,
-    signals::{ExitSignals, JobControl, JobSignal, can_be_resumed},
-};
+use super::external_editor::EditRequest;
 use crate::{
+    access::ShellHandle,
     grant::ClusterNo,
-    session::{Event, PluginProcess, SessionEvent, Sessions, ShellHandle, TaskJob},
-    ui::app::{Effect, Msg, message::PluginRun},
+    job::TaskJob,
+    session::{Event, PluginProcess, SessionEvent, Sessions},
+    terminal::signals::{ExitSignals, JobControl, JobSignal, can_be_resumed},
+    ui::{
+        app::{Effect, Msg, message::PluginRun},
+        terminal::handover::TerminalHandover,
+    },
 };
 
 /// How long Ctrl-C is still ignored after a local program exits. The signal that ended the program

@@ -13,7 +13,7 @@ use std::{
 use crossterm::event::{Event, KeyCode};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::stdin_reader::StdinReader;
+use crate::terminal::stdin_reader::StdinReader;
 
 const ESC: u8 = 0x1b;
 const CTRL_C: u8 = 0x03;

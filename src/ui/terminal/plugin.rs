@@ -6,12 +6,12 @@ use crossterm::event::Event;
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use tokio::sync::oneshot;
 
-use super::{
-    foreground::{INTERRUPT_GRACE, wait_for_program},
-    shell::handover::TerminalHandover,
-    signals::JobControl,
+use super::foreground::{INTERRUPT_GRACE, wait_for_program};
+use crate::{
+    session::{PluginOutcome, PluginProcess, PluginReport},
+    terminal::signals::JobControl,
+    ui::terminal::handover::TerminalHandover,
 };
-use crate::session::{PluginOutcome, PluginProcess, PluginReport};
 
 impl TerminalHandover<'_> {
     /// Gives the terminal to the plugin until it exits. Returns `None` if skep received a

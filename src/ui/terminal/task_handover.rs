@@ -5,16 +5,15 @@ use std::io::{self, Write};
 use crossterm::{event::Event, terminal::enable_raw_mode};
 use rustix::termios::{OptionalActions, OutputModes, tcgetattr, tcsetattr};
 
-use super::{
-    keyboard::Keyboard,
-    shell::handover::TerminalHandover,
-    signals::{ExitSignals, JobControl},
-    task_relay::relay_task,
-};
+use super::keyboard::Keyboard;
 use crate::{
-    session::{TaskJob, TaskOutcome},
+    job::{TaskJob, TaskOutcome},
+    terminal::{
+        job_relay::relay_task,
+        signals::{ExitSignals, JobControl},
+    },
     text::clean,
-    ui::popup::is_ctrl_c,
+    ui::{popup::is_ctrl_c, terminal::handover::TerminalHandover},
 };
 
 impl TerminalHandover<'_> {

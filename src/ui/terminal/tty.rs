@@ -20,10 +20,12 @@ use ratatui::{
     Frame, Terminal, TerminalOptions, Viewport, backend::CrosstermBackend, layout::Rect,
 };
 
-use crate::ui::terminal::{
-    abort::before_abort,
-    signals::is_in_background,
-    writer::{WriteMonitor, Writer, set_closed},
+use crate::{
+    terminal::signals::is_in_background,
+    ui::terminal::{
+        abort::before_abort,
+        writer::{WriteMonitor, Writer, set_closed},
+    },
 };
 
 /// A terminal that sends each frame in one write. Unbuffered, a single scroll was measured at

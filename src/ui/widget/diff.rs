@@ -3,7 +3,7 @@
 use ratatui::{style::Style, text::Line};
 
 use crate::{
-    action::plan::{DiffLine, Mark},
+    action::spec::{DiffLine, Mark},
     config::Slot,
     text::clean,
     ui::widget::text,

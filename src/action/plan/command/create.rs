@@ -4,8 +4,8 @@ use serde_json::Value;
 
 use super::{Flags, quote_arg, resolve_image_flag};
 use crate::{
-    action::plan::{
-        document::image_of,
+    action::spec::{
+        image::image_of,
         mask::{collect_secrets, mask_arguments, mask_known},
     },
     cluster::{

@@ -7,12 +7,12 @@ pub(super) use create::create_command;
 pub(super) use quote::quote_arg;
 use serde_json::Value;
 
-use super::{
-    Document,
-    document::image_of,
-    mask::{collect_secrets, mask_arguments, mask_document, mask_env, mask_known, mask_text},
-};
+use super::Document;
 use crate::{
+    action::spec::{
+        image::image_of,
+        mask::{collect_secrets, mask_arguments, mask_document, mask_env, mask_known, mask_text},
+    },
     cluster::{
         SECRET_PLACEHOLDER,
         spec::{Element, Fallback, Field, Kind, child_path, field_names, items, plain_text},

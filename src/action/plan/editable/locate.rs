@@ -6,10 +6,12 @@
 use serde_json::Value;
 
 use crate::{
-    action::plan::{
-        Change, Document, Refusal, checked_spec,
-        schema::PathSegment,
-        yaml::{EditError, find_line},
+    action::{
+        plan::{Change, Document, Refusal, checked_spec},
+        spec::{
+            schema::PathSegment,
+            yaml::{EditError, find_line},
+        },
     },
     cluster::{
         Store,

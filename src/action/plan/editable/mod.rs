@@ -8,12 +8,14 @@ mod units;
 use serde_json::Value;
 
 pub use self::locate::locate_refusal;
-use super::{
-    mask::mask_for_editing,
-    schema::PathSegment,
-    yaml::{EditError, check_schema, find_line, parse_yaml, to_yaml, unmask},
+use crate::{
+    action::spec::{
+        mask::mask_for_editing,
+        schema::PathSegment,
+        yaml::{EditError, check_schema, find_line, parse_yaml, to_yaml, unmask},
+    },
+    cluster::Store,
 };
-use crate::cluster::Store;
 
 /// Formats a spec for editing.
 pub fn to_editable(spec: &Value, store: &Store) -> String {

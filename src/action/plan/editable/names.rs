@@ -3,7 +3,10 @@
 use serde_json::Value;
 
 use crate::{
-    action::plan::{Refusal, schema::PathSegment, validate::PREDEFINED_NETWORKS},
+    action::{
+        plan::Refusal,
+        spec::{schema::PathSegment, validate::PREDEFINED_NETWORKS},
+    },
     cluster::{
         StatePart, Store,
         spec::{plain_text, select, select_mut},

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::{
-    action::plan::schema::PathSegment,
+    action::spec::schema::PathSegment,
     cluster::spec::{Field, Kind, ParseQuantityError, Quantity, Unit, plain_text},
 };
 

@@ -6,9 +6,9 @@ use serde_json::Value;
 
 use super::Prediction;
 use crate::{
-    action::plan::{
-        Risk,
-        document::{image_of, set_field},
+    action::{
+        plan::{Risk, document::set_field},
+        spec::image::image_of,
     },
     cluster::{Service, Store, Task, is_image_id, same_spec, template_fingerprint},
 };

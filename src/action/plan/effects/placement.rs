@@ -8,10 +8,9 @@ use super::{
     scaling::{running, scale_up_summary},
 };
 use crate::{
-    action::plan::{
-        Risk,
-        document::{image_of, replicas},
-        shortage::shortages,
+    action::{
+        plan::{Risk, document::replicas, shortage::shortages},
+        spec::image::image_of,
     },
     cluster::{
         EndpointMode, Mode, OldTasks, PlacementCapacity, Platform, Port, PublishMode, Resources,

@@ -6,11 +6,13 @@ use super::{
     failures::{error_of, last_failure},
 };
 use crate::{
-    action::plan::{
-        Request, Risk, RolloutRole,
-        document::image_of,
-        rollout::policy::{canary_risks, is_canary},
-        warning::SHORT_DIGEST_LEN,
+    action::{
+        plan::{
+            Request, Risk, RolloutRole,
+            rollout::policy::{canary_risks, is_canary},
+            warning::SHORT_DIGEST_LEN,
+        },
+        spec::image::image_of,
     },
     cluster::{Service, Store, Task, UpdateState, is_image_id, task_predating_previous_spec},
 };

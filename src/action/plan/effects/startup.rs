@@ -7,9 +7,9 @@ use serde_json::Value;
 
 use super::{Prediction, Starts, Turnover};
 use crate::{
-    action::plan::{
-        Risk,
-        document::{image_of, replicas},
+    action::{
+        plan::{Risk, document::replicas},
+        spec::image::image_of,
     },
     cluster::{
         Node, Platform, Service, Store, may_run,

@@ -12,17 +12,19 @@ pub use self::{
     layout::{FORM_SECTIONS, FormRow, FormSection, Setting},
     values::InputError,
 };
-use super::{
-    Change, DiffLine, Document, Refusal, StackObject, Target, diff,
-    document::{image_of, set_field},
-    editable::names,
-    mask::{mask_for_editing, unmask_edited},
-    validate::check_service,
-};
-use crate::cluster::{
-    IMAGE_LABEL, ONE_OFF_LABEL, STACK_LABEL, Store, align_notation, same_field, same_spec,
-    spec::{Kind, select_mut},
-    without_temporary_changes,
+use super::{Change, Document, Refusal, Target, document::set_field, editable::names};
+use crate::{
+    action::spec::{
+        DiffLine, StackObject, diff,
+        image::image_of,
+        mask::{mask_for_editing, unmask_edited},
+        validate::check_service,
+    },
+    cluster::{
+        IMAGE_LABEL, ONE_OFF_LABEL, STACK_LABEL, Store, align_notation, same_field, same_spec,
+        spec::{Kind, select_mut},
+        without_temporary_changes,
+    },
 };
 
 /// A service's spec while it is being edited or written for the first time.

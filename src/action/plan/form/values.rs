@@ -7,7 +7,10 @@ use super::{
     layout::{FormRow, HEALTH_TEST, MODE, Setting},
 };
 use crate::{
-    action::plan::{DocumentError, Refusal, document::set_field, rebase::rebase_field},
+    action::{
+        plan::{DocumentError, Refusal, document::set_field},
+        spec::rebase::rebase_field,
+    },
     cluster::spec::{
         Element, Field, Kind, ParseElementError, ParseQuantityError, items, plain_text,
         split_assignment,

@@ -8,9 +8,9 @@ use super::{
     is_same_except_policy, removed_since, with_force_update_of,
 };
 use crate::{
-    action::plan::{
-        rollout::policy::{has_canary_policy, set_policy, update_policy},
-        stack::fields,
+    action::{
+        plan::rollout::policy::{has_canary_policy, set_policy, update_policy},
+        spec::fields::fields,
     },
     cluster::{
         Drift, FieldDiff, IMAGE_LABEL, Service, ServiceDrift, SpecVersion, Stack, Store,

@@ -15,14 +15,17 @@ pub use self::{
 };
 use super::{
     Change, Document,
-    document::{image_of, missing_references},
+    document::missing_references,
     rollout::policy::{has_canary_policy, set_policy, update_policy},
 };
-use crate::cluster::{
-    STACK_LABEL, ServiceId, SpecStart, SpecVersion, StackDeploy, Store, Timestamp,
-    UnfinishedDeploy, differences,
-    spec::{Difference, describe_differences},
-    without_scale, without_temporary_changes,
+use crate::{
+    action::spec::image::image_of,
+    cluster::{
+        STACK_LABEL, ServiceId, SpecStart, SpecVersion, StackDeploy, Store, Timestamp,
+        UnfinishedDeploy, differences,
+        spec::{Difference, describe_differences},
+        without_scale, without_temporary_changes,
+    },
 };
 
 /// A freshly read service and its spec history.

@@ -9,11 +9,15 @@ use super::{
     },
     is_same_except_policy, removed_since, reverted_versions, rollback_spec,
 };
-use crate::action::plan::document::{image_of, missing_references};
-use crate::action::plan::{SkipReason, StackObject, StackWarning};
-use crate::cluster::{
-    ServiceId, Stack, StackDeploy, Store, Timestamp, differences, summarize_change,
-    without_temporary_changes,
+use crate::{
+    action::{
+        plan::{SkipReason, StackWarning, document::missing_references},
+        spec::{StackObject, image::image_of},
+    },
+    cluster::{
+        ServiceId, Stack, StackDeploy, Store, Timestamp, differences, summarize_change,
+        without_temporary_changes,
+    },
 };
 
 /// An earlier deploy of a stack.

@@ -4,11 +4,16 @@ use serde_json::Value;
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
 use crate::{
-    action::plan::{
-        Adjustment, Document, Refusal, Risk, StackObject,
-        command::create_command,
-        effects::{Prediction, SpecUpdate, placement::predict_new_service, predict_update},
-        validate::{check_edit, check_name},
+    action::{
+        plan::{
+            Document, Refusal, Risk,
+            command::create_command,
+            effects::{Prediction, SpecUpdate, placement::predict_new_service, predict_update},
+        },
+        spec::{
+            Adjustment, StackObject,
+            validate::{check_edit, check_name},
+        },
     },
     cluster::{Store, Subject, spec::select},
 };

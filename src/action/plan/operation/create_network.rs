@@ -7,15 +7,20 @@ use serde_json::{Value, json};
 
 use super::{Change, Names, Operation, Profile, Request, RolloutRole, Targets};
 use crate::{
-    action::plan::{
-        Document, Refusal, StackObject, Target,
-        command::quote_arg,
-        effects::{
-            Prediction, SpecUpdate,
-            subnets::{conflicts, overlaps},
+    action::{
+        plan::{
+            Document, Refusal, Target,
+            command::quote_arg,
+            effects::{
+                Prediction, SpecUpdate,
+                subnets::{conflicts, overlaps},
+            },
         },
-        mask::mask_env,
-        validate::{PREDEFINED_NETWORKS, check_name},
+        spec::{
+            StackObject,
+            mask::mask_env,
+            validate::{PREDEFINED_NETWORKS, check_name},
+        },
     },
     cluster::Store,
 };

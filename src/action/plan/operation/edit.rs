@@ -4,13 +4,16 @@ use serde_json::Value;
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
 use crate::{
-    action::plan::{
-        Adjustment, Document, Refusal,
-        command::update_command,
-        document::{image_of, set_field},
-        image,
-        references::resolve_edited_references,
-        validate::check_edit,
+    action::{
+        plan::{
+            Document, Refusal, command::update_command, document::set_field,
+            references::resolve_edited_references,
+        },
+        spec::{
+            Adjustment,
+            image::{self, image_of},
+            validate::check_edit,
+        },
     },
     cluster::{Store, same_spec},
 };

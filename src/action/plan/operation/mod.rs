@@ -30,12 +30,12 @@ pub use profile::{Names, Profile, Request, RolloutRole, Targets};
 pub use scale::{ScaleError, ScaleTo};
 
 use super::{
-    Adjustment, Credentials, Document, Refusal, ResolvedImage, Step, Target,
+    Credentials, Document, Refusal, ResolvedImage, Step, Target,
     command::update_command,
     effects::{Prediction, SpecUpdate, predict_update},
     rollout::policy::{canary_policy, set_policy, update_policy},
 };
-use crate::cluster::Store;
+use crate::{action::spec::Adjustment, cluster::Store};
 
 /// A requested change to a service, node or other Swarm object.
 #[derive(Clone, Debug, PartialEq)]

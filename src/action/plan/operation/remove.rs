@@ -4,9 +4,12 @@ use serde_json::Value;
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
 use crate::{
-    action::plan::{
-        Document, Refusal, Risk, StackObject, Target,
-        effects::{Prediction, SpecUpdate, assess_removal, scaling::running},
+    action::{
+        plan::{
+            Document, Refusal, Risk, Target,
+            effects::{Prediction, SpecUpdate, assess_removal, scaling::running},
+        },
+        spec::StackObject,
     },
     cluster::{Service, Store, Subject},
     text::{pluralize, shell_quote},

@@ -4,11 +4,13 @@ use serde_json::Value;
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
 use crate::{
-    action::plan::{
-        Document, NoPreviousSpec, Refusal,
-        command::{quote_arg, update_command},
-        document::missing_references,
-        rebase::rebase,
+    action::{
+        plan::{
+            Document, NoPreviousSpec, Refusal,
+            command::{quote_arg, update_command},
+            document::missing_references,
+        },
+        spec::rebase::rebase,
     },
     cluster::{Store, UpdateState, spec::MOVE_LABEL},
 };

@@ -4,20 +4,23 @@ use serde_json::Value;
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
 use crate::{
-    action::plan::{
-        Adjustment, Document, Refusal, Risk,
-        command::update_command,
-        document::set_field,
-        effects::{
-            Prediction, SpecUpdate, Starts, Turnover, predict_update,
-            reruns::has_finished,
-            running_tasks,
-            scaling::running,
-            volumes::{
-                allowed_nodes, movable_volumes, nodes_with_data, pin_constraint, recorded_node,
+    action::{
+        plan::{
+            Document, Refusal, Risk,
+            command::update_command,
+            document::set_field,
+            effects::{
+                Prediction, SpecUpdate, Starts, Turnover, predict_update,
+                reruns::has_finished,
+                running_tasks,
+                scaling::running,
+                volumes::{
+                    allowed_nodes, movable_volumes, nodes_with_data, pin_constraint, recorded_node,
+                },
             },
+            fix::add_constraint,
         },
-        fix::add_constraint,
+        spec::Adjustment,
     },
     cluster::{
         Availability, Service, Store, may_run,

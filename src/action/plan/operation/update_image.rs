@@ -3,11 +3,12 @@
 use serde_json::Value;
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
-use crate::action::plan::{
-    Document, Refusal,
-    command::{quote_arg, resolve_image_flag},
-    document::image_of,
-    image,
+use crate::action::{
+    plan::{
+        Document, Refusal,
+        command::{quote_arg, resolve_image_flag},
+    },
+    spec::image::{self, image_of},
 };
 
 pub(super) struct UpdateImage<'a>(pub &'a str);

@@ -7,7 +7,10 @@ use serde_json::Value;
 
 use super::policy::canary_duration;
 use crate::{
-    action::plan::{StackAction, StackChange, StackObject, StackPlan, StackWarning, WriteTarget},
+    action::{
+        plan::{StackAction, StackChange, StackPlan, StackWarning, WriteTarget},
+        spec::StackObject,
+    },
     cluster::ServiceId,
 };
 

@@ -4,13 +4,15 @@ use std::{collections::HashSet, fmt};
 
 use serde::{Serialize, Serializer};
 
-use super::{
-    DependencyFailure, Recording, StackAction, StackChange, StackObject, Unsupported, id_of,
-};
+use super::{DependencyFailure, Recording, StackAction, StackChange, id_of};
 use crate::{
-    action::plan::{
-        transfer::{StaleUse, check_stale_use},
-        validate::{Rejection, check_object, is_local_network, network_targets},
+    action::{
+        compose::Unsupported,
+        plan::transfer::{StaleUse, check_stale_use},
+        spec::{
+            StackObject,
+            validate::{Rejection, check_object, is_local_network, network_targets},
+        },
     },
     cluster::Store,
 };

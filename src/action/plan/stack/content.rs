@@ -6,19 +6,20 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 
 use super::{
-    KnownObjects, RecordedWrite, Recording, StackAction, StackChange, StackObject, StackWarning,
-    WriteTarget, id_of, name_of,
+    KnownObjects, RecordedWrite, Recording, StackAction, StackChange, StackWarning, WriteTarget,
+    id_of, name_of,
     rotate::{
         existing_target, family_of, find_version, may_belong_to, referenced_ids,
         replace_references_in, set_family, version_name,
     },
 };
 use crate::{
-    action::plan::{
-        DiffLine,
-        effects::reruns::has_finished,
-        mask_text, text_diff,
-        validate::{CONFIG_LIMIT, SECRET_LIMIT},
+    action::{
+        plan::effects::reruns::has_finished,
+        spec::{
+            DiffLine, StackObject, mask_text, text_diff,
+            validate::{CONFIG_LIMIT, SECRET_LIMIT},
+        },
     },
     cluster::{
         ConfigId, ONE_OFF_LABEL, STACK_LABEL, Store, Subject,

@@ -9,11 +9,12 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use ring::{hmac, pbkdf2};
 use serde_json::Value;
 
-use super::{
-    Credentials, Recording, StackAction, StackObject, StackPlan, StackWarning, WriteTarget,
-};
+use super::{Credentials, Recording, StackAction, StackPlan, StackWarning, WriteTarget};
 use crate::{
-    action::plan::{Document, effects::reruns::count_outdated_in_unfinished_update},
+    action::{
+        plan::{Document, effects::reruns::count_outdated_in_unfinished_update},
+        spec::StackObject,
+    },
     cluster::{
         IdleState, RestartCondition, Service, Store, classify_idle_slots, normalize_spec, same_spec,
     },

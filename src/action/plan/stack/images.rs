@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{StackAction, StackChange, StackObject};
+use super::{StackAction, StackChange};
 use crate::{
+    action::spec::StackObject,
     cluster::{NodeId, Store},
     text::name_list,
 };

@@ -2,16 +2,13 @@
 //! removes or leaves unchanged.
 
 mod blocker;
-mod compose;
 mod content;
 mod credentials;
 mod env_files;
-mod fields;
 mod ignored_keys;
 mod images;
 mod network;
 mod new_service;
-mod object;
 mod order;
 mod plan_risks;
 mod ports;
@@ -26,16 +23,11 @@ mod unset_variables;
 mod warning;
 
 pub use blocker::Blocker;
-pub use compose::{
-    ATTACHMENT_DIR_VARIABLE, Attachment, ConfigFile, ConfigStyle, Conversion, Export, Omission,
-    StackDiff, StackSource, Unsupported, compose_spec_keys,
-};
 pub use content::{
     Content, ContentAction, ContentError, ContentKind, ContentRequest, ContentSource, config_in_use,
 };
 pub use credentials::CredentialHasher;
 pub use ignored_keys::{container_names, ignored_key_warnings, unused_networks};
-pub use object::StackObject;
 pub use order::{Condition, Dependency, DependencyFailure, Gate, Readiness, Stage};
 pub(in crate::action::plan) use ports::check_ports_available;
 pub use recording::{
@@ -55,12 +47,11 @@ use std::{cmp::Reverse, collections::HashSet, sync::Arc, time::Duration};
 
 use serde_json::Value;
 
-pub(in crate::action::plan) use self::fields::fields;
-use super::{
-    Adjustment, ApiVersion, ConfirmMode, DiffLine, Risk, Severity, diff,
-    document::missing_references, validate::adjust,
-};
+use super::{ConfirmMode, Risk, Severity, document::missing_references};
 use crate::{
+    action::spec::StackObject,
+    action::spec::fields::fields,
+    action::spec::{Adjustment, ApiVersion, DiffLine, diff, validate::adjust},
     cluster::{FieldDiff, NodeQuery, RolledBackDeploy, Store, align_notation, changes},
     grant::ClusterNo,
 };

@@ -7,9 +7,12 @@ use std::{
 
 use serde_json::Value;
 
-use super::{Blocker, Recording, StackAction, StackChange, StackObject, StackPlan};
+use super::{Blocker, Recording, StackAction, StackChange, StackPlan};
 use crate::{
-    action::plan::{PreviewLine, Step, document::replicas},
+    action::{
+        plan::{PreviewLine, Step, document::replicas},
+        spec::StackObject,
+    },
     cluster::{
         IdleState, Mode, RestartCondition, Service, Store, Task, TaskHistory, TaskState, Timestamp,
         UpdateStatus, confirmed_crash_loop, may_run,
@@ -26,7 +29,7 @@ pub enum Condition {
 
 impl Condition {
     /// Parses the `condition` of a `depends_on` entry.
-    pub(super) fn parse(condition: &Value) -> Self {
+    pub(in crate::action) fn parse(condition: &Value) -> Self {
         match condition.as_str() {
             Some("service_healthy") => Self::Healthy,
             Some("service_completed_successfully") => Self::Completed,

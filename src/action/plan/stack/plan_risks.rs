@@ -5,14 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::{
-    Content, Recording, StackAction, StackChange, StackObject, StackPlan, StackWarning, name_of,
+    Content, Recording, StackAction, StackChange, StackPlan, StackWarning, name_of,
     rotate::{may_be_same_family, reference_fields},
 };
 use crate::{
-    action::plan::{
-        Risk, VolumeChange,
-        document::replicas,
-        effects::{WiringChange, subnets},
+    action::{
+        plan::{
+            Risk,
+            document::replicas,
+            effects::{WiringChange, subnets},
+        },
+        spec::{StackObject, VolumeChange},
     },
     cluster::{
         Drift, FieldDiff, ServiceDrift, Store, field_label,

@@ -7,9 +7,12 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::{Blocker, StackAction, StackChange, StackObject, StackWarning};
+use super::{Blocker, StackAction, StackChange, StackWarning};
 use crate::{
-    action::plan::{Document, Refusal},
+    action::{
+        plan::{Document, Refusal},
+        spec::StackObject,
+    },
     cluster::{PublishMode, Service, Store},
 };
 

@@ -8,8 +8,9 @@ use std::{
 
 use serde_json::Value;
 
-use super::{Blocker, Dependency, StackObject, StackWarning};
+use super::{Blocker, Dependency, StackWarning};
 use crate::{
+    action::spec::StackObject,
     cluster::{STACK_LABEL, ServiceId},
     text::shell_quote,
 };

@@ -5,13 +5,15 @@ use std::borrow::Cow;
 use serde_json::{Value, json};
 
 use super::{
-    RecordedWrite, Recording, SkipReason, StackObject, StackWarning, WriteTarget, matches_write,
-    name_of,
+    RecordedWrite, Recording, SkipReason, StackWarning, WriteTarget, matches_write, name_of,
 };
 use crate::{
-    action::plan::{
-        Change, Document, PastDeploy, ReadBack, Step, Target, history::with_force_update_of,
-        references::relink_references, rollout::policy::set_policy,
+    action::{
+        plan::{
+            Change, Document, PastDeploy, ReadBack, Step, Target, history::with_force_update_of,
+            references::relink_references, rollout::policy::set_policy,
+        },
+        spec::StackObject,
     },
     cluster::{RestartCondition, ServiceId, Store, TaskState, same_spec},
     text::shell_quote,

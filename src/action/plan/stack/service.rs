@@ -3,18 +3,21 @@
 use serde_json::{Value, json};
 
 use super::{
-    RecordedWrite, Recording, StackAction, StackChange, StackObject, StackWarning, WriteTarget,
-    id_of, name_of, new_service,
+    RecordedWrite, Recording, StackAction, StackChange, StackWarning, WriteTarget, id_of, name_of,
+    new_service,
 };
 use crate::{
-    action::plan::{
-        CanaryError, Change, Document, Risk,
-        document::set_field,
-        effects::{
-            self, Prediction, assess_removal, placement::predict_new_service, predict_moved_tag,
-            reruns::count_outdated_in_unfinished_update,
+    action::{
+        plan::{
+            CanaryError, Change, Document, Risk,
+            document::set_field,
+            effects::{
+                self, Prediction, assess_removal, placement::predict_new_service,
+                predict_moved_tag, reruns::count_outdated_in_unfinished_update,
+            },
+            rollout::{policy::update_policy, with_canary_policy},
         },
-        rollout::{policy::update_policy, with_canary_policy},
+        spec::StackObject,
     },
     cluster::{IMAGE_LABEL, Store, changes, differences},
     text::pluralize,

@@ -5,9 +5,12 @@ use std::{sync::Arc, time::Duration};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value, json};
 
-use super::{KnownObjects, RecordedWrite, Recording, StackChange, StackObject, WriteTarget, id_of};
+use super::{KnownObjects, RecordedWrite, Recording, StackChange, WriteTarget, id_of};
 use crate::{
-    action::plan::{Preview, Severity},
+    action::{
+        plan::{Preview, Severity},
+        spec::StackObject,
+    },
     cluster::{
         MAX_SILENCE_DURATION, MAX_SILENCE_FIELD_BYTES, Silence, SilenceScope, StatePart, Store,
         Timestamp,

@@ -10,12 +10,14 @@ use std::{
 
 use serde_json::Value;
 
-use super::{StackAction, StackChange, StackObject, StackPlan, WriteTarget};
+use super::{StackAction, StackChange, StackPlan, WriteTarget};
 use crate::{
-    action::plan::{
-        ApprovalError, Change, Confirmation, Document, Step, Target,
-        command::{quote_arg, update_command},
-        mask_text,
+    action::{
+        plan::{
+            ApprovalError, Change, Confirmation, Document, Step, Target,
+            command::{quote_arg, update_command},
+        },
+        spec::{StackObject, mask_text},
     },
     cluster::{CurrentSpec, StackDeploy, same_spec},
     grant::WriteGrant,

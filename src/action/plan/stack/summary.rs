@@ -2,9 +2,12 @@
 
 use std::cmp::Reverse;
 
-use super::{Blocker, StackAction, StackChange, StackObject, StackPlan, StackWarning};
+use super::{Blocker, StackAction, StackChange, StackPlan, StackWarning};
 use crate::{
-    action::plan::{ObjectChange, Preview, PreviewLine, Severity, Warning},
+    action::{
+        plan::{ObjectChange, Preview, PreviewLine, Severity, Warning},
+        spec::StackObject,
+    },
     text::{name_list, pluralize},
 };
 

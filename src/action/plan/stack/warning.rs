@@ -8,9 +8,12 @@ use std::{
 
 use serde::{Serialize, Serializer};
 
-use super::{StackObject, UnsetVariables};
+use super::UnsetVariables;
 use crate::{
-    action::plan::{Risk, Severity, Warning, WarningKey},
+    action::{
+        plan::{Risk, Severity, Warning, WarningKey},
+        spec::StackObject,
+    },
     cluster::{NetworkInUse, UnfinishedDeploy, spec::QuotedVariables},
     text::{format_duration_exact, pluralize},
 };

@@ -26,9 +26,10 @@ pub use self::{
 };
 use super::{
     ApprovalError, ApprovedShell, ConfirmMode, Confirmation, Severity, ShellPlan,
-    mask::mask_command, transfer::TransferRequest,
+    transfer::TransferRequest,
 };
 use crate::{
+    action::spec::mask::mask_command,
     cluster::{NodeQuery, Service, Store, Task, Timestamp},
     grant::{ClusterNo, Grant},
     text::{name_list, pluralize},

@@ -14,7 +14,7 @@ use super::{
     warning::{TaskRefusal, TaskWarning},
 };
 use crate::{
-    action::plan::{ConfirmMode, mask::mask_command},
+    action::{plan::ConfirmMode, spec::mask::mask_command},
     cluster::{
         Mount, ONE_OFF_LABEL, Service, Store, Timestamp, spec::items, without_temporary_changes,
     },

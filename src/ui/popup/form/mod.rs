@@ -6,7 +6,10 @@ use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::{Frame, layout::Rect};
 
 use crate::{
-    action::plan::{Change, DiffLine, Document, Draft, FORM_SECTIONS, FormRow},
+    action::{
+        plan::{Change, Document, Draft, FORM_SECTIONS, FormRow},
+        spec::DiffLine,
+    },
     cluster::Store,
     ui::{
         app::settings::FormPurpose,

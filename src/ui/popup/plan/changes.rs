@@ -4,7 +4,10 @@ use ratatui::text::{Line, Span};
 
 use super::{PlanSheet, wrap};
 use crate::{
-    action::plan::{DiffLine, ObjectChange, PreviewLine, StackAction, StackObject},
+    action::{
+        plan::{ObjectChange, PreviewLine, StackAction},
+        spec::{DiffLine, StackObject},
+    },
     config::Slot,
     ui::widget::{diff, text},
 };

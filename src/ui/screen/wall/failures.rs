@@ -10,10 +10,11 @@ use ratatui::{
 use crate::{
     cluster::{EntryCategory, Subject},
     config::Slot,
+    text::bar,
     ui::{
         app::{cluster::Cluster, trend},
         screen::wall::draw::{draw_all_clear, draw_lines, pad},
-        widget::{bar::bar, text},
+        widget::text,
     },
 };
 

@@ -13,6 +13,7 @@ use ratatui::{
 use crate::{
     cluster::{Node, Service, ServiceId, StatePart},
     config::Slot,
+    text::bar,
     ui::{
         app::cluster::Cluster,
         chrome::{nodes_ready, services_converged, tasks_running, unavailable_message},
@@ -25,7 +26,7 @@ use crate::{
                 tiles::{Tile, TileLayout},
             },
         },
-        widget::{bar::bar, big_text, caption, text},
+        widget::{big_text, caption, text},
     },
     watcher::ConnectionState,
 };

@@ -1,0 +1,8 @@
+//! The local wall clock.
+
+use crate::cluster::Timestamp;
+
+/// Returns the current local time. A manager's clock differs from it by the measured skew.
+pub fn wall_clock() -> Timestamp {
+    Timestamp::from(jiff::Timestamp::now())
+}

@@ -1,0 +1,21 @@
+//! Connections to the nodes' engines, and the commands that run in their containers.
+//!
+//! Sessions, jobs and forwards share this layer.
+
+pub(crate) mod backoff;
+pub(crate) mod clock;
+pub(crate) mod exit_feed;
+pub(crate) mod nodes;
+pub(crate) mod panics;
+pub(crate) mod shell;
+
+pub use nodes::{
+    NodeAccess, NodeAccessError, NodeAccessStatus, NodeEngines,
+    facts::read_node_facts,
+    storage::{NodeReads, load_retained_images, read_disk_usage, read_images},
+    survey::survey_nodes,
+};
+pub use shell::{
+    OpenShells, ShellError, ShellHandle, ShellInput, ShellIo, ShellOutcome, ShellOutput,
+    ShellStarter, ShellWarning, ShellWarningKind,
+};

@@ -1,0 +1,174 @@
+//! Connects to one node's engine: resolves the address, logs in, and verifies the node ID.
+
+use std::sync::Arc;
+
+use tokio::sync::Semaphore;
+
+use super::{NodeAccess, NodeAccessError, node_entry::NodeConnection};
+use crate::{
+    access::{clock::wall_clock, nodes::pool::EngineAndNode},
+    cluster::{Node, NodeId},
+    connect::{
+        Connector, Endpoint, NodeAddress, NodeRoute, NodeSettings, RouteError, SshError,
+        SshPrompts, node_route,
+    },
+    engine::{Engine, NodeInfo},
+    text::truncate_message,
+};
+
+/// Limits concurrent logins across the process, because sshd rejects bursts of connections.
+static LOGIN_PERMITS: Semaphore = Semaphore::const_new(8);
+
+/// The maximum number of login attempts when sshd reports too many concurrent connections.
+const MAX_LOGIN_ATTEMPTS: u32 = 3;
+
+/// Connects to a node, using the address that the current manager reports for it.
+pub(super) async fn log_in(
+    settings: Arc<NodeSettings>,
+    manager: Option<EngineAndNode>,
+    node: NodeId,
+    prompts: SshPrompts,
+) -> Result<NodeConnection, NodeAccessError> {
+    let Some((manager, manager_node)) = manager else {
+        return Err(NodeAccessError::new(
+            "no manager is connected",
+            "skep will retry automatically",
+        ));
+    };
+    if node == manager_node {
+        let mut engine = manager;
+        let info = engine.node_info(wall_clock).await;
+        let info =
+            info.map_err(|e| NodeAccessError::new(e.to_string(), "skep will retry automatically"))?;
+        let access = NodeAccess::from_transport(engine.transport(), false);
+        return verify_identity(engine, info, access, &node, &fallback_name(&node));
+    }
+    let details = manager.node(&node).await;
+    let details = details.map_err(|error| NodeAccessError {
+        node_removed: error.is_not_found(node.as_str()),
+        ..NodeAccessError::new(error.to_string(), "check that the node is still in the Swarm")
+    })?;
+    let route = route_to(&settings, &details, &manager);
+    if details.is_embedded()
+        && !route.as_ref().is_ok_and(|r| matches!(r.endpoint, Endpoint::Unix(_)))
+    {
+        let hint = "on a real Swarm, skep connects over SSH (see 'skep help nodes')";
+        return Err(NodeAccessError::new("the simulated Swarm has no machines to log in to", hint));
+    }
+    let route = route.map_err(|error| NodeAccessError::new(error.to_string(), hint(&settings)))?;
+    let _turn = LOGIN_PERMITS.acquire().await;
+    let connector = connect(&route, manager.connector(), prompts).await;
+    let connector = connector.map_err(|error| login_error(&settings, &route, &details, &error))?;
+    let mut engine = Engine::new(connector);
+    let info = engine.node_info(wall_clock).await;
+    let info = info.map_err(|e| NodeAccessError::new(e.to_string(), hint(&settings)))?;
+    let access = NodeAccess::from_transport(engine.transport(), route.jump);
+    verify_identity(engine, info, access, &node, &details.hostname)
+}
+
+/// Returns the route to the engine of `node`.
+pub fn route_to(
+    settings: &NodeSettings,
+    node: &Node,
+    manager: &Engine,
+) -> Result<NodeRoute, RouteError> {
+    let raft_addr = node.manager.as_ref().map(|m| &*m.addr);
+    let address = NodeAddress::new(node.id.as_str(), &node.hostname, raft_addr, &node.addr);
+    node_route(settings, &address, manager.endpoint())
+}
+
+fn fallback_name(node: &NodeId) -> String {
+    node.short().to_owned()
+}
+
+async fn connect(
+    route: &NodeRoute,
+    manager: &Connector,
+    prompts: SshPrompts,
+) -> Result<Connector, SshError> {
+    let mut attempts = 0;
+    loop {
+        attempts += 1;
+        let jump_host = route.jump.then(|| manager.clone());
+        let connector = Connector::to_node(route.endpoint.clone(), jump_host);
+        match connector.log_in(prompts).await {
+            Ok(()) => return Ok(connector),
+            Err(error) if error.is_throttled() && attempts < MAX_LOGIN_ATTEMPTS => {}
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Verifies that the engine belongs to `node`. Addresses get reused, and a hostname may resolve to
+/// a different machine.
+fn verify_identity(
+    engine: Engine,
+    info: NodeInfo,
+    access: NodeAccess,
+    node: &NodeId,
+    hostname: &str,
+) -> Result<NodeConnection, NodeAccessError> {
+    if info.node.as_ref() == Some(node) {
+        return Ok(NodeConnection { engine, info, access });
+    }
+    let endpoint = engine.endpoint();
+    let found = match &info.node {
+        None => format!("{} (not in a Swarm)", info.hostname),
+        Some(other) => format!("node {} ({})", info.hostname, other.short()),
+    };
+    let reason = format!("{endpoint}: expected {hostname} but reached {found}");
+    Err(NodeAccessError::new(
+        truncate_message(&reason),
+        "fix the node's address in the config file or in DNS",
+    ))
+}
+
+fn login_error(
+    settings: &NodeSettings,
+    route: &NodeRoute,
+    node: &Node,
+    error: &SshError,
+) -> NodeAccessError {
+    let through = if route.jump { " through the manager" } else { "" };
+    let reason = format!("{}{through}: {error}", route.endpoint);
+    let hint = match &route.endpoint {
+        Endpoint::Ssh(_) if error.needs_prompt => {
+            "run 'skep nodes --login' to log in to all nodes interactively".to_owned()
+        }
+        _ if node.is_up() => hint(settings),
+        _ => "the Swarm also reports this node as down".to_owned(),
+    };
+    NodeAccessError {
+        needs_prompt: error.needs_prompt,
+        ..NodeAccessError::new(truncate_message(&reason), hint)
+    }
+}
+
+fn hint(settings: &NodeSettings) -> String {
+    if settings.config.is_set() {
+        "check [nodes] in the config file (see 'skep help nodes')".into()
+    } else {
+        "configure the login under [nodes] in the config file (see 'skep help nodes')".into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn engine_with_wrong_node_id_is_rejected() {
+        let verify = |node: Option<&str>| {
+            let engine = Engine::new(Connector::new(Endpoint::default_socket()));
+            let mut info = NodeInfo::default();
+            info.node = node.map(NodeId::from);
+            info.hostname = "n4".into();
+            verify_identity(engine, info, NodeAccess::Local, &NodeId::from("id3"), "n3")
+        };
+        assert!(verify(Some("id3")).is_ok());
+        let error = verify(Some("id4")).unwrap_err();
+        assert!(error.reason.contains("expected n3 but reached node n4 (id4)"), "{}", error.reason);
+        let error = verify(None).unwrap_err();
+        assert!(error.reason.contains("reached n4 (not in a Swarm)"), "{}", error.reason);
+    }
+}

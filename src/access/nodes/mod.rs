@@ -1,0 +1,225 @@
+//! Node access: direct connections to the engines on a cluster's nodes.
+//!
+//! A connection is opened on first use, verified against the node ID, and closed after a period of
+//! inactivity. Until a node is needed, skep connects only to the manager.
+
+pub mod facts;
+pub mod login;
+mod node_entry;
+pub(crate) mod pool;
+pub mod storage;
+pub mod survey;
+
+use std::sync::Arc;
+
+use tokio::sync::{mpsc, oneshot};
+
+use self::pool::{NodePool, NodeRequest, PoolTimings};
+use crate::{
+    cluster::{Machine, NodeId},
+    connect::{NodeSettings, SshPrompts, Transport},
+    engine::{Engine, TaskExit},
+};
+
+/// The reason that a node's engine can't be used.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeAccessError {
+    /// A one-line description of the error.
+    pub reason: String,
+    /// A one-line suggestion for fixing the error.
+    pub hint: String,
+    /// Whether an interactive SSH prompt might resolve the error.
+    pub needs_prompt: bool,
+    /// Whether the node has been removed from the Swarm.
+    pub node_removed: bool,
+}
+
+/// How skep is connected to a node's engine.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum NodeAccess {
+    /// No connection has been attempted.
+    #[default]
+    Untried,
+    /// A connection attempt is in progress.
+    Connecting,
+    /// Connected through a local socket.
+    Local,
+    /// Connected over SSH.
+    Ssh {
+        /// How the engine is accessed on the remote host.
+        transport: Transport,
+        /// Whether the current manager is used as a jump host.
+        jump: bool,
+    },
+    /// Connected over TCP, with or without TLS.
+    Tcp {
+        /// The transport, which determines whether the connection is secure.
+        transport: Transport,
+    },
+    /// The node is unreachable.
+    Unreachable {
+        /// A one-line description of the error.
+        reason: String,
+        /// A one-line suggestion for fixing the error.
+        hint: String,
+    },
+}
+
+impl NodeAccess {
+    /// Returns `local`, `ssh` or `tcp` for a connected node, and `none` otherwise.
+    pub fn label(&self) -> &'static str {
+        match self {
+            Self::Local => "local",
+            Self::Ssh { .. } => "ssh",
+            Self::Tcp { .. } => "tcp",
+            Self::Untried | Self::Connecting | Self::Unreachable { .. } => "none",
+        }
+    }
+
+    /// Returns true if the node's engine is connected.
+    pub fn is_connected(&self) -> bool {
+        matches!(self, Self::Local | Self::Ssh { .. } | Self::Tcp { .. })
+    }
+
+    fn from_transport(transport: Transport, jump: bool) -> Self {
+        match transport {
+            Transport::Local => Self::Local,
+            Transport::Ssh | Transport::SshSocket | Transport::SshStdio => {
+                Self::Ssh { transport, jump }
+            }
+            Transport::Tls
+            | Transport::TlsUnverified
+            | Transport::TcpLocal
+            | Transport::TcpPlain => Self::Tcp { transport },
+        }
+    }
+}
+
+/// A node's connection status and latest host metrics.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct NodeAccessStatus {
+    pub access: NodeAccess,
+    /// The host metrics. Only available while the node is connected.
+    pub machine: Option<Arc<Machine>>,
+}
+
+/// A change to a node's status.
+pub type NodeAccessUpdate = (NodeId, NodeAccessStatus);
+
+/// A handle for obtaining the engines of a cluster's nodes. Clones share the same connections,
+/// which close when the last clone is dropped.
+#[derive(Clone, Debug)]
+pub struct NodeEngines(mpsc::UnboundedSender<NodeRequest>);
+
+impl NodeEngines {
+    /// Starts an empty pool. Returns a handle and a receiver for node status updates.
+    pub fn start(
+        settings: NodeSettings,
+    ) -> (Self, mpsc::UnboundedReceiver<(NodeId, NodeAccessStatus)>) {
+        let (requests, request_rx) = mpsc::unbounded_channel();
+        let (update_tx, update_rx) = mpsc::unbounded_channel();
+        let settings = Arc::new(settings);
+        let login = move |manager, node, prompts| {
+            login::log_in(Arc::clone(&settings), manager, node, prompts)
+        };
+        tokio::spawn(NodePool::new(login, update_tx, PoolTimings::default()).run(request_rx));
+        (Self(requests), update_rx)
+    }
+
+    /// Sets the current manager and its node ID. The manager's engine is used for its own node and
+    /// to look up the addresses of the other nodes.
+    pub fn use_manager(&self, engine: Engine, node: NodeId) {
+        let _ = self.0.send(NodeRequest::Manager(engine, node));
+    }
+
+    /// Returns the current manager and its node ID.
+    pub async fn manager(&self) -> Option<(Engine, NodeId)> {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let _ = self.0.send(NodeRequest::CurrentManager(reply_tx));
+        reply_rx.await.ok().flatten()
+    }
+
+    /// Sends the task exits on every node that connects from now on to `exits`, for as long as the
+    /// node stays connected. The current manager's node is left to the caller.
+    pub fn report_exits(&self, exits: mpsc::Sender<TaskExit>) {
+        let _ = self.0.send(NodeRequest::ReportExits(exits));
+    }
+
+    /// Returns a node's engine, connecting and verifying its identity if necessary.
+    ///
+    /// # Errors
+    /// Returns an error if the node is unreachable or a different engine responds.
+    pub async fn engine(&self, node: &NodeId) -> Result<Engine, NodeAccessError> {
+        self.engine_with_prompts(node, SshPrompts::Never).await
+    }
+
+    /// Like [`Self::engine`], but `prompts` can allow SSH to prompt on the terminal. Prompts must not
+    /// be allowed while the UI owns the terminal.
+    ///
+    /// # Errors
+    /// Returns an error if the node is unreachable or a different engine responds.
+    pub async fn engine_with_prompts(
+        &self,
+        node: &NodeId,
+        prompts: SshPrompts,
+    ) -> Result<Engine, NodeAccessError> {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let _ = self.0.send(NodeRequest::Engine(node.clone(), prompts, reply_tx));
+        reply_rx.await.unwrap_or_else(|_| Err(NodeAccessError::shutting_down()))
+    }
+
+    /// Returns a node's engine if it is already connected. Never opens a new connection.
+    pub async fn connected_engine(&self, node: &NodeId) -> Option<Engine> {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let _ = self.0.send(NodeRequest::ConnectedEngine(node.clone(), reply_tx));
+        reply_rx.await.ok().flatten()
+    }
+
+    /// Returns all connected engines with their node IDs.
+    pub async fn connected_engines(&self) -> Vec<(Engine, NodeId)> {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let _ = self.0.send(NodeRequest::ConnectedEngines(reply_tx));
+        reply_rx.await.unwrap_or_default()
+    }
+
+    /// Returns a node's connection status and host metrics, connecting if necessary.
+    pub async fn status(&self, node: &NodeId) -> NodeAccessStatus {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let _ = self.0.send(NodeRequest::Status(node.clone(), reply_tx));
+        reply_rx.await.unwrap_or_else(|_| NodeAccessStatus {
+            access: NodeAccessError::shutting_down().into(),
+            machine: None,
+        })
+    }
+
+    /// Reads a node's host metrics again, and reports the result as a status update.
+    pub fn poll(&self, node: NodeId) {
+        let _ = self.0.send(NodeRequest::Poll(node));
+    }
+
+    /// Retries all failed connections.
+    pub fn retry(&self) {
+        let _ = self.0.send(NodeRequest::Retry);
+    }
+
+    /// Replaces the set of nodes that are kept connected and polled for host metrics.
+    pub fn watch(&self, nodes: Vec<NodeId>) {
+        let _ = self.0.send(NodeRequest::Watch(nodes));
+    }
+}
+
+impl NodeAccessError {
+    fn shutting_down() -> Self {
+        Self::new("skep is shutting down", "restart skep")
+    }
+
+    pub(crate) fn new(reason: impl Into<String>, hint: impl Into<String>) -> Self {
+        Self { reason: reason.into(), hint: hint.into(), needs_prompt: false, node_removed: false }
+    }
+}
+
+impl From<NodeAccessError> for NodeAccess {
+    fn from(error: NodeAccessError) -> Self {
+        Self::Unreachable { reason: error.reason, hint: error.hint }
+    }
+}

@@ -1,0 +1,606 @@
+//! The task that owns the connection state of every node.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::JoinSet,
+    time::Instant,
+};
+
+use super::{
+    NodeAccess, NodeAccessError, NodeAccessStatus, NodeAccessUpdate,
+    node_entry::{ConnectionState, NodeConnection, NodeEntry, Waiter},
+};
+use crate::{
+    access::{backoff::Backoff, exit_feed::ExitFeed, panics::catch_panic},
+    cluster::{Machine, NodeId},
+    connect::SshPrompts,
+    engine::{Engine, EngineError, TaskExit},
+};
+
+/// The pool's timeouts and intervals.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PoolTimings {
+    /// How long a node may go unused before it is disconnected.
+    idle_timeout: Duration,
+    /// The interval between health checks of a watched node. Including the check's timeout, a lost
+    /// node is reported within 15 s.
+    check_interval: Duration,
+    /// The minimum interval between host metric reads when more than [`MAX_FAST_POLLED_NODES`] nodes are watched.
+    slow_metrics_interval: Duration,
+    /// The metrics interval is also at least this long per watched node, because each read spawns
+    /// one local process and several remote ones.
+    metrics_interval_per_node: Duration,
+    /// How long a failure is cached before a request triggers a new attempt.
+    failure_ttl: Duration,
+    /// How often the engine's identity is verified again when there is no persistent connection.
+    reverify_interval: Duration,
+    tick: Duration,
+}
+
+impl Default for PoolTimings {
+    fn default() -> Self {
+        Self {
+            idle_timeout: Duration::from_secs(300),
+            check_interval: Duration::from_secs(5),
+            slow_metrics_interval: Duration::from_secs(30),
+            metrics_interval_per_node: Duration::from_secs(1),
+            failure_ttl: Duration::from_secs(2),
+            reverify_interval: Duration::from_secs(20),
+            tick: Duration::from_millis(500),
+        }
+    }
+}
+
+/// With up to this many watched nodes, host metrics are read on every health check.
+const MAX_FAST_POLLED_NODES: usize = 2;
+
+/// The current manager's engine and node ID.
+pub(super) type EngineAndNode = (Engine, NodeId);
+
+#[derive(Debug)]
+pub(super) enum NodeRequest {
+    Manager(Engine, NodeId),
+    CurrentManager(oneshot::Sender<Option<EngineAndNode>>),
+    Engine(NodeId, SshPrompts, oneshot::Sender<Result<Engine, NodeAccessError>>),
+    Status(NodeId, oneshot::Sender<NodeAccessStatus>),
+    /// Requests a node's engine only if it is already connected.
+    ConnectedEngine(NodeId, oneshot::Sender<Option<Engine>>),
+    /// Requests all connected engines.
+    ConnectedEngines(oneshot::Sender<Vec<EngineAndNode>>),
+    Watch(Vec<NodeId>),
+    /// Reads a node's host metrics once.
+    Poll(NodeId),
+    /// Sets the channel for the task exits on connected nodes.
+    ReportExits(mpsc::Sender<TaskExit>),
+    /// Retries all failed connections.
+    Retry,
+}
+
+enum JobResult {
+    Login(Result<Arc<NodeConnection>, NodeAccessError>),
+    /// The result of a health check: the host metrics if they were requested.
+    HealthCheck(Result<Option<Arc<Machine>>, EngineError>),
+}
+
+/// Manages the connections to nodes. `L` is the function that connects to one node.
+pub(super) struct NodePool<L> {
+    login: L,
+    updates: mpsc::UnboundedSender<NodeAccessUpdate>,
+    /// The channel for task exits. One-shot commands have none, and open no event streams.
+    exits: Option<mpsc::Sender<TaskExit>>,
+    manager: Option<EngineAndNode>,
+    nodes: HashMap<NodeId, NodeEntry>,
+    watched: Vec<NodeId>,
+    timings: PoolTimings,
+    jobs: JoinSet<(NodeId, u64, JobResult)>,
+}
+
+impl<L, F> NodePool<L>
+where
+    L: Fn(Option<EngineAndNode>, NodeId, SshPrompts) -> F + Send + 'static,
+    F: Future<Output = Result<NodeConnection, NodeAccessError>> + Send + 'static,
+{
+    pub fn new(
+        login: L,
+        updates: mpsc::UnboundedSender<NodeAccessUpdate>,
+        timings: PoolTimings,
+    ) -> Self {
+        let (nodes, watched) = (HashMap::new(), Vec::new());
+        Self {
+            login,
+            updates,
+            exits: None,
+            manager: None,
+            nodes,
+            watched,
+            timings,
+            jobs: JoinSet::new(),
+        }
+    }
+
+    /// Handles requests until all handles are dropped, then closes every connection.
+    pub async fn run(mut self, mut request_rx: mpsc::UnboundedReceiver<NodeRequest>) {
+        loop {
+            let is_idle = self.nodes.is_empty();
+            tokio::select! {
+                request = request_rx.recv() => match request {
+                    Some(request) => self.request(request).await,
+                    None => return,
+                },
+                Some(Ok((node, generation, result))) = self.jobs.join_next() => {
+                    self.handle_job_result(&node, generation, result);
+                }
+                () = tokio::time::sleep(self.timings.tick), if !is_idle => self.tick(),
+            }
+        }
+    }
+
+    async fn request(&mut self, request: NodeRequest) {
+        match request {
+            NodeRequest::Manager(engine, node) => {
+                let before = self
+                    .manager
+                    .replace((engine, node.clone()))
+                    .map(|(_, manager_node)| manager_node);
+                for manager_node in before.into_iter().chain([node]) {
+                    if let Some(entry) = self.nodes.get_mut(&manager_node)
+                        && entry.waiters.is_empty()
+                    {
+                        entry.set_state(ConnectionState::Untried);
+                    }
+                }
+            }
+            NodeRequest::Engine(node, prompts, reply) => {
+                // No verification is needed, because the manager reported its own node ID.
+                if let Some((engine, manager_node)) = &self.manager
+                    && *manager_node == node
+                {
+                    let _ = reply.send(Ok(engine.clone()));
+                    return;
+                }
+                self.add_waiter(node, prompts, Waiter::Engine(reply)).await;
+            }
+            NodeRequest::Status(node, reply) => {
+                self.add_waiter(node, SshPrompts::Never, Waiter::Status(reply)).await;
+            }
+            NodeRequest::Poll(node) => {
+                if let Some(entry) = self.nodes.get_mut(&node) {
+                    entry.machine = None;
+                    entry.clear_failure();
+                }
+                let (unused_reply, _) = oneshot::channel();
+                self.add_waiter(node, SshPrompts::Never, Waiter::Status(unused_reply)).await;
+            }
+            NodeRequest::ConnectedEngine(node, reply) => {
+                let _ = reply.send(self.connected_engine(&node).await);
+            }
+            NodeRequest::CurrentManager(reply) => {
+                let _ = reply.send(self.manager.clone());
+            }
+            NodeRequest::ConnectedEngines(reply) => {
+                let mut engines: Vec<EngineAndNode> = self.manager.iter().cloned().collect();
+                let manager_node = self.manager.as_ref().map(|(_, manager_node)| manager_node);
+                for node in self.nodes.keys().filter(|node| Some(*node) != manager_node) {
+                    engines.extend(
+                        self.connected_engine(node).await.map(|engine| (engine, node.clone())),
+                    );
+                }
+                let _ = reply.send(engines);
+            }
+            NodeRequest::ReportExits(exits) => self.exits = Some(exits),
+            NodeRequest::Retry => {
+                for entry in self.nodes.values_mut() {
+                    entry.clear_failure();
+                }
+                self.tick();
+            }
+            NodeRequest::Watch(nodes) => {
+                for node in &nodes {
+                    let entry = self.nodes.entry(node.clone()).or_insert_with(NodeEntry::new);
+                    entry.last_used = Instant::now();
+                    // The user may have logged in since this node was last watched.
+                    let is_old = entry.state_changed_at.elapsed() >= self.timings.reverify_interval;
+                    if is_old && !self.watched.contains(node) {
+                        entry.clear_failure();
+                    }
+                }
+                self.watched = nodes;
+                self.tick();
+            }
+        }
+    }
+
+    async fn connected_engine(&self, node: &NodeId) -> Option<Engine> {
+        if let Some((engine, manager_node)) = &self.manager
+            && manager_node == node
+        {
+            return Some(engine.clone());
+        }
+        let ConnectionState::Connected(connection) = &self.nodes.get(node)?.state else {
+            return None;
+        };
+        let is_alive = match connection.access {
+            NodeAccess::Ssh { .. } => connection.engine.connector().is_logged_in().await,
+            _ => true,
+        };
+        is_alive.then(|| connection.engine.clone())
+    }
+
+    /// Replies to `waiter` with the cached state if it is still valid, or after connecting.
+    async fn add_waiter(&mut self, node: NodeId, prompts: SshPrompts, waiter: Waiter) {
+        let entry = self.nodes.entry(node.clone()).or_insert_with(NodeEntry::new);
+        entry.last_used = Instant::now();
+        let is_state_valid = match &entry.state {
+            ConnectionState::Connected(connection) => match connection.access {
+                NodeAccess::Ssh { .. } => connection.engine.connector().is_logged_in().await,
+                _ => entry.state_changed_at.elapsed() < self.timings.reverify_interval,
+            },
+            ConnectionState::Failed(_) => {
+                entry.state_changed_at.elapsed() < self.timings.failure_ttl
+                    && prompts == SshPrompts::Never
+            }
+            ConnectionState::Connecting => true,
+            ConnectionState::Untried => false,
+        };
+        entry.waiters.push(waiter);
+        if is_state_valid {
+            self.notify_waiters(&node);
+        } else {
+            self.log_in(&node, prompts);
+        }
+    }
+
+    fn log_in(&mut self, node: &NodeId, prompts: SshPrompts) {
+        let Some(entry) = self.nodes.get_mut(node) else { return };
+        entry.set_state(ConnectionState::Connecting);
+        let (generation, id) = (entry.generation, node.clone());
+        let login = (self.login)(self.manager.clone(), node.clone(), prompts);
+        self.jobs.spawn(async move {
+            let result = catch_panic(id.short(), login).await;
+            let result = result.unwrap_or_else(|e| {
+                Err(NodeAccessError::new(e.to_string(), "please report this bug"))
+            });
+            (id, generation, JobResult::Login(result.map(Arc::new)))
+        });
+        self.updates(node);
+    }
+
+    /// Replies to a node's waiters if its connection attempt has finished.
+    fn notify_waiters(&mut self, node: &NodeId) {
+        let Some(entry) = self.nodes.get_mut(node) else { return };
+        let mut status_waiters = Vec::new();
+        match &entry.state {
+            ConnectionState::Untried | ConnectionState::Connecting => return,
+            ConnectionState::Connected(connection) => {
+                for waiter in entry.waiters.drain(..) {
+                    match waiter {
+                        Waiter::Engine(reply) => drop(reply.send(Ok(connection.engine.clone()))),
+                        Waiter::Status(reply) => status_waiters.push(reply),
+                    }
+                }
+            }
+            ConnectionState::Failed(error) => {
+                for waiter in entry.waiters.drain(..) {
+                    match waiter {
+                        Waiter::Engine(reply) => drop(reply.send(Err(error.clone()))),
+                        Waiter::Status(reply) => {
+                            let access = error.clone().into();
+                            let _ = reply.send(NodeAccessStatus { access, machine: None });
+                        }
+                    }
+                }
+            }
+        }
+        let has_metrics = entry.machine.is_some();
+        for reply in status_waiters {
+            if has_metrics {
+                let _ = reply.send(entry.status());
+            } else {
+                entry.waiters.push(Waiter::Status(reply));
+            }
+        }
+        if !entry.waiters.is_empty() && !entry.is_checking {
+            self.start_health_check(&node.clone(), true);
+        }
+    }
+
+    /// Starts a health check, which also reads the host metrics if `with_metrics` is true.
+    fn start_health_check(&mut self, node: &NodeId, with_metrics: bool) {
+        let Some(entry) = self.nodes.get_mut(node) else { return };
+        let ConnectionState::Connected(connection) = &entry.state else { return };
+        let now = Instant::now();
+        (entry.is_checking, entry.last_check) = (true, Some(now));
+        if with_metrics {
+            entry.last_metrics = Some(now);
+        }
+        let (connection, generation, id) = (Arc::clone(connection), entry.generation, node.clone());
+        self.jobs.spawn(async move {
+            let check = async {
+                connection.engine.sign_of_life().await?;
+                Ok(match with_metrics {
+                    true => Some(Arc::new(connection.engine.machine(&connection.info).await)),
+                    false => None,
+                })
+            };
+            let check = catch_panic(id.short(), check).await.and_then(|check| check);
+            (id, generation, JobResult::HealthCheck(check))
+        });
+    }
+
+    fn handle_job_result(&mut self, node: &NodeId, generation: u64, result: JobResult) {
+        let Some(entry) = self.nodes.get_mut(node) else { return };
+        if entry.generation != generation {
+            return;
+        }
+        match result {
+            JobResult::Login(Ok(connection)) => {
+                let engine = connection.engine.clone();
+                entry.set_state(ConnectionState::Connected(connection));
+                let is_manager = self.manager.as_ref().is_some_and(|(_, manager)| manager == node);
+                let exits = self.exits.clone().filter(|_| !is_manager);
+                entry.exit_feed = exits.map(|exits| ExitFeed::start(engine, exits));
+                entry.backoff = Backoff::default();
+            }
+            JobResult::Login(Err(error)) => {
+                // Rarely retry a failure that needs a prompt, because sshd counts failed attempts.
+                let wait = if error.needs_prompt {
+                    self.timings.idle_timeout
+                } else {
+                    entry.backoff.next_delay()
+                };
+                entry.set_state(ConnectionState::Failed(error));
+                entry.retry_at = Instant::now() + wait;
+            }
+            JobResult::HealthCheck(Ok(machine)) => {
+                entry.is_checking = false;
+                if let Some(machine) = machine {
+                    entry.machine = Some(machine);
+                } else {
+                    return;
+                }
+            }
+            JobResult::HealthCheck(Err(error)) => {
+                entry.set_state(ConnectionState::Failed(NodeAccessError::new(
+                    error.to_string(),
+                    "skep will retry automatically",
+                )));
+                entry.retry_at = Instant::now() + entry.backoff.next_delay();
+            }
+        }
+        self.notify_waiters(node);
+        self.updates(node);
+        self.tick();
+    }
+
+    fn updates(&self, node: &NodeId) {
+        if let Some(entry) = self.nodes.get(node) {
+            let _ = self.updates.send((node.clone(), entry.status()));
+        }
+    }
+
+    /// Starts the logins and health checks that are due, and disconnects unused nodes.
+    fn tick(&mut self) {
+        let now = Instant::now();
+        let interval = match self.watched.len() {
+            0..=MAX_FAST_POLLED_NODES => self.timings.check_interval,
+            count => self
+                .timings
+                .slow_metrics_interval
+                .max(self.timings.metrics_interval_per_node * count as u32),
+        };
+        let is_due =
+            |last: Option<Instant>, interval| last.is_none_or(|last| now - last >= interval);
+        for node in self.watched.clone() {
+            let Some(entry) = self.nodes.get_mut(&node) else { continue };
+            entry.last_used = now;
+            match &entry.state {
+                ConnectionState::Untried => self.log_in(&node, SshPrompts::Never),
+                ConnectionState::Failed(_) if now >= entry.retry_at => {
+                    self.log_in(&node, SshPrompts::Never)
+                }
+                ConnectionState::Connected(_)
+                    if !entry.is_checking
+                        && is_due(entry.last_check, self.timings.check_interval) =>
+                {
+                    let with_metrics = is_due(entry.last_metrics, interval);
+                    self.start_health_check(&node, with_metrics);
+                }
+                _ => {}
+            }
+        }
+        let is_unused = |entry: &NodeEntry| {
+            entry.waiters.is_empty()
+                && now - entry.last_used >= self.timings.idle_timeout
+                && !matches!(entry.state, ConnectionState::Connecting)
+        };
+        let unused = self.nodes.extract_if(|_, entry| is_unused(entry));
+        for (node, entry) in unused {
+            if !matches!(entry.state, ConnectionState::Untried) {
+                let _ = self.updates.send((node, NodeAccessStatus::default()));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+    use super::{super::NodeEngines, *};
+    use crate::{
+        connect::{Connector, Endpoint},
+        engine::NodeInfo,
+    };
+
+    /// Returns an engine whose socket does not exist.
+    fn engine() -> Engine {
+        Engine::new(Connector::new(Endpoint::Unix("/nowhere".into())))
+    }
+
+    fn connected_engine() -> NodeConnection {
+        let info = NodeInfo::default();
+        NodeConnection { engine: engine(), info, access: NodeAccess::Local }
+    }
+
+    /// Starts a pool in which login attempt `n` fails if `fails(n)` is true. Also returns the
+    /// status updates and the attempt counter.
+    fn pool(
+        timings: PoolTimings,
+        fails: impl Fn(usize) -> bool + Send + Sync + 'static,
+    ) -> (NodeEngines, mpsc::UnboundedReceiver<NodeAccessUpdate>, Arc<AtomicUsize>) {
+        let count = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&count);
+        let login = move |_, _, _| {
+            let fails = fails(counter.fetch_add(1, Relaxed));
+            async move {
+                tokio::task::yield_now().await;
+                if fails {
+                    Err(NodeAccessError::new("no", "fix it"))
+                } else {
+                    Ok(connected_engine())
+                }
+            }
+        };
+        let ((requests, request_rx), (update_tx, update_rx)) =
+            (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+        tokio::spawn(NodePool::new(login, update_tx, timings).run(request_rx));
+        (NodeEngines(requests), update_rx, count)
+    }
+
+    /// Waits for the next status update and returns a label for it.
+    async fn next_status(
+        update_rx: &mut mpsc::UnboundedReceiver<NodeAccessUpdate>,
+    ) -> &'static str {
+        match update_rx.recv().await.expect("the pool is running").1.access {
+            NodeAccess::Untried => "untried",
+            NodeAccess::Connecting => "connecting",
+            NodeAccess::Unreachable { .. } => "failed",
+            _ => "connected",
+        }
+    }
+
+    const SHORT: Duration = Duration::from_millis(5);
+    const LONG: Duration = Duration::from_secs(3600);
+
+    #[tokio::test]
+    async fn node_is_connected_once_and_disconnected_when_unused() {
+        let timings = PoolTimings { idle_timeout: SHORT, tick: SHORT, ..PoolTimings::default() };
+        let (engines, mut update_rx, count) = pool(timings, |_| false);
+        let node = NodeId::from("n1");
+        let (a, b) = tokio::join!(engines.engine(&node), engines.engine(&node));
+        assert!(a.is_ok() && b.is_ok() && count.load(Relaxed) == 1, "both wait for one login");
+        assert_eq!(next_status(&mut update_rx).await, "connecting");
+        assert_eq!(next_status(&mut update_rx).await, "connected");
+        assert_eq!(next_status(&mut update_rx).await, "untried", "an unused node is disconnected");
+        assert!(engines.engine(&node).await.is_ok() && count.load(Relaxed) == 2);
+    }
+
+    #[tokio::test]
+    async fn failure_is_cached_for_requests_but_retried_while_watched() {
+        let timings = PoolTimings {
+            failure_ttl: LONG,
+            tick: SHORT,
+            check_interval: LONG,
+            ..PoolTimings::default()
+        };
+        let (engines, mut update_rx, count) = pool(timings, |n| n < 2);
+        let node = NodeId::from("n1");
+        let error = engines.engine(&node).await.unwrap_err();
+        assert_eq!((&*error.reason, &*error.hint), ("no", "fix it"));
+        assert_eq!(engines.engine(&node).await.unwrap_err(), error, "the failure is cached");
+        assert_eq!(count.load(Relaxed), 1);
+        engines.watch(vec![node]);
+        for expected in ["connecting", "failed", "connecting", "failed", "connecting", "connected"]
+        {
+            assert_eq!(next_status(&mut update_rx).await, expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn failed_node_is_retried_on_request_or_when_watched_again() {
+        let timings =
+            PoolTimings { reverify_interval: Duration::ZERO, tick: LONG, ..PoolTimings::default() };
+        let (engines, mut update_rx, count) = pool(timings, |n| n < 3);
+        let node = NodeId::from("n1");
+        let mut expect_statuses = async |expected: [&str; 2]| {
+            for expected in expected {
+                assert_eq!(next_status(&mut update_rx).await, expected);
+            }
+        };
+        engines.watch(vec![node.clone()]);
+        expect_statuses(["connecting", "failed"]).await;
+        engines.retry();
+        expect_statuses(["connecting", "failed"]).await;
+        engines.watch(Vec::new());
+        engines.watch(vec![node.clone()]);
+        expect_statuses(["connecting", "failed"]).await;
+        engines.retry();
+        expect_statuses(["connecting", "connected"]).await;
+        assert_eq!(count.load(Relaxed), 4);
+    }
+
+    #[tokio::test]
+    async fn failed_health_check_is_reported() {
+        // The login succeeds, but the health check fails because the socket does not exist.
+        let timings = PoolTimings { tick: SHORT, ..PoolTimings::default() };
+        let (engines, mut update_rx, _) = pool(timings, |n| n > 0);
+        engines.watch(vec![NodeId::from("n1")]);
+        for expected in ["connecting", "connected", "failed", "connecting"] {
+            assert_eq!(next_status(&mut update_rx).await, expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn exits_are_reported_until_the_node_is_disconnected() {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+        let dir = tempfile::tempdir().unwrap();
+        let socket = dir.path().join("d.sock");
+        let listener = tokio::net::UnixListener::bind(&socket).unwrap();
+        let node_engine = Engine::new(Connector::new(Endpoint::Unix(socket)));
+        let login = move |_, _, _| {
+            let connection = NodeConnection { engine: node_engine.clone(), ..connected_engine() };
+            std::future::ready(Ok::<_, NodeAccessError>(connection))
+        };
+        let (requests, request_rx) = mpsc::unbounded_channel();
+        let (update_tx, _update_rx) = mpsc::unbounded_channel();
+        tokio::spawn(NodePool::new(login, update_tx, PoolTimings::default()).run(request_rx));
+        let (engines, node) = (NodeEngines(requests), NodeId::from("n1"));
+        let (exit_tx, mut exit_rx) = mpsc::channel(1);
+        engines.report_exits(exit_tx);
+        assert!(engines.engine(&node).await.is_ok());
+
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let mut request = Vec::new();
+        while !request.ends_with(b"\r\n\r\n") {
+            request.push(stream.read_u8().await.unwrap());
+        }
+        let labels = serde_json::json!({
+            "com.docker.swarm.service.id": "web",
+            "com.docker.swarm.task.id": "t1",
+        });
+        let event = serde_json::json!({
+            "Type": "container",
+            "Action": "die",
+            "Actor": { "Attributes": labels },
+        });
+        stream.write_all(format!("HTTP/1.1 200 OK\r\n\r\n{event}\n").as_bytes()).await.unwrap();
+        let expected = TaskExit { service: "web".into(), task: "t1".into() };
+        assert_eq!(exit_rx.recv().await, Some(expected));
+
+        // A node that becomes the current manager loses its separate connection.
+        engines.use_manager(engine(), node);
+        assert!(stream.read_u8().await.is_err(), "the stream is closed");
+    }
+
+    #[tokio::test]
+    async fn current_manager_node_needs_no_login() {
+        let (engines, _news, count) = pool(PoolTimings::default(), |_| true);
+        let manager_node = NodeId::from("n1");
+        engines.use_manager(engine(), manager_node.clone());
+        assert!(engines.engine(&manager_node).await.is_ok());
+        assert!(engines.engine(&NodeId::from("n2")).await.is_err());
+        assert_eq!(count.load(Relaxed), 1);
+    }
+}

@@ -1,0 +1,403 @@
+//! The wording of warnings.
+
+use std::fmt;
+
+use crate::action::plan::{OverlapCause, Starts, command::quote_arg};
+use crate::{
+    cluster::{RegistryError, UpdateState},
+    text::{format_duration_exact, name_list, pluralize},
+};
+
+use super::{Impact, OnFailure, Risk, SHORT_DIGEST_LEN, Warning};
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(object) = self.object.as_ref().filter(|name| self.risk.service() != Some(name))
+        {
+            write!(f, "{object}: ")?;
+        }
+        self.risk.fmt(f)
+    }
+}
+
+impl fmt::Display for Risk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message())
+    }
+}
+
+impl Risk {
+    fn message(&self) -> String {
+        let list = |names: &[String]| name_list(names.iter().map(String::as_str));
+        match self {
+            Self::IncompleteData { lists } => {
+                format!("This plan may be incomplete because skep can't read all {lists}.")
+            }
+            Self::FieldAdjusted(adjustment) => adjustment.to_string(),
+            Self::VolumeOptionsIgnored(change) => change.to_string(),
+            Self::SubnetOverlaps { subnet, network } => {
+                format!(
+                    "No task can start on this network, because {subnet} overlaps a subnet of {network}."
+                )
+            }
+            Self::SubnetHidesNode { subnet, node } => {
+                format!("Tasks on this network can't reach {node} or other hosts in {subnet}.")
+            }
+            Self::SubnetTooSmall { network, needed, capacity } => format!(
+                "Some tasks can't start, because network {network} has {capacity} addresses and \
+                 needs at least {needed}. Use a larger subnet."
+            ),
+            Self::FaultInSpec { service, fault } => {
+                format!("{service} may fail: {fault}. To fix it, {}.", fault.fix())
+            }
+            Self::BindSourceMissing { service, path, nodes } => format!(
+                "{service} can't start on {}, where {path} does not exist. Swarm doesn't create \
+                 bind sources.",
+                list(nodes)
+            ),
+            Self::ImageForOtherPlatform { service, image, architecture, nodes } => format!(
+                "{service} can't run on {} without emulation, because {image} is built for \
+                 {architecture}.",
+                list(nodes)
+            ),
+            Self::VolumeShared { volume, service } => {
+                format!(
+                    "This service can change the data of {service}. Both mount the volume {volume}."
+                )
+            }
+            Self::MovableWithData { service } => {
+                format!(
+                    "To run {service} on another node with its data, use 'skep service move' first."
+                )
+            }
+            Self::Miswired(new) => new.message(),
+            Self::Affects(affected) => format!("The downtime affects {affected}."),
+            Self::AllReplicasStop => "The service goes down because all replicas stop.".into(),
+            Self::DownUntilStarted => "A stopped service is down until you start it.".into(),
+            Self::NextRunCanceled => "The next scheduled run will not start.".into(),
+            Self::JobScaledToZero => "The job will not run any tasks.".into(),
+            Self::VolumeMayMove { service, volume, pin, other_copies } => {
+                let hint = match pin {
+                    Some(pin) => format!(" Pin it with {pin}."),
+                    None if other_copies.is_empty() => {
+                        " To take the data along, use 'skep service move'.".to_owned()
+                    }
+                    None => {
+                        format!(" Its data may be on {}, where it ran before.", list(other_copies))
+                    }
+                };
+                format!(
+                    "{service} uses the local volume {volume} and starts empty if it moves.{hint}"
+                )
+            }
+            Self::VolumeUnmounted { service, volume, path } => format!(
+                "{service} no longer finds its data in {path}. The data stays in the volume {volume}."
+            ),
+            Self::VolumeExistsElsewhere { service, volume, nodes, pin } => format!(
+                "{service} may start empty, because the local volume {volume} exists only on {}.{}",
+                list(nodes),
+                pin.as_ref().map(|pin| format!(" Pin it with {pin}.")).unwrap_or_default()
+            ),
+            Self::SecondServer { service, other, mount } => format!(
+                "{service} and {other} may write to {mount} at once and corrupt it. Stop {other} first."
+            ),
+            Self::UnknownLabelValue { service, value } => format!(
+                "The label skep.overlap={value} of {service} is ignored. Use never or allow."
+            ),
+            Self::PinRemoved { service, volume, pin } => format!(
+                "{service} loses its pin to the local volume {volume}, and starts empty if it moves. \
+                 Keep the constraint {pin}."
+            ),
+            Self::DataNodeRecorded { service, volume, node } => {
+                format!("The volume {volume} is on {node}. A start pins {service} to that node.")
+            }
+            Self::StartPins { service, pin } => {
+                format!("{service} is pinned to the node with its local volume ({pin}).")
+            }
+            Self::CopiesOverlap { service, mount, cause } => {
+                let consequence = match mount {
+                    Some(path) if path.starts_with('/') => {
+                        format!("write to {path} at once and corrupt it")
+                    }
+                    Some(volume) => format!("write to the volume {volume} at once and corrupt it"),
+                    None => "run at once, despite skep.overlap=never".to_owned(),
+                };
+                let advice = match cause {
+                    OverlapCause::StartFirst => "Change the order from start-first to stop-first.",
+                    OverlapCause::SlowStop => "Swarm waits only 60s for the old task to stop.",
+                    OverlapCause::ScaleUp => "If that is safe, add the label skep.overlap=allow.",
+                };
+                format!("Two copies of {service} may {consequence}. {advice}")
+            }
+            Self::AnonymousVolumeLost { service, paths, .. } => format!(
+                "{service} loses its data in {}. An anonymous volume does not outlast its task. Use \
+                 a named volume.",
+                list(paths)
+            ),
+            Self::ImageUnavailable { service, image, nodes, reason, starts, .. } => {
+                let nodes = list(nodes);
+                let consequence = match starts {
+                    Starts::Later => format!("{service} can't be started again"),
+                    _ => format!("New tasks of {service} fail on {nodes}"),
+                };
+                format!(
+                    "{consequence}. The image {image} is missing and can't be pulled: {reason}. Use 'skep image copy'."
+                )
+            }
+            Self::TagMoved { service, image, earlier_build: Some(id) } => format!(
+                "{service} does not get its earlier build back, because {image} now names a newer \
+                 one. The earlier build is {}.",
+                id.get(..SHORT_DIGEST_LEN).unwrap_or(id)
+            ),
+            Self::TagMoved { service, image, earlier_build: None } => format!(
+                "This only restarts {service}. If {image} was rebuilt, it still runs the new build."
+            ),
+            Self::BindMountsStay { services } => format!(
+                "Tasks of {} may move without their bind-mounted files, unless those are on shared storage.",
+                list(services)
+            ),
+            Self::PortsNotApplied { tasks } => format!(
+                "{} the old ports. Docker skips port changes after a placement change. Force an update to apply them.",
+                pluralize(*tasks, "running task keeps", "running tasks keep"),
+            ),
+            Self::Unschedulable(shortage) => format!("{}: {shortage}.", shortage.consequence()),
+            Self::UpdateCausesOutage => {
+                "The service goes down because its tasks stop and no replacement can start.".into()
+            }
+            Self::NoCapacityForStartFirst(shortage) => {
+                format!("With start-first, no new task fits next to the old ones: {shortage}.")
+            }
+            Self::StartFirstBlocked { reason, stop_first_works } => format!(
+                "The start-first update will hang: {}.{}",
+                reason.explain(),
+                if *stop_first_works { " Use stop-first." } else { "" }
+            ),
+            Self::UpdateCannotFinish { is_rollback, is_certain, capacity, desired, can_scale } => {
+                format!(
+                    "The {} {} finish because only {capacity} of {desired} tasks fit. {} capacity first.",
+                    if *is_rollback { "rollback" } else { "update" },
+                    if *is_certain { "can't" } else { "may not" },
+                    if *can_scale { format!("Scale to {capacity} or add") } else { "Add".into() },
+                )
+            }
+            Self::NewTasksFail { service, error, is_certain: true } => {
+                format!("New tasks of {service} will fail like the last one did: {error}")
+            }
+            Self::NewTasksFail { service, error, is_certain: false } => {
+                format!("New tasks of {service} will probably fail like a recent one: {error}")
+            }
+            Self::UpdatePaused { state, message } => {
+                let action = if *state == UpdateState::Paused { "update" } else { "rollback" };
+                match message.split_once("due to failure or early termination of task ") {
+                    Some((_, task)) => {
+                        // A task that the manager has pruned has only an ID, which has no slot.
+                        let task = if task.contains('.') { task } else { "a task" };
+                        format!("The last {action} paused because {task} failed or stopped early.")
+                    }
+                    None => format!("The last {action} is paused: {message}"),
+                }
+            }
+            Self::UpdateInProgress(state) => format!(
+                "This change supersedes the {} that is in progress.",
+                if *state == UpdateState::Updating { "update" } else { "rollback" }
+            ),
+            Self::ResumesPausedUpdate { tasks } => format!(
+                "This resumes the paused update and replaces {} on the old spec.",
+                pluralize(*tasks, "task that is still", "tasks that are still")
+            ),
+            Self::CanaryAdvances => {
+                "A canary rollout is in progress. This change replaces its next task immediately."
+                    .into()
+            }
+            Self::CanarySchedule { tasks, monitor, total } => format!(
+                "Swarm updates {tasks} tasks, one every {0}, and watches the last for an extra {0} \
+                 ({1} in total). A leader change or another update skips the wait.",
+                format_duration_exact(*monitor),
+                format_duration_exact(*total)
+            ),
+            Self::CanaryHasOneTask { monitor } => format!(
+                "The canary is the only task. Swarm rolls back if it fails within {}.",
+                format_duration_exact(*monitor)
+            ),
+            Self::CanaryPolicyStays => {
+                "The canary update policy stays in place afterward. skep offers to restore the \
+                 original."
+                    .into()
+            }
+            Self::RollbackTargetReplaced => {
+                "After this, `docker service rollback` restores only the update policy.".into()
+            }
+            Self::JobRerun { completed } => format!(
+                "Any change reruns the whole job, including {}.",
+                pluralize(*completed, "completed task", "completed tasks")
+            ),
+            Self::OneShotRerun { tasks } => format!(
+                "{} again.",
+                pluralize(*tasks, "task that has finished runs", "tasks that have finished run")
+            ),
+            Self::ScheduledRunStartsEarly { tasks } => format!(
+                "{} now instead of waiting for the next scheduled run.",
+                pluralize(*tasks, "task starts", "tasks start")
+            ),
+            Self::EarlyExitFailsUpdate { monitor, on_failure } => format!(
+                "If a task exits within {}, even with code 0, Swarm {}.",
+                format_duration_exact(*monitor),
+                match on_failure {
+                    OnFailure::RollBack => "rolls back and runs it again with the old spec",
+                    OnFailure::Pause => "pauses the update and the other tasks may not run",
+                }
+            ),
+            Self::OldDigestDropped { digest } => {
+                format!("The digest {digest}… is removed because it would keep the old image.")
+            }
+            Self::ImageNotPinned { image } => {
+                format!("{image} has no digest, so nodes may run different images.")
+            }
+            Self::ImageUnresolved { registry, error, is_pinned } => {
+                let consequence = if *is_pinned { "unverified" } else { "unpinned" };
+                let hint = match error {
+                    RegistryError::LoginRequired | RegistryError::LoginRejected => {
+                        format!(" Run `docker login {}`.", quote_arg(registry))
+                    }
+                    _ => String::new(),
+                };
+                format!("The image from {registry} stays {consequence}: {error}.{hint}")
+            }
+            Self::LoginUnreadable { registry, reason } => {
+                format!("Your login for {registry} is not sent: {reason}")
+            }
+            Self::LoginStored { registry } => {
+                format!("The service stores your login for {registry}, so that nodes can pull.")
+            }
+            Self::ImageNotRunning { image } => {
+                format!("No task runs {image}. New tasks fail if nodes can't pull it.")
+            }
+            Self::ImageFailedBefore { image, error } => {
+                format!("The last task that used {image} failed: {error}")
+            }
+            Self::RollbackKeepsFailingImage { image, error } => {
+                format!("The rollback keeps the image {image}, whose last task failed: {error}")
+            }
+            Self::RollbackTargetNeverRan { running, target } => format!(
+                "The previous spec ({target}) may fail too. Its rollout never finished, and tasks \
+                 still run an older spec ({running})."
+            ),
+            Self::RollbackUndoesRollback { error: None } => {
+                "This returns to the spec that was rolled back.".into()
+            }
+            Self::RollbackUndoesRollback { error: Some(error) } => {
+                format!("This returns to the spec that was rolled back. Its tasks failed: {error}")
+            }
+            Self::RollbackTargetWasFailing { error } => {
+                format!("The previous spec was failing when it was replaced: {error}")
+            }
+            Self::RollbackChangesScale { from, to } => {
+                format!("The rollback changes the replica count from {from} to {to}.")
+            }
+            Self::ServiceRemoved => "The service goes down.".into(),
+            Self::DeployRecreatesService { stack } => {
+                format!("The next deploy of stack {stack} recreates this service.")
+            }
+            Self::UndoEndsWithSession => {
+                "Only the UI can undo this, and only until you quit it.".into()
+            }
+            Self::VolumesRemain { volumes } => {
+                format!("Volumes stay on their nodes: {}.", list(volumes))
+            }
+            Self::ContentLost { kind } => format!("The {kind}'s content can't be recovered."),
+            Self::RollbackNeedsObject { kind } => {
+                format!(
+                    "A service can no longer roll back, because its previous spec uses this {kind}."
+                )
+            }
+            Self::Evicted { impact, services } => impact.message(&list(services), services.len()),
+            Self::NotRestarted { service, reason } => {
+                format!("{service} gets no replacement task because {reason}.")
+            }
+            Self::ConstraintsViolated { services } => format!(
+                "Tasks of {} stop because the node no longer meets their constraints.",
+                list(services)
+            ),
+            Self::UpdateInterrupted { service, is_rollback, on_failure, is_certain } => format!(
+                "This {} the {} of {service} that is in progress.",
+                match (on_failure, is_certain) {
+                    (OnFailure::RollBack, true) => "rolls back",
+                    (OnFailure::RollBack, false) => "may roll back",
+                    (OnFailure::Pause, true) => "pauses",
+                    (OnFailure::Pause, false) => "may pause",
+                },
+                if *is_rollback { "rollback" } else { "update" }
+            ),
+            Self::NoOtherNode => {
+                "All tasks on this node stay down because no other node is ready and active.".into()
+            }
+            Self::ManagerNeededForQuorum { node, total: 1, .. } => {
+                format!("{node} is the only manager. Don't shut it down after the drain.")
+            }
+            Self::ManagerNeededForQuorum { node, remaining, total, needed } => format!(
+                "Don't shut {node} down after the drain. That leaves {remaining} of {total} \
+                 managers, and quorum needs {needed}."
+            ),
+            Self::UnreachableManager(state) => {
+                format!("The node is {state}. An unreachable manager weakens the quorum.")
+            }
+            Self::EvenManagerCount(total) => format!(
+                "{total} managers are no more fault tolerant than {}. Use an odd number.",
+                total - 1
+            ),
+            Self::NoFaultTolerance { remaining, total } => format!(
+                "One more manager failure would lose quorum ({remaining} of {total} managers reachable)."
+            ),
+            Self::LeaderElection => {
+                "This node is the leader. The Swarm accepts no changes until it elects a new one."
+                    .into()
+            }
+            Self::NodeMayBeRunning(state) => format!(
+                "The node is {state}. If it is still running, its tasks will be duplicated. Wait \
+                 until it is down."
+            ),
+            Self::ConnectionMoves { to } => format!(
+                "skep is connected to this manager and will switch to {}.",
+                to.as_deref().unwrap_or("another one")
+            ),
+            Self::ConnectionLost { other_managers } => format!(
+                "skep will lose its only connection to this Swarm. First connect to another \
+                 manager with -H: {}.",
+                other_managers.join(", ")
+            ),
+        }
+    }
+}
+
+impl Impact {
+    /// Describes the impact on the `number` services listed in `names`.
+    fn message(self, names: &str, number: usize) -> String {
+        let verb = |singular, plural| if number == 1 { singular } else { plural };
+        let pronoun = verb("it", "them");
+        match self {
+            Self::Outage => {
+                format!(
+                    "{names} {} down because no other node can run {pronoun}.",
+                    verb("goes", "go")
+                )
+            }
+            Self::ReplicasUnplaced => {
+                format!("{names} {} replicas that fit on no other node.", verb("loses", "lose"))
+            }
+            Self::CannotStart => {
+                format!("{names} can't start because no other node can run {pronoun}.")
+            }
+            Self::Interruption => {
+                format!("{names} {} down until rescheduled.", verb("is", "are"))
+            }
+            Self::LastGlobalTask => format!("{names} {} on no other node.", verb("runs", "run")),
+            Self::MostReplicasMove => {
+                format!("{names} {} below half capacity until rescheduled.", verb("drops", "drop"))
+            }
+            Self::SomeReplicasMove => format!(
+                "{names} {} up with fewer replicas until rescheduled.",
+                verb("stays", "stay")
+            ),
+        }
+    }
+}

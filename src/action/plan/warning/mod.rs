@@ -1,0 +1,462 @@
+//! The warnings of service and node plans.
+//!
+//! A warning is a typed value. Safety checks use its [`Severity`] and its [`WarningKey`], so the
+//! text in the `Display` implementations can change freely.
+
+mod message;
+mod severity;
+
+use std::{
+    mem::{Discriminant, discriminant},
+    time::Duration,
+};
+
+use super::{NewFault, OverlapCause, Shortage, Starts};
+use crate::{
+    action::spec::{Adjustment, VolumeChange},
+    cluster::{
+        Affected, NoRestart, NodeState, RegistryError, StartFirstConflict, UpdateState,
+        spec::SpecFault,
+    },
+};
+
+/// The length of `sha256:` plus the 12 digits that Docker shows of a digest.
+pub(super) const SHORT_DIGEST_LEN: usize = 19;
+
+/// How much attention a warning needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// Useful to know, but not harmful.
+    Note,
+    /// The change may not do what the operator expects.
+    Caution,
+    /// The change may cause an outage or lose data. The operator must type a name to confirm it.
+    Danger,
+}
+
+/// A risk, and the object that it applies to.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Warning {
+    /// The object's name. Only set in a plan that changes several objects.
+    pub object: Option<String>,
+    pub risk: Risk,
+}
+
+/// Identifies a warning across two versions of a plan. It ignores counts and error texts, which
+/// change constantly in a busy Swarm.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct WarningKey {
+    object: Option<String>,
+    kind: Discriminant<Risk>,
+    severity: u8,
+    /// The affected service, if the risk names one.
+    service: Option<String>,
+}
+
+/// What happens to a service whose tasks are evicted from a node, worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Impact {
+    /// All running tasks stop, and no other node can run them.
+    Outage,
+    /// Some running tasks stop, and no other node can run them.
+    ReplicasUnplaced,
+    /// The tasks are not running yet, and no other node can run them.
+    CannotStart,
+    /// All running tasks stop until their replacements start.
+    Interruption,
+    /// A global service loses its only task.
+    LastGlobalTask,
+    /// Fewer than half of the replicas keep running during the move.
+    MostReplicasMove,
+    /// Some replicas move while the others keep running.
+    SomeReplicasMove,
+}
+
+/// What the engine does when a task fails during an update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnFailure {
+    Pause,
+    RollBack,
+}
+
+/// A consequence of a change that the operator should know before applying it.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Risk {
+    /// The named lists can't be read, so the prediction is incomplete.
+    IncompleteData {
+        lists: String,
+    },
+
+    /// The engine stores a field differently from how it is sent.
+    FieldAdjusted(Adjustment),
+    /// New driver options do not apply to a volume that already exists.
+    VolumeOptionsIgnored(VolumeChange),
+    /// The subnet of a new network overlaps one of `network`.
+    SubnetOverlaps {
+        subnet: ipnet::IpNet,
+        network: String,
+    },
+    /// The subnet of a new network contains the address of `node`.
+    SubnetHidesNode {
+        subnet: ipnet::IpNet,
+        node: String,
+    },
+    /// A network has fewer addresses than its tasks, virtual IPs and nodes need.
+    SubnetTooSmall {
+        network: String,
+        needed: u64,
+        capacity: u64,
+    },
+    /// The change introduces a fault that keeps the service's tasks from working.
+    FaultInSpec {
+        service: String,
+        fault: SpecFault,
+    },
+    /// The source of a bind mount does not exist on `nodes`, which may get a task.
+    BindSourceMissing {
+        service: String,
+        path: String,
+        nodes: Vec<String>,
+    },
+    /// The copy of the image on `nodes` was built for an architecture that they don't have.
+    ImageForOtherPlatform {
+        service: String,
+        image: String,
+        architecture: String,
+        nodes: Vec<String>,
+    },
+    /// A new service can write to a volume that `service` mounts.
+    VolumeShared {
+        volume: String,
+        service: String,
+    },
+
+    /// The change breaks a route or a dependency.
+    Miswired(Box<NewFault>),
+    /// These sites and clients depend on the services that go down.
+    Affects(Affected),
+
+    AllReplicasStop,
+    DownUntilStarted,
+    NextRunCanceled,
+    JobScaledToZero,
+    /// An evicted service is pinned to the node with its local volume.
+    MovableWithData {
+        service: String,
+    },
+    /// A replacement task may start on a node that does not have the volume's data.
+    VolumeMayMove {
+        service: String,
+        volume: String,
+        /// The constraint that would keep the service with its data, if there is one.
+        pin: Option<String>,
+        /// The other nodes on which earlier tasks used the volume.
+        other_copies: Vec<String>,
+    },
+    /// A service no longer has the volume with its data at `path`.
+    VolumeUnmounted {
+        service: String,
+        volume: String,
+        path: String,
+    },
+    /// A service gets a volume that exists only on `nodes`, and may start on another node.
+    VolumeExistsElsewhere {
+        service: String,
+        volume: String,
+        nodes: Vec<String>,
+        pin: Option<String>,
+    },
+    /// A service starts the same program as `other`, on storage that `other` had to itself.
+    SecondServer {
+        service: String,
+        other: String,
+        mount: String,
+    },
+    /// The label `skep.overlap` has a value that skep ignores.
+    UnknownLabelValue {
+        service: String,
+        value: String,
+    },
+    /// The change removes the constraint that a start added.
+    PinRemoved {
+        service: String,
+        volume: String,
+        pin: String,
+    },
+    /// A stop records the node that has the service's local volume.
+    DataNodeRecorded {
+        service: String,
+        volume: String,
+        node: String,
+    },
+    /// A start pins the service to the node that the stop recorded.
+    StartPins {
+        service: String,
+        pin: String,
+    },
+    /// Two copies of a service run at the same time, although only one may.
+    CopiesOverlap {
+        service: String,
+        /// The volume or host path that both write to, or `None` if only a label forbids it.
+        mount: Option<String>,
+        cause: OverlapCause,
+    },
+    /// Stopped tasks take the data in their anonymous volumes with them.
+    AnonymousVolumeLost {
+        service: String,
+        paths: Vec<String>,
+        /// True if the service has no other replica that could hold the data.
+        is_only_copy: bool,
+    },
+    /// Nodes that may get a new task lack its image and can't pull it.
+    ImageUnavailable {
+        service: String,
+        image: String,
+        nodes: Vec<String>,
+        reason: String,
+        starts: Starts,
+        /// The constraint for the only node that has the image, if there is exactly one.
+        pin: Option<String>,
+    },
+    /// A rollback returns to a tag that names, or may name, a newer build by now.
+    TagMoved {
+        service: String,
+        image: String,
+        /// The ID of the image that the earlier tasks ran, if a node still has it.
+        earlier_build: Option<String>,
+    },
+    /// Tasks may restart on another node, which has their bind-mounted files only if the path
+    /// is on shared storage.
+    BindMountsStay {
+        services: Vec<String>,
+    },
+    /// Running tasks keep their old ports. The orchestrator does not replace a task that differs
+    /// from the spec only in its placement, even if the ports changed too.
+    PortsNotApplied {
+        tasks: u64,
+    },
+    /// Some tasks will find no node.
+    Unschedulable(Shortage),
+    /// The update stops every running task, and no replacement can be placed.
+    UpdateCausesOutage,
+    /// A start-first update can't place new tasks while the old ones run.
+    NoCapacityForStartFirst(Shortage),
+    StartFirstBlocked {
+        reason: StartFirstConflict,
+        stop_first_works: bool,
+    },
+    /// The engine waits forever for tasks that don't fit on any node.
+    UpdateCannotFinish {
+        is_rollback: bool,
+        is_certain: bool,
+        capacity: u64,
+        desired: u64,
+        can_scale: bool,
+    },
+    /// New tasks have the same spec as tasks that are failing.
+    NewTasksFail {
+        service: String,
+        error: String,
+        is_certain: bool,
+    },
+
+    UpdatePaused {
+        state: UpdateState,
+        message: String,
+    },
+    UpdateInProgress(UpdateState),
+    ResumesPausedUpdate {
+        tasks: u64,
+    },
+    CanaryAdvances,
+    CanarySchedule {
+        tasks: u64,
+        monitor: Duration,
+        total: Duration,
+    },
+    CanaryHasOneTask {
+        monitor: Duration,
+    },
+    CanaryPolicyStays,
+    RollbackTargetReplaced,
+
+    JobRerun {
+        completed: u64,
+    },
+    OneShotRerun {
+        tasks: u64,
+    },
+    ScheduledRunStartsEarly {
+        tasks: u64,
+    },
+    /// The engine counts a clean exit during the monitor period as a failed update.
+    EarlyExitFailsUpdate {
+        monitor: Duration,
+        on_failure: OnFailure,
+    },
+
+    OldDigestDropped {
+        digest: String,
+    },
+    ImageNotPinned {
+        image: String,
+    },
+    /// The registry did not return the image's manifest.
+    ImageUnresolved {
+        registry: String,
+        error: RegistryError,
+        /// True if the user supplied a digest.
+        is_pinned: bool,
+    },
+    LoginUnreadable {
+        registry: String,
+        reason: String,
+    },
+    /// The user's registry credentials are sent with the write.
+    LoginStored {
+        registry: String,
+    },
+    ImageNotRunning {
+        image: String,
+    },
+    ImageFailedBefore {
+        image: String,
+        error: String,
+    },
+
+    RollbackKeepsFailingImage {
+        image: String,
+        error: String,
+    },
+    RollbackTargetNeverRan {
+        running: String,
+        target: String,
+    },
+    RollbackUndoesRollback {
+        error: Option<String>,
+    },
+    RollbackTargetWasFailing {
+        error: String,
+    },
+    RollbackChangesScale {
+        from: u64,
+        to: u64,
+    },
+
+    ServiceRemoved,
+    DeployRecreatesService {
+        stack: String,
+    },
+    UndoEndsWithSession,
+    VolumesRemain {
+        volumes: Vec<String>,
+    },
+    ContentLost {
+        kind: &'static str,
+    },
+    RollbackNeedsObject {
+        kind: &'static str,
+    },
+
+    Evicted {
+        impact: Impact,
+        services: Vec<String>,
+    },
+    /// The restart policy prevents a replacement for an evicted task.
+    NotRestarted {
+        service: String,
+        reason: NoRestart,
+    },
+    ConstraintsViolated {
+        services: Vec<String>,
+    },
+    /// Stopping a task counts as a failure of the update that created it.
+    UpdateInterrupted {
+        service: String,
+        is_rollback: bool,
+        on_failure: OnFailure,
+        is_certain: bool,
+    },
+    NoOtherNode,
+    ManagerNeededForQuorum {
+        node: String,
+        remaining: usize,
+        total: usize,
+        needed: usize,
+    },
+    UnreachableManager(NodeState),
+    EvenManagerCount(usize),
+    NoFaultTolerance {
+        remaining: usize,
+        total: usize,
+    },
+    LeaderElection,
+    NodeMayBeRunning(NodeState),
+    /// skep is connected to the manager that is demoted, and will use another one.
+    ConnectionMoves {
+        to: Option<String>,
+    },
+    /// skep is connected to the manager that is demoted, and can't use any of the others.
+    ConnectionLost {
+        other_managers: Vec<String>,
+    },
+}
+
+impl From<Risk> for Warning {
+    fn from(risk: Risk) -> Self {
+        Self { object: None, risk }
+    }
+}
+
+impl Warning {
+    pub fn severity(&self) -> Severity {
+        self.risk.severity()
+    }
+
+    /// Returns one key for each service that the warning names, or a single key if it names none.
+    pub fn keys(&self) -> Vec<WarningKey> {
+        let key = |service: Option<&String>| WarningKey {
+            object: self.object.clone(),
+            kind: discriminant(&self.risk),
+            severity: self.severity() as u8,
+            service: service.cloned(),
+        };
+        match &self.risk {
+            Risk::Evicted { services, .. }
+            | Risk::ConstraintsViolated { services }
+            | Risk::BindMountsStay { services } => {
+                services.iter().map(|service| key(Some(service))).collect()
+            }
+            Risk::Miswired(new) => vec![key(Some(&new.fault.service_name.to_string()))],
+            risk => vec![key(risk.service())],
+        }
+    }
+}
+
+impl Risk {
+    /// Returns the service that the message names, if it names exactly one.
+    pub fn service(&self) -> Option<&String> {
+        match self {
+            Self::VolumeMayMove { service, .. }
+            | Self::MovableWithData { service }
+            | Self::FaultInSpec { service, .. }
+            | Self::BindSourceMissing { service, .. }
+            | Self::ImageForOtherPlatform { service, .. }
+            | Self::PinRemoved { service, .. }
+            | Self::UnknownLabelValue { service, .. }
+            | Self::VolumeUnmounted { service, .. }
+            | Self::VolumeExistsElsewhere { service, .. }
+            | Self::SecondServer { service, .. }
+            | Self::DataNodeRecorded { service, .. }
+            | Self::StartPins { service, .. }
+            | Self::CopiesOverlap { service, .. }
+            | Self::AnonymousVolumeLost { service, .. }
+            | Self::ImageUnavailable { service, .. }
+            | Self::TagMoved { service, .. }
+            | Self::NewTasksFail { service, .. }
+            | Self::NotRestarted { service, .. }
+            | Self::UpdateInterrupted { service, .. } => Some(service),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Decides how much attention each risk needs.
+
+use super::{Impact, Risk, Severity};
+use crate::action::plan::{OverlapCause, Starts};
+
+impl Risk {
+    pub fn severity(&self) -> Severity {
+        match self {
+            Self::CopiesOverlap { cause: OverlapCause::SlowStop, .. }
+            | Self::ImageUnavailable { starts: Starts::Additions, .. }
+            | Self::TagMoved { earlier_build: None, .. }
+            | Self::UnknownLabelValue { .. }
+            | Self::AnonymousVolumeLost { is_only_copy: false, .. } => Severity::Caution,
+
+            Self::AllReplicasStop
+            | Self::CopiesOverlap { .. }
+            | Self::ImageUnavailable { .. }
+            | Self::TagMoved { .. }
+            | Self::PinRemoved { .. }
+            | Self::AnonymousVolumeLost { .. }
+            | Self::VolumeUnmounted { .. }
+            | Self::VolumeExistsElsewhere { .. }
+            | Self::SecondServer { .. }
+            | Self::DownUntilStarted
+            | Self::VolumeMayMove { .. }
+            | Self::UpdateCausesOutage
+            | Self::ResumesPausedUpdate { .. }
+            | Self::ImageFailedBefore { .. }
+            | Self::RollbackKeepsFailingImage { .. }
+            | Self::RollbackTargetNeverRan { .. }
+            | Self::ServiceRemoved
+            | Self::ContentLost { .. }
+            | Self::NotRestarted { .. }
+            | Self::ConstraintsViolated { .. }
+            | Self::NoOtherNode
+            | Self::UnreachableManager(_)
+            | Self::NoFaultTolerance { .. }
+            | Self::ConnectionLost { .. } => Severity::Danger,
+
+            Self::IncompleteData { .. }
+            | Self::VolumeOptionsIgnored(_)
+            | Self::VolumeShared { .. }
+            | Self::SubnetOverlaps { .. }
+            | Self::SubnetHidesNode { .. }
+            | Self::SubnetTooSmall { .. }
+            | Self::FaultInSpec { .. }
+            | Self::BindSourceMissing { .. }
+            | Self::ImageForOtherPlatform { .. }
+            | Self::BindMountsStay { .. }
+            | Self::PortsNotApplied { .. }
+            | Self::NextRunCanceled
+            | Self::JobScaledToZero
+            | Self::Unschedulable(_)
+            | Self::NoCapacityForStartFirst(_)
+            | Self::StartFirstBlocked { .. }
+            | Self::UpdateCannotFinish { .. }
+            | Self::NewTasksFail { .. }
+            | Self::UpdateInProgress(_)
+            | Self::CanaryAdvances
+            | Self::JobRerun { .. }
+            | Self::OneShotRerun { .. }
+            | Self::ScheduledRunStartsEarly { .. }
+            | Self::EarlyExitFailsUpdate { .. }
+            | Self::ImageUnresolved { .. }
+            | Self::LoginUnreadable { .. }
+            | Self::ImageNotRunning { .. }
+            | Self::RollbackUndoesRollback { .. }
+            | Self::RollbackTargetWasFailing { .. }
+            | Self::RollbackChangesScale { .. }
+            | Self::RollbackNeedsObject { .. }
+            | Self::UpdateInterrupted { .. }
+            | Self::ManagerNeededForQuorum { .. }
+            | Self::EvenManagerCount(_)
+            | Self::LeaderElection
+            | Self::NodeMayBeRunning(_) => Severity::Caution,
+
+            Self::DataNodeRecorded { .. }
+            | Self::StartPins { .. }
+            | Self::CanarySchedule { .. }
+            | Self::CanaryHasOneTask { .. }
+            | Self::CanaryPolicyStays
+            | Self::UpdatePaused { .. }
+            | Self::FieldAdjusted(_)
+            | Self::RollbackTargetReplaced
+            | Self::OldDigestDropped { .. }
+            | Self::ImageNotPinned { .. }
+            | Self::LoginStored { .. }
+            | Self::DeployRecreatesService { .. }
+            | Self::UndoEndsWithSession
+            | Self::MovableWithData { .. }
+            | Self::VolumesRemain { .. }
+            | Self::ConnectionMoves { .. } => Severity::Note,
+
+            Self::Miswired(new) if new.is_regression => Severity::Danger,
+            Self::Miswired(_) | Self::Affects(_) => Severity::Caution,
+
+            Self::Evicted { impact, .. } => match impact {
+                Impact::Outage
+                | Impact::ReplicasUnplaced
+                | Impact::CannotStart
+                | Impact::Interruption => Severity::Danger,
+                Impact::LastGlobalTask | Impact::MostReplicasMove => Severity::Caution,
+                Impact::SomeReplicasMove => Severity::Note,
+            },
+        }
+    }
+}

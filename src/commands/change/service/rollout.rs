@@ -1,0 +1,165 @@
+//! `skep service scale`, `update` and `rollback`, which wait until their services converge.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, bail};
+
+use super::{find_service, find_services};
+use crate::{
+    action::{
+        execute::read,
+        plan::{
+            Change, Document, FlagError, ScaleTo, ServiceHistory, Target, has_canary_policy,
+            update_policy,
+        },
+    },
+    cli::{RolloutArgs, UpdateArgs},
+    cluster::Store,
+    commands::{
+        apply::{ApplyOutcome, NOT_APPLIED, PlanApplier, PlanInput},
+        shared::{
+            error::{FAILED, USAGE, WithExitCode},
+            output::print_notices,
+            read_swarms::LoadedCluster,
+        },
+    },
+    config::FailOn,
+    connect::{ClusterTarget, CredentialStore},
+    state::{History, SpecHistory},
+};
+
+fn applier(cluster: ClusterTarget, history: History, args: &RolloutArgs) -> Result<PlanApplier> {
+    let mut applier = PlanApplier::for_cluster(cluster, history, &args.apply)?;
+    (applier.runner.options.detach, applier.runner.options.quiet) = (args.detach, args.quiet);
+    applier.is_all_or_nothing = true;
+    Ok(applier)
+}
+
+/// Scales services in one plan. Each of `counts` has the form `SERVICE=REPLICAS`.
+pub(super) async fn scale(
+    cluster: ClusterTarget,
+    history: History,
+    counts: &[String],
+    args: &RolloutArgs,
+) -> Result<u8> {
+    let parse = |text: &String| {
+        let (name, count) = text
+            .split_once('=')
+            .with_context(|| format!("expected SERVICE=REPLICAS, not {text}"))?;
+        anyhow::Ok((name.to_owned(), ScaleTo::parse(count)?))
+    };
+    let counts: Vec<_> = counts.iter().map(parse).collect::<Result<_>>().exit_code(USAGE)?;
+    let (names, counts): (Vec<String>, Vec<ScaleTo>) = counts.into_iter().unzip();
+    let mut applier = applier(cluster, history, args)?;
+    let input = async |loaded: &LoadedCluster| {
+        let targets = find_services(&names, &loaded.store)?;
+        if targets.len() < names.len() {
+            return Err(anyhow!("a service is named twice")).exit_code(USAGE);
+        }
+        let change = Change::ScaleEach(targets.iter().cloned().zip(counts).collect());
+        PlanInput::read(loaded, &targets, change).await
+    };
+    let outcome = applier.plan_and_apply(input).await?;
+    Ok(finish(&mut applier, outcome).await)
+}
+
+/// Applies Docker's update flags to a service. A canary monitors each task for `canary_watch`.
+pub(super) async fn update(
+    cluster: ClusterTarget,
+    history: History,
+    args: &UpdateArgs,
+    credentials: CredentialStore,
+    canary_watch: Duration,
+) -> Result<u8> {
+    if args.canary && args.rollout.detach {
+        let error =
+            anyhow!("--detach can't be used with --canary, which has to wait for the result");
+        return Err(error).exit_code(USAGE);
+    }
+    if args.flags.0.is_empty() {
+        let error = anyhow!("nothing to update. 'skep service update --help' lists the flags.");
+        return Err(error).exit_code(USAGE);
+    }
+    let canary = args.canary.then_some(canary_watch);
+    let mut applier = applier(cluster, history, &args.rollout)?;
+    applier.runner.options.per_task = canary.unwrap_or_default();
+    let mut original_policy = None;
+    let input = async |loaded: &LoadedCluster| {
+        let document = read_service(&args.service, loaded).await?;
+        let change = args.flags.change(&document, &loaded.store).or_else(|error| {
+            let is_refused = matches!(error, FlagError::Refused(_) | FlagError::Malformed(_));
+            Err(error).context(NOT_APPLIED).exit_code(if is_refused { FAILED } else { USAGE })
+        })?;
+        let policy = update_policy(change.edited_spec().unwrap_or(&document.spec)).clone();
+        original_policy = Some((document.target.clone(), Change::Policy(policy.into())));
+        let credentials = (!args.no_resolve_image).then_some(credentials);
+        Ok(PlanInput { credentials, canary, ..PlanInput::new(document, change) })
+    };
+    let mut outcome = applier.plan_and_apply(input).await?;
+    if let Some((target, restore)) = original_policy.filter(|_| applier.runner.tracker.is_canary())
+    {
+        if outcome == ApplyOutcome::Converged {
+            print_notices(&["The canary rollout succeeded. Restoring the update policy.".into()]);
+            applier.reviewer.fail_on = FailOn::Never;
+            outcome = applier.apply_change(|_| Ok(vec![target]), &restore).await?;
+        } else if matches!(outcome, ApplyOutcome::Interrupted(_)) {
+            print_notices(&[format!(
+                "{} keeps the canary update policy. To restore its own after the rollout, use the \
+                 --update-* flags, or press e on it in the UI.",
+                args.service
+            )]);
+        }
+    }
+    Ok(finish(&mut applier, outcome).await)
+}
+
+/// Rolls a service back to its previous spec.
+pub(super) async fn rollback(
+    cluster: ClusterTarget,
+    history: History,
+    name: &str,
+    args: &RolloutArgs,
+) -> Result<u8> {
+    let versions = history.versions.clone();
+    let mut applier = applier(cluster, history, args)?;
+    let input = async |loaded: &LoadedCluster| {
+        let document = read_service(name, loaded).await?;
+        let change = rollback_change(&document, &versions, &loaded.store)?;
+        Ok(PlanInput::new(document, change))
+    };
+    let outcome = applier.plan_and_apply(input).await?;
+    Ok(finish(&mut applier, outcome).await)
+}
+
+/// Returns the change that undoes the last update. After a canary rollout, the engine's previous
+/// spec differs only in its update policy, so the spec before it comes from skep's history.
+fn rollback_change(document: &Document, history: &SpecHistory, store: &Store) -> Result<Change> {
+    let was_canary = document.previous.as_ref().is_some_and(has_canary_policy);
+    let Some(id) = document.target.service().filter(|_| was_canary) else {
+        return Ok(Change::Rollback);
+    };
+    let mut versions = history.load(&store.info().id, id).unwrap_or_default();
+    versions.reverse();
+    let history = ServiceHistory { document: document.clone(), versions, incomplete_reason: None };
+    match history.rollback_targets(store).into_iter().find(|target| !target.is_policy_only) {
+        Some(target) => Ok(target.change),
+        None => bail!(
+            "{NOT_APPLIED}: the previous spec differs only in its update policy, and skep has no \
+             earlier spec on record. Use 'skep service update' instead."
+        ),
+    }
+}
+
+async fn read_service(name: &str, loaded: &LoadedCluster) -> Result<Document> {
+    let target = Target::from(find_service(name, &loaded.store)?.id.clone());
+    Ok(read(&loaded.engine, &target).await?)
+}
+
+/// Reports why a rollout has failed or serves no requests, and returns the exit code.
+async fn finish(applier: &mut PlanApplier, outcome: ApplyOutcome) -> u8 {
+    applier.warn_about_closed_ports().await;
+    if outcome == ApplyOutcome::Failed {
+        applier.print_failed_logs().await;
+    }
+    outcome.code()
+}

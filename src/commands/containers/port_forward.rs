@@ -1,0 +1,129 @@
+//! `skep port-forward`: forwards local ports to a service or a task until it is interrupted.
+
+use std::time::Duration;
+
+use anyhow::{Context, Error, Result, bail};
+use tokio::sync::mpsc;
+
+use super::exec::shell_starter;
+use crate::{
+    access::{NodeEngines, OpenShells},
+    action::plan::{ForwardPlan, ForwardTarget},
+    cli::{ConfirmArgs, PortForwardArgs},
+    cluster::NodeId,
+    commands::{
+        apply::{PlanOutput, Reviewer, load},
+        shared::{
+            error::{READ_ONLY, USAGE, WithExitCode},
+            output::{print, print_notices},
+            read_swarms::{LoadedCluster, first_manager, now, single_cluster},
+            target,
+        },
+        shell_grant,
+    },
+    connect::{ClusterSelection, ClusterTarget},
+    engine::Engine,
+    forward::{ForwardError, ForwardEvent, start_forward},
+    grant::ClusterNo,
+    state::History,
+    terminal::ExitSignals,
+    text::clean,
+};
+
+/// The interval between attempts to find a manager after the current one has failed.
+const FAILOVER_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Runs the forward, and returns the exit code of the signal that stopped it.
+pub async fn run(
+    choice: ClusterSelection,
+    history: &History,
+    args: &PortForwardArgs,
+) -> Result<u8> {
+    print_notices(&choice.notices);
+    let cluster = single_cluster(choice.clusters, "port-forward")?;
+    let grant = shell_grant(ClusterNo(0), cluster.read_only, cluster.production)
+        .context("port forwarding is disabled in read-only mode")
+        .exit_code(READ_ONLY)?;
+    target::warn_about_ignored_variables(&cluster);
+    let LoadedCluster { engine, probe, store, .. } = load(&cluster).await?;
+    let target = ForwardTarget::find(&args.target, &store);
+    if let (Err(_), Some(missing)) = (&target, store.unavailable().essential_summary()) {
+        bail!("can't look up {}: {missing}", args.target);
+    }
+    let plan = ForwardPlan::new(ClusterNo(0), target?, args.ports.clone()).exit_code(USAGE)?;
+
+    // Like a shell, a forward needs confirmation only in production.
+    let yes = args.yes || !grant.requires_typed_confirmation();
+    let reviewer = Reviewer {
+        output: if yes { PlanOutput::Hidden } else { PlanOutput::Stderr },
+        refusal: "nothing was forwarded".into(),
+        ..Reviewer::new(&cluster, ConfirmArgs { yes, ..ConfirmArgs::default() })
+    };
+    let preview = plan.preview();
+    let approved =
+        reviewer.review(&preview, Some(&grant), |grant, answer| plan.approve(grant, answer));
+    let approved = approved.await?.context("nothing was forwarded")?;
+
+    let manager = without_deadline(&engine).await?;
+    let starter = shell_starter(&cluster, manager, &probe, grant, history, OpenShells::new().0);
+    let (nodes, mut signals) = (starter.nodes.clone(), ExitSignals::new()?);
+    let events = start_forward(starter, &approved);
+    tokio::select! {
+        code = signals.next() => Ok(code),
+        result = print_events(events, &approved.plan().target.name, &cluster, &nodes) => result,
+    }
+}
+
+/// Returns a client for the same manager. That of a one-shot command has an overall timeout.
+async fn without_deadline(engine: &Engine) -> Result<Engine> {
+    let mut manager = Engine::new(engine.connector().clone());
+    manager.probe(now).await?;
+    Ok(manager)
+}
+
+async fn print_events(
+    mut events: mpsc::Receiver<ForwardEvent>,
+    name: &str,
+    cluster: &ClusterTarget,
+    nodes: &NodeEngines,
+) -> Result<u8> {
+    let mut needs_manager = false;
+    loop {
+        let event = tokio::select! {
+            event = events.recv() => event.context("the forward ended unexpectedly")?,
+            () = fail_over(cluster, nodes), if needs_manager => {
+                needs_manager = false;
+                continue;
+            }
+        };
+        match event {
+            ForwardEvent::Listening(ports) => {
+                for port in ports {
+                    let (local, name, remote) = (port.local, clean(name), port.remote);
+                    print(&format!("Forwarding 127.0.0.1:{local} -> {name}:{remote}\n"))?;
+                }
+            }
+            ForwardEvent::Task { name, host } => {
+                print_notices(&[format!("connections go to {name} on {host}")]);
+            }
+            ForwardEvent::Traffic(_) => {}
+            ForwardEvent::Failed(error) => {
+                needs_manager |= matches!(error, ForwardError::Manager(_));
+                print_notices(&[error.to_string()]);
+            }
+            ForwardEvent::Ended(error) => return Err(Error::new(error)),
+        }
+    }
+}
+
+/// Waits until a manager responds, and has the forward look up its tasks there.
+async fn fail_over(cluster: &ClusterTarget, nodes: &NodeEngines) {
+    loop {
+        if let Ok((engine, probe)) = first_manager(cluster).await
+            && let Ok(manager) = without_deadline(&engine).await
+        {
+            return nodes.use_manager(manager, NodeId::from(&*probe.info.manager_id));
+        }
+        tokio::time::sleep(FAILOVER_INTERVAL).await;
+    }
+}

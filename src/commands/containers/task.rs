@@ -1,0 +1,168 @@
+//! `skep task restart`, `skep run`, `skep exec --all`, `skep cp` and the transfers.
+
+use std::{io::IsTerminal, time::Duration};
+
+use anyhow::{Context, Error, Result, anyhow};
+
+use super::{
+    exec::{EXIT_BROKEN_PIPE, shell_starter, terminate_shells},
+    unread_input::UnreadInput,
+};
+use crate::{
+    access::OpenShells,
+    action::plan::{
+        task::{CopyDirection, TaskOperation, TaskPlan, TaskRequest},
+        transfer::{Transfer, TransferRequest},
+    },
+    cli::ConfirmArgs,
+    cluster::Store,
+    commands::{
+        apply::{PlanOutput, Reviewer, look_up},
+        shared::{
+            error::{FAILED, NOT_STARTED, READ_ONLY, UNREACHABLE, USAGE, WithExitCode},
+            output::print_notices,
+            read_swarms::{LoadedCluster, load_cluster, now, single_cluster},
+            target,
+        },
+        shell_grant, write_grant,
+    },
+    connect::{ClusterSelection, CredentialStore},
+    grant::ClusterNo,
+    job::{TaskJob, TaskOutcome, TaskServices, inspect_archive},
+    state::History,
+    terminal::{ExitSignals, relay_task},
+};
+
+/// How long to wait on exit for processes in containers to be terminated.
+const TERMINATE_TIMEOUT: Duration = Duration::from_secs(16);
+
+/// The exit codes for skep's own failures. A command that passes on another program's exit code
+/// needs codes that such programs rarely use.
+#[derive(Clone, Copy)]
+struct FailureCodes {
+    not_started: u8,
+    unknown: u8,
+}
+
+/// Plans `request`, and runs it after confirmation.
+pub async fn run(
+    choice: ClusterSelection,
+    history: History,
+    credentials: CredentialStore,
+    request: TaskRequest,
+    args: ConfirmArgs,
+) -> Result<u8> {
+    let own = FailureCodes { not_started: FAILED, unknown: FAILED };
+    let passed_on = FailureCodes { not_started: NOT_STARTED, unknown: UNREACHABLE };
+    let (name, codes) = match &request {
+        TaskRequest::Restart { .. } => ("task restart", own),
+        TaskRequest::Copy { .. } => ("cp", own),
+        TaskRequest::Transfer(request) => (request.command_name(), own),
+        TaskRequest::Run { .. } => ("run", passed_on),
+        TaskRequest::ExecAll { .. } => ("exec", passed_on),
+    };
+    print_notices(&choice.notices);
+    let cluster = single_cluster(choice.clusters, name)?;
+    let grants = write_grant(ClusterNo(0), cluster.read_only, cluster.production)
+        .zip(shell_grant(ClusterNo(0), cluster.read_only, cluster.production))
+        .filter(|_| !args.dry_run);
+    if grants.is_none() && !args.dry_run {
+        let error = anyhow!("'skep {name}' is disabled in read-only mode");
+        return Err(error).exit_code(READ_ONLY);
+    }
+    let loaded = load_cluster(&cluster, async |_| ()).await;
+    let (mut loaded, ()) = loaded.map_err(Error::msg).exit_code(codes.unknown)?;
+    let query = plan(&request, &loaded.store, codes)?.query(&loaded.store);
+    look_up(&cluster, &mut loaded, &query).await;
+    let LoadedCluster { engine, probe, store, .. } = loaded;
+    let mut plan = plan(&request, &store, codes)?;
+    let input = UnreadInput::check(&mut plan);
+
+    let mut reviewer = Reviewer::new(&cluster, args);
+    (reviewer.refusal, reviewer.refusal_code) = ("nothing was started".into(), codes.not_started);
+    // Standard output is for the archive, also in a dry run.
+    if matches!(request, TaskRequest::Transfer(TransferRequest::Backup { output: None, .. })) {
+        reviewer.output = PlanOutput::Stderr;
+    }
+    match &grants {
+        None => {}
+        Some((grant, _)) if is_routine(&plan) && !grant.requires_typed_confirmation() => {
+            target::warn_about_ignored_variables(&cluster);
+            print_notices(&plan.warnings.iter().map(ToString::to_string).collect::<Vec<_>>());
+            (reviewer.output, reviewer.yes) = (PlanOutput::Hidden, true);
+        }
+        Some(_) => {
+            target::announce(&cluster);
+            reviewer.output = PlanOutput::Stderr;
+        }
+    }
+    let (preview, grant) = (plan.preview(&store), grants.as_ref().map(|(grant, _)| grant));
+    let approved = reviewer
+        .review(&preview, grant, |grant, answer| plan.clone().approve(grant, answer))
+        .await?;
+    if args.dry_run {
+        check_input(&plan).await?;
+    }
+    let Some((approved, (grant, shell_grant))) = approved.zip(grants) else { return Ok(0) };
+
+    let (open_shells, shell_warnings) = OpenShells::new();
+    let shells =
+        shell_starter(&cluster, engine.clone(), &probe, shell_grant, &history, open_shells.clone());
+    let job = TaskJob::new(TaskServices { manager: engine, grant, shells, credentials }, approved);
+    let (mut signals, mut signal_code) = (ExitSignals::new()?, None);
+    let interrupted = async || signal_code = Some(signals.next().await);
+    let (outcome, write_error) = relay_task(job, interrupted).await;
+    terminate_shells(open_shells, shell_warnings, TERMINATE_TIMEOUT).await;
+    input.check_again();
+    let write_error = write_error.filter(|error| error.kind() != std::io::ErrorKind::BrokenPipe);
+    match (outcome, write_error) {
+        (TaskOutcome::Done(message), _) => {
+            print_notices(&[message]);
+            Ok(0)
+        }
+        (TaskOutcome::NotStarted(reason), _) => Err(anyhow!(reason)).exit_code(codes.not_started),
+        (TaskOutcome::Unknown(reason), _) => Err(anyhow!(reason)).exit_code(codes.unknown),
+        (TaskOutcome::Failed(reason), _) => Err(anyhow!(reason)),
+        (TaskOutcome::Exited(code), Some(error)) => {
+            print_notices(&[format!("exit code {code}, but the output was lost: {error}")]);
+            Ok(code.max(FAILED))
+        }
+        (TaskOutcome::Exited(code), None) => Ok(code),
+        (TaskOutcome::Canceled, Some(error)) => Err(error).context("can't write the output"),
+        (TaskOutcome::Canceled, None) => Ok(signal_code.unwrap_or(EXIT_BROKEN_PIPE)),
+    }
+}
+
+fn plan(request: &TaskRequest, store: &Store, codes: FailureCodes) -> Result<TaskPlan> {
+    // Without all services and tasks, the plan would miss targets and warnings.
+    if let Some(missing) = store.unavailable().essential_summary() {
+        return Err(anyhow!("can't make a plan: {missing}")).exit_code(codes.unknown);
+    }
+    TaskPlan::new(ClusterNo(0), request, store, now()).or_else(|refusal| {
+        let code = if refusal.is_usage_error() { USAGE } else { codes.not_started };
+        Err(refusal).exit_code(code)
+    })
+}
+
+/// Reads the archive of a restore, so that a dry run fails if the restore would reject that archive.
+async fn check_input(plan: &TaskPlan) -> Result<()> {
+    if let TaskOperation::Transfer(plan) = &plan.operation
+        && let Ok(Transfer::Restore(restore)) = plan.transfer.clone()
+        && (restore.input.is_some() || !std::io::stdin().is_terminal())
+    {
+        print_notices(&["checking the archive".to_owned()]);
+        let contents = tokio::task::spawn_blocking(move || inspect_archive(&restore)).await?;
+        let contents = contents.context("the restore would fail")?;
+        print_notices(&[format!("the archive is valid ({contents})")]);
+    }
+    Ok(())
+}
+
+/// Returns true for the operations that, like `skep exec`, need confirmation only in production.
+fn is_routine(plan: &TaskPlan) -> bool {
+    match &plan.operation {
+        TaskOperation::ExecAll(_) => true,
+        TaskOperation::Copy(copy) => copy.direction == CopyDirection::FromTask,
+        TaskOperation::Restart(_) | TaskOperation::Run(_) | TaskOperation::Transfer(_) => false,
+    }
+}

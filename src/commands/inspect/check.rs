@@ -1,0 +1,200 @@
+//! `skep check`: a one-shot health check that follows the monitoring plugin conventions.
+
+use anyhow::{Context, Result};
+use serde_json::json;
+
+use crate::{
+    cluster::describe_clock_skew,
+    commands::{
+        ClusterSnapshot,
+        shared::{
+            error::{UNKNOWN, USAGE, WithExitCode},
+            output::{print, print_notices},
+            read_swarms::read_swarms,
+        },
+    },
+    connect::ClusterSelection,
+    session::NoUsableManager,
+    text::{clean, pluralize},
+    triage::{Problem, Severity, Thresholds, rule},
+};
+
+/// Checks every Swarm, prints the verdict and returns it as the exit code.
+pub async fn run(
+    choice: ClusterSelection,
+    mut thresholds: Thresholds,
+    json: bool,
+    only: &[String],
+    ignore: &[String],
+) -> Result<u8> {
+    for id in only.iter().chain(ignore) {
+        rule(id).with_context(|| format!("unknown rule '{id}'")).exit_code(USAGE)?;
+    }
+    thresholds.ignore.extend(ignore.iter().cloned());
+    let result = read_swarms(choice.clusters, &thresholds, None).await;
+    print_notices(&result.notices);
+    let mut snapshots = result.results;
+    for snapshot in snapshots.iter_mut().flatten().filter(|_| !only.is_empty()) {
+        snapshot.retain_rules(only);
+    }
+    let snapshots = snapshots.into_iter().map(|result| result.map_err(CheckError::Unreachable));
+    let invalid = choice.notices.into_iter().map(|notice| Err(CheckError::Configuration(notice)));
+    let snapshots: Vec<_> = snapshots.chain(invalid).collect();
+    let (verdict, text) = check(&snapshots, json);
+    // If the verdict can't be printed, the status is UNKNOWN.
+    print(&text).exit_code(UNKNOWN)?;
+    Ok(verdict.code())
+}
+
+/// The reason that a cluster could not be checked.
+#[derive(Debug, thiserror::Error)]
+pub enum CheckError {
+    #[error(transparent)]
+    Unreachable(NoUsableManager),
+    /// The cluster's endpoints could not be determined, for the given reason.
+    #[error("{0}")]
+    Configuration(String),
+}
+
+type CheckInput = Result<ClusterSnapshot, CheckError>;
+
+/// The overall result of a check. The discriminant is the exit code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// There are no warnings or critical problems.
+    Ok,
+    /// The worst problem is a warning.
+    Warning,
+    /// At least one problem is critical.
+    Critical,
+    /// All or part of the Swarm can't be read.
+    Unknown,
+}
+
+impl Verdict {
+    /// Returns the exit code: 0 for OK, 1 for warning, 2 for critical and 3 for unknown.
+    pub fn code(self) -> u8 {
+        self as u8
+    }
+
+    /// Returns the rank used to pick the worst verdict. A cluster that is known to be broken is
+    /// worse than one that can't be read.
+    fn rank(self) -> u8 {
+        match self {
+            Self::Ok => 0,
+            Self::Warning => 1,
+            Self::Unknown => 2,
+            Self::Critical => 3,
+        }
+    }
+
+    fn label(self) -> &'static str {
+        match self {
+            Self::Ok => "OK",
+            Self::Warning => "WARNING",
+            Self::Critical => "CRITICAL",
+            Self::Unknown => "UNKNOWN",
+        }
+    }
+}
+
+/// Returns the worst verdict of all clusters and the output to print. The text output is a summary
+/// line, followed by one line per problem.
+pub fn check(snapshots: &[CheckInput], as_json: bool) -> (Verdict, String) {
+    let verdict =
+        snapshots.iter().map(cluster_verdict).max_by_key(|v| v.rank()).unwrap_or(Verdict::Unknown);
+    if as_json {
+        return (
+            verdict,
+            crate::commands::shared::table::json_text(&check_json(snapshots, verdict)),
+        );
+    }
+    let has_multiple = snapshots.len() > 1;
+    let summaries: Vec<String> =
+        snapshots.iter().map(|snapshot| summary(snapshot, has_multiple)).collect();
+    let mut out = format!("SWARM {}: {}\n", verdict.label(), summaries.join("; "));
+    for snapshot in snapshots
+        .iter()
+        .flatten()
+        .filter(|snapshot| has_multiple || reportable_problems(snapshot).len() > 1)
+    {
+        let name =
+            if has_multiple { format!("{}: ", clean(&snapshot.name)) } else { String::new() };
+        for p in reportable_problems(snapshot) {
+            out += &format!("{name}{} {}\n", p.severity.as_str(), clean(&p.message));
+        }
+    }
+    (verdict, out)
+}
+
+/// Returns the problems to report to monitoring, which excludes advice.
+fn reportable_problems(snapshot: &ClusterSnapshot) -> Vec<&Problem> {
+    snapshot.problems.iter().map(|p| &**p).filter(|p| p.needs_attention()).collect()
+}
+
+fn cluster_verdict(snapshot: &CheckInput) -> Verdict {
+    let Ok(snapshot) = snapshot else { return Verdict::Unknown };
+    let known = match snapshot.problems.iter().map(|p| p.severity).max() {
+        None | Some(Severity::Advice) => Verdict::Ok,
+        Some(Severity::Warning) => Verdict::Warning,
+        Some(Severity::Critical) => Verdict::Critical,
+    };
+    // Unreadable nodes, services or tasks may hide a worse problem than the known ones.
+    let incomplete = snapshot.store.unavailable().essential_names().map(|_| Verdict::Unknown);
+    incomplete.into_iter().chain([known]).max_by_key(|v| v.rank()).unwrap_or(known)
+}
+
+fn summary(snapshot: &CheckInput, has_multiple: bool) -> String {
+    let snapshot = match snapshot {
+        Ok(snapshot) => snapshot,
+        Err(error) => return clean(&error.to_string()).into_owned(),
+    };
+    let store = &snapshot.store;
+    let status = match reportable_problems(snapshot).as_slice() {
+        [] => {
+            let nodes =
+                store.nodes_known().then(|| pluralize(store.nodes().len(), "node", "nodes"));
+            let services = store.services().len();
+            let services =
+                store.services_known().then(|| pluralize(services, "service", "services"));
+            let tasks =
+                store.running().map(|running| pluralize(running, "task running", "tasks running"));
+            [nodes, services, tasks].into_iter().flatten().collect::<Vec<_>>().join(", ")
+        }
+        [problem] => clean(&problem.message).into_owned(),
+        problems => format!("{} problems, worst: {}", problems.len(), clean(&problems[0].message)),
+    };
+    let status = Some(status).filter(|status| !status.is_empty());
+    let unavailable = store.unavailable().summary().map(|summary| clean(&summary).into_owned());
+    let skew = describe_clock_skew(snapshot.skew)
+        .map(|skew| format!("local clock is {skew} (relative to the manager)"));
+    let text = [status, unavailable, skew].into_iter().flatten().collect::<Vec<_>>().join("; ");
+    if has_multiple { format!("{}: {text}", clean(&snapshot.name)) } else { text }
+}
+
+fn check_json(snapshots: &[CheckInput], verdict: Verdict) -> serde_json::Value {
+    let mut problems = Vec::new();
+    let mut errors = Vec::new();
+    for snapshot in snapshots {
+        match snapshot {
+            Err(error) => errors.push(error.to_string()),
+            Ok(snapshot) => problems.extend(
+                super::snapshot::problems_json(snapshot).into_iter().map(|mut p| {
+                    p["cluster"] = snapshot.name.as_str().into();
+                    p
+                }),
+            ),
+        }
+    }
+    let unknown: Vec<_> =
+        snapshots.iter().flatten().flat_map(super::snapshot::unknown_parts_json).collect();
+    let mut out =
+        json!({ "status": verdict.label(), "code": verdict.code(), "problems": problems });
+    if !unknown.is_empty() {
+        out["unknown"] = unknown.into();
+    }
+    if !errors.is_empty() {
+        out["error"] = errors.join("; ").into();
+    }
+    out
+}

@@ -1,0 +1,130 @@
+//! `skep df`: shows what fills the disk of each node.
+
+use anyhow::{Error, Result};
+use serde_json::{Value, json};
+
+use super::images::select_nodes;
+use crate::{
+    access::{NodeEngines, read_disk_usage},
+    cluster::{DiskScope, DiskUsage, LogOwner, LogUsage, Machine, NodeDiskUsage, NodeId},
+    commands::shared::{
+        error::{UNKNOWN, USAGE, WithExitCode},
+        output::{print, print_notices},
+        read_swarms::{load_cluster, single_cluster},
+        table::{format_columns, json_text},
+    },
+    connect::ClusterSelection,
+    engine::Engine,
+    text::{clean, format_bytes},
+};
+
+/// The measurements of one node.
+struct Row {
+    id: NodeId,
+    host: String,
+    usage: Result<DiskUsage, String>,
+    machine: Machine,
+}
+
+/// Measures the named nodes, or all nodes. Exits with [`UNKNOWN`] if none can be measured.
+pub async fn run(choice: ClusterSelection, names: &[String], json: bool) -> Result<u8> {
+    print_notices(&choice.notices);
+    let target = single_cluster(choice.clusters, "df")?;
+    let loaded = load_cluster(&target, async |_: &Engine| ()).await;
+    let (cluster, ()) = loaded.map_err(Error::msg).exit_code(UNKNOWN)?;
+    let store = &cluster.store;
+    let nodes = select_nodes(store, names).exit_code(USAGE)?;
+    let (engines, _) = NodeEngines::start(target.nodes.clone());
+    engines.use_manager(cluster.engine.clone(), NodeId::from(&*store.info().manager_id));
+    let reads = read_disk_usage(&engines, nodes.clone(), DiskScope::Full);
+    let mut usage: NodeDiskUsage = reads.join_all().await.into_iter().collect();
+    let engines = &engines;
+    let rows = nodes.into_iter().filter_map(|id| {
+        let usage = usage.remove(&id)?;
+        Some(async move {
+            // Don't log in again to a node that has just failed.
+            let machine = if usage.is_ok() { engines.status(&id).await.machine } else { None };
+            let machine = machine.as_deref().cloned().unwrap_or_default();
+            Row { host: store.node_label(&id), id, usage, machine }
+        })
+    });
+    let rows = futures_util::future::join_all(rows).await;
+    if json {
+        print(&json_text(&json!({ "nodes": Vec::from_iter(rows.iter().map(row_json)) })))?;
+    } else {
+        print(&table(&rows))?;
+        for row in &rows {
+            print_findings(&row.host, &row.usage)?;
+        }
+    }
+    Ok(if rows.iter().any(|row| row.usage.is_ok()) { 0 } else { UNKNOWN })
+}
+
+/// Prints the logs that need rotation, and the reason for any missing measurement.
+pub fn print_findings(host: &str, usage: &Result<DiskUsage, String>) -> Result<()> {
+    match usage {
+        Err(error) => print_notices(&[format!("{host}: {error}")]),
+        Ok(DiskUsage { logs: Err(reason), .. }) => {
+            print_notices(&[format!("{host}: can't measure the container logs: {reason}")]);
+        }
+        Ok(usage) => {
+            for log in usage.unrotated_logs() {
+                print(&format!("\n{}\n", clean(&log.rotation_advice(host))))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn table(rows: &[Row]) -> String {
+    let mut header =
+        vec!["NODE", "IMAGES", "VOLUMES", "WRITABLE LAYERS", "BUILD CACHE", "LOGS", "DISK FREE"];
+    if rows.iter().any(|row| row.machine.containerd_disk.is_some()) {
+        header.push("CONTAINERD FREE");
+    }
+    let size = |bytes: Option<u64>| bytes.map_or_else(|| "?".to_owned(), format_bytes);
+    let mut lines = vec![Vec::from_iter(header.iter().map(ToString::to_string))];
+    for row in rows {
+        let sizes = row.usage.as_ref().map_or([None; 5], |usage| usage.sizes().map(|kind| kind.1));
+        let mut cells = vec![clean(&row.host).into_owned()];
+        cells.extend(sizes.map(size));
+        cells.push(size(row.machine.disk.map(|disk| disk.free)));
+        cells.push(row.machine.containerd_disk.map_or("-".into(), |disk| format_bytes(disk.free)));
+        cells.truncate(header.len());
+        lines.push(cells);
+    }
+    format_columns(lines)
+}
+
+/// Returns a node as JSON, with null for unknown values. Fields may be added but never renamed.
+fn row_json(row: &Row) -> Value {
+    let usage = row.usage.as_ref().ok();
+    let logs = usage.and_then(|usage| usage.logs.as_ref().ok());
+    let log_error = usage.and_then(|usage| usage.logs.as_ref().err());
+    json!({
+        "id": row.id.as_str(),
+        "hostname": row.host,
+        "images_bytes": usage.and_then(|usage| usage.images),
+        "volumes_bytes": usage.and_then(|usage| usage.volumes),
+        "writable_layers_bytes": usage.and_then(|usage| usage.writable_layers),
+        "build_cache_bytes": usage.and_then(DiskUsage::build_cache_size),
+        "logs_bytes": usage.and_then(DiskUsage::log_size),
+        "logs": logs.map(|logs| Vec::from_iter(logs.iter().map(log_json))),
+        "disk_free_bytes": row.machine.disk.map(|disk| disk.free),
+        "containerd_disk_free_bytes": row.machine.containerd_disk.map(|disk| disk.free),
+        "error": row.usage.as_ref().err().or(log_error),
+    })
+}
+
+fn log_json(log: &LogUsage) -> Value {
+    let kind = match log.owner {
+        LogOwner::Service(_) => "service",
+        LogOwner::Container(_) => "container",
+    };
+    json!({
+        "kind": kind,
+        "name": log.owner.name(),
+        "size_bytes": log.size,
+        "needs_rotation": log.needs_rotation,
+    })
+}

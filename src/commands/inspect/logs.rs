@@ -1,0 +1,249 @@
+//! `skep logs`: merges the logs of several tasks into one stream on stdout.
+
+use std::{
+    collections::HashMap,
+    io::{self, IsTerminal, Write},
+    time::Duration,
+};
+
+use anyhow::{Result, anyhow};
+use serde_json::json;
+
+use crate::{
+    cli::{LogsArgs, MinLevel, SelectArgs},
+    cluster::{TaskId, Timestamp},
+    commands::{
+        parse_tail, parse_time,
+        shared::{
+            error::{FAILED, USAGE, WithExitCode},
+            output::{check_write, flush_stdout, print_notices},
+            read_swarms::now,
+        },
+    },
+    connect::{ClusterSelection, Connector},
+    logs::{Criteria, LineKind, LogLevel, SelectedLine, ansi},
+    session::{
+        LogEvent, LogLine, LogQuery, LogSelection, RespondsToLists, read_logs, select_manager,
+    },
+    text::{clean, filter::Filter, sanitize_json, sanitize_multiline},
+};
+
+/// The number of lines that are read from each log unless a period is given.
+pub const DEFAULT_TAIL: usize = 1_000;
+/// The line between two groups of context lines, as in grep.
+pub const GROUP_SEPARATOR: &str = "--";
+
+/// Validates the options that select lines.
+pub fn parse_selection(args: &SelectArgs) -> Result<LogSelection> {
+    let text = args.grep.as_deref().map(Filter::regex).unwrap_or_default();
+    if let Some(error) = text.error() {
+        return Err(anyhow!("--grep: {error}")).exit_code(USAGE);
+    }
+    let criteria = Criteria {
+        text,
+        is_raw: true,
+        level: match args.level {
+            None => LogLevel::None,
+            Some(MinLevel::Warn) => LogLevel::Warning,
+            Some(MinLevel::Error) => LogLevel::Error,
+        },
+        before: args.before_context.or(args.context_lines).unwrap_or(0),
+        after: args.after_context.or(args.context_lines).unwrap_or(0),
+        ..Criteria::default()
+    };
+    let time =
+        |flag, text: &Option<String>| text.as_deref().map(|t| parse_time(flag, t)).transpose();
+    let (since, until) = (time("--since", &args.since)?, time("--until", &args.until)?);
+    let selection = LogSelection { criteria, since, until };
+    selection.clone().resolve(now()).exit_code(USAGE)?;
+    Ok(selection)
+}
+
+/// Prints logs until they end or stdout is closed.
+pub async fn run(choice: ClusterSelection, args: &LogsArgs) -> Result<u8> {
+    let selection = parse_selection(&args.select)?;
+    let tail = match &args.tail {
+        Some(tail) => parse_tail(tail)?,
+        None if selection.since.or(selection.until).is_some() => None,
+        None => Some(DEFAULT_TAIL),
+    };
+    let mut printer = LogPrinter {
+        json: args.json,
+        timestamps: args.timestamps,
+        terminal: io::stdout().is_terminal(),
+        has_context: selection.criteria.has_context(),
+        ..LogPrinter::default()
+    };
+    let (services, follow) = (args.services.clone(), args.select.follow);
+    let query = LogQuery { services, selection, tail, follow, route: args.route };
+    let managers =
+        choice.clusters.iter().flat_map(|c| c.endpoints.iter().map(|e| (e.clone(), &c.nodes)));
+    let (mut endpoints, mut node_settings): (Vec<_>, Vec<_>) = managers.unzip();
+    let mut reason = choice.notices.join("; ");
+    check_write(flush_stdout())?;
+    let mut has_failed = false;
+    // If the logs can't be read through the selected manager, select another one.
+    while !endpoints.is_empty() {
+        let index = match select_manager(&endpoints, &RespondsToLists).await {
+            Ok(selected) => selected.manager.index,
+            // The error of a manager that responded is more informative.
+            Err(_) if has_failed => break,
+            Err(error) => return Err(error.into()),
+        };
+        let (event, mut lines) = tokio::sync::mpsc::channel(256);
+        let (connector, nodes) =
+            (Connector::new(endpoints.remove(index)), node_settings.remove(index));
+        let reader = tokio::spawn(read_logs(connector, nodes.clone(), query.clone(), event));
+        let mut out = std::io::BufWriter::new(std::io::stdout().lock());
+        // When following, buffer lines briefly so that different tasks can be sorted by time.
+        let mut flush_interval = tokio::time::interval(Duration::from_millis(250));
+        loop {
+            let write_result = tokio::select! {
+                event = lines.recv() => match event {
+                    Some(LogEvent::Started(tasks)) => {
+                        printer.set_tasks(tasks);
+                        Ok(())
+                    }
+                    Some(LogEvent::Idle(task)) => {
+                        printer.mark_idle(&task);
+                        if follow {
+                            Ok(())
+                        } else {
+                            // Flush now, because the next lines may take a long time to arrive.
+                            printer.print_settled(&mut out).and_then(|()| out.flush())
+                        }
+                    }
+                    Some(LogEvent::Warning(text)) => {
+                        print_notices(&[text]);
+                        Ok(())
+                    }
+                    Some(LogEvent::Lines(task, lines, position)) => {
+                        printer.push_lines(&task, lines, position);
+                        if follow { Ok(()) } else { printer.print_settled(&mut out).and_then(|()| out.flush()) }
+                    }
+                    None => break,
+                },
+                _ = flush_interval.tick(), if follow => printer.print(&mut out).and_then(|()| out.flush()),
+            };
+            // Stop on any write error, including a closed pipe.
+            if write_result.is_err() {
+                return check_write(write_result).map(|()| 0);
+            }
+        }
+        let printed = printer.print(&mut out).and_then(|()| out.flush());
+        if printed.is_err() {
+            return check_write(printed).map(|()| 0);
+        }
+        drop(out);
+        match reader.await {
+            // Each unreadable log has already been reported.
+            Ok(Ok(unreadable_count)) => return Ok(if unreadable_count > 0 { FAILED } else { 0 }),
+            Ok(Err(error)) => reason = error.to_string(),
+            Err(error) => reason = error.to_string(),
+        }
+        has_failed = true;
+    }
+    Err(anyhow!(reason))
+}
+
+/// Writes a message and a newline. On a terminal, control sequences are removed. In a pipe, the
+/// message is passed through byte for byte.
+pub fn write_message(out: &mut impl Write, text: &[u8], terminal: bool) -> io::Result<()> {
+    if terminal {
+        let text = String::from_utf8_lossy(text);
+        out.write_all(sanitize_multiline(&ansi::strip_escapes(&text)).as_bytes())?;
+    } else {
+        out.write_all(text)?;
+    }
+    out.write_all(b"\n")
+}
+
+/// Prints log lines from several tasks in timestamp order.
+#[derive(Default)]
+struct LogPrinter {
+    json: bool,
+    timestamps: bool,
+    terminal: bool,
+    /// Whether the lines include context around the matches.
+    has_context: bool,
+    /// The task that wrote the last printed line.
+    last_task: Option<TaskId>,
+    buffered: Vec<LogLine>,
+    /// For each task that may still produce lines, the time before which it has none.
+    active_tasks: HashMap<TaskId, i64>,
+}
+
+impl LogPrinter {
+    /// Sets the tasks whose logs will be read.
+    fn set_tasks(&mut self, tasks: Vec<TaskId>) {
+        self.active_tasks = tasks.into_iter().map(|task| (task, 0)).collect();
+    }
+
+    /// Marks a task as finished or idle, so that other tasks' lines no longer wait for it.
+    fn mark_idle(&mut self, task: &TaskId) {
+        self.active_tasks.remove(task);
+    }
+
+    /// Prints the buffered lines whose order is final, because no task can still send an earlier
+    /// line.
+    fn print_settled(&mut self, out: &mut impl Write) -> io::Result<()> {
+        // Once every task has finished, all lines are final.
+        let cutoff = self.active_tasks.values().min().copied();
+        let is_settled = |line: &LogLine| cutoff.is_none_or(|cutoff| line.selected.order <= cutoff);
+        if !self.buffered.first().is_some_and(is_settled) {
+            return Ok(());
+        }
+        self.buffered.sort_by_key(|line| line.selected.order);
+        let later = self.buffered.split_off(self.buffered.partition_point(is_settled));
+        self.print(out)?;
+        self.buffered = later;
+        Ok(())
+    }
+
+    /// Buffers lines from `task`, which has no further lines before `position`.
+    fn push_lines(&mut self, task: &TaskId, lines: Vec<LogLine>, position: i64) {
+        if let Some(newest) = self.active_tasks.get_mut(task) {
+            *newest = position.max(*newest);
+        }
+        self.buffered.extend(lines);
+    }
+
+    /// Prints all buffered lines in timestamp order.
+    fn print(&mut self, out: &mut impl Write) -> io::Result<()> {
+        // The sort is stable, so lines with the same timestamp keep their order.
+        self.buffered.sort_by_key(|line| line.selected.order);
+        for line in std::mem::take(&mut self.buffered) {
+            let SelectedLine { line: raw, is_match, starts_group, .. } = &line.selected;
+            let at =
+                if raw.at == 0 { String::new() } else { Timestamp::from_nanos(raw.at).to_string() };
+            if self.json {
+                let mut object = json!({
+                    "at": at,
+                    "service": line.service,
+                    "task": line.task,
+                    "task_id": line.task_id.as_str(),
+                    "node": line.node,
+                    "stream": if raw.kind == LineKind::Stderr { "stderr" } else { "stdout" },
+                    "text": String::from_utf8_lossy(&raw.text),
+                });
+                if let Some(fields) = object.as_object_mut().filter(|_| self.has_context) {
+                    fields.insert("match".into(), (*is_match).into());
+                }
+                writeln!(out, "{}", sanitize_json(&object.to_string()))?;
+                continue;
+            }
+            let last_task = self.last_task.replace(line.task_id.clone());
+            if self.has_context
+                && last_task.is_some_and(|last| *starts_group || last != line.task_id)
+            {
+                writeln!(out, "{GROUP_SEPARATOR}")?;
+            }
+            if self.timestamps {
+                write!(out, "{at} ")?;
+            }
+            write!(out, "{}@{} | ", clean(&line.task), clean(&line.node))?;
+            write_message(out, &raw.text, self.terminal)?;
+        }
+        Ok(())
+    }
+}

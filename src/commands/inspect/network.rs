@@ -1,0 +1,208 @@
+//! `skep network check`: diagnoses overlay networks.
+
+use anyhow::{Context, Result, anyhow, bail};
+use serde_json::{Value, json};
+
+use crate::{
+    access::ShellStarter,
+    action::plan::{ApprovedProbes, ProbePlan},
+    cli::{ConfirmArgs, NetworkCheckArgs},
+    cluster::{Network, NetworkId, Store},
+    commands::{
+        apply::{PlanOutput, Reviewer},
+        grants::shell_grant,
+        shared::{
+            error::{READ_ONLY, UNKNOWN, USAGE, WithExitCode},
+            node_session::NodeSession,
+            output::{print, print_notices, print_wrapped},
+            read_swarms::single_cluster,
+            table::json_text,
+            target,
+        },
+    },
+    connect::{ClusterSelection, ClusterTarget},
+    grant::{ClusterNo, ShellGrant},
+    session::{ProbeResults, add_standalone_containers, check_networks, run_probes},
+    state::History,
+    terminal::ExitSignals,
+    triage::network_check::{LineStyle, NetworkReport, NetworkResult, NetworkStatus},
+};
+
+/// The exit code if a network has an issue.
+const UNHEALTHY: u8 = 2;
+/// The number of columns that a matrix may use.
+const MATRIX_WIDTH: usize = 78;
+
+/// Checks the networks and returns the status of the worst one as the exit code.
+pub async fn run(
+    choice: ClusterSelection,
+    history: &History,
+    args: &NetworkCheckArgs,
+) -> Result<u8> {
+    print_notices(&choice.notices);
+    let cluster = single_cluster(choice.clusters, "network check")?;
+    let grant = shell_grant(ClusterNo(0), cluster.read_only, cluster.production);
+    if args.probe && grant.is_none() {
+        let error = anyhow!("read-only: probes run commands in containers. Omit --probe.");
+        return Err(error).exit_code(READ_ONLY);
+    }
+    let mut session = NodeSession::open(&cluster).await?;
+    if args.probe {
+        add_standalone_containers(&mut session.loaded.store, &session.manager)
+            .await
+            .exit_code(UNKNOWN)?;
+    }
+    let store = &session.loaded.store;
+    let networks = select_networks(store, args.name.as_deref()).exit_code(USAGE)?;
+
+    let mut runs = None;
+    if let Some(grant) = grant.filter(|_| args.probe) {
+        target::announce(&cluster);
+        let plan = ProbePlan::new(&grant, &networks, store).exit_code(USAGE)?;
+        let approved = confirm(plan, &grant, &cluster, args.yes).await?;
+        let shells = session.shells(grant, &cluster, history);
+        let mut signals = ExitSignals::new()?;
+        let finished = tokio::select! {
+            biased;
+            code = signals.next() => Err(code),
+            finished = probe(&shells.starter, &approved) => Ok(finished),
+        };
+        shells.close().await;
+        match finished {
+            Ok(finished) => runs = Some(finished),
+            Err(code) => return Ok(code),
+        }
+    }
+    let ids: Vec<NetworkId> = networks.iter().map(|network| network.id.clone()).collect();
+    let mut signals = ExitSignals::new()?;
+    let report = tokio::select! {
+        code = signals.next() => return Ok(code),
+        report = check_networks(session.manager, &session.nodes, &ids, runs) => report.exit_code(UNKNOWN)?,
+    };
+    match args.json {
+        true => print(&json_text(&to_json(&report))),
+        false => print_wrapped(&to_text(&report)),
+    }
+    .exit_code(UNKNOWN)?;
+    Ok(match report.status() {
+        NetworkStatus::Healthy => 0,
+        NetworkStatus::Unhealthy => UNHEALTHY,
+        NetworkStatus::Unknown => UNKNOWN,
+    })
+}
+
+/// Returns the overlay network with this name or ID, or all of them if there is no name.
+fn select_networks<'s>(store: &'s Store, name: Option<&str>) -> Result<Vec<&'s Network>> {
+    let Some(name) = name else { return Ok(store.overlay_networks()) };
+    let is_named = |n: &&Network| [&*n.name, n.id.as_str(), n.id.short()].contains(&name);
+    match store.networks().find(is_named) {
+        Some(network) if network.is_overlay() => Ok(vec![network]),
+        Some(network) => bail!("{name} is a {} network, not an overlay network.", network.driver),
+        None => bail!("No such overlay network: {name}"),
+    }
+}
+
+/// Shows the plan on stderr, and asks for confirmation unless `--yes` was given.
+async fn confirm(
+    plan: ProbePlan,
+    grant: &ShellGrant,
+    cluster: &ClusterTarget,
+    yes: bool,
+) -> Result<ApprovedProbes> {
+    let yes = yes || plan.is_empty();
+    if yes {
+        print_notices(&[plan.summary()]);
+    }
+    let reviewer = Reviewer {
+        output: if yes { PlanOutput::Hidden } else { PlanOutput::Stderr },
+        refusal: "nothing was probed".into(),
+        ..Reviewer::new(cluster, ConfirmArgs { yes, ..ConfirmArgs::default() })
+    };
+    let preview = plan.preview("probe the networks");
+    let approved =
+        reviewer.review(&preview, Some(grant), |grant, answer| plan.approve(grant, answer));
+    approved.await?.context("nothing was probed")
+}
+
+/// Runs the probes, and meanwhile removes any that an earlier run left behind.
+async fn probe(starter: &ShellStarter, approved: &ApprovedProbes) -> ProbeResults {
+    let (warnings, runs) = tokio::join!(starter.clean_up(), run_probes(starter, approved));
+    print_notices(&warnings);
+    runs
+}
+
+fn to_text(report: &NetworkReport) -> String {
+    let mut out = String::new();
+    for (style, text) in report.lines(MATRIX_WIDTH) {
+        let indent = match style {
+            LineStyle::Heading(_) => "",
+            LineStyle::Hint => "    ",
+            LineStyle::Issue | LineStyle::Matrix | LineStyle::Note => "  ",
+        };
+        out += format!("{indent}{text}").trim_end();
+        out.push('\n');
+    }
+    if report.networks.is_empty() {
+        out += "The Swarm has no overlay networks.\n";
+    } else if !report.is_probed {
+        out += "No packets were sent. To test port 4789, the MTU, DNS and published ports, add --probe.\n";
+    }
+    out
+}
+
+/// Returns the report as JSON. Fields may be added but never renamed.
+fn to_json(report: &NetworkReport) -> Value {
+    let unreadable = report.unreadable.iter();
+    let unreadable: Vec<Value> =
+        unreadable.map(|(node, error)| json!({ "node": node, "error": error })).collect();
+    json!({
+        "status": report.status().id(),
+        "probed": report.is_probed,
+        "networks": report.networks.iter().map(network_json).collect::<Vec<_>>(),
+        "unreadable": unreadable,
+    })
+}
+
+fn network_json(network: &NetworkResult) -> Value {
+    let mut paths = Vec::new();
+    for (from, states) in network.nodes.iter().zip(&network.paths) {
+        for (to, state) in network.nodes.iter().zip(states).filter(|(to, _)| *to != from) {
+            paths.push(json!({ "from": from, "to": to, "state": state.id() }));
+        }
+    }
+    let mut issues = Vec::new();
+    for issue in &network.issues {
+        issues.push(json!({
+            "kind": issue.kind.id(),
+            "node": issue.node,
+            "message": issue.message,
+            "hint": issue.kind.hint(),
+        }));
+    }
+    let mut ports = Vec::new();
+    for port in &network.ports {
+        for (node, state) in network.nodes.iter().zip(&port.states) {
+            let Some(state) = state else { continue };
+            ports.push(json!({
+                "service": port.service,
+                "published": port.published,
+                "target": port.target,
+                "mode": if port.is_mesh { "ingress" } else { "host" },
+                "node": node,
+                "state": state.id(),
+            }));
+        }
+    }
+    json!({
+        "id": network.id.as_str(),
+        "name": network.name,
+        "status": network.status.id(),
+        "tasks": network.tasks,
+        "nodes": network.nodes,
+        "nodes_read": network.nodes_read,
+        "issues": issues,
+        "paths": paths,
+        "ports": ports,
+        "not_tested": network.untested,
+    })
+}

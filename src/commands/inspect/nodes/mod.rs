@@ -1,0 +1,154 @@
+//! `skep nodes`: lists every node with its access method and host metrics.
+
+mod text;
+
+use std::{collections::HashSet, io::IsTerminal};
+
+use anyhow::{Result, anyhow, bail};
+use serde_json::{Value, json};
+
+pub use self::text::nodes_text;
+use crate::{
+    access::{NodeAccess, NodeAccessStatus, NodeEngines},
+    cluster::{Node, NodeId},
+    commands::shared::{
+        error::{UNKNOWN, WithExitCode},
+        log_in::log_in,
+        output::{print, print_notices},
+        read_swarms::swarm_scope,
+        table::json_text,
+    },
+    connect::{ClusterSelection, ClusterTarget, Connector, SshPrompts},
+    engine::{Engine, Probe},
+    session::{ProbeOnly, Selected, select_managers},
+};
+
+/// The data for one row of the node table.
+pub struct NodeRow {
+    /// The node as reported by the Swarm.
+    pub node: Node,
+    /// The data collected from the node itself.
+    pub details: NodeAccessStatus,
+}
+
+/// Prints the nodes of every Swarm. Exits with [`UNKNOWN`] if a Swarm can't be read.
+pub async fn run(choice: ClusterSelection, login: bool, json: bool) -> Result<u8> {
+    if login && !std::io::stdin().is_terminal() {
+        bail!("--login requires stdin to be a terminal");
+    }
+    print_notices(&choice.notices);
+    let (mut swarms, mut errors) = (Vec::new(), Vec::new());
+    let mut seen_ids = HashSet::new();
+    for cluster in choice.clusters {
+        for swarm in read_cluster_nodes(cluster, login).await {
+            match swarm {
+                Ok((id, rows)) if id.is_empty() || seen_ids.insert(id.clone()) => swarms.push(rows),
+                Ok(_) => {}
+                Err(error) => errors.push(error.to_string()),
+            }
+        }
+    }
+    if swarms.is_empty() {
+        return Err(anyhow!(errors.join("; "))).exit_code(UNKNOWN);
+    }
+    print_notices(&errors);
+    let text = if json {
+        let nodes = swarms.iter().flatten().map(node_json).collect();
+        json_text(&json!({ "nodes": Value::Array(nodes) }))
+    } else {
+        swarms.iter().map(|rows| nodes_text(rows)).collect::<Vec<_>>().join("\n")
+    };
+    print(&text)?;
+    Ok(if errors.is_empty() { 0 } else { UNKNOWN })
+}
+
+/// A Swarm's ID and its nodes.
+type SwarmNodes = (String, Vec<NodeRow>);
+
+/// Reads the nodes of each Swarm behind the cluster's endpoints, using the first manager of that
+/// Swarm to respond.
+async fn read_cluster_nodes(cluster: ClusterTarget, login: bool) -> Vec<Result<SwarmNodes>> {
+    let managers: Vec<_> = cluster.endpoints.iter().cloned().map(Connector::new).collect();
+    if login {
+        log_in(managers.iter()).await;
+    }
+    let (selected, errors) = select_managers(managers, &ProbeOnly, &swarm_scope(&cluster)).await;
+    let mut swarms = Vec::new();
+    for Selected { manager, .. } in selected {
+        swarms.push(read_swarm_nodes(&cluster, manager.engine, manager.probe, login).await);
+    }
+    if swarms.is_empty() || cluster.may_span_clusters && swarms.len() > 1 {
+        swarms.extend(errors.into_iter().map(|error| Err(error.into())));
+    }
+    swarms
+}
+
+async fn read_swarm_nodes(
+    cluster: &ClusterTarget,
+    engine: Engine,
+    probe: Probe,
+    login: bool,
+) -> Result<SwarmNodes> {
+    let (mut listed, _) = engine.nodes().await?;
+    listed.items.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    let (engines, _) = NodeEngines::start(cluster.nodes.clone());
+    engines.use_manager(engine, NodeId::from(&*probe.info.manager_id));
+    if login {
+        log_in_to_nodes(&engines, &listed).await;
+    }
+    let inspect = |node: Node| {
+        let engines = engines.clone();
+        async move {
+            let details = engines.status(&node.id).await;
+            NodeRow { node, details }
+        }
+    };
+    let rows = futures_util::future::join_all(listed.items.into_iter().map(inspect)).await;
+    Ok((probe.info.id.to_string(), rows))
+}
+
+/// Logs in to all nodes. Non-interactive logins are tried concurrently first. Nodes that need a
+/// prompt are then handled one at a time.
+async fn log_in_to_nodes(engines: &NodeEngines, nodes: &[Node]) {
+    let attempts = nodes.iter().map(|node| async move {
+        let result = engines.engine(&node.id).await;
+        result.is_err_and(|error| error.needs_prompt).then_some(node)
+    });
+    for node in futures_util::future::join_all(attempts).await.into_iter().flatten() {
+        print_notices(&[format!("{}: logging in", node.hostname)]);
+        // The table shows the reason if this fails.
+        let _ = engines.engine_with_prompts(&node.id, SshPrompts::Terminal).await;
+    }
+}
+
+/// Returns a node as JSON, with null for unknown values. Fields may be added but never renamed.
+pub fn node_json(row: &NodeRow) -> Value {
+    let (node, access) = (&row.node, &row.details.access);
+    let machine = row.details.machine.as_deref().cloned().unwrap_or_default();
+    let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+    let (reason, hint) = match access {
+        NodeAccess::Unreachable { reason, hint } => (Some(reason.clone()), Some(hint)),
+        _ => (machine.read_error.as_ref().map(ToString::to_string), None),
+    };
+    json!({
+        "id": node.id.as_str(),
+        "hostname": &*node.hostname,
+        "reach": access.label(),
+        "why": reason,
+        "hint": hint,
+        "engine": machine.engine.as_deref().map(str::to_owned).or_else(|| text(&node.engine)),
+        "kernel": machine.kernel,
+        "os": machine.os,
+        "arch": machine.arch.as_deref().map(str::to_owned).or_else(|| text(&node.arch)),
+        "cgroup": machine.cgroup,
+        "storage": machine.storage,
+        "load1": machine.load.map(|load| load[0]),
+        "mem_total": machine.memory.or(Some(node.memory).filter(|n| *n > 0)),
+        "mem_available": machine.available_memory,
+        "disk_total": machine.disk.map(|disk| disk.total),
+        "disk_free": machine.disk.map(|disk| disk.free),
+        "containerd_disk_total": machine.containerd_disk.map(|disk| disk.total),
+        "containerd_disk_free": machine.containerd_disk.map(|disk| disk.free),
+        "uptime_s": machine.uptime.map(|time| time.as_secs()),
+    })
+}

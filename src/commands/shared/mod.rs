@@ -1,0 +1,12 @@
+//! Errors, exit codes, output and one-shot reads of a Swarm, for all commands.
+
+pub(crate) mod cluster_snapshot;
+pub(crate) mod container_exits;
+pub(crate) mod error;
+pub(crate) mod log_in;
+pub(crate) mod node_session;
+pub(crate) mod output;
+pub(crate) mod read_swarms;
+pub(crate) mod table;
+pub(crate) mod target;
+pub(crate) mod user;

@@ -1,0 +1,80 @@
+//! A loaded cluster together with access to its nodes, for the commands that test connections.
+
+use std::time::Duration;
+
+use anyhow::{Error, Result, anyhow};
+use tokio::sync::mpsc;
+
+use super::{
+    error::{UNKNOWN, WithExitCode},
+    read_swarms::{LoadedCluster, load_cluster, now},
+};
+use crate::{
+    access::{NodeEngines, OpenShells, ShellStarter, ShellWarning},
+    action::audit::Audit,
+    cluster::NodeId,
+    commands::{containers::exec::terminate_shells, shared::user::whoami},
+    connect::{ClusterTarget, SshPrompts},
+    engine::Engine,
+    grant::ShellGrant,
+    session::missing_lists,
+    state::History,
+};
+
+/// How long to wait for the commands in tasks to stop, and for their containers to be removed.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(16);
+
+pub struct NodeSession {
+    pub loaded: LoadedCluster,
+    /// The manager, without the overall timeout that a prompt or a slow test would use up.
+    pub manager: Engine,
+    pub nodes: NodeEngines,
+}
+
+/// Runs commands in tasks until it is closed.
+pub struct Shells {
+    pub starter: ShellStarter,
+    warnings: mpsc::UnboundedReceiver<ShellWarning>,
+}
+
+impl NodeSession {
+    /// Loads the cluster.
+    ///
+    /// # Errors
+    /// Fails with [`UNKNOWN`] unless its nodes, services, tasks and networks can be read.
+    pub async fn open(cluster: &ClusterTarget) -> Result<Self> {
+        let loaded = load_cluster(cluster, async |_: &Engine| ()).await;
+        let (loaded, ()) = loaded.map_err(Error::msg).exit_code(UNKNOWN)?;
+        if let Some(missing) = missing_lists(&loaded.store) {
+            return Err(anyhow!(missing)).exit_code(UNKNOWN);
+        }
+        let mut manager = Engine::new(loaded.engine.connector().clone());
+        manager.probe(now).await.exit_code(UNKNOWN)?;
+        let (nodes, _) = NodeEngines::start(cluster.nodes.clone());
+        nodes.use_manager(manager.clone(), NodeId::from(&*loaded.store.info().manager_id));
+        Ok(Self { loaded, manager, nodes })
+    }
+
+    pub fn shells(&self, grant: ShellGrant, cluster: &ClusterTarget, history: &History) -> Shells {
+        let (open_shells, warnings) = OpenShells::new();
+        let id = &self.loaded.store.info().id;
+        let starter = ShellStarter {
+            grant,
+            audit: Audit::new(history.audit.clone(), whoami()),
+            records: history.shells(),
+            open_shells,
+            swarm: if id.is_empty() { self.manager.endpoint().to_string() } else { id.to_string() },
+            nodes: self.nodes.clone(),
+            debug_image: cluster.nodes.config.debug_image.clone(),
+            ssh_prompts: SshPrompts::Never,
+        };
+        Shells { starter, warnings }
+    }
+}
+
+impl Shells {
+    /// Stops the commands that are still running.
+    pub async fn close(self) {
+        terminate_shells(self.starter.open_shells, self.warnings, CLEANUP_TIMEOUT).await;
+    }
+}

@@ -1,0 +1,242 @@
+//! Output outside the UI: stdout, stderr, files and the log. Text that comes from a Swarm or from
+//! the command line is sanitized before it is written.
+
+use std::{
+    backtrace::Backtrace,
+    io::{self, IsTerminal, Write},
+    path::Path,
+};
+
+use anyhow::{Context, Result};
+use clap::{Parser, error::ErrorKind};
+use rustix::fs::{OFlags, fcntl_getfl};
+use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
+use tracing_subscriber::{
+    filter::{LevelFilter, Targets},
+    prelude::*,
+};
+use unicode_width::UnicodeWidthStr;
+
+use super::{
+    error::{USAGE, exit_code_of},
+    read_swarms::now,
+};
+use crate::{
+    cli::Cli,
+    config::state_dir,
+    state::{DISK, LogFile, ensure_private_dir},
+    text::{clean, sanitize_multiline, truncate_middle},
+};
+
+/// Prints a command's output to stdout. Fails if the output can't be written.
+pub fn print(text: &str) -> Result<()> {
+    let mut out = io::stdout();
+    // Sanitize again as a last line of defense, although callers have already done so. Piped output
+    // is left unchanged, so that paths stay exact.
+    let result = if out.is_terminal() {
+        out.write_all(sanitize_multiline(text).as_bytes())
+    } else {
+        out.write_all(text.as_bytes())
+    };
+    check_write(result.and_then(|()| flush_stdout()))
+}
+
+/// Prints prose. On a terminal, long lines are word-wrapped with a hanging indent.
+pub fn print_wrapped(text: &str) -> Result<()> {
+    let width = if io::stdout().is_terminal() { crossterm::terminal::size().ok() } else { None };
+    // A terminal with an unknown size reports 0 columns.
+    let width = width.filter(|(columns, _)| *columns > 0);
+    print(&width.map_or_else(|| text.to_owned(), |(columns, _)| wrap(text, columns.into())))
+}
+
+/// Returns options that wrap only at spaces, so that names, flags and URLs can be copied whole.
+pub fn wrap_options<'a>(columns: usize) -> textwrap::Options<'a> {
+    textwrap::Options::new(columns)
+        .break_words(false)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation)
+}
+
+fn wrap(text: &str, columns: usize) -> String {
+    let mut out = String::with_capacity(text.len());
+    for line in text.lines() {
+        let indent = line.find(char::is_alphanumeric).map_or(0, |index| line[..index].width());
+        let indent = " ".repeat(indent);
+        let wrapped = textwrap::fill(line, wrap_options(columns).subsequent_indent(&indent));
+        // textwrap moves an indented word that is too long to a line of its own.
+        out += wrapped.trim_start_matches('\n');
+        out.push('\n');
+    }
+    out
+}
+
+/// Checks the result of writing to stdout. A broken pipe is not an error, because `head` and
+/// `grep -q` close the pipe on purpose.
+pub fn check_write(result: io::Result<()>) -> Result<()> {
+    match result {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            Err(error).context("can't write to stdout")
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Flushes stdout. Fails if stdout isn't open for writing, which the standard library silently
+/// ignores.
+pub fn flush_stdout() -> io::Result<()> {
+    let is_open = fcntl_getfl(io::stdout())?.intersects(OFlags::WRONLY | OFlags::RDWR);
+    if is_open { io::stdout().flush() } else { Err(io::Error::other("not open for writing")) }
+}
+
+/// Prints each notice to stderr on its own line, prefixed with `skep:`.
+pub fn print_notices(notices: &[String]) {
+    for notice in notices {
+        let _ = writeln!(io::stderr(), "skep: {}", clean(notice));
+    }
+}
+
+/// Prints an error and its causes to stderr on one line, and returns the error's exit code.
+pub fn print_error(error: &anyhow::Error) -> u8 {
+    print_notices(&[format!("{error:#}")]);
+    exit_code_of(error)
+}
+
+/// Prints a usage error, or the requested help or version, and returns the exit code.
+pub fn print_usage(error: &clap::Error) -> u8 {
+    let printed = print_sanitized(error);
+    if !matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) {
+        return USAGE;
+    }
+    match check_write(printed.and_then(|()| flush_stdout())) {
+        Ok(()) => 0,
+        Err(error) => print_error(&error),
+    }
+}
+
+fn print_sanitized(error: &clap::Error) -> io::Result<()> {
+    let args: Vec<String> = std::env::args_os().map(|a| a.to_string_lossy().into_owned()).collect();
+    if args.iter().all(|arg| clean(arg) == *arg) {
+        return error.print();
+    }
+    // clap's colored errors quote the arguments, so sanitizing the error would remove its colors.
+    // Parse the sanitized arguments instead, which produces the same error.
+    match Cli::try_parse_from(args.iter().map(|arg| clean(arg).into_owned())) {
+        Err(error) => error.print(),
+        Ok(_) => write!(io::stderr(), "{}", sanitize_multiline(&error.to_string())),
+    }
+}
+
+/// Creates a file that only the user can read. Never overwrites an existing file.
+pub fn write_new_file(path: &Path, content: impl AsRef<[u8]>) -> io::Result<()> {
+    let mut options = std::fs::OpenOptions::new();
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let result = options.write(true).create_new(true).open(path)?.write_all(content.as_ref());
+    // Remove a partial file. It would look complete, and it would make a retry fail.
+    result.inspect_err(|_| drop(std::fs::remove_file(path)))
+}
+
+/// Installs a panic hook that prints one line to stderr and writes the details to the log.
+pub fn install_panic_hook() {
+    std::panic::set_hook(Box::new(|info| {
+        let (thread, trace) = (std::thread::current(), Backtrace::capture());
+        tracing::error!(%info, thread = thread.name(), %trace, "skep panicked");
+        let log = tracing::enabled!(tracing::Level::ERROR).then(state_dir);
+        let message = panic_line(&info.to_string(), log.as_deref());
+        let _ = io::stderr().write_all(message.as_bytes());
+    }));
+}
+
+/// Formats a panic as one sanitized line. The message may contain text from a Swarm.
+fn panic_line(info: &str, log: Option<&Path>) -> String {
+    // `info` starts with `panicked at src/main.rs:1:1:`, followed by the message on the next line.
+    let (location, message) = info.split_once(":\n").unwrap_or(("panicked", info));
+    let log =
+        log.map_or(String::new(), |dir| format!(". See the log in {} for details.", dir.display()));
+    format!(
+        "{}\n",
+        clean(&format!("skep: internal error, please report it: {message} ({location}){log}"))
+    )
+}
+
+/// Sends diagnostics to the log file, never to the screen. Only skep's own events are logged,
+/// because bollard logs entire bodies, including secrets, at debug level.
+pub fn log_to_file(level: &str) -> Option<WorkerGuard> {
+    let dir = state_dir();
+    DISK.run(|| ensure_private_dir(&state_dir()), drop).ok()?;
+    let (writer, guard) = NonBlockingBuilder::default()
+        .buffered_lines_limit(MAX_QUEUED_EVENTS)
+        .finish(LogFile::new(dir, now));
+    tracing_subscriber::registry()
+        .with(Targets::new().with_target("skep", level.parse::<LevelFilter>().ok()?))
+        .with(
+            tracing_subscriber::fmt::layer().with_writer(move || SanitizingWriter(writer.clone())),
+        )
+        .try_init()
+        .ok()?;
+    Some(guard)
+}
+
+/// The maximum number of log events that wait to be written. The queue is allocated up front, and
+/// its default size takes 4 MiB.
+const MAX_QUEUED_EVENTS: usize = 4096;
+
+/// The maximum size of a log event in bytes. Events may quote untrusted engine responses.
+const MAX_EVENT_BYTES: usize = 4 << 10;
+
+/// A log writer that turns each event into one sanitized line. Expects one write per event.
+struct SanitizingWriter<W = NonBlocking>(W);
+
+impl<W: Write> Write for SanitizingWriter<W> {
+    fn write(&mut self, event: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(event);
+        let line = truncate_middle(text.strip_suffix('\n').unwrap_or(&text), MAX_EVENT_BYTES);
+        let line = clean(&line);
+        self.0.write_all(format!("{line}\n").as_bytes())?;
+        Ok(event.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn log_event_becomes_one_sanitized_line() {
+        let mut log = SanitizingWriter(Vec::new());
+        log.write_all("WARN it said \x1b]0;t\x07\u{9b}2J\u{202e}\nINFO forged\n".as_bytes())
+            .unwrap();
+        log.write_all(b"raw \x9b2J\n").unwrap();
+        let text = String::from_utf8(log.0).unwrap();
+        assert_eq!(text, "WARN it said ␛]0;t␇\u{fffd}2J␊INFO forged\nraw \u{fffd}2J\n");
+    }
+
+    #[test]
+    fn long_log_event_is_truncated() {
+        let mut log = SanitizingWriter(Vec::new());
+        log.write_all(format!("WARN it said {}\n", "x\u{9b}".repeat(1 << 20)).as_bytes()).unwrap();
+        assert!(log.0.len() < 2 * MAX_EVENT_BYTES && log.0.ends_with(b"\n"), "{}", log.0.len());
+        assert_eq!(log.0.iter().filter(|b| **b == b'\n').count(), 1);
+    }
+
+    #[test]
+    fn panic_becomes_one_sanitized_line() {
+        let info = "panicked at src/x.rs:1:2:\ncannot access key \u{9b}2J in\nJSON string";
+        assert_eq!(
+            panic_line(info, Some(Path::new("/state"))),
+            "skep: internal error, please report it: cannot access key \u{fffd}2J in␊JSON string \
+             (panicked at src/x.rs:1:2). See the log in /state for details.\n"
+        );
+    }
+
+    #[test]
+    fn wrapping_breaks_between_words_and_keeps_the_indent() {
+        let message = wrap("Stack a: nothing\n    ! one two three four\n  unbreakable-word\n", 15);
+        assert_eq!(
+            message,
+            "Stack a:\nnothing\n    ! one two\n      three\n      four\n  unbreakable-word\n"
+        );
+    }
+}

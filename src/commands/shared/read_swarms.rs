@@ -1,0 +1,216 @@
+//! Reads the state of Swarms for one-shot commands.
+
+use std::{
+    collections::HashSet,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Result, anyhow};
+
+use crate::{
+    cluster::{Delta, Leaderless, MAX_ELECTION_TIME, Period, Since, Store, Timestamp},
+    commands::{
+        ClusterSnapshot,
+        inspect::outage_causes::add_outage_causes,
+        shared::{
+            container_exits::add_container_exits,
+            error::{USAGE, WithExitCode},
+        },
+    },
+    connect::{ClusterTarget, Connector},
+    engine::{Engine, Probe},
+    session::{
+        Event, FullState, Manager, ManagerError, NoUsableManager, ProbeOnly, Selected, SwarmScope,
+        add_peer_lists, leaderless, select_manager, select_managers,
+    },
+    state::History,
+    triage::Thresholds,
+    watcher::Watcher,
+};
+
+/// The delay before retrying a Swarm that has no leader.
+const ELECTION_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The result of reading all clusters.
+#[derive(Default)]
+pub struct Snapshots {
+    /// A snapshot of each Swarm, or the reason why it couldn't be read.
+    pub results: Vec<Result<ClusterSnapshot, NoUsableManager>>,
+    /// Non-fatal errors: unusable endpoints of a Swarm that was read through another endpoint, and
+    /// unreadable history files.
+    pub notices: Vec<String>,
+}
+
+/// The state of a Swarm, together with the manager that it was loaded from.
+pub struct LoadedCluster {
+    pub engine: Engine,
+    pub probe: Probe,
+    pub store: Store,
+    /// The load time, according to the manager's clock.
+    pub at: Timestamp,
+}
+
+/// Returns the only cluster, or a usage error if `command` was given several.
+pub fn single_cluster(clusters: Vec<ClusterTarget>, command: &str) -> Result<ClusterTarget> {
+    let [cluster] = <[ClusterTarget; 1]>::try_from(clusters)
+        .map_err(|clusters| {
+            let names: Vec<_> = clusters.into_iter().filter_map(|cluster| cluster.name).collect();
+            anyhow!("{command} needs a single cluster. Select one with -c ({})", names.join(", "))
+        })
+        .exit_code(USAGE)?;
+    Ok(cluster)
+}
+
+/// Returns the Swarms that a command covers when it is given `cluster`.
+pub fn swarm_scope(cluster: &ClusterTarget) -> SwarmScope {
+    if cluster.may_span_clusters { SwarmScope::All } else { SwarmScope::First }
+}
+
+/// Returns the first of the cluster's managers to respond.
+pub async fn first_manager(cluster: &ClusterTarget) -> Result<(Engine, Probe), NoUsableManager> {
+    let manager = select_manager(&cluster.endpoints, &ProbeOnly).await?.manager;
+    Ok((manager.engine, manager.probe))
+}
+
+/// Loads a cluster from its best manager, and then runs `load_extra` against the same manager.
+pub async fn load_cluster<T>(
+    cluster: &ClusterTarget,
+    load_extra: impl AsyncFn(&Engine) -> T,
+) -> Result<(LoadedCluster, T), NoUsableManager> {
+    let Selected { manager: Manager { engine, probe, .. }, data: (store, at), .. } =
+        select_manager(&cluster.endpoints, &FullState).await?;
+    let extra = load_extra(&engine).await;
+    Ok((LoadedCluster { engine, probe, store, at }, extra))
+}
+
+/// Takes a snapshot of every cluster. If `history` is given, each snapshot includes the stored
+/// history of its Swarm, and the causes of the node outages since the given time.
+pub async fn read_swarms(
+    clusters: Vec<ClusterTarget>,
+    thresholds: &Thresholds,
+    history: Option<(History, Since)>,
+) -> Snapshots {
+    let reads = clusters.iter().map(|cluster| read_cluster(cluster, thresholds, history.as_ref()));
+    let mut combined = Snapshots::default();
+    for snapshots in futures_util::future::join_all(reads).await {
+        combined.results.extend(snapshots.results);
+        combined.notices.extend(snapshots.notices);
+    }
+    // Several configured clusters may be the same Swarm.
+    let mut seen = HashSet::new();
+    combined.results.retain(|result| match result {
+        Ok(snapshot) if !snapshot.store.info().id.is_empty() => {
+            seen.insert(snapshot.store.info().id.clone())
+        }
+        _ => true,
+    });
+    combined
+}
+
+/// The Swarms that were loaded through the endpoints of one cluster.
+struct LoadedSwarms {
+    swarms: Vec<Selected<(Store, Timestamp)>>,
+    errors: Vec<ManagerError>,
+    /// Set if any manager reported that it has no leader.
+    leaderless: Option<Leaderless>,
+}
+
+/// Loads the cluster's Swarms. An election takes a few seconds and doesn't count as an outage, so
+/// the load is repeated while one may be in progress.
+async fn load_after_election(cluster: &ClusterTarget) -> LoadedSwarms {
+    let mut election: Option<(Instant, Timestamp)> = None;
+    loop {
+        let connectors = cluster.endpoints.iter().cloned().map(Connector::new).collect();
+        let (swarms, errors) = select_managers(connectors, &FullState, &swarm_scope(cluster)).await;
+        let engine_errors = errors.iter().filter_map(|error| match error {
+            ManagerError::Engine(error) => Some(error),
+            ManagerError::ProbeTimedOut(_) | ManagerError::LoadTimedOut(_) => None,
+        });
+        let (started_at, since) = election.unwrap_or_else(|| (Instant::now(), now()));
+        let leaderless = leaderless(engine_errors, since);
+        let may_be_electing = if swarms.is_empty() {
+            leaderless.as_ref().is_some_and(|status| !status.is_quorum_lost())
+        } else {
+            // A manager without a leader may still return a stale node list that shows no leader.
+            swarms.iter().any(|swarm| swarm.data.0.leaderless().is_some())
+        };
+        if !may_be_electing || started_at.elapsed() >= MAX_ELECTION_TIME {
+            return LoadedSwarms { swarms, errors, leaderless };
+        }
+        election = Some((started_at, since));
+        tokio::time::sleep(ELECTION_RETRY_DELAY).await;
+    }
+}
+
+/// Takes a snapshot of each Swarm behind the cluster's endpoints.
+async fn read_cluster(
+    cluster: &ClusterTarget,
+    thresholds: &Thresholds,
+    history: Option<&(History, Since)>,
+) -> Snapshots {
+    let started_at = Instant::now();
+    let name = cluster.name.as_deref();
+    let LoadedSwarms { swarms, errors, leaderless } = load_after_election(cluster).await;
+    let mut snapshots = Snapshots::default();
+    if swarms.is_empty() {
+        // Without a leader there are no objects, so triage is based only on the managers' errors.
+        let snapshot = leaderless.map(|status| {
+            let (mut store, at) = (Store::default(), now());
+            store.apply(Delta::Leaderless(status), at);
+            let endpoint = cluster.endpoints.first().map(ToString::to_string).unwrap_or_default();
+            let mut watcher = Watcher::with_store(store, endpoint, thresholds.clone(), at, 0);
+            watcher.evaluate_all();
+            ClusterSnapshot::from_watcher(watcher, name, started_at.elapsed())
+        });
+        snapshots.results.push(snapshot.ok_or(NoUsableManager(errors)));
+        return snapshots;
+    }
+    let has_several_swarms = swarms.len() > 1;
+    for Selected { manager, data: (mut store, at), .. } in swarms {
+        if store.leaderless().is_some() {
+            let fallback = Leaderless { since: at, responding: Vec::new(), unresponsive: 0 };
+            // The load was retried for as long as an election can take.
+            let since =
+                at.add_nanos(-i64::try_from(MAX_ELECTION_TIME.as_nanos()).unwrap_or_default());
+            let status = Leaderless { since, ..leaderless.clone().unwrap_or(fallback) };
+            store.apply(Delta::Leaderless(status), at);
+        } else {
+            add_peer_lists(&mut store, &manager.engine, at).await;
+        }
+        let (endpoint, skew) = (manager.engine.endpoint().clone(), manager.probe.skew);
+        let mut watcher =
+            Watcher::with_store(store, endpoint.to_string(), thresholds.clone(), at, skew);
+        if let Some((history, since)) = history.cloned() {
+            let swarm = watcher.store().info().id.to_string();
+            let retained = Period { from: history.retention.start(at), to: at };
+            let load = tokio::task::spawn_blocking(move || history.load(&swarm, at));
+            let events = manager.engine.past_events(retained).await;
+            let past = load.await.unwrap_or_default();
+            // A report includes the problems that were muted in the TUI.
+            watcher.handle_event(Event::History(past.entries, Vec::new()));
+            watcher.handle_event(Event::Onsets(past.onsets));
+            watcher.handle_event(Event::Watched(past.watched));
+            watcher.store_mut().replay_events(&events);
+            snapshots.notices.extend(past.read_errors);
+            add_outage_causes(&mut watcher, &manager.engine, cluster, since.resolve(at)).await;
+        }
+        let age = started_at.elapsed();
+        watcher.evaluate_all();
+        add_container_exits(&mut watcher, &manager.engine, cluster).await;
+        let snapshot = ClusterSnapshot::from_watcher(watcher, name, age);
+        snapshots.results.push(Ok(ClusterSnapshot { manager: Some(endpoint), ..snapshot }));
+    }
+    // If only one Swarm responded, assume that the failed endpoints are its managers. With several
+    // Swarms, a failed endpoint could belong to any of them or to yet another.
+    if has_several_swarms {
+        snapshots.results.extend(errors.into_iter().map(|error| Err(NoUsableManager(vec![error]))));
+    } else if cluster.may_span_clusters {
+        snapshots.notices.extend(errors.iter().map(ToString::to_string));
+    }
+    snapshots
+}
+
+/// Returns the current time according to the local clock.
+pub fn now() -> Timestamp {
+    Timestamp::from(jiff::Timestamp::now())
+}

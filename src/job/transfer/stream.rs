@@ -1,0 +1,154 @@
+//! Streams an archive from a helper container, to one, or between two, in constant memory.
+
+use std::{
+    io::{self, BufWriter, Read, Write},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use anyhow::{Context, Result};
+use bytes::Bytes;
+use futures_util::FutureExt;
+use tokio::{sync::mpsc, task::spawn_blocking};
+
+use super::{
+    Run,
+    archive::{Manifest, Root},
+    volume::Helper,
+};
+use crate::{
+    engine::HELPER_MOUNT,
+    job::copy::{monitor, unpack::ChunkReader},
+};
+
+/// The layout of the archives that a helper container sends and accepts.
+pub(super) const HELPER_ROOT: Root = Root(HELPER_MOUNT);
+/// The number of chunks that are buffered in each direction.
+pub(super) const CHANNEL_CAPACITY: usize = 8;
+pub(super) const CHUNK_LEN: usize = 128 << 10;
+/// How long to wait for the engine's reason after it has closed an upload.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The blocking ends of a stream.
+pub(super) struct Pipes {
+    pub download: ChunkReader,
+    pub upload: BufWriter<ChunkWriter>,
+    pub meter: Meter,
+}
+
+pub(super) struct ChunkWriter(mpsc::Sender<io::Result<Bytes>>);
+
+impl Write for ChunkWriter {
+    fn write(&mut self, buffer: &[u8]) -> io::Result<usize> {
+        let sent = self.0.blocking_send(Ok(Bytes::copy_from_slice(buffer)));
+        sent.map(|()| buffer.len()).map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Counts the bytes of a stream for its progress bar.
+pub(super) struct Meter(Weak<AtomicU64>);
+
+impl Meter {
+    /// Returns a reader that counts the bytes of `input`, and fails once the stream is abandoned.
+    pub fn count<R: Read>(self, input: R) -> impl Read {
+        Metered(self, input)
+    }
+}
+
+struct Metered<R>(Meter, R);
+
+impl<R: Read> Read for Metered<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let counter = self.0.0.upgrade().ok_or(io::ErrorKind::ConnectionAborted)?;
+        let count = self.1.read(buffer)?;
+        counter.fetch_add(count as u64, Ordering::Relaxed);
+        Ok(count)
+    }
+}
+
+impl Run<'_> {
+    /// Runs `work` on a blocking thread, with the volume of `from` as its download and the volume
+    /// of `to` as the destination of its upload.
+    pub(super) async fn stream<T: Send + 'static>(
+        self,
+        (from, to): (Option<&Helper>, Option<&Helper>),
+        total: Option<u64>,
+        work: impl FnOnce(Pipes) -> io::Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let (downloaded, download) = mpsc::channel(CHANNEL_CAPACITY);
+        let (upload, uploaded) = mpsc::channel(CHANNEL_CAPACITY);
+        let counter = Arc::new(AtomicU64::new(0));
+        // The upload ends only once `work` has returned, so that its error comes first.
+        let open_upload = upload.clone();
+        let pipes = Pipes {
+            download: ChunkReader::new(download),
+            upload: BufWriter::with_capacity(CHUNK_LEN, ChunkWriter(upload)),
+            meter: Meter(Arc::downgrade(&counter)),
+        };
+        let receive = async move {
+            let Some(helper) = from else { return Ok(()) };
+            let receive = async {
+                let path = format!("/{HELPER_MOUNT}");
+                let mut archive = helper.engine.read_archive(&helper.name, &path).await?;
+                while let Some(chunk) = archive.next().await? {
+                    if downloaded.send(chunk).await.is_err() {
+                        break;
+                    }
+                }
+                anyhow::Ok(())
+            };
+            receive.await.with_context(|| format!("can't read from {}", helper.host))
+        };
+        let send = async move {
+            let Some(helper) = to else { return Ok(()) };
+            let sent = helper.engine.write_archive(&helper.name, "/", uploaded).await;
+            sent.with_context(|| format!("can't write to {}", helper.host))
+        };
+        let process = async move {
+            let result = spawn_blocking(move || work(pipes)).await?;
+            if result.is_err() && to.is_some() && open_upload.is_closed() {
+                tokio::time::sleep(RESPONSE_TIMEOUT).await;
+            }
+            drop(open_upload);
+            anyhow::Ok(result?)
+        };
+        let all = async { tokio::try_join!(receive, send, process) }.boxed();
+        let ((), (), output) = monitor(self.context, all, &counter, total).await??;
+        Ok(output)
+    }
+
+    /// Copies the volume of `from` to the empty volume of `to`, and verifies the copy.
+    pub(super) async fn copy_volume(
+        self,
+        from: &Helper,
+        to: &Helper,
+        size: Option<u64>,
+    ) -> Result<Arc<Manifest>> {
+        let message =
+            format!("copying {} on {} to {} on {}", from.volume, from.host, to.volume, to.host);
+        self.status(message).await;
+        let copy = |Pipes { download, upload, meter }| {
+            Manifest::copy(meter.count(download), HELPER_ROOT, upload, HELPER_ROOT)
+        };
+        let manifest = Arc::new(self.stream((Some(from), Some(to)), size, copy).await?);
+        self.verify(to, &manifest).await?;
+        Ok(manifest)
+    }
+
+    /// Reads the volume of `helper` and compares it with `manifest`.
+    pub(super) async fn verify(self, helper: &Helper, manifest: &Arc<Manifest>) -> Result<()> {
+        self.status(format!("verifying {} on {}", helper.volume, helper.host)).await;
+        let expected = Arc::clone(manifest);
+        let verify =
+            move |pipes: Pipes| expected.verify(pipes.meter.count(pipes.download), HELPER_ROOT);
+        let verified = self.stream((Some(helper), None), Some(manifest.bytes), verify).await;
+        verified.with_context(|| format!("{} on {} is not verified", helper.volume, helper.host))
+    }
+}

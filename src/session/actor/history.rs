@@ -1,0 +1,83 @@
+//! Loads and stores the history that persists across runs.
+
+use crate::{
+    access::clock::wall_clock,
+    cluster::{Period, Timestamp},
+    engine::Engine,
+    session::{protocol::Event, watch::Watch},
+    state::{Record, SpecHistory},
+};
+
+use super::Actor;
+
+impl Actor {
+    /// Sends the stored history to the UI, once per Swarm. If there is any, the engine's events up to
+    /// `live_since` follow, to fill the gaps.
+    pub(super) fn load_history(&mut self, engine: &Engine, live_since: Option<Timestamp>) {
+        if self.history_loaded_for == self.swarm {
+            return;
+        }
+        self.history_loaded_for.clone_from(&self.swarm);
+        let (history, out) = (self.config.history.clone(), self.out.clone());
+        let Some(swarm) = self.swarm.clone() else { return };
+        let (engine, retention) = (engine.clone(), history.retention);
+        tokio::spawn(async move {
+            let load = tokio::task::spawn_blocking(move || {
+                (
+                    history.load(&swarm, wall_clock()),
+                    history.deployed_files(&swarm).unwrap_or_default(),
+                )
+            });
+            if let Ok((past, files)) = load.await {
+                if !files.is_empty() {
+                    let _ = out.send(Event::DeployedFiles(files)).await;
+                }
+                let entries = past.with_gaps(wall_clock());
+                let _ = out.send(Event::Onsets(past.onsets)).await;
+                let _ = out.send(Event::History(entries, past.muted)).await;
+                let has_history = !past.watched.is_empty() || !past.entries.is_empty();
+                let _ = out.send(Event::Watched(past.watched)).await;
+                if let Some(to) = live_since.filter(|_| has_history) {
+                    let events = engine.past_events(Period { from: retention.start(to), to }).await;
+                    let _ = out.send(Event::PastEvents(events)).await;
+                }
+            }
+        });
+    }
+
+    /// Reloads the list of files that each stack was last deployed from and sends it to the UI.
+    pub(super) fn read_deployed_files(&self) {
+        let (history, out) = (self.config.history.clone(), self.out.clone());
+        let Some(swarm) = self.swarm.clone() else { return };
+        tokio::spawn(async move {
+            let read = tokio::task::spawn_blocking(move || history.deployed_files(&swarm)).await;
+            if let Ok(Ok(files)) = read
+                && !files.is_empty()
+            {
+                let _ = out.send(Event::DeployedFiles(files)).await;
+            }
+        });
+    }
+
+    /// Returns the spec history and the ID of the current Swarm.
+    pub(super) fn spec_history(&self) -> (SpecHistory, String) {
+        (self.config.history.versions.clone(), self.swarm.clone().unwrap_or_default())
+    }
+
+    pub(super) fn persist(&self, record: Record) {
+        if let Some(swarm) = &self.swarm {
+            self.history_writer.enqueue(swarm, record, wall_clock());
+        }
+    }
+
+    /// Stores newly observed specs and passes changed services to drift detection.
+    pub(super) fn persist_specs(&self, watch: &mut Watch) {
+        let new = watch.new_specs();
+        if !new.is_empty() && self.config.history.versions.is_enabled() {
+            self.persist(Record::Specs(new));
+        }
+        if let (Some(services), Some(swarm)) = (watch.new_services(), &self.swarm) {
+            self.drift.update(swarm, services);
+        }
+    }
+}

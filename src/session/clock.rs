@@ -1,8 +1,0 @@
-//! The local wall clock.
-
-use crate::cluster::Timestamp;
-
-/// Returns the current local time. A manager's clock differs from it by the measured skew.
-pub(super) fn wall_clock() -> Timestamp {
-    Timestamp::from(jiff::Timestamp::now())
-}

@@ -1,0 +1,359 @@
+//! Full-screen, read-only pages such as describe, YAML, blast radius and stats.
+
+use crossterm::event::KeyEvent;
+use ratatui::{
+    Frame,
+    layout::Rect,
+    text::{Line, Span},
+};
+
+use crate::{
+    action::spec::{mask_document, to_yaml},
+    cluster::{NodeId, Subject},
+    config::Slot,
+    session::Token,
+    triage::reach::ReachReport,
+    ui::{
+        app::cluster::Cluster,
+        chrome::{clear, draw_border},
+        input::{
+            actions::{ACTIONS, Action, ActionKind, KeyContext, Requirement},
+            availability::{has_stopped_service, is_rotation},
+        },
+        popup::{
+            Help,
+            behavior::{Placement, PopupBehavior, Reaction, redraw, title},
+            pages::{
+                describe::{
+                    self,
+                    compare::{self, Comparison},
+                },
+                export::ExportPage,
+                plugin_output::PluginOutput,
+                stats,
+            },
+            scroll::{Scroll, draw_scrolled, scroll_keys},
+        },
+        screen::screen_state::ScreenState,
+        table::rows::Navigable,
+        widget::text,
+    },
+};
+
+/// An object's API representation, or the error from fetching it.
+pub type DocumentResult = Result<Box<serde_json::Value>, String>;
+
+/// The content of a page.
+#[derive(Debug)]
+pub enum PageKind {
+    /// Details of an object. Most come from the live model, and the rest from `document`.
+    Describe { subject: Subject, document: Option<DocumentResult>, token: Token },
+    /// The impact of losing a node, computed from the live model.
+    BlastRadius(NodeId),
+    /// The trace of a connection or a request. The result is `None` while the trace runs.
+    Reach { token: Token, result: Option<Result<ReachReport, String>> },
+    /// A diff of two configs.
+    Compare(Box<Comparison>),
+    /// A stack as a Compose file, or a diff of two stacks.
+    Export(Box<ExportPage>),
+    /// Content that is regenerated from the cluster on every frame.
+    Live(fn(&Cluster, usize) -> Vec<Line<'static>>),
+    /// A comparison of software versions across nodes.
+    Versions,
+    /// The output of a plugin.
+    Plugin(PluginOutput),
+    /// skep's API usage and performance.
+    Stats,
+    /// An object's API representation, shown as YAML.
+    Yaml { value: Option<DocumentResult>, token: Token },
+}
+
+/// A scrollable, read-only popup that fills the screen.
+#[derive(Debug)]
+pub struct Page {
+    pub title: String,
+    pub kind: PageKind,
+    pub scroll: Scroll,
+    /// Whether sensitive values are shown unmasked.
+    pub reveal: bool,
+}
+
+impl Page {
+    /// Creates a page that is scrolled to the top, with sensitive values masked.
+    pub fn new(title: String, kind: PageKind) -> Self {
+        Self { title, kind, scroll: Scroll::default(), reveal: false }
+    }
+
+    /// Returns the node's ID if this page describes a node.
+    pub fn node(&self) -> Option<NodeId> {
+        match &self.kind {
+            PageKind::Describe { subject: Subject::Node(id), .. } => Some(id.clone()),
+            _ => None,
+        }
+    }
+
+    /// Returns the object that this page is about, if any.
+    fn subject(&self) -> Option<Subject> {
+        match &self.kind {
+            PageKind::Describe { subject, .. } => Some(subject.clone()),
+            PageKind::BlastRadius(id) => Some(Subject::Node(id.clone())),
+            PageKind::Yaml { .. }
+            | PageKind::Export(_)
+            | PageKind::Plugin(_)
+            | PageKind::Stats
+            | PageKind::Live(_)
+            | PageKind::Versions
+            | PageKind::Reach { .. }
+            | PageKind::Compare(_) => None,
+        }
+    }
+
+    /// Returns true if `action` has an effect on this page.
+    fn offers(&self, action: &Action, cluster: &Cluster) -> bool {
+        if !action.contexts.contains(&KeyContext::Page) || action.writes && cluster.is_read_only() {
+            return false;
+        }
+        let (subject, store) = (self.subject(), cluster.model.store());
+        match (action.kind, &subject) {
+            (ActionKind::Reveal, _) => match &self.kind {
+                PageKind::Describe { subject, .. } => {
+                    subject.is_inspectable() && !matches!(subject, Subject::Secret(_))
+                }
+                kind => matches!(kind, PageKind::Compare(_) | PageKind::Yaml { .. }),
+            },
+            (ActionKind::MeasureVolumes, _) => self.node().is_some(),
+            (_, None) => matches!(action.requires, Requirement::Nothing | Requirement::Rows),
+            (ActionKind::Yaml, Some(subject)) => subject.is_inspectable(),
+            (ActionKind::Compare, Some(subject)) => matches!(subject, Subject::Config(_)),
+            (ActionKind::Shell, Some(subject)) => {
+                let task = cluster.model.task_of(subject).and_then(|id| store.task(&id));
+                task.is_some_and(|task| store.is_running(task))
+            }
+            (ActionKind::Update, Some(Subject::Stack(name))) => !name.is_empty(),
+            (ActionKind::Start, Some(Subject::Service(_))) => {
+                has_stopped_service(subject.as_slice(), store)
+            }
+            (act, Some(subject)) if action.requires == Requirement::Service => {
+                matches!(subject, Subject::Service(_)) || is_rotation(act, Some(subject))
+            }
+            _ => true,
+        }
+    }
+}
+
+impl PopupBehavior for Page {
+    fn key(&mut self, key: &KeyEvent, view_state: ScreenState<'_>) -> Reaction {
+        let cluster = view_state.cluster;
+        let keymap = cluster.settings.keymap.for_subject(self.subject().as_ref());
+        let Some(action) = keymap.lookup(KeyContext::Page, key) else {
+            let key = *key;
+            return Reaction::stay_and(move |host| host.cluster_mut().show_unbound_key_hint(&key));
+        };
+        match action.kind {
+            ActionKind::Reveal => self.reveal = !self.reveal,
+            ActionKind::Redraw => return redraw(),
+            ActionKind::Yaml => {
+                let subject = self.subject();
+                return Reaction::close_and(move |host| {
+                    if let Some(subject) = subject {
+                        host.show_yaml(&subject);
+                    }
+                });
+            }
+            ActionKind::Compare => {
+                if let Some(Subject::Config(id)) = self.subject() {
+                    return Reaction::stay_and(move |host| host.compare(&[id]));
+                }
+            }
+            ActionKind::MeasureVolumes => {
+                let Some(node) = self.node() else {
+                    return toast("Open a node's page to measure its disk.");
+                };
+                return Reaction::stay_and(move |host| host.cluster_mut().measure_disk(node));
+            }
+            ActionKind::Shell => {
+                let subject = self.subject();
+                if let Some(id) = subject.and_then(|subject| cluster.model.task_of(&subject)) {
+                    return Reaction::stay_and(move |host| host.operator().confirm_shell(&id));
+                }
+                return toast("A shell requires a task. Select one first.");
+            }
+            ActionKind::OpenLogs => {
+                let Some(subject) = self.subject() else {
+                    return toast("No logs are available for this page.");
+                };
+                return Reaction::close_and(move |host| host.show_logs(subject));
+            }
+            ActionKind::Help => {
+                let offered = ACTIONS.iter().filter(|action| self.offers(action, cluster));
+                let help =
+                    Help::for_page(&self.title, self.subject(), offered.map(|a| a.kind).collect());
+                return Reaction::stay_and(|host| host.show_help(help));
+            }
+            ActionKind::Back => return Reaction::Cancel,
+            act @ ActionKind::GoTo(_) => return Reaction::close_and(move |host| host.act(act)),
+            ActionKind::Update if matches!(self.subject(), Some(Subject::Stack(_))) => {
+                if let Some(Subject::Stack(name)) = self.subject()
+                    && !cluster.is_read_only()
+                    && !name.is_empty()
+                {
+                    return Reaction::close_and(move |host| {
+                        host.operator().prompt_for_files(Some(&name))
+                    });
+                }
+            }
+            act if is_rotation(act, self.subject().as_ref()) => {
+                if cluster.is_read_only() {
+                    return toast("Read-only: changes are disabled.");
+                }
+                let subject = self.subject();
+                return Reaction::close_and(move |host| {
+                    host.operator().rotate_content(subject.as_slice(), act == ActionKind::Edit);
+                });
+            }
+            act if self.scroll.navigate(act) => {}
+            // Service actions apply to the service that the page describes.
+            act => {
+                if let Some(Subject::Service(id)) = self.subject()
+                    && action.requires == Requirement::Service
+                {
+                    return Reaction::close_and(move |host| host.act_on_service(act, id));
+                }
+                return toast("This action is available only for services.");
+            }
+        }
+        Reaction::Stay
+    }
+
+    fn placement(&self) -> Placement {
+        Placement::BelowStrip
+    }
+
+    fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
+        let cluster = view_state.cluster;
+        clear(cluster, frame, area);
+        let inner = draw_border(cluster, frame, area, title(cluster, &self.title), true);
+        let body = Rect { height: inner.height.saturating_sub(1), ..inner };
+        let back = cluster.key_for(ActionKind::Back, KeyContext::Page);
+        let mut keys =
+            vec![(Some(scroll_keys(cluster, KeyContext::Page)), "scroll"), (back, "back")];
+        let reveal = (
+            cluster.key_for(ActionKind::Reveal, KeyContext::Page),
+            if self.reveal { "hide" } else { "reveal" },
+        );
+        let lines = match &self.kind {
+            PageKind::Describe { subject, document, .. } => {
+                if subject.is_inspectable() {
+                    keys.push((cluster.key_for(ActionKind::Yaml, KeyContext::Page), "YAML"));
+                    if !matches!(subject, Subject::Secret(_)) {
+                        keys.push(reveal);
+                    }
+                }
+                if matches!(subject, Subject::Stack(name) if !name.is_empty()) {
+                    keys.push((
+                        cluster.key_for(ActionKind::Yaml, KeyContext::Page),
+                        "Compose file",
+                    ));
+                }
+                let store = cluster.model.store();
+                let task = cluster.model.task_of(subject);
+                if !cluster.is_read_only()
+                    && task
+                        .and_then(|id| store.task(&id))
+                        .is_some_and(|task| store.is_running(task))
+                {
+                    let keymap = cluster.settings.keymap.for_subject(Some(subject));
+                    keys.push((keymap.first_key(ActionKind::Shell, KeyContext::Page), "shell"));
+                }
+                if matches!(subject, Subject::Service(_)) && !cluster.is_read_only() {
+                    keys.push((cluster.key_for(ActionKind::Edit, KeyContext::Page), "edit"));
+                }
+                if matches!(subject, Subject::Stack(name) if !name.is_empty())
+                    && !cluster.is_read_only()
+                {
+                    keys.push((cluster.key_for(ActionKind::Update, KeyContext::Page), "deploy"));
+                }
+                if let Subject::Config(id) = subject
+                    && let Some(config) = cluster.model.store().config(id.as_str())
+                    && compare::predecessor(cluster.model.store(), config).is_some()
+                {
+                    let key = cluster.key_for(ActionKind::Compare, KeyContext::Page);
+                    keys.push((key, "diff with previous"));
+                }
+                let width = body.width as usize;
+                describe::lines(cluster, subject, document.as_ref(), self.reveal, width)
+            }
+            PageKind::BlastRadius(id) => {
+                describe::blast_radius_lines(cluster, id, body.width as usize)
+            }
+            PageKind::Reach { result, .. } => {
+                describe::connectivity::reach_lines(cluster, result.as_ref(), body.width as usize)
+            }
+            PageKind::Compare(comparison) => {
+                keys.push(reveal);
+                compare::lines(cluster, comparison, self.reveal, body.width as usize)
+            }
+            PageKind::Export(page) => {
+                keys.push(reveal);
+                page.lines(cluster, self.reveal, body.width as usize)
+            }
+            PageKind::Versions => describe::versions::lines(cluster, body.width as usize),
+            PageKind::Live(lines) => lines(cluster, body.width as usize),
+            PageKind::Plugin(output) => output.lines(cluster, body.width as usize),
+            PageKind::Stats => stats::lines(view_state),
+            PageKind::Yaml { value: None, .. } => {
+                vec![Line::styled("loading…", cluster.style(Slot::Dim))]
+            }
+            PageKind::Yaml { value: Some(Err(message)), .. } => {
+                vec![Line::styled(text::clean(message).into_owned(), cluster.style(Slot::Critical))]
+            }
+            PageKind::Yaml { value: Some(Ok(value)), .. } => {
+                keys.push(reveal);
+                let yaml = if self.reveal {
+                    to_yaml(value)
+                } else {
+                    let mut masked = (**value).clone();
+                    mask_document(&mut masked);
+                    to_yaml(&masked)
+                };
+                yaml.lines().map(|l| yaml_line(cluster, l)).collect()
+            }
+        };
+        draw_scrolled(frame, body, lines, &self.scroll);
+        if self.subject().is_some() {
+            keys.push((cluster.key_for(ActionKind::OpenLogs, KeyContext::Page), "logs"));
+        }
+        keys.push((cluster.key_for(ActionKind::Help, KeyContext::Page), "help"));
+        let footer = Rect { y: inner.bottom().saturating_sub(1), height: 1, ..inner };
+        let mut spans: Vec<Span<'_>> = Vec::new();
+        let mut remaining = footer.width as usize;
+        for (key, label) in keys {
+            let Some(key) = key.filter(|key| !key.is_empty()) else { continue };
+            let (key, label) = (format!(" {key} "), format!("{label} "));
+            let Some(rest) = remaining.checked_sub(text::width(&key) + text::width(&label)) else {
+                break;
+            };
+            remaining = rest;
+            spans.push(Span::styled(key, cluster.style(Slot::Key)));
+            spans.push(Span::styled(label, cluster.style(Slot::Dim)));
+        }
+        frame.render_widget(Line::from(spans), footer);
+    }
+}
+
+fn toast(message: &'static str) -> Reaction {
+    Reaction::stay_and(move |host| host.cluster_mut().show_toast(message))
+}
+
+/// Styles a line of YAML, using different colors for the key and the value.
+pub fn yaml_line(cluster: &Cluster, line: &str) -> Line<'static> {
+    let sanitized = text::clean(line).into_owned();
+    match sanitized.split_once(": ") {
+        Some((key, value)) if !key.contains('"') => Line::from(vec![
+            Span::styled(format!("{key}: "), cluster.style(Slot::Info)),
+            Span::styled(value.to_owned(), cluster.style(Slot::Text)),
+        ]),
+        _ if sanitized.ends_with(':') => Line::styled(sanitized, cluster.style(Slot::Info)),
+        _ => Line::styled(sanitized, cluster.style(Slot::Text)),
+    }
+}

@@ -1,0 +1,89 @@
+//! The prompt for the name and settings of a new overlay network.
+
+use crossterm::event::{KeyCode, KeyEvent};
+use ratatui::{Frame, layout::Rect};
+
+use crate::{
+    action::plan::{NewNetwork, Plan},
+    ui::{
+        app::cluster::Cluster,
+        input::line_editor::LineEditor,
+        operate::join_reasons,
+        popup::{
+            behavior::{PopupBehavior, Reaction},
+            prompts::text_prompt::TextPrompt,
+        },
+        screen::screen_state::ScreenState,
+    },
+};
+
+const SYNTAX: &str = "NAME [SUBNET] [attachable] [encrypted] [internal]";
+
+/// A one-line prompt for a network.
+#[derive(Debug)]
+pub struct NetworkPrompt {
+    input: LineEditor,
+    error: Option<String>,
+}
+
+impl Default for NetworkPrompt {
+    fn default() -> Self {
+        Self { input: LineEditor::with_text(""), error: None }
+    }
+}
+
+impl NetworkPrompt {
+    fn plan(&self, cluster: &Cluster) -> Result<Plan, String> {
+        let mut words = self.input.text().split_whitespace();
+        let name = words.next().ok_or("Enter a name.")?.to_owned();
+        let mut network = NewNetwork { name, ..NewNetwork::default() };
+        for word in words {
+            match word {
+                "attachable" => network.attachable = true,
+                "internal" => network.internal = true,
+                "encrypted" => drop(network.options.insert(word.to_owned(), String::new())),
+                _ => network.subnets.push(word.parse().map_err(|_| {
+                    format!("'{word}' is not a subnet such as 10.20.0.0/24. Expected {SYNTAX}")
+                })?),
+            }
+        }
+        network.ipv6 = network.subnets.iter().any(|subnet| subnet.addr().is_ipv6());
+        let (document, change) = network.into_change();
+        let plan = cluster.plan(&[document], &change);
+        if plan.is_empty() { Err(join_reasons(&plan.skipped)) } else { Ok(plan) }
+    }
+}
+
+impl PopupBehavior for NetworkPrompt {
+    fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
+        match key.code {
+            KeyCode::Esc => return Reaction::Cancel,
+            KeyCode::Enter => match self.plan(below.cluster) {
+                Ok(plan) => {
+                    return Reaction::stay_and(|host| host.operator().open_plan(plan, None));
+                }
+                Err(error) => self.error = Some(error),
+            },
+            _ if self.input.handle_key(key) => self.error = None,
+            _ => {}
+        }
+        Reaction::Stay
+    }
+
+    fn paste(&mut self, text: &str) -> Reaction {
+        self.input.insert(text);
+        Reaction::Stay
+    }
+
+    fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {
+        let prompt = TextPrompt {
+            title: "Create an overlay network",
+            label: "network",
+            input: &self.input,
+            hint: SYNTAX,
+            error: self.error.clone(),
+            keys: &[],
+        };
+        prompt.draw(below.cluster, frame);
+    }
+}

@@ -1,0 +1,162 @@
+//! The prompt for the arguments of an operation on tasks.
+
+use std::path::Path;
+
+use crossterm::event::{KeyCode, KeyEvent};
+use ratatui::{
+    Frame,
+    layout::Rect,
+    text::{Line, Span},
+};
+
+use crate::{
+    action::plan::task::TaskRequest,
+    config::Slot,
+    ui::{
+        chrome::popup,
+        input::line_editor::LineEditor,
+        popup::{
+            behavior::{PopupBehavior, Reaction, draw_lines, input_spans, title},
+            prompts::transfer::TransferKind,
+            review::TaskReview,
+        },
+        screen::screen_state::ScreenState,
+        widget::text,
+    },
+};
+
+const PROMPT_WIDTH: u16 = 72;
+/// The maximum number of rows for an error message.
+const MAX_ERROR_ROWS: usize = 4;
+/// The first word that makes a one-off command bypass the entrypoint.
+const NO_ENTRYPOINT: &str = "--no-entrypoint";
+
+/// The operation whose arguments a prompt asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TaskPromptKind {
+    /// A one-off command for the named service.
+    Run(String),
+    /// A command for all tasks of the named service.
+    ExecAll(String),
+    Copy,
+    Transfer(TransferKind),
+}
+
+impl TaskPromptKind {
+    /// Parses the arguments that the user typed.
+    ///
+    /// # Errors
+    /// Returns a message for the user if the text is malformed.
+    pub fn parse(&self, line: &str, home: Option<&Path>) -> Result<TaskRequest, String> {
+        let mut words = shlex::split(line).ok_or("A quote is not closed.")?;
+        let mut take_flag = |flag: &str| {
+            let is_given = words.first().is_some_and(|word| word == flag);
+            words.drain(..usize::from(is_given));
+            is_given
+        };
+        let expand = |word: &String| match (word.strip_prefix('~'), home) {
+            (Some(rest), Some(home)) if rest.is_empty() || rest.starts_with('/') => {
+                format!("{}{rest}", home.display())
+            }
+            _ => word.clone(),
+        };
+        match self {
+            Self::Transfer(kind) => kind.parse(words, expand).map(TaskRequest::Transfer),
+            Self::Run(service) => {
+                let no_entrypoint = take_flag(NO_ENTRYPOINT);
+                take_flag("--");
+                Ok(TaskRequest::Run { service: service.clone(), command: words, no_entrypoint })
+            }
+            Self::ExecAll(service) => {
+                take_flag("--");
+                Ok(TaskRequest::ExecAll { service: service.clone(), command: words })
+            }
+            Self::Copy => {
+                let [source, destination] = words.as_slice() else {
+                    return Err(
+                        "Enter a source and a destination, such as web.1:/etc/hosts .".into()
+                    );
+                };
+                Ok(TaskRequest::Copy { source: expand(source), destination: expand(destination) })
+            }
+        }
+    }
+}
+
+/// A prompt for a command, or for the paths of a copy.
+#[derive(Debug)]
+pub struct TaskPrompt {
+    kind: TaskPromptKind,
+    input: LineEditor,
+    error: Option<String>,
+}
+
+impl TaskPrompt {
+    pub fn new(kind: TaskPromptKind, text: &str) -> Self {
+        Self { kind, input: LineEditor::with_text(text), error: None }
+    }
+}
+
+impl PopupBehavior for TaskPrompt {
+    fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
+        let cluster = below.cluster;
+        match key.code {
+            KeyCode::Esc => return Reaction::Cancel,
+            KeyCode::Enter => {
+                let request = self.kind.parse(self.input.text(), cluster.settings.home.as_deref());
+                match request.and_then(|request| TaskReview::new(cluster, request)) {
+                    Ok(plan) => {
+                        return Reaction::stay_and(|host| host.operator().review(plan, None));
+                    }
+                    Err(error) => self.error = Some(error),
+                }
+            }
+            _ if self.input.handle_key(key) => self.error = None,
+            _ => {}
+        }
+        Reaction::Stay
+    }
+
+    fn paste(&mut self, text: &str) -> Reaction {
+        self.input.insert(text);
+        Reaction::Stay
+    }
+
+    fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {
+        let cluster = below.cluster;
+        let (key, dim) = (cluster.style(Slot::Key), cluster.style(Slot::Dim));
+        let command_hint = " no shell is involved; for pipes and variables, use sh -c '…'";
+        let (name, label, hint) = match &self.kind {
+            TaskPromptKind::Run(service) => {
+                (format!("Run once in {service}"), " command: ", command_hint)
+            }
+            TaskPromptKind::ExecAll(service) => {
+                (format!("Exec in all tasks of {service}"), " command: ", command_hint)
+            }
+            TaskPromptKind::Transfer(kind) => (kind.title().to_owned(), " > ", kind.usage()),
+            TaskPromptKind::Copy => {
+                ("Copy files".to_owned(), " paths: ", " TASK:PATH LOCAL, or LOCAL TASK:PATH")
+            }
+        };
+        let width = PROMPT_WIDTH.min(frame.area().width);
+        let messages: Vec<Line<'_>> = match &self.error {
+            Some(error) => text::wrap_words(&text::clean(error), width.saturating_sub(4).into())
+                .take(MAX_ERROR_ROWS)
+                .map(|line| Line::styled(format!(" {line}"), cluster.style(Slot::Critical)))
+                .collect(),
+            None => vec![Line::styled(hint, dim)],
+        };
+        let inner = popup(cluster, frame, width, 4 + messages.len() as u16, title(cluster, &name));
+        let mut input = vec![Span::styled(label, dim)];
+        let max_width = inner.width.saturating_sub(label.len() as u16);
+        input.extend(input_spans(cluster, &self.input, max_width));
+        let keys = Line::from(vec![
+            Span::styled(" Enter ", key),
+            Span::styled("show plan  ", dim),
+            Span::styled("Esc ", key),
+            Span::styled("back", dim),
+        ]);
+        let lines = [Line::from(input)].into_iter().chain(messages).chain([keys]);
+        draw_lines(frame, inner, lines.collect());
+    }
+}

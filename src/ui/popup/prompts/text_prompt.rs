@@ -1,0 +1,56 @@
+//! Draws a popup with one line of input that leads to a plan.
+
+use ratatui::{
+    Frame,
+    text::{Line, Span},
+};
+
+use crate::{
+    config::Slot,
+    ui::{
+        app::cluster::Cluster,
+        chrome::popup,
+        input::line_editor::LineEditor,
+        popup::behavior::{draw_lines, input_spans, key_hints, title},
+        widget::text,
+    },
+};
+
+const WIDTH: u16 = 72;
+/// The maximum number of rows for a hint or an error.
+const MAX_MESSAGE_ROWS: usize = 4;
+
+/// The contents of a prompt.
+pub struct TextPrompt<'a> {
+    pub title: &'a str,
+    pub label: &'a str,
+    pub input: &'a LineEditor,
+    pub hint: &'a str,
+    /// Replaces the hint.
+    pub error: Option<String>,
+    /// The keys other than Enter and Esc, each with its label.
+    pub keys: &'a [(&'a str, &'a str)],
+}
+
+impl TextPrompt<'_> {
+    pub fn draw(&self, cluster: &Cluster, frame: &mut Frame<'_>) {
+        let width = WIDTH.min(frame.area().width);
+        let (message, slot) = match &self.error {
+            Some(error) => (text::clean(error), Slot::Critical),
+            None => (self.hint.into(), Slot::Dim),
+        };
+        let messages: Vec<Line<'_>> = text::wrap_words(&message, width.saturating_sub(4).into())
+            .take(MAX_MESSAGE_ROWS)
+            .map(|line| Line::styled(format!(" {line}"), cluster.style(slot)))
+            .collect();
+        let height = 4 + messages.len() as u16;
+        let inner = popup(cluster, frame, width, height, title(cluster, self.title));
+        let label = format!(" {}: ", self.label);
+        let max_width = inner.width.saturating_sub(label.len() as u16);
+        let mut input = vec![Span::styled(label, cluster.style(Slot::Dim))];
+        input.extend(input_spans(cluster, self.input, max_width));
+        let keys = [&[("Enter", "show plan")], self.keys, &[("Esc", "cancel")]].concat();
+        let lines = [Line::from(input)].into_iter().chain(messages);
+        draw_lines(frame, inner, lines.chain([key_hints(cluster, &keys)]).collect());
+    }
+}

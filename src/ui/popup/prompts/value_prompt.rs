@@ -1,0 +1,243 @@
+//! Prompts for the argument of an action: a replica count, an image or node labels.
+
+use std::error::Error;
+
+use crossterm::event::{KeyCode, KeyEvent};
+use ratatui::{
+    Frame,
+    layout::Rect,
+    text::{Line, Span},
+};
+
+use crate::{
+    action::{
+        plan::{Change, NodeChange, ScaleTo, Target, diff_labels, parse_labels},
+        spec::strip_stale_digest,
+    },
+    cluster::{Mode, Service, Store, Subject},
+    config::Slot,
+    session::Token,
+    ui::{
+        app::{cluster::Cluster, settings::FormPurpose},
+        chrome::popup,
+        input::{
+            actions::{ActionKind, KeyContext},
+            line_editor::LineEditor,
+        },
+        popup::{
+            behavior::{Host, PopupBehavior, Reaction, draw_lines, input_spans, key_hints, title},
+            plan::wrap,
+        },
+        screen::screen_state::ScreenState,
+        widget::text,
+    },
+};
+
+/// The kind of value that a prompt asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PromptKind {
+    /// A service's replica count.
+    Scale,
+    /// A service's image.
+    Image,
+    /// A node's labels.
+    Labels,
+}
+
+/// A prompt for the argument of an action.
+#[derive(Debug)]
+pub struct ValuePrompt {
+    pub kind: PromptKind,
+    /// The objects that the action applies to.
+    pub targets: Vec<Target>,
+    pub title: String,
+    /// The value that the prompt was prefilled with.
+    pub initial_value: String,
+    pub input: LineEditor,
+    /// The error from parsing the input or fetching the targets.
+    pub error: Option<String>,
+    /// Identifies the pending request for the targets' specs.
+    pub pending_request: Option<Token>,
+}
+
+/// Maximum number of rows for an error message.
+const MAX_ERROR_ROWS: usize = 4;
+
+impl ValuePrompt {
+    /// Parses the input into a change.
+    fn change(&self) -> Result<Change, Box<dyn Error>> {
+        let text = self.input.text().trim();
+        match self.kind {
+            PromptKind::Scale => Ok(Change::Scale(ScaleTo::parse(text)?)),
+            PromptKind::Image if text.is_empty() => Err("Enter an image, such as api:1.9".into()),
+            PromptKind::Image => Ok(Change::Image(text.to_owned())),
+            PromptKind::Labels => {
+                let initial_value = parse_labels(&self.initial_value)?;
+                let labels = diff_labels(&initial_value, parse_labels(text)?);
+                Ok(Change::Node(NodeChange::Labels(labels)))
+            }
+        }
+    }
+
+    /// Returns true if the input is still the prefilled value but the service has since changed.
+    /// Submitting it would revert that change by accident. Updates `initial_value`, so it warns only once.
+    fn is_prefill_outdated(&mut self, store: &Store) -> bool {
+        if self.kind == PromptKind::Labels || self.input.text() != self.initial_value {
+            return false;
+        }
+        let services = self.targets.iter().filter_map(|target| store.service(target.service()?));
+        let current = current_value(self.kind, services);
+        current != std::mem::replace(&mut self.initial_value, current.clone())
+    }
+}
+
+/// Returns the value to prefill a prompt with, or an empty string if the services disagree.
+pub(in crate::ui) fn current_value<'s>(
+    kind: PromptKind,
+    services: impl Iterator<Item = &'s Service>,
+) -> String {
+    let mut values: Vec<String> = services
+        .map(|service| match (kind, &service.mode) {
+            (PromptKind::Image | PromptKind::Labels, _) => service.image.to_string(),
+            (PromptKind::Scale, Mode::Replicated(n)) => n.to_string(),
+            (PromptKind::Scale, Mode::ReplicatedJob { total, .. }) => total.to_string(),
+            (PromptKind::Scale, _) => String::new(),
+        })
+        .collect();
+    values.dedup();
+    if values.len() == 1 { values.remove(0) } else { String::new() }
+}
+
+impl PopupBehavior for ValuePrompt {
+    fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
+        let cluster = below.cluster;
+        let act = cluster.settings.keymap.lookup(KeyContext::Prompt, key).map(|action| action.kind);
+        match key.code {
+            KeyCode::Esc => return Reaction::Cancel,
+            _ if act == Some(ActionKind::Edit) && self.kind == PromptKind::Image => {
+                if let [Target::Service(service_id)] = self.targets.as_slice() {
+                    let service = Subject::Service(service_id.clone());
+                    return Reaction::stay_and(move |host| host.operator().edit(&[service]));
+                }
+                self.error = Some("You can edit only one service at a time.".into());
+            }
+            KeyCode::Tab | KeyCode::Down
+                if self.kind == PromptKind::Image && self.pending_request.is_none() =>
+            {
+                if let [Target::Service(service)] = self.targets.as_slice() {
+                    let (service, text) = (service.clone(), self.input.text().trim());
+                    let is_typed = !text.is_empty() && text != self.initial_value;
+                    let purpose =
+                        FormPurpose::Edit { typed_image: is_typed.then(|| text.to_owned()) };
+                    return Reaction::stay_and(|host| {
+                        host.operator().read_for_form(service, purpose)
+                    });
+                }
+                self.error = Some("You can edit only one service at a time.".into());
+            }
+            KeyCode::Enter
+                if self.pending_request.is_none()
+                    && self.is_prefill_outdated(cluster.model.live()) =>
+            {
+                let current = match self.initial_value.as_str() {
+                    "" => "The values now differ".to_owned(),
+                    current => format!("The value is now {current}"),
+                };
+                self.error = Some(format!("Changed in the meantime. {current}."));
+            }
+            KeyCode::Enter if self.pending_request.is_none() => match self.change() {
+                Err(error) => self.error = Some(error.to_string()),
+                Ok(change) => {
+                    self.error = None;
+                    let targets = self.targets.clone();
+                    return Reaction::stay_and(move |host| {
+                        host.operator().read_and_plan(targets, change);
+                    });
+                }
+            },
+            _ => {
+                if self.input.handle_key(key) {
+                    self.error = None;
+                }
+            }
+        }
+        Reaction::Stay
+    }
+
+    fn paste(&mut self, text: &str) -> Reaction {
+        self.input.insert(text);
+        Reaction::Stay
+    }
+
+    fn cancel(&mut self, host: &mut dyn Host) {
+        host.cluster_mut().operations.pending = None;
+    }
+
+    fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {
+        let cluster = below.cluster;
+        let width = 72.min(frame.area().width);
+        let names = match self.targets.as_slice() {
+            [] | [_] => Vec::new(),
+            many => wrap(&text::clean(&cluster.target_names(many)), width.saturating_sub(4).into()),
+        };
+        let rows = names.len().min(frame.area().height.saturating_sub(5).into());
+        let error_lines = self.error.as_ref().map_or_else(Vec::new, |error| {
+            let max_width = width.saturating_sub(4) as usize;
+            let error = text::clean(error).into_owned();
+            let error = text::wrap_words(&error, max_width).take(MAX_ERROR_ROWS);
+            error
+                .map(|line| Line::styled(format!(" {line}"), cluster.style(Slot::Critical)))
+                .collect()
+        });
+        let height = 4 + rows as u16 + error_lines.len().max(1) as u16;
+        let inner = popup(cluster, frame, width, height, title(cluster, &self.title));
+        let names = names.into_iter().take(rows);
+        let names = names.map(|line| Line::styled(format!(" {line}"), cluster.style(Slot::Text)));
+        let label = match self.kind {
+            PromptKind::Scale => " replicas: ",
+            PromptKind::Image => " image: ",
+            PromptKind::Labels => " labels: ",
+        };
+        let mut line = vec![Span::styled(label, cluster.style(Slot::Dim))];
+        let max_width = inner.width.saturating_sub(label.len() as u16);
+        line.extend(input_spans(cluster, &self.input, max_width));
+        let below = match (self.pending_request, self.kind) {
+            (Some(_), _) => Line::styled(" loading…", cluster.style(Slot::Busy)),
+            (_, PromptKind::Labels) => {
+                let hint = " space-separated key=value pairs; omitted labels are removed";
+                Line::styled(hint, cluster.style(Slot::Dim))
+            }
+            (_, PromptKind::Scale) => {
+                Line::styled(" a count, or a change such as +2 or -1", cluster.style(Slot::Dim))
+            }
+            (_, PromptKind::Image) if has_stale_digest(cluster, self) => {
+                let hint = " the digest belongs to the old tag and will be dropped";
+                Line::styled(hint, cluster.style(Slot::Warn))
+            }
+            (_, PromptKind::Image) if self.targets.len() > 1 => Line::default(),
+            (_, PromptKind::Image) => {
+                let edit_key = cluster.key_for(ActionKind::Edit, KeyContext::Prompt);
+                let mut keys = vec![("Tab", "variables, ports, limits and more")];
+                keys.extend(edit_key.as_deref().map(|key| (key, "edit as YAML")));
+                key_hints(cluster, &keys)
+            }
+        };
+        let keys = Line::from(vec![
+            Span::styled(" Enter ", cluster.style(Slot::Key)),
+            Span::styled("show plan  ", cluster.style(Slot::Dim)),
+            Span::styled("Esc ", cluster.style(Slot::Key)),
+            Span::styled("back", cluster.style(Slot::Dim)),
+        ]);
+        let below = if error_lines.is_empty() { vec![below] } else { error_lines };
+        let lines = names.chain([Line::from(line)]).chain(below).chain([keys]);
+        draw_lines(frame, inner, lines.collect());
+    }
+}
+
+/// Returns true if the input combines a new tag with the digest of the current image.
+fn has_stale_digest(cluster: &Cluster, prompt: &ValuePrompt) -> bool {
+    let mut current = prompt.targets.iter().filter_map(|target| {
+        cluster.model.live().service(target.service()?).map(|service| &*service.image)
+    });
+    current.any(|image| strip_stale_digest(image, prompt.input.text().trim()).is_some())
+}

@@ -1,0 +1,70 @@
+//! `--with-registry-auth` refreshes the credentials of unchanged services.
+
+use std::collections::BTreeMap;
+
+use skep::{
+    action::{
+        plan::{CredentialHasher, Credentials, Document, Recording, StackPlan, StackWarning},
+        spec::StackObject,
+    },
+    cluster::{Mode, RestartCondition, TaskState},
+    grant::ClusterNo,
+};
+
+use crate::compose::stacks::{plan, recording, sent_spec, stored, swarm};
+
+/// `{"password":"a"}` and `{"password":"b"}`.
+const TOKEN_A: &str = "eyJwYXNzd29yZCI6ImEifQ==";
+const TOKEN_B: &str = "eyJwYXNzd29yZCI6ImIifQ==";
+/// `{}`.
+const ANONYMOUS: &str = "e30=";
+
+fn deploy(token: &str) -> Recording {
+    let mut deploy = recording(sent_spec(), stored());
+    deploy.writes[0].credentials = Some(Credentials(token.into()));
+    deploy
+}
+
+#[test]
+fn unchanged_server_is_written_but_does_not_count_as_a_change() {
+    let refresh = plan(&deploy(TOKEN_A));
+    let steps = refresh.steps();
+    assert!(!refresh.has_changes() && steps.len() == 1);
+    assert_eq!((steps[0].change.credentials(), &steps[0].after), (Some(TOKEN_A), &stored()));
+    let services = vec!["shop_web".to_owned()];
+    assert_eq!(refresh.warnings, [StackWarning::CredentialsRefreshed { services }]);
+    assert!(plan(&deploy(ANONYMOUS)).steps().is_empty());
+}
+
+#[test]
+fn jobs_and_finished_one_shots_are_skipped() {
+    let (mut job, mut one_shot) = (swarm(), swarm());
+    job.last().mode = Mode::GlobalJob;
+    one_shot.last().restart.condition = RestartCondition::OnFailure;
+    one_shot.tasks.clear();
+    for swarm in [job, one_shot.task(1, TaskState::Complete, "", 100)] {
+        let plan = StackPlan::new(ClusterNo(0), &deploy(TOKEN_A), &swarm.store());
+        assert!(plan.steps().is_empty());
+        let services = vec!["shop_web".to_owned()];
+        assert_eq!(plan.warnings, [StackWarning::CredentialsSkipped { services }]);
+    }
+}
+
+#[test]
+fn same_credentials_are_sent_again_only_after_another_write() {
+    let id = "id-of-shop_web";
+    let service = deploy(TOKEN_A).known_objects.by_id(StackObject::Service, id).unwrap().clone();
+    let fingerprint = CredentialHasher::new("swarm")
+        .fingerprint(TOKEN_A, &Document::from_service(&service).unwrap());
+    let sent = BTreeMap::from([(id.to_owned(), fingerprint)]);
+    let writes = |mut deploy: Recording| {
+        deploy.mark_current_credentials("swarm", &sent);
+        plan(&deploy).steps().len()
+    };
+    assert_eq!(writes(deploy(TOKEN_A)), 0);
+    assert_eq!(writes(deploy(TOKEN_B)), 1);
+    let (mut redeployed, mut service) = (deploy(TOKEN_A), service);
+    service["PreviousSpec"] = stored();
+    redeployed.known_objects.insert(StackObject::Service, service);
+    assert_eq!(writes(redeployed), 1);
+}

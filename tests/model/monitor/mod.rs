@@ -1,0 +1,6 @@
+//! Alerts, metrics and silences.
+
+pub mod alert_sequences;
+pub mod alerts;
+pub mod metrics;
+pub mod silences;

@@ -1,0 +1,10 @@
+//! Operations with several steps, and their tracking.
+
+pub mod canary;
+pub mod deploys;
+pub mod follow;
+pub mod maintenance;
+pub mod rotation;
+pub mod tasks;
+pub mod transfers;
+pub mod volume_archives;

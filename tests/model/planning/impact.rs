@@ -1,0 +1,492 @@
+//! Tests of the checks that every plan shares: overlapping copies, anonymous volumes, missing
+//! images, rebuilt tags, and the node that has a stopped service's data.
+
+use std::{sync::Arc, time::Duration};
+
+use serde_json::{Value, json};
+use skep::{
+    action::{
+        plan::{
+            Change, ConfirmMode, Document, Fix, NodeChange, OverlapCause, Plan, Recording, Refusal,
+            Risk, ScaleTo, Severity, StackPlan, StackWarning, Starts, WriteTarget,
+            maintenance::MaintenancePlan,
+            task::{TaskPlan, TaskRequest, TaskWarning},
+        },
+        spec::StackObject,
+    },
+    cluster::{
+        Availability, ContainerStorage, Delta, Mode, Mount, NodeContents, NodeFacts, NodeId, Pull,
+        Store, StoredImage, TaskState, template_fingerprint,
+    },
+    grant::ClusterNo,
+};
+
+use crate::{
+    cluster_fixture::{Cluster, NOW, cluster},
+    compose::stacks::{recording, write},
+};
+
+const IMAGE: &str = "db:1";
+
+/// The service `db`, with its spec and the model kept in step. Its first task runs on `w1`.
+#[derive(Clone)]
+struct Setup {
+    spec: Value,
+    previous: Value,
+    cluster: Cluster,
+    facts: NodeFacts,
+}
+
+fn volume() -> Value {
+    json!({ "Type": "volume", "Source": "data", "Target": "/data" })
+}
+
+fn bind(source: &str) -> Value {
+    json!({ "Type": "bind", "Source": source, "Target": "/data" })
+}
+
+fn image(id: &str, tags: &[&str]) -> StoredImage {
+    let tags = tags.iter().map(|tag| Arc::from(*tag)).collect();
+    StoredImage { id: id.into(), tags, ..StoredImage::default() }
+}
+
+impl Setup {
+    fn new(replicas: u64, mounts: &[Value]) -> Self {
+        let spec = json!({
+            "Name": "db",
+            "Labels": {},
+            "Mode": { "Replicated": { "Replicas": replicas } },
+            "TaskTemplate": { "ContainerSpec": { "Image": IMAGE, "Mounts": mounts } },
+        });
+        let mut cluster = cluster().manager("m1").node("w1").service("db", replicas);
+        cluster.tasks[0].node = Some("id-of-w1".into());
+        let empty =
+            Self { spec: Value::Null, previous: Value::Null, cluster, facts: NodeFacts::default() };
+        empty.with_spec(spec)
+    }
+
+    /// Replaces the spec, as if the tasks had been started from it.
+    fn with_spec(mut self, spec: Value) -> Self {
+        let text = |value: &Value| Arc::<str>::from(value.as_str().unwrap_or_default());
+        let list =
+            |path: &str| spec.pointer(path).and_then(Value::as_array).cloned().unwrap_or_default();
+        let mount = |mount: &Value| Mount {
+            kind: text(&mount["Type"]),
+            source: text(&mount["Source"]),
+            target: text(&mount["Target"]),
+            read_only: mount["ReadOnly"] == true,
+            driver: "local".into(),
+            filesystem: "".into(),
+        };
+        let service = self.cluster.last();
+        (service.image, service.spec) = (IMAGE.into(), spec.to_string().into());
+        service.mode = Mode::Replicated(spec["Mode"]["Replicated"]["Replicas"].as_u64().unwrap());
+        service.mounts = list("/TaskTemplate/ContainerSpec/Mounts").iter().map(mount).collect();
+        service.constraints =
+            list("/TaskTemplate/Placement/Constraints").iter().map(text).collect();
+        let labels = spec["Labels"].as_object().unwrap().iter();
+        service.labels = labels.map(|(key, value)| (key.as_str().into(), text(value))).collect();
+        service.template = template_fingerprint(&spec).unwrap();
+        let service = service.clone();
+        self.cluster.tasks.retain(|_| service.mode != Mode::Replicated(0));
+        for task in &mut self.cluster.tasks {
+            let own = Arc::make_mut(&mut task.spec);
+            (own.image, own.template) = (IMAGE.into(), service.template);
+            (own.mounts, own.constraints) = (service.mounts.clone(), service.constraints.clone());
+        }
+        Self { spec, ..self }
+    }
+
+    fn edited(self, edit: impl FnOnce(&mut Value)) -> Self {
+        let mut spec = self.spec.clone();
+        edit(&mut spec);
+        self.with_spec(spec)
+    }
+
+    fn start_first(self) -> Self {
+        self.edited(|spec| {
+            spec["UpdateConfig"] = json!({ "Parallelism": 1, "Order": "start-first" })
+        })
+    }
+
+    fn label(self, key: &str, value: &str) -> Self {
+        self.edited(|spec| spec["Labels"][key] = value.into())
+    }
+
+    fn pinned(self) -> Self {
+        self.edited(|spec| {
+            spec["TaskTemplate"]["Placement"] = json!({ "Constraints": ["node.hostname==w1"] })
+        })
+    }
+
+    /// Records the images of `node`.
+    fn images(mut self, node: &str, images: Vec<StoredImage>) -> Self {
+        let contents = NodeContents { images, ..NodeContents::default() };
+        self.facts.nodes.insert(format!("id-of-{node}").as_str().into(), contents);
+        self
+    }
+
+    /// Records a container on `w1`, whose images must be recorded already.
+    fn container(mut self, id: &str, image_id: &str, volume_paths: &[&str]) -> Self {
+        let volume_paths = volume_paths.iter().map(|path| Arc::from(*path)).collect();
+        let node = self.facts.nodes.get_mut(&NodeId::from("id-of-w1")).unwrap();
+        node.containers
+            .insert(id.into(), ContainerStorage { image_id: image_id.into(), volume_paths });
+        self
+    }
+
+    fn store(&self) -> Store {
+        let mut store = self.cluster.store();
+        store.apply(Delta::NodeFacts(self.facts.clone().into()), NOW);
+        store
+    }
+
+    fn plan(&self, change: &Change) -> Plan {
+        let raw = json!({
+            "ID": "id-of-db", "Version": { "Index": 7 }, "Spec": self.spec, "PreviousSpec": self.previous,
+        });
+        Plan::new(ClusterNo(0), &[Document::from_service(&raw).unwrap()], change, &self.store())
+    }
+
+    fn risks(&self, change: &Change) -> Vec<Risk> {
+        risks(&self.plan(change))
+    }
+
+    /// Returns the setup after `change` has been applied.
+    fn after(&self, change: &Change) -> Self {
+        self.clone().with_spec(self.plan(change).steps[0].after.clone())
+    }
+
+    /// Returns the risks of each kind of plan that takes the task off `w1` and replaces it.
+    fn risks_of_replacements(&self) -> Vec<(&'static str, Vec<Risk>)> {
+        let store = self.store();
+        let node = json!({
+            "ID": "id-of-w1", "Version": { "Index": 2 }, "Description": { "Hostname": "w1" },
+            "Spec": { "Role": "worker", "Availability": "active" },
+        });
+        let drain = Change::Node(NodeChange::Availability(Availability::Drain));
+        let drain = Plan::new(ClusterNo(0), &[Document::from_node(&node).unwrap()], &drain, &store);
+        let graceful = MaintenancePlan::drain(ClusterNo(0), &"id-of-w1".into(), &store).unwrap();
+        let request = TaskRequest::Restart { task: "db.1".into() };
+        let restart = TaskPlan::new(ClusterNo(0), &request, &store, NOW).unwrap().warnings;
+        let restart = restart.into_iter().filter_map(|warning| match warning {
+            TaskWarning::Replacement(risk) => Some(risk),
+            _ => None,
+        });
+        vec![
+            ("force", self.risks(&Change::Force)),
+            ("drain", risks(&drain)),
+            ("graceful drain", graceful.risks),
+            ("restart", restart.collect()),
+        ]
+    }
+}
+
+fn risks(plan: &Plan) -> Vec<Risk> {
+    plan.warnings.iter().map(|warning| warning.risk.clone()).collect()
+}
+
+fn overlap(risks: &[Risk]) -> Option<(Option<&str>, OverlapCause)> {
+    risks.iter().find_map(|risk| match risk {
+        Risk::CopiesOverlap { mount, cause, .. } => Some((mount.as_deref(), *cause)),
+        _ => None,
+    })
+}
+
+fn lost_paths(risks: &[Risk]) -> Vec<String> {
+    let paths = risks.iter().find_map(|risk| match risk {
+        Risk::AnonymousVolumeLost { paths, .. } => Some(paths.clone()),
+        _ => None,
+    });
+    paths.unwrap_or_default()
+}
+
+fn missing_image(risks: &[Risk]) -> Option<(Vec<String>, Starts, Severity)> {
+    risks.iter().find_map(|risk| match risk {
+        Risk::ImageUnavailable { nodes, starts, .. } => {
+            Some((nodes.clone(), *starts, risk.severity()))
+        }
+        _ => None,
+    })
+}
+
+#[test]
+fn start_first_with_one_writer_is_a_danger_that_stop_first_removes() {
+    for (mount, source) in [(volume(), "data"), (bind("/srv/db"), "/srv/db")] {
+        let setup = Setup::new(1, &[mount]).pinned().start_first();
+        let plan = setup.plan(&Change::Force);
+        assert_eq!(overlap(&risks(&plan)), Some((Some(source), OverlapCause::StartFirst)));
+        assert_eq!(plan.confirm, ConfirmMode::Type("db".into()));
+        let fixed = setup.plan(&plan.fixed_change(Fix::StopFirst).unwrap());
+        assert_eq!(fixed.steps[0].after["UpdateConfig"]["Order"], "stop-first");
+        assert_eq!(fixed.steps[0].after["TaskTemplate"]["ForceUpdate"], 1);
+        assert_eq!((risks(&fixed), fixed.confirm), (Vec::new(), ConfirmMode::Yes));
+    }
+}
+
+#[test]
+fn start_first_without_exclusive_data_gets_no_overlap_warning() {
+    let mut read_only = volume();
+    read_only["ReadOnly"] = true.into();
+    let one = |mount: Value| Setup::new(1, &[mount]);
+    for setup in [
+        Setup::new(1, &[]),
+        Setup::new(3, &[volume()]),
+        one(read_only),
+        one(bind("/var/run/docker.sock")),
+        one(bind("/etc/localtime")),
+        one(json!({ "Type": "tmpfs", "Target": "/tmp" })),
+        one(json!({ "Type": "volume", "Source": "data-{{.Task.ID}}", "Target": "/data" })),
+        one(volume()).label("skep.overlap", "allow"),
+        one(volume()).label("skep.disposable", "true"),
+    ] {
+        let setup = setup.pinned().start_first();
+        assert_eq!(overlap(&setup.risks(&Change::Force)), None, "{}", setup.spec);
+    }
+}
+
+#[test]
+fn label_slot_volume_long_grace_period_and_scale_up_also_cause_an_overlap() {
+    let scheduler = Setup::new(1, &[]).label("skep.overlap", "never").start_first();
+    assert_eq!(overlap(&scheduler.risks(&Change::Force)), Some((None, OverlapCause::StartFirst)));
+
+    let source = "data-{{.Task.Slot}}";
+    let per_slot = json!({ "Type": "volume", "Source": source, "Target": "/data" });
+    let members = Setup::new(3, std::slice::from_ref(&per_slot)).start_first();
+    assert_eq!(
+        overlap(&members.risks(&Change::Force)),
+        Some((Some(source), OverlapCause::StartFirst))
+    );
+
+    let mut slow = Setup::new(1, &[volume()]).pinned();
+    for (seconds, expected) in [(60, None), (61, Some((Some("data"), OverlapCause::SlowStop)))] {
+        Arc::make_mut(&mut slow.cluster.tasks[0].spec).stop_grace = Duration::from_secs(seconds);
+        assert_eq!(overlap(&slow.risks(&Change::Force)), expected);
+    }
+
+    let scale = Change::Scale(ScaleTo::Exactly(2));
+    assert_eq!(overlap(&slow.risks(&scale)), Some((Some("data"), OverlapCause::ScaleUp)));
+    assert_eq!(overlap(&Setup::new(1, &[per_slot]).risks(&scale)), None);
+}
+
+#[test]
+fn stack_plan_switches_the_overlapping_service_to_stop_first() {
+    let setup = Setup::new(1, &[volume()]).pinned().start_first();
+    let mut sent = setup.spec.clone();
+    sent["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["A=1"]);
+    let mut recording = recording(sent, setup.spec.clone());
+    let mut cluster = setup.cluster.clone();
+    // The recording writes the service with this ID.
+    cluster.last().id = "id-of-shop_web".into();
+    cluster.tasks[0].service = "id-of-shop_web".into();
+    let plan = StackPlan::new(ClusterNo(0), &recording, &cluster.store());
+    assert!(matches!(plan.confirm, ConfirmMode::Type(_)));
+    recording.apply_fix(Fix::StopFirst, &plan);
+    let fixed = StackPlan::new(ClusterNo(0), &recording, &cluster.store());
+    assert_eq!(fixed.changes[0].after["UpdateConfig"]["Order"], "stop-first");
+    assert_eq!(fixed.confirm, ConfirmMode::Yes);
+}
+
+#[test]
+fn every_plan_that_stops_a_task_names_its_anonymous_volumes() {
+    let mounts = [json!({ "Type": "volume", "Target": "/spec" }), bind("/srv/db")];
+    let setup = Setup::new(1, &mounts).images("w1", Vec::new());
+    let setup = setup.container("c0ffee00c0ffee00", "sha256:a", &["/spec", "/image"]);
+    let mut plans = setup.risks_of_replacements();
+    plans.extend([("stop", setup.risks(&Change::Stop)), ("remove", setup.risks(&Change::Remove))]);
+    for (name, risks) in plans {
+        assert_eq!(lost_paths(&risks), ["/image", "/spec"], "{name}");
+    }
+    let scaled_up = setup.risks(&Change::Scale(ScaleTo::Exactly(2)));
+    let disposable = setup.label("skep.disposable", "true").risks(&Change::Force);
+    let named = Setup::new(1, &[volume()]).images("w1", Vec::new());
+    let named = named.container("c0ffee00c0ffee00", "sha256:a", &["/data"]).risks(&Change::Force);
+    for risks in [scaled_up, disposable, named] {
+        assert_eq!(lost_paths(&risks), [""; 0]);
+    }
+}
+
+fn with_image_only_on_w1(pull: Pull) -> Setup {
+    let setup = Setup::new(1, &[]).images("w1", vec![image("sha256:a", &[IMAGE])]);
+    let mut setup = setup.images("m1", Vec::new());
+    setup.facts.pulls.insert(IMAGE.into(), pull);
+    setup
+}
+
+#[test]
+fn every_plan_that_needs_a_replacement_reports_a_missing_image() {
+    let setup = with_image_only_on_w1(Pull::Impossible("no such image".into()));
+    for (name, risks) in setup.risks_of_replacements() {
+        let expected = (vec!["m1".to_owned()], Starts::Replacements, Severity::Danger);
+        assert_eq!(missing_image(&risks), Some(expected), "{name}");
+    }
+    assert_eq!(setup.plan(&Change::Force).fix_value(Fix::Pin), Some("node.hostname==w1"));
+    assert_eq!(missing_image(&setup.clone().pinned().risks(&Change::Force)), None);
+    assert_eq!(missing_image(&setup.risks(&Change::Stop)), None);
+
+    let untagged = setup.images("w1", vec![image("sha256:a", &[])]);
+    let (_, starts, severity) = missing_image(&untagged.risks(&Change::Stop)).unwrap();
+    assert_eq!((starts, severity), (Starts::Later, Severity::Danger));
+}
+
+#[test]
+fn inconclusive_lookup_is_named_and_raises_no_warning() {
+    let preview = |setup: Setup| setup.plan(&Change::Force).preview(&setup.store());
+    let pullable = preview(with_image_only_on_w1(Pull::Possible));
+    assert_eq!((pullable.warnings, pullable.not_checked), (Vec::new(), None));
+    for setup in [with_image_only_on_w1(Pull::Unknown("timed out".into())), Setup::new(1, &[])] {
+        let preview = preview(setup);
+        assert!(preview.warnings.is_empty() && preview.not_checked.is_some(), "{preview:?}");
+    }
+}
+
+/// Returns a service that was force-updated, and whose earlier task ran the build `sha256:old`.
+fn after_forced_update(tagged: &str) -> Setup {
+    let first = Setup::new(1, &[]).pinned();
+    let mut setup = first.after(&Change::Force);
+    setup.previous = first.spec;
+    let mut earlier = first.cluster.tasks[0].clone();
+    (earlier.id, earlier.container) = ("earlier".into(), Some("c-old".into()));
+    (earlier.state, earlier.desired) = (TaskState::Shutdown, TaskState::Shutdown);
+    setup.cluster.tasks.push(earlier);
+    let images = vec![image(tagged, &[IMAGE]), image("sha256:old", &[])];
+    setup.images("w1", images).container("c-old", "sha256:old", &[])
+}
+
+#[test]
+fn rollback_to_a_rebuilt_tag_offers_the_earlier_build() {
+    let moved = |earlier_build: Option<&str>| Risk::TagMoved {
+        service: "db".into(),
+        image: IMAGE.into(),
+        earlier_build: earlier_build.map(str::to_owned),
+    };
+    let mut setup = after_forced_update("sha256:new");
+    let plan = setup.plan(&Change::Rollback);
+    assert_eq!(risks(&plan), [moved(Some("sha256:old"))]);
+    let fixed = setup.plan(&plan.fixed_change(Fix::EarlierBuild).unwrap());
+    assert_eq!(fixed.steps[0].after["TaskTemplate"]["ContainerSpec"]["Image"], "sha256:old");
+    assert_eq!(risks(&fixed), []);
+
+    setup.facts = NodeFacts::default();
+    assert_eq!(setup.risks(&Change::Rollback), [moved(None)]);
+    assert_eq!(after_forced_update("sha256:old").risks(&Change::Rollback), []);
+}
+
+#[test]
+fn start_pins_a_service_to_the_node_that_its_stop_recorded() {
+    let running = Setup::new(1, &[volume()]);
+    let stopped = running.after(&Change::Stop);
+    assert_eq!(stopped.spec["Labels"]["skep.stopped.node"], "id-of-w1");
+    let plan = stopped.plan(&Change::Start);
+    let after = &plan.steps[0].after;
+    assert_eq!(after["TaskTemplate"]["Placement"]["Constraints"], json!(["node.hostname==w1"]));
+    assert_eq!(after["Labels"], json!({ "skep.start.constraint": "node.hostname==w1" }));
+    assert_eq!(plan.confirm, ConfirmMode::Yes);
+    assert!(plan.steps[0].command.contains("node.hostname==w1"), "the pin must not be masked");
+
+    // Writing the spec from the Compose file removes the pin without replacing the task.
+    let started = running.clone().with_spec(after.clone());
+    let redeployed = started.risks(&Change::Spec(Box::new(running.spec.clone())));
+    assert!(matches!(redeployed.as_slice(), [Risk::PinRemoved { .. }]), "{redeployed:?}");
+
+    for harmless in
+        [running.clone().pinned(), running.label("skep.disposable", "true"), Setup::new(1, &[])]
+    {
+        assert!(harmless.after(&Change::Stop).spec["Labels"]["skep.stopped.node"].is_null());
+    }
+}
+
+#[test]
+fn start_fails_while_the_node_with_the_data_is_unavailable() {
+    let stopped = Setup::new(1, &[volume()]).after(&Change::Stop);
+    let stopped_again = stopped.after(&Change::Start).after(&Change::Stop);
+    for mut setup in [stopped, stopped_again] {
+        setup.cluster.nodes[1].availability = Availability::Drain;
+        let refusal = Refusal::DataNodeUnavailable { node: "w1".into(), state: "drained" };
+        assert_eq!(setup.plan(&Change::Start).skipped[0].reason, refusal);
+        let unpinned = setup.plan(&Change::StartUnpinned);
+        assert!(unpinned.steps[0].after["TaskTemplate"]["Placement"]["Constraints"].is_null());
+        assert!(
+            matches!(risks(&unpinned).as_slice(), [Risk::VolumeMayMove { .. }]),
+            "{}",
+            setup.spec
+        );
+    }
+}
+
+impl Setup {
+    /// Returns the risks of a deploy that adds the service `renamed`, with the spec of `db` after
+    /// `edit`.
+    fn risks_of_new_service(&self, edit: impl FnOnce(&mut Value)) -> Vec<Risk> {
+        let mut spec = self.spec.clone();
+        spec["Name"] = "renamed".into();
+        edit(&mut spec);
+        let created = write(StackObject::Service, WriteTarget::New("new".into()), spec);
+        let recording = Recording { writes: vec![created], ..Recording::default() };
+        let mut plan = StackPlan::new(ClusterNo(0), &recording, &self.store());
+        let risk = |warning| match warning {
+            StackWarning::Service(warning) => Some(warning.risk),
+            _ => None,
+        };
+        plan.changes.remove(0).warnings.into_iter().filter_map(risk).collect()
+    }
+}
+
+#[test]
+fn renamed_service_must_not_start_next_to_the_old_one() {
+    let setup = Setup::new(1, &[volume()]).pinned();
+    let second =
+        Risk::SecondServer { service: "renamed".into(), other: "db".into(), mount: "data".into() };
+    assert_eq!(setup.risks_of_new_service(|_| {}), [second]);
+    for (field, value) in [("Image", json!("backup:1")), ("Args", json!(["dump"]))] {
+        let sidecar = |spec: &mut Value| spec["TaskTemplate"]["ContainerSpec"][field] = value;
+        assert_eq!(setup.risks_of_new_service(sidecar), [], "{field}");
+    }
+    assert_eq!(setup.after(&Change::Stop).risks_of_new_service(|_| {}), []);
+}
+
+#[test]
+fn new_service_is_warned_away_from_nodes_that_lack_its_existing_volume() {
+    let mut setup = Setup::new(1, &[volume()]).images("m1", Vec::new()).images("w1", Vec::new());
+    setup.cluster.tasks.clear();
+    assert_eq!(setup.risks_of_new_service(|_| {}), []);
+    setup.facts.nodes.get_mut(&NodeId::from("id-of-w1")).unwrap().volumes.insert("data".into());
+    let risks = setup.risks_of_new_service(|_| {});
+    let [Risk::VolumeExistsElsewhere { pin, .. }] = risks.as_slice() else { panic!("{risks:?}") };
+    assert_eq!(pin.as_deref(), Some("node.hostname==w1"));
+    assert_eq!(setup.pinned().risks_of_new_service(|_| {}), []);
+}
+
+#[test]
+fn replacing_moving_or_removing_the_volume_of_a_service_is_a_danger() {
+    let setup = Setup::new(1, &[volume()]).pinned();
+    let with_mounts = |mounts: Value| {
+        let mut spec = setup.spec.clone();
+        spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = mounts;
+        setup.risks(&Change::Restore(Box::new(spec)))
+    };
+    let other = |source, target| json!({ "Type": "volume", "Source": source, "Target": target });
+    let lost =
+        Risk::VolumeUnmounted { service: "db".into(), volume: "data".into(), path: "/data".into() };
+    for mounts in [json!([]), json!([other("new", "/data")]), json!([other("data", "/new")])] {
+        assert_eq!(with_mounts(mounts), std::slice::from_ref(&lost));
+    }
+    assert_eq!(with_mounts(json!([volume(), other("logs", "/logs")])), []);
+}
+
+#[test]
+fn anonymous_volume_is_a_danger_only_without_other_replicas() {
+    let anonymous = [json!({ "Type": "volume", "Target": "/data" })];
+    let severity = |replicas| Setup::new(replicas, &anonymous).risks(&Change::Force)[0].severity();
+    assert_eq!([severity(1), severity(3)], [Severity::Danger, Severity::Caution]);
+}
+
+#[test]
+fn mistyped_overlap_label_is_reported() {
+    let risks = |value| Setup::new(1, &[]).label("skep.overlap", value).risks(&Change::Force);
+    assert_eq!(
+        risks("Never"),
+        [Risk::UnknownLabelValue { service: "db".into(), value: "Never".into() }]
+    );
+    assert_eq!(risks("never"), []);
+}

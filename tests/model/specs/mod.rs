@@ -1,0 +1,9 @@
+//! Editing, comparing and validating specs.
+
+pub mod editable;
+pub mod editor_validation;
+pub mod form;
+pub mod lossless;
+pub mod malformed_documents;
+pub mod spec_equivalence;
+pub mod spec_validation;

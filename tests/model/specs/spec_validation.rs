@@ -1,0 +1,190 @@
+//! Specs that the engine rejects or stores differently. The expectations were measured on 20.10.
+
+use serde_json::{Value, json};
+use skep::{
+    action::{
+        plan::{
+            Blocker, Change, Document, Plan, Risk, StackPlan, StackWarning, Warning, WriteTarget,
+        },
+        spec::{Rejection, StackObject, TemplateError},
+    },
+    cluster::Delta,
+    grant::ClusterNo,
+};
+
+use crate::{
+    cluster_fixture::{NOW, ago, unfinished},
+    compose::stacks::{plan, recording, sent_spec, stored, swarm, write},
+};
+
+fn with(mut spec: Value, field: &str, value: Value) -> Value {
+    spec["TaskTemplate"]["ContainerSpec"][field] = value;
+    spec
+}
+
+fn rejections(plan: StackPlan) -> Vec<Rejection> {
+    let reasons = plan.blockers.into_iter().map(|blocker| match blocker {
+        Blocker::Rejected { reason, .. } => reason,
+        other => panic!("{other:?}"),
+    });
+    reasons.collect()
+}
+
+fn plan_at(api: &str, body: Value, current: Value) -> StackPlan {
+    let swarm = swarm();
+    let (mut store, mut info) = (swarm.store(), swarm.info());
+    info.api = api.into();
+    store.apply(Delta::Cluster(info), NOW);
+    StackPlan::new(ClusterNo(0), &recording(body, current), &store)
+}
+
+#[test]
+fn templates_are_rejected_only_if_the_engine_rejects_them() {
+    let error = |template: &str| {
+        let body = with(sent_spec(), "Env", json!([format!("A={template}")]));
+        rejections(plan(&recording(body, stored()))).pop().map(|reason| match reason {
+            Rejection::InvalidTemplate { error, .. } => error,
+            other => panic!("{other:?}"),
+        })
+    };
+    for valid in [
+        "}}",
+        "{{.}}",
+        r#"{{index .Service.Labels "x"}}"#,
+        "{{.Node.Platform.OS}}",
+        "{{/* c */}}",
+        "{{- .Task.Slot -}}",
+        r#"{{"{{"}}"#,
+        "{{`{{.X}}`}}",
+        "{{if false}}{{.X}}{{end}}",
+        "{{$.Task.ID}}",
+        "{{$x := 1}}{{$x}}",
+        r#"{{.Task.Slot | printf "%s"}}"#,
+        "{{with .Task}}{{.ID}}{{end}}",
+        "{{or 1 .X}}",
+        "{{(.Task).ID}}",
+    ] {
+        assert_eq!(error(valid), None, "{valid}");
+    }
+    for invalid in ["{{", "{{}}", "{{end}}", "{{if true}}", "{{$x}}", r#"{{"a":1}}"#, "{{{é}}}"] {
+        assert_eq!(error(invalid), Some(TemplateError::Syntax), "{invalid}");
+    }
+    for invalid in ["{{ .Level }}", "{{.Service.Labels.x}}", "{{.Node.Name}}", "{{.Task.Slot.X}}"] {
+        assert_eq!(error(invalid), Some(TemplateError::UnknownField), "{invalid}");
+    }
+    assert_eq!(error("{{ json . }}"), Some(TemplateError::UnknownFunction));
+}
+
+#[test]
+fn invalid_values_block_the_deploy() {
+    let reason = |change: &dyn Fn(&mut Value)| {
+        let mut body = sent_spec();
+        change(&mut body);
+        rejections(plan(&recording(body, stored()))).remove(0)
+    };
+    for constraint in ["node.labels.tier == ", "a==b", "node.role==a=b", "node.labels.x==a,b"] {
+        assert_eq!(
+            reason(&|s| s["TaskTemplate"]["Placement"]["Constraints"] = json!([constraint])),
+            Rejection::InvalidConstraint(constraint.into())
+        );
+    }
+    let condition = reason(&|s| s["TaskTemplate"]["RestartPolicy"]["Condition"] = "always".into());
+    assert!(matches!(condition, Rejection::UnknownValue { .. }));
+    let delay = reason(&|s| s["UpdateConfig"]["Delay"] = (-1).into());
+    assert!(matches!(delay, Rejection::OutOfRange { .. }));
+    let size = reason(&|s| s["Labels"]["a"] = "x".repeat(1_600_000).into());
+    assert!(matches!(size, Rejection::TooLarge { .. }));
+}
+
+#[test]
+fn service_on_a_bridge_network_blocks_the_deploy() {
+    let mut body = sent_spec();
+    body["TaskTemplate"]["Networks"] = json!([{ "Target": "shop_n" }]);
+    let mut deploy = recording(body, stored());
+    let network = json!({ "Name": "shop_n", "Driver": "bridge" });
+    deploy.writes.push(write(StackObject::Network, WriteTarget::New("r".into()), network));
+    assert_eq!(rejections(plan(&deploy)), [Rejection::LocalNetwork("shop_n".into())]);
+}
+
+#[test]
+fn edits_are_validated_and_adjusted_like_deploys() {
+    let service = json!({ "ID": "id-of-shop_web", "Version": { "Index": 7 }, "Spec": stored() });
+    let documents = [Document::from_service(&service).unwrap()];
+    let edit =
+        |spec| Plan::new(ClusterNo(0), &documents, &Change::Spec(Box::new(spec)), &swarm().store());
+    let invalid = edit(with(stored(), "Hostname", "{{.Name}}".into()));
+    assert!(invalid.is_empty() && invalid.skipped.len() == 1);
+    let mounts = json!([{ "Source": "/a", "Target": "/a", "Consistency": "cached" }]);
+    let adjusted = edit(with(stored(), "Mounts", mounts));
+    let expected = with(stored(), "Mounts", json!([{ "Source": "/a", "Target": "/a" }]));
+    assert_eq!(adjusted.steps[0].after, expected);
+}
+
+#[test]
+fn dropped_and_normalized_fields_leave_the_next_plan_empty() {
+    let mut mount = json!({ "Type": "bind", "Source": "/tmp", "Target": "/t" });
+    let current = with(stored(), "Mounts", json!([mount]));
+    mount["Consistency"] = "cached".into();
+    let mut body = with(sent_spec(), "Mounts", json!([mount]));
+    body["EndpointSpec"]["Ports"][0]["Protocol"] = "TCP".into();
+    let plan = plan(&recording(body, current));
+    assert!(!plan.has_changes());
+    let adjusted = plan.changes[0].warnings.iter().filter_map(|warning| match warning {
+        StackWarning::Service(Warning { risk: Risk::FieldAdjusted(adjustment), .. }) => {
+            Some(adjustment.field())
+        }
+        _ => None,
+    });
+    assert_eq!(adjusted.collect::<Vec<_>>(), ["Consistency", "Protocol"]);
+}
+
+#[test]
+fn dropped_fields_depend_on_the_api_version() {
+    let current = with(stored(), "Healthcheck", json!({ "Retries": 1 }));
+    let body =
+        with(sent_spec(), "Healthcheck", json!({ "Retries": 1, "StartInterval": 1_000_000 }));
+    assert!(!plan_at("1.43", body.clone(), current.clone()).has_changes());
+    assert!(plan_at("1.44", body, current).has_changes());
+
+    let options = json!({ "Subpath": "a" });
+    let mount =
+        json!({ "Type": "volume", "Source": "v", "Target": "/v", "VolumeOptions": options });
+    let subpath =
+        |api| rejections(plan_at(api, with(sent_spec(), "Mounts", json!([mount])), stored()));
+    assert!(matches!(subpath("1.44")[..], [Rejection::UnsupportedField { field: "Subpath", .. }]));
+    assert_eq!(subpath("1.45"), []);
+}
+
+#[test]
+fn changed_volume_options_are_shown_without_secrets() {
+    let mounted = |spec, device: &str, password: &str| {
+        let options = json!({ "device": device, "o": format!("user=a,password={password}") });
+        let options = json!({ "DriverConfig": { "Options": options } });
+        let mount =
+            json!({ "Type": "volume", "Source": "data", "Target": "/d", "VolumeOptions": options });
+        with(spec, "Mounts", json!([mount]))
+    };
+    let plan = plan(&recording(
+        mounted(sent_spec(), "/new", "hunter3"),
+        mounted(stored(), "/old", "hunter2"),
+    ));
+    let change = plan.changes[0].warnings.iter().find_map(|warning| match warning {
+        StackWarning::Service(Warning { risk: Risk::VolumeOptionsIgnored(change), .. }) => {
+            Some(change)
+        }
+        _ => None,
+    });
+    let device = &change.unwrap().options[0];
+    assert_eq!((device.old.as_deref(), device.new.as_deref()), (Some("/old"), Some("/new")));
+    assert!(!format!("{change:?}").contains("hunter"));
+}
+
+#[test]
+fn own_aborted_deploy_does_not_outdate_the_next_plan() {
+    let deploy = recording(with(sent_spec(), "Env", json!(["A=2"])), stored());
+    let mut swarm = swarm();
+    swarm.drifts = vec![unfinished(ago(1))];
+    let later = StackPlan::new(ClusterNo(0), &deploy, &swarm.store());
+    assert!(later.warnings.iter().any(|w| matches!(w, StackWarning::UnfinishedDeploy(_))));
+    assert!(!plan(&deploy).is_outdated_by(&later));
+}

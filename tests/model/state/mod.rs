@@ -1,0 +1,9 @@
+//! Decoding, the store and the files in the state directory.
+
+pub mod coverage;
+pub mod decoding;
+pub mod objects;
+pub mod released_state;
+pub mod store;
+pub mod unreadable_services;
+pub mod watcher;
