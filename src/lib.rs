@@ -5,12 +5,16 @@
 //!
 //! | Module | Responsibility |
 //! |---|---|
-//! | [`cli`], [`commands`] | The command line and its subcommands |
+//! | [`cli`], [`commands`], [`help`] | The command line, its subcommands and the manual |
 //! | [`ui`] | Views, popups, key bindings and the terminal |
+//! | [`terminal`] | Signals and the standard streams |
 //! | [`monitor`] | The headless monitor: its loop, metrics and HTTP server |
 //! | [`notify`] | Deciding on notifications and delivering them |
 //! | [`watcher`] | The store, problems and connection status of one cluster, without a UI |
-//! | [`session`] | One actor per cluster: failover, watching, logs, node access and writes |
+//! | [`session`] | One actor per cluster: failover, watching, logs and writes |
+//! | [`job`] | Operations that run to an outcome, such as backups and moves |
+//! | [`forward`] | Port forwards |
+//! | [`access`] | Connections to the nodes, and shells |
 //! | [`action`] | Planning, applying and following changes |
 //! | [`recorder`] | Capturing the requests that `docker stack deploy` would send |
 //! | [`engine`] | The Docker Engine API client and its request allow-list |

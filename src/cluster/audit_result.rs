@@ -17,6 +17,8 @@ pub enum AuditResult {
     Conflict,
     /// The engine or skep rejected the request, so nothing changed.
     Rejected,
+    /// A job with several writes failed, and some of its changes remain.
+    Partial,
     /// The write may or may not have been applied.
     Unknown,
     /// The shell's command exited.
@@ -28,12 +30,13 @@ pub enum AuditResult {
 }
 
 impl AuditResult {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::Sent,
         Self::Applied,
         Self::NotApplied,
         Self::Conflict,
         Self::Rejected,
+        Self::Partial,
         Self::Unknown,
         Self::Exited,
         Self::Disconnected,
@@ -48,6 +51,7 @@ impl AuditResult {
             Self::NotApplied => "not carried out",
             Self::Conflict => "conflict",
             Self::Rejected => "refused",
+            Self::Partial => "partial",
             Self::Unknown => "unknown",
             Self::Exited => "ended",
             Self::Disconnected => "lost",
@@ -76,6 +80,7 @@ impl fmt::Display for AuditResult {
             Self::NotApplied => "not applied",
             Self::Conflict => "conflict",
             Self::Rejected => "rejected",
+            Self::Partial => "partial",
             Self::Unknown => "unknown",
             Self::Exited => "exited",
             Self::Disconnected => "disconnected",
@@ -98,6 +103,7 @@ mod tests {
             (AuditResult::NotApplied, "not carried out"),
             (AuditResult::Conflict, "conflict"),
             (AuditResult::Rejected, "refused"),
+            (AuditResult::Partial, "partial"),
             (AuditResult::Unknown, "unknown"),
             (AuditResult::Exited, "ended"),
             (AuditResult::Disconnected, "lost"),

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{
     Config, NodeId, Service, ServiceId, Store, Timestamp,
-    spec::{STOPPED_CONSTRAINT, TRANSFER_LABEL, TRANSFER_TARGET_LABEL, items},
+    spec::{STOPPED_CONSTRAINT, TRANSFER_LABEL, TRANSFER_TARGET_LABEL, is_stopped_spec, items},
     unmet_constraint,
 };
 
@@ -183,7 +183,11 @@ impl Store {
 impl Service {
     /// Returns the ID of the transfer that has stopped the service and not yet started it again.
     pub fn transfer(&self) -> Option<&str> {
-        self.label(TRANSFER_LABEL).filter(|_| self.is_stopped())
+        let id = self.label(TRANSFER_LABEL).filter(|_| self.is_stopped())?;
+        // The label outlives a start by other means, which the previous spec then reveals.
+        let previous = self.previous.as_deref().and_then(|spec| serde_json::from_str(spec).ok());
+        let has_run = |spec: Value| spec["Labels"][TRANSFER_LABEL] == id && !is_stopped_spec(&spec);
+        (!previous.is_some_and(has_run)).then_some(id)
     }
 
     /// Returns the destination of an unfinished move.

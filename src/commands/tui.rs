@@ -5,6 +5,8 @@ use std::{sync::Arc, time::Duration};
 use anyhow::{Context, Error, Result, anyhow, bail};
 
 use super::{cleanup_grant, credential_store, history, shell_grant, write_grant};
+use futures_util::FutureExt;
+
 use crate::{
     cli::Cli,
     commands::shared::user::whoami,
@@ -23,7 +25,9 @@ use crate::{
     connect::{ClusterSelection, ClusterTarget, Connector, Endpoint, UnopenedCluster},
     demo,
     grant::ClusterNo,
+    job::{self, JobEvent},
     session::{Budget, SessionConfig, Sessions},
+    session::{Event, SessionEvent},
     terminal,
     ui::{
         self, App, Appearance, AvailableCluster, Customization, ExitReason, KeyOverride, Keymap,
@@ -35,6 +39,8 @@ use crate::{
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_millis(400);
 /// How long to wait on exit for open shells to be terminated.
 const TERMINATE_TIMEOUT: Duration = Duration::from_secs(6);
+/// The exit code that stands for SIGINT.
+const EXIT_INTERRUPTED: u8 = 130;
 /// The minimum time that wall mode shows each page. Any less would be too short to read it.
 const MIN_WALL_PAGE_TIME: Duration = Duration::from_secs(2);
 /// The minimum time that the engine waits between tasks in a canary rollout.
@@ -296,6 +302,7 @@ pub(super) async fn run(
     let terminal_options = TerminalOptions { ssh, low_bandwidth, mouse };
     let app = |now| App::new(opening, open_clusters, now);
     let outcome = ui::run(app, &mut sessions, terminal_options, &mut signals).await;
+    finish_jobs(&mut sessions, &mut signals).await;
     let (shells, shell_events) = sessions.shutdown();
     terminate_shells(shells, shell_events, TERMINATE_TIMEOUT).await;
     match outcome {
@@ -303,6 +310,32 @@ pub(super) async fn run(
         Ok(ExitReason::Quit) => Ok(0),
         Ok(ExitReason::Signal) => Ok(signals.failure_exit_code().unwrap_or(0)),
         Err(error) => Err(error).context("terminal error"),
+    }
+}
+
+/// Waits for the jobs that the UI has canceled by closing, and prints how they end. They may have to
+/// start a database again, so only Ctrl-C ends the wait.
+async fn finish_jobs(sessions: &mut Sessions, signals: &mut terminal::ExitSignals) {
+    if job::all_finished().now_or_never().is_some() {
+        return;
+    }
+    print_notices(&["canceling the running jobs. Press Ctrl-C to exit at once.".into()]);
+    let mut finished = std::pin::pin!(job::all_finished());
+    loop {
+        tokio::select! {
+            biased;
+            Some(event) = sessions.events.recv() => match event {
+                SessionEvent::Cluster(_, Event::Job(_, JobEvent::Status(text) | JobEvent::Warning(text))) => {
+                    print_notices(&[text]);
+                }
+                SessionEvent::Cluster(_, Event::Job(_, JobEvent::Finished(outcome))) => {
+                    print_notices(&[outcome.to_string()]);
+                }
+                _ => {}
+            },
+            () = &mut finished => return,
+            code = signals.next() => if code == EXIT_INTERRUPTED { return },
+        }
     }
 }
 

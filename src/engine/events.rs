@@ -110,6 +110,13 @@ impl TaskExitStream {
         let Some(events) = self.0.next().await? else { return Ok(None) };
         Ok(Some(events.iter().filter_map(TaskExit::from_event).collect()))
     }
+
+    /// Like [`Self::next`], but returns the services of the tasks that SIGKILL has ended.
+    pub async fn next_killed(&mut self) -> Result<Option<Vec<ServiceId>>> {
+        let Some(events) = self.0.next().await? else { return Ok(None) };
+        let killed = events.iter().filter(|event| event.attribute("exitCode") == "137");
+        Ok(Some(killed.filter_map(TaskExit::from_event).map(|exit| exit.service).collect()))
+    }
 }
 
 impl TaskExit {

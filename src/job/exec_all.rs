@@ -3,12 +3,13 @@
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use tokio::sync::Semaphore;
 
-use super::job::{JobContext, OutputLine, TaskEvent, TaskOutcome};
+use super::context::{JobContext, JobEvent, OutputLine};
 use crate::{
     access::shell::{ShellError, ShellIo, ShellOutcome, ShellOutput, ShellStarter},
     action::plan::{ApprovedShell, ShellPlan},
     connect::SshPrompts,
     engine::Output,
+    job::JobOutcome,
 };
 
 /// The maximum number of commands that run at once.
@@ -20,7 +21,7 @@ const UNREACHABLE: u8 = 125;
 /// The code of a command that could not be started.
 const NOT_STARTED: u8 = 126;
 
-pub(super) async fn run(context: &JobContext, shells: &[ApprovedShell]) -> TaskOutcome {
+pub(super) async fn run(context: &JobContext, shells: &[ApprovedShell]) -> JobOutcome {
     // Several logins at once can't share the terminal.
     let starter =
         ShellStarter { ssh_prompts: SshPrompts::Never, ..context.services.shells.clone() };
@@ -37,7 +38,7 @@ pub(super) async fn run(context: &JobContext, shells: &[ApprovedShell]) -> TaskO
         highest
     };
     // Dropping a command's handle terminates its processes.
-    context.unless_canceled(finished).await.map_or(TaskOutcome::Canceled, TaskOutcome::Exited)
+    context.unless_canceled(finished).await.map_or(JobOutcome::Canceled, JobOutcome::Exited)
 }
 
 /// Runs the command in one task and returns its exit code.
@@ -62,13 +63,13 @@ async fn run_in_task(
         match handle.output.recv().await {
             Some(ShellOutput::Data(output, bytes)) => {
                 let lines = splitter.feed(output, &bytes);
-                context.send(TaskEvent::Lines { task: Some(name.clone()), lines }).await;
+                context.send(JobEvent::Lines { task: Some(name.clone()), lines }).await;
             }
             Some(ShellOutput::Ended(outcome)) => break outcome,
             None => break ShellOutcome::Terminated,
         }
     };
-    context.send(TaskEvent::Lines { task: Some(name.clone()), lines: splitter.finish() }).await;
+    context.send(JobEvent::Lines { task: Some(name.clone()), lines: splitter.finish() }).await;
     let (code, reason) = match outcome {
         ShellOutcome::Exited(Some(0)) => return 0,
         ShellOutcome::Exited(Some(code)) => {

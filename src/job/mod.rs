@@ -1,22 +1,28 @@
-//! Runs approved task plans. The commands and the UI share this code, and only render its events.
+//! Jobs: task restarts, commands, copies, backups, restores and moves. The commands and the UI only
+//! start a job and render its events.
 
 pub(crate) mod cleanup;
+mod context;
 mod copy;
 mod exec_all;
-mod job;
 mod one_off;
 mod one_off_log;
+mod outcome;
+mod progress;
 mod restart;
+mod stability;
 mod transfer;
 
 pub use cleanup::start_cleanup;
 
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{RwLock, mpsc, watch};
 
-use self::job::JobContext;
+use self::context::JobContext;
 pub use self::{
+    context::{JobEvent, JobServices, OutputLine},
     copy::unpack,
-    job::{OutputLine, TaskEvent, TaskHandle, TaskOutcome, TaskServices},
+    outcome::JobOutcome,
+    progress::CopyProgress,
     transfer::{archive, inspect_archive},
 };
 use crate::{
@@ -30,16 +36,24 @@ use crate::{
 /// The number of events to buffer for a slow terminal.
 const CHANNEL_CAPACITY: usize = 16;
 
+/// Every running job holds a read lock, so that the process can wait for them before it exits.
+static RUNNING: RwLock<()> = RwLock::const_new(());
+
+/// Waits until no job is running in this process.
+pub async fn all_finished() {
+    drop(RUNNING.write().await);
+}
+
 /// An approved plan together with the connections that it needs. Nothing is sent until it is
 /// started, so dropping it is harmless.
 #[derive(Debug)]
-pub struct TaskJob {
-    services: TaskServices,
+pub struct Job {
+    services: JobServices,
     approved: ApprovedTaskPlan,
 }
 
-impl TaskJob {
-    pub fn new(services: TaskServices, approved: ApprovedTaskPlan) -> Self {
+impl Job {
+    pub fn new(services: JobServices, approved: ApprovedTaskPlan) -> Self {
         Self { services, approved }
     }
 
@@ -47,27 +61,28 @@ impl TaskJob {
         self.approved.plan()
     }
 
-    /// Starts the operation in the background.
-    pub fn start(self) -> TaskHandle {
+    /// Starts the job and returns its events. Once `canceled` is set or its sender is dropped, the
+    /// job cleans up and finishes.
+    pub fn start(self, canceled: watch::Receiver<bool>) -> mpsc::Receiver<JobEvent> {
         let (sender, events) = mpsc::channel(CHANNEL_CAPACITY);
-        let (cancel, canceled) = watch::channel(false);
         let Self { services, approved } = self;
         tokio::spawn(async move {
+            let _running = RUNNING.read().await;
             let command = approved.plan().command.clone();
             let context = JobContext::new(services, command, sender, canceled);
             let outcome = catch_panic("task", run(&context, &approved)).await;
-            let outcome = outcome.unwrap_or_else(|error| TaskOutcome::Unknown(error.to_string()));
-            context.send(TaskEvent::Finished(outcome)).await;
+            let outcome = outcome.unwrap_or_else(|error| JobOutcome::Unknown(error.to_string()));
+            context.send(JobEvent::Finished(outcome)).await;
         });
-        TaskHandle { events, cancel }
+        events
     }
 }
 
-async fn run(context: &JobContext, approved: &ApprovedTaskPlan) -> TaskOutcome {
+async fn run(context: &JobContext, approved: &ApprovedTaskPlan) -> JobOutcome {
     let plan = approved.plan();
     let grants = [context.services.grant.cluster(), context.services.shells.grant.cluster()];
     if grants != [plan.cluster(); 2] {
-        return TaskOutcome::NotStarted(ApprovalError::WrongCluster.to_string());
+        return JobOutcome::NotStarted(ApprovalError::WrongCluster.to_string());
     }
     match &plan.operation {
         TaskOperation::Restart(restart) => restart::run(context, restart).await,

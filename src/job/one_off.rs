@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::{
-    job::{JobContext, TaskEvent, TaskOutcome, result_of},
+    context::{JobContext, JobEvent},
     one_off_log::{LogState, forward_log},
 };
 use crate::{
@@ -24,6 +24,7 @@ use crate::{
     },
     cluster::{AuditResult, ServiceId, Task, TaskState, same_spec},
     engine::EngineError,
+    job::JobOutcome,
     text::shell_quote,
 };
 
@@ -40,12 +41,12 @@ const ENTRYPOINT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The reason why waiting for the command ended.
 enum End {
     /// Nothing more will be learned about the command, so the service can be removed.
-    Settled(TaskOutcome),
+    Settled(JobOutcome),
     /// The manager is unreachable. The command may be running, so the service must stay.
     Disconnected(EngineError),
 }
 
-pub(super) async fn run(context: &JobContext, one_off: &OneOff) -> TaskOutcome {
+pub(super) async fn run(context: &JobContext, one_off: &OneOff) -> JobOutcome {
     let name = &one_off.name;
     let mut record = context.record("run", vec![("service", name.as_str().into())]);
     let id = match create(context, one_off, &record).await {
@@ -62,25 +63,24 @@ pub(super) async fn run(context: &JobContext, one_off: &OneOff) -> TaskOutcome {
         };
         tokio::join!(waiting, forward_log(context, states)).0
     };
-    let end = context.unless_canceled(follow).await.unwrap_or(End::Settled(TaskOutcome::Canceled));
+    let end = context.unless_canceled(follow).await.unwrap_or(End::Settled(JobOutcome::Canceled));
     record.fields.push(("service_id", id.as_str().into()));
     let outcome = match end {
         End::Settled(outcome) => outcome,
         End::Disconnected(error) => {
             context.audit(&record, AuditResult::Disconnected, &error.to_string()).await;
-            return TaskOutcome::Unknown(format!("{error}. {}", may_be_running(name)));
+            return JobOutcome::Unknown(format!("{error}. {}", may_be_running(name)));
         }
     };
     let (result, detail) = match &outcome {
-        TaskOutcome::Exited(code) => {
+        JobOutcome::Exited(code) => {
             record.fields.push(("exit", (*code).into()));
             (AuditResult::Exited, "")
         }
-        TaskOutcome::Canceled => (AuditResult::Detached, ""),
-        TaskOutcome::NotStarted(reason) => (AuditResult::Rejected, reason.as_str()),
-        TaskOutcome::Done(reason) | TaskOutcome::Failed(reason) | TaskOutcome::Unknown(reason) => {
-            (AuditResult::Disconnected, reason.as_str())
-        }
+        // A command is audited like a shell, which has no result `unknown`.
+        JobOutcome::Unknown(reason) => (AuditResult::Disconnected, reason.as_str()),
+        JobOutcome::NotStarted(reason) => (AuditResult::Rejected, reason.as_str()),
+        other => (other.audit_result(), ""),
     };
     context.audit(&record, result, detail).await;
     remove(context, name, &id).await;
@@ -92,7 +92,7 @@ fn may_be_running(name: &str) -> String {
 }
 
 /// Checks that the plan is still valid, and returns the registry credentials to send.
-async fn prepare(context: &JobContext, one_off: &OneOff) -> Result<Option<String>, TaskOutcome> {
+async fn prepare(context: &JobContext, one_off: &OneOff) -> Result<Option<String>, JobOutcome> {
     let credentials = match context.services.credentials.lookup(&one_off.image).await {
         Ok(credentials) => credentials.map(|auth| auth.header().to_owned()),
         Err(error) => {
@@ -112,7 +112,7 @@ async fn prepare(context: &JobContext, one_off: &OneOff) -> Result<Option<String
         ReadBack::NotFound => "the service no longer exists".to_owned(),
         ReadBack::Unreadable(reason) => reason,
     };
-    Err(TaskOutcome::NotStarted(format!("the command was not started: {reason}")))
+    Err(JobOutcome::NotStarted(format!("the command was not started: {reason}")))
 }
 
 /// Reads the image's entrypoint on the command's node, or else on the manager.
@@ -139,7 +139,7 @@ async fn final_spec(context: &JobContext, one_off: &OneOff) -> Value {
         invocation.apply(container);
         if matches!(invocation, Invocation::Direct(_)) {
             let message = "skipping the image's entrypoint, which ignores its arguments";
-            context.send(TaskEvent::Status(message.to_owned())).await;
+            context.send(JobEvent::Status(message.to_owned())).await;
         }
     }
     spec
@@ -151,11 +151,11 @@ async fn create(
     context: &JobContext,
     one_off: &OneOff,
     record: &AuditRecord,
-) -> Result<ServiceId, TaskOutcome> {
+) -> Result<ServiceId, JobOutcome> {
     let spec = context.unless_canceled(final_spec(context, one_off)).await;
-    let spec = spec.ok_or(TaskOutcome::Canceled)?;
+    let spec = spec.ok_or(JobOutcome::Canceled)?;
     let prepared = context.unless_canceled(prepare(context, one_off)).await;
-    let credentials = prepared.ok_or(TaskOutcome::Canceled)??;
+    let credentials = prepared.ok_or(JobOutcome::Canceled)??;
     context.audit(record, AuditResult::Sent, "").await;
     let created = context.manager.create("services", &spec, credentials.as_deref()).await;
     let reason = match created {
@@ -165,7 +165,7 @@ async fn create(
         Err(error) if error.is_outcome_unknown() => error.to_string(),
         Err(error) => {
             context.audit(record, AuditResult::Rejected, &error.to_string()).await;
-            return Err(TaskOutcome::NotStarted(format!("the command was not started: {error}")));
+            return Err(JobOutcome::NotStarted(format!("the command was not started: {error}")));
         }
     };
     let target = Target::New(StackObject::Service, one_off.name.clone());
@@ -177,7 +177,7 @@ async fn create(
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     context.audit(record, AuditResult::Unknown, &reason).await;
-    Err(TaskOutcome::Unknown(format!("{reason}. {}", may_be_running(&one_off.name))))
+    Err(JobOutcome::Unknown(format!("{reason}. {}", may_be_running(&one_off.name))))
 }
 
 /// Polls the service's task until it ends, and announces it on `log` once it has a log.
@@ -187,7 +187,7 @@ async fn wait_for_exit(
     log: &watch::Sender<LogState>,
 ) -> End {
     let unknown = |reason: &str| {
-        End::Settled(TaskOutcome::Unknown(format!("{reason}, so the command's result is unknown")))
+        End::Settled(JobOutcome::Unknown(format!("{reason}, so the command's result is unknown")))
     };
     let mut first: Option<Task> = None;
     let (mut read_at, mut changed_at) = (Instant::now(), Instant::now());
@@ -221,11 +221,11 @@ async fn wait_for_exit(
         }
         let is_unschedulable = task.state == TaskState::Pending && !task.err.is_empty();
         if is_unschedulable && previous.is_none_or(|previous| previous.err != task.err) {
-            context.send(TaskEvent::Status(format!("waiting for a node: {}", task.err))).await;
+            context.send(JobEvent::Status(format!("waiting for a node: {}", task.err))).await;
         }
         if is_unschedulable && changed_at.elapsed() > STUCK_TIMEOUT {
             let reason = format!("the command was not started: {}", task.err);
-            return End::Settled(TaskOutcome::NotStarted(reason));
+            return End::Settled(JobOutcome::NotStarted(reason));
         }
         if !task.is_wanted()
             && changed_at.elapsed() > task.spec.stop_grace.saturating_add(STUCK_TIMEOUT)
@@ -236,19 +236,19 @@ async fn wait_for_exit(
 }
 
 /// Interprets a task that is in a terminal state.
-fn outcome_of(task: &Task) -> TaskOutcome {
+fn outcome_of(task: &Task) -> JobOutcome {
     let was_rejected = task.state == TaskState::Rejected && !task.was_evicted();
     match (&task.state, task.exit_code) {
-        (TaskState::Complete, _) => TaskOutcome::Exited(0),
+        (TaskState::Complete, _) => JobOutcome::Exited(0),
         _ if was_rejected || task.never_started() => {
-            TaskOutcome::NotStarted(format!("the command was not started: {}", task.err))
+            JobOutcome::NotStarted(format!("the command was not started: {}", task.err))
         }
         (TaskState::Failed, Some(code @ 1..)) => {
-            TaskOutcome::Exited(u8::try_from(code).unwrap_or(u8::MAX))
+            JobOutcome::Exited(u8::try_from(code).unwrap_or(u8::MAX))
         }
         (state, _) => {
             let reason = if task.err.is_empty() { &task.message } else { &task.err };
-            TaskOutcome::Unknown(format!(
+            JobOutcome::Unknown(format!(
                 "the command may not have finished. Its task ended in state {state}: {reason}"
             ))
         }
@@ -261,13 +261,15 @@ async fn remove(context: &JobContext, name: &str, id: &ServiceId) {
         command: format!("docker service rm {}", shell_quote(name)),
         fields: vec![("service", name.into()), ("service_id", id.as_str().into())],
     };
-    context.audit(&record, AuditResult::Sent, "").await;
-    if let Err(error) = context.manager.remove("services", id.as_str()).await
-        && find(&context.manager, &Target::Service(id.clone())).await != ReadBack::NotFound
-    {
-        context.audit(&record, result_of(&error), &error.to_string()).await;
+    let remove = async {
+        let result = context.manager.remove("services", id.as_str()).await;
+        let target = Target::Service(id.clone());
+        let is_gone =
+            result.is_err() && find(&context.manager, &target).await == ReadBack::NotFound;
+        if is_gone { Ok(()) } else { result }
+    };
+    if let Err(error) = context.write(&record, remove).await {
         let hint = format!("Run '{}'.", record.command);
-        return context.warn(format!("can't remove the temporary service: {error}. {hint}")).await;
+        context.warn(format!("can't remove the temporary service: {error}. {hint}")).await;
     }
-    context.audit(&record, AuditResult::Applied, "").await;
 }

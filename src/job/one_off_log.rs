@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::job::{JobContext, OutputLine, TaskEvent};
+use super::context::{JobContext, JobEvent, OutputLine};
 use crate::{
     cluster::{TaskId, Timestamp},
     engine::{LogFrame, LogRequest, Output},
@@ -81,7 +81,7 @@ async fn read(
         let new = frames.into_iter().filter(|frame| cursor.is_new(frame));
         let lines =
             new.map(|frame| OutputLine { output: frame.output, text: frame.text }).collect();
-        context.send(TaskEvent::Lines { task: None, lines }).await;
+        context.send(JobEvent::Lines { task: None, lines }).await;
     }
 }
 

@@ -32,7 +32,7 @@ use crate::{
     engine::{DecodedList, JournalKind, LogFrame},
     forward::ForwardEvent,
     grant::ClusterNo,
-    job::{TaskJob, TaskOutcome},
+    job::{Job, JobEvent},
     session::{
         logs::search::{LogSearch, SearchUpdate},
         stacks::StackRequest,
@@ -222,8 +222,9 @@ pub enum Command {
     StopForward(Token),
     /// Reads the TCP ports that a container on a node exposes.
     ExposedPorts(Token, NodeId, Arc<str>),
-    /// Restarts a task, or prepares a command or a copy.
-    Task(Box<ApprovedTaskPlan>),
+    /// Runs a job in the background until the receiver cancels it. Without a receiver, only prepares
+    /// the job, because its output needs the terminal.
+    Job(Token, Box<ApprovedTaskPlan>, Option<tokio::sync::watch::Receiver<bool>>),
     /// Replaces the set of followed logs. The token identifies the log view.
     Logs(Token, Vec<FollowedLog>),
     /// Loads older log lines, given each log's oldest loaded timestamp and its loaded line count.
@@ -423,12 +424,9 @@ pub enum Event {
     Forward(Token, ForwardEvent),
     /// The response to [`Command::ExposedPorts`].
     ExposedPorts(Token, Vec<u16>),
-    /// A command or a copy that starts once it has the terminal.
-    TaskReady(Box<TaskJob>),
-    /// A problem during the restart of a task.
-    TaskWarning(String),
-    /// The result of a restart, or the reason that a task plan can't start.
-    TaskFinished(TaskOutcome),
+    /// A job that starts once it has the terminal.
+    JobReady(Box<Job>),
+    Job(Token, JobEvent),
     /// Messages about shells that an earlier skep process left behind and that may still be
     /// running.
     OrphanedShells(Vec<String>),

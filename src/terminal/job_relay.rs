@@ -1,4 +1,4 @@
-//! Prints the events of a task operation on the standard streams, for the commands and the UI.
+//! Prints the events of a job on the standard streams, for the commands and the UI.
 
 use std::{
     io::{self, IsTerminal},
@@ -7,16 +7,16 @@ use std::{
 
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
+use tokio::sync::{mpsc, watch};
+
 use crate::{
     action::plan::task::TaskOperation,
-    job::{OutputLine, TaskEvent, TaskHandle, TaskJob, TaskOutcome},
+    job::{Job, JobEvent, JobOutcome, OutputLine},
     logs::ansi::strip_escapes,
     session::Output,
-    text::{bar, clean, format_bytes, format_bytes_ratio, sanitize_multiline},
+    text::{clean, sanitize_multiline},
 };
 
-/// The width of the progress bar in columns.
-const BAR_WIDTH: usize = 30;
 /// Interrupts within this time count as one. For example, `timeout` signals both its child and its
 /// process group.
 const INTERRUPT_DEBOUNCE: Duration = Duration::from_secs(2);
@@ -28,26 +28,26 @@ const ERASE_LINE: &str = "\r\x1b[K";
 ///
 /// `interrupted` completes each time the user interrupts. The first time cancels the job, and a
 /// later one stops waiting for its cleanup.
-pub async fn relay_task(
-    job: TaskJob,
+pub async fn relay_job(
+    job: Job,
     mut interrupted: impl AsyncFnMut(),
-) -> (TaskOutcome, Option<io::Error>) {
+) -> (JobOutcome, Option<io::Error>) {
     // A migration must not be killed halfway because `head` has closed the pipe.
     let needs_output = matches!(job.plan().operation, TaskOperation::ExecAll(_));
-    let mut printer =
-        Printer { needs_output, has_progress: false, step_started_at: Instant::now(), error: None };
-    let mut handle = job.start();
+    let (cancel, canceled) = watch::channel(false);
+    let (events, error) = (job.start(canceled), None);
+    let mut printer = Printer { events, cancel, needs_output, has_progress: false, error };
     let finished = tokio::select! {
-        outcome = printer.print_until_finished(&mut handle) => Some(outcome),
+        outcome = printer.print_until_finished() => Some(outcome),
         () = interrupted() => None,
     };
     let outcome = match finished {
         Some(outcome) => outcome,
         None => {
-            handle.cancel.send_replace(true);
+            printer.cancel.send_replace(true);
             let cleanup = async {
                 printer.notice("interrupted, cleaning up").await;
-                printer.print_until_finished(&mut handle).await
+                printer.print_until_finished().await
             };
             let canceled_at = Instant::now();
             let abandoned = async {
@@ -60,7 +60,7 @@ pub async fn relay_task(
             };
             tokio::select! {
                 outcome = cleanup => outcome,
-                () = abandoned => TaskOutcome::Unknown("the cleanup was interrupted".into()),
+                () = abandoned => JobOutcome::Unknown("the cleanup was interrupted".into()),
             }
         }
     };
@@ -68,37 +68,41 @@ pub async fn relay_task(
 }
 
 struct Printer {
+    events: mpsc::Receiver<JobEvent>,
+    cancel: watch::Sender<bool>,
     /// Whether a failure to write the output cancels the job.
     needs_output: bool,
     /// Whether the terminal's current line holds a progress bar.
     has_progress: bool,
-    /// The time of the last message, from which the rate of a copy is measured.
-    step_started_at: Instant,
     /// The first error from writing the output.
     error: Option<io::Error>,
 }
 
 impl Printer {
-    async fn print_until_finished(&mut self, handle: &mut TaskHandle) -> TaskOutcome {
+    async fn print_until_finished(&mut self) -> JobOutcome {
         loop {
-            let Some(event) = handle.events.recv().await else {
-                return TaskOutcome::Unknown("the operation ended without a result".into());
+            let Some(event) = self.events.recv().await else {
+                return JobOutcome::Unknown("the operation ended without a result".into());
             };
-            let is_canceled = *handle.cancel.borrow();
+            let is_canceled = *self.cancel.borrow();
             match event {
                 // A blocked pipe must not hold up the cleanup.
-                TaskEvent::Lines { .. } if is_canceled || self.error.is_some() => {}
-                TaskEvent::Lines { task, lines } => {
+                JobEvent::Lines { .. } if is_canceled || self.error.is_some() => {}
+                JobEvent::Lines { task, lines } => {
                     self.error = print_lines(task.as_deref(), &lines).await.err();
                     if self.error.is_some() && self.needs_output {
-                        handle.cancel.send_replace(true);
+                        self.cancel.send_replace(true);
                     }
                 }
-                TaskEvent::Progress { done, total } => self.progress(done, total).await,
-                TaskEvent::Status(message) | TaskEvent::Warning(message) => {
+                JobEvent::Progress(progress) if io::stderr().is_terminal() => {
+                    self.replace_progress(&progress.to_string()).await;
+                    self.has_progress = true;
+                }
+                JobEvent::Progress(_) => {}
+                JobEvent::Status(message) | JobEvent::Warning(message) => {
                     self.notice(&message).await;
                 }
-                TaskEvent::Finished(outcome) => {
+                JobEvent::Finished(outcome) => {
                     self.replace_progress("").await;
                     return outcome;
                 }
@@ -107,27 +111,7 @@ impl Printer {
     }
 
     async fn notice(&mut self, message: &str) {
-        self.step_started_at = Instant::now();
         self.replace_progress(&format!("skep: {}\n", clean(message))).await;
-    }
-
-    async fn progress(&mut self, done: u64, total: Option<u64>) {
-        if !io::stderr().is_terminal() {
-            return;
-        }
-        let text = match total {
-            // The count includes the archive's headers, so it can exceed the total.
-            Some(total) => format!(
-                "{} {}",
-                bar(done, total, BAR_WIDTH),
-                format_bytes_ratio(done.min(total), total)
-            ),
-            None => format_bytes(done),
-        };
-        let millis = u64::try_from(self.step_started_at.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let rate = format_bytes(done.saturating_mul(1_000) / millis.max(1));
-        self.replace_progress(&format!("{text}  {rate}/s")).await;
-        self.has_progress = true;
     }
 
     /// Writes `text` to standard error, in place of the progress bar if there is one.

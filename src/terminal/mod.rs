@@ -6,7 +6,7 @@ pub(crate) mod shell;
 pub(crate) mod signals;
 pub(crate) mod stdin_reader;
 
-pub use job_relay::relay_task;
+pub use job_relay::relay_job;
 pub use locale::is_utf8;
 pub use shell::{RawModeGuard, relay_io, shell_io_options};
 pub use signals::{ExitSignals, foreground};

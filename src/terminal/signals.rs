@@ -1,6 +1,11 @@
 //! Handles termination signals and shell job control.
 
-use std::{io, time::Duration};
+use std::{
+    io,
+    process::{Command, Stdio},
+    sync::LazyLock,
+    time::Duration,
+};
 
 use rustix::process::{self, Pid};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -14,6 +19,14 @@ pub struct ExitSignals {
 /// The signals that request a graceful shutdown.
 const GRACEFUL_SIGNALS: [process::Signal; 3] =
     [process::Signal::TERM, process::Signal::HUP, process::Signal::INT];
+
+/// Whether skep was started with SIGHUP ignored, as by `nohup`. A child inherits that setting, so a
+/// shell can test it. Asking the kernel would need unsafe code.
+static IGNORES_HANGUP: LazyLock<bool> = LazyLock::new(|| {
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", "kill -HUP $$"]).stdin(Stdio::null());
+    shell.output().is_ok_and(|output| output.status.success())
+});
 
 impl ExitSignals {
     /// Installs the signal handlers. From then on, these signals no longer terminate skep directly.
@@ -34,8 +47,10 @@ impl ExitSignals {
         ];
         let listen =
             |number: process::Signal| Ok((signal(SignalKind::from_raw(number.as_raw()))?, number));
-        let signals =
-            GRACEFUL_SIGNALS.into_iter().chain(others).map(listen).collect::<io::Result<_>>()?;
+        let is_wanted =
+            |number: &process::Signal| *number != process::Signal::HUP || !*IGNORES_HANGUP;
+        let signals = GRACEFUL_SIGNALS.into_iter().filter(is_wanted).chain(others);
+        let signals = signals.map(listen).collect::<io::Result<_>>()?;
         Ok(Self { signals, last: None })
     }
 

@@ -12,7 +12,7 @@ fn with_task_selected(read_only: bool) -> Driver {
 
 fn sent(driver: &Driver) -> Vec<&TaskOperation> {
     let operations = driver.effects.iter().filter_map(|effect| match effect {
-        Effect::Session(_, Command::Task(approved)) => Some(&approved.plan().operation),
+        Effect::Session(_, Command::Job(_, approved, _)) => Some(&approved.plan().operation),
         _ => None,
     });
     operations.collect()

@@ -38,6 +38,10 @@ pub const ALL: &[(&str, Scenario)] = &[
         "volumes: data survives a backup, a move and a restore",
         volumes::data_survives_backup_move_and_restore,
     ),
+    (
+        "volumes: a kill and a crash after the start are reported",
+        volumes::outcome_reflects_what_the_service_does,
+    ),
     ("volumes: an image is copied between engines", volumes::image_reaches_other_engines),
     ("service: scales all marked services", writes::scales_marked_services),
     ("service: removes a service and then its unused secret", writes::removes_service_and_secret),

@@ -147,6 +147,44 @@ pub fn data_survives_backup_move_and_restore(lab: &Lab) {
     session.finish("kept", &[1, 3]);
 }
 
+pub fn outcome_reflects_what_the_service_does(lab: &Lab) {
+    let session = Session::new(lab);
+    let original = session.service("judged", 1, "true");
+    let file = session.ssh.path("judged.tar").display().to_string();
+    let reports_kill = || {
+        let line = format!("volume backup judged --stop -o {file}");
+        let (code, text) = session.ssh.skep(&session.args(&line));
+        assert_eq!(code, 0, "{text}");
+        text.contains("was killed")
+    };
+    // As PID 1, `sleep` ignores SIGTERM. Under an init process, it exits.
+    assert!(reports_kill());
+    session.expect(0, "service update judged --init");
+    assert!(!reports_kill());
+
+    session.expect(0, "service rollback judged");
+    let init = "{{json .Spec.TaskTemplate.ContainerSpec.Init}}";
+    assert_ne!(lab.docker(1, &["service", "inspect", "judged", "--format", init]), "true");
+
+    let script = "sh -c 'sleep 2; test -e /v/hard && sleep 100000'";
+    lab.docker(
+        1,
+        &["service", "update", "-d", "--update-monitor", "8s", "--args", script, "judged"],
+    );
+    wait(LONG_TIMEOUT, "the update has finished", || {
+        let state = ["service", "inspect", "judged", "--format", "{{json .UpdateStatus}}"];
+        lab.docker(1, &state).contains(r#""completed""#)
+    });
+    let damaged = format!("{file}.damaged");
+    let mut archive = tar::Builder::new(fs::File::create(&damaged).unwrap());
+    archive.append_path_with_name("/etc/hostname", "other").unwrap();
+    archive.finish().unwrap();
+    session.expect(1, &format!("volume restore judged --replace {damaged}"));
+    session.expect(0, &format!("volume restore judged --replace {file}"));
+    session.assert_runs_with("judged", 1, &original);
+    session.finish("judged", &[1]);
+}
+
 pub fn image_reaches_other_engines(lab: &Lab) {
     let session = Session::new(lab);
     let container = lab.docker(1, &["create", "lab/app:1.0", "true"]);

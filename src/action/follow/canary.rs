@@ -166,5 +166,6 @@ pub(super) fn step_of_running_canary(service: &Service) -> Option<Step> {
         command: String::new(),
         evictions: Vec::new(),
         is_migration: false,
+        needed_by: Vec::new(),
     })
 }

@@ -121,6 +121,8 @@ pub struct Step {
     pub evictions: Vec<EvictionImpact>,
     /// True for a service that must run to completion before its dependents are written.
     pub is_migration: bool,
+    /// The names of the migrations that depend on this service.
+    pub needed_by: Vec<String>,
 }
 
 impl Step {
@@ -145,6 +147,7 @@ impl Step {
             command: String::new(),
             evictions: Vec::new(),
             is_migration: false,
+            needed_by: Vec::new(),
         }
     }
 }
@@ -387,6 +390,7 @@ impl Plan {
                 after,
                 evictions: prediction.leaving,
                 is_migration: false,
+                needed_by: Vec::new(),
             });
             if let Some((change, simulated)) = &mut simulated {
                 change.simulate(std::slice::from_ref(document), simulated);

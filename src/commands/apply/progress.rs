@@ -223,6 +223,7 @@ mod tests {
             command: String::new(),
             evictions: Vec::new(),
             is_migration: false,
+            needed_by: Vec::new(),
         };
         let mut service = ActionTracker::new(&step, Timestamp::from_nanos(0));
         service.phase = Phase::Failed("update paused".into());

@@ -28,9 +28,9 @@ use crate::{
     },
     connect::{ClusterSelection, CredentialStore},
     grant::ClusterNo,
-    job::{TaskJob, TaskOutcome, TaskServices, inspect_archive},
+    job::{Job, JobOutcome, JobServices, inspect_archive},
     state::History,
-    terminal::{ExitSignals, relay_task},
+    terminal::{ExitSignals, relay_job},
 };
 
 /// How long to wait on exit for processes in containers to be terminated.
@@ -108,28 +108,28 @@ pub async fn run(
     let (open_shells, shell_warnings) = OpenShells::new();
     let shells =
         shell_starter(&cluster, engine.clone(), &probe, shell_grant, &history, open_shells.clone());
-    let job = TaskJob::new(TaskServices { manager: engine, grant, shells, credentials }, approved);
+    let job = Job::new(JobServices { manager: engine, grant, shells, credentials }, approved);
     let (mut signals, mut signal_code) = (ExitSignals::new()?, None);
     let interrupted = async || signal_code = Some(signals.next().await);
-    let (outcome, write_error) = relay_task(job, interrupted).await;
+    let (outcome, write_error) = relay_job(job, interrupted).await;
     terminate_shells(open_shells, shell_warnings, TERMINATE_TIMEOUT).await;
     input.check_again();
     let write_error = write_error.filter(|error| error.kind() != std::io::ErrorKind::BrokenPipe);
     match (outcome, write_error) {
-        (TaskOutcome::Done(message), _) => {
+        (JobOutcome::Done(message), _) => {
             print_notices(&[message]);
             Ok(0)
         }
-        (TaskOutcome::NotStarted(reason), _) => Err(anyhow!(reason)).exit_code(codes.not_started),
-        (TaskOutcome::Unknown(reason), _) => Err(anyhow!(reason)).exit_code(codes.unknown),
-        (TaskOutcome::Failed(reason), _) => Err(anyhow!(reason)),
-        (TaskOutcome::Exited(code), Some(error)) => {
+        (JobOutcome::NotStarted(reason), _) => Err(anyhow!(reason)).exit_code(codes.not_started),
+        (JobOutcome::Unknown(reason), _) => Err(anyhow!(reason)).exit_code(codes.unknown),
+        (JobOutcome::Undone(reason) | JobOutcome::Partial(reason), _) => Err(anyhow!(reason)),
+        (JobOutcome::Exited(code), Some(error)) => {
             print_notices(&[format!("exit code {code}, but the output was lost: {error}")]);
             Ok(code.max(FAILED))
         }
-        (TaskOutcome::Exited(code), None) => Ok(code),
-        (TaskOutcome::Canceled, Some(error)) => Err(error).context("can't write the output"),
-        (TaskOutcome::Canceled, None) => Ok(signal_code.unwrap_or(EXIT_BROKEN_PIPE)),
+        (JobOutcome::Exited(code), None) => Ok(code),
+        (JobOutcome::Canceled, Some(error)) => Err(error).context("can't write the output"),
+        (JobOutcome::Canceled, None) => Ok(signal_code.unwrap_or(EXIT_BROKEN_PIPE)),
     }
 }
 

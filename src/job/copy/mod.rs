@@ -22,11 +22,13 @@ use self::{
     pack::Manifest,
     unpack::{ChunkReader, Staging},
 };
-use super::job::{JobContext, TaskOutcome};
+use super::context::JobContext;
 use crate::{
     action::plan::task::{CopyDirection, FileCopy, RemotePath},
     cluster::AuditResult,
     engine::{ArchiveStream, Engine, EngineError},
+    job::CopyProgress,
+    job::JobOutcome,
     text::{format_bytes, pluralize},
 };
 
@@ -43,7 +45,7 @@ struct Copied {
     skipped: usize,
 }
 
-pub(super) async fn run(context: &JobContext, copy: &FileCopy) -> TaskOutcome {
+pub(super) async fn run(context: &JobContext, copy: &FileCopy) -> JobOutcome {
     let engine = match context.node_engine(&copy.container).await {
         Ok(engine) => engine.for_shell(&context.services.shells.grant),
         Err(outcome) => return outcome,
@@ -62,20 +64,24 @@ pub(super) async fn run(context: &JobContext, copy: &FileCopy) -> TaskOutcome {
                 context.warn(format!("skipped {files}, such as devices and sockets")).await;
             }
             let name = &copy.container.name;
-            TaskOutcome::Done(format!("copied {} {preposition} {name}", format_bytes(bytes)))
+            JobOutcome::Done(format!("copied {} {preposition} {name}", format_bytes(bytes)))
         }
         Err(error) => {
             let is_partial = error.downcast_ref::<PartialUpload>().is_some();
-            let result = if is_partial { AuditResult::Unknown } else { AuditResult::Rejected };
             let reason = format!("{error:#}");
-            context.audit(&record, result, &reason).await;
+            let outcome = if is_partial {
+                JobOutcome::Unknown(reason)
+            } else {
+                JobOutcome::NotStarted(reason)
+            };
+            context.finish(&record, &outcome).await;
             if error.downcast_ref::<Interrupted>().is_none() {
-                return TaskOutcome::Failed(reason);
+                return outcome;
             }
             if is_partial {
                 context.warn(PartialUpload.to_string()).await;
             }
-            TaskOutcome::Canceled
+            JobOutcome::Canceled
         }
     }
 }
@@ -228,13 +234,18 @@ pub(super) async fn monitor<T>(
     total: Option<u64>,
 ) -> Result<T> {
     let stall = async {
-        let (mut last, mut advanced_at) = (0, Instant::now());
+        let started_at = Instant::now();
+        let (mut last, mut advanced_at) = (0, started_at);
         while advanced_at.elapsed() < STALL_TIMEOUT {
             tokio::time::sleep(PROGRESS_INTERVAL).await;
             let done = counter.load(Ordering::Relaxed);
             if std::mem::replace(&mut last, done) != done {
                 advanced_at = Instant::now();
-                context.report_progress(done, total);
+                context.report_progress(CopyProgress {
+                    done,
+                    total,
+                    elapsed: started_at.elapsed(),
+                });
             }
         }
     };

@@ -54,6 +54,9 @@ impl Run<'_> {
         let written = self.write_archive(backup, file).await;
         // The services don't wait for the verification, and their failure doesn't cost the backup.
         let started = self.start_all(holds).await;
+        if started.is_ok() {
+            self.context.mark_undone();
+        }
         self.leave(site).await;
         let manifest = match written {
             Ok(manifest) => Arc::new(manifest),

@@ -13,34 +13,24 @@ use crate::{
         plan::{Document, Target, transfer::Hold},
     },
     cluster::{
-        NodeId, Staleness, Task, TaskState, same_spec,
+        NodeId, Staleness, Task, same_spec,
         spec::{TRANSFER_LABEL, TRANSFER_OWNER_LABEL, is_stopped_spec, items},
     },
     engine::EngineError,
+    engine::TaskExitStream,
+    job::stability::Start,
+    text::format_duration_exact,
     text::shell_quote,
 };
 
 /// How long a task may take to stop after its grace period.
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long a new task may take to start, including an image pull and its health check.
-const START_TIMEOUT: Duration = Duration::from_secs(10 * 60);
-/// How long the scheduler may report that it can't place a task.
-const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long to wait for the node's events after a task has stopped.
+const EVENT_TIMEOUT: Duration = Duration::from_millis(300);
 /// How long the manager may be unavailable, which is enough for an election.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of times that a write is planned again because only the version has changed.
 const MAX_CONFLICTS: usize = 5;
-
-/// The reason why a task is not running.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum StartError {
-    #[error("its task could not be started: {0}")]
-    NeverStarted(String),
-    #[error("its task has ended: {0}")]
-    Ended(String),
-    #[error("its task is not running yet: {0}")]
-    Slow(String),
-}
 
 impl Run<'_> {
     async fn read_service(self, hold: &Hold) -> Result<Document> {
@@ -164,13 +154,14 @@ impl Run<'_> {
         holds: &[Hold],
         volumes: &[&Helper],
     ) -> Result<Vec<Document>> {
-        let mut documents = Vec::new();
+        let (mut documents, exits) = (Vec::new(), watch_exits(volumes).await);
         for hold in holds {
             documents.push(self.stop(hold, None).await?);
         }
         for hold in holds {
             self.wait_until_stopped(hold, volumes).await?;
         }
+        self.report_kills(exits, holds).await;
         Ok(documents)
     }
 
@@ -193,31 +184,35 @@ impl Run<'_> {
         Ok(hold.restarts.then_some(before))
     }
 
-    /// Waits for a task that is not in `before` to run on the service's node.
+    /// Waits until the tasks that are not in `before` are up on the service's node.
     pub(super) async fn wait_until_running(self, hold: &Hold, before: &[Task]) -> Result<()> {
         self.status(format!("starting {}", hold.name)).await;
-        let (started_at, mut status) = (Instant::now(), "no task was created".to_owned());
-        let is_new = |task: &&Task| {
-            before.iter().all(|old| old.id != task.id)
-                && task.node.as_ref().is_none_or(|node| *node == hold.node)
-        };
-        while started_at.elapsed() < START_TIMEOUT {
-            self.pause().await?;
-            let Ok(tasks) = self.context.tasks_of(&hold.id).await else { continue };
-            let Some(task) = tasks.iter().filter(is_new).min_by_key(|task| task.created) else {
-                continue;
-            };
-            status = if task.err.is_empty() { &task.message } else { &task.err }.to_string();
-            let is_unplaced = task.node.is_none() && started_at.elapsed() > PLACEMENT_TIMEOUT;
-            if task.state == TaskState::Running {
-                return Ok(());
-            } else if task.state == TaskState::Rejected || is_unplaced {
-                return Err(StartError::NeverStarted(status).into());
-            } else if task.state.is_terminal() {
-                return Err(StartError::Ended(status).into());
+        let (delay, monitor) = (Duration::ZERO, hold.monitor);
+        let start = Start { service: &hold.id, before, replaces: None, delay, monitor };
+        let is_here = |task: &Task| task.node.as_ref().is_none_or(|node| *node == hold.node);
+        Ok(self.interruptible(self.context.until_stable(start, is_here)).await??)
+    }
+
+    /// Warns about each of `holds` whose stop ended in SIGKILL. Swarm deletes a stopped task at once,
+    /// so only the node's events tell.
+    pub(super) async fn report_kills(self, exits: Option<TaskExitStream>, holds: &[Hold]) {
+        let Some(mut exits) = exits else { return };
+        let mut killed = Vec::new();
+        let read = async {
+            while let Ok(Some(services)) = exits.next_killed().await {
+                killed.extend(services);
             }
+        };
+        let _ = tokio::time::timeout(EVENT_TIMEOUT, read).await;
+        for hold in holds.iter().filter(|hold| killed.contains(&hold.id)) {
+            let message = format!(
+                "{} was killed, because it did not exit within its stop grace period of {}. Its \
+                 files are copied as after a crash.",
+                hold.name,
+                format_duration_exact(hold.stop_grace)
+            );
+            self.context.warn(message).await;
         }
-        Err(StartError::Slow(status).into())
     }
 
     /// Starts every service that this transfer has stopped, even after an interruption.
@@ -240,6 +235,11 @@ impl Run<'_> {
         ensure!(failures.is_empty(), "{}", failures.join(". "));
         Ok(())
     }
+}
+
+/// Subscribes to the task exits on the node of `volumes`, if the engine allows that.
+pub(super) async fn watch_exits(volumes: &[&Helper]) -> Option<TaskExitStream> {
+    volumes.first()?.engine.task_exits().await.ok()
 }
 
 /// The previous spec reveals a start that was followed by another stop.

@@ -22,8 +22,8 @@ use futures_util::FutureExt;
 
 pub use self::restore::inspect_archive;
 use super::{
+    context::{JobContext, JobEvent},
     copy::Interrupted,
-    job::{JobContext, TaskEvent, TaskOutcome, result_of},
 };
 use crate::{
     action::{
@@ -32,6 +32,7 @@ use crate::{
     },
     cluster::AuditResult,
     engine::{Engine, EngineError},
+    job::JobOutcome,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -50,10 +51,10 @@ struct Run<'a> {
     owner: &'a str,
 }
 
-pub(super) async fn run(context: &JobContext, plan: &TransferPlan) -> TaskOutcome {
+pub(super) async fn run(context: &JobContext, plan: &TransferPlan) -> JobOutcome {
     let transfer = match &plan.transfer {
         Ok(transfer) => transfer,
-        Err(refusal) => return TaskOutcome::NotStarted(refusal.to_string()),
+        Err(refusal) => return JobOutcome::NotStarted(refusal.to_string()),
     };
     let ((shielded, _never_canceled), owner) = (context.shielded(), owner::current());
     let run = Run { context, shielded: &shielded, id: &plan.id, owner: &owner };
@@ -66,21 +67,15 @@ pub(super) async fn run(context: &JobContext, plan: &TransferPlan) -> TaskOutcom
         Transfer::UndoMove(plan) => run.undo_move(plan).boxed().await,
         Transfer::CopyImage(copy) => run.copy_image(copy).boxed().await,
     };
-    match result {
-        Ok(message) => {
-            context.audit(&record, AuditResult::Applied, &message).await;
-            TaskOutcome::Done(message)
-        }
-        Err(error) => {
-            let reason = format!("{error:#}");
-            context.audit(&record, AuditResult::Rejected, &reason).await;
-            if error.downcast_ref::<Interrupted>().is_none() {
-                return TaskOutcome::Failed(reason);
-            }
-            context.warn(reason).await;
-            TaskOutcome::Canceled
-        }
+    let is_interrupted = result.as_ref().is_err_and(|error| error.is::<Interrupted>());
+    let outcome =
+        result.map_or_else(|error| context.failure(format!("{error:#}")), JobOutcome::Done);
+    context.finish(&record, &outcome).await;
+    if !is_interrupted {
+        return outcome;
     }
+    context.warn(outcome.to_string()).await;
+    JobOutcome::Canceled
 }
 
 fn audit_record(context: &JobContext, transfer: &Transfer) -> AuditRecord {
@@ -107,7 +102,7 @@ impl Run<'_> {
     }
 
     async fn status(self, message: String) {
-        self.context.send(TaskEvent::Status(message)).await;
+        self.context.send(JobEvent::Status(message)).await;
     }
 
     /// Reports the failure of a step that the outcome does not depend on.
@@ -151,19 +146,14 @@ impl Run<'_> {
         bail!("{} can't be reached: {reason}", site.name)
     }
 
-    /// Sends one write, and records it in the audit log before and after.
+    /// Sends one write, whose audit record names this transfer.
     async fn audited<T>(
         self,
         record: AuditRecord,
         write: impl Future<Output = Result<T, EngineError>>,
     ) -> Result<T> {
         let record = record.with("transfer", self.id);
-        self.context.audit(&record, AuditResult::Sent, "").await;
-        let result = write.await;
-        match &result {
-            Ok(_) => self.context.audit(&record, AuditResult::Applied, "").await,
-            Err(error) => self.context.audit(&record, result_of(error), &error.to_string()).await,
-        }
+        let result = self.context.write(&record, write).await;
         result.with_context(|| format!("can't {}", record.action))
     }
 }

@@ -7,13 +7,14 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow};
 
-use super::{Run, archive::Manifest, hold::StartError, volume::Helper};
+use super::{Run, archive::Manifest, hold::watch_exits, volume::Helper};
 use crate::{
     action::plan::{
         Document,
         transfer::{Existing, Hold, Move, MovedVolume},
     },
     cluster::{Staleness, spec::TRANSFER_TARGET_LABEL},
+    job::stability::StartError,
     text::name_list,
 };
 
@@ -71,9 +72,12 @@ impl Run<'_> {
         for volume in volume_names(plan) {
             originals.push(self.open(volume, source).await?);
         }
+        let helpers = Vec::from_iter(&originals);
+        let exits = watch_exits(&helpers).await;
         let held = self.stop(hold, Some(&target.id)).await?;
         self.unmark_source(plan).await?;
-        self.wait_until_stopped(hold, &Vec::from_iter(&originals)).await?;
+        self.wait_until_stopped(hold, &helpers).await?;
+        self.report_kills(exits, std::slice::from_ref(hold)).await;
         let mut users = Vec::new();
         for original in &originals {
             let before = original.users().await?;
@@ -150,7 +154,10 @@ impl Run<'_> {
     async fn abandon(self, plan: &Move, error: anyhow::Error) -> anyhow::Error {
         let name = &plan.hold.name;
         match self.return_to_source(plan).await {
-            Ok(()) => error.context(format!("{name} was not moved")),
+            Ok(()) => {
+                self.context.mark_undone();
+                error.context(format!("{name} was not moved"))
+            }
             Err(second) => anyhow!(
                 "{error:#}. The return to {} has failed too: {second:#}. Check the service, and run \
                  'skep service move {name} --undo' if it is stopped",

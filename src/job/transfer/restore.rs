@@ -18,7 +18,7 @@ use super::{
     stream::{CHUNK_LEN, HELPER_ROOT, Pipes},
 };
 use crate::{
-    action::plan::transfer::{Destination, Existing, Restore, TransferRefusal},
+    action::plan::transfer::{Destination, Existing, Restore, TransferRefusal, TransferWarning},
     cluster::{StaleCopy, Staleness},
 };
 
@@ -79,8 +79,11 @@ impl Run<'_> {
         let (file, manifest) = self.check_archive(restore).await.context("nothing was changed")?;
         self.remove_helpers(site, &[volume]).await?;
         let mut result = self.fill(restore, file, &manifest).await;
+        let mut is_put_back = false;
         if result.is_err() {
-            let context = match self.cleanup().put_back(&restore.destination).await {
+            let put_back = self.cleanup().put_back(&restore.destination).await;
+            is_put_back = put_back.is_ok();
+            let context = match put_back {
                 Ok(()) => "nothing was restored".to_owned(),
                 Err(error) => format!("the restore is unfinished ({error:#})"),
             };
@@ -89,11 +92,17 @@ impl Run<'_> {
         let result = match (result, self.start_all(&restore.holds).await) {
             (Ok(()), started) => started.context("the volume is restored"),
             (Err(error), started) => {
+                if is_put_back && started.is_ok() {
+                    self.context.mark_undone();
+                }
                 self.warn_on_error(started).await;
                 Err(error)
             }
         };
         self.leave(site).await;
+        for service in restore.given_up.iter().filter(|_| result.is_ok()) {
+            self.context.warn(TransferWarning::StaysDown(service.clone()).to_string()).await;
+        }
         result.map(|()| format!("restored {volume} on {} ({})", site.name, describe(&manifest)))
     }
 

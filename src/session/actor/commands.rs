@@ -7,7 +7,8 @@ use crate::{
     cluster::NodeId,
     engine::Engine,
     forward::{ForwardError, ForwardEvent},
-    job::TaskOutcome,
+    job::JobEvent,
+    job::JobOutcome,
     session::{
         container_exits::fetch_container_exits,
         containers,
@@ -128,7 +129,9 @@ impl Actor {
             Command::Forward(token, approved) => self.start_forward(token, &approved, starter),
             Command::StopForward(token) => self.stop_forward(token),
             Command::ExposedPorts(token, node, id) => self.read_exposed_ports(token, node, id),
-            Command::Task(approved) => self.handle_task_plan(*approved, engine, starter),
+            Command::Job(token, approved, canceled) => {
+                self.start_job(token, *approved, canceled, engine, starter)
+            }
             Command::Shell(token, approved, means) => {
                 let starter = starter.filter(|_| self.config.shell.is_some()).cloned();
                 let out = self.out.clone();
@@ -268,9 +271,9 @@ impl Actor {
                     }
                     Command::StopForward(token) => self.stop_forward(token),
                     Command::ExposedPorts(token, node, id) => self.read_exposed_ports(token, node, id),
-                    Command::Task(_) => {
-                        let outcome = TaskOutcome::NotStarted(format!("nothing was started: {reason}"));
-                        self.out.send(Event::TaskFinished(outcome)).await?;
+                    Command::Job(token, ..) => {
+                        let outcome = JobOutcome::NotStarted(format!("nothing was started: {reason}"));
+                        self.out.send(Event::Job(token, JobEvent::Finished(outcome))).await?;
                     }
                     Command::Shell(token, ..) => {
                         let error = ShellError::Unreachable(reason.to_owned());

@@ -5,13 +5,13 @@ mod commands;
 mod connection;
 mod forward;
 mod history;
+mod jobs;
 mod logs;
 mod managers;
 mod network;
 mod registry;
 mod storage;
 mod swarm;
-mod tasks;
 
 use std::{
     collections::HashMap,

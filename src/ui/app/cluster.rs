@@ -61,6 +61,7 @@ pub(in crate::ui) struct OtherClusters {
     pub available_clusters: Vec<AvailableCluster>,
     /// True if another cluster has an action in progress.
     pub busy: bool,
+    pub has_running_job: bool,
     /// A stack in another cluster whose deploy failed and can be rolled back.
     pub failed_stack: Option<String>,
 }
@@ -248,6 +249,7 @@ impl Cluster {
     pub(in crate::ui) fn has_finished_actions(&self) -> bool {
         let operations = &self.operations;
         operations.follows.iter().any(ActionTracker::is_finished)
+            || operations.jobs.iter().any(|job| job.is_finished())
             || operations.maintenance.as_ref().is_some_and(|tracker| tracker.is_finished())
             || operations.stacks.iter().any(|deploy| deploy.follow.is_finished())
     }

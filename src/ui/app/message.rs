@@ -10,7 +10,7 @@ use crate::{
     access::{ShellHandle, ShellOutcome, ShellWarning},
     action::plan::{ApprovedPlugin, ApprovedShell},
     grant::ClusterNo,
-    job::TaskJob,
+    job::Job,
     session::{Command, PluginReport, SessionEvent, Token},
     ui::terminal::{
         external_editor::{EditRequest, EditResult},
@@ -79,7 +79,7 @@ pub enum Effect {
     /// Hands the terminal over to the user's editor until the editor exits.
     Edit(ClusterNo, EditRequest),
     /// Hands the terminal over to a command or a copy until it ends.
-    RunTask(ClusterNo, Box<TaskJob>),
+    RunTask(ClusterNo, Box<Job>),
     /// Copies text to the terminal's clipboard.
     Copy(String),
     /// Rings the terminal bell.

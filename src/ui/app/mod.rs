@@ -230,7 +230,9 @@ impl App {
             let failed = others.find_map(|cluster| cluster.operations.failed_stack());
             (busy, failed.map(str::to_owned))
         };
+        let has_running_job = self.open_clusters().any(|other| other.operations.has_running_job());
         let others = &mut self.clusters[self.current].others;
+        others.has_running_job = has_running_job;
         (others.busy, others.failed_stack) = (busy, failed_stack);
     }
 

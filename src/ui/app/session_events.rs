@@ -113,11 +113,10 @@ impl Workspace<'_> {
             Event::Shell(token, started) => self.operator().handle_shell_start(token, *started),
             Event::Forward(token, event) => self.cluster.handle_forward_event(token, event),
             Event::ExposedPorts(token, ports) => self.operator().handle_exposed_ports(token, ports),
-            Event::TaskReady(job) => {
+            Event::JobReady(job) => {
                 self.cluster.effects.push(Effect::RunTask(self.cluster.no, job))
             }
-            Event::TaskWarning(message) => self.cluster.show_warning(message),
-            Event::TaskFinished(outcome) => self.cluster.handle_task_outcome(&outcome),
+            Event::Job(token, event) => self.cluster.handle_job_event(token, event),
             Event::OrphanedShells(messages) | Event::InterruptedWrites(messages) => {
                 for message in messages {
                     self.cluster.show_warning(message);

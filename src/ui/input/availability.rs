@@ -89,6 +89,7 @@ impl ScreenState<'_> {
             ActionKind::MeasureVolumes => screens.view == View::Volumes,
             ActionKind::Recover => {
                 !cluster.operations.unfinished.is_empty()
+                    || cluster.operations.has_running_job()
                     || cluster.model.live().services().any(|s| s.transfer_target().is_some())
             }
             ActionKind::BackUpVolume | ActionKind::RestoreVolume => {

@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use clap::{ArgAction, CommandFactory, FromArgMatches, Parser, builder::BoolishValueParser};
+
 use crate::{
     action::plan::Rotation,
     session::{DeployOptions, DeployedFiles, StackRequest},
@@ -82,22 +84,49 @@ pub fn common_prefix<'n>(names: &[&'n str]) -> &'n str {
     &first[..end]
 }
 
-/// The parsed input of the deploy prompt.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// The parsed input of the deploy prompt. Like Docker, it accepts `--flag=false`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Parser)]
+#[command(no_binary_name = true, disable_help_flag = true, args_override_self = true)]
+#[command(mut_args = |arg| match arg.get_action() {
+    ArgAction::SetTrue => arg.action(ArgAction::Set).num_args(0..=1).require_equals(true)
+        .required(false).default_value("false").default_missing_value("true")
+        .value_parser(BoolishValueParser::new()),
+    _ => arg,
+})]
 pub struct DeployArgs {
     /// Compose file paths, as typed.
+    #[arg(short = 'c', long = "compose-file")]
     pub files: Vec<String>,
+    /// Further files, and the stack name.
+    words: Vec<String>,
     /// The stack name, if one was typed.
+    #[arg(skip)]
     pub name: Option<String>,
-    /// Plan the deploy as a canary rollout.
+    #[arg(long)]
     pub canary: bool,
+    #[arg(long = "env-file")]
     env_files: Vec<String>,
+    #[arg(long)]
     prune: bool,
+    #[arg(long)]
     compose_spec: bool,
+    #[arg(long = "profile")]
     profiles: Vec<String>,
-    rotation: Rotation,
+    #[arg(long)]
+    rotate: bool,
+    #[arg(long)]
+    rotate_secret: Vec<String>,
+    #[arg(long = "with-registry-auth")]
     registry_auth: bool,
+    #[arg(long)]
     resolve_image: Option<String>,
+    /// Ignored, like `quiet`, so that a Docker command line can be pasted.
+    #[arg(short, long)]
+    detach: bool,
+    #[arg(short, long)]
+    quiet: bool,
+    #[arg(long, alias = "go-back")]
+    rollback_on_failure: bool,
 }
 
 impl DeployArgs {
@@ -107,58 +136,36 @@ impl DeployArgs {
     /// # Errors
     /// Returns a user-facing message if the line is invalid.
     pub fn parse(line: &str, has_stack_name: bool) -> Result<Self, String> {
-        let mut args = shlex::split(line).ok_or("Unterminated quote")?.into_iter();
-        let mut parsed = Self::default();
-        while let Some(word) = args.next() {
-            let (option, value) = match word.split_once('=') {
-                Some((option, value)) if word.starts_with("--") => (option, Some(value.to_owned())),
-                _ => (word.as_str(), None),
-            };
-            let flag = match value.as_deref().map(str::to_lowercase).as_deref() {
-                None | Some("true" | "t" | "1") => Ok(true),
-                Some("false" | "f" | "0") => Ok(false),
-                Some(_) => Err(format!("{option} must be true or false")),
-            };
-            let mut value = || {
-                value
-                    .clone()
-                    .or_else(|| args.next())
-                    .ok_or_else(|| format!("{option} requires a value"))
-            };
-            match option {
-                "-c" | "--compose-file" => parsed.files.push(value()?),
-                "--env-file" => parsed.env_files.push(value()?),
-                "--resolve-image" => parsed.resolve_image = Some(value()?),
-                "--prune" => parsed.prune = flag?,
-                "--compose-spec" => parsed.compose_spec = flag?,
-                "--profile" => parsed.profiles.push(value()?),
-                "--rotate" => parsed.rotation.configs = flag?,
-                "--rotate-secret" => parsed.rotation.secrets.push(value()?),
-                "--with-registry-auth" => parsed.registry_auth = flag?,
-                "--canary" => parsed.canary = flag?,
-                // Accepted so that a Docker command line can be pasted. The TUI always follows the
-                // deploy in the background.
-                "-d" | "--detach" | "-q" | "--quiet" => _ = flag?,
-                "--rollback-on-failure" | "--go-back" => {
-                    return Err(format!(
-                        "{option} is only for the command line. Here, skep offers a rollback if the deploy fails."
-                    ));
-                }
-                _ if option.len() > 1 && option.starts_with('-') => {
-                    return Err(format!("Unknown option {option}. Options: {}", OPTIONS.join(" ")));
-                }
-                _ if has_stack_name || word.contains(['.', '/']) => parsed.files.push(word),
-                _ => match parsed.name.replace(word.clone()) {
-                    None => {}
-                    Some(previous) => {
-                        return Err(format!(
-                            "Two stack names given: {previous} and {word}. For a file, use ./{word}"
-                        ));
-                    }
-                },
+        let words = shlex::split(line).ok_or("Unterminated quote")?;
+        let (mut parsed, matches) = Self::command()
+            .try_get_matches_from(words)
+            .and_then(|matches| Ok((Self::from_arg_matches(&matches)?, matches)))
+            .map_err(|error| {
+                let text = error.to_string();
+                text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()
+            })?;
+        // Later files override earlier ones, so keep the order in which they were typed.
+        let indexed = |id, words: &[String]| -> Vec<(usize, String)> {
+            matches.indices_of(id).into_iter().flatten().zip(words.iter().cloned()).collect()
+        };
+        let mut files = indexed("files", &parsed.files);
+        for (index, word) in indexed("words", &parsed.words) {
+            if has_stack_name || word.contains(['.', '/']) {
+                files.push((index, word));
+            } else if let Some(previous) = parsed.name.replace(word.clone()) {
+                return Err(format!(
+                    "Two stack names given: {previous} and {word}. For a file, use ./{word}"
+                ));
             }
         }
-        if !parsed.profiles.is_empty() && !parsed.compose_spec {
+        files.sort();
+        parsed.files = files.into_iter().map(|(_, file)| file).collect();
+        if parsed.rollback_on_failure {
+            return Err(
+                "Omit --rollback-on-failure. Here, skep offers a rollback if the deploy fails."
+                    .into(),
+            );
+        } else if !parsed.profiles.is_empty() && !parsed.compose_spec {
             return Err("--profile requires --compose-spec".into());
         }
         Ok(parsed)
@@ -206,7 +213,8 @@ impl DeployArgs {
             dir: Some(folders.working_dir.to_owned()),
             ..DeployOptions::default()
         };
-        Ok(StackRequest::Deploy(Box::new(deploy), self.rotation.clone()))
+        let rotation = Rotation { configs: self.rotate, secrets: self.rotate_secret.clone() };
+        Ok(StackRequest::Deploy(Box::new(deploy), rotation))
     }
 }
 
@@ -250,12 +258,13 @@ mod tests {
             ),
             ("'my files/a.yml' ~/b.yml", None, "my files: my files/a.yml /home/ann/b.yml"),
             ("../x/../web/a.yml", None, "web: ../x/../web/a.yml"),
+            ("a.yml -c b.yml c.yml", Some("web"), "web: a.yml b.yml c.yml"),
             ("compose", Some("web"), "web: compose"),
             ("-", Some("web"), "web: ./-"),
             ("web", None, "Enter a Compose file, such as compose.yml"),
             ("a.yml web api", None, "Two stack names given: web and api. For a file, use ./api"),
-            ("a.yml --prun", None, "Unknown option --prun."),
-            ("a.yml -c", None, "-c requires a value"),
+            ("a.yml --prun", None, "unexpected argument '--prun'"),
+            ("a.yml -c", None, "a value is required for '--compose-file"),
             ("a.yml 'web", None, "Unterminated quote"),
         ] {
             let actual = summarize(line, stack);

@@ -41,8 +41,12 @@ impl Operator<'_> {
         self.open_maintenance_plan(plan);
     }
 
-    /// Offers to undo the operation in progress, or to finish or undo an unfinished one.
+    /// Offers to undo the operation in progress, or to finish or undo an unfinished one. A running job
+    /// is canceled at once, and undoes its own writes.
     pub(in crate::ui) fn recover_maintenance(&mut self) {
+        if self.cluster.cancel_job() {
+            return;
+        }
         let operations = &self.cluster.operations;
         let running = operations.running_maintenance().map(MaintenanceTracker::operation);
         match running.or(operations.unfinished.first()).cloned() {

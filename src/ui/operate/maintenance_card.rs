@@ -1,48 +1,17 @@
 //! The lines that graceful drains and rebalances add to the Actions panel.
 
-use ratatui::text::{Line, Span};
+use ratatui::text::Line;
 
+use super::card::Card;
 use crate::{
     action::follow::{MaintenanceStatus, MaintenanceTracker},
     config::Slot,
     ui::{
         app::cluster::Cluster,
         input::actions::{ActionKind, KeyContext},
-        popup::wrap,
         widget::text,
     },
 };
-
-/// One operation's entry in the panel.
-struct Card {
-    glyph: &'static str,
-    slot: Slot,
-    title: String,
-    status: String,
-    details: Vec<String>,
-}
-
-impl Card {
-    fn lines(self, cluster: &Cluster, width: usize, max_lines: usize) -> Vec<Line<'static>> {
-        let style = cluster.style(self.slot);
-        let title_width = width.saturating_sub(text::width(&self.status) + 3);
-        let title = text::truncate(&text::clean(&self.title), title_width).into_owned();
-        let padding = " ".repeat(title_width.saturating_sub(text::width(&title)) + 1);
-        let mut lines = vec![Line::from(vec![
-            Span::styled(format!("{} ", self.glyph), style),
-            Span::styled(title, cluster.style(Slot::Text)),
-            Span::raw(padding),
-            Span::styled(self.status, style),
-        ])];
-        for detail in self.details {
-            let wrapped = wrap(&text::clean(&detail), width.saturating_sub(2)).into_iter();
-            lines.extend(
-                wrapped.take(max_lines).map(|line| Line::styled(format!("  {line}"), style)),
-            );
-        }
-        lines
-    }
-}
 
 fn tracker_card(tracker: &MaintenanceTracker, cluster: &Cluster) -> Card {
     let age = text::format_age(tracker.started_at.age(cluster.manager_now()));
@@ -72,6 +41,7 @@ fn tracker_card(tracker: &MaintenanceTracker, cluster: &Cluster) -> Card {
         let states: Vec<String> = states.iter().map(ToString::to_string).collect();
         details.extend((!states.is_empty()).then(|| states.join("; ")));
     }
+    let details = details.into_iter().map(|detail| (detail, slot)).collect();
     Card { glyph, slot, title: tracker.title().to_owned(), status, details }
 }
 
@@ -96,7 +66,7 @@ pub(super) fn lines(
             slot: Slot::Warn,
             title: operation.title(cluster.model.live()),
             status: "unfinished".to_owned(),
-            details: vec![format!("Interrupted, or running in another skep.{hint}")],
+            details: vec![(format!("Interrupted, or running in another skep.{hint}"), Slot::Warn)],
         });
     }
     cards.into_iter().flat_map(|card| card.lines(cluster, width, max_lines)).collect()

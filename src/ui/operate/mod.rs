@@ -20,12 +20,14 @@
 //! In addition, [`crate::action::plan`] builds plans from documents, [`outcome`] handles the
 //! results of the requests, and [`progress`] displays them.
 
+mod card;
 pub(in crate::ui) mod cleanup;
 pub(in crate::ui) mod connected_manager;
 pub(in crate::ui) mod content;
 mod deferred;
 mod form;
 pub(in crate::ui) mod forward;
+pub(in crate::ui) mod job;
 mod maintenance;
 mod maintenance_card;
 pub(in crate::ui) mod network_check;

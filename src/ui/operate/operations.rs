@@ -16,7 +16,7 @@ use crate::{
     session::{StackRequest, Token},
     ui::{
         app::settings::{FormPurpose, StackPlanOptions},
-        operate::{report::PendingReport, successes::Successes},
+        operate::{job::BackgroundJob, report::PendingReport, successes::Successes},
         popup::review::Review,
     },
 };
@@ -110,6 +110,8 @@ pub(in crate::ui) struct Operations {
     pub searched_revision: u64,
     /// The tracked actions on stacks.
     pub stacks: Vec<StackOperation>,
+    /// The jobs that run in the background, or have finished there.
+    pub jobs: Vec<BackgroundJob>,
     /// The latest graceful drain or rebalance. Only one runs at a time.
     pub maintenance: Option<MaintenanceTracker>,
     /// The pending request for the document that its next write changes.
@@ -138,6 +140,7 @@ impl Operations {
     pub fn is_empty(&self) -> bool {
         self.follows.is_empty()
             && self.stacks.is_empty()
+            && self.jobs.is_empty()
             && self.maintenance.is_none()
             && self.unfinished.is_empty()
     }
@@ -145,6 +148,10 @@ impl Operations {
     /// Returns the graceful drain or rebalance that this process is running.
     pub fn running_maintenance(&self) -> Option<&MaintenanceTracker> {
         self.maintenance.as_ref().filter(|tracker| !tracker.is_finished())
+    }
+
+    pub fn has_running_job(&self) -> bool {
+        self.jobs.iter().any(|job| !job.is_finished())
     }
 
     /// Returns true if images or volumes are being removed.

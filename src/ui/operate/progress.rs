@@ -9,7 +9,7 @@ use ratatui::{
 };
 use serde_json::Value;
 
-use super::Operator;
+use super::{Operator, card::Card};
 use crate::{
     action::{
         follow::{ActionTracker, CanaryStatus, NextStep, Phase, PlanTracker, Rollout},
@@ -88,7 +88,12 @@ fn cards(
     let others = others.map(|follow| {
         (follow.is_finished(), follow.started_at, action_card(cluster, follow, width, max_lines))
     });
-    let mut cards: Vec<_> = stacks.chain(others).collect();
+    let jobs = operations.jobs.iter().rev().filter(|job| is_shown(job.started_at, &job.title));
+    let jobs = jobs.map(|job| {
+        let lines = job.card(cluster.manager_now()).lines(cluster, width, max_lines);
+        (job.is_finished(), job.started_at, lines)
+    });
+    let mut cards: Vec<_> = stacks.chain(others).chain(jobs).collect();
     cards.sort_by_key(|(is_finished, started_at, _)| (*is_finished, Reverse(*started_at)));
     let maintenance = operations.maintenance.as_ref();
     let maintenance = maintenance.filter(|tracker| is_shown(tracker.started_at, tracker.title()));
@@ -124,6 +129,7 @@ pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, body: R
     clear(cluster, frame, area);
     let mut hints = vec![Span::styled(" Actions ", cluster.style(Slot::Title))];
     let mut remaining_width = usize::from(area.width).saturating_sub(" Actions ".len() + 2);
+    let can_cancel_job = cluster.operations.jobs.iter().any(|job| job.can_be_canceled());
     let may_write = !cluster.is_read_only();
     let policy = cluster.restore_policy_label();
     let removed = cluster.operations.last_removed_service(cluster.model.live());
@@ -160,8 +166,10 @@ pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, body: R
         (
             ActionKind::Recover,
             "undo".to_owned(),
-            cluster.operations.running_maintenance().is_some_and(|t| t.can_be_canceled()),
+            !can_cancel_job
+                && cluster.operations.running_maintenance().is_some_and(|t| t.can_be_canceled()),
         ),
+        (ActionKind::Recover, "cancel".to_owned(), can_cancel_job),
         (ActionKind::Dismiss, "dismiss".to_owned(), has_finished),
     ] {
         let Some(key) = cluster.key_for(act, below.context()).filter(|_| is_available) else {
@@ -224,27 +232,8 @@ fn action_card(
         _ if follow.is_finished() => status,
         _ => format!("{status} {age}"),
     };
-    let name = text::clean(&follow.title).into_owned();
-    let name =
-        text::truncate(&name, width.saturating_sub(text::width(&status_text) + 3)).into_owned();
-    let pad = width.saturating_sub(text::width(&name) + text::width(&status_text) + 2);
-    let mut lines = vec![Line::from(vec![
-        Span::styled(format!("{glyph} "), cluster.style(slot)),
-        Span::styled(name, cluster.style(Slot::Text)),
-        Span::raw(" ".repeat(pad)),
-        Span::styled(status_text, cluster.style(slot)),
-    ])];
-    if !matches!(follow.phase, Phase::Done | Phase::Sending) && follow.total() > 0 {
-        lines.push(progress_line(cluster, follow, width));
-    }
-    let mut push_detail = |reason: &str, slot| {
-        let clean = text::clean(reason).into_owned();
-        for line in
-            crate::ui::popup::wrap(&clean, width.saturating_sub(2)).into_iter().take(max_lines)
-        {
-            lines.push(Line::styled(format!("  {line}"), cluster.style(slot)));
-        }
-    };
+    let mut details = Vec::new();
+    let mut push_detail = |reason: &str, slot| details.push((reason.to_owned(), slot));
     match &follow.phase {
         Phase::Superseded(reason) => push_detail(reason, Slot::Warn),
         Phase::Unknown { reason, readings } if readings.unchanged_since.is_some() => {
@@ -281,6 +270,11 @@ fn action_card(
     }
     if let Some(reason) = &follow.audit_error {
         push_detail(reason, Slot::Warn);
+    }
+    let card = Card { glyph, slot, title: follow.title.clone(), status: status_text, details };
+    let mut lines = card.lines(cluster, width, max_lines);
+    if !matches!(follow.phase, Phase::Done | Phase::Sending) && follow.total() > 0 {
+        lines.insert(1, progress_line(cluster, follow, width));
     }
     lines
 }
@@ -482,6 +476,7 @@ impl Operator<'_> {
             self.cluster.show_sticky_toast(message);
         }
         self.cluster.operations.follows.retain(|f| !f.is_finished());
+        self.cluster.operations.jobs.retain(|job| !job.is_finished());
         self.cluster.operations.maintenance.take_if(|tracker| tracker.is_finished());
         self.cluster.operations.stacks.retain(|operation| !operation.follow.is_finished());
     }
@@ -502,13 +497,20 @@ impl Operator<'_> {
                 .any(|operation| !operation.follow.is_finished());
         let is_cleaning_up = self.cluster.operations.is_cleaning_up();
         let is_moving_tasks = self.cluster.operations.running_maintenance().is_some();
-        let busy = busy || is_moving_tasks || is_cleaning_up || self.cluster.others.busy;
+        let has_running_job =
+            self.cluster.operations.has_running_job() || self.cluster.others.has_running_job;
+        let busy = busy
+            || has_running_job
+            || is_moving_tasks
+            || is_cleaning_up
+            || self.cluster.others.busy;
         let failed = self.cluster.operations.failed_stack().map(str::to_owned);
         let failed = failed.or_else(|| self.cluster.others.failed_stack.clone());
         if busy || failed.is_some() {
             let is_rotating = self.cluster.operations.is_rotating();
             self.popups.push(Popup::Quit(Quit {
                 busy,
+                has_running_job,
                 is_cleaning_up,
                 is_moving_tasks,
                 is_rotating,

@@ -1,8 +1,9 @@
 //! Renders a stack deploy in the Actions panel: a summary line, then a line for each service that
 //! has not converged.
 
-use ratatui::text::{Line, Span};
+use ratatui::text::Line;
 
+use super::card::Card;
 use crate::{
     action::follow::{ActionTracker, Phase, PlanStatus, PlanTracker, Rollout, StopCause},
     config::Slot,
@@ -57,15 +58,8 @@ pub(super) fn lines_with_limit(
             format!("{message} {}", text::format_age(age))
         }
     };
-    let title = text::clean(&plan.title).into_owned();
-    let title = text::truncate(&title, width.saturating_sub(text::width(&status) + 3)).into_owned();
-    let pad = width.saturating_sub(text::width(&title) + text::width(&status) + 2);
-    let mut lines = vec![Line::from(vec![
-        Span::styled(format!("{glyph} "), cluster.style(slot)),
-        Span::styled(title, cluster.style(Slot::Text)),
-        Span::raw(" ".repeat(pad)),
-        Span::styled(status, cluster.style(slot)),
-    ])];
+    let card = Card { glyph, slot, title: plan.title.clone(), status, details: Vec::new() };
+    let mut lines = card.lines(cluster, width, max_lines);
     let mut push_detail = |message: &str, slot, max_lines| {
         let clean = text::clean(message).into_owned();
         let width = width.saturating_sub(2);

@@ -21,6 +21,7 @@ impl Cluster {
         let operations = &self.operations;
         let follows = operations.follows.iter().filter(|follow| self.is_plain_success(follow));
         let stacks = operations.stacks.iter().map(|operation| &operation.follow);
+        let jobs = operations.jobs.iter().filter(|job| job.is_plain_success());
         let maintenance = operations.maintenance.iter();
         let maintenance = maintenance.filter(|tracker| {
             matches!(tracker.status, MaintenanceStatus::Done) && tracker.failure.is_none()
@@ -29,6 +30,7 @@ impl Cluster {
             .chain(
                 stacks.filter(|plan| is_plain_plan(plan)).map(|p| (p.started_at, p.title.clone())),
             )
+            .chain(jobs.map(|job| (job.started_at, job.title.clone())))
             .chain(maintenance.map(|tracker| (tracker.started_at, tracker.title().to_owned())));
         let with_time = |action| {
             let since = operations.successes.0.get(&action).copied();

@@ -4,19 +4,15 @@ use super::Operator;
 use crate::{
     action::plan::task::{ApprovedTaskPlan, TaskOperation, TaskRequest},
     cluster::{Subject, TaskId},
-    job::TaskOutcome,
     session::Command,
     text::shell_quote,
-    ui::{
-        app::cluster::Cluster,
-        popup::{
-            Popup,
-            prompts::{
-                task::{TaskPrompt, TaskPromptKind},
-                transfer::TransferKind,
-            },
-            review::TaskReview,
+    ui::popup::{
+        Popup,
+        prompts::{
+            task::{TaskPrompt, TaskPromptKind},
+            transfer::TransferKind,
         },
+        review::TaskReview,
     },
 };
 
@@ -89,23 +85,10 @@ impl Operator<'_> {
 
     pub(in crate::ui) fn start_task(&mut self, approved: ApprovedTaskPlan) {
         self.popups.clear();
-        if let TaskOperation::Restart(restart) = &approved.plan().operation {
-            self.cluster.show_toast(format!("Restarting {}…", restart.container.name));
-        }
-        self.cluster.send_command(Command::Task(Box::new(approved)));
-    }
-}
-
-impl Cluster {
-    /// Reports how an operation on tasks ended.
-    pub(in crate::ui) fn handle_task_outcome(&mut self, outcome: &TaskOutcome) {
-        match outcome {
-            TaskOutcome::Done(_) | TaskOutcome::Exited(_) | TaskOutcome::Canceled => {
-                self.show_toast(outcome.to_string());
-            }
-            TaskOutcome::NotStarted(_) | TaskOutcome::Failed(_) | TaskOutcome::Unknown(_) => {
-                self.show_warning(outcome.to_string());
-            }
-        }
+        let (token, plan) = (self.cluster.new_token(), approved.plan());
+        let has_output =
+            matches!(plan.operation, TaskOperation::Run(_) | TaskOperation::ExecAll(_));
+        let canceled = (!has_output).then(|| self.cluster.track_job(token, plan.title.clone()));
+        self.cluster.send_command(Command::Job(token, Box::new(approved), canceled));
     }
 }

@@ -26,6 +26,8 @@ use crate::{
 pub struct Quit {
     /// True if an action is in progress.
     pub busy: bool,
+    /// True if a job is running, which is canceled on exit.
+    pub has_running_job: bool,
     /// True if images or volumes are being removed. Unlike other actions, this stops with skep.
     pub is_cleaning_up: bool,
     /// True if a graceful drain or a rebalance is in progress, which also stops with skep.
@@ -55,6 +57,9 @@ impl PopupBehavior for Quit {
     fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {
         let cluster = view_state.cluster;
         let busy = match self.is_cleaning_up {
+            _ if self.has_running_job => {
+                "A transfer or a restart is in progress. If you quit, skep cancels it and starts the services that it has stopped."
+            }
             _ if self.is_moving_tasks => {
                 "Tasks are being moved. If you quit, temporary changes remain until you finish or undo them in skep."
             }

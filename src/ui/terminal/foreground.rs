@@ -6,7 +6,9 @@ use super::external_editor::EditRequest;
 use crate::{
     access::ShellHandle,
     grant::ClusterNo,
-    job::TaskJob,
+    job::Job,
+    job::JobEvent,
+    session::Token,
     session::{Event, PluginProcess, SessionEvent, Sessions},
     terminal::signals::{ExitSignals, JobControl, JobSignal, can_be_resumed},
     ui::{
@@ -22,7 +24,7 @@ pub(super) const INTERRUPT_GRACE: Duration = Duration::from_millis(50);
 /// A program that needs the terminal until it exits.
 pub(super) enum ForegroundProgram {
     Shell(ClusterNo, Box<ShellHandle>),
-    Task(ClusterNo, Box<TaskJob>),
+    Task(ClusterNo, Box<Job>),
     Editor(ClusterNo, EditRequest),
     Plugin(Box<PluginProcess>),
 }
@@ -61,7 +63,8 @@ impl TerminalHandover<'_> {
                 self.run_shell(*shell, background).await?.map(|exit| Msg::ShellExit(cluster, exit))
             }
             ForegroundProgram::Task(cluster, job) => {
-                let finished = self.run_task(*job, background).await?.map(Event::TaskFinished);
+                let finished = self.run_task(*job, background).await?.map(JobEvent::Finished);
+                let finished = finished.map(|event| Event::Job(Token::default(), event));
                 finished.map(|event| Msg::Session(SessionEvent::Cluster(cluster, event)))
             }
             ForegroundProgram::Editor(cluster, request) => {

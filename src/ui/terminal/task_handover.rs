@@ -7,9 +7,9 @@ use rustix::termios::{OptionalActions, OutputModes, tcgetattr, tcsetattr};
 
 use super::keyboard::Keyboard;
 use crate::{
-    job::{TaskJob, TaskOutcome},
+    job::{Job, JobOutcome},
     terminal::{
-        job_relay::relay_task,
+        job_relay::relay_job,
         signals::{ExitSignals, JobControl},
     },
     text::clean,
@@ -27,9 +27,9 @@ impl TerminalHandover<'_> {
     /// Fails on a terminal I/O error.
     pub async fn run_task(
         self,
-        job: TaskJob,
+        job: Job,
         background: impl Future<Output = ()>,
-    ) -> io::Result<Option<TaskOutcome>> {
+    ) -> io::Result<Option<JobOutcome>> {
         let Self { screen, keys, exit_signals, job_control } = self;
         keys.release();
         screen.restore()?;
@@ -44,7 +44,7 @@ impl TerminalHandover<'_> {
                 }
                 must_exit = !wait_for_key(keys, exit_signals, true).await;
             };
-            let (outcome, _) = relay_task(job, interrupted).await;
+            let (outcome, _) = relay_job(job, interrupted).await;
             let message =
                 format!("skep: {}\nPress any key to return.\n", clean(&outcome.to_string()));
             must_exit = must_exit || print(&message).is_err();

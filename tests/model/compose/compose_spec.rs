@@ -404,3 +404,19 @@ fn variable_that_compose_reads_differently_is_named() {
         assert_eq!(warnings.contains(&expected), is_reparsed, "{old} to {new}");
     }
 }
+
+#[test]
+fn undo_leaves_the_database_alone_only_while_a_migration_runs() {
+    let deploy = plan(&recording(&["shop_db", "shop_migrate"]), &shop(TaskState::Complete));
+    let (mut written, mut found) = (WrittenObjects::default(), Vec::new());
+    for step in &deploy.steps() {
+        written.record(step, true);
+        found.push(existing_object(StackObject::Service, &step.name, &step.after));
+    }
+    let undo = Recording::rollback("shop", &written, &found);
+    let restored = |state| -> Vec<String> {
+        plan(&undo, &shop(state)).steps().into_iter().map(|step| step.name).collect()
+    };
+    assert_eq!(restored(TaskState::Running), [""; 0]);
+    assert_eq!(restored(TaskState::Failed), ["shop_db"]);
+}

@@ -347,3 +347,31 @@ fn drain_suggests_a_move_only_for_a_pinned_service_with_data() {
     stateless.last().mounts.clear();
     assert!(!suggests(&stateless));
 }
+
+#[test]
+fn labels_of_a_killed_transfer_count_only_until_the_service_has_run_again() {
+    let with_previous = |labels: Value| {
+        let (mut swarm, mut previous) = (interrupted(), spec("n1"));
+        previous["Labels"] = labels;
+        swarm.last().previous = Some(previous.to_string().into());
+        swarm.last().transfer().is_some()
+    };
+    assert!(with_previous(json!({})));
+    assert!(with_previous(json!({ "skep.stopped": "1", "skep.transfer": "earlier" })));
+    assert!(!with_previous(json!({ "skep.stopped": "1", "skep.transfer": "t1" })));
+}
+
+#[test]
+fn restore_names_a_service_only_if_swarm_has_given_up_on_it() {
+    let given_up = |swarm: &Cluster| {
+        let store = store_with(swarm, [survey(vec![volume(vec![])]), survey(vec![])]);
+        let Ok((Transfer::Restore(restore), _)) = plan(&store, restore(true)) else { panic!() };
+        restore.given_up
+    };
+    let mut swarm = swarm();
+    assert_eq!(given_up(&swarm), [""; 0]);
+    swarm.tasks.clear();
+    swarm.last().restart.condition = skep::cluster::RestartCondition::None;
+    let swarm = swarm.task(1, skep::cluster::TaskState::Failed, "task: non-zero exit (1)", 600);
+    assert_eq!(given_up(&swarm), ["db"]);
+}

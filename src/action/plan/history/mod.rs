@@ -19,7 +19,9 @@ use super::{
     rollout::policy::{has_canary_policy, set_policy, update_policy},
 };
 use crate::{
+    action::plan::{document::set_field, fix::add_constraint},
     action::spec::image::image_of,
+    cluster::spec::{PIN_LABEL, start_pin},
     cluster::{
         STACK_LABEL, ServiceId, SpecStart, SpecVersion, StackDeploy, Store, Timestamp,
         UnfinishedDeploy, differences,
@@ -184,6 +186,22 @@ impl ServiceHistory {
             }
         }
         targets
+    }
+
+    /// Returns the change that undoes the last update that a user made. It skips the policy of a
+    /// canary rollout, and keeps the pin with which skep has tied the service to its data.
+    pub fn last_update_undo(&self, store: &Store) -> Option<Change> {
+        let current = &self.document.spec;
+        let mut targets = self.rollback_targets(store).into_iter();
+        targets.find_map(|target| match (target.change, start_pin(current)) {
+            _ if target.is_policy_only => None,
+            (Change::Restore(mut spec), Some(pin)) if start_pin(&spec).is_none() => {
+                add_constraint(&mut spec, pin).ok()?;
+                set_field(&mut spec, &["Labels", PIN_LABEL], pin).ok()?;
+                (!is_same_except_policy(&spec, current)).then_some(Change::Restore(spec))
+            }
+            (change, _) => Some(change),
+        })
     }
 
     /// Returns the version that followed `version`.

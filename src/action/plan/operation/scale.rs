@@ -8,6 +8,7 @@ use crate::action::plan::{
     command::quote_arg,
     document::{replicas, set_field},
 };
+use crate::cluster::spec::remove_transfer_labels;
 
 /// The maximum replica count. Swarm has no limit, so this only guards against typos.
 const MAX_REPLICAS: u64 = 1_000_000;
@@ -87,6 +88,8 @@ impl Operation for ScaleTo {
             None => ["Mode", "ReplicatedJob", "TotalCompletions"],
         };
         set_field(&mut spec, &path, count)?;
+        // The user takes over from a transfer that has left the service stopped.
+        remove_transfer_labels(&mut spec);
         Ok(spec)
     }
 

@@ -122,6 +122,8 @@ pub struct StackChange {
     is_dangerous: bool,
     /// Whether other services wait for this service to complete.
     is_migration: bool,
+    /// The names of the migrations that depend on this service.
+    needed_by: Vec<String>,
     /// Whether an unchanged service is missing tasks or is still being updated.
     is_unconverged: bool,
     /// Whether an unchanged service is written only to refresh its registry credentials.
@@ -173,7 +175,7 @@ impl StackPlan {
     /// The effects on tasks are predicted from `store`.
     pub fn new(cluster: ClusterNo, recording: &Recording, store: &Store) -> Self {
         let recording =
-            &*rollback::with_renewed_references(recording.without_blocked_removals(store), store);
+            &*rollback::with_renewed_references(recording.without_blocked_writes(store), store);
         let mut plan = Self {
             cluster,
             swarm: store.info().id.clone(),
@@ -390,6 +392,7 @@ impl StackChange {
             query: NodeQuery::default(),
             is_dangerous: false,
             is_migration: false,
+            needed_by: Vec::new(),
             is_unconverged: false,
             refreshes_credentials: false,
         }

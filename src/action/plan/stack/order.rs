@@ -177,8 +177,8 @@ impl Recording {
     }
 }
 
-/// Sets what each changed service waits for. Returns a blocker for each dependency that is known
-/// never to become ready.
+/// Sets what each changed service waits for, and which migrations need it. Returns a blocker for each
+/// dependency that is known never to become ready.
 pub(super) fn plan_waits(
     changes: &mut [StackChange],
     recording: &Recording,
@@ -233,6 +233,10 @@ pub(super) fn plan_waits(
             }
         }
         change.waits_for = waits_for;
+        let needs_it = |name: &&String| {
+            recording.must_complete(name) && recording.upstream(name).contains(&*change.name)
+        };
+        change.needed_by = recording.dependencies.keys().filter(needs_it).cloned().collect();
     }
     blockers
 }

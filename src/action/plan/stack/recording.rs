@@ -150,6 +150,8 @@ pub struct Recording {
     pub undone: Option<Vec<(ServiceId, u64)>>,
     /// The names of the migrations that the deploy being undone created.
     pub new_migrations: Vec<String>,
+    /// For each service that an undo writes, the names of the migrations that depend on it.
+    pub needed_by: BTreeMap<String, Vec<String>>,
     /// Whether this creates or rotates one secret or config, or undoes that. It is then no deploy,
     /// and `stack` is the name of that object.
     pub is_standalone: bool,

@@ -243,6 +243,10 @@ impl Recording {
                     if object.last_write.is_migration {
                         recording.new_migrations.push(object.name.clone());
                     }
+                    let needed_by = object.last_write.needed_by.clone();
+                    if object.kind == StackObject::Service && !needed_by.is_empty() {
+                        recording.needed_by.insert(object.name.clone(), needed_by);
+                    }
                     recording.writes.push(object.undo_write(current));
                 }
                 ObjectState::ChangedByOthers => {
@@ -315,34 +319,50 @@ impl Recording {
         self.writes.push(RecordedWrite { kind, target, body, credentials: None });
     }
 
-    /// Drops the removal of any object that a service still uses, which the engine would reject.
-    /// Drops every removal while a new migration runs, because it may need any of the new objects.
-    pub(super) fn without_blocked_removals(&self, store: &Store) -> Cow<'_, Self> {
-        if !self.writes.iter().any(|write| matches!(write.target, WriteTarget::Removed(_))) {
-            return Cow::Borrowed(self);
-        }
-        let migration = self.new_migrations.iter().find(|name| is_unfinished(name, store));
-        let mut skipped = Vec::new();
-        for (index, write) in self.writes.iter().enumerate() {
-            let WriteTarget::Removed(id) = &write.target else { continue };
-            let reason = match migration {
-                Some(migration) => Some(SkipReason::MigrationRunning(migration.clone())),
-                None => self.remaining_user(write.kind, id, store).map(SkipReason::UsedBy),
-            };
-            if let Some(reason) = reason {
-                let name = self.known_objects.by_id(write.kind, id).map_or(id.as_str(), name_of);
-                skipped.push((
-                    index,
-                    StackWarning::Skipped { kind: write.kind, name: name.into(), reason },
-                ));
+    /// Drops the writes to the services that a running migration depends on. Drops every removal
+    /// while a new migration runs, because it may need any of the new objects. Drops the removal of
+    /// any object that a service still uses, which the engine would reject.
+    pub(super) fn without_blocked_writes(&self, store: &Store) -> Cow<'_, Self> {
+        let running = |migrations: &[String]| {
+            let migration = migrations.iter().find(|name| is_unfinished(name, store));
+            migration.cloned().map(SkipReason::MigrationRunning)
+        };
+        let mut recording = Cow::Borrowed(self);
+        if !self.needed_by.is_empty() {
+            recording.to_mut().skip_writes(|_, write, name| {
+                running(self.needed_by.get(name).filter(|_| write.kind == StackObject::Service)?)
+            });
+            if recording.writes.len() < self.writes.len() {
+                recording.to_mut().undone = None;
             }
         }
-        let mut recording = self.clone();
-        for (index, warning) in skipped.into_iter().rev() {
-            recording.writes.remove(index);
-            recording.warnings.push(warning);
+        if self.writes.iter().any(|write| matches!(write.target, WriteTarget::Removed(_))) {
+            recording.to_mut().skip_writes(|recording, write, _| {
+                let WriteTarget::Removed(id) = &write.target else { return None };
+                running(&self.new_migrations).or_else(|| {
+                    recording.remaining_user(write.kind, id, store).map(SkipReason::UsedBy)
+                })
+            });
         }
-        Cow::Owned(recording)
+        recording
+    }
+
+    /// Replaces each write with a warning if `reason` returns one for it and its object's name.
+    fn skip_writes(&mut self, reason: impl Fn(&Self, &RecordedWrite, &str) -> Option<SkipReason>) {
+        let skipped = self.writes.iter().enumerate().filter_map(|(index, write)| {
+            let name = match &write.target {
+                WriteTarget::Removed(id) => {
+                    self.known_objects.by_id(write.kind, id).map_or(id.as_str(), name_of)
+                }
+                _ => name_of(&write.body),
+            };
+            let reason = reason(self, write, name)?;
+            Some((index, StackWarning::Skipped { kind: write.kind, name: name.into(), reason }))
+        });
+        for (index, warning) in skipped.collect::<Vec<_>>().into_iter().rev() {
+            self.writes.remove(index);
+            self.warnings.push(warning);
+        }
     }
 
     /// Returns the name of a service that still uses the object `id` after these writes.

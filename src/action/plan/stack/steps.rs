@@ -192,6 +192,7 @@ impl StackPlan {
             command,
             evictions: Vec::new(),
             is_migration: change.is_migration,
+            needed_by: change.needed_by.clone(),
         }
     }
 }

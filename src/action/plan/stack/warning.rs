@@ -146,7 +146,7 @@ pub enum SkipReason {
     /// Other services wait for this one to complete.
     #[error("it would run its previous version again")]
     Migration,
-    /// The removal could interrupt this migration, which the deploy created.
+    /// The write could interrupt this migration.
     #[error("the migration {0} has not finished")]
     MigrationRunning(String),
     /// Reading the object failed.

@@ -29,8 +29,8 @@ pub enum TaskOperation {
 #[derive(Clone, Debug)]
 pub struct TaskRestart {
     pub container: TaskContainer,
-    /// The task's slot number, which is 0 for a global service.
-    pub slot: u64,
+    /// The time that the new task must keep running.
+    pub monitor: Duration,
     /// The time that the container gets to stop before it is killed.
     pub stop_grace: Duration,
     /// The time that the restart policy waits before it starts the new task.

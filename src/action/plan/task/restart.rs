@@ -67,7 +67,7 @@ pub(super) fn plan(
         confirm: ConfirmMode::Yes,
         operation: TaskOperation::Restart(TaskRestart {
             container,
-            slot: task.slot,
+            monitor: service.update_config.monitor,
             stop_grace,
             delay: policy.delay,
         }),

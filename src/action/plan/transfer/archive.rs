@@ -9,6 +9,7 @@ use super::{
     draft::{Draft, Planned, reject_foreign_containers, site_names, with_size},
 };
 use crate::{
+    cluster::IdleState,
     cluster::{Service, Staleness, Store, Task, VolumeCopy, VolumeUser, may_run, spec::items},
     text::{name_list, shell_quote, truncate_message},
 };
@@ -121,6 +122,15 @@ pub(super) fn restore(
     let superseded = superseded.filter(|_| holds.is_empty());
     let stays_superseded = superseded.is_some();
     draft.warnings.extend(superseded.map(|copy| TransferWarning::StaysSuperseded(copy.config)));
+    let store = draft.store;
+    let is_given_up = |service: &&Service| {
+        let slots = service.idle_slots(store.tasks_of(&service.id), store);
+        holds.iter().all(|hold| hold.id != service.id)
+            && slots.values().any(|state| *state == IdleState::GivenUp)
+    };
+    let given_up = store.services().filter(|service| mounts(service, volume)).filter(is_given_up);
+    let given_up: Vec<String> = given_up.map(|service| service.name.to_string()).collect();
+    draft.warnings.extend(given_up.iter().cloned().map(TransferWarning::StaysDown));
     draft.summary = "The archive is checked first, and the volume is verified afterward.".into();
     let redirect = input.map(|path| format!(" < {}", shell_quote(&path.to_string_lossy())));
     draft.command = format!(
@@ -128,7 +138,7 @@ pub(super) fn restore(
         redirect.unwrap_or_default()
     );
     let (free, input) = (draft.survey(&site)?.free, input.map(Path::to_owned));
-    Ok(Transfer::Restore(Restore { destination, free, holds, input, stays_superseded }))
+    Ok(Transfer::Restore(Restore { destination, free, holds, input, stays_superseded, given_up }))
 }
 
 fn describe_path(path: Option<&Path>, stream: &str) -> String {

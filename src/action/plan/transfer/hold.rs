@@ -51,6 +51,8 @@ pub struct Hold {
     /// False if the user had stopped the service, which then stays stopped.
     pub restarts: bool,
     pub stop_grace: Duration,
+    /// The time that the new tasks must keep running.
+    pub monitor: Duration,
 }
 
 impl Hold {
@@ -166,6 +168,7 @@ impl Draft<'_> {
             pin: node.map(|node| pin_constraint(node, store)),
             restarts: !service.is_stopped() || was_stopped_by_transfer,
             stop_grace: grace.map_or(DEFAULT_STOP_GRACE, Duration::from_nanos),
+            monitor: service.update_config.monitor,
             name,
             spec,
         })

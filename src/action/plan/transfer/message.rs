@@ -81,6 +81,10 @@ pub enum TransferWarning {
     Downtime(String),
     #[error("{service} is pinned with {pin}, so that it starts next to its data.")]
     Pinned { service: String, pin: String },
+    #[error(
+        "{0} stays down, because Swarm has given up on it. To start it, run 'skep service update {0} --force'."
+    )]
+    StaysDown(String),
     #[error("The backup may be inconsistent, because {0} can write during the copy.")]
     Inconsistent(String),
     #[error("This copy is stale. The service has moved to another node with its data.")]
@@ -119,6 +123,7 @@ impl TransferWarning {
             Self::Downtime(_) | Self::Replaced { .. } | Self::TagReplaced(_) => Severity::Danger,
             Self::Inconsistent(_)
             | Self::Superseded
+            | Self::StaysDown(_)
             | Self::StaysSuperseded(_)
             | Self::TakesOver(_)
             | Self::BindMountStays(_)

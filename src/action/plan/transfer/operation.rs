@@ -75,6 +75,8 @@ pub struct Restore {
     pub input: Option<PathBuf>,
     /// True if the service has moved away, so that deploys must still avoid this copy.
     pub stays_superseded: bool,
+    /// The services that mount the volume and that Swarm no longer restarts.
+    pub given_up: Vec<String>,
 }
 
 #[derive(Clone, Debug)]

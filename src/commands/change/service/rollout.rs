@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 
+use serde_json::Value;
+
 use super::{find_service, find_services};
 use crate::{
     action::{
@@ -15,6 +17,10 @@ use crate::{
     },
     cli::{RolloutArgs, UpdateArgs},
     cluster::Store,
+    cluster::{
+        spec::{MOVE_LABEL, TRANSFER_LABEL},
+        without_temporary_changes,
+    },
     commands::{
         apply::{ApplyOutcome, NOT_APPLIED, PlanApplier, PlanInput},
         shared::{
@@ -131,21 +137,27 @@ pub(super) async fn rollback(
     Ok(finish(&mut applier, outcome).await)
 }
 
-/// Returns the change that undoes the last update. After a canary rollout, the engine's previous
-/// spec differs only in its update policy, so the spec before it comes from skep's history.
+/// Returns the change that undoes the last update. After a canary rollout, a drain or a backup, the
+/// engine's previous spec is a temporary one, so the spec before it comes from skep's history.
 fn rollback_change(document: &Document, history: &SpecHistory, store: &Store) -> Result<Change> {
-    let was_canary = document.previous.as_ref().is_some_and(has_canary_policy);
-    let Some(id) = document.target.service().filter(|_| was_canary) else {
+    let is_temporary = |spec: &Value| {
+        has_canary_policy(spec)
+            || [TRANSFER_LABEL, MOVE_LABEL].iter().any(|label| spec["Labels"].get(label).is_some())
+    };
+    // An operation that is still unfinished must be finished or undone first.
+    let is_finished = without_temporary_changes(&document.spec) == document.spec;
+    let needs_history = is_finished && document.previous.as_ref().is_some_and(is_temporary);
+    let Some(id) = document.target.service().filter(|_| needs_history) else {
         return Ok(Change::Rollback);
     };
     let mut versions = history.load(&store.info().id, id).unwrap_or_default();
     versions.reverse();
     let history = ServiceHistory { document: document.clone(), versions, incomplete_reason: None };
-    match history.rollback_targets(store).into_iter().find(|target| !target.is_policy_only) {
-        Some(target) => Ok(target.change),
+    match history.last_update_undo(store) {
+        Some(change) => Ok(change),
         None => bail!(
-            "{NOT_APPLIED}: the previous spec differs only in its update policy, and skep has no \
-             earlier spec on record. Use 'skep service update' instead."
+            "{NOT_APPLIED}: the previous spec was a temporary one, and skep has no earlier spec on \
+             record. Use 'skep service update' instead."
         ),
     }
 }

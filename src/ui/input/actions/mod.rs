@@ -214,7 +214,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             ActionKind::Recover,
             "recover",
             &["I"],
-            "finish or undo a graceful drain, a rebalance or a move",
+            "finish or undo a drain, a rebalance or a transfer",
             LIST_VIEWS,
             Nothing,
         ))),

@@ -1,8 +1,9 @@
-//! The events of a running task operation, and the context that all operations share.
+//! The events of a running job, and the context through which every job writes and reports.
 
 use serde_json::Value;
 use tokio::sync::{mpsc, watch};
 
+use super::{CopyProgress, JobOutcome};
 use crate::{
     access::shell::ShellStarter,
     action::{audit::AuditRecord, plan::TaskContainer},
@@ -14,21 +15,13 @@ use crate::{
 
 /// The connections and permissions that task operations use.
 #[derive(Clone, Debug)]
-pub struct TaskServices {
+pub struct JobServices {
     pub manager: Engine,
     pub grant: WriteGrant,
     /// Provides node access, the audit log and the permission to enter containers.
     pub shells: ShellStarter,
     /// The registry credentials for a one-off command's image.
     pub credentials: CredentialStore,
-}
-
-/// A handle to a running operation. Dropping it cancels the operation.
-#[derive(Debug)]
-pub struct TaskHandle {
-    pub events: mpsc::Receiver<TaskEvent>,
-    /// Set to true to cancel the operation, which then cleans up and finishes.
-    pub cancel: watch::Sender<bool>,
 }
 
 /// One line of a command's output, without its line ending. The text is untrusted.
@@ -40,91 +33,74 @@ pub struct OutputLine {
 
 /// A message from a running operation.
 #[derive(Debug)]
-pub enum TaskEvent {
+pub enum JobEvent {
     /// Output of a command. `task` names its origin if the command runs in several tasks.
-    Lines { task: Option<String>, lines: Vec<OutputLine> },
-    /// The number of bytes copied so far, and the total if it is known.
-    Progress { done: u64, total: Option<u64> },
+    Lines {
+        task: Option<String>,
+        lines: Vec<OutputLine>,
+    },
+    Progress(CopyProgress),
     /// A status message.
     Status(String),
     /// A problem that does not end the operation.
     Warning(String),
     /// The operation has ended and cleaned up. This is the last event.
-    Finished(TaskOutcome),
+    Finished(JobOutcome),
 }
 
-/// How an operation ended. Each text is a complete message for the user.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TaskOutcome {
-    /// The restart or the copy succeeded.
-    Done(String),
-    /// The command exited with this code. For several commands, this is the highest code.
-    Exited(u8),
-    /// Nothing ran and nothing was changed.
-    NotStarted(String),
-    /// The operation started and then failed.
-    Failed(String),
-    /// The operation may or may not have completed.
-    Unknown(String),
-    Canceled,
+/// What a job's writes have left in the cluster so far.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Footprint {
+    Untouched,
+    Changed,
+    /// The result of the last write is unknown.
+    Uncertain,
+    Undone,
 }
 
-impl std::fmt::Display for TaskOutcome {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Done(text)
-            | Self::NotStarted(text)
-            | Self::Failed(text)
-            | Self::Unknown(text) => f.write_str(text),
-            Self::Exited(code) => write!(f, "the command exited with code {code}"),
-            Self::Canceled => f.write_str("interrupted"),
-        }
-    }
-}
-
-/// The state that an operation works with.
+/// The state that a job works with.
+#[derive(Clone)]
 pub(super) struct JobContext {
-    pub services: TaskServices,
+    pub services: JobServices,
     /// The manager's engine. It may write, and its reads have no overall deadline.
     pub manager: Engine,
     /// The plan's equivalent `docker` command.
     pub command: String,
-    events: mpsc::Sender<TaskEvent>,
+    events: mpsc::Sender<JobEvent>,
     canceled: watch::Receiver<bool>,
+    footprint: watch::Sender<Footprint>,
 }
 
 impl JobContext {
     pub fn new(
-        services: TaskServices,
+        services: JobServices,
         command: String,
-        events: mpsc::Sender<TaskEvent>,
+        events: mpsc::Sender<JobEvent>,
         canceled: watch::Receiver<bool>,
     ) -> Self {
         let manager = services.manager.for_writing(&services.grant);
-        Self { services, manager, command, events, canceled }
+        let footprint = watch::Sender::new(Footprint::Untouched);
+        Self { services, manager, command, events, canceled, footprint }
     }
 
     /// Returns a copy that is not canceled for as long as the returned sender exists.
     pub fn shielded(&self) -> (Self, watch::Sender<bool>) {
         let (sender, canceled) = watch::channel(false);
-        (
-            Self::new(self.services.clone(), self.command.clone(), self.events.clone(), canceled),
-            sender,
-        )
+        (Self { canceled, ..self.clone() }, sender)
     }
 
     /// Sends an event, waiting while the terminal is busy.
-    pub async fn send(&self, event: TaskEvent) {
+    pub async fn send(&self, event: JobEvent) {
         let _ = self.events.send(event).await;
     }
 
     pub async fn warn(&self, message: String) {
-        self.send(TaskEvent::Warning(message)).await;
+        self.send(JobEvent::Warning(message)).await;
     }
 
     /// Reports progress, unless the terminal is busy.
-    pub fn report_progress(&self, done: u64, total: Option<u64>) {
-        let _ = self.events.try_send(TaskEvent::Progress { done, total });
+    pub fn report_progress(&self, progress: CopyProgress) {
+        let _ = self.events.try_send(JobEvent::Progress(progress));
     }
 
     /// Awaits `future`. Returns `None` if the operation is canceled first.
@@ -139,11 +115,11 @@ impl JobContext {
     }
 
     /// Connects to the node that runs `container`. The engine is read-only.
-    pub async fn node_engine(&self, container: &TaskContainer) -> Result<Engine, TaskOutcome> {
+    pub async fn node_engine(&self, container: &TaskContainer) -> Result<Engine, JobOutcome> {
         let TaskContainer { node, name, host, .. } = container;
         match self.unless_canceled(self.services.shells.node_engine(node, name, host)).await {
-            Some(engine) => engine.map_err(|error| TaskOutcome::NotStarted(error.to_string())),
-            None => Err(TaskOutcome::Canceled),
+            Some(engine) => engine.map_err(|error| JobOutcome::NotStarted(error.to_string())),
+            None => Err(JobOutcome::Canceled),
         }
     }
 
@@ -168,6 +144,51 @@ impl JobContext {
         }
     }
 
+    /// Sends one write, and records it in the audit log before and after.
+    pub async fn write<T>(
+        &self,
+        record: &AuditRecord,
+        write: impl Future<Output = Result<T, EngineError>>,
+    ) -> Result<T, EngineError> {
+        self.audit(record, AuditResult::Sent, "").await;
+        // The caller may drop this future while the request is in flight.
+        let before = self.footprint.send_replace(Footprint::Uncertain);
+        let result = write.await;
+        let (footprint, audited) = match &result {
+            Ok(_) => (Footprint::Changed, AuditResult::Applied),
+            Err(error) if error.is_outcome_unknown() => {
+                (Footprint::Uncertain, AuditResult::Unknown)
+            }
+            Err(_) => (before, AuditResult::Rejected),
+        };
+        self.footprint.send_replace(footprint);
+        let detail = result.as_ref().err().map(ToString::to_string).unwrap_or_default();
+        self.audit(record, audited, &detail).await;
+        result
+    }
+
+    /// Records the outcome of the whole job in the audit log.
+    pub async fn finish(&self, record: &AuditRecord, outcome: &JobOutcome) {
+        self.audit(record, outcome.audit_result(), &outcome.to_string()).await;
+    }
+
+    /// Records that the job has observed that its writes are reverted.
+    pub fn mark_undone(&self) {
+        if *self.footprint.borrow() != Footprint::Untouched {
+            self.footprint.send_replace(Footprint::Undone);
+        }
+    }
+
+    /// Returns the outcome of a job that fails now, judging by what its writes have left.
+    pub fn failure(&self, reason: String) -> JobOutcome {
+        match *self.footprint.borrow() {
+            Footprint::Untouched => JobOutcome::NotStarted(reason),
+            Footprint::Changed => JobOutcome::Partial(reason),
+            Footprint::Uncertain => JobOutcome::Unknown(reason),
+            Footprint::Undone => JobOutcome::Undone(reason),
+        }
+    }
+
     /// Returns the audit record for the plan's `action` on the objects in `fields`.
     pub fn record(&self, action: &'static str, fields: Vec<(&'static str, Value)>) -> AuditRecord {
         AuditRecord { fields, ..AuditRecord::new(action, self.command.clone()) }
@@ -185,9 +206,4 @@ impl JobContext {
         ];
         self.record(action, fields.into_iter().map(|(key, value)| (key, value.into())).collect())
     }
-}
-
-/// Returns the audit result of a request that failed with `error`.
-pub(super) fn result_of(error: &EngineError) -> AuditResult {
-    if error.is_outcome_unknown() { AuditResult::Unknown } else { AuditResult::Rejected }
 }

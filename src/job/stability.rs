@@ -1,0 +1,92 @@
+//! Decides whether the tasks that a job has started are up.
+
+use std::time::{Duration, Instant};
+
+use super::context::JobContext;
+use crate::{
+    cluster::{ServiceId, Task, TaskState},
+    engine::EngineError,
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a new task may take to start after its delay, including a pull and its health check.
+const START_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+/// How long the scheduler may report that it can't place a task.
+const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The start of tasks that a job waits for.
+pub(super) struct Start<'a> {
+    pub service: &'a ServiceId,
+    /// The service's tasks before the start.
+    pub before: &'a [Task],
+    /// The task that Swarm is expected to replace by itself.
+    pub replaces: Option<&'a Task>,
+    /// How long Swarm waits before it starts a task.
+    pub delay: Duration,
+    /// How long the tasks must keep running. As in a rollout, this is the update monitor period.
+    pub monitor: Duration,
+}
+
+/// The reason why a task is not up.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StartError {
+    #[error("its task could not be started: {0}")]
+    NeverStarted(String),
+    #[error("its task has ended: {0}")]
+    Ended(String),
+    #[error("its restart policy did not replace the task. Use a force update to start it again")]
+    NotReplaced,
+    #[error("its task is not running yet: {0}")]
+    Slow(String),
+}
+
+impl JobContext {
+    /// Waits until all new tasks that `is_relevant` accepts have run for the monitor period.
+    pub async fn until_stable(
+        &self,
+        start: Start<'_>,
+        is_relevant: impl Fn(&Task) -> bool,
+    ) -> Result<(), StartError> {
+        let (started_at, mut running_since) = (Instant::now(), None);
+        let mut status = "no task was created".to_owned();
+        let timeout = START_TIMEOUT.saturating_add(start.delay).saturating_add(start.monitor);
+        while started_at.elapsed() < timeout {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let tasks = match self.tasks_of(start.service).await {
+                Ok(tasks) => tasks,
+                Err(error @ EngineError::NotFound { .. }) => {
+                    return Err(StartError::Ended(error.to_string()));
+                }
+                Err(error) => {
+                    status = error.to_string();
+                    continue;
+                }
+            };
+            let is_new = |task: &&Task| start.before.iter().all(|old| old.id != task.id);
+            let new = tasks.iter().filter(is_new).filter(|task| is_relevant(task));
+            // A task that has ended comes first, then one that is not running yet.
+            let rank = |task: &&Task| (!task.state.is_terminal(), task.state == TaskState::Running);
+            let Some(worst) = new.min_by_key(rank) else {
+                // Swarm gives up on an old task and creates the new one in a single transaction.
+                let is_wanted = |old: &Task| tasks.iter().any(|t| t.id == old.id && t.is_wanted());
+                if start.replaces.is_some_and(|old| !is_wanted(old)) {
+                    return Err(StartError::NotReplaced);
+                }
+                continue;
+            };
+            status = if worst.err.is_empty() { &worst.message } else { &worst.err }.to_string();
+            let is_unplaced = worst.node.is_none()
+                && started_at.elapsed() > PLACEMENT_TIMEOUT.saturating_add(start.delay);
+            if worst.state == TaskState::Rejected || is_unplaced {
+                return Err(StartError::NeverStarted(status));
+            } else if worst.state.is_terminal() {
+                return Err(StartError::Ended(status));
+            } else if worst.state != TaskState::Running {
+                running_since = None;
+            } else if running_since.get_or_insert_with(Instant::now).elapsed() >= start.monitor {
+                return Ok(());
+            }
+        }
+        Err(StartError::Slow(status))
+    }
+}

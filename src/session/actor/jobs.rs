@@ -1,0 +1,45 @@
+//! Handles the UI's requests to run jobs.
+
+use tokio::sync::watch;
+
+use super::Actor;
+use crate::{
+    access::shell::ShellStarter,
+    action::plan::task::ApprovedTaskPlan,
+    engine::Engine,
+    job::{Job, JobEvent, JobOutcome, JobServices},
+    session::protocol::{Event, Token},
+};
+
+impl Actor {
+    /// Runs a job and forwards its events. Without `canceled`, hands the job to the UI instead.
+    pub(super) fn start_job(
+        &self,
+        token: Token,
+        approved: ApprovedTaskPlan,
+        canceled: Option<watch::Receiver<bool>>,
+        manager: &Engine,
+        shells: Option<&ShellStarter>,
+    ) {
+        // Another configured cluster may have turned out to be the same Swarm and read-only.
+        let job = self.config.grant.clone().zip(shells.cloned()).map(|(grant, shells)| {
+            let credentials = self.config.credentials.clone();
+            Job::new(JobServices { manager: manager.clone(), grant, shells, credentials }, approved)
+        });
+        let out = self.out.clone();
+        tokio::spawn(async move {
+            let Some(job) = job else {
+                let outcome = JobOutcome::NotStarted("this cluster is read-only".into());
+                return out.send(Event::Job(token, JobEvent::Finished(outcome))).await;
+            };
+            let Some(canceled) = canceled else {
+                return out.send(Event::JobReady(Box::new(job))).await;
+            };
+            let mut events = job.start(canceled);
+            while let Some(event) = events.recv().await {
+                out.send(Event::Job(token, event)).await?;
+            }
+            Ok(())
+        });
+    }
+}

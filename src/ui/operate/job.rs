@@ -1,0 +1,106 @@
+//! Shows the jobs that run in the background, such as backups and moves.
+
+use tokio::sync::watch;
+
+use super::card::Card;
+use crate::{
+    cluster::Timestamp,
+    config::Slot,
+    job::{CopyProgress, JobEvent, JobOutcome},
+    session::Token,
+    ui::{app::cluster::Cluster, widget::text},
+};
+
+/// A job that the UI has started.
+pub(in crate::ui) struct BackgroundJob {
+    token: Token,
+    pub title: String,
+    pub started_at: Timestamp,
+    /// Cancels the job when it is set or dropped.
+    cancel: watch::Sender<bool>,
+    status: Option<String>,
+    progress: Option<CopyProgress>,
+    warnings: Vec<String>,
+    outcome: Option<JobOutcome>,
+}
+
+impl BackgroundJob {
+    pub fn is_finished(&self) -> bool {
+        self.outcome.is_some()
+    }
+
+    pub fn can_be_canceled(&self) -> bool {
+        !self.is_finished() && !*self.cancel.borrow()
+    }
+
+    pub fn is_plain_success(&self) -> bool {
+        matches!(self.outcome, Some(JobOutcome::Done(_))) && self.warnings.is_empty()
+    }
+
+    pub(super) fn card(&self, now: Timestamp) -> Card {
+        let (glyph, slot) = match &self.outcome {
+            None => ("◐", Slot::Busy),
+            Some(JobOutcome::Done(_) | JobOutcome::Exited(_)) => ("✓", Slot::Ok),
+            Some(JobOutcome::Partial(_)) => ("✗", Slot::Critical),
+            Some(JobOutcome::Unknown(_)) => ("?", Slot::Critical),
+            Some(JobOutcome::NotStarted(_) | JobOutcome::Undone(_) | JobOutcome::Canceled) => {
+                ("✗", Slot::Warn)
+            }
+        };
+        let (status, details) = match &self.outcome {
+            Some(outcome @ JobOutcome::Canceled) => (outcome.label().to_owned(), [None, None]),
+            Some(outcome) => (outcome.label().to_owned(), [Some(outcome.to_string()), None]),
+            None => {
+                let verb = if self.can_be_canceled() { "running" } else { "canceling" };
+                let status = format!("{verb} {}", text::format_age(self.started_at.age(now)));
+                (status, [self.status.clone(), self.progress.map(|progress| progress.to_string())])
+            }
+        };
+        let details = details.into_iter().flatten().map(|detail| (detail, slot));
+        let warnings = self.warnings.iter().map(|warning| (warning.clone(), Slot::Warn));
+        let details = details.chain(warnings).collect();
+        Card { glyph, slot, title: self.title.clone(), status, details }
+    }
+}
+
+impl Cluster {
+    /// Adds a job to the Actions panel. Returns the receiver that tells the job to cancel.
+    pub(super) fn track_job(&mut self, token: Token, title: String) -> watch::Receiver<bool> {
+        let ((cancel, canceled), started_at) = (watch::channel(false), self.manager_now());
+        let (status, progress, warnings, outcome) = (None, None, Vec::new(), None);
+        let job =
+            BackgroundJob { token, title, started_at, cancel, status, progress, warnings, outcome };
+        self.operations.jobs.push(job);
+        canceled
+    }
+
+    pub(in crate::ui) fn handle_job_event(&mut self, token: Token, event: JobEvent) {
+        let job = self.operations.jobs.iter_mut().find(|job| job.token == token);
+        match (job, event) {
+            (Some(job), JobEvent::Progress(progress)) => job.progress = Some(progress),
+            (Some(job), JobEvent::Status(status)) => {
+                (job.status, job.progress) = (Some(status), None)
+            }
+            (Some(job), JobEvent::Warning(warning)) => job.warnings.push(warning),
+            (Some(job), JobEvent::Finished(outcome)) => {
+                job.outcome = Some(outcome);
+                self.model.storage.expire();
+            }
+            // A job that had the terminal has no entry in the panel.
+            (None, JobEvent::Warning(warning)) => self.show_warning(warning),
+            (None, JobEvent::Finished(outcome)) => match outcome {
+                JobOutcome::Done(_) | JobOutcome::Exited(_) | JobOutcome::Canceled => {
+                    self.show_toast(outcome.to_string());
+                }
+                failure => self.show_warning(failure.to_string()),
+            },
+            (_, JobEvent::Lines { .. } | JobEvent::Progress(_) | JobEvent::Status(_)) => {}
+        }
+    }
+
+    /// Cancels the newest job that is still running. Returns false if there is none.
+    pub(super) fn cancel_job(&mut self) -> bool {
+        let job = self.operations.jobs.iter().rfind(|job| job.can_be_canceled());
+        job.map(|job| job.cancel.send_replace(true)).is_some()
+    }
+}

@@ -1,0 +1,189 @@
+//! Jobs against the simulated Swarm: a failure of each write in turn, `nohup`, and the UI.
+
+use std::{
+    fs,
+    path::PathBuf,
+    process::Stdio,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
+
+use futures_util::future::join_all;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use skep::{cluster::AuditResult, demo::Demo};
+use tokio::process::Command;
+
+use crate::{
+    host,
+    mock_proxy::{MockProxy, ProxyAction},
+    serve,
+    tui::{LONG_TIMEOUT, Tui},
+};
+
+const REJECTION: &str =
+    "HTTP/1.1 400 Bad Request\r\nContent-Length: 22\r\n\r\n{\"message\":\"injected\"}";
+
+/// A simulated Swarm with a proxy in front of the manager and of each node.
+struct Swarm {
+    demo: Demo,
+    dir: tempfile::TempDir,
+    /// Each proxy with its engine. The manager's is first.
+    proxies: Vec<(MockProxy, PathBuf)>,
+}
+
+impl Swarm {
+    fn new() -> Self {
+        let (demo, dir) = serve("calm", &[]);
+        let proxy = |socket: &std::path::Path| (MockProxy::new(socket), socket.to_owned());
+        let (mut proxies, mut config) = (vec![proxy(demo.socket())], String::new());
+        for (name, socket) in demo.node_sockets() {
+            proxies.push(proxy(socket));
+            let endpoint = proxies.last().unwrap().0.endpoint();
+            config += &format!("[nodes.overrides.{name}]\nendpoint = \"{endpoint}\"\n");
+        }
+        fs::write(dir.path().join("config.toml"), config).unwrap();
+        Self { demo, dir, proxies }
+    }
+
+    fn command(&self, program: &[&str], line: &str) -> Command {
+        let mut words = program.iter().copied().chain([env!("CARGO_BIN_EXE_skep")]);
+        let mut command = Command::new(words.next().unwrap());
+        command.args(words).args(["--config", "config.toml", "-H"]);
+        command.arg(self.proxies[0].0.endpoint().to_string()).args(line.split(' '));
+        command.current_dir(self.dir.path()).env("XDG_STATE_HOME", self.dir.path());
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+    }
+
+    async fn skep(&self, line: &str) -> (i32, String) {
+        let output = self.command(&[], line).output().await.unwrap();
+        let text = [output.stdout, output.stderr].concat();
+        (output.status.code().unwrap(), String::from_utf8_lossy(&text).into_owned())
+    }
+
+    /// Rejects the write with the given index, on whichever engine. Returns the count of writes.
+    fn reject_write(&self, index: usize) -> Arc<AtomicUsize> {
+        let count = Arc::new(AtomicUsize::new(0));
+        for (proxy, engine) in &self.proxies {
+            let (count, engine) = (Arc::clone(&count), engine.clone());
+            proxy.handler(move |line| {
+                let is_write = !line.starts_with("GET ") && !line.starts_with("HEAD ");
+                match is_write && count.fetch_add(1, Ordering::SeqCst) == index {
+                    true => ProxyAction::Respond(REJECTION.into()),
+                    false => ProxyAction::Forward(engine.clone()),
+                }
+            });
+        }
+        count
+    }
+
+    async fn database(&self) -> Value {
+        let body = self.proxies[0].0.get_body("/services/shop_db").await;
+        serde_json::from_str::<Value>(&body).unwrap()["Spec"].take()
+    }
+
+    /// Returns the last audited result of `action`.
+    fn result_of(&self, action: &str) -> Option<AuditResult> {
+        let audit = fs::read_to_string(self.dir.path().join("skep/audit.jsonl")).unwrap();
+        let mut lines = audit.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+        AuditResult::of_line(&lines.rfind(|line| line["action"] == action)?)
+    }
+}
+
+/// Runs the job `line` with its write number `index` rejected. Returns the audited result and the
+/// number of writes.
+async fn run_with_failure(action: &str, line: &str, index: usize) -> (AuditResult, usize) {
+    let swarm = Swarm::new();
+    assert_eq!(swarm.skep("volume backup shop_db_data --live -o in.tgz --yes").await.0, 0);
+    let (before, writes) = (swarm.database().await, swarm.reject_write(index));
+    let (code, text) = swarm.skep(&format!("{line} --yes")).await;
+    let (after, result) = (swarm.database().await, swarm.result_of(action).unwrap());
+    let context = format!("{line}, write {index}: {result}: {text}");
+    let is_running = after["Mode"]["Replicated"]["Replicas"] == 1;
+    let has_moved = after["TaskTemplate"]["Placement"].to_string().contains("node-4");
+    match result {
+        AuditResult::Applied => {
+            assert!(code == 0 && is_running, "{context}");
+            assert_eq!(has_moved, action == "move service", "{context}");
+        }
+        AuditResult::Rejected => {
+            assert!(code == 1 && is_running && !has_moved, "{context}");
+            assert_eq!(after["Mode"], before["Mode"], "{context}");
+        }
+        // The message must name the way out.
+        AuditResult::Partial => assert!(code == 1 && text.contains("'skep service "), "{context}"),
+        _ => panic!("{context}"),
+    }
+    let has_archive = swarm.dir.path().join("out.tgz").exists();
+    assert_eq!(has_archive, action == "back up volume" && result != AuditResult::Rejected);
+    (result, writes.load(Ordering::SeqCst))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn audit_and_exit_code_match_the_final_state_whichever_write_of_a_job_fails() {
+    for (action, line) in [
+        ("back up volume", "volume backup shop_db_data --stop -o out.tgz"),
+        ("restore volume", "volume restore shop_db_data --replace in.tgz"),
+        ("move service", "service move shop_db --to node-4"),
+    ] {
+        let (result, writes) = run_with_failure(action, line, usize::MAX).await;
+        assert_eq!(result, AuditResult::Applied);
+        let mut results = Vec::new();
+        for indexes in Vec::from_iter(0..writes).chunks(8) {
+            let runs = indexes.iter().map(|index| run_with_failure(action, line, *index));
+            results.extend(join_all(runs).await.into_iter().map(|(result, _)| result));
+        }
+        for expected in [AuditResult::Rejected, AuditResult::Partial] {
+            assert!(results.contains(&expected), "{line}: {results:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn job_survives_a_hangup_under_nohup() {
+    let swarm = Swarm::new();
+    let line = "volume backup shop_db_data --stop -o out.tgz --yes";
+    let child = swarm.command(&["nohup"], line).spawn().unwrap();
+    let pid = Pid::from_raw(child.id().unwrap() as i32).unwrap();
+    while !swarm.demo.requests().iter().any(|request| request.contains("/update")) {
+        kill_process(pid, Signal::CONT).expect("skep should still be running");
+        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+    }
+    kill_process(pid, Signal::HUP).unwrap();
+    let output = child.wait_with_output().await.unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(swarm.result_of("back up volume"), Some(AuditResult::Applied));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ui_stays_on_screen_during_a_backup_and_starts_the_service_before_it_quits() {
+    let swarm = Swarm::new();
+    let [config, archive] = ["config.toml", "out.tgz"].map(|name| swarm.dir.path().join(name));
+    let args = ["--config", config.to_str().unwrap(), "-H", &host(&swarm.demo)];
+    let mut tui = Tui::start(80, 24, &args);
+    tui.wait_for_text(LONG_TIMEOUT, "shop_api");
+    // Hold the download, so that the service is stopped when the user quits.
+    let (_held, released) = tokio::sync::watch::channel(());
+    for (proxy, engine) in &swarm.proxies {
+        let (released, engine) = (released.clone(), engine.clone());
+        proxy.handler(move |line| match line.starts_with("GET ") && line.contains("/archive") {
+            true => ProxyAction::Hold(released.clone(), engine.clone()),
+            false => ProxyAction::Forward(engine.clone()),
+        });
+    }
+    tui.keys(&format!(":backup shop_db_data {} --stop\r", archive.display()));
+    tui.wait_for_text(LONG_TIMEOUT, "Plan: back up shop_db_data");
+    tui.keys("shop_db_data\r");
+    tui.wait_for_text(LONG_TIMEOUT, "reading shop_db_data");
+    assert!(tui.in_alternate_screen());
+    assert_eq!(swarm.database().await["Mode"]["Replicated"]["Replicas"], 0);
+    tui.keys("q");
+    tui.wait_for_text(LONG_TIMEOUT, "Quit?");
+    tui.keys("y");
+    assert_eq!(tui.wait_for_exit(LONG_TIMEOUT), 0);
+    assert_eq!(swarm.database().await["Mode"]["Replicated"]["Replicas"], 1);
+    assert!(!archive.exists());
+}
