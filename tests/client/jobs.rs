@@ -42,7 +42,7 @@ impl Swarm {
         for (name, socket) in demo.node_sockets() {
             proxies.push(proxy(socket));
             let endpoint = proxies.last().unwrap().0.endpoint();
-            config += &format!("[nodes.overrides.{name}]\nendpoint = \"{endpoint}\"\n");
+            config += &format!("[nodes.{name}]\nendpoint = \"{endpoint}\"\n");
         }
         fs::write(dir.path().join("config.toml"), config).unwrap();
         Self { demo, dir, proxies }
