@@ -176,7 +176,10 @@ impl Demo {
     }
 
     /// Gives each node an engine with its own socket in `dir`.
-    fn serve_nodes(&mut self, dir: &Path) -> Result<(), StartError> {
+    ///
+    /// # Errors
+    /// Fails if a socket can't be created.
+    pub fn serve_nodes(&mut self, dir: &Path) -> Result<(), StartError> {
         for node in self.shared.sim().nodes.values() {
             let socket = dir.join(format!("{}.sock", node.hostname));
             let shared = Shared { node: Some(node.id.clone()), ..self.shared.clone() };

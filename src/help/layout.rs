@@ -2,7 +2,7 @@
 
 use unicode_width::UnicodeWidthStr;
 
-use crate::commands::shared::output::wrap_options;
+use crate::text::wrap_options;
 
 const WIDTH: usize = 80;
 const INDENT: usize = 2;

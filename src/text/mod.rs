@@ -11,6 +11,7 @@ pub mod filter;
 mod sanitize;
 mod shell;
 mod truncate;
+mod wrap;
 
 pub use amount::{format_bytes, format_bytes_exact, format_bytes_ratio, format_cpus};
 pub use bar::bar;
@@ -21,3 +22,4 @@ pub use duration::{
 pub use sanitize::{clean, sanitize_json, sanitize_multiline};
 pub use shell::{is_valid_host, is_valid_user, shell_quote};
 pub use truncate::{truncate_end, truncate_message, truncate_middle};
+pub use wrap::wrap_options;

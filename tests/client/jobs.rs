@@ -36,7 +36,8 @@ struct Swarm {
 
 impl Swarm {
     fn new() -> Self {
-        let (demo, dir) = serve("calm", &[]);
+        let (mut demo, dir) = serve("calm", &[]);
+        demo.serve_nodes(dir.path()).unwrap();
         let proxy = |socket: &std::path::Path| (MockProxy::new(socket), socket.to_owned());
         let (mut proxies, mut config) = (vec![proxy(demo.socket())], String::new());
         for (name, socket) in demo.node_sockets() {
@@ -146,10 +147,10 @@ async fn audit_and_exit_code_match_the_final_state_whichever_write_of_a_job_fail
 async fn job_survives_a_hangup_under_nohup() {
     let swarm = Swarm::new();
     let line = "volume backup shop_db_data --stop -o out.tgz --yes";
-    let child = swarm.command(&["nohup"], line).spawn().unwrap();
+    let mut child = swarm.command(&["nohup"], line).spawn().unwrap();
     let pid = Pid::from_raw(child.id().unwrap() as i32).unwrap();
     while !swarm.demo.requests().iter().any(|request| request.contains("/update")) {
-        kill_process(pid, Signal::CONT).expect("skep should still be running");
+        assert_eq!(child.try_wait().unwrap(), None, "skep exited before it stopped the service");
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
     kill_process(pid, Signal::HUP).unwrap();
@@ -164,7 +165,10 @@ async fn ui_stays_on_screen_during_a_backup_and_starts_the_service_before_it_qui
     let [config, archive] = ["config.toml", "out.tgz"].map(|name| swarm.dir.path().join(name));
     let args = ["--config", config.to_str().unwrap(), "-H", &host(&swarm.demo)];
     let mut tui = Tui::start(80, 24, &args);
+    // The plan needs the configs, which load after the services.
     tui.wait_for_text(LONG_TIMEOUT, "shop_api");
+    tui.keys(":configs\r");
+    tui.wait_for_text(LONG_TIMEOUT, "mon_agent_conf");
     // Hold the download, so that the service is stopped when the user quits.
     let (_held, released) = tokio::sync::watch::channel(());
     for (proxy, engine) in &swarm.proxies {

@@ -47,7 +47,10 @@ const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
     ("notify", &["cluster", "triage", "config", "logs", "session", "watcher", "https", "text"]),
     (
         "monitor",
-        &["cluster", "triage", "config", "grant", "state", "session", "watcher", "notify", "text"],
+        &[
+            "cluster", "triage", "config", "grant", "state", "access", "session", "watcher",
+            "notify", "text",
+        ],
     ),
     (
         "ui",

@@ -21,6 +21,7 @@ use super::{
     error::{USAGE, exit_code_of},
     read_swarms::now,
 };
+use crate::text::wrap_options;
 use crate::{
     cli::Cli,
     config::state_dir,
@@ -47,13 +48,6 @@ pub fn print_wrapped(text: &str) -> Result<()> {
     // A terminal with an unknown size reports 0 columns.
     let width = width.filter(|(columns, _)| *columns > 0);
     print(&width.map_or_else(|| text.to_owned(), |(columns, _)| wrap(text, columns.into())))
-}
-
-/// Returns options that wrap only at spaces, so that names, flags and URLs can be copied whole.
-pub fn wrap_options<'a>(columns: usize) -> textwrap::Options<'a> {
-    textwrap::Options::new(columns)
-        .break_words(false)
-        .word_splitter(textwrap::WordSplitter::NoHyphenation)
 }
 
 fn wrap(text: &str, columns: usize) -> String {
