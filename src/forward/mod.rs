@@ -1,6 +1,6 @@
 //! Forwards local ports to a task.
 //!
-//! A forward listens on 127.0.0.1 and picks a running task, its [`destination`]. Each connection
+//! A forward listens on 127.0.0.1 and picks a running task, its destination. Each connection
 //! goes to the task's bridge address if possible, and otherwise through a helper container.
 
 mod destination;
