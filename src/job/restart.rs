@@ -43,9 +43,15 @@ pub(super) async fn run(context: &JobContext, restart: &TaskRestart) -> JobOutco
             return JobOutcome::Canceled;
         }
     };
-    let TaskRestart { delay, monitor, .. } = *restart;
-    let start =
-        Start { service: &container.service, before: &before, replaces: Some(old), delay, monitor };
+    let TaskRestart { delay, monitor, may_complete, .. } = *restart;
+    let start = Start {
+        service: &container.service,
+        before: &before,
+        replaces: Some(old),
+        delay,
+        monitor,
+        may_complete,
+    };
     let stable = context.until_stable(start, |task| task.slot_key() == old.slot_key());
     let outcome = match context.unless_canceled(stable).await {
         Some(Ok(())) => JobOutcome::Done(format!("{name} is running again")),

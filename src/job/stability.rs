@@ -25,6 +25,8 @@ pub(super) struct Start<'a> {
     pub delay: Duration,
     /// How long the tasks must keep running. As in a rollout, this is the update monitor period.
     pub monitor: Duration,
+    /// True if a task may finish its work sooner, because the service runs periodically.
+    pub may_complete: bool,
 }
 
 /// The reason why a task is not up.
@@ -79,6 +81,8 @@ impl JobContext {
                 && started_at.elapsed() > PLACEMENT_TIMEOUT.saturating_add(start.delay);
             if worst.state == TaskState::Rejected || is_unplaced {
                 return Err(StartError::NeverStarted(status));
+            } else if worst.state == TaskState::Complete && start.may_complete {
+                return Ok(());
             } else if worst.state.is_terminal() {
                 return Err(StartError::Ended(status));
             } else if worst.state != TaskState::Running {

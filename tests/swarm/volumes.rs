@@ -182,6 +182,19 @@ pub fn outcome_reflects_what_the_service_does(lab: &Lab) {
     session.expect(1, &format!("volume restore judged --replace {damaged}"));
     session.expect(0, &format!("volume restore judged --replace {file}"));
     session.assert_runs_with("judged", 1, &original);
+
+    // A periodic task exits with code 0 during the monitor period, which is no failure.
+    let periodic = ["--restart-delay", "1h", "--args", "sleep 1", "judged"];
+    lab.docker(
+        1,
+        &[&["service", "update", "-d", "--update-monitor", "1ms"], &periodic[..]].concat(),
+    );
+    wait(LONG_TIMEOUT, "the next run is scheduled", || {
+        let states = lab.docker(1, &["service", "ps", "judged", "--format", "{{.CurrentState}}"]);
+        states.starts_with("Ready") && states.contains("Complete")
+    });
+    lab.docker(1, &["service", "update", "-d", "--update-monitor", "8s", "judged"]);
+    session.expect(0, &format!("volume backup judged --stop -o {file}"));
     session.finish("judged", &[1]);
 }
 

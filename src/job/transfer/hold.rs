@@ -187,8 +187,9 @@ impl Run<'_> {
     /// Waits until the tasks that are not in `before` are up on the service's node.
     pub(super) async fn wait_until_running(self, hold: &Hold, before: &[Task]) -> Result<()> {
         self.status(format!("starting {}", hold.name)).await;
-        let (delay, monitor) = (Duration::ZERO, hold.monitor);
-        let start = Start { service: &hold.id, before, replaces: None, delay, monitor };
+        let (delay, monitor, may_complete) = (Duration::ZERO, hold.monitor, hold.may_complete);
+        let start =
+            Start { service: &hold.id, before, replaces: None, delay, monitor, may_complete };
         let is_here = |task: &Task| task.node.as_ref().is_none_or(|node| *node == hold.node);
         Ok(self.interruptible(self.context.until_stable(start, is_here)).await??)
     }

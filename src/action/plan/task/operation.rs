@@ -31,6 +31,8 @@ pub struct TaskRestart {
     pub container: TaskContainer,
     /// The time that the new task must keep running.
     pub monitor: Duration,
+    /// True if the service runs periodically, so that a new task may exit with code 0.
+    pub may_complete: bool,
     /// The time that the container gets to stop before it is killed.
     pub stop_grace: Duration,
     /// The time that the restart policy waits before it starts the new task.

@@ -68,6 +68,7 @@ pub(super) fn plan(
         operation: TaskOperation::Restart(TaskRestart {
             container,
             monitor: service.update_config.monitor,
+            may_complete: service.restart.is_periodic() && !service.is_server(),
             stop_grace,
             delay: policy.delay,
         }),

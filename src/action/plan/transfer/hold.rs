@@ -53,6 +53,8 @@ pub struct Hold {
     pub stop_grace: Duration,
     /// The time that the new tasks must keep running.
     pub monitor: Duration,
+    /// True if the service runs periodically, so that a new task may exit with code 0.
+    pub may_complete: bool,
 }
 
 impl Hold {
@@ -169,6 +171,7 @@ impl Draft<'_> {
             restarts: !service.is_stopped() || was_stopped_by_transfer,
             stop_grace: grace.map_or(DEFAULT_STOP_GRACE, Duration::from_nanos),
             monitor: service.update_config.monitor,
+            may_complete: service.restart.is_periodic() && !service.is_server(),
             name,
             spec,
         })
