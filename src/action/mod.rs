@@ -6,7 +6,7 @@
 pub mod audit;
 pub mod cleanup;
 pub mod compose;
-mod deploy;
+pub(crate) mod deploy;
 pub mod execute;
 pub mod follow;
 mod interrupted;

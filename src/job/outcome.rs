@@ -1,6 +1,9 @@
 //! How a job ends. The outcome alone decides the exit code, the audit result and the UI's status.
 
-use crate::cluster::AuditResult;
+use crate::{
+    action::follow::{MaintenanceStatus, MaintenanceTracker},
+    cluster::AuditResult,
+};
 
 /// How a job ended. Each text is a complete message for the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +25,24 @@ pub enum JobOutcome {
 }
 
 impl JobOutcome {
+    /// Returns the outcome of a drain or rebalance that has ended. The text follows its title.
+    pub fn of_maintenance(job: &MaintenanceTracker) -> Option<Self> {
+        Some(match (&job.status, &job.failure) {
+            (MaintenanceStatus::InProgress, _) => return None,
+            (MaintenanceStatus::Done, _) => Self::Done(String::new()),
+            (MaintenanceStatus::Undone(cause), _) => Self::Undone(format!("was undone: {cause}")),
+            (MaintenanceStatus::Degraded(rest), Some(cause)) => {
+                Self::Partial(format!("was undone ({cause}), but {rest}"))
+            }
+            (MaintenanceStatus::Degraded(rest), None) => {
+                Self::Partial(format!("has ended, but {rest}"))
+            }
+            (MaintenanceStatus::Interrupted(cause), _) => {
+                Self::Unknown(format!("is unfinished: {cause}"))
+            }
+        })
+    }
+
     pub fn audit_result(&self) -> AuditResult {
         match self {
             Self::Done(_) => AuditResult::Applied,

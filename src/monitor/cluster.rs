@@ -12,6 +12,7 @@ use crate::{
     config::MonitorConfig,
     notify::{LogExcerpts, Observation},
     session::{Command, Event},
+    state::Record,
     state::{DISK, History},
     triage::SuppressedProblem,
     watcher::{Notification, Watcher},
@@ -98,7 +99,7 @@ impl MonitoredCluster {
         }
         self.metrics.refresh(self.watcher.store());
         for command in self.watcher.take_commands() {
-            if let Command::StoreTimeline(entries) = &command {
+            if let Command::Store(Record::Entries(entries)) = &command {
                 self.metrics.count_failures(entries, self.watcher.connection().skew);
             }
             self.commands.push(command);

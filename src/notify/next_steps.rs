@@ -97,7 +97,7 @@ fn service_command(service: &Service, problem: &Problem, remedy: Remedy) -> Opti
 /// drain. Docker's commands would do so without a warning.
 fn needs_plan(service: &Service) -> bool {
     let has_data = !service.is_disposable() && service.mounts.iter().any(Mount::holds_data);
-    has_data || service.overlap() == Overlap::Never || service.move_marker().is_some()
+    has_data || service.overlap() == Overlap::Never || service.handover_marker().is_some()
 }
 
 /// Returns true if `docker service rollback` would stop the service or bring back a drain's spec.

@@ -10,6 +10,7 @@ pub(crate) mod container_exits;
 pub(crate) mod containers;
 mod content;
 mod drift;
+mod driver;
 mod export;
 mod load;
 mod logs;
@@ -37,6 +38,7 @@ pub use connection::{
     selector::{Loader, Manager, Rating, Selected, SwarmScope},
 };
 pub use content::read_content;
+pub use driver::{Driver, start_deploy};
 pub use export::read_stack;
 pub use logs::ends::read_log_tails;
 pub use logs::{

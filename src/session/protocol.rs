@@ -22,11 +22,10 @@ use crate::{
         },
     },
     cluster::{
-        Container, ContainerExit, ContainerId, CurrentSpec, Delta, DiskScope, DiskUsage, Drift,
-        EngineEvent, Entry, Leaderless, NetworkId, NodeFacts, NodeId, NodeQuery, Outage,
-        OutageCause, Period, ProblemOnset, RolledBackDeploy, SampleBatch, SampleTarget, Service,
-        ServiceId, SocketCheck, SocketQuery, StoredImage, StoredVolume, SwarmSettings, TaskId,
-        Timestamp,
+        Container, ContainerExit, ContainerId, Delta, DiskScope, DiskUsage, Drift, EngineEvent,
+        Entry, Leaderless, NetworkId, NodeFacts, NodeId, NodeQuery, Outage, OutageCause, Period,
+        ProblemOnset, SampleBatch, SampleTarget, Service, ServiceId, SocketCheck, SocketQuery,
+        StoredImage, StoredVolume, SwarmSettings, TaskId, Timestamp,
     },
     connect::Transport,
     engine::{DecodedList, JournalKind, LogFrame},
@@ -39,6 +38,7 @@ use crate::{
         watch::usage::Usage,
     },
     state::DeployedFiles,
+    state::Record,
     triage::{
         SuppressedProblem,
         network_check::NetworkReport,
@@ -200,12 +200,6 @@ pub enum Command {
     ListDirectory(Token, PathBuf),
     /// Reloads the files that each stack was last deployed from, in case another process deployed.
     DeployedFiles,
-    /// Stores the list of files that a stack is deployed from.
-    StoreFiles(DeployedFiles),
-    /// Stores the specs that a deploy found to already match its files.
-    StoreSpecs(Vec<CurrentSpec>),
-    /// Records that a deploy has already been undone.
-    StoreUndoneDeploy(RolledBackDeploy),
     /// Lists or removes images or volumes on nodes.
     Storage(Token, StorageRequest),
     /// Checks an overlay network, after running the approved probes if there are any.
@@ -233,14 +227,8 @@ pub enum Command {
     SearchLogs(Vec<(Token, LogSearch)>),
     /// Reads the nodes' own logs to find the causes of these outages.
     ExplainOutages(Vec<Outage>),
-    /// Stores these timeline entries for later runs.
-    StoreTimeline(Vec<Entry>),
-    /// Stores which problems are muted.
-    StoreMuted(Vec<SuppressedProblem>),
-    /// Stores the start times of the open problems.
-    StoreOnsets(Vec<ProblemOnset>),
-    /// Stores a period in which skep was watching.
-    StoreWatched(Period),
+    /// Adds to the history on disk.
+    Store(Record),
     /// Reads the last lines of a task's log to show as evidence.
     LastLines(TaskId),
     /// Replaces the set of nodes whose engines stay connected and whose metrics are refreshed.

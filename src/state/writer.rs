@@ -38,6 +38,28 @@ pub enum Record {
 }
 
 impl Record {
+    /// Adds the record to the history of the Swarm with the ID `swarm`.
+    ///
+    /// # Errors
+    /// Fails if the file can't be written.
+    pub fn store(&self, history: &History, swarm: &str, now: Timestamp) -> std::io::Result<()> {
+        match self {
+            Self::Entries(entries) => history.append(swarm, entries, now),
+            Self::Muted(muted) => history.store_muted(swarm, muted),
+            Self::Onsets(onsets) => history.store_onsets(swarm, onsets),
+            Self::Watched(period) => history.store_watched(swarm, *period, now),
+            Self::Specs(specs) => {
+                let _turn = (specs.len() > 1).then(|| SPEC_BATCH_LOCK.lock());
+                history.versions.add(swarm, specs, now)
+            }
+            Self::Undone(deploy) => history.versions.undo_deploy(swarm, deploy),
+            Self::CredentialFingerprints(fingerprints) => {
+                history.versions.store_credential_fingerprints(swarm, fingerprints)
+            }
+            Self::DeployedFiles(files) => history.store_deployed_files(swarm, files),
+        }
+    }
+
     /// Returns the message to show if a record that results from a user action can't be stored.
     fn failure_message(&self) -> Option<&'static str> {
         match self {
@@ -60,22 +82,7 @@ impl HistoryWriter {
         tokio::task::spawn_blocking(move || {
             let mut has_logged_error = false;
             while let Ok((swarm, record, now)) = receiver.recv() {
-                let result = match &record {
-                    Record::Entries(entries) => history.append(&swarm, entries, now),
-                    Record::Muted(muted) => history.store_muted(&swarm, muted),
-                    Record::Onsets(onsets) => history.store_onsets(&swarm, onsets),
-                    Record::Watched(period) => history.store_watched(&swarm, *period, now),
-                    Record::Specs(specs) => {
-                        let _turn = (specs.len() > 1).then(|| SPEC_BATCH_LOCK.lock());
-                        history.versions.add(&swarm, specs, now)
-                    }
-                    Record::Undone(deploy) => history.versions.undo_deploy(&swarm, deploy),
-                    Record::CredentialFingerprints(fingerprints) => {
-                        history.versions.store_credential_fingerprints(&swarm, fingerprints)
-                    }
-                    Record::DeployedFiles(files) => history.store_deployed_files(&swarm, files),
-                };
-                let Err(error) = result else { continue };
+                let Err(error) = record.store(&history, &swarm, now) else { continue };
                 if !std::mem::replace(&mut has_logged_error, true) {
                     tracing::error!(%error, "cannot write part of the history");
                 }

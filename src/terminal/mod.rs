@@ -9,4 +9,4 @@ pub(crate) mod stdin_reader;
 pub use job_relay::relay_job;
 pub use locale::is_utf8;
 pub use shell::{RawModeGuard, relay_io, shell_io_options};
-pub use signals::{ExitSignals, foreground};
+pub use signals::{ExitSignals, Interrupted, foreground};

@@ -28,6 +28,11 @@ static IGNORES_HANGUP: LazyLock<bool> = LazyLock::new(|| {
     shell.output().is_ok_and(|output| output.status.success())
 });
 
+/// A termination signal that has ended a wait. Holds the exit code.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("interrupted")]
+pub struct Interrupted(pub u8);
+
 impl ExitSignals {
     /// Installs the signal handlers. From then on, these signals no longer terminate skep directly.
     ///
@@ -65,6 +70,18 @@ impl ExitSignals {
         let received = futures_util::future::select_all(signals).await.0;
         self.last = Some(received);
         exit_code(received)
+    }
+
+    /// Awaits `future`, unless a termination signal arrives first.
+    ///
+    /// # Errors
+    /// Returns the interruption, which ends a command silently with the signal's exit code.
+    pub async fn or_exit<T>(&mut self, future: impl Future<Output = T>) -> Result<T, Interrupted> {
+        tokio::select! {
+            biased;
+            code = self.next() => Err(Interrupted(code)),
+            output = future => Ok(output),
+        }
     }
 
     /// Waits for a termination signal, but discards those of Ctrl-C and Ctrl-\. They are meant for

@@ -29,6 +29,7 @@ use crate::{
         Store, Timestamp,
     },
     session::{Command, ConnectionStatus, Event, Generation},
+    state::Record,
     text::format_duration_exact,
     triage::{ActiveSilences, Problem, Quiet, RuleId, Severity, Thresholds, Triage, rank},
 };
@@ -274,7 +275,7 @@ impl Watcher {
         }
         if !self.store.info().id.is_empty() {
             let onsets = self.triage.take_onsets(&self.store, now);
-            self.commands.extend(onsets.map(Command::StoreOnsets));
+            self.commands.extend(onsets.map(Record::Onsets).map(Command::Store));
         }
         changed
     }
@@ -294,7 +295,7 @@ impl Watcher {
             let start =
                 periods.rfind(|period| period.from <= now).map_or(now, |period| period.from);
             let from = self.watched_until.replace(now).unwrap_or(now).max(start);
-            self.commands.push(Command::StoreWatched(Period { from, to: now }));
+            self.commands.push(Command::Store(Record::Watched(Period { from, to: now })));
         }
     }
 
@@ -342,7 +343,7 @@ impl Watcher {
     /// Acknowledges or mutes a problem, and has the session store that. `None` clears either state.
     pub fn suppress(&mut self, problem: &Problem, suppression: Option<Quiet>) {
         self.triage.suppress(problem, suppression, self.manager_now());
-        self.commands.push(Command::StoreMuted(self.triage.suppressed()));
+        self.commands.push(Command::Store(Record::Muted(self.triage.suppressed())));
     }
 
     /// Adds a message from skep itself to the journal.
@@ -357,7 +358,7 @@ impl Watcher {
         if !self.store.info().id.is_empty() {
             let entries = self.store.take_unpersisted();
             if !entries.is_empty() {
-                self.commands.push(Command::StoreTimeline(entries));
+                self.commands.push(Command::Store(Record::Entries(entries)));
             }
         }
         std::mem::take(&mut self.commands)

@@ -30,6 +30,7 @@ mod log_search;
 mod monitor;
 mod outages;
 mod process;
+mod reactions;
 mod scale;
 mod soak;
 mod tables;
@@ -439,6 +440,7 @@ fn main() {
         ("log-search-real", log_search::routes),
         ("forward-real", forward::against_ssh),
         ("outages", outages::outages),
+        ("reactions", reactions::real),
         ("pending", cost::pending),
         ("monitor-soak", monitor::soak),
         ("hour", cost::hour),

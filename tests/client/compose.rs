@@ -12,7 +12,7 @@ async fn have_compose() -> bool {
     let installed = have_docker().await && run("docker", &["compose", "version"]).await.0 == 0;
     if !installed {
         assert!(std::env::var_os("SKEP_SWARM").is_none(), "Docker Compose is missing");
-        eprintln!("skipped: no Docker Compose on this machine");
+        crate::report_skip("no Docker Compose on this machine");
     }
     installed
 }

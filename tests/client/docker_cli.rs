@@ -12,7 +12,7 @@ pub async fn have_docker() -> bool {
     let installed = tokio::process::Command::new("docker").arg("--version").output().await.is_ok();
     if !installed {
         assert!(std::env::var_os("SKEP_SWARM").is_none(), "the docker CLI is missing");
-        eprintln!("skipped: no docker CLI on this machine");
+        crate::report_skip("no docker CLI on this machine");
     }
     installed
 }

@@ -143,6 +143,91 @@ async fn audit_and_exit_code_match_the_final_state_whichever_write_of_a_job_fail
     }
 }
 
+impl Swarm {
+    /// Returns the results in the audit log, apart from the lines that announce a write.
+    fn results(&self) -> Vec<AuditResult> {
+        let audit = fs::read_to_string(self.dir.path().join("skep/audit.jsonl")).unwrap();
+        let lines = audit.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+        let results = lines.filter_map(|line| AuditResult::of_line(&line));
+        results.filter(|result| *result != AuditResult::Sent).collect()
+    }
+
+    async fn list(&self, path: &str) -> Vec<Value> {
+        serde_json::from_str(&self.proxies[0].0.get_body(path).await).unwrap()
+    }
+}
+
+/// Runs `line` once for each of its writes, with that write rejected, and once without a failure.
+/// `check` receives the Swarm afterward, and whether the command succeeded.
+async fn fail_each_write(line: &str, check: impl AsyncFn(&Swarm, bool)) {
+    let run = async |index: usize| {
+        let swarm = Swarm::new();
+        let writes = swarm.reject_write(index);
+        let (code, text) = swarm.skep(&format!("{line} --yes")).await;
+        let (results, writes) = (swarm.results(), writes.load(Ordering::SeqCst));
+        let count = |wanted| results.iter().filter(|result| **result == wanted).count();
+        let failures = usize::from(index < writes);
+        let counts = (code, count(AuditResult::Applied), count(AuditResult::Rejected) > 0);
+        let expected = (failures as i32, writes - failures, failures > 0);
+        assert_eq!(counts, expected, "{line}, write {index}: {text}");
+        check(&swarm, code == 0).await;
+        writes
+    };
+    let writes = run(usize::MAX).await;
+    assert!(writes > 1, "{line}");
+    for indexes in Vec::from_iter(0..writes).chunks(8) {
+        join_all(indexes.iter().map(|index| run(*index))).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_drain_is_undone_or_can_be_finished_whichever_write_fails() {
+    fail_each_write("node drain --graceful node-4", async |swarm, is_success| {
+        let state = async || {
+            let (nodes, services) = (swarm.list("/nodes").await, swarm.list("/services").await);
+            let node = nodes.iter().find(|node| node["Description"]["Hostname"] == "node-4");
+            let spec = &node.unwrap()["Spec"];
+            let is_marked = spec["Labels"].get("skep.drain").is_some()
+                || services.iter().any(|s| s["Spec"]["Labels"].get("skep.move").is_some());
+            (spec["Availability"].as_str().unwrap().to_owned(), is_marked)
+        };
+        if !is_success && state().await.1 {
+            assert_eq!(swarm.skep("node drain --graceful node-4 --yes").await.0, 0);
+        } else if !is_success {
+            return assert_eq!(state().await, ("active".into(), false));
+        }
+        assert_eq!(state().await, ("drain".into(), false));
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stack_removal_stops_at_whichever_write_fails() {
+    fail_each_write("stack rm shop --detach", async |swarm, is_success| {
+        let mut objects = Vec::new();
+        for path in ["/services", "/secrets", "/configs", "/networks"] {
+            objects.extend(swarm.list(path).await);
+        }
+        let is_left = |object: &Value| {
+            let labels = object.get("Labels").unwrap_or(&object["Spec"]["Labels"]);
+            labels["com.docker.stack.namespace"] == "shop"
+        };
+        assert_eq!(objects.iter().any(is_left), !is_success);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prune_continues_after_whichever_removal_fails() {
+    fail_each_write("prune --older-than 0s", async |swarm, is_success| {
+        let (_, plan) = swarm.skep("prune --older-than 0s --dry-run --json").await;
+        let mut values = serde_json::Deserializer::from_str(&plan).into_iter::<Value>();
+        let left = values.next().unwrap().unwrap()["remove"].as_array().unwrap().len();
+        assert_eq!(left, usize::from(!is_success));
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn job_survives_a_hangup_under_nohup() {
     let swarm = Swarm::new();

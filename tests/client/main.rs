@@ -120,3 +120,10 @@ pub async fn run(program: &str, args: &[&str]) -> (i32, String, String) {
 pub async fn skep(args: &[&str]) -> (i32, String, String) {
     run(env!("CARGO_BIN_EXE_skep"), args).await
 }
+
+/// Reports that the current test is skipped. Unlike `eprintln!`, this is not captured.
+fn report_skip(reason: &str) {
+    use std::io::Write;
+    let thread = std::thread::current();
+    writeln!(std::io::stderr(), "skipped {}: {reason}", thread.name().unwrap_or("a test")).unwrap();
+}

@@ -164,7 +164,7 @@ async fn prometheus_scrapes_the_monitor_and_alertmanager_follows_an_alert() {
     for program in ["prometheus", "promtool", "prometheus-alertmanager"] {
         if Command::new(program).arg("--version").output().is_err() {
             assert!(std::env::var_os("SKEP_SWARM").is_none(), "{program} is not installed");
-            return eprintln!("skipped: {program} is not installed");
+            return crate::report_skip(&format!("{program} is not installed"));
         }
     }
     let (demo, dir) = serve("story", &[]);

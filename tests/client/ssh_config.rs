@@ -21,7 +21,7 @@ exec sleep 60
 /// and the `dial-stdio` session. Returns `None` if ssh is not installed.
 fn effective_options(config: &str) -> Option<[String; 3]> {
     if std::process::Command::new("ssh").arg("-V").output().is_err() {
-        eprintln!("skipped: ssh is not installed");
+        crate::report_skip("ssh is not installed");
         return None;
     }
     let dir = tempfile::tempdir().unwrap();

@@ -127,7 +127,7 @@ async fn prometheus_replaces_the_stats_requests() {
 
     let Some(_prometheus) = start_prometheus(dir.path(), &address, &target) else {
         assert!(std::env::var_os("SKEP_SWARM").is_none(), "prometheus is not installed");
-        return eprintln!("skipped: prometheus is not installed");
+        return crate::report_skip("prometheus is not installed");
     };
     let started_at = Instant::now();
     let json = loop {

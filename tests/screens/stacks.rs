@@ -173,7 +173,7 @@ fn stack_is_deployed_from_compose_files() {
     driver.keys("y");
     assert_eq!(write_count(&driver), 1);
     let stored = commands(&driver).find_map(|command| match command {
-        Command::StoreFiles(stored) => Some(stored),
+        Command::Store(skep::state::Record::DeployedFiles(stored)) => Some(stored),
         _ => None,
     });
     assert!(

@@ -69,7 +69,7 @@ fn problem_can_be_acknowledged_and_muted_until_the_mute_expires() {
         "the problem strip should show the next problem"
     );
     let stored = session_commands(&driver).into_iter().rev().find_map(|c| match c {
-        Command::StoreMuted(muted) => Some(muted.clone()),
+        Command::Store(skep::state::Record::Muted(muted)) => Some(muted.clone()),
         _ => None,
     });
     assert_eq!(stored.unwrap()[0].quiet, Quiet::Acknowledged);
@@ -273,7 +273,9 @@ fn applied_action_appears_in_the_timeline_with_its_user() {
     let screen = driver.screen(120, 40);
     assert!(line(&screen, "action").contains("scale shop_web 6 → 7 by tester"));
     assert!(
-        !session_commands(&driver).iter().any(|c| matches!(c, Command::StoreTimeline(entries)
+        !session_commands(&driver)
+            .iter()
+            .any(|c| matches!(c, Command::Store(skep::state::Record::Entries(entries))
             if entries.iter().any(|e| e.meaning == EntryCategory::Action))),
         "actions are already in the audit file and should not be stored twice"
     );
@@ -386,7 +388,7 @@ fn new_timeline_entries_are_stored_exactly_once() {
     let stored: Vec<Entry> = session_commands(&driver)
         .into_iter()
         .filter_map(|c| match c {
-            Command::StoreTimeline(entries) => Some(entries.clone()),
+            Command::Store(skep::state::Record::Entries(entries)) => Some(entries.clone()),
             _ => None,
         })
         .flatten()

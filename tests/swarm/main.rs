@@ -145,3 +145,8 @@ fn main() -> ExitCode {
     println!("{passed} passed, {} failed", failed.len());
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
+
+/// Prints how long something took. The `reactions` benchmark compares these times with their targets.
+fn report_time(label: &str, time: std::time::Duration) {
+    println!("        time: {label}: {} ms", time.as_millis());
+}

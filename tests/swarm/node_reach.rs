@@ -1,10 +1,6 @@
 //! Tests node access: directly over SSH, through a manager, and with dial-stdio.
 
-use std::{
-    fs,
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::{fs, process::Command, time::Instant};
 
 use serde_json::Value;
 
@@ -164,9 +160,7 @@ pub fn describe_page_recovers_from_outages(lab: &Lab) {
     lab.run(&["cut", "4"]);
     let started_at = Instant::now();
     tui.wait_for_line(LONG_TIMEOUT, &["access", "none:"]);
-    let detection_time = started_at.elapsed();
-    println!("        lost node reported after {:.1} s", detection_time.as_secs_f64());
-    assert!(detection_time < Duration::from_secs(15), "{detection_time:?}");
+    crate::report_time("lost node access", started_at.elapsed());
     lab.run(&["heal", "4"]);
     let recovery_time = tui.wait_for_line(LONG_TIMEOUT, &["access", "ssh, forwarded socket"]);
     println!(

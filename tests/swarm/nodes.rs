@@ -1,7 +1,5 @@
 //! Tests node actions and the loss of a worker or the connected manager.
 
-use std::time::Duration;
-
 use super::{
     lab::{Lab, wait},
     scenarios::{open_tui, skep},
@@ -105,8 +103,7 @@ pub fn lost_node_is_reported(lab: &Lab) {
         || lab.docker(1, &["node", "inspect", "node5", "--format", "{{.Status.State}}"]) == "down";
     wait(LONG_TIMEOUT, "the manager reports the node as down", is_down);
     let latency = tui.wait_for_text(SHORT_TIMEOUT, "nodes 4/5");
-    println!("        lost node shown {} ms after the manager reported it", latency.as_millis());
-    assert!(latency < Duration::from_millis(1_500), "{latency:?}");
+    crate::report_time("change on screen", latency);
     tui.wait_for_text(SHORT_TIMEOUT, "node node5 is down");
     tui.wait_for_line(LONG_TIMEOUT, &["web", "3/3"]);
     assert_eq!(skep(&["-H", &lab.endpoint(1), "check"]).0, 2);

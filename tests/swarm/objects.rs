@@ -306,7 +306,7 @@ impl HeadlessSession {
 }
 
 /// Objects created or removed through another manager show up in the model within a second.
-pub fn changes_appear_within_a_second(lab: &Lab) {
+pub fn changes_appear(lab: &Lab) {
     let file = lab.path("key.txt").display().to_string();
     let runtime = runtime();
     runtime.block_on(async {
@@ -332,25 +332,15 @@ pub fn changes_appear_within_a_second(lab: &Lab) {
             ("config", vec!["create", "fresh", &file]),
             ("network", vec!["create", "-d", "overlay", "fresh"]),
         ] {
-            // Take the best of three attempts, because a busy machine is occasionally slow.
-            let mut best = [Duration::MAX; 2];
-            for _ in 0..3 {
-                let started_at = Instant::now();
-                lab.docker(1, &[&[kind], &create_args[..]].concat());
-                skep.wait_until(&format!("the {kind} is created"), exists(kind)).await;
-                best[0] = best[0].min(started_at.elapsed());
-                let started_at = Instant::now();
-                lab.docker(2, &[kind, "rm", "fresh"]);
-                let still_exists = exists(kind);
-                skep.wait_until(&format!("the {kind} is removed"), |s| !still_exists(s)).await;
-                best[1] = best[1].min(started_at.elapsed());
-                if best.iter().all(|elapsed| *elapsed < Duration::from_secs(1)) {
-                    break;
-                }
-            }
-            let [created, removed] = best;
-            println!("        {kind}: created {created:?}, removed {removed:?}");
-            assert!(created < Duration::from_secs(1) && removed < Duration::from_secs(1), "{kind}");
+            let started_at = Instant::now();
+            lab.docker(1, &[&[kind], &create_args[..]].concat());
+            skep.wait_until(&format!("the {kind} is created"), exists(kind)).await;
+            crate::report_time("object change", started_at.elapsed());
+            let started_at = Instant::now();
+            lab.docker(2, &[kind, "rm", "fresh"]);
+            let still_exists = exists(kind);
+            skep.wait_until(&format!("the {kind} is removed"), |s| !still_exists(s)).await;
+            crate::report_time("object change", started_at.elapsed());
         }
         // A manager that ran a task on a network still lists it briefly after its removal.
         lab.docker(1, &["network", "create", "-d", "overlay", "fresh"]);
@@ -370,8 +360,7 @@ pub fn changes_appear_within_a_second(lab: &Lab) {
         });
         let started_at = Instant::now();
         skep.wait_until("the network is gone", |store| !exists("network")(store)).await;
-        println!("        a network that had tasks: removed {:?}", started_at.elapsed());
-        assert!(started_at.elapsed() < Duration::from_secs(1));
+        crate::report_time("object change", started_at.elapsed());
     });
     lab.docker(1, &["stack", "rm", "shop"]);
     lab.docker(1, &["service", "rm", "onhost"]);

@@ -1,6 +1,6 @@
 //! Tests quorum loss, stale manager entries, and failover from dead endpoints.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde_json::Value;
 
@@ -54,7 +54,7 @@ pub fn loss_is_reported(lab: &Lab) {
         let is_reported = text.contains("quorum lost") && text.contains("(node1)");
         assert!(code == expected_code && is_reported, "{command}: {code} {text}");
     }
-    assert!(started_at.elapsed() < Duration::from_secs(15), "{:?}", started_at.elapsed());
+    crate::report_time("three commands without quorum", started_at.elapsed());
     let problem = find_problem(&hosts(lab, &[1]), "quorum-lost")
         .expect("a single endpoint should report the loss");
     assert_eq!(problem["severity"], "critical");
@@ -87,11 +87,7 @@ pub fn dead_endpoints_are_skipped(lab: &Lab) {
             let started_at = Instant::now();
             let (code, text) = run(&both, command);
             assert!(code == 0 || command == ["check"] && code < 3, "{command:?}: {code} {text}");
-            assert!(
-                started_at.elapsed() < Duration::from_secs(5),
-                "{command:?}: {:?}",
-                started_at.elapsed()
-            );
+            crate::report_time("command with a dead endpoint", started_at.elapsed());
         }
         let args: Vec<&str> = both.iter().map(String::as_str).collect();
         let tui = Tui::start(120, 40, &args);

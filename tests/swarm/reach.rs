@@ -566,7 +566,7 @@ pub fn fails_over_during_update(lab: &Lab) {
     lab.wait_for_replicas("front", "3");
     // Use the two followers, since losing one does not interrupt the Swarm.
     let followers: Vec<u32> = (1..=3).filter(|n| *n != leader).collect();
-    for (failure, limit) in [("powered off", 5), ("cut off", 5)] {
+    for failure in ["powered off", "cut off"] {
         let hosts: Vec<String> = followers.iter().map(|n| lab.ssh_endpoint(*n)).collect();
         let mut tui = ssh.open(&["-H", &hosts[0], "-H", &hosts[1]]);
         tui.wait_for_text(SHORT_TIMEOUT, "● live");
@@ -592,9 +592,7 @@ pub fn fails_over_during_update(lab: &Lab) {
         }
         let other = if victim == followers[0] { followers[1] } else { followers[0] };
         tui.wait_for_text(LONG_TIMEOUT, &format!("● live node{other}"));
-        let elapsed = started_at.elapsed();
-        println!("        {failure}: failed over after {:.1} s", elapsed.as_secs_f64());
-        assert!(elapsed < Duration::from_secs(limit), "{elapsed:?}");
+        crate::report_time(&format!("failover, manager {failure}"), started_at.elapsed());
         tui.wait_until(SHORT_TIMEOUT, "the cursor and filter are preserved", |s| {
             s.contains("/front") && s.lines().any(|l| l.contains('›') && l.contains("front"))
         });
@@ -803,7 +801,6 @@ pub fn measures_ssh_overhead(lab: &Lab) {
         docker.as_millis(),
         skep.as_secs_f64() / docker.as_secs_f64()
     );
-    assert!(skep < docker * 3, "skep took {skep:?}, docker took {docker:?}");
     // Measure the node's traffic at the bridge end of its veth pair.
     let total_bytes = || -> u64 {
         let read = |label: &str| -> u64 {

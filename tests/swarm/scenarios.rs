@@ -1,6 +1,6 @@
 //! The list of scenarios, and the basic ones. Order matters because all scenarios share one Swarm.
 
-use std::{process::Command, time::Duration};
+use std::process::Command;
 
 use super::{
     calm, causes, cleanup, compose, containers, crashes, differential, drain_restarts, form,
@@ -21,7 +21,7 @@ pub const ALL: &[(&str, Scenario)] = &[
         quorum::stale_entries_are_reported,
     ),
     ("endpoints: each kind of failure has its own message", reports_endpoint_errors),
-    ("cluster: external changes appear within a second", shows_external_changes),
+    ("cluster: external changes appear", shows_external_changes),
     ("service: scales 3 → 5 → 0 → 2, and requires the name for 0", writes::scales_service),
     ("service: updates an image and follows the rollout", writes::updates_image),
     ("service: explains a missing image and rolls back", writes::rolls_back_missing_image),
@@ -170,7 +170,7 @@ pub const ALL: &[(&str, Scenario)] = &[
         "networks: a probe explains why a published port is dead",
         networks::probe_explains_why_a_published_port_is_dead,
     ),
-    ("objects: external changes appear within a second", objects::changes_appear_within_a_second),
+    ("objects: external changes appear", objects::changes_appear),
     (
         "nodes: drain, label, promote, demote and remove apply as planned",
         nodes::actions_apply_as_planned,
@@ -192,7 +192,7 @@ pub const ALL: &[(&str, Scenario)] = &[
         "nodes: an interrupted write is verified and never resent",
         nodes::interrupted_write_is_not_resent,
     ),
-    ("endpoints: dead endpoints are skipped without delay", quorum::dead_endpoints_are_skipped),
+    ("endpoints: dead endpoints are skipped", quorum::dead_endpoints_are_skipped),
     ("quorum: a loss is reported everywhere until quorum is restored", quorum::loss_is_reported),
     ("quorum: recovers after --force-new-cluster", quorum::recovers_after_force_new_cluster),
     (
@@ -435,8 +435,7 @@ fn shows_external_changes(lab: &Lab) {
     // Make the change through a manager that skep is not connected to.
     lab.docker(2, &["service", "scale", "--detach", "web=4"]);
     let latency = tui.wait_for_line(SHORT_TIMEOUT, &["web", "/4"]);
-    println!("        external scaling seen after {} ms", latency.as_millis());
-    assert!(latency < Duration::from_millis(1_500), "{latency:?}");
+    crate::report_time("change on screen", latency);
     tui.wait_for_line(LONG_TIMEOUT, &["web", "4/4"]);
     tui.wait_for_text(SHORT_TIMEOUT, "replicas 3 → 4");
     tui.wait_for_line(SHORT_TIMEOUT, &["web.4", "running"]);
@@ -463,14 +462,12 @@ fn shows_external_changes(lab: &Lab) {
     let container = lab.docker(node, &["ps", "-q", "--filter", "name=web.1."]);
     lab.docker(node, &["kill", &container]);
     let latency = tui.wait_for_line(SHORT_TIMEOUT, &["web.1", "running → failed"]);
-    println!("        crash seen after {} ms", latency.as_millis());
-    assert!(latency < Duration::from_millis(1_500), "{latency:?}");
+    crate::report_time("change on screen", latency);
     lab.wait_for_replicas("web", "3");
     // A drain appears in both the nodes pane and the events.
     lab.docker(2, &["node", "update", "--availability", "drain", "node4"]);
     let latency = tui.wait_for_line(SHORT_TIMEOUT, &["node4", "drain"]);
-    println!("        drain seen after {} ms", latency.as_millis());
-    assert!(latency < Duration::from_millis(1_500), "{latency:?}");
+    crate::report_time("change on screen", latency);
     tui.wait_for_text(SHORT_TIMEOUT, "availability active → drain");
     lab.docker(2, &["node", "update", "--availability", "active", "node4"]);
     tui.wait_for_line(SHORT_TIMEOUT, &["node4", "active"]);

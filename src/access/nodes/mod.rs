@@ -175,13 +175,6 @@ impl NodeEngines {
         reply_rx.await.ok().flatten()
     }
 
-    /// Returns all connected engines with their node IDs.
-    pub async fn connected_engines(&self) -> Vec<(Engine, NodeId)> {
-        let (reply_tx, reply_rx) = oneshot::channel();
-        let _ = self.0.send(NodeRequest::ConnectedEngines(reply_tx));
-        reply_rx.await.unwrap_or_default()
-    }
-
     /// Returns a node's connection status and host metrics, connecting if necessary.
     pub async fn status(&self, node: &NodeId) -> NodeAccessStatus {
         let (reply_tx, reply_rx) = oneshot::channel();

@@ -67,8 +67,6 @@ pub(super) enum NodeRequest {
     Status(NodeId, oneshot::Sender<NodeAccessStatus>),
     /// Requests a node's engine only if it is already connected.
     ConnectedEngine(NodeId, oneshot::Sender<Option<Engine>>),
-    /// Requests all connected engines.
-    ConnectedEngines(oneshot::Sender<Vec<EngineAndNode>>),
     Watch(Vec<NodeId>),
     /// Reads a node's host metrics once.
     Poll(NodeId),
@@ -178,16 +176,6 @@ where
             }
             NodeRequest::CurrentManager(reply) => {
                 let _ = reply.send(self.manager.clone());
-            }
-            NodeRequest::ConnectedEngines(reply) => {
-                let mut engines: Vec<EngineAndNode> = self.manager.iter().cloned().collect();
-                let manager_node = self.manager.as_ref().map(|(_, manager_node)| manager_node);
-                for node in self.nodes.keys().filter(|node| Some(*node) != manager_node) {
-                    engines.extend(
-                        self.connected_engine(node).await.map(|engine| (engine, node.clone())),
-                    );
-                }
-                let _ = reply.send(engines);
             }
             NodeRequest::ReportExits(exits) => self.exits = Some(exits),
             NodeRequest::Retry => {

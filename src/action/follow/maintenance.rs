@@ -66,11 +66,11 @@ pub struct MaintenanceTracker {
     pending: Option<Pending>,
     /// The version and time of the last write to each object.
     written: HashMap<Target, (u64, Timestamp)>,
-    /// The objects whose move or drain this tracker has started.
+    /// The objects whose handover or drain this tracker has started.
     started: HashSet<Target>,
     /// The services whose running counts decide the result.
     affected: BTreeSet<ServiceId>,
-    /// The temporary specs that other clients must not change while the moves are in progress.
+    /// The temporary specs that other clients must not change while the handovers are in progress.
     expected_specs: HashMap<ServiceId, Value>,
     has_drained: bool,
     /// Since when the writes have been done and the running counts have not been changing.
@@ -193,7 +193,7 @@ impl MaintenanceTracker {
         })
     }
 
-    /// Takes over the moves and the drain that an interrupted operation has left in the cluster.
+    /// Takes over the handovers and the drain that an interrupted operation has left in the cluster.
     fn adopt_progress(&mut self, store: &Store) {
         for (service, _) in self.goal.operation.marked_services(store) {
             if self.affected.insert(service.id.clone())
@@ -306,7 +306,7 @@ impl MaintenanceTracker {
                 if write.is_start() {
                     self.started.insert(step.target.clone());
                     self.goal
-                        .moves
+                        .handovers
                         .retain(|planned| Some(&planned.service) != step.target.service());
                 }
             }

@@ -39,7 +39,7 @@ use crate::action::spec::rebase::rebase;
 pub use document::{Document, DocumentError, ReadBack};
 pub use editable::{from_editable, locate_refusal, to_editable};
 pub(in crate::action) use effects::placement::explain_shortage;
-pub use effects::{NewFault, OverlapCause, Starts, assess_move, assess_node_loss};
+pub use effects::{NewFault, OverlapCause, Starts, assess_handover, assess_node_loss};
 pub use fix::Fix;
 pub use flags::{FlagError, FlagUsage, UpdateFlag, UpdateFlags};
 pub use form::{Draft, FORM_SECTIONS, FormRow, FormSection, InputError, Setting};

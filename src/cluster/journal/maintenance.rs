@@ -5,19 +5,19 @@ use serde_json::Value;
 
 use crate::cluster::{
     Availability, Node, Service, differences,
-    spec::{DRAIN_LABEL, MOVE_LABEL, undo_move},
+    spec::{DRAIN_LABEL, HANDOVER_LABEL, undo_handover},
 };
 
-/// Returns true if two service specs differ only by the temporary changes of a move.
+/// Returns true if two service specs differ only by the temporary changes of a handover.
 pub(super) fn is_move(before: &str, after: &str) -> bool {
     let lasting = |spec: &str| {
         let mut spec: Value = serde_json::from_str(spec).ok()?;
-        let is_temporary = spec["Labels"].get(MOVE_LABEL).is_some();
-        undo_move(&mut spec);
+        let is_temporary = spec["Labels"].get(HANDOVER_LABEL).is_some();
+        undo_handover(&mut spec);
         spec.get_mut("TaskTemplate")?.as_object_mut()?.shift_remove("ForceUpdate");
         Some((spec, is_temporary))
     };
-    (before.contains(MOVE_LABEL) || after.contains(MOVE_LABEL))
+    (before.contains(HANDOVER_LABEL) || after.contains(HANDOVER_LABEL))
         && lasting(before).zip(lasting(after)).is_some_and(|(before, after)| {
             (before.1 || after.1) && differences(&before.0, &after.0).is_empty()
         })
@@ -36,7 +36,7 @@ pub(super) fn has_same_own_labels(before: &Node, after: &Node) -> bool {
 }
 
 impl Service {
-    /// Returns true if the last write only made or undid the temporary changes of a move.
+    /// Returns true if the last write only made or undid the temporary changes of a handover.
     pub fn last_write_was_move(&self) -> bool {
         self.previous.as_ref().is_some_and(|previous| is_move(previous, &self.spec))
     }

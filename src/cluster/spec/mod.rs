@@ -9,8 +9,8 @@ mod element_syntax;
 mod faults;
 mod field;
 mod fingerprint;
+mod handover;
 mod health_hosts;
-mod moving;
 mod normalize;
 mod path;
 mod stopped;
@@ -26,8 +26,9 @@ pub use self::{
     faults::{QuotedVariables, SpecFault, variables},
     field::{Case, Choice, Fallback, Field, Kind, Support, Topic, field_label},
     fingerprint::{TemplateParts, endpoint_fingerprint, template_fingerprint},
-    moving::{
-        DRAIN_LABEL, ForcedUpdate, MOVE_LABEL, MoveMarker, MoveSettings, undo_move, with_move,
+    handover::{
+        DRAIN_LABEL, ForcedUpdate, HANDOVER_LABEL, HandoverMarker, HandoverSettings, undo_handover,
+        with_handover,
     },
     normalize::{align_notation, normalize_spec, same_field, same_spec},
     path::{child_path, field_names, items, plain_text, select, select_mut},

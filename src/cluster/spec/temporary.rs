@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::{CurrentSpec, moving::undo_move, same_spec, stopped::undo_stop};
+use super::{CurrentSpec, handover::undo_handover, same_spec, stopped::undo_stop};
 
 /// Returns the spec that a service has once skep's temporary changes are undone.
 pub fn without_temporary_changes(spec: &Value) -> Value {
     let mut spec = spec.clone();
-    undo_move(&mut spec);
+    undo_handover(&mut spec);
     undo_stop(&mut spec);
     spec
 }

@@ -1,24 +1,20 @@
-//! Confirms a graceful drain or a rebalance, and drives it through a session.
+//! Confirms and follows the operations on nodes: drains, activations and rebalances.
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Result, anyhow, bail};
 
-use super::{
-    ApplyOutcome, Decision, PlanApplier, look_up,
-    progress::{ProgressLog, retry_message},
-    runner::{POLL_INTERVAL, Session},
-    session_config,
-};
+use super::{ApplyOutcome, PlanApplier, look_up, progress::ProgressLog, session::Session};
 use crate::{
     action::{
-        follow::{ActionTracker, MaintenanceStatus, MaintenanceTracker, Unready},
+        follow::{ActionTracker, MaintenanceTracker},
         plan::{
             Outcome, Step,
             maintenance::{Failure, Maintenance, MaintenancePlan},
         },
     },
-    cluster::{NodeId, Store},
+    cluster::Store,
     commands::shared::{output::print_notices, read_swarms::LoadedCluster},
-    session::{Command, ConnectionStatus, Event, Token},
+    job::JobOutcome,
+    session::{Command, Event},
     text::{format_duration_exact, shell_quote},
 };
 
@@ -30,205 +26,121 @@ impl PlanApplier {
         mut plan: MaintenancePlan,
         loaded: &mut LoadedCluster,
     ) -> Result<ApplyOutcome> {
-        tokio::select! {
-            biased;
-            code = self.signals.next() => return Ok(ApplyOutcome::Interrupted(code)),
-            has_results = look_up(&self.cluster, loaded, &plan.query) => if has_results {
-                plan.reassess(&loaded.store);
-            },
+        if self.signals.or_exit(look_up(&self.cluster, loaded, &plan.query)).await? {
+            plan.reassess(&loaded.store);
         }
         let preview = plan.preview(&loaded.store);
-        let approved =
-            match self.review(&preview, |grant, answer| plan.approve(grant, answer)).await? {
-                Decision::Approved(approved) => approved,
-                Decision::Exit(outcome) => return Ok(outcome),
-            };
-        let mut session = Session::start(self.session_config());
-        tokio::select! {
-            biased;
-            code = self.signals.next() => return Ok(ApplyOutcome::Interrupted(code)),
-            connected = session.connect() => connected?,
-        }
-        let tracker = MaintenanceTracker::new(approved, self.runner.options.timeout, session.now());
-        let mut run = MaintenanceRun { session, tracker, log: ProgressLog::new(false) };
-        let mut interruption = None;
-        while !run.tracker.is_finished() {
-            tokio::select! {
-                biased;
-                code = self.signals.next() => {
-                    interruption = Some(ApplyOutcome::Interrupted(code));
-                    run.tracker.fail(Failure::Canceled, run.session.now());
-                    if !run.tracker.is_finished() {
+        let approved = self.review(&preview, |grant, answer| plan.approve(grant, answer)).await?;
+        let Some(approved) = approved else { return Ok(ApplyOutcome::NoChanges) };
+        let mut session = self.signals.or_exit(Session::connect(self.session_config())).await??;
+        let mut job = MaintenanceTracker::new(approved, self.runner.options.timeout, session.now());
+        let (mut log, mut interruption) = (ProgressLog::new(false), None);
+        let outcome = loop {
+            if let Some(outcome) = JobOutcome::of_maintenance(&job) {
+                break outcome;
+            }
+            match self.signals.or_exit(advance(&mut job, &mut session, &mut log)).await {
+                Ok(advanced) => advanced?,
+                Err(signal) => {
+                    interruption = Some(signal);
+                    job.fail(Failure::Canceled, session.now());
+                    if !job.is_finished() {
                         print_notices(&["undoing. Press Ctrl-C again to exit at once.".into()]);
                     }
                 }
-                advanced = run.advance() => advanced?,
             }
+        };
+        let (title, is_done) = (job.title(), matches!(outcome, JobOutcome::Done(_)));
+        if is_done {
+            log.print_line(&format!("✓ {title}: done"));
+        } else {
+            for state in job.service_states(&session.store) {
+                log.print_line(&format!("  {state}"));
+            }
+            print_notices(&[format!("{title} {outcome}")]);
         }
-        let outcome = run.conclude();
-        Ok(interruption.unwrap_or(outcome))
+        if matches!(outcome, JobOutcome::Unknown(_)) {
+            print_notices(&[recovery_hint(job.operation(), &session.store)]);
+        }
+        match interruption {
+            Some(signal) => Err(signal.into()),
+            None => Ok(if is_done { ApplyOutcome::Converged } else { ApplyOutcome::Failed }),
+        }
     }
 
-    /// Waits until the tasks that the applied `step` evicts from a node have moved.
-    pub async fn follow_node(&mut self, step: &Step) -> Result<ApplyOutcome> {
-        let mut session = Session::start(session_config(&self.cluster, None, self.history.clone()));
-        let mut tracker = ActionTracker::new(step, self.runner.tracker.started_at);
-        tracker.mark_applied(step.version + 1);
+    /// Waits until the node that `step` has changed is ready or empty, in `version` or a later one.
+    /// `result` describes that state.
+    pub async fn follow_node(
+        &mut self,
+        step: &Step,
+        version: u64,
+        result: &str,
+    ) -> Result<ApplyOutcome> {
+        let (config, name, mut log) = (self.session_config(), &step.name, ProgressLog::new(false));
+        let mut job = ActionTracker::new(step, self.runner.tracker.started_at);
+        job.mark_applied(version);
         let follow = async {
-            session.connect().await?;
-            while !tracker.is_finished() {
-                next_event(&mut session).await?;
-                if session.is_current() && session.store.tasks_known() {
-                    tracker.update(&session.store, session.now());
-                    session.watch(tracker.services().cloned().collect());
+            let mut session = Session::connect(config).await?;
+            while !job.is_finished() {
+                let reported = job.unready().cloned();
+                session.next_event(&job).await?;
+                if session.store.tasks_known() && session.store.nodes_known() {
+                    session.advance(&mut job);
+                }
+                if let Some(state) = job.unready().filter(|state| reported.as_ref() != Some(state))
+                {
+                    log.print_line(&format!("  waiting for {name}, which is {state}"));
                 }
             }
             anyhow::Ok(())
         };
         let timeout = self.runner.options.timeout;
-        let followed = tokio::select! {
-            biased;
-            code = self.signals.next() => return Ok(ApplyOutcome::Interrupted(code)),
-            followed = tokio::time::timeout(timeout, follow) => followed,
-        };
-        followed.map_err(|_| {
-            let timeout = format_duration_exact(timeout);
-            anyhow!("timed out after {timeout} waiting for the tasks to leave {}", step.name)
+        let followed = self.signals.or_exit(tokio::time::timeout(timeout, follow)).await?;
+        let timeout = format_duration_exact(timeout);
+        followed.map_err(|_| match job.unready() {
+            Some(state) => anyhow!("{name} is active, but it is {state} after {timeout}"),
+            None => anyhow!("timed out after {timeout} waiting for {}", step.title()),
         })??;
-        if let Some(problem) = tracker.phase.failure().or(tracker.note()) {
-            print_notices(&[problem.to_owned()]);
-            return Ok(ApplyOutcome::Failed);
+        if let Some(problem) = job.phase.failure().or(job.note()) {
+            bail!("{problem}");
         }
-        ProgressLog::new(false).print_line(&format!("✓ {}: all tasks have left", step.name));
-        Ok(ApplyOutcome::Converged)
-    }
-
-    /// Waits until the node is ready and, if it is a manager, reachable.
-    pub async fn wait_until_ready(&mut self, id: &NodeId, name: &str) -> Result<ApplyOutcome> {
-        let mut session = Session::start(session_config(&self.cluster, None, self.history.clone()));
-        let (mut log, mut reported) = (ProgressLog::new(false), None);
-        let timeout = self.runner.options.timeout;
-        let wait = async {
-            loop {
-                next_event(&mut session).await?;
-                if !session.is_current() || !session.store.nodes_known() {
-                    continue;
-                }
-                let node = session.store.node(id).with_context(|| format!("{name} was removed"))?;
-                let Some(state) = Unready::of(node, &session.store) else { return anyhow::Ok(()) };
-                if reported.replace(state.clone()).as_ref() != Some(&state) {
-                    log.print_line(&format!("  waiting for {name}, which is {state}"));
-                }
-            }
-        };
-        let waited = tokio::select! {
-            biased;
-            code = self.signals.next() => return Ok(ApplyOutcome::Interrupted(code)),
-            waited = tokio::time::timeout(timeout, wait) => waited,
-        };
-        waited.map_err(|_| {
-            let state =
-                reported.map_or("its state is unknown".to_owned(), |s| format!("it is {s}"));
-            anyhow!("{name} is active, but {state} after {}", format_duration_exact(timeout))
-        })??;
-        log.print_line(&format!("✓ {name}: ready"));
+        log.print_line(&format!("✓ {name}: {result}"));
         Ok(ApplyOutcome::Converged)
     }
 }
 
-/// Returns the session's next event, or `None` if there is none for a moment.
-async fn next_event(session: &mut Session) -> Result<Option<Event>> {
-    let event = tokio::time::timeout(POLL_INTERVAL, session.next_event()).await;
-    if event.is_err() {
-        // Poll as if a user were active, so that new tasks show up immediately.
-        session.send(Command::UserActive);
+/// Handles one event, and prints what has changed.
+async fn advance(
+    job: &mut MaintenanceTracker,
+    session: &mut Session,
+    log: &mut ProgressLog,
+) -> Result<()> {
+    let event = session.next_event(job).await?;
+    let (awaited, had_failed) = (job.awaited.clone(), job.failure.is_some());
+    match event {
+        Some(Event::Documents(_, documents)) => {
+            let document = documents.ok().and_then(|mut documents| documents.pop());
+            if let Some(plan) = job.handle_document(document, &session.store, session.now()) {
+                session.send(Command::Apply(plan));
+            }
+        }
+        Some(Event::Outcome(_, outcome)) => {
+            if let Some(step) = job.handle_outcome(&outcome, session.now())
+                && matches!(*outcome, Outcome::Applied { .. })
+            {
+                log.print_line(&format!("✓ {}", step.title()));
+            }
+        }
+        _ => {}
     }
-    event.ok().transpose()
-}
-
-struct MaintenanceRun {
-    session: Session,
-    tracker: MaintenanceTracker,
-    log: ProgressLog,
-}
-
-impl MaintenanceRun {
-    /// Handles one event, and requests the document for the next write if one is due.
-    async fn advance(&mut self) -> Result<()> {
-        let event = next_event(&mut self.session).await?;
-        let (awaited, had_failed) = (self.tracker.awaited.clone(), self.tracker.failure.is_some());
-        if let Some(event) = event {
-            self.handle_event(event);
-        }
-        if self.session.is_current() {
-            if let Some(target) = self.tracker.update(&self.session.store, self.session.now()) {
-                self.session.send(Command::Documents(Token::default(), vec![target]));
-            }
-            let services = self.tracker.services(&self.session.store);
-            self.session.watch(services);
-        } else {
-            self.tracker.on_disconnect(self.session.now());
-        }
-        if let Some(failure) = self.tracker.failure.as_ref().filter(|_| !had_failed) {
-            self.log.print_line(&format!("✗ {failure}"));
-        }
-        if let Some(text) = self.tracker.awaited.as_ref().filter(|t| Some(*t) != awaited.as_ref()) {
-            self.log.print_line(&format!("  waiting for {text}"));
-        }
-        Ok(())
+    session.advance(job);
+    if let Some(failure) = job.failure.as_ref().filter(|_| !had_failed) {
+        log.print_line(&format!("✗ {failure}"));
     }
-
-    fn handle_event(&mut self, event: Event) {
-        let now = self.session.now();
-        match event {
-            Event::Connection(_, ConnectionStatus::Lost { reason, retry_in, .. }) => {
-                print_notices(&[format!("{reason}; {}", retry_message(retry_in))]);
-            }
-            Event::AuditFailed(_, reason) => {
-                print_notices(&[format!("not recorded in the audit log: {reason}")]);
-            }
-            Event::Documents(_, documents) => {
-                let document = documents.ok().and_then(|mut documents| documents.pop());
-                if let Some(plan) = self.tracker.handle_document(document, &self.session.store, now)
-                {
-                    self.session.send(Command::Apply(plan));
-                }
-            }
-            Event::Outcome(_, outcome) => {
-                if let Some(step) = self.tracker.handle_outcome(&outcome, now)
-                    && matches!(*outcome, Outcome::Applied { .. })
-                {
-                    self.log.print_line(&format!("✓ {}", step.title()));
-                }
-            }
-            _ => {}
-        }
+    if let Some(text) = job.awaited.as_ref().filter(|text| Some(*text) != awaited.as_ref()) {
+        log.print_line(&format!("  waiting for {text}"));
     }
-
-    /// Reports the final status.
-    fn conclude(&mut self) -> ApplyOutcome {
-        let (title, store) = (self.tracker.title(), &self.session.store);
-        let messages = match &self.tracker.status {
-            MaintenanceStatus::InProgress | MaintenanceStatus::Done => {
-                self.log.print_line(&format!("✓ {title}: done"));
-                return ApplyOutcome::Converged;
-            }
-            MaintenanceStatus::Undone(failure) => vec![format!("{title} was undone: {failure}")],
-            MaintenanceStatus::Degraded(failure) => match &self.tracker.failure {
-                Some(cause) => vec![format!("{title} was undone ({cause}), but {failure}")],
-                None => vec![format!("{title} has ended, but {failure}")],
-            },
-            MaintenanceStatus::Interrupted(failure) => vec![
-                format!("{title} is unfinished: {failure}"),
-                recovery_hint(self.tracker.operation(), store),
-            ],
-        };
-        for state in self.tracker.service_states(store) {
-            self.log.print_line(&format!("  {state}"));
-        }
-        print_notices(&messages);
-        ApplyOutcome::Failed
-    }
+    Ok(())
 }
 
 /// Names the commands that finish and undo `operation`.

@@ -6,6 +6,7 @@ mod input;
 mod maintenance;
 mod progress;
 mod runner;
+mod session;
 mod text;
 
 use anyhow::{Context, Error, Result, bail};
@@ -23,8 +24,8 @@ use crate::{
     action::{
         execute::read,
         plan::{
-            ApprovalError, Change, Confirmation, Document, Plan, Preview, Refusal, Skipped, Step,
-            Target,
+            ApprovalError, Change, Confirmation, Document, Plan, Preview, Refusal, Skipped,
+            StackPlan, Step, Target,
         },
     },
     cli::{ApplyArgs, ConfirmArgs},
@@ -40,7 +41,7 @@ use crate::{
     connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore},
     engine::Engine,
     grant::{ClusterNo, Grant, WriteGrant},
-    session::{Budget, Command, SessionConfig, read_log_tails, read_sockets},
+    session::{Budget, Command, SessionConfig, StackRequest, read_log_tails, read_sockets},
     state::History,
     terminal::ExitSignals,
     text::parse_ago,
@@ -50,17 +51,10 @@ use crate::{
 /// The start of the error message for a plan that is not applied.
 pub(super) const NOT_APPLIED: &str = "nothing was applied";
 
-/// The result of showing a plan to the user.
-pub(super) enum Decision<A> {
-    Approved(A),
-    /// The command ends without writing: it is a dry run, it was interrupted, or the plan is empty.
-    Exit(ApplyOutcome),
-}
-
 /// Confirms, applies and follows the plans of one command.
 ///
 /// [`Self::apply_change`] does all of this for a [`Change`]. Other kinds of plans use
-/// [`Self::review`] and [`Self::send`].
+/// [`Self::review`] and [`Runner::run`].
 pub(super) struct PlanApplier {
     pub cluster: ClusterTarget,
     /// Tracks the plan that was sent last.
@@ -142,11 +136,7 @@ impl PlanApplier {
             let plan = input.plan(cluster, &mut loaded).await?;
             anyhow::Ok((plan, input.documents, loaded.store))
         };
-        let (plan, documents, store) = tokio::select! {
-            biased;
-            code = self.signals.next() => return Ok(ApplyOutcome::Interrupted(code)),
-            plan = make_plan => plan?,
-        };
+        let (plan, documents, store) = self.signals.or_exit(make_plan).await??;
         // A script must not take a partial change for a success.
         let is_refused = |skipped: &&Skipped| !matches!(skipped.reason, Refusal::NoEffect(_));
         if let Some(skipped) =
@@ -198,13 +188,22 @@ impl PlanApplier {
             return self.runner.run(config, steps, Vec::new(), &mut self.signals).await;
         }
         let preview = plan.preview(store);
-        match self.review(&preview, |grant, answer| plan.approve(grant, answer)).await? {
-            Decision::Approved(approved) => {
-                let steps = approved.plan().steps.clone();
-                self.send_and_wait_for(steps, unconverged, Command::Apply(approved)).await
-            }
-            Decision::Exit(outcome) => Ok(outcome),
-        }
+        let approved = self.review(&preview, |grant, answer| plan.approve(grant, answer)).await?;
+        let Some(approved) = approved else { return Ok(ApplyOutcome::NoChanges) };
+        let steps = approved.plan().steps.clone();
+        self.send((steps, unconverged), Command::Apply(approved)).await
+    }
+
+    /// Like [`Self::apply`], for a plan of secrets or configs. Returns `None` if nothing was sent.
+    pub async fn apply_objects(
+        &mut self,
+        request: &StackRequest,
+        plan: StackPlan,
+    ) -> Result<Option<ApplyOutcome>> {
+        let (preview, steps) = (request.preview(&plan, ""), (plan.steps(), plan.unconverged()));
+        let approved = self.review(&preview, |grant, answer| plan.approve(grant, answer)).await?;
+        let Some(approved) = approved else { return Ok(None) };
+        self.send(steps, Command::Deploy(Box::new(approved))).await.map(Some)
     }
 
     /// Like [`Reviewer::review`], with this command's grant. A signal ends the wait for an answer.
@@ -212,14 +211,8 @@ impl PlanApplier {
         &mut self,
         preview: &Preview,
         approve: impl FnOnce(&WriteGrant, &Confirmation) -> Result<A, ApprovalError>,
-    ) -> Result<Decision<A>> {
-        tokio::select! {
-            biased;
-            code = self.signals.next() => Ok(Decision::Exit(ApplyOutcome::Interrupted(code))),
-            approved = self.reviewer.review(preview, self.grant.as_ref(), approve) => {
-                Ok(approved?.map_or(Decision::Exit(ApplyOutcome::NoChanges), Decision::Approved))
-            }
-        }
+    ) -> Result<Option<A>> {
+        self.signals.or_exit(self.reviewer.review(preview, self.grant.as_ref(), approve)).await?
     }
 
     /// Warns about routes that lead to a closed port of a service that the last plan has rolled out.
@@ -236,9 +229,8 @@ impl PlanApplier {
             nodes.use_manager(engine, NodeId::from(&*store.info().manager_id));
             Some(read_sockets(nodes, queries, true).await)
         };
-        tokio::select! {
-            _ = self.signals.next() => {}
-            sockets = read => print_notices(&store.closed_port_warnings(&sockets.unwrap_or_default())),
+        if let Ok(Some(sockets)) = self.signals.or_exit(read).await {
+            print_notices(&store.closed_port_warnings(&sockets));
         }
     }
 
@@ -298,26 +290,29 @@ impl PlanApplier {
 
     /// Returns the settings of a session that writes with this command's grant.
     pub fn session_config(&self) -> SessionConfig {
-        session_config(&self.cluster, self.grant.clone(), self.history.clone())
+        SessionConfig {
+            credentials: CredentialStore::default(),
+            managers: self.cluster.endpoints.iter().cloned().map(Connector::new).collect(),
+            allow_multiple_swarms: false,
+            grant: self.grant.clone(),
+            shell: None,
+            history: self.history.clone(),
+            user: whoami(),
+            budget: Budget::default(),
+            nodes: self.cluster.nodes.clone(),
+        }
     }
 
-    /// Sends `command`, which applies `steps` and audits them. Then prints the progress of the
-    /// written services until they have converged or failed.
-    pub async fn send(&mut self, steps: Vec<Step>, command: Command) -> Result<ApplyOutcome> {
-        self.send_and_wait_for(steps, Vec::new(), command).await
-    }
-
-    /// Like [`Self::send`], but also follows the services of `unconverged`, which are not written.
-    pub async fn send_and_wait_for(
+    /// Sends `command`, which applies the first of `steps`. Then follows those, and the others,
+    /// which are not written, until they have converged or failed.
+    async fn send(
         &mut self,
-        steps: Vec<Step>,
-        unconverged: Vec<Step>,
+        steps: (Vec<Step>, Vec<Step>),
         command: Command,
     ) -> Result<ApplyOutcome> {
         let config = self.session_config();
         self.runner = Runner::new(self.runner.options);
-        let outcome =
-            self.runner.run(config, (steps, unconverged), vec![command], &mut self.signals).await?;
+        let outcome = self.runner.run(config, steps, vec![command], &mut self.signals).await?;
         if outcome == ApplyOutcome::Outdated {
             self.runner.report_steps();
             print_notices(&["the plan is outdated. Run the command again.".into()]);
@@ -375,23 +370,4 @@ pub(super) async fn read_documents(engine: &Engine, targets: &[Target]) -> Resul
         documents.push(read(engine, target).await?);
     }
     Ok(documents)
-}
-
-/// Returns the settings of a session that applies plans to `cluster`.
-fn session_config(
-    cluster: &ClusterTarget,
-    grant: Option<WriteGrant>,
-    history: History,
-) -> SessionConfig {
-    SessionConfig {
-        credentials: CredentialStore::default(),
-        managers: cluster.endpoints.iter().cloned().map(Connector::new).collect(),
-        allow_multiple_swarms: false,
-        grant,
-        shell: None,
-        history,
-        user: whoami(),
-        budget: Budget::default(),
-        nodes: cluster.nodes.clone(),
-    }
 }

@@ -2,27 +2,24 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
-use tokio::sync::mpsc;
+use anyhow::Result;
 
-use super::progress::{ProgressLog, describe_unconverged, retry_message};
+use super::{
+    progress::{ProgressLog, describe_unconverged},
+    session::Session,
+};
 use crate::{
     action::{
         follow::{ActionTracker, PlanStatus, PlanTracker, StopCause},
         plan::{Dependency, Step},
     },
-    cluster::{Delta, ServiceId, Store, Task, TaskState, Timestamp},
+    cluster::{Store, Task, TaskState},
     commands::shared::{error::FAILED, output::print_notices, read_swarms::now},
-    grant::ClusterNo,
-    session::{Command, ConnectionStatus, Event, SessionConfig, SessionEvent, Sessions},
+    session::{Command, Event, SessionConfig, SessionEvent, start_deploy},
     terminal::ExitSignals,
     text::format_duration_exact,
 };
 
-/// The interval between checks of the tracked services while no event arrives.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How long to wait for a connection to a manager.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to wait for the session's remaining events before exiting.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -39,8 +36,6 @@ pub(in crate::commands) enum ApplyOutcome {
     Outdated,
     /// A write failed, or a service did not converge.
     Failed,
-    /// A signal interrupted the command. Holds the exit code.
-    Interrupted(u8),
 }
 
 impl ApplyOutcome {
@@ -48,7 +43,6 @@ impl ApplyOutcome {
         match self {
             Self::NoChanges | Self::Converged | Self::Detached => 0,
             Self::Outdated | Self::Failed => FAILED,
-            Self::Interrupted(code) => code,
         }
     }
 }
@@ -101,41 +95,35 @@ impl Runner {
         commands: Vec<Command>,
         signals: &mut ExitSignals,
     ) -> Result<ApplyOutcome> {
-        let mut session = Session::start(config);
-        tokio::select! {
-            biased;
-            code = signals.next() => {
-                self.report_steps();
-                print_notices(&["interrupted while connecting, so this plan was not sent".into()]);
-                return Ok(ApplyOutcome::Interrupted(code));
-            }
-            connected = session.connect() => connected?,
-        }
+        let mut session = signals.or_exit(Session::connect(config)).await.inspect_err(|_| {
+            self.report_steps();
+            print_notices(&["interrupted while connecting, so this plan was not sent".into()]);
+        })??;
         let mut tracker =
             PlanTracker::new(String::new(), steps, session.now()).waiting_for(unconverged);
         tracker.continue_from(&self.tracker);
         tracker.on_disconnect();
         self.tracker = tracker;
-        for command in commands {
-            match command {
-                Command::Deploy(approved) if approved.plan().is_sequential() => {
-                    self.tracker.send_in_turn(*approved);
-                }
-                command => session.send(command),
+        let commands = commands.into_iter().filter_map(|command| match command {
+            Command::Deploy(approved) => start_deploy(&mut self.tracker, *approved),
+            command => Some(command),
+        });
+        commands.for_each(|command| session.send(command));
+        let outcome = match signals.or_exit(self.follow(&mut session)).await {
+            Ok(outcome) => outcome?,
+            Err(signal) => {
+                self.shut_down(session, true).await;
+                self.report_steps();
+                return Err(signal.into());
             }
-        }
-        let outcome = tokio::select! {
-            biased;
-            code = signals.next() => ApplyOutcome::Interrupted(code),
-            outcome = self.follow(&mut session) => outcome?,
         };
-        if outcome == ApplyOutcome::Failed {
-            self.unhealthy_tasks = self.find_unhealthy_tasks(&session.store);
-        }
-        if matches!(outcome, ApplyOutcome::Interrupted(_) | ApplyOutcome::Detached) {
-            self.shut_down(session, outcome).await;
-        } else if outcome == ApplyOutcome::Converged {
-            self.converged_store = Some(std::mem::take(&mut session.store));
+        match outcome {
+            ApplyOutcome::Failed => {
+                self.unhealthy_tasks = self.find_unhealthy_tasks(&session.store)
+            }
+            ApplyOutcome::Converged => self.converged_store = Some(session.store),
+            ApplyOutcome::Detached => self.shut_down(session, false).await,
+            ApplyOutcome::NoChanges | ApplyOutcome::Outdated => {}
         }
         Ok(outcome)
     }
@@ -160,33 +148,18 @@ impl Runner {
     async fn follow(&mut self, session: &mut Session) -> Result<ApplyOutcome> {
         let mut writes_finished_at = None;
         loop {
-            match tokio::time::timeout(POLL_INTERVAL, session.next_event()).await {
-                Ok(event) => self.handle_event(event?),
-                // Poll as if a user were active, so that new tasks show up immediately.
-                Err(_) if self.needs_fast_polling(session.now()) => {
-                    session.send(Command::UserActive);
-                }
-                Err(_) => {}
+            if let Some(event) = session.next_event(&self.tracker).await? {
+                self.handle_event(event);
             }
-            if session.is_current() && !self.options.detach {
-                self.tracker.update(&session.store, session.now());
-                let services = self.tracker.services.iter().flat_map(|service| service.services());
+            if !self.options.detach {
+                session.advance(&mut self.tracker);
                 let dependencies = self.tracker.pending_dependencies();
                 self.log.print_dependencies(dependencies);
                 self.log.print_services(&self.tracker.services, dependencies);
-                let dependencies = dependencies.iter().filter_map(|dependency| {
-                    session.store.service_by_name(&dependency.service).map(|service| &service.id)
-                });
-                let mut watched: Vec<ServiceId> = services.chain(dependencies).cloned().collect();
-                watched.sort();
-                watched.dedup();
-                session.watch(watched);
-                if let Some(step) = self.tracker.take_due_step() {
-                    session.send(Command::Deploy(Box::new(step)));
-                    writes_finished_at = None;
-                }
             }
-            if !self.tracker.is_writing() {
+            if self.tracker.is_writing() {
+                writes_finished_at = None;
+            } else {
                 let waited = writes_finished_at.get_or_insert_with(Instant::now).elapsed();
                 if let Some(outcome) = self.conclude(waited) {
                     return Ok(outcome);
@@ -195,30 +168,11 @@ impl Runner {
         }
     }
 
-    fn needs_fast_polling(&self, now: Timestamp) -> bool {
-        !self.tracker.pending_dependencies().is_empty()
-            || self.tracker.services.iter().any(|service| service.needs_fast_polling(now))
-    }
-
     fn handle_event(&mut self, event: Event) {
-        match event {
-            Event::Connection(_, ConnectionStatus::Lost { reason, retry_in, .. }) => {
-                self.tracker.on_disconnect();
-                print_notices(&[format!("{reason}; {}", retry_message(retry_in))]);
-            }
-            Event::AuditFailed(_, reason) => {
-                // A persistent error, such as a full disk, is reported only once.
-                let previous = self.tracker.audit_error.replace(reason.clone());
-                if previous.as_ref() != Some(&reason) {
-                    print_notices(&[format!("not recorded in the audit log: {reason}")]);
-                }
-            }
-            Event::Outcome(target, outcome) => {
-                if let Some(event) = self.tracker.record_outcome(&target, *outcome) {
-                    self.log.print_event(event);
-                }
-            }
-            _ => {}
+        if let Event::Outcome(target, outcome) = event
+            && let Some(event) = self.tracker.record_outcome(&target, *outcome)
+        {
+            self.log.print_event(event);
         }
     }
 
@@ -275,10 +229,9 @@ impl Runner {
         Some(ApplyOutcome::Failed)
     }
 
-    /// Stops the session, which prevents further writes. After an interruption, reports the steps
+    /// Stops the session, which prevents further writes. After an interruption, waits for the steps
     /// that were already sent. Otherwise waits for the session to record the deploy in the history.
-    async fn shut_down(&mut self, session: Session, outcome: ApplyOutcome) {
-        let is_interrupted = matches!(outcome, ApplyOutcome::Interrupted(_));
+    async fn shut_down(&mut self, session: Session, is_interrupted: bool) {
         let mut events = session.stop();
         let deadline = tokio::time::Instant::now() + SHUTDOWN_TIMEOUT;
         while (!is_interrupted || self.tracker.is_writing())
@@ -288,95 +241,5 @@ impl Runner {
                 self.handle_event(event);
             }
         }
-        if is_interrupted {
-            self.report_steps();
-        }
-    }
-}
-
-/// A session with one cluster, and the state of the cluster as the session reports it.
-pub(super) struct Session {
-    sessions: Sessions,
-    pub store: Store,
-    /// The offset of the manager's clock, in nanoseconds.
-    skew: i64,
-    is_connected: bool,
-    has_listed_services: bool,
-    /// The services that the session polls more often.
-    watched: Vec<ServiceId>,
-}
-
-impl Session {
-    pub fn start(config: SessionConfig) -> Self {
-        Self {
-            sessions: Sessions::start(vec![config], Vec::new()),
-            store: Store::default(),
-            skew: 0,
-            is_connected: false,
-            has_listed_services: false,
-            watched: Vec::new(),
-        }
-    }
-
-    pub async fn connect(&mut self) -> Result<()> {
-        let started_at = Instant::now();
-        while !self.is_connected {
-            if let Event::Connection(_, ConnectionStatus::Lost { reason, .. }) =
-                self.next_event().await?
-                && started_at.elapsed() >= CONNECT_TIMEOUT
-            {
-                bail!("no manager is reachable, so nothing was sent: {reason}");
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the next event. The deltas of an update are moved into the store.
-    pub async fn next_event(&mut self) -> Result<Event> {
-        loop {
-            let event = self.sessions.events.recv().await;
-            let event = event.context("the session ended unexpectedly")?;
-            let SessionEvent::Cluster(_, mut event) = event else { continue };
-            match &mut event {
-                Event::Connection(_, ConnectionStatus::Live { skew, .. }) => {
-                    (self.is_connected, self.skew) = (true, *skew);
-                }
-                Event::Connection(_, ConnectionStatus::Lost { .. }) => self.is_connected = false,
-                Event::Update(_, deltas, at) => {
-                    for delta in deltas.drain(..) {
-                        self.has_listed_services |= matches!(delta, Delta::Services(_));
-                        self.store.apply(delta, *at);
-                    }
-                }
-                _ => {}
-            }
-            return Ok(event);
-        }
-    }
-
-    /// Returns true if the store reflects the cluster's services.
-    pub fn is_current(&self) -> bool {
-        self.is_connected && self.has_listed_services
-    }
-
-    /// Returns the time by the manager's clock.
-    pub fn now(&self) -> Timestamp {
-        now().add_nanos(self.skew)
-    }
-
-    pub fn send(&self, command: Command) {
-        self.sessions.send(ClusterNo(0), command);
-    }
-
-    pub fn watch(&mut self, services: Vec<ServiceId>) {
-        if services != self.watched {
-            self.watched.clone_from(&services);
-            self.send(Command::Watch(services));
-        }
-    }
-
-    /// Stops the session and returns its remaining events.
-    fn stop(mut self) -> mpsc::Receiver<SessionEvent> {
-        std::mem::replace(&mut self.sessions.events, mpsc::channel(1).1)
     }
 }

@@ -12,12 +12,12 @@ use crate::{
     action::plan::{Content, ContentAction, ContentKind, ContentRequest, ContentSource},
     cli::ContentCommand,
     commands::{
-        apply::{ApplyOutcome, Decision, PlanApplier},
+        apply::{ApplyOutcome, PlanApplier},
         shared::output::print_notices,
         stack::plan_without_files,
     },
     connect::ClusterSelection,
-    session::{Command, StackRequest, read_content},
+    session::{StackRequest, read_content},
     state::History,
 };
 
@@ -40,32 +40,24 @@ pub async fn run(
         let request = StackRequest::Content(request);
         anyhow::Ok((plan_without_files(cluster, &request).await?, request))
     };
-    let (plan, request) = tokio::select! {
-        biased;
-        code = applier.signals.next() => return Ok(code),
-        planned = make_plan => planned?,
+    let (plan, request) = applier.signals.or_exit(make_plan).await??;
+    let is_unconverged = !plan.unconverged().is_empty() && !applier.is_dry_run();
+    let outcome = match applier.apply_objects(&request, plan).await.transpose() {
+        Some(outcome) => outcome,
+        None if is_unconverged => {
+            bail!("every service has the new version in its spec, but not all have converged")
+        }
+        None => return Ok(0),
     };
-    let (preview, steps, unconverged) =
-        (request.preview(&plan, ""), plan.steps(), plan.unconverged());
-    let approved =
-        match applier.review(&preview, |grant, answer| plan.approve(grant, answer)).await? {
-            Decision::Approved(approved) => approved,
-            Decision::Exit(ApplyOutcome::NoChanges)
-                if !unconverged.is_empty() && !applier.is_dry_run() =>
-            {
-                bail!("every service has the new version in its spec, but not all have converged");
-            }
-            Decision::Exit(outcome) => return Ok(outcome.code()),
-        };
-    let command = Command::Deploy(Box::new(approved));
-    let outcome = applier.send_and_wait_for(steps, unconverged, command).await?;
-    if action == ContentAction::Rotate && outcome != ApplyOutcome::Converged {
+    let has_written = !applier.runner.tracker.written_objects().is_empty();
+    let is_incomplete = outcome.as_ref().map_or(has_written, |o| *o != ApplyOutcome::Converged);
+    if action == ContentAction::Rotate && is_incomplete {
         print_notices(&[format!(
             "the rotation is incomplete, and the old {kind} still exists. To continue, fix or roll \
              back the failed service and run this command again."
         )]);
     }
-    Ok(outcome.code())
+    Ok(outcome?.code())
 }
 
 /// Reads the content from `file`, or from standard input if `file` is `-`.

@@ -3,9 +3,12 @@
 use anyhow::{Context, Result, anyhow, bail};
 
 use crate::{
-    action::plan::{
-        Change, NodeChange, Plan,
-        maintenance::{Maintenance, MaintenanceError, MaintenancePlan},
+    action::{
+        execute::read,
+        plan::{
+            Change, NodeChange, Plan, Step,
+            maintenance::{Maintenance, MaintenanceError, MaintenancePlan},
+        },
     },
     cli::{AvailabilityCommand, RebalanceArgs},
     cluster::{Availability, NodeId, Store},
@@ -34,11 +37,7 @@ pub async fn node(
     let (AvailabilityCommand::Drain { name, apply, .. }
     | AvailabilityCommand::Activate { name, apply, .. }) = command;
     let mut applier = PlanApplier::new(choice, "node", history, apply)?;
-    let mut loaded = tokio::select! {
-        biased;
-        code = applier.signals.next() => return Ok(code),
-        loaded = load(&applier.cluster) => loaded?,
-    };
+    let mut loaded = applier.signals.or_exit(load(&applier.cluster)).await??;
     let node = find_node(&loaded.store, name)?;
     let outcome = match command {
         AvailabilityCommand::Drain { graceful: true, .. } => {
@@ -93,15 +92,13 @@ async fn drain(
         Plan::new(ClusterNo(0), &documents, &availability(Availability::Drain), store)
     };
     let query = make_plan(store).query;
-    tokio::select! {
-        biased;
-        code = applier.signals.next() => return Ok(ApplyOutcome::Interrupted(code)),
-        _ = look_up(&applier.cluster, loaded, &query) => {}
-    }
+    applier.signals.or_exit(look_up(&applier.cluster, loaded, &query)).await?;
     let plan = make_plan(&loaded.store);
     let step = plan.steps.first().cloned();
     match (applier.apply(plan, &loaded.store).await?, step) {
-        (ApplyOutcome::Converged, Some(step)) => applier.follow_node(&step).await,
+        (ApplyOutcome::Converged, Some(step)) => {
+            applier.follow_node(&step, step.version + 1, "all tasks have left").await
+        }
         (outcome, _) => Ok(outcome),
     }
 }
@@ -143,10 +140,9 @@ async fn activate(
     let change = availability(Availability::Active);
     let outcome = applier.apply_change(|_| Ok(vec![node.clone().into()]), &change).await?;
     if waits && matches!(outcome, ApplyOutcome::Converged | ApplyOutcome::NoChanges) {
-        let waited = applier.wait_until_ready(&node, &loaded.store.node_label(&node)).await?;
-        if waited != ApplyOutcome::Converged {
-            return Ok(waited);
-        }
+        let document = read(&loaded.engine, &node.into()).await?;
+        let step = Step { change, ..Step::unchanged(&document) };
+        applier.follow_node(&step, document.version, "ready").await?;
     }
     if outcome == ApplyOutcome::Converged
         && let Ok(loaded) = load(&applier.cluster).await
@@ -167,11 +163,7 @@ pub async fn rebalance(
     args: &RebalanceArgs,
 ) -> Result<u8> {
     let mut applier = PlanApplier::new(choice, "rebalance", history, &args.apply)?;
-    let mut loaded = tokio::select! {
-        biased;
-        code = applier.signals.next() => return Ok(code),
-        loaded = load(&applier.cluster) => loaded?,
-    };
+    let mut loaded = applier.signals.or_exit(load(&applier.cluster)).await??;
     let store = &loaded.store;
     let mut services = Vec::new();
     for name in &args.services {

@@ -8,7 +8,7 @@ use crate::{
     cli::{ApplyArgs, SilenceArgs, SilenceCommand},
     cluster::{MAX_SILENCE_DURATION, Silence, SilenceScope, StatePart, Store, Timestamp},
     commands::{
-        apply::{Decision, PlanApplier},
+        apply::{ApplyOutcome, PlanApplier},
         shared::{
             error::{USAGE, WithExitCode},
             output::{print, print_notices},
@@ -20,7 +20,7 @@ use crate::{
     config::CONNECTION_RULE,
     connect::ClusterSelection,
     grant::ClusterNo,
-    session::{Command, StackRequest},
+    session::StackRequest,
     state::History,
     text::{clean, format_duration, parse_duration},
     triage::rule,
@@ -82,20 +82,8 @@ async fn apply(
         let recording = request.record(&loaded.engine).await?;
         anyhow::Ok((StackPlan::new(ClusterNo(0), &recording, &loaded.store), request))
     };
-    let (plan, request) = tokio::select! {
-        biased;
-        code = applier.signals.next() => return Ok(code),
-        planned = make_plan => planned?,
-    };
-    let (preview, steps) = (request.preview(&plan, ""), plan.steps());
-    let outcome = match applier
-        .review(&preview, |grant, answer| plan.approve(grant, answer))
-        .await?
-    {
-        Decision::Approved(plan) => applier.send(steps, Command::Deploy(Box::new(plan))).await?,
-        Decision::Exit(outcome) => outcome,
-    };
-    Ok(outcome.code())
+    let (plan, request) = applier.signals.or_exit(make_plan).await??;
+    Ok(applier.apply_objects(&request, plan).await?.map_or(0, ApplyOutcome::code))
 }
 
 /// Prints the silences that are in effect, and names the malformed ones.

@@ -62,23 +62,16 @@ pub async fn run(
         let approved = confirm(plan, &grant, &cluster, args.yes).await?;
         let shells = session.shells(grant, &cluster, history);
         let mut signals = ExitSignals::new()?;
-        let finished = tokio::select! {
-            biased;
-            code = signals.next() => Err(code),
-            finished = probe(&shells.starter, &approved) => Ok(finished),
-        };
+        let finished = signals.or_exit(probe(&shells.starter, &approved)).await;
         shells.close().await;
-        match finished {
-            Ok(finished) => runs = Some(finished),
-            Err(code) => return Ok(code),
-        }
+        runs = Some(finished?);
     }
     let ids: Vec<NetworkId> = networks.iter().map(|network| network.id.clone()).collect();
     let mut signals = ExitSignals::new()?;
-    let report = tokio::select! {
-        code = signals.next() => return Ok(code),
-        report = check_networks(session.manager, &session.nodes, &ids, runs) => report.exit_code(UNKNOWN)?,
-    };
+    let report = signals
+        .or_exit(check_networks(session.manager, &session.nodes, &ids, runs))
+        .await?
+        .exit_code(UNKNOWN)?;
     match args.json {
         true => print(&json_text(&to_json(&report))),
         false => print_wrapped(&to_text(&report)),

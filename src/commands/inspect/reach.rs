@@ -46,18 +46,11 @@ pub async fn run(
         starter: shells.as_ref().map(|shells| &shells.starter),
     };
     let mut signals = ExitSignals::new()?;
-    let finished = tokio::select! {
-        biased;
-        code = signals.next() => Err(code),
-        report = tracer.trace(&query) => Ok(report),
-    };
+    let finished = signals.or_exit(tracer.trace(&query)).await;
     if let Some(shells) = shells {
         shells.close().await;
     }
-    let report = match finished {
-        Ok(report) => report.map_err(Error::msg).exit_code(USAGE)?,
-        Err(code) => return Ok(code),
-    };
+    let report = finished?.map_err(Error::msg).exit_code(USAGE)?;
     print(&if as_json { json_text(&to_json(&report)) } else { to_text(&report) })
         .exit_code(UNKNOWN)?;
     Ok(match report.verdict {

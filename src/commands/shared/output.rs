@@ -90,6 +90,9 @@ pub fn print_notices(notices: &[String]) {
 
 /// Prints an error and its causes to stderr on one line, and returns the error's exit code.
 pub fn print_error(error: &anyhow::Error) -> u8 {
+    if let Some(crate::terminal::Interrupted(code)) = error.downcast_ref() {
+        return *code;
+    }
     print_notices(&[format!("{error:#}")]);
     exit_code_of(error)
 }

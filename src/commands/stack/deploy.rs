@@ -6,21 +6,25 @@ use anyhow::{Context, Result, anyhow, bail};
 
 use super::{ROTATE_HINT, plan, plan_without_files, removal::wait_for_tasks, request, rollback};
 use crate::{
-    action::plan::{OriginalPolicy, StackPlan},
+    action::{
+        deploy::unchanged_records,
+        plan::{OriginalPolicy, StackPlan},
+    },
     cli::{ConfirmArgs, DeployArgs, StackFiles},
-    cluster::{StackDeploy, Timestamp},
     commands::{
-        apply::{ApplyOutcome, Decision, PlanApplier, Runner, WaitOptions},
+        apply::{ApplyOutcome, PlanApplier, Runner, WaitOptions},
         shared::{
             error::{USAGE, WithExitCode},
             output::{print_error, print_notices},
+            read_swarms::now,
             user::whoami,
         },
     },
     config::FailOn,
     connect::ClusterTarget,
     session::{Command, StackRequest},
-    state::{DISK, DeployedFiles, History},
+    state::{DISK, DeployedFiles, History, Record},
+    terminal::Interrupted,
     text::parse_ago,
 };
 
@@ -53,6 +57,9 @@ pub(super) async fn run(
         Ok(plan)
     };
     let result = deployer.apply(&request, make_plan).await;
+    if result.as_ref().is_err_and(anyhow::Error::is::<Interrupted>) {
+        return result.map(ApplyOutcome::code);
+    }
     deployer.applier.warn_about_closed_ports().await;
     let has_failed = matches!(result, Ok(ApplyOutcome::Failed) | Err(_));
     if matches!(result, Ok(ApplyOutcome::Converged)) && !deployer.original_policies.is_empty() {
@@ -108,7 +115,7 @@ pub(super) async fn remove(
     for name in names {
         deployer.applier.runner = Runner::new(wait);
         match deployer.remove_stack(name).await {
-            Ok(ApplyOutcome::Interrupted(code)) => return Ok(code),
+            Err(error) if error.is::<Interrupted>() => return Err(error),
             Ok(outcome) => exit_code = exit_code.max(outcome.code()),
             Err(error) => exit_code = exit_code.max(print_error(&error)),
         }
@@ -184,14 +191,11 @@ impl Deployer {
         if outcome != ApplyOutcome::Converged {
             return Ok(outcome);
         }
-        tokio::select! {
-            biased;
-            code = self.applier.signals.next() => {
-                print_notices(&["the stack was removed, but some tasks may still be stopping".into()]);
-                Ok(ApplyOutcome::Interrupted(code))
-            }
-            result = wait_for_tasks(cluster, name) => result.map(|()| outcome),
-        }
+        let stopped = self.applier.signals.or_exit(wait_for_tasks(cluster, name)).await;
+        stopped.inspect_err(|_| {
+            print_notices(&["the stack was removed, but some tasks may still be stopping".into()]);
+        })??;
+        Ok(outcome)
     }
 
     /// Creates a plan, confirms it, applies it and tracks it. If a concurrent change invalidates
@@ -224,58 +228,35 @@ impl Deployer {
     ) -> Result<ApplyOutcome> {
         let is_first = self.applier.runner.tracker.written_objects().is_empty();
         self.applier.reviewer.refusal = self.kind.not_applied_message(is_first);
-        let plan = tokio::select! {
-            biased;
-            code = self.applier.signals.next() => {
-                self.applier.runner.report_steps();
-                return Ok(ApplyOutcome::Interrupted(code));
+        let reviewed = async {
+            let plan = self.applier.signals.or_exit(make_plan).await??;
+            let approve = |grant: &_, answer: &_| plan.clone().approve(grant, answer);
+            let preview = request.preview(&plan, ROTATE_HINT);
+            anyhow::Ok((self.applier.review(&preview, approve).await?, plan))
+        };
+        let (approved, plan) =
+            reviewed.await.inspect_err(|_| self.applier.runner.report_steps())?;
+        let (mut steps, mut commands) = (Vec::new(), Vec::new());
+        if let Some(approved) = approved {
+            self.original_policies.extend(plan.original_policies());
+            steps = plan.steps();
+            commands.push(Command::Deploy(Box::new(approved)));
+            commands.extend(self.files.take().map(Record::DeployedFiles).map(Command::Store));
+        } else if self.applier.is_dry_run() {
+            return Ok(ApplyOutcome::NoChanges);
+        } else {
+            let records = unchanged_records(&plan, &whoami(), now());
+            let (history, swarm) = (self.applier.history.clone(), plan.swarm.clone());
+            let store = move || records.iter().try_for_each(|r| r.store(&history, &swarm, now()));
+            if let Err(error) = DISK.run(store, drop) {
+                tracing::error!(%error, "cannot store service specs");
             }
-            plan = make_plan => plan.inspect_err(|_| self.applier.runner.report_steps())?,
-        };
-        let preview = request.preview(&plan, ROTATE_HINT);
-        let approve = |grant: &_, answer: &_| plan.clone().approve(grant, answer);
-        let decision = self.applier.review(&preview, approve).await;
-        let (steps, commands) =
-            match decision.inspect_err(|_| self.applier.runner.report_steps())? {
-                Decision::Approved(approved) => {
-                    self.original_policies.extend(plan.original_policies());
-                    let mut commands = vec![Command::Deploy(Box::new(approved))];
-                    commands.extend(self.files.take().map(Command::StoreFiles));
-                    ((plan.steps(), plan.unconverged()), commands)
-                }
-                Decision::Exit(ApplyOutcome::NoChanges) if !self.applier.is_dry_run() => {
-                    self.store_unchanged_specs(&plan);
-                    let unconverged = plan.unconverged();
-                    if is_first && unconverged.is_empty() || self.applier.runner.options.detach {
-                        return Ok(ApplyOutcome::NoChanges);
-                    }
-                    // Another update or an earlier deploy already made the changes. Still wait for the
-                    // services to converge.
-                    ((Vec::new(), unconverged), Vec::new())
-                }
-                Decision::Exit(outcome) => {
-                    self.applier.runner.report_steps();
-                    return Ok(outcome);
-                }
-            };
-        let config = self.applier.session_config();
-        self.applier.runner.run(config, steps, commands, &mut self.applier.signals).await
-    }
-
-    /// Records the specs that already match the Compose files as deployed, although nothing is
-    /// written to the cluster.
-    fn store_unchanged_specs(&self, plan: &StackPlan) {
-        let now = Timestamp::from(jiff::Timestamp::now());
-        let deploy = StackDeploy { at: now, who: Some(whoami().into()) };
-        let specs = plan.unchanged_services(&deploy);
-        let (versions, swarm, undone) =
-            (self.applier.history.versions.clone(), plan.swarm.clone(), plan.undone.clone());
-        let store_specs = move || {
-            undone.map_or(Ok(()), |deploy| versions.undo_deploy(&swarm, &deploy))?;
-            versions.add(&swarm, &specs, now)
-        };
-        if let Err(error) = DISK.run(store_specs, drop) {
-            tracing::error!(%error, "cannot store service specs");
+            // If an earlier deploy has made the changes, still wait for the services to converge.
+            if is_first && plan.unconverged().is_empty() || self.applier.runner.options.detach {
+                return Ok(ApplyOutcome::NoChanges);
+            }
         }
+        let (config, steps) = (self.applier.session_config(), (steps, plan.unconverged()));
+        self.applier.runner.run(config, steps, commands, &mut self.applier.signals).await
     }
 }

@@ -60,10 +60,7 @@ pub(super) async fn run(cluster: &ClusterTarget, name: &str, dir: Option<&Path>)
     print_notices(&notices);
 
     let mut signals = ExitSignals::new()?;
-    let differences = tokio::select! {
-        code = signals.next() => return Ok(code),
-        differences = differences(&loaded, deploy) => differences,
-    };
+    let differences = signals.or_exit(differences(&loaded, deploy)).await?;
     print_notices(&match differences {
         Ok(lines) if lines.is_empty() => {
             vec!["verified: deploying this file changes nothing".into()]

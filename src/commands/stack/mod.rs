@@ -64,11 +64,7 @@ pub(super) async fn run(
                 let plan = plan(&cluster, &request, canary, &history.versions).await?;
                 anyhow::Ok((request.preview(&plan, ROTATE_HINT), plan))
             };
-            let (preview, plan) = tokio::select! {
-                biased;
-                code = signals.next() => return Ok(code),
-                plan = plan_future => plan?,
-            };
+            let (preview, plan) = signals.or_exit(plan_future).await??;
             if *json {
                 print(&json_text(&stack_plan_json(&plan)))?;
             } else {

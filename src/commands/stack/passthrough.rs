@@ -53,10 +53,7 @@ pub(in crate::commands) async fn config(
 
 async fn run(engine: Option<&Engine>, args: &[OsString]) -> Result<u8> {
     let mut signals = ExitSignals::new()?;
-    let output = tokio::select! {
-        code = signals.next() => return Ok(code),
-        output = query(engine, args) => output?,
-    };
+    let output = signals.or_exit(query(engine, args)).await??;
     print(&sanitize(&output.stdout))?;
     print_notices(&output.stderr.lines().map(str::to_owned).collect::<Vec<_>>());
     Ok(0)

@@ -25,6 +25,7 @@ use crate::{
     connect::ClusterTarget,
     engine::Engine,
     session::StackRequest,
+    terminal::Interrupted,
     text::{clean, shell_quote},
 };
 
@@ -57,9 +58,8 @@ pub(super) async fn offer_rollback(
     let outcome = rollback.apply(&request, async || plan(cluster, &request).await).await;
     let rolled_back = rollback.applier.runner.tracker.written_objects();
     let has_converged = match outcome {
-        Ok(ApplyOutcome::Interrupted(code)) => return Ok(code),
         // The rollback was declined or is impossible, so the result printed earlier still holds.
-        Err(error) if rolled_back.is_empty() => return Err(error),
+        Err(error) if rolled_back.is_empty() || error.is::<Interrupted>() => return Err(error),
         Err(error) => {
             print_error(&error);
             false

@@ -64,7 +64,7 @@ pub(super) async fn run(context: &JobContext, plan: &TransferPlan) -> JobOutcome
         Transfer::Backup(backup) => run.back_up(backup).boxed().await,
         Transfer::Restore(restore) => run.restore(restore).boxed().await,
         Transfer::Move(plan) => run.relocate(plan).boxed().await,
-        Transfer::UndoMove(plan) => run.undo_move(plan).boxed().await,
+        Transfer::UndoMove(plan) => run.undo_handover(plan).boxed().await,
         Transfer::CopyImage(copy) => run.copy_image(copy).boxed().await,
     };
     let is_interrupted = result.as_ref().is_err_and(|error| error.is::<Interrupted>());

@@ -58,7 +58,7 @@ impl Run<'_> {
         ))
     }
 
-    pub(super) async fn undo_move(self, plan: &Move) -> Result<String> {
+    pub(super) async fn undo_handover(self, plan: &Move) -> Result<String> {
         self.stop(&plan.hold, Some(&plan.target.id)).await?;
         let result = self.cleanup().return_to_source(plan).await;
         self.leave(&plan.source).await;

@@ -45,10 +45,7 @@ impl Actor {
             }
             Command::SearchLogs(searches) => self.search_logs(searches),
             Command::ExplainOutages(outages) => self.explain_outages(outages),
-            Command::StoreTimeline(entries) => self.persist(Record::Entries(entries)),
-            Command::StoreMuted(muted) => self.persist(Record::Muted(muted)),
-            Command::StoreOnsets(onsets) => self.persist(Record::Onsets(onsets)),
-            Command::StoreWatched(period) => self.persist(Record::Watched(period)),
+            Command::Store(record) => self.persist(record),
             Command::LastLines(task) => ends::fetch_last_lines(engine, &self.out, task),
             Command::WatchNodes(nodes) => self.nodes.watch(nodes),
             Command::PollNode(node) => self.nodes.poll(node),
@@ -112,9 +109,6 @@ impl Actor {
             }
             Command::StopRecording => self.recorder.stop(),
             Command::DeployedFiles => self.read_deployed_files(),
-            Command::StoreFiles(files) => self.persist(Record::DeployedFiles(files)),
-            Command::StoreSpecs(specs) => self.persist(Record::Specs(specs)),
-            Command::StoreUndoneDeploy(deploy) => self.persist(Record::Undone(deploy)),
             Command::ListDirectory(token, folder) => list_dir(&self.out, token, folder),
             Command::Storage(token, request) => {
                 self.handle_storage_request(token, request, Some(engine))
@@ -202,10 +196,7 @@ impl Actor {
                     Command::Logs(view, tasks) => self.logs = (view, tasks),
                     Command::SearchLogs(searches) => self.search_logs(searches),
                     Command::ExplainOutages(outages) => self.explain_outages(outages),
-                    Command::StoreTimeline(entries) => self.persist(Record::Entries(entries)),
-                    Command::StoreMuted(muted) => self.persist(Record::Muted(muted)),
-                    Command::StoreOnsets(onsets) => self.persist(Record::Onsets(onsets)),
-                    Command::StoreWatched(period) => self.persist(Record::Watched(period)),
+                    Command::Store(record) => self.persist(record),
                     Command::WatchNodes(nodes) => self.nodes.watch(nodes),
                     Command::PollNode(node) => self.nodes.poll(node),
                     Command::Sample(targets) => self.sampler.set_targets(targets),
@@ -220,9 +211,6 @@ impl Actor {
                     }
                     Command::StopRecording => self.recorder.stop(),
                     Command::DeployedFiles => self.read_deployed_files(),
-                    Command::StoreFiles(files) => self.persist(Record::DeployedFiles(files)),
-                    Command::StoreSpecs(specs) => self.persist(Record::Specs(specs)),
-                    Command::StoreUndoneDeploy(deploy) => self.persist(Record::Undone(deploy)),
                     Command::ListDirectory(token, folder) => list_dir(&self.out, token, folder),
                     Command::LastLines(task) => {
                         self.out.send(Event::LastLines(task, Err(reason.to_owned()))).await?;

@@ -19,7 +19,9 @@ pub fn drain_unfinished(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         return None;
     }
     let moving = cx.store.services().filter(|service| {
-        service.move_marker().is_some_and(|marker| marker.settings.drain.as_ref() == Some(&node.id))
+        service
+            .handover_marker()
+            .is_some_and(|marker| marker.settings.drain.as_ref() == Some(&node.id))
     });
     let last_write = moving.map(|service| service.updated).fold(node.updated, Option::max);
     cx.has_elapsed(last_write, MAX_IDLE_TIME).then(|| {
@@ -35,7 +37,7 @@ pub fn drain_unfinished(cx: &Context<'_>, node: &Node) -> Option<Finding> {
 
 /// Reports a service with a temporary spec, unless [`drain_unfinished`] covers it.
 pub fn move_unfinished(s: &ServiceContext<'_>) -> Option<Finding> {
-    let drained = s.service.move_marker()?.settings.drain;
+    let drained = s.service.handover_marker()?.settings.drain;
     let is_covered = drained.and_then(|id| s.cx.store.node(&id)).is_some_and(Node::has_drain_label);
     (!is_covered && s.cx.has_elapsed(s.service.updated, MAX_IDLE_TIME)).then(|| {
         let message = format!("{} has a temporary spec from a rebalance or drain", s.service.name);

@@ -14,7 +14,7 @@ use crate::{
     cluster::{Availability, EntryLevel, NodeId, ServiceId, Subject, Timestamp},
     config::Slot,
     grant::ClusterNo,
-    session::{Command, DeployedFiles, Token},
+    session::{Command, DeployedFiles, Driver, Token},
     triage::Problem,
     ui::{
         app::{
@@ -201,7 +201,7 @@ impl Cluster {
         self.send_commands(command);
     }
 
-    fn send_commands(&mut self, commands: impl IntoIterator<Item = Command>) {
+    pub(in crate::ui) fn send_commands(&mut self, commands: impl IntoIterator<Item = Command>) {
         commands.into_iter().for_each(|command| self.send_command(command));
     }
 
@@ -284,7 +284,7 @@ impl Cluster {
     }
 
     /// Updates the progress of operations, and resolves writes whose outcome was unknown.
-    fn update_operations(&mut self) {
+    pub(in crate::ui) fn update_operations(&mut self) {
         let (now, manager_now) = (self.now(), self.manager_now());
         let is_connected = self.connection().is_connected();
         if is_connected {
@@ -292,24 +292,21 @@ impl Cluster {
         }
         let demoted = self.lost_to_demotion();
         let activation = NodeChange::Availability(Availability::Active);
-        let mut has_activated = false;
-        for follow in &mut self.operations.follows {
-            if is_connected {
-                let is_activating =
-                    !follow.is_finished() && follow.step().change.node() == Some(&activation);
-                follow.update(self.model.live(), manager_now);
-                has_activated |= is_activating && follow.phase == Phase::Done;
-            } else {
-                follow.on_disconnect();
-                if demoted.as_ref().is_some_and(|node| follow.target.node() == Some(node)) {
-                    follow.confirm_demotion();
-                }
-            }
-        }
-        if has_activated {
+        let activations = |cluster: &Self| {
+            let done = cluster.operations.follows.iter().filter(|f| f.phase == Phase::Done);
+            done.filter(|follow| follow.step().change.node() == Some(&activation)).count()
+        };
+        let activated = activations(self);
+        self.dirty |= self.operations.running_maintenance().is_some();
+        self.advance_jobs();
+        self.operations.find_unfinished(self.model.live());
+        if activations(self) > activated {
             self.offer_rebalance();
         }
-        self.update_maintenance();
+        if let Some(node) = demoted.filter(|_| !is_connected) {
+            let follows = self.operations.follows.iter_mut();
+            follows.filter(|f| f.target.node() == Some(&node)).for_each(|f| f.confirm_demotion());
+        }
         let mut outcomes: Vec<_> = self
             .operations
             .follows
@@ -327,24 +324,27 @@ impl Cluster {
             self.model.live_mut().record_action(manager_now, object, message, user);
             self.send_command(Command::RecordOutcome(Box::new(item)));
         }
-        let mut due_steps = Vec::new();
-        for item in &mut self.operations.stacks {
-            if is_connected {
-                item.follow.update(self.model.live(), manager_now);
-                due_steps.extend(item.follow.take_due_step());
-            } else {
-                item.follow.on_disconnect();
-            }
-        }
-        self.send_commands(due_steps.into_iter().map(|step| Command::Deploy(Box::new(step))));
         self.operations.follows.retain(|follow| !follow.is_obsolete());
-        if self.operations.all().any(|follow| follow.needs_fast_polling(manager_now)) {
+        if self.operations.drivers().any(|job| job.needs_polling(manager_now)) {
             // Poll as if the user were active, so that new tasks show up immediately.
             self.notify_activity(now);
         }
         if self.is_live() {
             self.read_back();
         }
+    }
+
+    /// Updates the jobs that follow the cluster's state, and sends their next requests.
+    fn advance_jobs(&mut self) {
+        let (now, is_live) = (self.manager_now(), self.is_live());
+        let store = Some(self.model.live()).filter(|_| self.connection().is_connected());
+        let Operations { follows, stacks, maintenance, .. } = &mut self.operations;
+        let mut commands = Vec::from_iter(follows.iter_mut().filter_map(|f| f.advance(store, now)));
+        commands.extend(stacks.iter_mut().filter_map(|stack| stack.follow.advance(store, now)));
+        // A drain derives its writes from the store, so stale data must not reach it.
+        commands
+            .extend(maintenance.as_mut().and_then(|m| m.advance(store.filter(|_| is_live), now)));
+        self.send_commands(commands);
     }
 
     /// Tells the session whose usage is on screen. A paused display needs no samples.
@@ -361,11 +361,7 @@ impl Cluster {
         nodes: Vec<NodeId>,
         container_node: Option<NodeId>,
     ) {
-        let in_progress = self.operations.all().filter(|f| !f.is_finished());
-        services.extend(in_progress.flat_map(|follow| follow.services().cloned()));
-        if let Some(tracker) = self.operations.running_maintenance() {
-            services.extend(tracker.services(self.model.live()));
-        }
+        services.extend(self.operations.drivers().flat_map(|job| job.watched(self.model.live())));
         self.model.list_containers_of(container_node.as_ref());
         let commands = [
             self.subscriptions.set_services(services),

@@ -4,6 +4,7 @@ use ratatui::text::{Line, Span};
 
 use crate::{
     config::Slot,
+    job::JobOutcome,
     ui::{app::cluster::Cluster, popup::wrap, widget::text},
 };
 
@@ -17,6 +18,19 @@ pub(super) struct Card {
 }
 
 impl Card {
+    /// Returns the glyph and the color of a job's outcome, or of a job that is still running.
+    pub fn mark(outcome: Option<&JobOutcome>) -> (&'static str, Slot) {
+        match outcome {
+            None => ("◐", Slot::Busy),
+            Some(JobOutcome::Done(_) | JobOutcome::Exited(_)) => ("✓", Slot::Ok),
+            Some(JobOutcome::Partial(_)) => ("✗", Slot::Critical),
+            Some(JobOutcome::Unknown(_)) => ("?", Slot::Critical),
+            Some(JobOutcome::NotStarted(_) | JobOutcome::Undone(_) | JobOutcome::Canceled) => {
+                ("✗", Slot::Warn)
+            }
+        }
+    }
+
     /// Returns the card's lines, with each detail limited to `max_lines` lines.
     pub fn lines(self, cluster: &Cluster, width: usize, max_lines: usize) -> Vec<Line<'static>> {
         let style = cluster.style(self.slot);

@@ -38,15 +38,7 @@ impl BackgroundJob {
     }
 
     pub(super) fn card(&self, now: Timestamp) -> Card {
-        let (glyph, slot) = match &self.outcome {
-            None => ("◐", Slot::Busy),
-            Some(JobOutcome::Done(_) | JobOutcome::Exited(_)) => ("✓", Slot::Ok),
-            Some(JobOutcome::Partial(_)) => ("✗", Slot::Critical),
-            Some(JobOutcome::Unknown(_)) => ("?", Slot::Critical),
-            Some(JobOutcome::NotStarted(_) | JobOutcome::Undone(_) | JobOutcome::Canceled) => {
-                ("✗", Slot::Warn)
-            }
-        };
+        let (glyph, slot) = Card::mark(self.outcome.as_ref());
         let (status, details) = match &self.outcome {
             Some(outcome @ JobOutcome::Canceled) => (outcome.label().to_owned(), [None, None]),
             Some(outcome) => (outcome.label().to_owned(), [Some(outcome.to_string()), None]),

@@ -14,7 +14,7 @@ use crate::{
             },
         },
     },
-    cluster::{DataKind, NodeId, Subject},
+    cluster::{NodeId, Subject},
     session::{Command, Outcome},
     text::pluralize,
     ui::{
@@ -128,33 +128,11 @@ impl Operator<'_> {
             slot => *slot = Some(MaintenanceTracker::new(approved, STEP_TIMEOUT, now)),
         }
         self.popups.clear();
-        self.cluster.update_maintenance();
+        self.cluster.update_operations();
     }
 }
 
 impl Cluster {
-    /// Advances the operation in progress, and looks for unfinished ones.
-    pub(in crate::ui) fn update_maintenance(&mut self) {
-        let (now, is_live, store) = (self.manager_now(), self.is_live(), self.model.live());
-        let operations = &mut self.operations;
-        let revision = store.revision_of_all(&[DataKind::Nodes, DataKind::Services]);
-        if std::mem::replace(&mut operations.unfinished_revision, revision) != revision {
-            operations.unfinished = Maintenance::unfinished(store);
-        }
-        let running = operations.maintenance.as_mut().filter(|tracker| !tracker.is_finished());
-        let Some(tracker) = running else { return };
-        self.dirty = true;
-        if !is_live {
-            return tracker.on_disconnect(now);
-        }
-        if let Some(target) = tracker.update(store, now) {
-            let token = self.new_token();
-            self.operations.maintenance_read = Some(token);
-            self.send_command(Command::Documents(token, vec![target]));
-        }
-        self.notify_activity(self.now());
-    }
-
     /// Sends the next write of the operation in progress.
     pub(super) fn handle_maintenance_document(&mut self, document: Option<Document>) {
         let now = self.manager_now();

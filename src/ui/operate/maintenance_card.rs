@@ -4,8 +4,9 @@ use ratatui::text::Line;
 
 use super::card::Card;
 use crate::{
-    action::follow::{MaintenanceStatus, MaintenanceTracker},
+    action::follow::MaintenanceTracker,
     config::Slot,
+    job::JobOutcome,
     ui::{
         app::cluster::Cluster,
         input::actions::{ActionKind, KeyContext},
@@ -14,28 +15,19 @@ use crate::{
 };
 
 fn tracker_card(tracker: &MaintenanceTracker, cluster: &Cluster) -> Card {
+    let outcome = JobOutcome::of_maintenance(tracker);
+    let (glyph, slot) = Card::mark(outcome.as_ref());
     let age = text::format_age(tracker.started_at.age(cluster.manager_now()));
-    let (glyph, slot, status, failure) = match (&tracker.status, tracker.failure.as_ref()) {
-        (MaintenanceStatus::InProgress, None) => ("◐", Slot::Busy, format!("moving {age}"), None),
-        (MaintenanceStatus::InProgress, cause) => ("◐", Slot::Warn, "undoing".to_owned(), cause),
-        (MaintenanceStatus::Done, _) => ("✓", Slot::Ok, "done".to_owned(), None),
-        (MaintenanceStatus::Undone(cause), _) => {
-            ("✗", Slot::Warn, "undone".to_owned(), Some(cause))
-        }
-        (MaintenanceStatus::Degraded(cause), _) => {
-            ("✗", Slot::Critical, "tasks missing".to_owned(), Some(cause))
-        }
-        (MaintenanceStatus::Interrupted(cause), _) => {
-            ("✗", Slot::Critical, "interrupted".to_owned(), Some(cause))
-        }
+    let (status, failure) = match (&outcome, &tracker.failure) {
+        (None, None) => (format!("running {age}"), None),
+        (None, Some(cause)) => ("undoing".to_owned(), Some(cause.to_string())),
+        (Some(done @ JobOutcome::Done(_)), _) => (done.label().to_owned(), None),
+        (Some(outcome), _) => (outcome.label().to_owned(), Some(format!("It {outcome}"))),
     };
-    let awaited = tracker.awaited.as_ref().filter(|_| !tracker.is_finished());
+    let awaited = tracker.awaited.as_ref().filter(|_| outcome.is_none());
     let awaited = awaited.map(|awaited| format!("waiting for {awaited}"));
-    let cause = tracker.failure.as_ref().filter(|cause| failure != Some(cause));
-    let mut details: Vec<String> =
-        cause.into_iter().chain(failure).map(ToString::to_string).collect();
-    details.extend(awaited);
-    if tracker.is_finished() && failure.is_some() {
+    let mut details: Vec<String> = failure.iter().cloned().chain(awaited).collect();
+    if outcome.is_some() && failure.is_some() {
         let mut states = tracker.service_states(cluster.model.live());
         states.sort_by_key(|state| !state.is_short());
         let states: Vec<String> = states.iter().map(ToString::to_string).collect();

@@ -237,7 +237,7 @@ impl Operator<'_> {
 
     /// Handles the response to a request for documents.
     pub fn handle_documents(&mut self, token: Token, result: Result<Vec<Document>, String>) {
-        if self.cluster.operations.maintenance_read.take_if(|read| *read == token).is_some() {
+        if token == Token::MAINTENANCE {
             let document = result.ok().and_then(|mut documents| documents.pop());
             return self.cluster.handle_maintenance_document(document);
         }

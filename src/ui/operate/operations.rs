@@ -12,8 +12,8 @@ use crate::{
             overrides_original,
         },
     },
-    cluster::{NodeId, Store, Subject, Timestamp},
-    session::{StackRequest, Token},
+    cluster::{DataKind, NodeId, Store, Subject, Timestamp},
+    session::{Driver, StackRequest, Token},
     ui::{
         app::settings::{FormPurpose, StackPlanOptions},
         operate::{job::BackgroundJob, report::PendingReport, successes::Successes},
@@ -114,8 +114,6 @@ pub(in crate::ui) struct Operations {
     pub jobs: Vec<BackgroundJob>,
     /// The latest graceful drain or rebalance. Only one runs at a time.
     pub maintenance: Option<MaintenanceTracker>,
-    /// The pending request for the document that its next write changes.
-    pub maintenance_read: Option<Token>,
     /// The graceful drains and rebalances whose labels are in the cluster.
     pub unfinished: Vec<Maintenance>,
     /// The revision of the nodes and services that was last searched for such labels.
@@ -163,6 +161,21 @@ impl Operations {
     pub fn is_rotating(&self) -> bool {
         let has_steps_left = |operation: &StackOperation| !operation.follow.all_steps_finished();
         self.stacks.iter().filter(|operation| operation.is_rotation()).any(has_steps_left)
+    }
+
+    /// Returns the jobs that follow the cluster's state.
+    pub fn drivers(&self) -> impl Iterator<Item = &dyn Driver> {
+        let follows = self.follows.iter().map(|job| job as &dyn Driver);
+        let stacks = self.stacks.iter().map(|stack| &stack.follow as &dyn Driver);
+        follows.chain(stacks).chain(self.maintenance.iter().map(|job| job as &dyn Driver))
+    }
+
+    /// Looks for the labels of unfinished drains and rebalances, if the cluster has changed.
+    pub fn find_unfinished(&mut self, store: &Store) {
+        let revision = store.revision_of_all(&[DataKind::Nodes, DataKind::Services]);
+        if std::mem::replace(&mut self.unfinished_revision, revision) != revision {
+            self.unfinished = Maintenance::unfinished(store);
+        }
     }
 
     /// Returns all tracked services and nodes, including the services of stacks.

@@ -6,11 +6,13 @@ use std::path::PathBuf;
 use super::Operator;
 use crate::{
     action::{
+        deploy::unchanged_records,
         follow::{Phase, PlanEvent, PlanTracker, Stop, StopCause},
-        plan::{ApprovedStack, Change, NodeChange, Recording, StackPlan, Target},
+        plan::{ApprovedStack, Change, NodeChange, Recording, Target},
     },
-    cluster::{StackDeploy, Subject},
-    session::{Command, DeployedFiles, Outcome, StackRequest, Token},
+    cluster::Subject,
+    session::{Command, DeployedFiles, Outcome, StackRequest, Token, start_deploy},
+    state::Record,
     ui::{
         app::{cluster::Cluster, settings::StackPlanOptions},
         input::{deploy_args::DeployArgs, line_editor::LineEditor},
@@ -172,8 +174,10 @@ impl Operator<'_> {
                 }
                 let (can_apply, notice) = (options.can_apply, options.notice.clone());
                 let review = StackReview::new(self.cluster, *recording, options);
-                if can_apply && !review.plan.has_changes() {
-                    self.cluster.store_unchanged_specs(&review.plan);
+                if can_apply && !review.plan.has_changes() && !self.cluster.is_read_only() {
+                    let (user, now) = (&self.cluster.settings.user, self.cluster.now());
+                    let records = unchanged_records(&review.plan, user, now);
+                    self.cluster.send_commands(records.into_iter().map(Command::Store));
                 }
                 self.review(review, notice);
             }
@@ -243,20 +247,6 @@ impl Cluster {
         last_deploys
             .map(|last| DeployArgs::format(last, self.settings.base_dirs()))
             .unwrap_or_default()
-    }
-
-    /// Records the specs that already match the Compose files as deployed, for a plan without
-    /// changes.
-    fn store_unchanged_specs(&mut self, plan: &StackPlan) {
-        let now = self.manager_now();
-        let deploy = StackDeploy { at: now, who: Some(self.settings.user.as_str().into()) };
-        let specs = plan.unchanged_services(&deploy);
-        if !self.is_read_only() && !specs.is_empty() {
-            self.send_command(Command::StoreSpecs(specs));
-        }
-        if let Some(undone) = plan.undone.clone().filter(|_| !self.is_read_only()) {
-            self.send_command(Command::StoreUndoneDeploy(undone));
-        }
     }
 }
 
@@ -353,7 +343,7 @@ impl Operator<'_> {
             let last_deploys = &mut self.cluster.popup_memory.files;
             last_deploys.retain(|files| files.stack != stack);
             last_deploys.insert(0, deployed.clone());
-            self.cluster.send_command(Command::StoreFiles(deployed));
+            self.cluster.send_command(Command::Store(Record::DeployedFiles(deployed)));
         }
         let title = request.title(approved.plan().monitor().is_some());
         let mut follow =
@@ -370,17 +360,10 @@ impl Operator<'_> {
         // Track only the most recent action on each object.
         operations.follows.retain(|follow| !targets.contains(&follow.target));
         operations.stacks.retain(|operation| operation.request.stack() != stack);
-        let first = if approved.plan().is_sequential() {
-            follow.send_in_turn(approved);
-            follow.take_due_step()
-        } else {
-            Some(approved)
-        };
+        let first = start_deploy(&mut follow, approved);
         operations.stacks.push(StackOperation { follow, request, policies });
         self.popups.clear();
-        if let Some(first) = first {
-            self.cluster.send_command(Command::Deploy(Box::new(first)));
-        }
+        self.cluster.send_commands(first);
         true
     }
 }

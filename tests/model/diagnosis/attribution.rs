@@ -9,7 +9,7 @@ use skep::{
     cluster::{
         ContainerExit, Delta, Entry, EntryCategory, EntryLevel, Leaderless, ManagerReport,
         SpecVersion, Store, Subject, TaskState, UpdateState, consequences, failures_after,
-        spec::{MoveSettings, with_move},
+        spec::{HandoverSettings, with_handover},
     },
     triage::{Problem, Remedy, RuleId, Thresholds, problems},
 };
@@ -198,7 +198,7 @@ fn scale_does_not_bring_back_the_rollback_of_a_template_that_ran_for_hours() {
 fn write_of_a_rebalance_is_never_the_preceding_change() {
     let own = spec("web:1", 1);
     let moving =
-        with_move(&own, &MoveSettings { extra_replicas: 1, ..Default::default() }).unwrap();
+        with_handover(&own, &HandoverSettings { extra_replicas: 1, ..Default::default() }).unwrap();
     for (written, is_blamed) in [(moving, false), (spec("web:1", 2), true)] {
         let mut c = cluster().manager("m1").service("web", 1);
         c.last().spec = own.to_string().into();

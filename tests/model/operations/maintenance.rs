@@ -19,7 +19,7 @@ use skep::{
         Availability, Mode, Mount, NoRestart, NodeId, NodeState, PublishMode, Reachability,
         Reference, RestartCondition, SpecVersion, Store, Task, TaskState, Timestamp, UpdateState,
         is_eligible,
-        spec::{MOVE_LABEL, MoveSettings, with_move},
+        spec::{HANDOVER_LABEL, HandoverSettings, with_handover},
         unmet_constraint, without_temporary_changes,
     },
     commands::{plan_text, write_grant},
@@ -698,17 +698,20 @@ fn rebalance_skips_writable_bind_mounts() {
 #[test]
 fn restoring_a_spec_preserves_edits_made_in_the_meantime() {
     let own = Swarm::new("ab", false).spec();
-    let settings =
-        MoveSettings { extra_replicas: 1, excluded: vec![id("c")], ..MoveSettings::default() };
+    let settings = HandoverSettings {
+        extra_replicas: 1,
+        excluded: vec![id("c")],
+        ..HandoverSettings::default()
+    };
     let edit = |mut spec: Value| {
         spec["Mode"]["Replicated"]["Replicas"] = 9.into();
         spec["UpdateConfig"] = json!({ "Parallelism": 7 });
         spec
     };
-    let edited = edit(with_move(&own, &settings).unwrap());
+    let edited = edit(with_handover(&own, &settings).unwrap());
     assert_eq!(without_temporary_changes(&edited), edit(own.clone()));
     let mut garbled = own.clone();
-    garbled["Labels"][MOVE_LABEL] = "{".into();
+    garbled["Labels"][HANDOVER_LABEL] = "{".into();
     assert_eq!(without_temporary_changes(&garbled), own);
 }
 
@@ -723,9 +726,9 @@ fn rollback_offers_the_real_previous_version_after_a_move() {
         });
         serde_json::from_value(stored).unwrap()
     };
-    let settings = MoveSettings { excluded: vec![id("c")], ..MoveSettings::default() };
+    let settings = HandoverSettings { excluded: vec![id("c")], ..HandoverSettings::default() };
     let mut document = swarm.document(swarm.c.services[0].id.clone().into());
-    document.previous = with_move(&swarm.spec(), &settings);
+    document.previous = with_handover(&swarm.spec(), &settings);
     let versions = vec![version(2, &swarm.spec()), version(1, &older)];
     // Without that history, the temporary spec is not offered either.
     let plan =

@@ -58,7 +58,7 @@ fn watcher_stores_only_the_time_in_which_its_data_was_current() {
         }
         watcher.update_problems();
         stored.extend(watcher.take_commands().into_iter().filter_map(|command| match command {
-            Command::StoreWatched(period) => Some(period),
+            Command::Store(skep::state::Record::Watched(period)) => Some(period),
             _ => None,
         }));
     }

@@ -136,7 +136,7 @@ fn acknowledgment_survives_a_restart() {
     let problem = watcher.active_problems().next().unwrap().clone();
     watcher.suppress(&problem, Some(Quiet::Acknowledged));
     let stored = watcher.take_commands().into_iter().find_map(|command| match command {
-        Command::StoreMuted(suppressed) => Some(suppressed),
+        Command::Store(skep::state::Record::Muted(suppressed)) => Some(suppressed),
         _ => None,
     });
     let mut restarted = watcher_of(&cluster_with_a_down_node());

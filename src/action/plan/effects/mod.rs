@@ -35,7 +35,7 @@ pub(super) use self::{
 };
 pub use self::{
     overlap::OverlapCause,
-    turnover::{Starts, assess_move, assess_node_loss},
+    turnover::{Starts, assess_handover, assess_node_loss},
     wiring::NewFault,
 };
 use super::{Request, Risk, RolloutRole};

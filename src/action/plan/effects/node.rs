@@ -1,7 +1,7 @@
 //! Predicts which tasks leave a node or start on it when the node changes.
 
 use super::{
-    Prediction, assess_move, cause::Cause, eviction::merge_impacts, interrupted_update_risks,
+    Prediction, assess_handover, cause::Cause, eviction::merge_impacts, interrupted_update_risks,
     predict,
 };
 use crate::{
@@ -73,7 +73,7 @@ fn add_service_risks(id: &NodeId, store: &Store, node: &mut Prediction) {
         node.stops += prediction.stops;
         node.is_destructive |= prediction.is_destructive;
         risks.extend(prediction.risks);
-        let (move_risks, query) = assess_move(service, id, store);
+        let (move_risks, query) = assess_handover(service, id, store);
         risks.extend(move_risks);
         let is_pinned = service.constraints.iter().any(|constraint| is_pin(constraint));
         if is_pinned && service.mode == Mode::Replicated(1) && service.local_volume().is_some() {

@@ -156,7 +156,7 @@ pub(in crate::action::plan) fn running_tasks<'s>(
 }
 
 /// Returns the risks of replacing the tasks of `service` on `node` with tasks on other nodes.
-pub fn assess_move(service: &Service, node: &NodeId, store: &Store) -> (Vec<Risk>, NodeQuery) {
+pub fn assess_handover(service: &Service, node: &NodeId, store: &Store) -> (Vec<Risk>, NodeQuery) {
     let mut stopping = running_tasks(service, store);
     stopping.retain(|task| task.node.as_ref() == Some(node));
     let starts = (!service.mode.is_global()).then_some(Starts::Replacements);
@@ -171,7 +171,7 @@ pub fn assess_node_loss(node: &NodeId, store: &Store) -> (Vec<Risk>, NodeQuery) 
     let services: BTreeSet<_> = tasks.map(|task| &task.service).collect();
     let (mut risks, mut query) = (Vec::new(), NodeQuery::default());
     for service in services.into_iter().filter_map(|id| store.service(id)) {
-        let (service_risks, service_query) = assess_move(service, node, store);
+        let (service_risks, service_query) = assess_handover(service, node, store);
         risks.extend(service_risks);
         query.merge(service_query);
     }

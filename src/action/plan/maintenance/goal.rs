@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 
 use super::{
     Obstacle,
-    service_move::{MoveStep, ServiceMove},
+    handover::{Handover, HandoverStep},
 };
 use crate::{
     action::plan::{MaintenanceWrite, Target},
     cluster::{
         Availability, Mode, Node, NodeId, Service, ServiceId, Store, Task, Timestamp, UpdateStatus,
-        spec::{ForcedUpdate, MoveMarker, MoveSettings},
+        spec::{ForcedUpdate, HandoverMarker, HandoverSettings},
     },
     text::name_list,
 };
@@ -26,7 +26,7 @@ pub enum Maintenance {
 }
 
 impl Maintenance {
-    fn of(marker: &MoveMarker) -> Self {
+    fn of(marker: &HandoverMarker) -> Self {
         marker.settings.drain.clone().map_or(Self::Rebalance, Self::Drain)
     }
 
@@ -34,13 +34,14 @@ impl Maintenance {
     pub fn unfinished(store: &Store) -> Vec<Self> {
         let nodes = store.nodes().filter(|node| node.has_drain_label());
         let mut found: BTreeSet<Self> = nodes.map(|node| Self::Drain(node.id.clone())).collect();
-        found.extend(store.services().filter_map(|s| Some(Self::of(&s.move_marker()?))));
+        found.extend(store.services().filter_map(|s| Some(Self::of(&s.handover_marker()?))));
         found.into_iter().collect()
     }
 
     /// Returns the services that have a temporary spec from this operation, sorted by name.
-    pub fn marked_services<'s>(&self, store: &'s Store) -> Vec<(&'s Service, MoveMarker)> {
-        let marked = store.services().filter_map(|service| Some((service, service.move_marker()?)));
+    pub fn marked_services<'s>(&self, store: &'s Store) -> Vec<(&'s Service, HandoverMarker)> {
+        let marked =
+            store.services().filter_map(|service| Some((service, service.handover_marker()?)));
         let mut marked: Vec<_> = marked.filter(|(_, marker)| Self::of(marker) == *self).collect();
         marked.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
         marked
@@ -62,16 +63,16 @@ pub enum Direction {
     Undo,
 }
 
-/// A service whose move has not started yet.
+/// A service whose handover has not started yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PlannedMove {
+pub struct PlannedHandover {
     pub service: ServiceId,
     pub tasks: u64,
     /// True if a forced update moves the service's only task. Otherwise, the service is scaled.
     pub forces_update: bool,
 }
 
-impl PlannedMove {
+impl PlannedHandover {
     pub(super) fn by_scaling(service: &ServiceId, tasks: u64) -> Self {
         Self { service: service.clone(), tasks, forces_update: false }
     }
@@ -82,7 +83,7 @@ impl PlannedMove {
 pub struct Goal {
     pub operation: Maintenance,
     pub direction: Direction,
-    pub moves: Vec<PlannedMove>,
+    pub handovers: Vec<PlannedHandover>,
     /// The services whose tasks a drain may stop before their replacements run.
     pub evicted: Vec<ServiceId>,
 }
@@ -144,18 +145,18 @@ impl Goal {
         let marked = self.operation.marked_services(store);
         let (mut write, mut stuck, mut awaited) = (None, None, Vec::new());
         for (service, marker) in &marked {
-            let service_move = ServiceMove::new(service, marker, store, now);
+            let handover = Handover::new(service, marker, store, now);
             let step = match self.direction {
-                _ if !has_current_tasks(&service.id) => MoveStep::Wait,
-                Direction::Finish => service_move.finish(),
-                Direction::Undo => service_move.cancel(),
+                _ if !has_current_tasks(&service.id) => HandoverStep::Wait,
+                Direction::Finish => handover.finish(),
+                Direction::Undo => handover.cancel(),
             };
             match step {
-                MoveStep::Fail(failure) => return Next::Fail(failure),
-                MoveStep::Stuck(failure) => stuck = Some(Next::Fail(failure)),
-                MoveStep::Wait => awaited.push(&*service.name),
-                MoveStep::Ready => {}
-                MoveStep::Write(step) => {
+                HandoverStep::Fail(failure) => return Next::Fail(failure),
+                HandoverStep::Stuck(failure) => stuck = Some(Next::Fail(failure)),
+                HandoverStep::Wait => awaited.push(&*service.name),
+                HandoverStep::Ready => {}
+                HandoverStep::Write(step) => {
                     write.get_or_insert(Next::Write(service.id.clone().into(), step));
                 }
             }
@@ -196,22 +197,22 @@ impl Goal {
         if node.availability == Availability::Active || !node.has_drain_label() {
             return write(MaintenanceWrite::PauseNode);
         }
-        let planned = self.moves.iter().filter_map(|planned| store.service(&planned.service));
+        let planned = self.handovers.iter().filter_map(|planned| store.service(&planned.service));
         let mut unstarted = planned.filter(|service| {
-            let drained = service.move_marker().and_then(|marker| marker.settings.drain);
+            let drained = service.handover_marker().and_then(|marker| marker.settings.drain);
             drained.as_ref() != Some(&node.id) && count_tasks_on(&service.id, &node.id, store) > 0
         });
         if let Some(service) = unstarted.next() {
             let is_updating = service.update.as_ref().is_some_and(UpdateStatus::is_unfinished);
-            if is_updating || service.move_marker().is_some() {
+            if is_updating || service.handover_marker().is_some() {
                 return Next::Fail(Failure::Changed(service.name.to_string()));
             }
-            let settings = MoveSettings {
+            let settings = HandoverSettings {
                 drain: Some(node.id.clone()),
                 extra_replicas: count_tasks_on(&service.id, &node.id, store),
-                ..MoveSettings::default()
+                ..HandoverSettings::default()
             };
-            return Next::Write(service.id.clone().into(), MaintenanceWrite::Move(settings));
+            return Next::Write(service.id.clone().into(), MaintenanceWrite::Handover(settings));
         }
         if let Some(wait) = wait {
             return wait;
@@ -220,7 +221,7 @@ impl Goal {
         let running = store.tasks_on(&node.id).filter(|t| t.is_wanted() && store.is_running(t));
         let mut services = running.filter_map(|task| store.service(&task.service));
         let is_covered = |service: &&Service| {
-            let drained = service.move_marker().and_then(|marker| marker.settings.drain);
+            let drained = service.handover_marker().and_then(|marker| marker.settings.drain);
             self.evicted.contains(&service.id) || drained.as_ref() == Some(&node.id)
         };
         match services.find(|service| !is_covered(service)) {
@@ -231,7 +232,7 @@ impl Goal {
 
     fn start_rebalancing(&self, store: &Store) -> Next {
         let mut moves = self
-            .moves
+            .handovers
             .iter()
             .filter_map(|planned| Some((store.service(&planned.service)?, planned)));
         let Some((service, planned)) = moves.next() else { return Next::Done };
@@ -240,11 +241,11 @@ impl Goal {
         {
             return Next::Fail(Failure::Changed(service.name.to_string()));
         }
-        let mut settings = MoveSettings::default();
+        let mut settings = HandoverSettings::default();
         match planned.forces_update {
             true => settings.forced_update = Some(ForcedUpdate::Started),
             false => settings.extra_replicas = planned.tasks,
         }
-        Next::Write(service.id.clone().into(), MaintenanceWrite::Move(settings))
+        Next::Write(service.id.clone().into(), MaintenanceWrite::Handover(settings))
     }
 }

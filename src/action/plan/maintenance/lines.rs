@@ -39,10 +39,10 @@ impl MaintenancePlan {
                 )
             }
             (Maintenance::Rebalance, _) if self.is_empty() && self.services.is_empty() => {
-                "No move would spread the tasks more evenly.".into()
+                "No handover would spread the tasks more evenly.".into()
             }
             (Maintenance::Rebalance, _) if self.is_empty() => "No task can be moved.".into(),
-            (Maintenance::Rebalance, _) if self.goal.moves.is_empty() => {
+            (Maintenance::Rebalance, _) if self.goal.handovers.is_empty() => {
                 "Waits for the replacements and restores the specs.".into()
             }
             (Maintenance::Rebalance, _) => {
@@ -59,13 +59,14 @@ impl MaintenancePlan {
         if self.is_resumed {
             notes.push("Make sure that no other skep is still working on this.".to_owned());
         }
-        let moved = || self.goal.moves.iter().filter_map(|planned| store.service(&planned.service));
+        let moved =
+            || self.goal.handovers.iter().filter_map(|planned| store.service(&planned.service));
         if moved().any(runs_twice) {
             notes.push(
                 "If a service must never run twice, add the label skep.overlap=never.".into(),
             );
         }
-        if self.goal.moves.iter().any(|planned| planned.forces_update) {
+        if self.goal.handovers.iter().any(|planned| planned.forces_update) {
             notes.push(
                 "Don't deploy a service with one replica while it moves. A deploy stops its old \
                  task at once."
@@ -79,9 +80,9 @@ impl MaintenancePlan {
         if moved().any(has_unknown_template) {
             notes.push("Some configs or secrets were not checked for slot templates.".into());
         }
-        if !self.goal.moves.is_empty() {
+        if !self.goal.handovers.is_empty() {
             notes.push(
-                "If a replacement fails, skep undoes the move and keeps the old task.".into(),
+                "If a replacement fails, skep undoes the handover and keeps the old task.".into(),
             );
             notes.push(
                 "After this, `docker service rollback` won't restore the previous versions of the \
@@ -101,7 +102,7 @@ impl MaintenancePlan {
             "Replacements start first",
             "Already in progress",
             "Tasks per node",
-            "Moves",
+            "Handovers",
             "Stays uneven",
         ]
         .map(|heading| (heading, Vec::new()));
@@ -119,7 +120,7 @@ impl MaintenancePlan {
             };
             section.1.push(format!("{}: {text}", service.name));
         }
-        for (node, before, after) in self.nodes.iter().filter(|_| !self.goal.moves.is_empty()) {
+        for (node, before, after) in self.nodes.iter().filter(|_| !self.goal.handovers.is_empty()) {
             let change = if before == after { String::new() } else { format!(" → {after}") };
             nodes.1.push(format!("{}: {before}{change}", store.node_label(node)));
         }
@@ -136,7 +137,7 @@ fn runs_twice(service: &Service) -> bool {
     service.mode == Mode::Replicated(1)
 }
 
-/// Describes what a move means for the service's clients. Only a health check keeps the old task
+/// Describes what a handover means for the service's clients. Only a health check keeps the old task
 /// running until its replacement can serve them.
 fn caveats(service: &Service) -> String {
     let twice = if runs_twice(service) { ", briefly runs twice" } else { "" };
@@ -168,7 +169,7 @@ fn eviction(obstacle: &Obstacle, impact: &EvictionImpact) -> String {
     format!("{outcome} ({obstacle})")
 }
 
-/// Describes the moves of a service, such as `2 tasks from node1, node2 to node3`.
+/// Describes the handovers of a service, such as `2 tasks from node1, node2 to node3`.
 fn route(rebalancing: &Rebalancing, store: &Store) -> String {
     let names = |gains: bool| {
         let changes = rebalancing.changes.iter().filter(|(_, (from, to))| (to > from) == gains);

@@ -4,15 +4,15 @@
 //! therefore approves a [`Goal`], and [`Goal::next`] derives each write from the cluster's state.
 
 mod goal;
+mod handover;
 mod lines;
 mod obstacle;
 mod preview;
 mod rebalance;
-mod service_move;
 mod service_state;
 
 pub use self::{
-    goal::{Direction, Failure, Goal, Maintenance, Next, PlannedMove},
+    goal::{Direction, Failure, Goal, Maintenance, Next, PlannedHandover},
     obstacle::Obstacle,
     preview::{
         ApprovedMaintenance, MaintenanceError, MaintenancePlan, ServicePreview, StartFirst,

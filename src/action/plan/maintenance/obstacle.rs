@@ -131,7 +131,7 @@ impl Obstacle {
             Self::of_templates(service, store).or(Self::of_overlap(service))
         {
             Some(obstacle)
-        } else if service.move_marker().is_some() {
+        } else if service.handover_marker().is_some() {
             Some(Self::Moving)
         } else {
             let is_updating = service.update.as_ref().is_some_and(UpdateStatus::is_unfinished);

@@ -2,11 +2,11 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use super::{Direction, Goal, Maintenance, Obstacle, PlannedMove};
+use super::{Direction, Goal, Maintenance, Obstacle, PlannedHandover};
 use crate::{
     action::plan::{
         ApprovalError, ApprovedPlan, Change, ConfirmMode, Confirmation, Document, MaintenanceWrite,
-        Plan, Risk, Severity, assess_move, operation::predict_drain,
+        Plan, Risk, Severity, assess_handover, operation::predict_drain,
     },
     cluster::{
         Availability, Balancer, EvictionImpact, Node, NodeId, NodeQuery, Rebalancing, Service,
@@ -87,7 +87,7 @@ pub struct MaintenancePlan {
 }
 
 impl MaintenancePlan {
-    /// Plans to finish or undo the moves that `operation` has already started.
+    /// Plans to finish or undo the handovers that `operation` has already started.
     fn new(
         cluster: ClusterNo,
         operation: Maintenance,
@@ -118,7 +118,7 @@ impl MaintenancePlan {
             is_resumed,
             selection: Vec::new(),
             services: marked.map(|(s, _)| ServicePreview::new(s, Treatment::Resumed)).collect(),
-            goal: Goal { operation, direction, moves: Vec::new(), evicted: Vec::new() },
+            goal: Goal { operation, direction, handovers: Vec::new(), evicted: Vec::new() },
             nodes: Vec::new(),
             risks: Vec::new(),
             query: NodeQuery::default(),
@@ -167,15 +167,16 @@ impl MaintenancePlan {
         plan.risks.retain(|risk| !is_about_files(risk));
         plan.risks.extend(for_all_tasks.into_iter().filter(is_about_files));
         plan.query = prediction.query;
-        plan.assess_moves(id, store);
+        plan.assess_handovers(id, store);
         Ok(plan)
     }
 
-    /// Adds the risks of the planned moves away from `node`.
-    fn assess_moves(&mut self, node: &NodeId, store: &Store) {
-        for service in self.goal.moves.iter().filter_map(|planned| store.service(&planned.service))
+    /// Adds the risks of the planned handovers away from `node`.
+    fn assess_handovers(&mut self, node: &NodeId, store: &Store) {
+        for service in
+            self.goal.handovers.iter().filter_map(|planned| store.service(&planned.service))
         {
-            let (risks, query) = assess_move(service, node, store);
+            let (risks, query) = assess_handover(service, node, store);
             self.risks.extend(risks);
             self.query.merge(query);
         }
@@ -187,8 +188,8 @@ impl MaintenancePlan {
 
     fn add_evictions(&mut self, node: &Node, store: &Store) {
         let resumed: BTreeSet<ServiceId> = self.services.iter().map(|s| s.id.clone()).collect();
-        // A move that was being canceled starts over.
-        self.goal.moves.extend(resumed.iter().map(|id| PlannedMove::by_scaling(id, 0)));
+        // A handover that was being canceled starts over.
+        self.goal.handovers.extend(resumed.iter().map(|id| PlannedHandover::by_scaling(id, 0)));
         let balancer = Balancer::new(store);
         for impact in simulate_eviction(store, node, |task| !resumed.contains(&task.service)) {
             let Some(service) = store.service(&impact.service) else { continue };
@@ -199,7 +200,7 @@ impl MaintenancePlan {
                 }
                 None => {
                     let tasks = impact.tasks + impact.waiting;
-                    self.goal.moves.push(PlannedMove::by_scaling(&service.id, tasks));
+                    self.goal.handovers.push(PlannedHandover::by_scaling(&service.id, tasks));
                     Treatment::StartFirst(StartFirst {
                         tasks,
                         displaced: balancer.displaced_by_drain(service, &node.id),
@@ -233,7 +234,7 @@ impl MaintenancePlan {
         Ok(plan)
     }
 
-    /// Plans the same moves again, once the results of [`Self::query`] are in the store.
+    /// Plans the same handovers again, once the results of [`Self::query`] are in the store.
     pub fn reassess(&mut self, store: &Store) {
         let current = match (&self.goal.operation, self.goal.direction) {
             (Maintenance::Drain(id), Direction::Finish) => Self::drain(self.cluster, id, store),
@@ -252,12 +253,12 @@ impl MaintenancePlan {
     pub fn is_empty(&self) -> bool {
         let is_new_drain = self.goal.direction == Direction::Finish
             && matches!(self.goal.operation, Maintenance::Drain(_));
-        !is_new_drain && !self.is_resumed && self.goal.moves.is_empty()
+        !is_new_drain && !self.is_resumed && self.goal.handovers.is_empty()
     }
 
     /// Returns the number of tasks that the plan starts moving.
     pub fn moved_tasks(&self) -> u64 {
-        self.goal.moves.iter().map(|planned| planned.tasks).sum()
+        self.goal.handovers.iter().map(|planned| planned.tasks).sum()
     }
 
     fn require_typed_confirmation(&mut self) {

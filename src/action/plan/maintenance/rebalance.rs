@@ -1,8 +1,8 @@
-//! Chooses the moves of a rebalance, and explains what stays uneven.
+//! Chooses the handovers of a rebalance, and explains what stays uneven.
 
-use super::{MaintenancePlan, Obstacle, PlannedMove, ServicePreview, Treatment};
+use super::{MaintenancePlan, Obstacle, PlannedHandover, ServicePreview, Treatment};
 use crate::{
-    action::plan::{Risk, assess_move},
+    action::plan::{Risk, assess_handover},
     cluster::{Balancer, Hindrance, Mode, NodeQuery, Rebalancing, Service, Store},
 };
 
@@ -20,7 +20,7 @@ fn find_obstacle(service: &Service, store: &Store) -> (Option<Obstacle>, NodeQue
     let Some(node) = running.find_map(|task| task.node.as_ref()).filter(|_| own.is_none()) else {
         return (own, NodeQuery::default());
     };
-    let (risks, query) = assess_move(service, node, store);
+    let (risks, query) = assess_handover(service, node, store);
     let obstacle = risks.into_iter().find_map(|risk| match risk {
         Risk::AnonymousVolumeLost { paths, .. } => {
             Some(Obstacle::AnonymousVolume(paths.join(", ").into()))
@@ -32,7 +32,7 @@ fn find_obstacle(service: &Service, store: &Store) -> (Option<Obstacle>, NodeQue
 }
 
 /// Evens out each service with several replicas, and then the nodes with the other services.
-fn choose_moves<'s>(
+fn choose_handovers<'s>(
     services: impl Iterator<Item = &'s Service>,
     balancer: &mut Balancer<'_>,
 ) -> Vec<Move<'s>> {
@@ -48,7 +48,7 @@ fn choose_moves<'s>(
 }
 
 impl MaintenancePlan {
-    /// Adds the moves that even out `services`, and the reasons why some of them stay uneven.
+    /// Adds the handovers that even out `services`, and the reasons why some of them stay uneven.
     pub(super) fn add_rebalancing(&mut self, services: &[&Service], store: &Store) {
         let mut balancer = Balancer::new(store);
         let before: Vec<u64> = balancer.task_counts().map(|(_, tasks)| tasks).collect();
@@ -63,12 +63,12 @@ impl MaintenancePlan {
             candidates.push((*service, obstacle));
         }
         let movable = candidates.iter().filter(|(_, obstacle)| obstacle.is_none());
-        let moves = choose_moves(movable.map(|(service, _)| *service), &mut balancer);
+        let moves = choose_handovers(movable.map(|(service, _)| *service), &mut balancer);
         for (service, rebalancing) in &moves {
-            let planned = PlannedMove::by_scaling(&service.id, rebalancing.moves);
+            let planned = PlannedHandover::by_scaling(&service.id, rebalancing.moves);
             self.goal
-                .moves
-                .push(PlannedMove { forces_update: has_one_replica(service), ..planned });
+                .handovers
+                .push(PlannedHandover { forces_update: has_one_replica(service), ..planned });
             self.services
                 .push(ServicePreview::new(service, Treatment::Rebalanced(rebalancing.clone())));
             self.query.merge(find_obstacle(service, store).1);

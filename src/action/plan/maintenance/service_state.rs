@@ -26,8 +26,9 @@ impl ServiceState {
         let running =
             tasks().filter(|task| task.is_wanted() && store.is_running(task)).count() as u64;
         let progress = store.service_progress(service);
-        let own =
-            service.move_marker().filter(|marker| marker.temporary_replicas() == progress.desired);
+        let own = service
+            .handover_marker()
+            .filter(|marker| marker.temporary_replicas() == progress.desired);
         let extra_replicas = own.map_or(0, |marker| marker.settings.extra_replicas);
         let idle = progress.idle.done + progress.idle.waiting;
         let desired = progress.desired.saturating_sub(extra_replicas.saturating_add(idle));

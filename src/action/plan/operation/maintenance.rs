@@ -12,7 +12,7 @@ use crate::{
     },
     cluster::{
         Availability, Store,
-        spec::{DRAIN_LABEL, ForcedUpdate, MoveSettings, undo_move, with_move},
+        spec::{DRAIN_LABEL, ForcedUpdate, HandoverSettings, undo_handover, with_handover},
     },
 };
 
@@ -26,17 +26,17 @@ pub enum MaintenanceWrite {
     /// Restores a node's availability, and removes that label.
     ReleaseNode,
     /// Gives a service a temporary spec.
-    Move(MoveSettings),
+    Handover(HandoverSettings),
     /// Restores a service's own spec.
     Restore,
 }
 
 impl MaintenanceWrite {
-    /// Returns true if this write begins a move or a drain, which happens once per object.
+    /// Returns true if this write begins a handover or a drain, which happens once per object.
     pub fn is_start(&self) -> bool {
         match self {
             Self::PauseNode => true,
-            Self::Move(settings) => !settings.is_canceled() && !settings.is_stuck,
+            Self::Handover(settings) => !settings.is_canceled() && !settings.is_stuck,
             Self::DrainNode | Self::ReleaseNode | Self::Restore => false,
         }
     }
@@ -55,16 +55,16 @@ impl Operation for &MaintenanceWrite {
             MaintenanceWrite::ReleaseNode => {
                 ("restore the availability of", "restore availability", Targets::Nodes)
             }
-            MaintenanceWrite::Move(settings)
+            MaintenanceWrite::Handover(settings)
                 if settings.blocks_new_tasks
                     || settings.forced_update == Some(ForcedUpdate::Reverted) =>
             {
                 ("cancel the replacements for", "cancel move", Targets::Services)
             }
-            MaintenanceWrite::Move(_) if !self.is_start() => {
+            MaintenanceWrite::Handover(_) if !self.is_start() => {
                 ("allow new tasks of", "cancel move", Targets::Services)
             }
-            MaintenanceWrite::Move(_) => {
+            MaintenanceWrite::Handover(_) => {
                 ("start replacements for", "start move", Targets::Services)
             }
             MaintenanceWrite::Restore => ("restore the spec of", "end move", Targets::Services),
@@ -97,10 +97,10 @@ impl Operation for &MaintenanceWrite {
                     set_field(&mut spec, &["Availability"], active)?;
                 }
             }
-            MaintenanceWrite::Move(settings) => {
-                spec = with_move(&spec, settings).ok_or(Refusal::NotScalable)?;
+            MaintenanceWrite::Handover(settings) => {
+                spec = with_handover(&spec, settings).ok_or(Refusal::NotScalable)?;
             }
-            MaintenanceWrite::Restore => undo_move(&mut spec),
+            MaintenanceWrite::Restore => undo_handover(&mut spec),
         }
         if spec == document.spec {
             return Err(Refusal::NoEffect("this step has already been applied".into()));

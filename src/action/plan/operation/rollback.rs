@@ -12,7 +12,7 @@ use crate::{
         },
         spec::rebase::rebase,
     },
-    cluster::{Store, UpdateState, spec::MOVE_LABEL},
+    cluster::{Store, UpdateState, spec::HANDOVER_LABEL},
 };
 
 fn profile(request: Request) -> Profile {
@@ -46,7 +46,7 @@ impl Operation for Rollback {
     }
 
     fn check(&self, document: &Document, store: &Store) -> Result<(), Refusal> {
-        let is_temporary = |spec: &Value| spec["Labels"].get(MOVE_LABEL).is_some();
+        let is_temporary = |spec: &Value| spec["Labels"].get(HANDOVER_LABEL).is_some();
         if is_temporary(&document.spec) {
             return Err(Refusal::NoPreviousSpec(NoPreviousSpec::Moving));
         }

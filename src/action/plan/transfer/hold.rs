@@ -149,7 +149,7 @@ impl Draft<'_> {
         let needs_pin = !service.mode.is_global() && allowed_nodes(service, store) > 1;
         if service.mode.is_job() || service.is_one_off() || has_finished(service, store) {
             return refuse("it runs to completion");
-        } else if service.is_updating() || service.move_marker().is_some() {
+        } else if service.is_updating() || service.handover_marker().is_some() {
             return refuse("an update, a drain or a rebalance is in progress");
         } else if needs_pin && matches!(service.mode, Mode::Replicated(2..)) {
             return refuse("its replicas could start on nodes without their data");

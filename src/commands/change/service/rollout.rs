@@ -18,7 +18,7 @@ use crate::{
     cli::{RolloutArgs, UpdateArgs},
     cluster::Store,
     cluster::{
-        spec::{MOVE_LABEL, TRANSFER_LABEL},
+        spec::{HANDOVER_LABEL, TRANSFER_LABEL},
         without_temporary_changes,
     },
     commands::{
@@ -101,14 +101,14 @@ pub(super) async fn update(
         let credentials = (!args.no_resolve_image).then_some(credentials);
         Ok(PlanInput { credentials, canary, ..PlanInput::new(document, change) })
     };
-    let mut outcome = applier.plan_and_apply(input).await?;
+    let mut outcome = applier.plan_and_apply(input).await;
     if let Some((target, restore)) = original_policy.filter(|_| applier.runner.tracker.is_canary())
     {
-        if outcome == ApplyOutcome::Converged {
+        if matches!(outcome, Ok(ApplyOutcome::Converged)) {
             print_notices(&["The canary rollout succeeded. Restoring the update policy.".into()]);
             applier.reviewer.fail_on = FailOn::Never;
-            outcome = applier.apply_change(|_| Ok(vec![target]), &restore).await?;
-        } else if matches!(outcome, ApplyOutcome::Interrupted(_)) {
+            outcome = applier.apply_change(|_| Ok(vec![target]), &restore).await;
+        } else if outcome.is_err() {
             print_notices(&[format!(
                 "{} keeps the canary update policy. To restore its own after the rollout, use the \
                  --update-* flags, or press e on it in the UI.",
@@ -116,7 +116,7 @@ pub(super) async fn update(
             )]);
         }
     }
-    Ok(finish(&mut applier, outcome).await)
+    Ok(finish(&mut applier, outcome?).await)
 }
 
 /// Rolls a service back to its previous spec.
@@ -142,7 +142,9 @@ pub(super) async fn rollback(
 fn rollback_change(document: &Document, history: &SpecHistory, store: &Store) -> Result<Change> {
     let is_temporary = |spec: &Value| {
         has_canary_policy(spec)
-            || [TRANSFER_LABEL, MOVE_LABEL].iter().any(|label| spec["Labels"].get(label).is_some())
+            || [TRANSFER_LABEL, HANDOVER_LABEL]
+                .iter()
+                .any(|label| spec["Labels"].get(label).is_some())
     };
     // An operation that is still unfinished must be finished or undone first.
     let is_finished = without_temporary_changes(&document.spec) == document.spec;

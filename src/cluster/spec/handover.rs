@@ -1,6 +1,7 @@
-//! The temporary changes with which a graceful drain or a rebalance moves a service's tasks.
+//! The temporary changes of a handover, in which a graceful drain or a rebalance starts a service's
+//! replacement tasks before the old ones stop.
 //!
-//! The label [`MOVE_LABEL`] is written together with the changes. It holds everything that is needed
+//! The label [`HANDOVER_LABEL`] is written together with the changes. It holds everything that is needed
 //! to undo them, so any skep process can restore the spec.
 
 use serde::{Deserialize, Serialize};
@@ -10,7 +11,7 @@ use super::{Field, same_field};
 use crate::cluster::{Node, NodeId, Service};
 
 /// The service label that marks a temporary spec.
-pub const MOVE_LABEL: &str = "skep.move";
+pub const HANDOVER_LABEL: &str = "skep.move";
 /// The node label that marks a graceful drain. Its value is the node's earlier availability.
 pub const DRAIN_LABEL: &str = "skep.drain";
 
@@ -22,7 +23,7 @@ const REPLICAS: &str = "/Mode/Replicated/Replicas";
 /// How a temporary spec differs from the service's own spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct MoveSettings {
+pub struct HandoverSettings {
     /// The node that is being drained, or `None` for a rebalance.
     pub drain: Option<NodeId>,
     pub extra_replicas: u64,
@@ -47,8 +48,8 @@ pub enum ForcedUpdate {
     Reverted,
 }
 
-impl MoveSettings {
-    /// Returns true if the move is being undone.
+impl HandoverSettings {
+    /// Returns true if the handover is being undone.
     pub fn is_canceled(&self) -> bool {
         let moves_tasks = self.extra_replicas > 0
             || !self.excluded.is_empty()
@@ -61,11 +62,11 @@ impl MoveSettings {
     }
 }
 
-/// The content of [`MOVE_LABEL`].
+/// The content of [`HANDOVER_LABEL`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct MoveMarker {
-    pub settings: MoveSettings,
+pub struct HandoverMarker {
+    pub settings: HandoverSettings,
     /// The service's own replica count.
     pub replicas: u64,
     /// The service's own update policy, or null if it has none or it was not replaced.
@@ -80,7 +81,7 @@ pub struct MoveMarker {
     adds_constraints: bool,
 }
 
-impl MoveMarker {
+impl HandoverMarker {
     /// Parses the label's value. A malformed value describes no changes.
     pub fn parse(label: &str) -> Self {
         let label = Some(label).filter(|label| label.len() <= MAX_LABEL_LEN);
@@ -105,7 +106,7 @@ fn start_first_policy() -> Value {
 }
 
 fn no_platform() -> Value {
-    json!([{ "Architecture": MOVE_LABEL, "OS": MOVE_LABEL }])
+    json!([{ "Architecture": HANDOVER_LABEL, "OS": HANDOVER_LABEL }])
 }
 
 fn exclusion(node: &NodeId) -> Value {
@@ -131,12 +132,14 @@ fn restore_field(object: &mut Map<String, Value>, name: &str, value: Value) {
 }
 
 /// Returns `spec` with `settings` in place of any earlier ones, or `None` if it is malformed.
-pub fn with_move(spec: &Value, settings: &MoveSettings) -> Option<Value> {
-    let earlier = MoveMarker::parse(spec["Labels"][MOVE_LABEL].as_str().unwrap_or_default());
+pub fn with_handover(spec: &Value, settings: &HandoverSettings) -> Option<Value> {
+    let earlier =
+        HandoverMarker::parse(spec["Labels"][HANDOVER_LABEL].as_str().unwrap_or_default());
     let mut spec = spec.clone();
-    undo_move(&mut spec);
+    undo_handover(&mut spec);
     let replicas = spec.pointer(REPLICAS)?.as_u64()?;
-    let mut marker = MoveMarker { settings: settings.clone(), replicas, ..MoveMarker::default() };
+    let mut marker =
+        HandoverMarker { settings: settings.clone(), replicas, ..HandoverMarker::default() };
     *spec.pointer_mut(REPLICAS)? = marker.temporary_replicas().into();
     if settings.replaces_policy() {
         let policy = spec.as_object_mut()?.insert("UpdateConfig".into(), start_first_policy());
@@ -167,16 +170,16 @@ pub fn with_move(spec: &Value, settings: &MoveSettings) -> Option<Value> {
         }
     }
     let label = serde_json::to_string(&marker).ok()?;
-    section(&mut spec, "Labels")?.insert(MOVE_LABEL.into(), label.into());
+    section(&mut spec, "Labels")?.insert(HANDOVER_LABEL.into(), label.into());
     Some(spec)
 }
 
 /// Removes the temporary changes from `spec`. A field that someone has changed since is preserved.
 /// So is `ForceUpdate`, because the moved task has the new value.
-pub fn undo_move(spec: &mut Value) {
+pub fn undo_handover(spec: &mut Value) {
     let labels = spec.get_mut("Labels").and_then(Value::as_object_mut);
-    let Some(label) = labels.and_then(|labels| labels.shift_remove(MOVE_LABEL)) else { return };
-    let marker = MoveMarker::parse(label.as_str().unwrap_or_default());
+    let Some(label) = labels.and_then(|labels| labels.shift_remove(HANDOVER_LABEL)) else { return };
+    let marker = HandoverMarker::parse(label.as_str().unwrap_or_default());
     if let Some(replicas) = spec.pointer_mut(REPLICAS)
         && replicas.as_u64() == Some(marker.temporary_replicas())
     {
@@ -213,9 +216,9 @@ pub fn undo_move(spec: &mut Value) {
 
 impl Service {
     /// Returns the marker of a graceful drain or a rebalance that is moving the service's tasks.
-    pub fn move_marker(&self) -> Option<MoveMarker> {
-        let (_, label) = self.labels.iter().find(|(key, _)| &**key == MOVE_LABEL)?;
-        Some(MoveMarker::parse(label))
+    pub fn handover_marker(&self) -> Option<HandoverMarker> {
+        let (_, label) = self.labels.iter().find(|(key, _)| &**key == HANDOVER_LABEL)?;
+        Some(HandoverMarker::parse(label))
     }
 }
 

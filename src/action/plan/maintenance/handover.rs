@@ -8,7 +8,7 @@ use crate::{
     cluster::{
         Availability, Mode, NodeId, Service, Slots, Store, Task, Timestamp, UpdateStatus,
         is_safe_to_scale_down, occupied_slots,
-        spec::{ForcedUpdate, MoveMarker, MoveSettings},
+        spec::{ForcedUpdate, HandoverMarker, HandoverSettings},
     },
 };
 
@@ -18,7 +18,7 @@ const PENDING_TIMEOUT: Duration = Duration::from_secs(30);
 const PLACEMENT_TIME: Duration = Duration::from_secs(5);
 
 /// What one service needs next.
-pub(super) enum MoveStep {
+pub(super) enum HandoverStep {
     Write(MaintenanceWrite),
     Wait,
     /// The extra replicas are running, so the node can be drained.
@@ -29,18 +29,18 @@ pub(super) enum MoveStep {
     Stuck(Failure),
 }
 
-pub(super) struct ServiceMove<'s> {
+pub(super) struct Handover<'s> {
     service: &'s Service,
-    marker: &'s MoveMarker,
+    marker: &'s HandoverMarker,
     slots: Slots<'s>,
     store: &'s Store,
     now: Timestamp,
 }
 
-impl<'s> ServiceMove<'s> {
+impl<'s> Handover<'s> {
     pub fn new(
         service: &'s Service,
-        marker: &'s MoveMarker,
+        marker: &'s HandoverMarker,
         store: &'s Store,
         now: Timestamp,
     ) -> Self {
@@ -117,14 +117,17 @@ impl<'s> ServiceMove<'s> {
     }
 
     /// Waits for the replacements, unless one of them can't start.
-    fn wait_for_replacements(&self) -> MoveStep {
-        self.replacement_error().map_or(MoveStep::Wait, |error| {
-            MoveStep::Fail(Failure::Replacement { service: self.name(), error: error.to_owned() })
+    fn wait_for_replacements(&self) -> HandoverStep {
+        self.replacement_error().map_or(HandoverStep::Wait, |error| {
+            HandoverStep::Fail(Failure::Replacement {
+                service: self.name(),
+                error: error.to_owned(),
+            })
         })
     }
 
-    /// Returns the next step toward the end of the move.
-    pub fn finish(&self) -> MoveStep {
+    /// Returns the next step toward the end of the handover.
+    pub fn finish(&self) -> HandoverStep {
         let settings = &self.marker.settings;
         if settings.is_canceled() {
             return self.cancel();
@@ -142,13 +145,13 @@ impl<'s> ServiceMove<'s> {
             None => self.all_run() && self.is_up_to_date(),
         };
         if has_moved {
-            MoveStep::Write(MaintenanceWrite::Restore)
+            HandoverStep::Write(MaintenanceWrite::Restore)
         } else {
             self.wait_for_replacements()
         }
     }
 
-    fn finish_scaling(&self) -> MoveStep {
+    fn finish_scaling(&self) -> HandoverStep {
         let drain = self.marker.settings.drain.as_ref();
         let is_drained = |id: &&NodeId| {
             self.store.node(id).is_some_and(|node| node.availability == Availability::Drain)
@@ -157,74 +160,77 @@ impl<'s> ServiceMove<'s> {
             return self.finish_after_drain(node);
         }
         if !self.is_scaled_up() {
-            return MoveStep::Fail(Failure::Overwritten(self.name()));
+            return HandoverStep::Fail(Failure::Overwritten(self.name()));
         }
         // Scaling starts an update only if the engine finds a task's spec outdated.
         if self.unfinished_update().is_some() {
-            return MoveStep::Fail(Failure::TasksReplaced(self.name()));
+            return HandoverStep::Fail(Failure::TasksReplaced(self.name()));
         }
         if !self.all_run() {
             return self.wait_for_replacements();
         }
-        let Some(node) = drain else { return MoveStep::Write(MaintenanceWrite::Restore) };
+        let Some(node) = drain else { return HandoverStep::Write(MaintenanceWrite::Restore) };
         let elsewhere = self.tasks().filter(|task| task.node.as_ref() != Some(node)).count() as u64;
         match elsewhere >= self.marker.replicas {
-            true => MoveStep::Ready,
-            false => MoveStep::Fail(Failure::Changed(self.name())),
+            true => HandoverStep::Ready,
+            false => HandoverStep::Fail(Failure::Changed(self.name())),
         }
     }
 
     /// Scales down as soon as that is safe. The drain has replaced the node's tasks once more. While
     /// those replacements are still starting, the scale-down removes them and not an older task.
-    fn finish_after_drain(&self, node: &NodeId) -> MoveStep {
+    fn finish_after_drain(&self, node: &NodeId) -> HandoverStep {
         if !self.is_scaled_up() || self.unfinished_update().is_some() {
             self.cancel()
         } else if self.has_task_on(node) || self.is_placing() {
-            MoveStep::Wait
+            HandoverStep::Wait
         } else if self.can_scale_down() {
-            MoveStep::Write(MaintenanceWrite::Restore)
+            HandoverStep::Write(MaintenanceWrite::Restore)
         } else if self.replacement_error().is_some() || self.tasks().any(|task| !task.is_wanted()) {
             self.cancel()
         } else {
-            MoveStep::Wait
+            HandoverStep::Wait
         }
     }
 
-    /// Returns the next step toward undoing the move.
-    pub fn cancel(&self) -> MoveStep {
+    /// Returns the next step toward undoing the handover.
+    pub fn cancel(&self) -> HandoverStep {
         let current = &self.marker.settings;
         match current.forced_update {
             None => self.withdraw_replacements(),
             Some(_) if self.is_up_to_date() && self.all_run() => {
-                MoveStep::Write(MaintenanceWrite::Restore)
+                HandoverStep::Write(MaintenanceWrite::Restore)
             }
             // The old task is up to date again, so the engine drops its replacement.
-            Some(ForcedUpdate::Started) => MoveStep::Write(MaintenanceWrite::Move(MoveSettings {
-                forced_update: Some(ForcedUpdate::Reverted),
-                ..current.clone()
-            })),
-            Some(ForcedUpdate::Reverted) if self.is_up_to_date() => {
-                MoveStep::Write(MaintenanceWrite::Restore)
+            Some(ForcedUpdate::Started) => {
+                HandoverStep::Write(MaintenanceWrite::Handover(HandoverSettings {
+                    forced_update: Some(ForcedUpdate::Reverted),
+                    ..current.clone()
+                }))
             }
-            Some(ForcedUpdate::Reverted) => MoveStep::Wait,
+            Some(ForcedUpdate::Reverted) if self.is_up_to_date() => {
+                HandoverStep::Write(MaintenanceWrite::Restore)
+            }
+            Some(ForcedUpdate::Reverted) => HandoverStep::Wait,
         }
     }
 
     /// Restoring the spec at once could stop a running task in favor of a replacement that is not
     /// running. The nodes of such replacements are therefore excluded first, and new tasks are
     /// blocked. The replacement's slot then gets a second task, and a scale-down removes such slots
-    /// first. If a constraint started the move, the engine drops the replacement instead.
-    fn withdraw_replacements(&self) -> MoveStep {
+    /// first. If a constraint started the handover, the engine drops the replacement instead.
+    fn withdraw_replacements(&self) -> HandoverStep {
         let current = &self.marker.settings;
-        let write = |settings| MoveStep::Write(MaintenanceWrite::Move(settings));
-        let unchanged = MoveSettings { drain: current.drain.clone(), ..MoveSettings::default() };
+        let write = |settings| HandoverStep::Write(MaintenanceWrite::Handover(settings));
+        let unchanged =
+            HandoverSettings { drain: current.drain.clone(), ..HandoverSettings::default() };
         let extra_replicas = if self.is_scaled_up() { current.extra_replicas } else { 0 };
         if self.is_scaled_up() && !current.blocks_new_tasks {
             // Any write would restart an update that is not skep's.
             match self.unfinished_update() {
-                Some(update) if update.is_running() => return MoveStep::Wait,
-                Some(_) => return MoveStep::Stuck(Failure::UpdatePaused(self.name())),
-                None if self.is_placing() => return MoveStep::Wait,
+                Some(update) if update.is_running() => return HandoverStep::Wait,
+                Some(_) => return HandoverStep::Stuck(Failure::UpdatePaused(self.name())),
+                None if self.is_placing() => return HandoverStep::Wait,
                 None => {}
             }
         }
@@ -234,28 +240,28 @@ impl<'s> ServiceMove<'s> {
             return match (is_safe, current.blocks_new_tasks) {
                 // With a step in between, `docker service rollback` can't bring the block back.
                 (true, true) => write(unchanged),
-                (true, false) => MoveStep::Write(MaintenanceWrite::Restore),
+                (true, false) => HandoverStep::Write(MaintenanceWrite::Restore),
                 (false, true) => {
-                    write(MoveSettings { extra_replicas, is_stuck: true, ..unchanged })
+                    write(HandoverSettings { extra_replicas, is_stuck: true, ..unchanged })
                 }
-                (false, false) => MoveStep::Stuck(Failure::UnsafeScaleDown(self.name())),
+                (false, false) => HandoverStep::Stuck(Failure::UnsafeScaleDown(self.name())),
             };
         }
         if current.blocks_new_tasks {
             if nodes.iter().all(|node| current.excluded.contains(node)) {
-                return MoveStep::Wait;
+                return HandoverStep::Wait;
             }
             nodes.extend(current.excluded.iter().cloned());
         }
         let excluded = nodes.into_iter().collect();
-        write(MoveSettings { extra_replicas, excluded, blocks_new_tasks: true, ..unchanged })
+        write(HandoverSettings { extra_replicas, excluded, blocks_new_tasks: true, ..unchanged })
     }
 
     /// Returns the nodes of the tasks that are not running and that could displace a running task.
     fn nodes_of_unready_replacements(&self) -> BTreeSet<NodeId> {
         let settings = &self.marker.settings;
-        let is_constraint_move = settings.extra_replicas == 0 && !settings.excluded.is_empty();
-        let endangers_running_task = |tasks: &&Vec<&Task>| match is_constraint_move {
+        let is_by_constraint = settings.extra_replicas == 0 && !settings.excluded.is_empty();
+        let endangers_running_task = |tasks: &&Vec<&Task>| match is_by_constraint {
             true => tasks.iter().any(|task| self.runs(task)),
             false => self.is_scaled_up() && tasks.len() == 1,
         };
