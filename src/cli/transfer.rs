@@ -53,6 +53,9 @@ pub struct BackupArgs {
     /// Read the volume while it is in use, which may give an inconsistent copy
     #[arg(long)]
     pub live: bool,
+    /// Read the copy even if its service uses another one
+    #[arg(long)]
+    pub stale: bool,
     /// How the plan is confirmed.
     #[command(flatten)]
     pub confirm: ConfirmArgs,
@@ -73,6 +76,12 @@ pub struct RestoreArgs {
     /// Replace an existing volume, and keep its data in a new volume
     #[arg(long)]
     pub replace: bool,
+    /// Replace the copy even if its service uses another one
+    #[arg(long)]
+    pub stale: bool,
+    /// Remove N leading directories from each name in the archive
+    #[arg(long, value_name = "N")]
+    pub strip_components: Option<usize>,
     /// How the plan is confirmed.
     #[command(flatten)]
     pub confirm: ConfirmArgs,
@@ -87,6 +96,9 @@ pub struct MoveArgs {
     /// Hostname or ID of the new node
     #[arg(long, value_name = "NODE", required_unless_present = "undo")]
     pub to: Option<String>,
+    /// Node to copy from, if several may have the current data
+    #[arg(long, value_name = "NODE", conflicts_with = "undo")]
+    pub from: Option<String>,
     /// Return the service of an interrupted move to its old node
     #[arg(long, conflicts_with = "to")]
     pub undo: bool,

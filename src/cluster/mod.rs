@@ -8,6 +8,7 @@ mod addresses;
 mod attachments;
 mod audit_result;
 mod clock;
+mod data_location;
 mod delta;
 mod disk_usage;
 mod history;
@@ -40,6 +41,10 @@ pub use addresses::AddressUsage;
 pub use attachments::{AttachedContainer, NetworkInUse};
 pub use audit_result::AuditResult;
 pub use clock::Clock;
+pub use data_location::{
+    Copies, CopyState, CopySummary, DataLocation, SplitVolume, Storage, VolumeUse, locate_data,
+    split_volumes, started_tasks,
+};
 pub use delta::{ClusterInfo, Delta, EngineEvent, ListId, ListScope};
 pub use disk_usage::{
     CacheRecord, DiskScope, DiskUsage, LARGE_LOG_BYTES, LogOwner, LogUsage, NodeDiskUsage,
@@ -111,7 +116,7 @@ pub use store::{
 pub use swarm::{InvalidUnlockKey, JoinRole, JoinTokens, SwarmSettings, UnlockKey};
 pub use time::{Since, Timestamp, describe_clock_skew};
 pub use transfer::{
-    ImageBuild, NodeSurvey, StaleCopy, Staleness, SurveyQuery, VolumeCopy, VolumeUser,
+    EngineSetup, ImageBuild, NodeSurvey, StaleCopy, Staleness, SurveyQuery, VolumeCopy, VolumeUser,
 };
 pub use unavailable::{StatePart, UnavailableParts};
 pub use usage::{

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde_json::Value;
 
 use super::{
-    Config, NodeId, Service, ServiceId, Store, Timestamp,
+    Config, NodeId, Service, ServiceId, Storage, Store, Timestamp,
     spec::{STOPPED_CONSTRAINT, TRANSFER_LABEL, TRANSFER_TARGET_LABEL, is_stopped_spec, items},
     unmet_constraint,
 };
@@ -32,6 +32,15 @@ pub struct NodeSurvey {
     pub image: Option<ImageBuild>,
     /// The free bytes on the disk that takes the copy, if the host's metrics can be read.
     pub free: Option<u64>,
+    pub engine: EngineSetup,
+}
+
+/// The settings of an engine that affect a transfer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct EngineSetup {
+    /// True if the engine runs with `userns-remap`.
+    pub remaps_users: bool,
+    pub uses_containerd_store: bool,
 }
 
 /// A volume on one node.
@@ -41,6 +50,8 @@ pub struct VolumeCopy {
     /// True for an ordinary directory on the node. A volume with another driver or with driver
     /// options may be a share or a host path.
     pub is_plain: bool,
+    /// The storage behind a volume that is not plain.
+    pub storage: Option<Storage>,
     pub labels: BTreeMap<String, String>,
     /// The size in bytes, if it has been measured.
     pub size: Option<u64>,
@@ -91,6 +102,8 @@ pub enum Staleness {
     Incomplete,
     /// The service has moved to another node with its data.
     Superseded,
+    /// The service uses the copy on another node. This is derived, and never recorded.
+    Unused,
 }
 
 impl Staleness {
@@ -98,6 +111,7 @@ impl Staleness {
         match self {
             Self::Incomplete => "incomplete",
             Self::Superseded => "superseded",
+            Self::Unused => "unused",
         }
     }
 }

@@ -144,6 +144,51 @@ async fn audit_and_exit_code_match_the_final_state_whichever_write_of_a_job_fail
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn transfer_fails_if_the_engine_cannot_look_into_an_empty_directory() {
+    let swarm = Swarm::new();
+    let mut archive = tar::Builder::new(Vec::new());
+    let mut header = tar::Header::new_gnu();
+    header.set_entry_type(tar::EntryType::Directory);
+    header.set_mode(0o700);
+    header.set_uid(999);
+    header.set_gid(999);
+    header.set_size(0);
+    for name in ["skep-volume", "skep-volume/db"] {
+        archive.append_data(&mut header, name, std::io::empty()).unwrap();
+    }
+    let body = String::from_utf8(archive.into_inner().unwrap()).unwrap();
+    let head = "HTTP/1.1 200 OK\r\nConnection: close\r\nX-Docker-Container-Path-Stat: e30=";
+    let download = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    let respond_to_lookups = |status: &'static str| {
+        for (proxy, engine) in &swarm.proxies {
+            let (download, engine) = (download.clone(), engine.clone());
+            proxy.handler(move |line| {
+                match line.starts_with("GET ") && line.contains("/archive") {
+                    true if line.contains(".skep-") => {
+                        ProxyAction::Respond(REJECTION.replace("400 Bad Request", status))
+                    }
+                    true => ProxyAction::Respond(download.clone()),
+                    false => ProxyAction::Forward(engine.clone()),
+                }
+            });
+        }
+    };
+    let (backup, file) =
+        ("volume backup shop_db_data --live -o in.tgz", swarm.dir.path().join("in.tgz"));
+    respond_to_lookups("404 Not Found");
+    assert_eq!(swarm.skep(&format!("{backup} --yes")).await.0, 0);
+    let inode = || std::os::unix::fs::MetadataExt::ino(&fs::metadata(&file).unwrap());
+    let good = inode();
+    respond_to_lookups("500 Internal Server Error");
+    for line in
+        [backup, "service move shop_db --to node-4", "volume restore shop_db_data --replace in.tgz"]
+    {
+        let (code, text) = swarm.skep(&format!("{line} --yes")).await;
+        assert_eq!((code, inode()), (1, good), "{line}: {text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn job_survives_a_hangup_under_nohup() {
     let swarm = Swarm::new();
     let line = "volume backup shop_db_data --stop -o out.tgz --yes";

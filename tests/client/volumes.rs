@@ -48,3 +48,47 @@ async fn demo_moves_a_service_and_copies_an_image_between_its_nodes() {
         assert_eq!(code, 0, "{line}: {err}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_checks_its_output_in_a_dry_run_and_removes_only_abandoned_partial_files() {
+    let (demo, dir) = serve("calm", &[]);
+    let backup = async |output: &str, flag: &str| {
+        let line =
+            format!("backup shop_db_data --live {flag} -o {}/{output}", dir.path().display());
+        volume(&host(&demo), &line).await.0
+    };
+    let [abandoned, active] = [".skep-a.partial", ".skep-b.partial"].map(|n| dir.path().join(n));
+    fs::write(&abandoned, "").unwrap();
+    let locked = fs::File::create(&active).unwrap();
+    rustix::fs::flock(&locked, rustix::fs::FlockOperation::LockExclusive).unwrap();
+    assert_eq!(backup("missing/a.tgz", "--dry-run").await, 1);
+    assert_eq!((backup("a.tgz", "--dry-run").await, abandoned.exists()), (0, true));
+    assert_eq!(backup("a.tgz", "--yes").await, 0);
+    assert_eq!((abandoned.exists(), active.exists()), (false, true));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn archive_inside_one_directory_replaces_other_data_only_with_strip_components() {
+    let (demo, dir) = serve("calm", &[]);
+    let (host, file) = (host(&demo), dir.path().join("wrapped.tar"));
+    let mut archive = tar::Builder::new(fs::File::create(&file).unwrap());
+    archive.append_path_with_name("Cargo.toml", "wrapper/table").unwrap();
+    archive.finish().unwrap();
+    let listing: Value = serde_json::from_str(&volume(&host, "ls --json").await.1).unwrap();
+    let node = listing["volumes"][0]["node"].as_str().unwrap();
+    let restore =
+        format!("restore shop_db_data_old {} --node {node} --replace --yes", file.display());
+    let (keep, strip) = (" --strip-components 0", " --strip-components 1");
+    // Once the volume has the directory, the archive matches it.
+    for (flag, expected) in [("", 1), (keep, 0), ("", 0), (strip, 0), ("", 1)] {
+        let (code, _, err) = volume(&host, &format!("{restore}{flag}")).await;
+        assert_eq!(code, expected, "{flag}: {err}");
+        let listing: Value = serde_json::from_str(&volume(&host, "ls --json").await.1).unwrap();
+        for copy in listing["volumes"].as_array().unwrap() {
+            let name = copy["name"].as_str().unwrap();
+            if name.contains("-before-") {
+                assert_eq!(volume(&host, &format!("rm {name} --node {node} --yes")).await.0, 0);
+            }
+        }
+    }
+}

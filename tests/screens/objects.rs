@@ -44,6 +44,7 @@ fn objects() -> Cluster {
         read_only: false,
         driver: "".into(),
         filesystem: "".into(),
+        device: "".into(),
     });
     let (mounts, id) = (service.mounts.clone(), service.id.clone());
     for task in cluster.tasks.iter_mut().filter(|task| task.service == id) {

@@ -42,6 +42,10 @@ pub const ALL: &[(&str, Scenario)] = &[
         "volumes: a kill and a crash after the start are reported",
         volumes::outcome_reflects_what_the_service_does,
     ),
+    (
+        "volumes: an archive without a root keeps the owner",
+        volumes::archive_without_a_root_keeps_the_owner,
+    ),
     ("volumes: an image is copied between engines", volumes::image_reaches_other_engines),
     ("service: scales all marked services", writes::scales_marked_services),
     ("service: removes a service and then its unused secret", writes::removes_service_and_secret),

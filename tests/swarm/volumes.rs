@@ -135,6 +135,9 @@ pub fn data_survives_backup_move_and_restore(lab: &Lab) {
     let safety = lab.docker(3, &["volume", "ls", "-qf", "label=skep.safety-copy=kept"]);
     assert_eq!(session.shell(3, &safety, DESCRIBE), changed);
 
+    session.expect(1, &format!("volume backup kept --node node1 -o {file}"));
+    session.expect(0, &format!("volume backup kept --node node1 --stale -o {file}"));
+
     // This archive is valid, but the node can't create a file with such a long name.
     let mut archive = tar::Builder::new(fs::File::create(&file).unwrap());
     archive.append_path_with_name("/etc/hostname", "n".repeat(300)).unwrap();
@@ -145,6 +148,21 @@ pub fn data_survives_backup_move_and_restore(lab: &Lab) {
     assert_eq!(safety.lines().count(), 2, "the restore failed after it had replaced the volume");
     assert_eq!(lab.docker(1, &["config", "ls", "-qf", "label=skep.stale=incomplete"]), "");
     session.finish("kept", &[1, 3]);
+}
+
+pub fn archive_without_a_root_keeps_the_owner(lab: &Lab) {
+    let session = Session::new(lab);
+    session.service("owned", 1, "busybox chmod 750 .");
+    let file = session.ssh.path("owned.tar").display().to_string();
+    let mut archive = tar::Builder::new(fs::File::create(&file).unwrap());
+    archive.append_pax_extensions([("SCHILY.xattr.com.apple.provenance", &b"1"[..])]).unwrap();
+    archive.append_path_with_name("/etc/hostname", "data/table").unwrap();
+    archive.finish().unwrap();
+    session.expect(1, &format!("volume restore owned --replace {file}"));
+    session.expect(0, &format!("volume restore owned --replace --strip-components 1 {file}"));
+    let found = session.shell(1, "owned", "busybox stat -c '%u %g %a' /v; busybox ls /v");
+    assert_eq!(found, "70 70 750\ntable");
+    session.finish("owned", &[1]);
 }
 
 pub fn outcome_reflects_what_the_service_does(lab: &Lab) {

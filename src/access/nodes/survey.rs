@@ -37,9 +37,10 @@ async fn survey_node(
     let machine = engines.status(node).await.machine;
     let [root, containerd] = machine.map(|machine| machine.disks()).unwrap_or_default();
     let free = containerd.filter(|_| image.is_some()).or(root).map(|disk| disk.free);
+    let setup = engine.setup().await.map_err(|error| error.brief())?;
     if let Some(image) = image {
         let image = engine.image_build(&image).await.map_err(|error| error.brief())?;
-        return Ok(NodeSurvey { volumes: Vec::new(), image, free });
+        return Ok(NodeSurvey { volumes: Vec::new(), image, free, engine: setup });
     }
     let mut volumes = engine.volume_copies().await.map_err(|error| error.brief())?;
     if let Ok(Ok(measured)) = timeout(MEASURE_TIMEOUT, engine.stored_volumes(true)).await {
@@ -48,5 +49,5 @@ async fn survey_node(
             volume.size = sizes.get(&*volume.name).copied().flatten();
         }
     }
-    Ok(NodeSurvey { volumes, image: None, free })
+    Ok(NodeSurvey { volumes, image: None, free, engine: setup })
 }

@@ -29,6 +29,7 @@ impl Fix {
                 Self::Pin,
                 Risk::VolumeMayMove { pin, .. }
                 | Risk::VolumeExistsElsewhere { pin, .. }
+                | Risk::VolumeSplit { pin, .. }
                 | Risk::ImageUnavailable { pin, .. },
             ) => pin.as_deref(),
             (Self::Pin, Risk::PinRemoved { pin, .. }) => Some(pin),

@@ -60,7 +60,7 @@ pub use probe::{
     ApprovedProbes, PlannedProbe, ProbeId, ProbePlan, TaskProbe, TooManyProbes,
     host_connection_command, host_listeners_command,
 };
-pub use refusal::{NoPreviousSpec, Refusal, Skipped};
+pub use refusal::{MissingData, NoPreviousSpec, Refusal, Skipped};
 pub use resolved_image::ResolvedImage;
 pub use rollout::policy::{has_canary_policy, is_canary, overrides_original, update_policy};
 pub use rollout::{CanaryError, OriginalPolicy};
@@ -399,8 +399,10 @@ impl Plan {
         plan.warnings.extend(quorum_risk.map(Warning::from));
         let services =
             plan.steps.iter().filter(|step| step.target.kind() == StackObject::Service.as_str());
-        let services = services.map(|step| (step.name.as_str(), &step.after)).collect();
-        for risk in (effects::WiringChange { services, ..Default::default() }).risks(store) {
+        let services: Vec<_> = services.map(|step| (step.name.as_str(), &step.after)).collect();
+        let splits = effects::volumes::split_risks(&services, store);
+        let wiring = effects::WiringChange { services, ..Default::default() };
+        for risk in wiring.risks(store).into_iter().chain(splits) {
             plan.warn(risk);
         }
         if let Some(resolved) = change.resolved_image().filter(|_| !plan.is_empty()) {

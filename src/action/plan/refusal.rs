@@ -3,7 +3,10 @@
 use std::fmt;
 
 use super::{DocumentError, transfer::StaleUse};
-use crate::action::spec::{Adjustment, ImageError, Rejection};
+use crate::{
+    action::spec::{Adjustment, ImageError, Rejection},
+    cluster::Copies,
+};
 
 /// The reason why a change can't be planned for an object.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -27,11 +30,8 @@ pub enum Refusal {
     StartWouldRerunTask,
     #[error("it has 0 replicas, but skep did not stop it. Scale it instead")]
     UnknownReplicas,
-    #[error(
-        "its data is on {node}, which is {state}. Make that node available first. To start \
-         without the data, use the start command with --no-pin"
-    )]
-    DataNodeUnavailable { node: String, state: &'static str },
+    #[error(transparent)]
+    DataNodeUnavailable(#[from] MissingData),
     #[error("the service does not run a container")]
     NoContainer,
     #[error("the service runs a one-off command, and an update could run it again")]
@@ -80,6 +80,21 @@ pub enum Refusal {
     InvalidSpec(#[from] Rejection),
     #[error(transparent)]
     Malformed(#[from] DocumentError),
+}
+
+/// The reason why a stopped service can't start next to its data.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MissingData {
+    #[error(
+        "its data is on {node}, which is {state}. Make that node available first. To start \
+         without the data, use the start command with --no-pin"
+    )]
+    Unavailable { node: String, state: &'static str },
+    #[error(
+        "any of these may have its current data: {0}. Constrain it to the right node, and use \
+         the start command with --no-pin"
+    )]
+    Ambiguous(Copies),
 }
 
 fn describe_ports(ports: &[(String, String)]) -> String {

@@ -32,6 +32,7 @@ pub use service::{
 pub use stack::{IMAGE_LABEL, ImageUse, STACK_LABEL, Stack};
 pub use task::{Attachment, ContainerExit, SlotKey, Task, TaskHealthCheck, TaskSpec, TaskState};
 pub use volume::Volume;
+pub(super) use volume::is_node_local_filesystem;
 
 pub(super) use stack::image_parts;
 use stack::stack_of;

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::cluster::{
     ConfigId, ContainerWiring, NetworkId, NodeId, SecretId, ServiceId, Timestamp, changes,
-    spec::{STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL},
+    spec::{STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, UNKNOWN_NODE},
 };
 
 open_enum! {
@@ -240,6 +240,8 @@ pub struct Mount {
     /// The file system type that the local driver mounts, such as `nfs`. Empty for a plain
     /// directory on the node.
     pub filesystem: Arc<str>,
+    /// The device or the share that the driver mounts. See [`crate::cluster::Storage::device`].
+    pub device: Arc<str>,
 }
 
 impl Mount {
@@ -379,7 +381,8 @@ impl Service {
 
     /// Returns the node that has the local data of a stopped service, if the stop recorded it.
     pub fn stopped_on(&self) -> Option<NodeId> {
-        self.label(STOPPED_NODE_LABEL).filter(|_| self.is_stopped()).map(NodeId::from)
+        let node = self.label(STOPPED_NODE_LABEL).filter(|node| *node != UNKNOWN_NODE);
+        node.filter(|_| self.is_stopped()).map(NodeId::from)
     }
 
     /// Returns true for the temporary service of a one-off command.

@@ -28,7 +28,7 @@ impl Volume {
 
 /// Returns true if this file system type stores data on the node's own disk. Network file systems
 /// are shared by all nodes, and `tmpfs` loses its data when the last container exits.
-pub(super) fn is_node_local_filesystem(filesystem: &str) -> bool {
+pub(in crate::cluster) fn is_node_local_filesystem(filesystem: &str) -> bool {
     const NON_LOCAL_TYPES: [&str; 9] =
         ["nfs", "cifs", "smb", "ceph", "gluster", "lustre", "9p", "fuse", "tmpfs"];
     !NON_LOCAL_TYPES.iter().any(|prefix| filesystem.starts_with(prefix))

@@ -33,8 +33,8 @@ pub use self::{
     path::{child_path, field_names, items, plain_text, select, select_mut},
     stopped::{
         PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, TRANSFER_LABEL,
-        TRANSFER_OWNER_LABEL, TRANSFER_STAYS_STOPPED_LABEL, TRANSFER_TARGET_LABEL, is_stopped_spec,
-        remove_start_pin, remove_transfer_labels, start_pin, undo_stop,
+        TRANSFER_OWNER_LABEL, TRANSFER_STAYS_STOPPED_LABEL, TRANSFER_TARGET_LABEL, UNKNOWN_NODE,
+        is_stopped_spec, remove_start_pin, remove_transfer_labels, start_pin, undo_stop,
     },
     temporary::without_temporary_changes,
     units::{ParseQuantityError, Quantity, Unit},

@@ -17,6 +17,8 @@ pub const STOPPED_LABEL: &str = "skep.stopped";
 pub const STOPPED_CONSTRAINT: &str = "node.id==skep.stopped";
 /// The service label that holds the ID of the node with a stopped service's local data.
 pub const STOPPED_NODE_LABEL: &str = "skep.stopped.node";
+/// The value of [`STOPPED_NODE_LABEL`] if the stop could not tell which node has the data.
+pub const UNKNOWN_NODE: &str = "unknown";
 /// The service label that holds the constraint that a start added.
 pub const PIN_LABEL: &str = "skep.start.constraint";
 /// The service label that holds the ID of the backup, restore or move that stopped the service.

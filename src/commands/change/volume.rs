@@ -13,10 +13,12 @@ use crate::{
     access::{NodeEngines, survey_nodes},
     action::plan::{
         cleanup::CleanupPlan,
-        transfer::{BackupMode, TransferRequest},
+        transfer::{BackupMode, CopyChoice, TransferRequest},
     },
     cli::{BackupArgs, ConfirmArgs, MoveArgs, RestoreArgs},
-    cluster::{NodeId, Staleness, StatePart, Store, SurveyQuery, VolumeCopy},
+    cluster::{
+        Delta, NodeFacts, NodeId, Staleness, StatePart, Store, SurveyQuery, VolumeCopy, VolumeUse,
+    },
     commands::{
         apply::{Reviewer, grant_for, load},
         grants::cleanup_grant,
@@ -51,17 +53,28 @@ pub fn backup_request(args: &BackupArgs) -> Result<TransferRequest> {
         (_, true) => BackupMode::Live,
         _ => BackupMode::Unused,
     };
-    Ok(TransferRequest::Backup { volume: args.name.clone(), node: args.node.clone(), mode, output })
+    let (volume, node) = (args.name.clone(), args.node.clone());
+    Ok(TransferRequest::Backup {
+        copy: CopyChoice { volume, node, allows_stale: args.stale },
+        mode,
+        output,
+    })
 }
 
 pub fn restore_request(args: &RestoreArgs) -> TransferRequest {
     let (volume, node) = (args.name.clone(), args.node.clone());
-    TransferRequest::Restore { volume, node, replace: args.replace, input: file(&args.file) }
+    let copy = CopyChoice { volume, node, allows_stale: args.stale };
+    TransferRequest::Restore {
+        copy,
+        replace: args.replace,
+        strip: args.strip_components,
+        input: file(&args.file),
+    }
 }
 
 pub fn move_request(args: &MoveArgs) -> TransferRequest {
     match (args.name.clone(), args.to.clone()) {
-        (service, Some(to)) => TransferRequest::Move { service, to },
+        (service, Some(to)) => TransferRequest::Move { service, from: args.from.clone(), to },
         (service, None) => TransferRequest::UndoMove { service },
     }
 }
@@ -71,20 +84,17 @@ struct Row<'a> {
     copy: &'a VolumeCopy,
     node: &'a NodeId,
     host: String,
-    /// The services that mount the volume's name, on whichever node.
+    /// The services whose data this copy is or may be.
     services: Vec<&'a str>,
     staleness: Option<Staleness>,
 }
 
 impl<'a> Row<'a> {
     fn new(copy: &'a VolumeCopy, node: &'a NodeId, store: &'a Store) -> Self {
-        let users = store.services().filter(|service| {
-            service.mounts.iter().any(|m| m.is_named_volume() && *m.source == *copy.name)
-                || copy.users.iter().any(|user| user.service.as_ref() == Some(&service.id))
-        });
-        let mut services: Vec<&str> = users.map(|service| &*service.name).collect();
-        services.sort_unstable();
-        let staleness = store.stale_copy(&copy.name, node).map(|record| record.staleness);
+        let usage = VolumeUse::new(&copy.name, store);
+        let services = usage.users_on(node).into_iter().map(|service| &*service.name).collect();
+        let recorded = store.stale_copy(&copy.name, node).map(|record| record.staleness);
+        let staleness = recorded.or_else(|| usage.staleness(node));
         Self { copy, node, host: store.node_label(node), services, staleness }
     }
 
@@ -128,10 +138,12 @@ impl<'a> Row<'a> {
 pub async fn list(choice: ClusterSelection, json: bool) -> Result<u8> {
     print_notices(&choice.notices);
     let target = single_cluster(choice.clusters, "volume ls")?;
-    let (cluster, engines) = connect(&target).await.exit_code(UNKNOWN)?;
-    let store = &cluster.store;
-    let nodes = select_nodes(store, &[])?;
+    let (mut cluster, engines) = connect(&target).await.exit_code(UNKNOWN)?;
+    let nodes = select_nodes(&cluster.store, &[])?;
     let surveys = survey_nodes(&engines, SurveyQuery { nodes: nodes.clone(), image: None }).await;
+    let facts = NodeFacts { surveys, ..NodeFacts::default() };
+    cluster.store.apply(Delta::NodeFacts(facts.into()), cluster.at);
+    let (store, surveys) = (&cluster.store, &cluster.store.node_facts().surveys);
     let (mut rows, mut skipped) = (Vec::<Row<'_>>::new(), Vec::new());
     for (node, survey) in nodes.iter().filter_map(|node| surveys.get_key_value(node)) {
         match survey {

@@ -77,6 +77,7 @@ pub async fn run(
     let LoadedCluster { engine, probe, store, .. } = loaded;
     let mut plan = plan(&request, &store, codes)?;
     let input = UnreadInput::check(&mut plan);
+    check_files(&mut plan, args).await?;
 
     let mut reviewer = Reviewer::new(&cluster, args);
     (reviewer.refusal, reviewer.refusal_code) = ("nothing was started".into(), codes.not_started);
@@ -100,9 +101,6 @@ pub async fn run(
     let approved = reviewer
         .review(&preview, grant, |grant, answer| plan.clone().approve(grant, answer))
         .await?;
-    if args.dry_run {
-        check_input(&plan).await?;
-    }
     let Some((approved, (grant, shell_grant))) = approved.zip(grants) else { return Ok(0) };
 
     let (open_shells, shell_warnings) = OpenShells::new();
@@ -144,17 +142,23 @@ fn plan(request: &TaskRequest, store: &Store, codes: FailureCodes) -> Result<Tas
     })
 }
 
-/// Reads the archive of a restore, so that a dry run fails if the restore would reject that archive.
-async fn check_input(plan: &TaskPlan) -> Result<()> {
-    if let TaskOperation::Transfer(plan) = &plan.operation
-        && let Ok(Transfer::Restore(restore)) = plan.transfer.clone()
-        && (restore.input.is_some() || !std::io::stdin().is_terminal())
-    {
+/// Checks the files of a transfer ahead of its job, and adds an archive's contents to the plan.
+/// Only a dry run reads a pipe, because a pipe can be read only once.
+async fn check_files(plan: &mut TaskPlan, args: ConfirmArgs) -> Result<()> {
+    let TaskOperation::Transfer(transfer) = &plan.operation else { return Ok(()) };
+    let Ok(transfer) = transfer.transfer.clone() else { return Ok(()) };
+    if let Transfer::Restore(restore) = &transfer {
+        match &restore.input {
+            Some(path) if args.dry_run || !args.yes && path.is_file() => {}
+            None if args.dry_run && !std::io::stdin().is_terminal() => {}
+            _ => return Ok(()),
+        }
         print_notices(&["checking the archive".to_owned()]);
-        let contents = tokio::task::spawn_blocking(move || inspect_archive(&restore)).await?;
-        let contents = contents.context("the restore would fail")?;
-        print_notices(&[format!("the archive is valid ({contents})")]);
+    } else if !args.dry_run {
+        return Ok(());
     }
+    let contents = tokio::task::spawn_blocking(move || inspect_archive(&transfer)).await??;
+    plan.details.extend(contents.map(|contents| ("archive", contents)));
     Ok(())
 }
 

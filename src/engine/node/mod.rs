@@ -24,7 +24,7 @@ use super::{
     wire::decode_nodes,
 };
 use crate::{
-    cluster::{Machine, Node, NodeId, Timestamp},
+    cluster::{EngineSetup, Machine, Node, NodeId, Timestamp},
     connect::Endpoint,
     text::truncate_message,
 };
@@ -64,6 +64,7 @@ struct WireNodeInfo {
     architecture: String,
     driver: String,
     driver_status: Option<Vec<Vec<String>>>,
+    security_options: Option<Vec<String>>,
     containerd: Option<WireContainerd>,
     cgroup_version: String,
     docker_root_dir: String,
@@ -87,11 +88,18 @@ struct WireContainerd {
 }
 
 impl WireNodeInfo {
+    fn setup(&self) -> EngineSetup {
+        let mut status = self.driver_status.iter().flatten().flatten();
+        EngineSetup {
+            remaps_users: self.security_options.iter().flatten().any(|name| name == "name=userns"),
+            uses_containerd_store: status.any(|v| v.starts_with("io.containerd.snapshotter.")),
+        }
+    }
+
     /// A containerd that dockerd starts itself has another socket, and stores its data in Docker's
     /// root. Engines before 27 don't report the socket.
     fn uses_containerd_root(&self) -> bool {
-        let mut status = self.driver_status.iter().flatten().flatten();
-        status.any(|value| value.starts_with("io.containerd.snapshotter."))
+        self.setup().uses_containerd_store
             && self.containerd.as_ref().is_none_or(|c| c.address.ends_with(SYSTEM_CONTAINERD))
     }
 

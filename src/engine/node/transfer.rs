@@ -8,9 +8,9 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use super::archive::ArchiveStream;
+use super::{WireNodeInfo, archive::ArchiveStream};
 use crate::{
-    cluster::{ImageBuild, Timestamp, VolumeCopy, VolumeUser},
+    cluster::{EngineSetup, ImageBuild, Storage, Timestamp, VolumeCopy, VolumeUser},
     engine::{
         client::Engine,
         error::{EngineError, Result},
@@ -85,11 +85,25 @@ struct WireRoot {
 #[serde(rename_all = "camelCase")]
 struct WireProgress {
     error_detail: Option<WireError>,
+    stream: Option<String>,
 }
 
 #[derive(Deserialize)]
 struct WireError {
     message: String,
+}
+
+impl WireVolume {
+    fn is_plain(&self) -> bool {
+        self.driver == "local" && self.options.as_ref().is_none_or(BTreeMap::is_empty)
+    }
+
+    fn storage(&self) -> Storage {
+        let option =
+            |key| self.options.as_ref().and_then(|o| o.get(key)).map_or("", String::as_str);
+        let device = Storage::device(option("device"), option("o"));
+        Storage::of_volume(&self.name, &self.driver, &option("type").to_ascii_lowercase(), &device)
+    }
 }
 
 impl WireContainer {
@@ -126,13 +140,22 @@ impl Engine {
             }
         }
         let to_copy = |volume: WireVolume| VolumeCopy {
-            is_plain: volume.driver == "local" && volume.options.is_none_or(|o| o.is_empty()),
+            is_plain: volume.is_plain(),
+            storage: (!volume.is_plain()).then(|| volume.storage()),
             labels: volume.labels.unwrap_or_default(),
             size: None,
             users: users.remove(&*volume.name).unwrap_or_default(),
             name: volume.name,
         };
         Ok(listed.volumes.into_iter().flatten().map(to_copy).collect())
+    }
+
+    /// Reads the settings that affect a transfer.
+    ///
+    /// # Errors
+    /// Fails if the request fails or the response is invalid.
+    pub async fn setup(&self) -> Result<EngineSetup> {
+        Ok(self.get_decoded::<WireNodeInfo>("/info").await?.setup())
     }
 
     /// Creates a local volume. The engine also reports success if the name is taken.
@@ -239,9 +262,14 @@ impl Engine {
 /// Returns the error in a stream of progress messages. Its status is 200 even after a failure.
 fn check_progress(body: &[u8]) -> Result<()> {
     let messages = serde_json::Deserializer::from_slice(body).into_iter::<WireProgress>();
-    match messages.map_while(std::result::Result::ok).find_map(|line| line.error_detail) {
-        Some(WireError { message }) => {
-            let message = truncate_message(&message).into_owned();
+    // The containerd image store reports this failure only as ordinary output.
+    let error_in = |line: WireProgress| {
+        let unpacking = line.stream.filter(|text| text.starts_with("Error unpacking image"));
+        line.error_detail.map(|error| error.message).or(unpacking)
+    };
+    match messages.map_while(std::result::Result::ok).find_map(error_in) {
+        Some(message) => {
+            let message = truncate_message(message.trim_end()).into_owned();
             Err(EngineError::Api { request: String::new(), status: 500, message })
         }
         None => Ok(()),
@@ -258,5 +286,18 @@ mod tests {
         assert!(check_progress(loaded.as_bytes()).is_ok());
         let failed = format!("{loaded}\r\n{}", r#"{"errorDetail":{"message":"no space"}}"#);
         assert!(matches!(check_progress(failed.as_bytes()), Err(EngineError::Api { .. })));
+        let failed = format!("{loaded}{}", r#"{"stream":"Error unpacking image app:1: no space"}"#);
+        assert!(matches!(check_progress(failed.as_bytes()), Err(EngineError::Api { .. })));
+    }
+
+    #[test]
+    fn setup_shows_user_remapping_and_the_containerd_store() {
+        let setup = |info| serde_json::from_value::<WireNodeInfo>(info).unwrap().setup();
+        assert_eq!(setup(json!({ "SecurityOptions": ["name=rootless"] })), EngineSetup::default());
+        let info = json!({
+            "SecurityOptions": ["name=seccomp,profile=builtin", "name=userns"],
+            "DriverStatus": [["driver-type", "io.containerd.snapshotter.v1"]],
+        });
+        assert_eq!(setup(info), EngineSetup { remaps_users: true, uses_containerd_store: true });
     }
 }

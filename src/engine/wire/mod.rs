@@ -147,8 +147,10 @@ fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
 
 /// Estimates the heap memory used by a spec's lists and strings.
 fn estimate_heap_bytes(spec: &TaskSpec) -> usize {
-    let mounts =
-        spec.mounts.iter().flat_map(|m| [&m.kind, &m.source, &m.target, &m.driver, &m.filesystem]);
+    let mounts = spec
+        .mounts
+        .iter()
+        .flat_map(|m| [&m.kind, &m.source, &m.target, &m.driver, &m.filesystem, &m.device]);
     let platforms = spec.platforms.iter().flat_map(|platform| [&platform.os, &platform.arch]);
     let kinds = spec.reserved.generic.iter().chain(&spec.limits.generic).map(|(kind, _)| kind);
     let strings =

@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use super::{Text, WireDriver, WireResourceAmounts, duration_from_nanos, or_default};
 use crate::cluster::{
     ConfigId, HealthCheck, Mount, NetworkId, Platform, Reference, RestartCondition, RestartPolicy,
-    SecretId, TaskHealthCheck, TaskSpec, TemplateParts,
+    SecretId, Storage, TaskHealthCheck, TaskSpec, TemplateParts,
 };
 
 #[derive(Deserialize, Default)]
@@ -258,6 +258,10 @@ struct WireVolumeDriver<'a> {
 struct WireVolumeOptions<'a> {
     #[serde(rename = "type", borrow)]
     filesystem: Text<'a>,
+    #[serde(borrow)]
+    device: Text<'a>,
+    #[serde(rename = "o", borrow)]
+    mount_options: Text<'a>,
 }
 
 impl WireMount<'_> {
@@ -270,6 +274,7 @@ impl WireMount<'_> {
             read_only: self.read_only,
             driver: (*driver.name).into(),
             filesystem: driver.options.filesystem.to_ascii_lowercase().into(),
+            device: Storage::device(&driver.options.device, &driver.options.mount_options).into(),
         }
     }
 }

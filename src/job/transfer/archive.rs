@@ -4,7 +4,7 @@
 //! of the input like an end-of-archive marker, which is the only sign of a complete download.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     io::{self, Read, Write},
 };
 
@@ -19,6 +19,10 @@ const MAX_EXTENSION_LEN: u64 = 1 << 20;
 const MAX_PATH_LEN: usize = 4096;
 /// The maximum number of entries. Each takes up to 100 bytes of memory.
 const MAX_ENTRIES: usize = 20_000_000;
+/// The maximum number of names in [`Manifest::top_level`].
+const MAX_TOP_LEVEL: usize = 1_000;
+/// The start of the name of a file in which macOS stores the attributes of another.
+const APPLE_DOUBLE: &str = "._";
 
 /// The first half of a SHA-256 hash.
 type Hash = [u8; 16];
@@ -38,6 +42,37 @@ pub struct Manifest {
     entries: HashMap<Hash, Node>,
     /// The total size of the regular files.
     pub bytes: u64,
+    /// The first names at the top level. The name of a directory ends with a slash.
+    pub top_level: BTreeSet<String>,
+    /// The directories without entries, with their modes. The root has an empty path.
+    pub empty_directories: Vec<(Vec<u8>, u32)>,
+}
+
+/// The owner and the mode of a volume's root, and whether the volume has any entries.
+pub struct VolumeRoot {
+    entry: Entry,
+    pub has_data: bool,
+}
+
+impl VolumeRoot {
+    /// Reads the start of a volume's archive.
+    ///
+    /// # Errors
+    /// Fails if the archive does not start with a directory.
+    pub fn read(mut input: impl Read) -> io::Result<Self> {
+        let root = Entry::read(&mut input)?.filter(|entry| entry.header.entry_type().is_dir());
+        let root = root.ok_or_else(|| invalid("the volume has no root directory"))?;
+        let has_data = Entry::read(&mut input)?.is_some();
+        Ok(Self { entry: Entry { path: Vec::new(), ..root }, has_data })
+    }
+
+    /// Writes the root as the first entry of an archive.
+    ///
+    /// # Errors
+    /// Fails if the write does.
+    pub fn write(&self, output: &mut impl Write, root: Root) -> io::Result<()> {
+        self.entry.write_header(output, root)
+    }
 }
 
 /// An entry's type, owner, mode and content. Hard links to the same file have equal nodes.
@@ -96,7 +131,20 @@ impl Manifest {
     /// # Errors
     /// Fails if the archive is truncated or malformed, or if an entry could escape the root.
     pub fn copy(input: impl Read, from: Root, output: impl Write, to: Root) -> io::Result<Self> {
-        Self::transcribe(input, from, output, to, |_, _| Ok(()))
+        Self::transcribe(input, (from, 0), output, to, |_, _| Ok(()))
+    }
+
+    /// Copies a user's archive, and removes `strip` leading directories from each name.
+    ///
+    /// # Errors
+    /// Fails if a file is outside those directories, or as [`Self::copy`] does.
+    pub fn import(
+        input: impl Read,
+        strip: usize,
+        output: impl Write,
+        to: Root,
+    ) -> io::Result<Self> {
+        Self::transcribe(input, (Root::CONTENTS, strip), output, to, |_, _| Ok(()))
     }
 
     /// Checks that the archive `input` has the same names, types, owners, modes and contents.
@@ -110,7 +158,7 @@ impl Manifest {
             (Some(_), _) => Err(invalid_entry(path, "differs from the original")),
             (None, _) => Err(invalid_entry(path, "is not in the original")),
         };
-        let found = Self::transcribe(input, root, io::sink(), root, compare)?;
+        let found = Self::transcribe(input, (root, 0), io::sink(), root, compare)?;
         match self.len().saturating_sub(found.len()) {
             0 => Ok(()),
             missing => Err(invalid(format!("{missing} of {} entries are missing", self.len()))),
@@ -128,24 +176,65 @@ impl Manifest {
 
     /// Returns true if the archive lacks even an entry for its root, unlike that of an empty volume.
     pub fn has_no_entries(&self) -> bool {
-        self.is_empty() && self.entries.get(&key(b"")) == Some(&Node::Implied)
+        self.is_empty() && !self.has_root()
+    }
+
+    /// Returns true if the archive sets the owner and the mode of its root.
+    pub fn has_root(&self) -> bool {
+        self.entries.get(&key(b"")) != Some(&Node::Implied)
+    }
+
+    /// Returns the directory that holds everything in an archive without an entry for its root.
+    pub fn wrapper(&self) -> Option<&str> {
+        let mut names = self.top_level.iter().filter(|name| !name.starts_with(APPLE_DOUBLE));
+        names.next()?.strip_suffix('/').filter(|_| names.next().is_none() && !self.has_root())
+    }
+
+    /// Updates the top level and the empty directories. The engine lists a directory's entries
+    /// right after it.
+    fn outline(&mut self, Entry { path, header, .. }: &Entry) -> io::Result<()> {
+        let (is_directory, slash) = (header.entry_type().is_dir(), memchr::memchr(b'/', path));
+        if !path.is_empty() && self.top_level.len() < MAX_TOP_LEVEL {
+            let name = String::from_utf8_lossy(&path[..slash.unwrap_or(path.len())]);
+            let suffix = if is_directory || slash.is_some() { "/" } else { "" };
+            self.top_level.insert(format!("{name}{suffix}"));
+        }
+        let parent = &path[..memchr::memrchr(b'/', path).unwrap_or(0)];
+        self.empty_directories.pop_if(|(last, _)| last == parent);
+        if is_directory {
+            self.empty_directories.push((path.clone(), header.mode()?));
+        }
+        Ok(())
     }
 
     fn transcribe(
         mut input: impl Read,
-        from: Root,
+        (from, strip): (Root, usize),
         mut output: impl Write,
         to: Root,
         mut inspect: impl FnMut(&[u8], Node) -> io::Result<()>,
     ) -> io::Result<Self> {
-        let mut manifest = Self { entries: HashMap::from([(key(b""), Node::Implied)]), bytes: 0 };
+        let mut manifest =
+            Self { entries: HashMap::from([(key(b""), Node::Implied)]), ..Self::default() };
         let mut buffer = vec![0; BUFFER_LEN];
         while let Some(mut entry) = Entry::read(&mut input)? {
             let kind = entry.header.entry_type();
-            entry.path = relative_path(&entry.path, from)?;
+            let path = relative_path(&entry.path, from)?;
+            let name = path.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
+            entry.path = match strip_components(&path, strip) {
+                Some(rest) if kind.is_dir() || !rest.is_empty() || strip == 0 => rest,
+                // These describe the directories that are removed.
+                _ if kind.is_dir() || name.starts_with(APPLE_DOUBLE.as_bytes()) => {
+                    let length = entry.size.saturating_add(padding(entry.size) as u64);
+                    io::copy(&mut input.by_ref().take(length), &mut io::sink())?;
+                    continue;
+                }
+                _ => return Err(invalid_entry(&path, "would be lost with --strip-components")),
+            };
             let linked = match kind {
                 EntryType::Link => {
-                    entry.link = relative_path(&entry.link, from)?;
+                    let link = relative_path(&entry.link, from)?;
+                    entry.link = strip_components(&link, strip).unwrap_or_default();
                     match manifest.entries.get(&key(&entry.link)) {
                         Some(node @ Node::Other(_)) => Some(*node),
                         _ => return Err(invalid_entry(&entry.path, "links to no earlier file")),
@@ -154,6 +243,7 @@ impl Manifest {
                 _ => None,
             };
             manifest.make_room(&entry.path, kind.is_dir())?;
+            manifest.outline(&entry)?;
             let mut hash = entry.hash_metadata()?;
             entry.write_header(&mut output, to)?;
             let mut remaining = entry.size;
@@ -222,6 +312,12 @@ fn relative_path(path: &[u8], root: Root) -> io::Result<Vec<u8>> {
     }
 }
 
+/// Removes `count` leading components from a relative path. Returns `None` if it has fewer.
+fn strip_components(path: &[u8], count: usize) -> Option<Vec<u8>> {
+    let parts: Vec<&[u8]> = path.split(|byte| *byte == b'/').filter(|p| !p.is_empty()).collect();
+    Some(parts.get(count..)?.join(&b'/'))
+}
+
 impl Entry {
     /// Reads the next header and its extensions. Returns `None` at the end-of-archive marker.
     fn read(input: &mut impl Read) -> io::Result<Option<Self>> {
@@ -278,6 +374,9 @@ impl Entry {
                 b"uid" => header.set_uid(number()?),
                 b"gid" => header.set_gid(number()?),
                 name if name.starts_with(b"GNU.sparse.") => is_sparse = true,
+                // Linux can't set the attributes of macOS.
+                name if name.starts_with(b"SCHILY.xattr.com.apple.") => {}
+                name if name.starts_with(b"LIBARCHIVE.xattr.com.apple.") => {}
                 _ => records.push((key, value)),
             }
         }

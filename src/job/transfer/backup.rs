@@ -1,15 +1,16 @@
 //! Writes a volume to a compressed archive.
 
 use std::{
-    fs::File,
+    fs::{self, File},
     io::{self, BufReader, BufWriter, Write},
     os::fd::AsFd,
     path::Path,
     sync::Arc,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use flate2::{Compression, bufread::MultiGzDecoder, write::GzEncoder};
+use rustix::fs::{FlockOperation, flock};
 use tempfile::NamedTempFile;
 use tokio::task::spawn_blocking;
 
@@ -22,6 +23,9 @@ use crate::{
     action::plan::transfer::Backup,
     text::{format_bytes, pluralize},
 };
+
+const PARTIAL_PREFIX: &str = ".skep-";
+const PARTIAL_SUFFIX: &str = ".partial";
 
 /// Describes the contents of an archive or a volume.
 pub(super) fn describe(manifest: &Manifest) -> String {
@@ -38,13 +42,38 @@ fn create_partial(path: &Path) -> Result<NamedTempFile> {
     let is_directory = path.as_os_str().as_encoded_bytes().ends_with(b"/");
     ensure!(is_replaceable && !is_directory, "{} is not a regular file", path.display());
     let mut builder = tempfile::Builder::new();
-    let file = builder.prefix(".skep-").suffix(".partial").tempfile_in(directory_of(path));
-    file.with_context(|| format!("can't write to {}", path.display()))
+    let file =
+        builder.prefix(PARTIAL_PREFIX).suffix(PARTIAL_SUFFIX).tempfile_in(directory_of(path));
+    let file = file.with_context(|| format!("can't write to {}", path.display()))?;
+    // Where locks are not supported, no other backup gets one either.
+    let _ = flock(&file, FlockOperation::NonBlockingLockExclusive);
+    Ok(file)
+}
+
+/// Removes the partial files next to `path` that no running backup has locked.
+fn remove_abandoned(path: &Path) {
+    for entry in fs::read_dir(directory_of(path)).into_iter().flatten().flatten() {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.starts_with(PARTIAL_PREFIX)
+            && name.ends_with(PARTIAL_SUFFIX)
+            && entry.file_type().is_ok_and(|kind| kind.is_file())
+            && let Ok(file) = File::options().write(true).open(entry.path())
+            && flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok()
+        {
+            let _ = fs::remove_file(entry.path());
+        }
+    }
+}
+
+/// Fails if the backup could not write its archive.
+pub(super) fn check_output(backup: &Backup) -> Result<()> {
+    backup.output.as_deref().map(create_partial).transpose().map(drop)
 }
 
 impl Run<'_> {
     pub(super) async fn back_up(self, backup: &Backup) -> Result<String> {
         let Backup { volume, site, holds, output, .. } = backup;
+        output.as_deref().into_iter().for_each(remove_abandoned);
         let partial = output.as_deref().map(create_partial).transpose()?;
         let file = match &partial {
             Some(partial) => partial.as_file().try_clone()?,
@@ -82,7 +111,11 @@ impl Run<'_> {
             spawn_blocking(install).await?.context("can't store the archive")?;
         }
         started.context("the backup is complete")?;
-        Ok(format!("backed up {volume} from {} ({})", site.name, describe(&manifest)))
+        let caveat = match backup.may_omit_directories {
+            true => ", except any directory that its engine can't read",
+            false => "",
+        };
+        Ok(format!("backed up {volume} from {} ({}){caveat}", site.name, describe(&manifest)))
     }
 
     async fn write_archive(self, backup: &Backup, file: File) -> Result<Manifest> {
@@ -101,6 +134,16 @@ impl Run<'_> {
             archive.finish()?.flush().map(|()| manifest)
         };
         let manifest = self.stream((Some(&helper), None), backup.size, compress).await?;
+        self.require_complete(&helper, &manifest).await?;
+        let is_doubtful = backup.may_omit_directories && manifest.is_empty();
+        if let Some(path) = backup.output.as_ref().filter(|path| is_doubtful && path.exists()) {
+            bail!(
+                "{} is empty, or the engine can't read its directories. To replace {} with an empty \
+                 archive, remove that file first",
+                backup.volume,
+                path.display()
+            );
+        }
         if !backup.is_live {
             helper.require_unused(&before).await?;
         }

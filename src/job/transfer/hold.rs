@@ -127,11 +127,13 @@ impl Run<'_> {
         Ok((self.is_mine(&current.spec) && is_stopped_spec(&current.spec)).then_some(current))
     }
 
-    /// Waits until the service has no task on its node, and no container uses `volumes`.
+    /// Waits until the service has no task on its nodes, and no container uses `volumes`.
     pub(super) async fn wait_until_stopped(self, hold: &Hold, volumes: &[&Helper]) -> Result<()> {
         let (started_at, timeout) = (Instant::now(), hold.stop_grace.saturating_add(STOP_TIMEOUT));
-        let is_active =
-            |task: &Task| task.node.as_ref() == Some(&hold.node) && !task.state.is_terminal();
+        let is_active = |task: &Task| {
+            task.node.as_ref().is_some_and(|node| hold.nodes.contains(node))
+                && !task.state.is_terminal()
+        };
         loop {
             let tasks = self.context.tasks_of(&hold.id).await;
             let mut is_stopped = tasks.is_ok_and(|tasks| !tasks.iter().any(is_active));
@@ -184,13 +186,13 @@ impl Run<'_> {
         Ok(hold.restarts.then_some(before))
     }
 
-    /// Waits until the tasks that are not in `before` are up on the service's node.
+    /// Waits until the tasks that are not in `before` are up on the service's nodes.
     pub(super) async fn wait_until_running(self, hold: &Hold, before: &[Task]) -> Result<()> {
         self.status(format!("starting {}", hold.name)).await;
         let (delay, monitor, may_complete) = (Duration::ZERO, hold.monitor, hold.may_complete);
         let start =
             Start { service: &hold.id, before, replaces: None, delay, monitor, may_complete };
-        let is_here = |task: &Task| task.node.as_ref().is_none_or(|node| *node == hold.node);
+        let is_here = |task: &Task| task.node.as_ref().is_none_or(|node| hold.nodes.contains(node));
         Ok(self.interruptible(self.context.until_stable(start, is_here)).await??)
     }
 

@@ -20,7 +20,6 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use futures_util::FutureExt;
 
-pub use self::restore::inspect_archive;
 use super::{
     context::{JobContext, JobEvent},
     copy::Interrupted,
@@ -49,6 +48,23 @@ struct Run<'a> {
     id: &'a str,
     /// Identifies this process in labels.
     owner: &'a str,
+}
+
+/// Checks a transfer's archive ahead of the job: the path for a backup, or the contents for a
+/// restore, which it describes. This blocks until the whole archive has been read.
+///
+/// # Errors
+/// Fails if the job would reject the archive.
+pub fn inspect_archive(transfer: &Transfer) -> Result<Option<String>> {
+    match transfer {
+        Transfer::Backup(plan) => {
+            backup::check_output(plan).map(|()| None).context("the backup would fail")
+        }
+        Transfer::Restore(plan) => {
+            restore::inspect(plan).map(Some).context("the restore would fail")
+        }
+        Transfer::Move(_) | Transfer::UndoMove(_) | Transfer::CopyImage(_) => Ok(None),
+    }
 }
 
 pub(super) async fn run(context: &JobContext, plan: &TransferPlan) -> JobOutcome {

@@ -13,13 +13,14 @@ use tokio::task::spawn_blocking;
 
 use super::{
     Run,
-    archive::{Manifest, Root},
+    archive::{Manifest, Root, VolumeRoot},
     backup::describe,
     stream::{CHUNK_LEN, HELPER_ROOT, Pipes},
 };
 use crate::{
     action::plan::transfer::{Destination, Existing, Restore, TransferRefusal, TransferWarning},
     cluster::{StaleCopy, Staleness},
+    text::{clean, name_list},
 };
 
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
@@ -60,17 +61,27 @@ fn require_restorable(restore: &Restore, manifest: &Manifest) -> Result<()> {
     Ok(())
 }
 
-/// Checks the archive for a dry run, and returns a description of its contents. This blocks until
-/// the whole archive has been read.
-///
-/// # Errors
-/// Fails if the restore would reject the archive.
-pub fn inspect_archive(restore: &Restore) -> Result<String> {
+/// Checks the whole archive, and returns a description of its contents.
+pub(super) fn inspect(restore: &Restore) -> Result<String> {
     let archive = open_input(restore.input.as_deref()).and_then(decompress);
     let archive = archive.context("can't read the archive")?;
-    let manifest = Manifest::copy(archive, Root::CONTENTS, io::sink(), Root::CONTENTS)?;
+    let manifest =
+        Manifest::import(archive, restore.strip.unwrap_or(0), io::sink(), Root::CONTENTS)?;
     require_restorable(restore, &manifest)?;
-    Ok(describe(&manifest))
+    let may_be_rejected = restore.strip.is_none()
+        && manifest.wrapper().is_some()
+        && restore.destination.existing != Existing::Nothing;
+    let hint =
+        ". The restore needs --strip-components if the volume has data, but not that directory";
+    Ok(format!("{}{}", describe_layout(&manifest), if may_be_rejected { hint } else { "" }))
+}
+
+fn describe_layout(manifest: &Manifest) -> String {
+    let names = name_list(manifest.top_level.iter().map(String::as_str));
+    match manifest.is_empty() {
+        true => describe(manifest),
+        false => format!("{}, top level: {}", describe(manifest), clean(&names)),
+    }
 }
 
 impl Run<'_> {
@@ -78,7 +89,12 @@ impl Run<'_> {
         let Destination { volume, site, .. } = &restore.destination;
         let (file, manifest) = self.check_archive(restore).await.context("nothing was changed")?;
         self.remove_helpers(site, &[volume]).await?;
-        let mut result = self.fill(restore, file, &manifest).await;
+        let root = self.check_layout(restore, &manifest).await;
+        if root.is_err() {
+            self.leave(site).await;
+        }
+        let root = root.context("nothing was changed")?;
+        let mut result = self.fill(restore, (file, root), &manifest).await;
         let mut is_put_back = false;
         if result.is_err() {
             let put_back = self.cleanup().put_back(&restore.destination).await;
@@ -113,17 +129,48 @@ impl Run<'_> {
         let opened =
             self.interruptible(spawn_blocking(move || open_input(path.as_deref()))).await?;
         let file = opened?.context("can't read the archive")?;
-        let input = file.try_clone()?;
+        let (input, strip) = (file.try_clone()?, restore.strip.unwrap_or(0));
         let check = move |pipes: Pipes| {
             let archive = pipes.meter.count(decompress(input)?);
-            Manifest::copy(archive, Root::CONTENTS, io::sink(), Root::CONTENTS)
+            Manifest::import(archive, strip, io::sink(), Root::CONTENTS)
         };
         let manifest = self.stream((None, None), None, check).await?;
         require_restorable(restore, &manifest)?;
+        self.status(format!("the archive has {}", describe_layout(&manifest))).await;
         Ok((file, Arc::new(manifest)))
     }
 
-    async fn fill(self, restore: &Restore, file: File, manifest: &Arc<Manifest>) -> Result<()> {
+    /// Compares an archive without a root with the volume that it replaces, and returns that
+    /// volume's root.
+    async fn check_layout(
+        self,
+        restore: &Restore,
+        manifest: &Manifest,
+    ) -> Result<Option<VolumeRoot>> {
+        let Destination { volume, site, existing, .. } = &restore.destination;
+        if manifest.has_root() || !matches!(existing, Existing::Data { .. }) {
+            return Ok(None);
+        }
+        let old = self.open(volume, site).await?;
+        let root = self.stream((Some(&old), None), None, |p| VolumeRoot::read(p.download)).await?;
+        if let Some(name) = manifest.wrapper().filter(|_| restore.strip.is_none() && root.has_data)
+        {
+            ensure!(
+                old.has_entry(name).await?,
+                "everything in the archive is inside {}/, which {volume} does not have. Use \
+                 --strip-components 1 to remove that directory, or 0 to keep it",
+                clean(name)
+            );
+        }
+        Ok(Some(root))
+    }
+
+    async fn fill(
+        self,
+        restore: &Restore,
+        (file, root): (File, Option<VolumeRoot>),
+        manifest: &Arc<Manifest>,
+    ) -> Result<()> {
         let Destination { volume, site, existing, .. } = &restore.destination;
         let old = match existing {
             Existing::Data { .. } => Some(self.open(volume, site).await?),
@@ -134,9 +181,11 @@ impl Run<'_> {
         let helper = self.open_for_writing(volume, site).await?;
         helper.require_unused(&[]).await?;
         self.status(format!("writing {volume} on {}", site.name)).await;
-        let upload = move |pipes: Pipes| {
+        let strip = restore.strip.unwrap_or(0);
+        let upload = move |mut pipes: Pipes| {
+            root.map_or(Ok(()), |root| root.write(&mut pipes.upload, HELPER_ROOT))?;
             let archive = pipes.meter.count(decompress(file)?);
-            Manifest::copy(archive, Root::CONTENTS, pipes.upload, HELPER_ROOT).map(drop)
+            Manifest::import(archive, strip, pipes.upload, HELPER_ROOT).map(drop)
         };
         self.stream((None, Some(&helper)), Some(manifest.bytes), upload).await?;
         self.verify(&helper, manifest).await?;

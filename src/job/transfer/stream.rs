@@ -17,11 +17,12 @@ use tokio::{sync::mpsc, task::spawn_blocking};
 use super::{
     Run,
     archive::{Manifest, Root},
-    volume::Helper,
+    volume::{Helper, find_volume},
 };
 use crate::{
     engine::HELPER_MOUNT,
     job::copy::{monitor, unpack::ChunkReader},
+    text::clean,
 };
 
 /// The layout of the archives that a helper container sends and accepts.
@@ -138,8 +139,32 @@ impl Run<'_> {
             Manifest::copy(meter.count(download), HELPER_ROOT, upload, HELPER_ROOT)
         };
         let manifest = Arc::new(self.stream((Some(from), Some(to)), size, copy).await?);
+        self.require_complete(from, &manifest).await?;
         self.verify(to, &manifest).await?;
         Ok(manifest)
+    }
+
+    /// Fails if a directory is empty in `manifest` only because the engine can't read it, as on NFS
+    /// with `root_squash`. The engine reports no error for that, but does for a lookup inside.
+    pub(super) async fn require_complete(self, helper: &Helper, manifest: &Manifest) -> Result<()> {
+        let volume = find_volume(&helper.engine, &helper.volume).await?;
+        let is_plain = volume.is_some_and(|volume| volume.is_plain);
+        for (path, mode) in &manifest.empty_directories {
+            // Each lookup takes a request, and a local disk lets anyone read such a directory.
+            if is_plain && mode & 0o005 == 0o005 {
+                continue;
+            }
+            let path = format!("{}/", String::from_utf8_lossy(path));
+            let lookup = format!("{path}.skep-{}", self.id);
+            let found = self.interruptible(helper.has_entry(&lookup)).await?;
+            let place = format!("{} in {} on {}", clean(&path), helper.volume, helper.host);
+            found.with_context(|| format!("the engine can't read {place}"))?;
+            if !is_plain && mode & 0o005 == 0o001 {
+                let message = format!("{place} is empty, or the engine is not allowed to list it");
+                self.context.warn(message).await;
+            }
+        }
+        Ok(())
     }
 
     /// Reads the volume of `helper` and compares it with `manifest`.

@@ -14,7 +14,7 @@ use crate::{
         plan::transfer::{Destination, Existing, Site},
     },
     cluster::{Staleness, VolumeCopy, VolumeUser},
-    engine::{Engine, EngineError},
+    engine::{Engine, EngineError, HELPER_MOUNT},
 };
 
 /// The label of a safety volume. Its value is the name of the volume that was replaced.
@@ -44,6 +44,15 @@ impl Helper {
         let mut users = volume.with_context(|| format!("{} has been removed", self.volume))?.users;
         users.retain(|user| user.helper_owner.is_none());
         Ok(users)
+    }
+
+    /// Returns whether the volume has an entry at `path`. Fails if the engine can't look it up.
+    pub async fn has_entry(&self, path: &str) -> Result<bool, EngineError> {
+        match self.engine.read_archive(&self.name, &format!("/{HELPER_MOUNT}/{path}")).await {
+            Ok(_) => Ok(true),
+            Err(EngineError::NotFound { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     /// Fails if a container uses the volume now, or has been created since `before` was listed.

@@ -111,6 +111,7 @@ rules! {
     PortTwice = "port-twice", Dependency, Warning, Standalone, 30, Swarm(objects::port_conflict), "several services publish the same routing mesh port";
     DigestDrift = "digest-drift", Image, Warning, Standalone, 30, Service(image::digest_drift), "a service's tasks run different digests of the same tag";
     VolumeLeft = "volume-left", Dependency, Warning, Standalone, 29, Service(spread::volume_left), "a single-replica service moved away from the data in its local volume";
+    VolumeSplit = "volume-split", Dependency, Warning, Standalone, 29, Shared(transfer::split_volume), "services share a local volume, but run or may run on different nodes, where each has its own copy";
     CpuThrottled = "cpu-throttled", Capacity, Warning, Standalone, 28, Service(usage::cpu_throttled), "a sampled task is being slowed down by its CPU limit";
     CapacityFull = "capacity-full", Capacity, Warning, Standalone, 28, Swarm(capacity::full), "almost all CPU or memory is reserved";
 

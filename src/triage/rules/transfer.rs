@@ -1,8 +1,12 @@
-//! Rules for stale copies of volumes, and for transfers that have left a service stopped.
+//! Rules for stale and separate copies of volumes, and for transfers that have left a service stopped.
 
 use std::time::Duration;
 
-use crate::triage::{Context, Remedy, ServiceContext, rule::Finding};
+use crate::{
+    cluster::{SplitVolume, Subject, split_volumes},
+    text::name_list,
+    triage::{Context, Remedy, ServiceContext, rule::Finding},
+};
 
 /// How long a transfer may keep a service stopped before that is reported.
 const MAX_DOWNTIME: Duration = Duration::from_secs(300);
@@ -29,6 +33,27 @@ pub fn stale_volume(s: &ServiceContext<'_>) -> Option<Finding> {
             .explanation(explanation)
             .remedy(Remedy::Edit, "constrain the service to the node with its data"),
     )
+}
+
+/// Reports the local volumes that several services share without being tied to one node.
+pub fn split_volume(cx: &Context<'_>) -> Vec<Finding> {
+    let to_finding = |SplitVolume { name, services, nodes }: SplitVolume<'_>| {
+        let names = name_list(services.iter().map(|service| &*service.name));
+        let mut hosts: Vec<&str> = nodes.iter().map(|node| cx.store.hostname(node)).collect();
+        hosts.sort_unstable();
+        let message = match hosts.len() {
+            0 | 1 => format!("{names} may get separate copies of the local volume {name}"),
+            _ => format!(
+                "{names} use separate copies of the local volume {name} on {}",
+                name_list(hosts)
+            ),
+        };
+        Finding::warning(message, services.iter().filter_map(|service| service.updated).max())
+            .about(Subject::Volume(name.into()))
+            .explanation("Each node has its own copy of a local volume, so services on different nodes don't see each other's files. 'skep volume ls' shows the copies.")
+            .remedy(Remedy::Describe, "constrain the services to the node with the data")
+    };
+    split_volumes(cx.store.services(), cx.store).into_iter().map(to_finding).collect()
 }
 
 /// Reports the service that a backup, a restore or a move has kept stopped for the longest time.

@@ -156,6 +156,7 @@ fn moved_with_volume(end: TaskState) -> Cluster {
         read_only: false,
         driver: "".into(),
         filesystem: "".into(),
+        device: "".into(),
     }];
     (c.tasks[0].since, c.tasks[0].created) = (Some(ago(60)), Some(ago(61)));
     let current_node = c.tasks[0].node.clone();
@@ -260,7 +261,7 @@ fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
         (RuleId::StuckStarting, waiting(TaskState::Starting, "", 300).into(), "1 task stuck in starting on"),
         (RuleId::AllOnOne, with(healthy_cluster(), |c| { let first_node = c.nodes[0].id.clone(); for t in &mut c.tasks { t.node = Some(first_node.clone()); } }).into(), "web: all 4 replicas are on m1, although 3 other nodes could run them"),
         (RuleId::Unbalanced, { let mut c = healthy_cluster(); for _ in 0..4 { c = c.service("more", 3); } c.tasks.retain(|t| t.node.as_ref().is_none_or(|n| n.as_str() != "id-of-n4")); let id = node_subject(&c, 3); Scenario(c, vec![event(900, id, EntryCategory::NodeBack, "back")]) }, "n4 is back but runs 0 tasks, while other nodes average 4"),
-        (RuleId::Pinned, with(healthy_cluster(), |c| c.last().mounts = vec![Mount { kind: "volume".into(), source: "data".into(), target: "/d".into(), read_only: false, driver: "".into(), filesystem: "".into() }]).into(), "web uses the local volume data"),
+        (RuleId::Pinned, with(healthy_cluster(), |c| c.last().mounts = vec![Mount { kind: "volume".into(), source: "data".into(), target: "/d".into(), read_only: false, driver: "".into(), filesystem: "".into(), device: "".into() }]).into(), "web uses the local volume data"),
         (RuleId::VolumeLeft, moved_with_volume(TaskState::Shutdown).into(), "volume data is on"),
         (RuleId::SingleReplica, with(cluster().manager("m1").manager("m2").manager("m3").service("web", 1), |c| publish_port(c, PublishMode::Ingress)).into(), "web is published and has only one replica"),
         (RuleId::HalfOnOne, with(healthy_cluster(), |c| { let first_node = c.nodes[0].id.clone(); for t in &mut c.tasks[..3] { t.node = Some(first_node.clone()); } }).into(), "web drops to 1 of 4 replicas if m1 fails"),
@@ -269,6 +270,7 @@ fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
         (RuleId::NetworkGone, with(healthy_cluster(), |c| c.absent.push((StatePart::Networks, "id-of-back"))).into(), "web refers to network id-of-back, which does not exist"),
         (RuleId::DrainUnfinished, with(healthy_cluster(), |c| { c.nodes[3].labels = vec![("skep.drain".into(), "active".into())]; c.nodes[3].updated = Some(ago(400)); }).into(), "the graceful drain of n4 is unfinished"),
         (RuleId::StaleVolume, crate::operations::transfers::with_record(crate::operations::transfers::swarm(), "n1", skep::cluster::Staleness::Superseded).into(), "db is running on stale data"),
+        (RuleId::VolumeSplit, crate::operations::transfers::split().into(), "use separate copies of the local volume data"),
         (RuleId::TransferUnfinished, crate::operations::transfers::interrupted().into(), "db is still stopped for a move to n2"),
         (RuleId::MoveUnfinished, with(healthy_cluster(), |c| { c.last().labels = vec![("skep.move".into(), "{}".into())]; c.last().updated = Some(ago(400)); }).into(), "web has a temporary spec"),
         (RuleId::PeerMissing, overlay_cluster().into(), "n3 is cut off from the overlay networks: port 7946"),

@@ -1,6 +1,7 @@
 //! Operations with several steps, and their tracking.
 
 pub mod canary;
+pub mod data_location;
 pub mod deploys;
 pub mod follow;
 pub mod maintenance;

@@ -9,13 +9,14 @@ use skep::{
         cleanup::{CleanupPlan, CleanupWarning},
         task::{TaskOperation, TaskPlan, TaskRefusal, TaskRequest, TaskWarning},
         transfer::{
-            BackupMode, Existing, StaleUse, Transfer, TransferRefusal, TransferRequest,
-            TransferWarning,
+            Backup, BackupMode, CopyChoice, Existing, StaleUse, Transfer, TransferRefusal,
+            TransferRequest, TransferWarning,
         },
     },
     cluster::{
-        Availability, ContainerStorage, Delta, ImageBuild, Mode, NodeContents, NodeFacts, NodeId,
-        NodeSurvey, StaleCopy, Staleness, Store, StoredVolume, VolumeCopy, VolumeUser,
+        Availability, ContainerStorage, CopyState, Delta, EngineSetup, ImageBuild, Mode,
+        NodeContents, NodeFacts, NodeId, NodeSurvey, StaleCopy, Staleness, Storage, Store,
+        StoredVolume, TaskState, VolumeCopy, VolumeUser,
     },
     grant::ClusterNo,
     triage::{RuleId, Thresholds, problems},
@@ -23,7 +24,7 @@ use skep::{
 
 use crate::cluster_fixture::{Cluster, NOW, cluster};
 
-fn spec(node: &str) -> Value {
+pub fn spec(node: &str) -> Value {
     json!({
         "Name": "db",
         "Labels": {},
@@ -92,7 +93,7 @@ fn container(is_running: bool, service: Option<&str>) -> VolumeUser {
 }
 
 fn survey(volumes: Vec<VolumeCopy>) -> NodeSurvey {
-    NodeSurvey { volumes, image: None, free: Some(1_000) }
+    NodeSurvey { volumes, free: Some(1_000), ..Default::default() }
 }
 
 fn in_use() -> NodeSurvey {
@@ -123,16 +124,20 @@ fn plan(store: &Store, request: TransferRequest) -> Result<(Transfer, TaskPlan),
     Ok((transfer.transfer.clone()?, plan))
 }
 
+fn choice(node: Option<&str>, allows_stale: bool) -> CopyChoice {
+    CopyChoice { volume: "data".into(), node: node.map(Into::into), allows_stale }
+}
+
 fn backup(mode: BackupMode) -> TransferRequest {
-    TransferRequest::Backup { volume: "data".into(), node: None, mode, output: None }
+    TransferRequest::Backup { copy: choice(None, false), mode, output: None }
 }
 
 fn restore(replace: bool) -> TransferRequest {
-    TransferRequest::Restore { volume: "data".into(), node: None, replace, input: None }
+    TransferRequest::Restore { copy: choice(None, false), replace, strip: None, input: None }
 }
 
 fn move_to_n2() -> TransferRequest {
-    TransferRequest::Move { service: "db".into(), to: "n2".into() }
+    TransferRequest::Move { service: "db".into(), from: None, to: "n2".into() }
 }
 
 #[test]
@@ -330,6 +335,8 @@ fn removal_tells_the_current_copy_from_a_superseded_one() {
     assert!(warnings(&moved, "n1").contains(&current));
     assert_eq!(warnings(&moved, "n2"), [CleanupWarning::DataLoss]);
     assert!(!warnings(&swarm(), "n1").contains(&current));
+    assert!(warnings(&stopped(None), "n1").contains(&CleanupWarning::LastUsed));
+    assert!(!warnings(&stopped(None), "n2").contains(&CleanupWarning::LastUsed));
 }
 
 #[test]
@@ -374,4 +381,198 @@ fn restore_names_a_service_only_if_swarm_has_given_up_on_it() {
     swarm.last().restart.condition = skep::cluster::RestartCondition::None;
     let swarm = swarm.task(1, skep::cluster::TaskState::Failed, "task: non-zero exit (1)", 600);
     assert_eq!(given_up(&swarm), ["db"]);
+}
+
+fn idle() -> NodeSurvey {
+    survey(vec![volume(vec![])])
+}
+
+fn stopped_backup(
+    store: &Store,
+    copy: CopyChoice,
+) -> Result<(Backup, Vec<TransferWarning>), TransferRefusal> {
+    let request = TransferRequest::Backup { copy, mode: BackupMode::Stop, output: None };
+    let (Transfer::Backup(backup), plan) = plan(store, request)? else { panic!() };
+    let to_transfer = |warning| match warning {
+        TaskWarning::Transfer(warning) => warning,
+        other => panic!("{other}"),
+    };
+    Ok((backup, plan.warnings.into_iter().map(to_transfer).collect()))
+}
+
+/// Returns [`swarm`] with `db` stopped and pinned to n1. An older task has run on n2.
+fn stopped(record: Option<&str>) -> Cluster {
+    let mut swarm = swarm();
+    swarm.tasks.clear();
+    let mut swarm = swarm.task(1, TaskState::Shutdown, "", 600);
+    swarm.tasks[0].node = Some(node("n2"));
+    let db = swarm.last();
+    (db.mode, db.updated) = (Mode::Replicated(0), Some(NOW));
+    db.labels = vec![("skep.stopped".into(), "1".into())];
+    db.labels.extend(record.map(|host| ("skep.stopped.node".into(), node(host).as_str().into())));
+    swarm
+}
+
+#[test]
+fn copy_that_its_service_does_not_use_is_read_or_replaced_only_on_request() {
+    let store = store_with(&swarm(), [in_use(), idle()]);
+    assert_eq!(stopped_backup(&store, choice(None, false)).unwrap().0.site.name, "n1");
+    let (volume, node) = ("data".into(), "n2".into());
+    let stale = TransferRefusal::Stale { volume, node, staleness: Staleness::Unused };
+    assert_eq!(stopped_backup(&store, choice(Some("n2"), false)).unwrap_err(), stale);
+    let (_, warnings) = stopped_backup(&store, choice(Some("n2"), true)).unwrap();
+    assert_eq!(warnings, [TransferWarning::Unused]);
+
+    let restore = |store: &Store, allows_stale| {
+        let copy = choice(Some("n2"), allows_stale);
+        plan(store, TransferRequest::Restore { copy, replace: true, strip: None, input: None })
+            .err()
+    };
+    assert_eq!((restore(&store, false), restore(&store, true)), (Some(stale), None));
+    assert_eq!(restore(&store_with(&swarm(), [in_use(), survey(vec![])]), false), None);
+
+    let mut global = swarm();
+    global.last().mode = Mode::Global;
+    let store = store_with(&global, [in_use(), idle()]);
+    assert_eq!(stopped_backup(&store, choice(Some("n2"), false)).unwrap().1, []);
+}
+
+#[test]
+fn backup_follows_a_service_that_has_returned_to_a_superseded_copy() {
+    let store = store_with(&with_record(swarm(), "n1", Staleness::Superseded), [in_use(), idle()]);
+    let (backup, warnings) = stopped_backup(&store, choice(None, false)).unwrap();
+    assert_eq!(backup.site.name, "n1");
+    assert!(warnings.contains(&TransferWarning::Superseded));
+}
+
+#[test]
+fn move_of_a_stopped_service_trusts_its_pin_unless_the_record_disagrees() {
+    let source = |record, from: Option<&str>, to: &str| {
+        let (service, from, to) = ("db".into(), from.map(Into::into), to.into());
+        let store = store_with(&stopped(record), [idle(), idle()]);
+        match plan(&store, TransferRequest::Move { service, from, to })? {
+            (Transfer::Move(plan), _) => Ok(plan.source.name),
+            _ => panic!(),
+        }
+    };
+    assert_eq!(source(None, None, "n2"), Ok("n1".to_owned()));
+    assert!(matches!(source(None, Some("n2"), "n1"), Err(TransferRefusal::StaleSource { .. })));
+    let Err(TransferRefusal::AmbiguousSource { copies, .. }) = source(Some("n2"), None, "n2")
+    else {
+        panic!()
+    };
+    let listed: Vec<_> = copies.0.iter().map(|c| (&*c.node, c.size, c.state)).collect();
+    let used = CopyState::Idle(Some(crate::cluster_fixture::ago(600)));
+    assert_eq!(listed, [("n1", Some(100), CopyState::Idle(None)), ("n2", Some(100), used)]);
+    assert_eq!(source(Some("n2"), Some("n2"), "n1"), Ok("n2".to_owned()));
+}
+
+/// Returns [`swarm`] with `data` on a device, and the survey of a node that has that volume.
+fn on_device(filesystem: &str, device: &str) -> (Cluster, impl Fn() -> NodeSurvey + use<>) {
+    let mut swarm = swarm();
+    let mount = &mut swarm.last().mounts[0];
+    (mount.filesystem, mount.device) = (filesystem.into(), device.into());
+    let copy = VolumeCopy { is_plain: false, storage: mount.storage(), ..volume(vec![]) };
+    (swarm, move || survey(vec![copy.clone()]))
+}
+
+/// Adds the service `other`, which runs on n2 and mounts the storage of `db` as `volume`.
+fn with_other(mut swarm: Cluster, volume: &str) -> Cluster {
+    let mut mounts = swarm.last().mounts.clone();
+    mounts[0].source = volume.into();
+    let mut swarm = swarm.service("other", 1);
+    (swarm.last().mounts, swarm.last().constraints) = (mounts, vec!["node.hostname==n2".into()]);
+    swarm.tasks.last_mut().unwrap().node = Some(node("n2"));
+    swarm
+}
+
+#[test]
+fn backup_of_a_share_stops_its_writers_on_all_nodes_and_pins_none() {
+    assert_eq!(Storage::device(":/export/", "rw,addr=nas"), Storage::device("nas:/export", ""));
+    let (mut swarm, share) = on_device("nfs", "nas:/export");
+    swarm.last().constraints.clear();
+    let store = store_with(&with_other(swarm, "renamed"), [share(), share()]);
+    for node in [None, Some("n2")] {
+        let (backup, _) = stopped_backup(&store, choice(node, false)).unwrap();
+        let holds: Vec<_> =
+            backup.holds.iter().map(|h| (&*h.name, &h.pin, h.nodes.len())).collect();
+        assert_eq!(holds, [("db", &None, 2), ("other", &None, 2)]);
+    }
+}
+
+#[test]
+fn backup_of_a_host_path_stops_only_the_service_whose_data_it_is() {
+    let (swarm, path) = on_device("none", "/srv/db");
+    let backup = |swarm: &Cluster, node| {
+        let store = store_with(swarm, [path(), path()]);
+        let (backup, mut warnings) = stopped_backup(&store, choice(Some(node), false)).unwrap();
+        warnings.retain(|warning| !matches!(warning, TransferWarning::Downtime(_)));
+        let [hold] = backup.holds.as_slice() else { panic!() };
+        assert_eq!((&*hold.name, hold.node.as_str()), ("db", "id-of-n1"));
+        warnings
+    };
+    assert_eq!(backup(&swarm, "n1"), []);
+    assert_eq!(backup(&swarm, "n2"), [TransferWarning::UsedElsewhere("db".into())]);
+    let members = with_other(swarm.clone(), "data");
+    assert_eq!(backup(&members, "n1"), [TransferWarning::MayBeShared("other".into())]);
+    let mut old = swarm;
+    old.nodes[0].engine = "20.10.24".into();
+    assert_eq!(backup(&old, "n1"), [TransferWarning::OmissionsUndetectable("n1".into())]);
+}
+
+#[test]
+fn engine_with_remapped_users_is_refused() {
+    let engine = EngineSetup { remaps_users: true, ..Default::default() };
+    let store = store_with(&swarm(), [in_use(), NodeSurvey { engine, ..survey(vec![]) }]);
+    assert_eq!(plan(&store, move_to_n2()).err(), Some(TransferRefusal::RemapsUsers("n2".into())));
+    let (_, plan) = plan(&store, restore(true)).unwrap();
+    assert!(plan.warnings.contains(&TaskWarning::Transfer(TransferWarning::AclsLost)));
+}
+
+#[test]
+fn containerd_store_needs_twice_the_size_of_an_image() {
+    let refusal = |uses_containerd_store| {
+        let image = Some(ImageBuild { size: 600, ..Default::default() });
+        let engine = EngineSetup { uses_containerd_store, ..Default::default() };
+        let surveys = [NodeSurvey { image, ..idle() }, NodeSurvey { engine, ..idle() }];
+        let (image, to) = ("app".into(), vec!["n2".into()]);
+        plan(&store_with(&swarm(), surveys), TransferRequest::CopyImage { image, from: None, to })
+            .err()
+    };
+    let too_small = TransferRefusal::NoSpace { node: "n2".into(), needed: 1_200, free: 1_000 };
+    assert_eq!((refusal(false), refusal(true)), (None, Some(too_small)));
+}
+
+/// Returns a Swarm in which `db` and `other` mount the same local volume on different nodes.
+pub fn split() -> Cluster {
+    with_other(swarm(), "data")
+}
+
+#[test]
+fn rule_reports_a_shared_local_volume_only_if_its_services_can_be_apart() {
+    let fires = |edit: fn(&mut skep::cluster::Service)| {
+        let mut swarm = split();
+        swarm.services.iter_mut().for_each(edit);
+        let problems = problems(&swarm.store(), NOW, &Thresholds::default());
+        problems.iter().any(|problem| problem.rule == RuleId::VolumeSplit)
+    };
+    assert!(fires(|_| ()) && fires(|s| s.constraints.clear()));
+    assert!(fires(|s| s.mounts[0].read_only = &*s.name == "other"));
+    assert!(!fires(|s| s.constraints = vec!["node.hostname==n1".into()]));
+    assert!(!fires(|s| s.mounts[0].read_only = true));
+    assert!(!fires(|s| s.mode = Mode::Global));
+    assert!(!fires(|s| s.mounts[0].source = "data{{.Task.Slot}}".into()));
+    assert!(!fires(|s| s.mounts[0].filesystem = "nfs".into()));
+    assert!(!fires(|s| s.labels = vec![("skep.disposable".into(), "true".into())]));
+    assert!(!fires(|s| (s.mounts[0].source, s.mode) = (s.name.clone(), Mode::Replicated(3))));
+}
+
+#[test]
+fn each_copy_lists_only_the_services_that_use_it() {
+    let store = store_with(&split(), [in_use(), idle()]);
+    let usage = skep::cluster::VolumeUse::new("data", &store);
+    for (host, service) in [("n1", "db"), ("n2", "other")] {
+        let users: Vec<&str> = usage.users_on(&node(host)).iter().map(|s| &*s.name).collect();
+        assert_eq!((users, usage.staleness(&node(host))), (vec![service], None));
+    }
 }

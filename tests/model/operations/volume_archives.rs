@@ -93,3 +93,53 @@ fn copy_moves_long_names_and_hard_links_to_the_new_root() {
     assert_eq!(&*link.path_bytes(), b"volume/b");
     assert_eq!(&*link.link_name_bytes().unwrap(), format!("volume/{name}").as_bytes());
 }
+
+const DIRECTORY: EntryType = EntryType::Directory;
+
+#[test]
+fn archive_is_wrapped_only_if_it_has_one_directory_and_no_root() {
+    let wrapper =
+        |entries: &[Entry<'_>]| read(&archive(entries)).unwrap().wrapper().map(String::from);
+    let table = (FILE, "data/table", "rows");
+    assert_eq!(wrapper(&[table]).as_deref(), Some("data"));
+    assert_eq!(wrapper(&[(FILE, "._data", ""), table]).as_deref(), Some("data"));
+    assert_eq!(wrapper(&[(DIRECTORY, "./", ""), table]), None);
+    assert_eq!(wrapper(&[table, (FILE, "log", "")]), None);
+    assert_eq!(wrapper(&[(FILE, "data", "")]), None);
+}
+
+#[test]
+fn stripping_makes_a_directory_the_root_and_drops_no_file() {
+    let strip = |entries: &[Entry<'_>]| {
+        Manifest::import(&archive(entries)[..], 2, io::sink(), Root::CONTENTS)
+    };
+    let entries = [
+        (DIRECTORY, "srv/", ""),
+        (FILE, "srv/._data", "attributes"),
+        (DIRECTORY, "srv/data/", ""),
+        (FILE, "srv/data/._a", "kept"),
+        (EntryType::Link, "srv/data/b", "srv/data/._a"),
+    ];
+    let manifest = strip(&entries).unwrap();
+    assert!(manifest.has_root());
+    assert_eq!(Vec::from_iter(manifest.top_level), ["._a", "b"]);
+    assert!(strip(&[(FILE, "srv/notes", "")]).is_err() && strip(&[(FILE, "notes", "")]).is_err());
+}
+
+#[test]
+fn attributes_of_macos_are_dropped_and_those_of_linux_are_kept() {
+    let mut builder = Builder::new(Vec::new());
+    let keys = ["SCHILY.xattr.com.apple.provenance", "SCHILY.xattr.security.capability"];
+    builder.append_pax_extensions(keys.map(|key| (key, &b"1"[..]))).unwrap();
+    let original = [builder.get_ref().clone(), archive(&[(FILE, "a", "one")])].concat();
+    let mut copy = Vec::new();
+    Manifest::import(&original[..], 0, &mut copy, Root::CONTENTS).unwrap();
+    assert_eq!(keys.map(|key| String::from_utf8_lossy(&copy).contains(key)), [false, true]);
+}
+
+#[test]
+fn manifest_lists_only_the_directories_without_entries() {
+    let directories = ["./", "a/", "a/empty/", "b/"].map(|name| (DIRECTORY, name, ""));
+    let manifest = read(&archive(&[&directories[..], &[(FILE, "b/c", "")]].concat())).unwrap();
+    assert_eq!(manifest.empty_directories, [(b"a/empty".to_vec(), 0o640)]);
+}

@@ -7,16 +7,17 @@ use serde_json::{Value, json};
 use skep::{
     action::{
         plan::{
-            Change, ConfirmMode, Document, Fix, NodeChange, OverlapCause, Plan, Recording, Refusal,
-            Risk, ScaleTo, Severity, StackPlan, StackWarning, Starts, WriteTarget,
+            Change, ConfirmMode, Document, Fix, MissingData, NodeChange, OverlapCause, Plan,
+            Recording, Refusal, Risk, ScaleTo, Severity, StackPlan, StackWarning, Starts,
+            WriteTarget,
             maintenance::MaintenancePlan,
             task::{TaskPlan, TaskRequest, TaskWarning},
         },
         spec::StackObject,
     },
     cluster::{
-        Availability, ContainerStorage, Delta, Mode, Mount, NodeContents, NodeFacts, NodeId, Pull,
-        Store, StoredImage, TaskState, template_fingerprint,
+        Availability, ContainerStorage, Delta, Mode, Mount, NodeContents, NodeFacts, NodeId,
+        NodeSurvey, Pull, Store, StoredImage, TaskState, VolumeCopy, template_fingerprint,
     },
     grant::ClusterNo,
 };
@@ -77,6 +78,7 @@ impl Setup {
             read_only: mount["ReadOnly"] == true,
             driver: "local".into(),
             filesystem: "".into(),
+            device: text(&mount["VolumeOptions"]["DriverConfig"]["Options"]["device"]),
         };
         let service = self.cluster.last();
         (service.image, service.spec) = (IMAGE.into(), spec.to_string().into());
@@ -389,9 +391,11 @@ fn start_pins_a_service_to_the_node_that_its_stop_recorded() {
     let redeployed = started.risks(&Change::Spec(Box::new(running.spec.clone())));
     assert!(matches!(redeployed.as_slice(), [Risk::PinRemoved { .. }]), "{redeployed:?}");
 
-    for harmless in
-        [running.clone().pinned(), running.label("skep.disposable", "true"), Setup::new(1, &[])]
-    {
+    let pinned = running.clone().pinned();
+    assert_eq!(pinned.risks(&Change::Stop), [Risk::DownUntilStarted]);
+    assert_eq!(pinned.after(&Change::Stop).after(&Change::Start).spec, pinned.spec);
+
+    for harmless in [running.label("skep.disposable", "true"), Setup::new(1, &[])] {
         assert!(harmless.after(&Change::Stop).spec["Labels"]["skep.stopped.node"].is_null());
     }
 }
@@ -402,7 +406,8 @@ fn start_fails_while_the_node_with_the_data_is_unavailable() {
     let stopped_again = stopped.after(&Change::Start).after(&Change::Stop);
     for mut setup in [stopped, stopped_again] {
         setup.cluster.nodes[1].availability = Availability::Drain;
-        let refusal = Refusal::DataNodeUnavailable { node: "w1".into(), state: "drained" };
+        let refusal =
+            Refusal::from(MissingData::Unavailable { node: "w1".into(), state: "drained" });
         assert_eq!(setup.plan(&Change::Start).skipped[0].reason, refusal);
         let unpinned = setup.plan(&Change::StartUnpinned);
         assert!(unpinned.steps[0].after["TaskTemplate"]["Placement"]["Constraints"].is_null());
@@ -443,6 +448,58 @@ fn renamed_service_must_not_start_next_to_the_old_one() {
         assert_eq!(setup.risks_of_new_service(sidecar), [], "{field}");
     }
     assert_eq!(setup.after(&Change::Stop).risks_of_new_service(|_| {}), []);
+}
+
+#[test]
+fn second_server_is_recognized_by_its_device_under_any_volume_name() {
+    let on_device = |name: &str, device: &str| {
+        let driver = json!({ "Options": { "type": "none", "o": "bind", "device": device } });
+        let mut mount = volume();
+        (mount["Source"], mount["VolumeOptions"]) =
+            (name.into(), json!({ "DriverConfig": driver }));
+        mount
+    };
+    let setup = Setup::new(1, &[on_device("data", "/srv/db")]).pinned();
+    let risks = |device| {
+        setup.risks_of_new_service(|spec| {
+            spec["TaskTemplate"]["ContainerSpec"]["Mounts"][0] = on_device("copy", device);
+        })
+    };
+    assert!(matches!(risks("/srv/db/").as_slice(), [Risk::SecondServer { .. }]));
+    assert_eq!(risks("/srv/other"), []);
+}
+
+#[test]
+fn new_service_that_shares_a_local_volume_is_offered_a_pin_to_the_other_service() {
+    let setup = Setup::new(1, &[volume()]).pinned();
+    let risks = setup.risks_of_new_service(|spec| {
+        spec["TaskTemplate"]["ContainerSpec"]["Image"] = "backup:1".into();
+        spec["TaskTemplate"]["Placement"] = json!({});
+    });
+    let (service, volume, others) = ("renamed".into(), "data".into(), vec!["db".into()]);
+    let pin = Some("node.hostname==w1".into());
+    assert_eq!(risks, [Risk::VolumeSplit { service, volume, others, pin }]);
+}
+
+#[test]
+fn start_without_a_record_looks_for_the_volume_and_refuses_to_choose_among_copies() {
+    let mut setup = Setup::new(1, &[volume()]).after(&Change::Stop);
+    assert!(setup.plan(&Change::Start).query.survey.is_none());
+    setup = setup.edited(|spec| spec["Labels"] = json!({ "skep.stopped": "1" }));
+    assert!(setup.plan(&Change::Start).query.survey.is_some());
+    let copy = VolumeCopy { name: "data".into(), ..Default::default() };
+    let holder = Ok(NodeSurvey { volumes: vec![copy], ..Default::default() });
+    setup.facts.surveys.insert("id-of-m1".into(), Ok(NodeSurvey::default()));
+    setup.facts.surveys.insert("id-of-w1".into(), holder.clone());
+    let pin = Risk::StartPins { service: "db".into(), pin: "node.hostname==w1".into() };
+    assert_eq!(setup.risks(&Change::Start), [pin]);
+
+    setup.facts.surveys.insert("id-of-m1".into(), holder);
+    let reason = setup.plan(&Change::Start).skipped.remove(0).reason;
+    assert!(matches!(reason, Refusal::DataNodeUnavailable(MissingData::Ambiguous(_))));
+    assert_eq!(setup.plan(&Change::StartUnpinned).steps.len(), 1);
+    let replicas = setup.label("skep.stopped", "3").risks(&Change::Start);
+    assert!(matches!(replicas.as_slice(), [Risk::VolumeMayMove { .. }]), "{replicas:?}");
 }
 
 #[test]

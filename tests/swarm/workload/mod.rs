@@ -74,10 +74,13 @@ pub fn run(filters: &[String], route: Route) -> ExitCode {
         Route::HostPorts => select(filters),
         Route::Mesh => select_for_mesh(filters),
     };
-    let is_selected =
-        filters.is_empty() || filters.iter().any(|part| transfer::NAME.contains(part.as_str()));
-    let has_transfer = is_selected && route == Route::HostPorts;
-    assert!(has_transfer || !cells.is_empty(), "no cell matches {filters:?}");
+    let is_selected = |index: &usize| {
+        let name = transfer::TESTS[*index].0;
+        route == Route::HostPorts
+            && (filters.is_empty() || filters.iter().any(|p| name.contains(p)))
+    };
+    let transfers: Vec<usize> = (0..transfer::TESTS.len()).filter(is_selected).collect();
+    assert!(!transfers.is_empty() || !cells.is_empty(), "no cell matches {filters:?}");
     let started_at = Instant::now();
     let lab = if route == Route::Mesh { Lab::with_vm([1, 2]) } else { Lab::with_size([1, 2]) };
     let site = Site::prepare(&lab, route);
@@ -109,14 +112,16 @@ pub fn run(filters: &[String], route: Route) -> ExitCode {
         site.set_availability(&NODES, "active");
     }
 
-    if has_transfer && catch_unwind(AssertUnwindSafe(|| transfer::run(&site))).is_err() {
-        failed.lock().unwrap().push(transfer::NAME.to_owned());
+    for &index in &transfers {
+        if catch_unwind(AssertUnwindSafe(|| transfer::run(&site, index))).is_err() {
+            failed.lock().unwrap().push(transfer::TESTS[index].0.to_owned());
+        }
     }
 
     let failed = failed.into_inner().unwrap();
     failed.iter().for_each(|name| println!("FAILED  {name}"));
     let (passed, seconds) =
-        (cells.len() + usize::from(has_transfer) - failed.len(), started_at.elapsed().as_secs());
+        (cells.len() + transfers.len() - failed.len(), started_at.elapsed().as_secs());
     println!("{passed} cells passed, {} failed ({seconds} s)", failed.len());
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -10,7 +10,7 @@ use crate::{
     action::plan::{ApprovalError, ConfirmMode, Confirmation, Preview, PreviewLine, Severity},
     cluster::{
         CacheRecord, NodeDiskUsage, NodeId, NodeListings, Staleness, Store, StoredImage,
-        StoredVolume, sum_bytes,
+        StoredVolume, VolumeUse, sum_bytes,
     },
     grant::{CleanupGrant, ClusterNo},
     text::{format_bytes, name_list, pluralize, shell_quote},
@@ -117,6 +117,8 @@ pub enum CleanupWarning {
     Mounted(String),
     #[error("This is the current copy. The data has moved here from {0}.")]
     CurrentCopy(String),
+    #[error("This copy has the current data of a service.")]
+    LastUsed,
 }
 
 /// The reason why a volume can't be removed from a node.
@@ -310,7 +312,8 @@ impl CleanupPlan {
         if &*volume.driver != "local" {
             warnings.push(CleanupWarning::SharedDriver(volume.driver.clone()));
         }
-        let staleness = store.stale_copy(&volume.name, node).map(|copy| copy.staleness);
+        let usage = VolumeUse::new(&volume.name, store);
+        let staleness = usage.staleness(node);
         let superseded = store
             .stale_copies()
             .filter(|copy| *copy.volume == *volume.name && copy.staleness == Staleness::Superseded);
@@ -319,11 +322,12 @@ impl CleanupPlan {
             warnings.push(CleanupWarning::CurrentCopy(name_list(
                 superseded.iter().map(String::as_str),
             )));
+        } else if staleness.is_none() && usage.is_current(node) {
+            warnings.push(CleanupWarning::LastUsed);
         }
-        // No plan lets a task start on a stale copy.
-        if let Some(mounted) =
-            store.relations().volume(&volume.name).filter(|_| staleness.is_none())
-        {
+        // No plan lets a task start on a copy that is recorded as stale.
+        let is_blocked = staleness.is_some_and(|staleness| staleness != Staleness::Unused);
+        if let Some(mounted) = store.relations().volume(&volume.name).filter(|_| !is_blocked) {
             let services = mounted.services.iter().filter_map(|id| store.service(id));
             warnings.push(CleanupWarning::Mounted(name_list(services.map(|s| &*s.name))));
         }

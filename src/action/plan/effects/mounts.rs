@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::{Prediction, running_tasks, volumes::pin_constraint};
 use crate::{
     action::plan::Risk,
-    cluster::{Mode, Mount, Node, Overlap, Service, Store, may_run, spec::items},
+    cluster::{Mode, Mount, Node, Overlap, Service, Storage, Store, may_run, spec::items},
 };
 
 /// Predicts the effect of giving `updated` the mounts of the spec `after`. `current` is the service
@@ -56,14 +56,22 @@ pub(super) fn mounts_of(spec: &Value) -> Vec<Mount> {
 fn mount(spec: &Value) -> Mount {
     let text = |value: &Value| value.as_str().unwrap_or_default().into();
     let driver = &spec["VolumeOptions"]["DriverConfig"];
+    let option = |key: &str| driver["Options"][key].as_str().unwrap_or_default();
     Mount {
         kind: text(&spec["Type"]),
         source: text(&spec["Source"]),
         target: text(&spec["Target"]),
         read_only: spec["ReadOnly"] == true,
         driver: text(&driver["Name"]),
-        filesystem: text(&driver["Options"]["type"]),
+        filesystem: option("type").to_ascii_lowercase().into(),
+        device: Storage::device(option("device"), option("o")).into(),
     }
+}
+
+/// A volume that exists keeps its options, so its name is enough to identify it.
+fn is_same_storage(first: &Mount, second: &Mount) -> bool {
+    first.source == second.source
+        || first.storage().is_some() && first.storage() == second.storage()
 }
 
 /// Returns a running service that has `mount` to itself and runs the same program as `updated`, as
@@ -81,7 +89,7 @@ fn same_server_on<'s>(
     store.services().find(|other| {
         let can_meet = |node: &Node| !mount.is_local_volume() || may_run(updated, node);
         other.id != updated.id
-            && other.exclusive_mounts().any(|own| own.source == mount.source)
+            && other.exclusive_mounts().any(|own| is_same_storage(own, mount))
             && other.image_parts().0 == updated.image_parts().0
             && ![other.overlap(), updated.overlap()].contains(&Overlap::Allow)
             && command(&serde_json::from_str(&other.spec).unwrap_or_default()) == command(after)

@@ -126,6 +126,7 @@ impl<'a> Turnover<'a> {
             nodes,
             reason: reason.clone(),
             starts,
+            has_digest: service.image.contains('@'),
             pin: match present.as_slice() {
                 [only] if can_pin => Some(pin_constraint(only, store)),
                 _ => None,

@@ -2,14 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use super::{SpecUpdate, placement::capacity_after, scaling::running};
+use serde_json::Value;
+
+use super::{
+    SpecUpdate,
+    mounts::mounts_of,
+    placement::{capacity_after, new_service},
+    scaling::running,
+};
 use crate::{
     action::plan::Risk,
     cluster::{
-        Constraint, EvictionImpact, Mount, Node, NodeId, Overlap, Service, Store, Task,
-        earlier_volume_users, may_run,
-        spec::{PIN_LABEL, is_stopped_spec, start_pin},
-        supports_platform, unmet_constraint,
+        Constraint, EvictionImpact, Mount, Node, NodeId, Overlap, Service, Store,
+        earlier_volume_users, locate_data, may_run,
+        spec::{is_stopped_spec, start_pin},
+        split_volumes, started_tasks, supports_platform, unmet_constraint,
     },
 };
 
@@ -53,7 +60,7 @@ pub(super) fn volume_risk(
     }
     let (name, source) = (service.name.to_string(), volume.source.to_string());
     if let Some(node) = updated.stopped_on() {
-        let is_new = service.stopped_on().is_none();
+        let is_new = service.stopped_on().is_none() && allowed_nodes(updated, store) > 1;
         let node = store.node_label(&node);
         return is_new.then_some(Risk::DataNodeRecorded { service: name, volume: source, node });
     }
@@ -70,7 +77,11 @@ pub(super) fn volume_risk(
     let is_per_task = volume.source.contains("{{") && candidates.len() > 1;
     let may_move = if homes.is_empty() {
         // Swarm deletes the tasks of a stopped service, but its data is still on one node.
+        let has_run_elsewhere = |node: &&Node| {
+            started_tasks(service, store).any(|task| task.node.as_ref() != Some(&node.id))
+        };
         is_stopped_spec(&update.document.spec) && candidates.len() > 1
+            || candidates.iter().any(has_run_elsewhere)
     } else {
         is_per_task || candidates.iter().any(|node| !homes.contains(&node.id))
     };
@@ -118,6 +129,37 @@ pub(in crate::action::plan) fn bind_mount_risk(service: &Service, store: &Store)
         .then(|| Risk::BindMountsStay { services: vec![service.name.to_string()] })
 }
 
+/// Warns about each service that gets to share a local volume with a service that may run on another
+/// node. `written` has the name and the new spec of each service, which is null for a removal.
+pub(in crate::action::plan) fn split_risks(written: &[(&str, &Value)], store: &Store) -> Vec<Risk> {
+    let is_written = |service: &Service| written.iter().any(|(name, _)| *name == &*service.name);
+    let to_service = |(name, spec): &(&str, &Value)| {
+        let id = store.service_by_name(name).map_or("", |service| service.id.as_str());
+        Service { mounts: mounts_of(spec), ..new_service(spec, id) }
+    };
+    let updated: Vec<Service> = written.iter().map(to_service).collect();
+    let before = split_volumes(store.services(), store);
+    let after = store.services().filter(|service| !is_written(service)).chain(&updated);
+    let mut risks = Vec::new();
+    for split in split_volumes(after, store) {
+        let old = before.iter().filter(|old| old.name == split.name).flat_map(|old| &old.services);
+        if split.services.iter().all(|new| old.clone().any(|old| old.id == new.id)) {
+            continue;
+        }
+        let pin = split.meeting_node(store).map(|node| pin_constraint(node, store));
+        for service in split.services.iter().filter(|service| is_written(service)) {
+            let others = split.services.iter().filter(|other| other.name != service.name);
+            risks.push(Risk::VolumeSplit {
+                service: service.name.to_string(),
+                volume: split.name.to_owned(),
+                others: others.map(|other| other.name.to_string()).collect(),
+                pin: pin.clone().filter(|_| allowed_nodes(service, store) > 1),
+            });
+        }
+    }
+    risks
+}
+
 /// Counts the nodes that meet the service's constraints, whether or not they are available now.
 pub(in crate::action::plan) fn allowed_nodes(service: &Service, store: &Store) -> usize {
     store.nodes().filter(|node| unmet_constraint(&service.constraints, node).is_none()).count()
@@ -145,33 +187,9 @@ fn replaces_or_revives(update: SpecUpdate<'_>, service: &Service, store: &Store)
         && capacity_after(update, service, store).tasks > 0
 }
 
-/// Returns the nodes of the running tasks. If there are none, returns the node that a stop recorded,
-/// or else that of the last task that ran.
-pub(in crate::action::plan) fn nodes_with_data(
-    service: &Service,
-    store: &Store,
-) -> BTreeSet<NodeId> {
-    let node_of = |task: &Task| task.node.clone();
-    let current = store.tasks_of(&service.id).filter(|t| store.is_running(t) && t.is_wanted());
-    let nodes: BTreeSet<_> = current.filter_map(node_of).collect();
-    if !nodes.is_empty() {
-        return nodes;
-    }
-    let all = store.tasks_of(&service.id).chain(store.observations().removed_tasks(&service.id));
-    let ran = all.filter(|task| task.container.is_some() && task.state.is_terminal());
-    let last = || ran.max_by_key(|task| task.created).and_then(node_of);
-    recorded_node(service, store).or_else(last).into_iter().collect()
-}
-
-/// Returns the node with the data of a stopped service: the one that the stop recorded, or else the
-/// one that an earlier start pinned it to.
-pub(in crate::action::plan) fn recorded_node(service: &Service, store: &Store) -> Option<NodeId> {
-    service.stopped_on().or_else(|| {
-        let pin =
-            service.label(PIN_LABEL).filter(|pin| service.constraints.iter().any(|c| **c == **pin));
-        let pin = Constraint::parse(pin?)?;
-        store.nodes().find(|node| pin.matches(node)).map(|node| node.id.clone())
-    })
+/// Returns the nodes that are known to have the service's current data.
+fn nodes_with_data(service: &Service, store: &Store) -> BTreeSet<NodeId> {
+    locate_data(service, store).current().cloned().collect()
 }
 
 /// Returns the hostnames of the nodes outside `homes` on which earlier tasks used `volume`.

@@ -6,7 +6,7 @@ use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
 use crate::{
     action::{
         plan::{
-            Document, Refusal, Risk,
+            Document, MissingData, Refusal, Risk,
             command::update_command,
             document::set_field,
             effects::{
@@ -14,20 +14,20 @@ use crate::{
                 reruns::has_finished,
                 running_tasks,
                 scaling::running,
-                volumes::{
-                    allowed_nodes, movable_volumes, nodes_with_data, pin_constraint, recorded_node,
-                },
+                volumes::{allowed_nodes, movable_volumes, pin_constraint},
             },
             fix::add_constraint,
         },
         spec::Adjustment,
     },
     cluster::{
-        Availability, Service, Store, may_run,
+        Availability, DataLocation, Mount, NodeId, Service, Store, SurveyQuery, VolumeUse,
+        locate_data, may_run,
         spec::{
-            PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, is_stopped_spec,
-            remove_start_pin, remove_transfer_labels, start_pin, undo_stop,
+            PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, UNKNOWN_NODE,
+            is_stopped_spec, remove_start_pin, remove_transfer_labels, start_pin, undo_stop,
         },
+        started_tasks,
     },
     text::pluralize,
 };
@@ -85,10 +85,14 @@ impl Operation for Stop {
             && document.replicas() == Some(1)
             && movable_volumes(service).next().is_some()
             && !service.is_disposable()
-            && allowed_nodes(service, store) > 1
-            && let Some(node) = nodes_with_data(service, store).first()
         {
-            set_field(after, &["Labels", STOPPED_NODE_LABEL], node.as_str())?;
+            // The constraints can change while the service is stopped, so a pin is no record.
+            let location = locate_data(service, store);
+            let has_run = |id: &&NodeId| {
+                started_tasks(service, store).any(|task| task.node.as_ref() == Some(id))
+            };
+            let node = location.node().filter(has_run).map_or(UNKNOWN_NODE, NodeId::as_str);
+            set_field(after, &["Labels", STOPPED_NODE_LABEL], node)?;
         }
         Ok(Vec::new())
     }
@@ -128,7 +132,7 @@ impl Operation for Stop {
 }
 
 pub(super) struct Start {
-    /// Whether the service is pinned to the node that the stop recorded.
+    /// Whether the service is pinned to the node with its data.
     pub pins: bool,
 }
 
@@ -161,10 +165,19 @@ impl Operation for Start {
         let Some(service) = service_of(document, store).filter(|_| self.pins) else {
             return Ok(Vec::new());
         };
-        let Some(id) = recorded_node(service, store) else { return Ok(Vec::new()) };
+        let Some(volume) = tying_mount(service) else { return Ok(Vec::new()) };
+        let location = locate_data(service, store);
+        // The plan is built again once the nodes have been read, which may settle the question.
+        if let DataLocation::Ambiguous(nodes) = &location
+            && !store.node_facts().surveys.is_empty()
+        {
+            let copies = VolumeUse::new(&volume.source, store).describe(nodes);
+            return Err(MissingData::Ambiguous(copies).into());
+        }
+        let Some(id) = location.node() else { return Ok(Vec::new()) };
         let unavailable =
-            |state| Refusal::DataNodeUnavailable { node: store.node_label(&id), state };
-        let node = store.node(&id).ok_or_else(|| unavailable("no longer in the Swarm"))?;
+            |state| Refusal::from(MissingData::Unavailable { node: store.node_label(id), state });
+        let node = store.node(id).ok_or_else(|| unavailable("no longer in the Swarm"))?;
         if !may_run(service, node) {
             return Err(unavailable(match node.availability {
                 _ if !node.is_up() => "down",
@@ -191,12 +204,32 @@ impl Operation for Start {
             let tasks = update.desired_tasks(store);
             prediction.summary = pluralize(tasks, "task starts", "tasks start");
         }
+        if let Some(service) = service_of(update.document, store)
+            && self.pins
+            && tying_mount(service).is_some()
+            && !locate_data(service, store).node().is_some_and(|id| is_recorded(service, id, store))
+        {
+            let nodes = store.nodes().map(|node| node.id.clone()).collect();
+            prediction.query.survey = Some(SurveyQuery { nodes, image: None });
+        }
         if let (None, Some(pin)) = (start_pin(&update.document.spec), start_pin(update.after)) {
             let (service, pin) = (update.document.name.clone(), pin.to_owned());
             prediction.risks.push(Risk::StartPins { service, pin });
         }
         prediction
     }
+}
+
+/// Returns the mount for whose sake a start returns the service to the node with its data.
+fn tying_mount(service: &Service) -> Option<&Mount> {
+    let is_tied = !service.has_several_replicas() && !service.is_disposable();
+    let recorded = || service.stopped_on().and(service.mounts.first());
+    movable_volumes(service).find(|_| is_tied).or_else(recorded)
+}
+
+/// Returns true if the stop's record and the constraints agree on the node `id`.
+fn is_recorded(service: &Service, id: &NodeId, store: &Store) -> bool {
+    service.stopped_on().as_ref() == Some(id) && store.node(id).is_some_and(|n| may_run(service, n))
 }
 
 fn profile(name: &'static str, done_label: Option<&'static str>) -> Profile {

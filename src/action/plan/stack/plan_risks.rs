@@ -13,7 +13,7 @@ use crate::{
         plan::{
             Risk,
             document::replicas,
-            effects::{WiringChange, subnets},
+            effects::{WiringChange, subnets, volumes::split_risks},
         },
         spec::{StackObject, VolumeChange},
     },
@@ -32,6 +32,7 @@ pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, sto
     }
     plan.warnings.extend(wiring_risks(plan, recording, store).into_iter().map(StackWarning::from));
     plan.warnings.extend(address_shortages(plan, store));
+    add_split_volumes(plan, store);
     if !recording.restores_policies {
         plan.warnings.extend(no_digest_warnings(plan, recording));
         plan.warnings.extend(missing_image_warning(plan, recording, store));
@@ -76,6 +77,18 @@ fn wiring_risks(plan: &StackPlan, recording: &Recording, store: &Store) -> Vec<R
     let names = recording.container_names.iter();
     wiring.container_names = names.map(|(name, service)| (&**name, &**service)).collect();
     wiring.risks(store)
+}
+
+/// Warns about the services that share a local volume and may run on different nodes.
+fn add_split_volumes(plan: &mut StackPlan, store: &Store) {
+    let services = plan.changes.iter().filter(|change| change.kind == StackObject::Service);
+    let services: Vec<_> = services.map(|change| (&*change.name, &change.after)).collect();
+    for risk in split_risks(&services, store) {
+        let mut services = plan.changes.iter_mut().filter(|c| c.kind == StackObject::Service);
+        if let Some(change) = services.find(|change| Some(&change.name) == risk.service()) {
+            change.warnings.push(risk.into());
+        }
+    }
 }
 
 /// Warns about networks that have too few addresses for the stack's tasks.

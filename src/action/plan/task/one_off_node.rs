@@ -6,11 +6,9 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::warning::{TaskRefusal, TaskWarning};
-use crate::{
-    action::plan::effects::volumes::recorded_node,
-    cluster::{
-        Availability, Mount, Node, NodeState, Service, Store, Task, spec::items, unmet_constraint,
-    },
+use crate::cluster::{
+    Availability, Mount, Node, NodeState, Service, Store, Task, locate_data, spec::items,
+    unmet_constraint,
 };
 
 /// Where a command runs.
@@ -84,11 +82,8 @@ fn home_nodes<'s>(service: &Service, store: &'s Store) -> Vec<(&'s Node, Option<
     if tasks.iter().any(|task| store.is_running(task)) {
         return tasks.into_iter().filter(|t| store.is_running(t)).filter_map(with_node).collect();
     }
-    if let Some(id) = recorded_node(service, store) {
-        return Vec::from_iter(store.node(&id).map(|node| (node, None)));
-    }
-    // A service that is down has a clear home only if all of its containers ran on one node.
-    tasks.retain(|task| task.container.is_some());
-    let is_clear = tasks.windows(2).all(|pair| pair[0].node == pair[1].node);
-    tasks.into_iter().take(usize::from(is_clear)).filter_map(with_node).collect()
+    let location = locate_data(service, store);
+    let Some(node) = location.node().and_then(|id| store.node(id)) else { return Vec::new() };
+    tasks.retain(|task| task.container.is_some() && task.node.as_ref() == Some(&node.id));
+    vec![(node, tasks.first().copied())]
 }

@@ -5,25 +5,30 @@ use std::{collections::BTreeMap, path::Path};
 use serde_json::Value;
 
 use super::{
-    Backup, BackupMode, Hold, Restore, Site, Transfer, TransferRefusal, TransferWarning,
-    draft::{Draft, Planned, reject_foreign_containers, site_names, with_size},
+    Backup, BackupMode, CopyChoice, Hold, Restore, Site, Transfer, TransferRefusal,
+    TransferWarning,
+    draft::{Draft, Planned, reject_foreign_containers, with_size},
 };
 use crate::{
-    cluster::IdleState,
-    cluster::{Service, Staleness, Store, Task, VolumeCopy, VolumeUser, may_run, spec::items},
-    text::{name_list, shell_quote, truncate_message},
+    cluster::{
+        IdleState, Mount, Node, Service, Staleness, Storage, Store, Task, VolumeCopy, VolumeUse,
+        VolumeUser, locate_data, may_run, spec::items,
+    },
+    text::{name_list, pluralize, shell_quote, truncate_message},
 };
 
 /// Leaves room for the suffix of a safety volume within the 255 bytes of a directory name.
 const MAX_NAME_LEN: usize = 200;
+/// The first major version of Docker whose archives have an entry for an unreadable directory.
+const FIRST_ENGINE_TO_LIST_UNREADABLE: u32 = 24;
 
 pub(super) fn backup(
     draft: &mut Draft<'_>,
-    volume: &str,
-    node: Option<&str>,
+    choice: &CopyChoice,
     mode: BackupMode,
     output: Option<&Path>,
 ) -> Planned<Transfer> {
+    let (volume, node) = (choice.volume.as_str(), choice.node.as_deref());
     draft.name("back up", volume);
     if mode == BackupMode::Stop {
         draft.request_turnover(volume);
@@ -34,19 +39,23 @@ pub(super) fn backup(
     let Some(copy) = draft.copy_on(volume, &site)? else {
         return Err(TransferRefusal::NotOnNode { volume: name, node: host });
     };
-    match draft.store.stale_copy(volume, &site.id).map(|record| record.staleness) {
-        Some(staleness @ Staleness::Incomplete) => {
-            return Err(TransferRefusal::StaleSource { volume: name, node: host, staleness });
-        }
-        Some(Staleness::Superseded) => draft.warnings.push(TransferWarning::Superseded),
-        None => {}
+    if let Some(staleness @ Staleness::Incomplete) = check_staleness(draft, choice, &site)? {
+        return Err(TransferRefusal::StaleSource { volume: name, node: host, staleness });
+    }
+    let is_old = |node: &Node| {
+        let major = node.engine.split('.').next().and_then(|major| major.parse::<u32>().ok());
+        major.is_some_and(|major| major < FIRST_ENGINE_TO_LIST_UNREADABLE)
+    };
+    let may_omit_directories = !copy.is_plain && draft.store.node(&site.id).is_some_and(is_old);
+    if may_omit_directories {
+        draft.warnings.push(TransferWarning::OmissionsUndetectable(host.clone()));
     }
     draft.details.extend([
         ("volume", with_size(volume, copy.size)),
         ("node", host),
         ("to", describe_path(output, "standard output")),
     ]);
-    let services = active_services(draft.store, volume, &site, Some(copy));
+    let services = active_services(draft, volume, &site, Some(copy));
     let is_standalone = |user: &VolumeUser| user.is_running && user.service.is_none();
     let containers = copy.users.iter().filter(|user| is_standalone(user)).map(|user| &*user.name);
     let users: Vec<&str> = services.iter().map(|s| &*s.name).chain(containers).collect();
@@ -76,6 +85,7 @@ pub(super) fn backup(
         site,
         size: copy.size,
         is_live: mode == BackupMode::Live,
+        may_omit_directories,
         holds,
         output: output.map(Path::to_owned),
     }))
@@ -83,11 +93,12 @@ pub(super) fn backup(
 
 pub(super) fn restore(
     draft: &mut Draft<'_>,
-    volume: &str,
-    node: Option<&str>,
+    choice: &CopyChoice,
     replace: bool,
+    strip: Option<usize>,
     input: Option<&Path>,
 ) -> Planned<Transfer> {
+    let (volume, node) = (choice.volume.as_str(), choice.node.as_deref());
     draft.name("restore", volume);
     draft.request_turnover(volume);
     let site = match (locate(draft, volume, node)?, draft.all_sites().as_slice()) {
@@ -97,6 +108,11 @@ pub(super) fn restore(
     };
     let (name, host) = (volume.to_owned(), site.name.clone());
     let copy = draft.copy_on(volume, &site)?;
+    if copy.is_some() {
+        check_staleness(draft, choice, &site)?;
+        // The restore has its own warning about that record.
+        draft.warnings.retain(|warning| *warning != TransferWarning::Superseded);
+    }
     if copy.is_some() && !replace {
         return Err(TransferRefusal::Exists { volume: name, node: host });
     }
@@ -113,7 +129,7 @@ pub(super) fn restore(
     };
     let from = describe_path(input, "standard input");
     draft.details.extend([("from", from), ("volume", name), ("node", host)]);
-    let services = active_services(draft.store, volume, &site, copy);
+    let services = active_services(draft, volume, &site, copy);
     let holds = hold_all(draft, volume, &site, &services)?;
     let destination = draft.destination(volume, &site, labels)?;
     // An archive is no newer than the copy on which the service runs elsewhere.
@@ -128,9 +144,14 @@ pub(super) fn restore(
         holds.iter().all(|hold| hold.id != service.id)
             && slots.values().any(|state| *state == IdleState::GivenUp)
     };
-    let given_up = store.services().filter(|service| mounts(service, volume)).filter(is_given_up);
+    let given_up =
+        store.services().filter(|service| service.volume(volume).is_some()).filter(is_given_up);
     let given_up: Vec<String> = given_up.map(|service| service.name.to_string()).collect();
     draft.warnings.extend(given_up.iter().cloned().map(TransferWarning::StaysDown));
+    draft.warnings.push(TransferWarning::AclsLost);
+    draft
+        .details
+        .extend(strip.map(|count| ("strip", pluralize(count, "directory", "directories"))));
     draft.summary = "The archive is checked first, and the volume is verified afterward.".into();
     let redirect = input.map(|path| format!(" < {}", shell_quote(&path.to_string_lossy())));
     draft.command = format!(
@@ -138,7 +159,15 @@ pub(super) fn restore(
         redirect.unwrap_or_default()
     );
     let (free, input) = (draft.survey(&site)?.free, input.map(Path::to_owned));
-    Ok(Transfer::Restore(Restore { destination, free, holds, input, stays_superseded, given_up }))
+    Ok(Transfer::Restore(Restore {
+        destination,
+        free,
+        holds,
+        input,
+        strip,
+        stays_superseded,
+        given_up,
+    }))
 }
 
 fn describe_path(path: Option<&Path>, stream: &str) -> String {
@@ -158,31 +187,42 @@ fn locate(draft: &mut Draft<'_>, volume: &str, node: Option<&str>) -> Planned<Op
         draft.request_survey(std::slice::from_ref(&site), None);
         return Ok(Some(site));
     }
-    let (sites, volume) = (draft.all_sites(), volume.to_owned());
-    draft.request_survey(&sites, None);
-    let mut holders = Vec::new();
-    for site in sites {
-        match draft.survey(&site) {
-            Ok(survey) => holders.extend(survey.volume(&volume).map(|_| site)),
-            Err(_) => return Err(TransferRefusal::MayExistElsewhere { volume, node: site.name }),
+    draft.request_survey(&draft.all_sites(), None);
+    let usage = VolumeUse::new(volume, draft.store);
+    let (nodes, volume) = (usage.candidates(), volume.to_owned());
+    let mut sites = draft.all_sites();
+    sites.retain(|site| nodes.contains(&site.id));
+    match sites.iter().find(|site| draft.survey(site).is_err()) {
+        Some(site) if sites.len() > 1 || !usage.is_current(&site.id) => {
+            Err(TransferRefusal::MayExistElsewhere { volume, node: site.name.clone() })
         }
-    }
-    let is_current = |site: &Site| {
-        let mut records =
-            draft.store.stale_copies().filter(|copy| copy.is_about(&volume, &site.id));
-        records.all(|copy| copy.staleness != Staleness::Superseded)
-    };
-    if holders.iter().any(is_current) {
-        holders.retain(is_current);
-    }
-    match holders.len() {
-        0 | 1 => Ok(holders.pop()),
-        _ => Err(TransferRefusal::SeveralCopies { volume, nodes: site_names(&holders) }),
+        _ if sites.len() > 1 => {
+            Err(TransferRefusal::SeveralCopies { volume, copies: usage.describe(&nodes) })
+        }
+        _ => Ok(sites.pop()),
     }
 }
 
-pub(super) fn mounts(service: &Service, volume: &str) -> bool {
-    service.mounts.iter().any(|mount| mount.is_named_volume() && &*mount.source == volume)
+/// Rejects a stale copy on `site` unless the user has allowed it, and warns about it otherwise.
+fn check_staleness(
+    draft: &mut Draft<'_>,
+    choice: &CopyChoice,
+    site: &Site,
+) -> Planned<Option<Staleness>> {
+    let staleness = VolumeUse::new(&choice.volume, draft.store).staleness(&site.id);
+    let recorded = draft.store.stale_copy(&choice.volume, &site.id).map(|copy| copy.staleness);
+    match staleness {
+        Some(staleness @ (Staleness::Superseded | Staleness::Unused)) if !choice.allows_stale => {
+            let (volume, node) = (choice.volume.clone(), site.name.clone());
+            return Err(TransferRefusal::Stale { volume, node, staleness });
+        }
+        Some(Staleness::Unused) => draft.warnings.push(TransferWarning::Unused),
+        _ if recorded == Some(Staleness::Superseded) => {
+            draft.warnings.push(TransferWarning::Superseded);
+        }
+        _ => {}
+    }
+    Ok(staleness)
 }
 
 /// Returns the `VolumeOptions` with which a service mounts `volume`, or null.
@@ -192,27 +232,51 @@ fn mount_options(store: &Store, volume: &str) -> Value {
         let mounts = items(&spec["TaskTemplate"]["ContainerSpec"]["Mounts"]);
         mounts.iter().find(|mount| mount["Source"] == volume)?.get("VolumeOptions").cloned()
     };
-    store.services().filter(|s| mounts(s, volume)).find_map(options_in).unwrap_or_default()
+    store.services().filter(|s| s.volume(volume).is_some()).find_map(options_in).unwrap_or_default()
 }
 
-/// Returns the services that use `volume` on `site` now, or that may do so at any moment.
+/// Returns the services that use `volume` on `site` now, or that may do so at any moment. Those
+/// include the services that reach the same data from other nodes or under other names.
 fn active_services<'s>(
-    store: &'s Store,
+    draft: &mut Draft<'s>,
     volume: &str,
     site: &Site,
     copy: Option<&VolumeCopy>,
 ) -> Vec<&'s Service> {
-    let is_active = |service: &&Service| {
-        let mut users = copy.into_iter().flat_map(|copy| &copy.users);
+    let (store, usage) = (draft.store, VolumeUse::new(volume, draft.store));
+    let storage = usage.storage_on(&site.id);
+    let is_path_of_others =
+        matches!(storage, Storage::Path(_)) && usage.users_on(&site.id).is_empty();
+    let (mut services, mut unsure) = (Vec::new(), Vec::new());
+    for service in store.services() {
+        let has_name = service.volume(volume).is_some();
+        let writes = |mount: &Mount| !mount.read_only && mount.storage().as_ref() == Some(&storage);
+        let is_writer = service.mounts.iter().any(writes);
+        let is_due = |task: &&Task| task.is_wanted() && !task.state.is_terminal();
+        let due = || store.tasks_of(&service.id).filter(is_due);
         let may_land = |task: &Task| match &task.node {
             Some(node) => *node == site.id,
             None => store.node(&site.id).is_some_and(|node| may_run(service, node)),
         };
-        let is_due = |task: &Task| task.is_wanted() && !task.state.is_terminal() && may_land(task);
-        users.any(|user| user.is_running && user.service.as_ref() == Some(&service.id))
-            || mounts(service, volume) && store.tasks_of(&service.id).any(is_due)
-    };
-    let mut services: Vec<&Service> = store.services().filter(is_active).collect();
+        let mut users = copy.into_iter().flat_map(|copy| &copy.users);
+        let is_here = users.any(|u| u.is_running && u.service.as_ref() == Some(&service.id))
+            || (has_name || is_writer) && due().any(may_land);
+        let is_writing = is_writer && due().next().is_some();
+        match storage {
+            _ if is_here => services.push(service),
+            Storage::Share(_) if is_writing => services.push(service),
+            Storage::Path(_) if is_writing && has_name && is_path_of_others => {
+                draft.warnings.push(TransferWarning::UsedElsewhere(service.name.to_string()));
+                services.push(service);
+            }
+            Storage::Path(_) if is_writing => unsure.push(&*service.name),
+            _ => {}
+        }
+    }
+    unsure.sort_unstable();
+    if !unsure.is_empty() {
+        draft.warnings.push(TransferWarning::MayBeShared(name_list(unsure)));
+    }
     services.sort_by(|a, b| a.name.cmp(&b.name));
     services
 }
@@ -225,10 +289,15 @@ fn hold_all(
     active: &[&Service],
 ) -> Planned<Vec<Hold>> {
     let store = draft.store;
+    let storage = VolumeUse::new(volume, store).storage_on(&site.id);
+    let is_local = matches!(storage, Storage::Local(_));
     let is_left = |service: &&Service| {
+        let is_same = |mount: &Mount| mount.storage().as_ref() == Some(&storage);
         service.transfer().is_some()
-            && mounts(service, volume)
-            && service.stopped_on().is_none_or(|node| node == site.id)
+            && (service.volume(volume).is_some() || service.mounts.iter().any(is_same))
+            && (matches!(storage, Storage::Share(_))
+                || service.stopped_on().is_none_or(|node| node == site.id)
+                || !is_local && active.is_empty() && service.volume(volume).is_some())
             && active.iter().all(|other| other.id != service.id)
     };
     let mut holds = Vec::new();
@@ -237,7 +306,14 @@ fn hold_all(
             let (service, node) = (service.name.to_string(), store.node_label(&target));
             return Err(TransferRefusal::MoveUnfinished { service, node });
         }
-        holds.push(draft.hold_in_place(service, site)?);
+        // A service that reaches the data from another node returns to that node.
+        let location = locate_data(service, store);
+        let home = location.node().filter(|_| !is_local).map(|node| draft.site(node));
+        let mut hold = draft.hold_in_place(service, home.as_ref().unwrap_or(site))?;
+        if matches!(storage, Storage::Share(_)) || hold.is_roaming {
+            hold.nodes.extend(store.nodes().filter(|n| n.is_up()).map(|node| node.id.clone()));
+        }
+        holds.push(hold);
     }
     Ok(holds)
 }

@@ -94,6 +94,9 @@ impl<'s> Draft<'s> {
         if self.store.node(&site.id).is_some_and(|node| &*node.os == "windows") {
             return Err(TransferRefusal::Windows(site.name.clone()));
         }
+        if self.survey(site)?.engine.remaps_users {
+            return Err(TransferRefusal::RemapsUsers(site.name.clone()));
+        }
         let copy = self.survey(site)?.volume(volume);
         if copy.is_some_and(|copy| copy.users.iter().any(|user| user.helper_owner.is_some())) {
             self.warn_about_takeover();

@@ -3,13 +3,12 @@
 //! The service is stopped as by `skep service stop`, so `skep service start` also works after a
 //! crash. Further labels name the transfer, the process that runs it and the target of a move.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use serde_json::Value;
 
 use super::{
     Site, TransferRefusal, TransferWarning,
-    archive::mounts,
     draft::{Draft, Planned},
 };
 use crate::{
@@ -25,7 +24,7 @@ use crate::{
         fix::add_constraint,
     },
     cluster::{
-        Constraint, Mode, NodeId, Service, ServiceId, may_run,
+        Constraint, Mode, Mount, NodeId, Service, ServiceId, Storage, may_run,
         spec::{
             PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, TRANSFER_LABEL,
             TRANSFER_OWNER_LABEL, TRANSFER_STAYS_STOPPED_LABEL, TRANSFER_TARGET_LABEL,
@@ -46,6 +45,10 @@ pub struct Hold {
     pub spec: Value,
     /// The node that has the service's data.
     pub node: NodeId,
+    /// The nodes on which the service's tasks must stop, and may start again.
+    pub nodes: BTreeSet<NodeId>,
+    /// True if all of the service's data is on shares, so that it may start on any node.
+    pub is_roaming: bool,
     /// The constraint that is added so that the service starts on `node` again.
     pub pin: Option<String>,
     /// False if the user had stopped the service, which then stays stopped.
@@ -69,7 +72,7 @@ impl Hold {
     ) -> Result<Value, DocumentError> {
         let mut spec = self.spec.clone();
         remove_transfer_labels(&mut spec);
-        stop(&mut spec, &self.node)?;
+        stop(&mut spec, Some(&self.node).filter(|_| !self.is_roaming))?;
         set_field(&mut spec, &["Labels", TRANSFER_LABEL], id)?;
         set_field(&mut spec, &["Labels", TRANSFER_OWNER_LABEL], owner)?;
         if let Some(target) = target {
@@ -108,13 +111,14 @@ impl Hold {
         constraints.retain(|constraint| !constraint.as_str().is_some_and(is_pin));
         constraints.push(pin.into());
         set_field(&mut spec, &["TaskTemplate", "Placement", "Constraints"], constraints)?;
-        Ok(Self { spec, node: target.clone(), pin: None, ..self.clone() })
+        let nodes = BTreeSet::from([target.clone()]);
+        Ok(Self { spec, node: target.clone(), nodes, pin: None, ..self.clone() })
     }
 }
 
-fn stop(spec: &mut Value, node: &NodeId) -> Result<(), DocumentError> {
+fn stop(spec: &mut Value, node: Option<&NodeId>) -> Result<(), DocumentError> {
     let count = replicas(spec);
-    if count.is_some() {
+    if let Some(node) = count.and(node) {
         set_field(spec, &["Labels", STOPPED_NODE_LABEL], node.as_str())?;
     }
     match count {
@@ -146,7 +150,12 @@ impl Draft<'_> {
         let Ok(spec) = serde_json::from_str::<Value>(&service.spec) else {
             return refuse("its spec can't be read");
         };
-        let needs_pin = !service.mode.is_global() && allowed_nodes(service, store) > 1;
+        let is_share = |mount: &Mount| matches!(mount.storage(), Some(Storage::Share(_)));
+        let is_roaming = service.mounts.iter().any(is_share)
+            && !service.mounts.iter().any(Mount::is_local_volume)
+            && service.writable_bind_mount().is_none();
+        let needs_pin =
+            !is_roaming && !service.mode.is_global() && allowed_nodes(service, store) > 1;
         if service.mode.is_job() || service.is_one_off() || has_finished(service, store) {
             return refuse("it runs to completion");
         } else if service.is_updating() || service.move_marker().is_some() {
@@ -167,6 +176,8 @@ impl Draft<'_> {
         Ok(Hold {
             id: service.id.clone(),
             node: site.id.clone(),
+            nodes: BTreeSet::from([site.id.clone()]),
+            is_roaming,
             pin: node.map(|node| pin_constraint(node, store)),
             restarts: !service.is_stopped() || was_stopped_by_transfer,
             stop_grace: grace.map_or(DEFAULT_STOP_GRACE, Duration::from_nanos),
@@ -180,7 +191,7 @@ impl Draft<'_> {
     /// Requests the lookups for stopping the users of `volume`, before it is known which of them stop.
     pub(super) fn request_turnover(&mut self, volume: &str) {
         let store = self.store;
-        for service in store.services().filter(|service| mounts(service, volume)) {
+        for service in store.services().filter(|service| service.volume(volume).is_some()) {
             let turnover =
                 Turnover::new(service, running_tasks(service, store), Some(Starts::Replacements));
             self.query.merge(turnover.assess(store).query);
@@ -190,8 +201,8 @@ impl Draft<'_> {
     /// Plans a stop of `service`, and its start on the same node.
     pub(super) fn hold_in_place(&mut self, service: &Service, site: &Site) -> Planned<Hold> {
         let (store, hold) = (self.store, self.hold(service, site)?);
-        let node = store.node(&site.id);
-        if !service.is_stopped() && !node.is_some_and(|node| may_run(service, node)) {
+        let mut nodes = store.nodes().filter(|node| hold.is_roaming || node.id == site.id);
+        if !service.is_stopped() && !nodes.any(|node| may_run(service, node)) {
             let reason = "its node accepts no new task";
             return Err(TransferRefusal::CannotHold { service: hold.name, reason });
         }

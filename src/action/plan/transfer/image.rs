@@ -96,5 +96,7 @@ fn needs_copy(
         Some(_) => draft.warnings.push(TransferWarning::TagReplaced(node)),
         None => {}
     }
-    draft.check_space(site, Some(build.size)).map(|()| true)
+    // The containerd image store has each layer both packed and unpacked.
+    let factor = if draft.survey(site)?.engine.uses_containerd_store { 2 } else { 1 };
+    draft.check_space(site, Some(build.size.saturating_mul(factor))).map(|()| true)
 }

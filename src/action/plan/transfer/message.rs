@@ -1,8 +1,8 @@
 //! The warnings of a transfer, and the reasons why one can't be planned.
 
 use crate::{
-    action::plan::{Risk, Severity},
-    cluster::{StaleCopy, Staleness},
+    action::plan::{Risk, Severity, warning::message::unpin_advice},
+    cluster::{Copies, StaleCopy, Staleness},
     text::format_bytes,
 };
 
@@ -21,8 +21,19 @@ pub enum TransferRefusal {
     Unreadable { node: String, reason: String },
     #[error("{node} can't be read and may have a copy of {volume}. Choose a node with --node")]
     MayExistElsewhere { volume: String, node: String },
-    #[error("{nodes} each have a copy of {volume}. Choose one with --node")]
-    SeveralCopies { volume: String, nodes: String },
+    #[error("several copies of {volume} may be current: {copies}. Choose one with --node")]
+    SeveralCopies { volume: String, copies: Copies },
+    #[error(
+        "any of these may have the current data of {service}: {copies}. Choose one with --from"
+    )]
+    AmbiguousSource { service: String, copies: Copies },
+    #[error(
+        "{volume} on {node} is stale ({}). See 'skep volume ls' for the current copy, or use --stale",
+        .staleness.as_str()
+    )]
+    Stale { volume: String, node: String, staleness: Staleness },
+    #[error("{0} uses userns-remap, so a copy would give the files other owners")]
+    RemapsUsers(String),
     #[error("no node has the volume {0}. Choose a node for it with --node")]
     NeedsNode(String),
     #[error("{node} has no volume {volume}")]
@@ -59,8 +70,8 @@ pub enum TransferRefusal {
     NothingToUndo(String),
     #[error("{node} can't run {service}: {reason}")]
     Unsuitable { service: String, node: String, reason: String },
-    #[error("{node} lacks {image} and can't pull it. Run 'skep image copy {image} --to {node}'")]
-    ImageMissing { image: String, node: String },
+    #[error("{node} lacks {image} and can't pull it. Run 'skep image copy {image} --to {node}'{}", unpin_advice(.service, .image, *.has_digest))]
+    ImageMissing { service: String, image: String, node: String, has_digest: bool },
     #[error("{node} needs {} of free space and has {}", format_bytes(*.needed), format_bytes(*.free))]
     NoSpace { node: String, needed: u64, free: u64 },
     #[error("a copy keeps only an image's tag, so name the image as NAME:TAG")]
@@ -89,6 +100,19 @@ pub enum TransferWarning {
     Inconsistent(String),
     #[error("This copy is stale. The service has moved to another node with its data.")]
     Superseded,
+    #[error("This copy is stale. Its service uses the copy on another node.")]
+    Unused,
+    #[error("{0} uses this path on another node. If the nodes don't share it, this copy is stale.")]
+    UsedElsewhere(String),
+    #[error("If the nodes share this path, {0} can write during the copy from another node.")]
+    MayBeShared(String),
+    #[error(
+        "Not checked: whether {0} can read every directory. Before Docker 24, an unreadable \
+         directory is left out without a trace."
+    )]
+    OmissionsUndetectable(String),
+    #[error("POSIX ACLs and most extended attributes are not copied.")]
+    AclsLost,
     #[error(
         "No service may use this copy, because the data has moved to another node. To allow that, \
          remove the config {0}."
@@ -123,13 +147,19 @@ impl TransferWarning {
             Self::Downtime(_) | Self::Replaced { .. } | Self::TagReplaced(_) => Severity::Danger,
             Self::Inconsistent(_)
             | Self::Superseded
+            | Self::Unused
+            | Self::UsedElsewhere(_)
+            | Self::MayBeShared(_)
+            | Self::OmissionsUndetectable(_)
             | Self::StaysDown(_)
             | Self::StaysSuperseded(_)
             | Self::TakesOver(_)
             | Self::BindMountStays(_)
             | Self::UpdateComposeFile(_)
             | Self::NodeSkipped(_) => Severity::Caution,
-            Self::Pinned { .. } | Self::ImagePulled(_) | Self::SpaceUnknown(_) => Severity::Note,
+            Self::Pinned { .. } | Self::AclsLost | Self::ImagePulled(_) | Self::SpaceUnknown(_) => {
+                Severity::Note
+            }
         }
     }
 }
@@ -150,6 +180,8 @@ pub enum StaleUse {
 fn remedy(staleness: Staleness) -> &'static str {
     match staleness {
         Staleness::Incomplete => "Run the interrupted restore or move again",
-        Staleness::Superseded => "Constrain the service to the node with its data",
+        Staleness::Superseded | Staleness::Unused => {
+            "Constrain the service to the node with its data"
+        }
     }
 }

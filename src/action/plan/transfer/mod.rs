@@ -20,8 +20,8 @@ pub use self::{
     hold::Hold,
     message::{StaleUse, TransferRefusal, TransferWarning},
     operation::{
-        Backup, BackupMode, Destination, Existing, ImageCopy, Move, MovedVolume, Restore, Site,
-        Transfer, TransferRequest,
+        Backup, BackupMode, CopyChoice, Destination, Existing, ImageCopy, Move, MovedVolume,
+        Restore, Site, Transfer, TransferRequest,
     },
 };
 use crate::cluster::{NodeQuery, StatePart, Store, Timestamp, spec::TRANSFER_LABEL};
@@ -50,13 +50,15 @@ pub(super) fn plan<'s>(
     }
     let mut draft = Draft::new(store, now);
     let transfer = match request {
-        TransferRequest::Backup { volume, node, mode, output } => {
-            archive::backup(&mut draft, volume, node.as_deref(), *mode, output.as_deref())
+        TransferRequest::Backup { copy, mode, output } => {
+            archive::backup(&mut draft, copy, *mode, output.as_deref())
         }
-        TransferRequest::Restore { volume, node, replace, input } => {
-            archive::restore(&mut draft, volume, node.as_deref(), *replace, input.as_deref())
+        TransferRequest::Restore { copy, replace, strip, input } => {
+            archive::restore(&mut draft, copy, *replace, *strip, input.as_deref())
         }
-        TransferRequest::Move { service, to } => relocate::plan(&mut draft, service, to),
+        TransferRequest::Move { service, from, to } => {
+            relocate::plan(&mut draft, service, from.as_deref(), to)
+        }
         TransferRequest::UndoMove { service } => relocate::undo(&mut draft, service),
         TransferRequest::CopyImage { image, from, to } => {
             image::plan(&mut draft, image, from.as_deref(), to)

@@ -8,11 +8,20 @@ use crate::cluster::{ImageBuild, NodeId};
 /// A transfer as the user requested it. A path of `None` stands for a standard stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransferRequest {
-    Backup { volume: String, node: Option<String>, mode: BackupMode, output: Option<PathBuf> },
-    Restore { volume: String, node: Option<String>, replace: bool, input: Option<PathBuf> },
-    Move { service: String, to: String },
+    Backup { copy: CopyChoice, mode: BackupMode, output: Option<PathBuf> },
+    Restore { copy: CopyChoice, replace: bool, strip: Option<usize>, input: Option<PathBuf> },
+    Move { service: String, from: Option<String>, to: String },
     UndoMove { service: String },
     CopyImage { image: String, from: Option<String>, to: Vec<String> },
+}
+
+/// Selects one copy of a volume.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CopyChoice {
+    pub volume: String,
+    /// The node. Without one, the current copy is selected.
+    pub node: Option<String>,
+    pub allows_stale: bool,
 }
 
 impl TransferRequest {
@@ -62,6 +71,8 @@ pub struct Backup {
     pub site: Site,
     pub size: Option<u64>,
     pub is_live: bool,
+    /// True if the engine may leave out a directory without a trace.
+    pub may_omit_directories: bool,
     pub holds: Vec<Hold>,
     pub output: Option<PathBuf>,
 }
@@ -73,6 +84,8 @@ pub struct Restore {
     pub free: Option<u64>,
     pub holds: Vec<Hold>,
     pub input: Option<PathBuf>,
+    /// The number of leading directories to remove from each name, if the user has chosen one.
+    pub strip: Option<usize>,
     /// True if the service has moved away, so that deploys must still avoid this copy.
     pub stays_superseded: bool,
     /// The services that mount the volume and that Swarm no longer restarts.

@@ -4,21 +4,17 @@ use std::{collections::BTreeSet, time::Duration};
 
 use super::{
     Destination, Existing, Move, MovedVolume, Site, Transfer, TransferRefusal, TransferWarning,
-    archive::mounts,
     draft::{Draft, Planned, reject_foreign_containers, require_plain, with_size},
     hold::is_pin,
 };
 use crate::{
     action::plan::{
         Risk, Starts,
-        effects::{
-            Turnover, running_tasks,
-            volumes::{nodes_with_data, pin_constraint},
-        },
+        effects::{Turnover, running_tasks, volumes::pin_constraint},
     },
     cluster::{
-        Availability, Mode, Node, NodeId, Service, Store, spec::STOPPED_LABEL, supports_platform,
-        unmet_constraint,
+        Availability, DataLocation, Mode, Node, Service, Staleness, Store, VolumeUse, locate_data,
+        spec::STOPPED_LABEL, supports_platform, unmet_constraint,
     },
     text::{format_duration, shell_quote},
 };
@@ -28,12 +24,18 @@ const ASSUMED_RATE: u64 = 30 << 20;
 /// The time that the estimate allows for the writes to the Swarm and for the new task to start.
 const OVERHEAD: Duration = Duration::from_secs(10);
 
-pub(super) fn plan(draft: &mut Draft<'_>, service: &str, to: &str) -> Planned<Transfer> {
+pub(super) fn plan(
+    draft: &mut Draft<'_>,
+    service: &str,
+    from: Option<&str>,
+    to: &str,
+) -> Planned<Transfer> {
     let (store, service) = (draft.store, find_service(draft.store, service)?);
     let (node, name) = (draft.find_node(to)?, service.name.to_string());
     draft.name("move", &name);
     let volumes = movable_volumes(service, store)?;
-    let (source, target) = (draft.site(&data_node(service, store)?), draft.site(&node.id));
+    let first = volumes.first().copied().unwrap_or_default();
+    let (source, target) = (find_source(draft, service, first, from)?, draft.site(&node.id));
     if source == target {
         return Err(TransferRefusal::AlreadyThere { service: name, node: target.name });
     }
@@ -56,7 +58,9 @@ pub(super) fn plan(draft: &mut Draft<'_>, service: &str, to: &str) -> Planned<Tr
         return Err(TransferRefusal::Unsuitable { service: name, node: target.name, reason });
     }
     let hold = draft.hold(service, &source)?;
-    draft.request_survey(&[source.clone(), target.clone()], None);
+    if draft.query.survey.is_none() {
+        draft.request_survey(&[source.clone(), target.clone()], None);
+    }
     check_turnover(draft, service, &moved, &target)?;
 
     draft.details.extend([("from", source.name.clone()), ("to", target.name.clone())]);
@@ -66,6 +70,7 @@ pub(super) fn plan(draft: &mut Draft<'_>, service: &str, to: &str) -> Planned<Tr
     draft.check_space(&target, needed)?;
     let binds = service.mounts.iter().filter(|mount| &*mount.kind == "bind");
     draft.warnings.extend(binds.map(|m| TransferWarning::BindMountStays(m.source.to_string())));
+    draft.warnings.push(TransferWarning::AclsLost);
     if service.stack.is_some() {
         draft.warnings.push(TransferWarning::UpdateComposeFile(pin.clone()));
     }
@@ -149,7 +154,7 @@ fn movable_volumes<'s>(service: &'s Service, store: &Store) -> Planned<BTreeSet<
         return refuse("the name of its volume is a template");
     }
     for other in store.services().filter(|other| other.id != service.id) {
-        if let Some(volume) = volumes.iter().find(|volume| mounts(other, volume)) {
+        if let Some(volume) = volumes.iter().find(|volume| other.volume(volume).is_some()) {
             let (volume, service) = ((*volume).to_owned(), other.name.to_string());
             return Err(TransferRefusal::SharedVolume { volume, service });
         }
@@ -157,22 +162,34 @@ fn movable_volumes<'s>(service: &'s Service, store: &Store) -> Planned<BTreeSet<
     Ok(volumes)
 }
 
-/// Returns the node on which `service` has its current data.
-fn data_node(service: &Service, store: &Store) -> Planned<NodeId> {
-    let allowed = store.nodes().filter(|n| unmet_constraint(&service.constraints, n).is_none());
-    let mut nodes = match service.stopped_on() {
-        Some(recorded) => BTreeSet::from([recorded]),
-        None => nodes_with_data(service, store),
-    };
-    if nodes.is_empty() {
-        nodes.extend(allowed.map(|node| node.id.clone()));
+/// Returns the node on which `service` has its current data. `from` settles an ambiguity.
+fn find_source(
+    draft: &mut Draft<'_>,
+    service: &Service,
+    volume: &str,
+    from: Option<&str>,
+) -> Planned<Site> {
+    let (store, name) = (draft.store, service.name.to_string());
+    let from = from.map(|name| draft.find_node(name).map(|node| &node.id)).transpose()?;
+    let (location, resumed) =
+        (locate_data(service, store), service.transfer_target().and(service.stopped_on()));
+    if running_tasks(service, store).is_empty() && resumed.is_none() && from.is_none() {
+        draft.request_survey(&draft.all_sites(), None);
     }
-    match (nodes.pop_first(), nodes.is_empty()) {
-        (Some(node), true) => Ok(node),
-        _ => Err(TransferRefusal::CannotMove {
-            service: service.name.to_string(),
-            reason: "the node with its data is unknown",
-        }),
+    match (resumed.as_ref().or(location.node()), from, &location) {
+        (Some(current), Some(from), _) if current != from => {
+            let (volume, node) = (volume.to_owned(), store.node_label(from));
+            Err(TransferRefusal::StaleSource { volume, node, staleness: Staleness::Unused })
+        }
+        (Some(node), ..) | (_, Some(node), _) => Ok(draft.site(node)),
+        (.., DataLocation::Current(nodes) | DataLocation::Ambiguous(nodes)) => {
+            let copies = VolumeUse::new(volume, store).describe(nodes);
+            Err(TransferRefusal::AmbiguousSource { service: name, copies })
+        }
+        (.., DataLocation::Unknown) => {
+            let reason = "the node with its data is unknown. Name it with --from";
+            Err(TransferRefusal::CannotMove { service: name, reason })
+        }
     }
 }
 
@@ -210,8 +227,9 @@ fn check_turnover(
                 let mount = format!("an anonymous volume at {}", paths.join(", "));
                 return Err(TransferRefusal::UnmovableMount { service, mount });
             }
-            Risk::ImageUnavailable { .. } => {
-                return Err(TransferRefusal::ImageMissing { image, node: target.name.clone() });
+            Risk::ImageUnavailable { service, has_digest, .. } => {
+                let node = target.name.clone();
+                return Err(TransferRefusal::ImageMissing { service, image, node, has_digest });
             }
             risk => draft.warnings.push(TransferWarning::Replacement(risk)),
         }

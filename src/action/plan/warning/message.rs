@@ -98,6 +98,12 @@ impl Risk {
                 list(nodes),
                 pin.as_ref().map(|pin| format!(" Pin it with {pin}.")).unwrap_or_default()
             ),
+            Self::VolumeSplit { service, volume, others, pin } => format!(
+                "{service} and {} get separate copies of the local volume {volume} on different nodes. {}",
+                list(others),
+                pin.as_ref()
+                    .map_or("Pin them to one node.".into(), |pin| format!("Pin it with {pin}."))
+            ),
             Self::SecondServer { service, other, mount } => format!(
                 "{service} and {other} may write to {mount} at once and corrupt it. Stop {other} first."
             ),
@@ -134,14 +140,16 @@ impl Risk {
                  a named volume.",
                 list(paths)
             ),
-            Self::ImageUnavailable { service, image, nodes, reason, starts, .. } => {
-                let nodes = list(nodes);
+            Self::ImageUnavailable {
+                service, image, nodes, reason, starts, has_digest, ..
+            } => {
+                let (nodes, unpin) = (list(nodes), unpin_advice(service, image, *has_digest));
                 let consequence = match starts {
                     Starts::Later => format!("{service} can't be started again"),
                     _ => format!("New tasks of {service} fail on {nodes}"),
                 };
                 format!(
-                    "{consequence}. The image {image} is missing and can't be pulled: {reason}. Use 'skep image copy'."
+                    "{consequence}. The image {image} is missing and can't be pulled: {reason}. Use 'skep image copy'{unpin}."
                 )
             }
             Self::TagMoved { service, image, earlier_build: Some(id) } => format!(
@@ -399,5 +407,15 @@ impl Impact {
                 verb("stays", "stay")
             ),
         }
+    }
+}
+
+/// Returns the clause that follows the advice to copy an image. A copy has no digest.
+pub(in crate::action::plan) fn unpin_advice(service: &str, tag: &str, has_digest: bool) -> String {
+    match has_digest {
+        true => format!(
+            ", and unpin the digest with 'skep service update {service} --no-resolve-image --image {tag}'"
+        ),
+        false => String::new(),
     }
 }

@@ -3,7 +3,7 @@
 //! A warning is a typed value. Safety checks use its [`Severity`] and its [`WarningKey`], so the
 //! text in the `Display` implementations can change freely.
 
-mod message;
+pub(super) mod message;
 mod severity;
 
 use std::{
@@ -166,6 +166,14 @@ pub enum Risk {
         nodes: Vec<String>,
         pin: Option<String>,
     },
+    /// A service shares a local volume with `others`, and may run on a different node.
+    VolumeSplit {
+        service: String,
+        volume: String,
+        others: Vec<String>,
+        /// The constraint that would keep the service with the others, if there is one.
+        pin: Option<String>,
+    },
     /// A service starts the same program as `other`, on storage that `other` had to itself.
     SecondServer {
         service: String,
@@ -215,6 +223,8 @@ pub enum Risk {
         nodes: Vec<String>,
         reason: String,
         starts: Starts,
+        /// True if the spec names a digest, which a copied image does not have.
+        has_digest: bool,
         /// The constraint for the only node that has the image, if there is exactly one.
         pin: Option<String>,
     },
@@ -446,6 +456,7 @@ impl Risk {
             | Self::UnknownLabelValue { service, .. }
             | Self::VolumeUnmounted { service, .. }
             | Self::VolumeExistsElsewhere { service, .. }
+            | Self::VolumeSplit { service, .. }
             | Self::SecondServer { service, .. }
             | Self::DataNodeRecorded { service, .. }
             | Self::StartPins { service, .. }

@@ -40,6 +40,7 @@ impl Risk {
             Self::IncompleteData { .. }
             | Self::VolumeOptionsIgnored(_)
             | Self::VolumeShared { .. }
+            | Self::VolumeSplit { .. }
             | Self::SubnetOverlaps { .. }
             | Self::SubnetHidesNode { .. }
             | Self::SubnetTooSmall { .. }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::action::plan::transfer::{BackupMode, TransferRequest};
+use crate::action::plan::transfer::{BackupMode, CopyChoice, TransferRequest};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransferKind {
@@ -50,9 +50,11 @@ impl TransferKind {
 
     pub fn usage(self) -> &'static str {
         match self {
-            Self::Backup => " VOLUME FILE [--stop | --live] [--node NODE]",
-            Self::Restore => " VOLUME FILE [--replace] [--node NODE]",
-            Self::Move => " SERVICE NODE, or SERVICE --undo after an interruption",
+            Self::Backup => " VOLUME FILE [--stop | --live] [--node NODE] [--stale]",
+            Self::Restore => {
+                " VOLUME FILE [--replace] [--node NODE] [--stale] [--strip-components N]"
+            }
+            Self::Move => " SERVICE NODE [--from NODE], or SERVICE --undo after an interruption",
             Self::Image => " IMAGE [NODE…] [--from NODE]",
         }
     }
@@ -71,8 +73,7 @@ impl TransferKind {
         while words.take_flag("--to") || words.take_flag("-o") {}
         let node = match self {
             Self::Backup | Self::Restore => words.take_option("--node"),
-            Self::Image => words.take_option("--from"),
-            Self::Move => None,
+            Self::Move | Self::Image => words.take_option("--from"),
         };
         let mode = match self {
             Self::Backup if words.take_flag("--stop") => BackupMode::Stop,
@@ -83,27 +84,66 @@ impl TransferKind {
         let undo = self == Self::Move && words.take_flag("--undo");
         let file = |path: &String| Some(PathBuf::from(expand(path)));
         let usage = || Err(format!("Enter{}.", self.usage()));
+        let allows_stale =
+            matches!(self, Self::Backup | Self::Restore) && words.take_flag("--stale");
+        let strip = (self == Self::Restore).then(|| words.take_option("--strip-components"));
+        let Ok(strip) = strip.flatten().map(|count| count.parse()).transpose() else {
+            return usage();
+        };
+        let copy = |volume: &String| CopyChoice {
+            volume: volume.clone(),
+            node: node.clone(),
+            allows_stale,
+        };
         Ok(match (self, words.0.as_slice()) {
             (_, words) if words.iter().any(|word| word.starts_with('-')) => return usage(),
             (Self::Backup, [volume, path]) => {
-                TransferRequest::Backup { volume: volume.clone(), node, mode, output: file(path) }
+                TransferRequest::Backup { copy: copy(volume), mode, output: file(path) }
             }
-            (Self::Restore, [volume, path]) => TransferRequest::Restore {
-                volume: volume.clone(),
-                node,
-                replace,
-                input: file(path),
-            },
+            (Self::Restore, [volume, path]) => {
+                TransferRequest::Restore { copy: copy(volume), replace, strip, input: file(path) }
+            }
             (Self::Move, [service] | [service, _]) if undo => {
                 TransferRequest::UndoMove { service: service.clone() }
             }
             (Self::Move, [service, to]) => {
-                TransferRequest::Move { service: service.clone(), to: to.clone() }
+                TransferRequest::Move { service: service.clone(), from: node, to: to.clone() }
             }
             (Self::Image, [image, to @ ..]) => {
                 TransferRequest::CopyImage { image: image.clone(), from: node, to: to.to_vec() }
             }
             _ => return usage(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prompts_accept_the_flags_that_choose_a_copy_or_a_layout() {
+        let parse = |kind: TransferKind, line: &str| {
+            kind.parse(line.split(' ').map(String::from).collect(), String::clone)
+        };
+        let copy = CopyChoice { volume: "data".into(), node: None, allows_stale: true };
+        assert_eq!(
+            parse(TransferKind::Restore, "data a.tar --stale --strip-components 2"),
+            Ok(TransferRequest::Restore {
+                copy,
+                replace: false,
+                strip: Some(2),
+                input: Some("a.tar".into())
+            })
+        );
+        assert!(parse(TransferKind::Restore, "data a.tar --strip-components x").is_err());
+        assert_eq!(
+            parse(TransferKind::Move, "db n2 --from n1"),
+            Ok(TransferRequest::Move {
+                service: "db".into(),
+                from: Some("n1".into()),
+                to: "n2".into()
+            })
+        );
     }
 }

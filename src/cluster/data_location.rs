@@ -1,0 +1,426 @@
+//! Determines where a service's data is, and which copies of a volume are current.
+
+use std::{collections::BTreeSet, fmt, time::Duration};
+
+use serde_json::Value;
+
+use super::{
+    Mode, Mount, Node, NodeId, Service, Staleness, Store, Task, TaskState, Timestamp, VolumeCopy,
+    object::is_node_local_filesystem,
+    spec::{STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, items},
+    unmet_constraint,
+};
+use crate::text::format_bytes;
+
+/// Swarm creates the replacement of a task within this time after the task's last change.
+const REPLACEMENT_DELAY: Duration = Duration::from_secs(2);
+
+/// Identifies the storage behind a mount.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Storage {
+    /// A local volume with this name. Each node has a copy of its own.
+    Local(String),
+    /// A host path or a device. No spec shows whether the nodes share it.
+    Path(String),
+    /// Storage that all nodes reach, identified by its server and path or by its driver and name.
+    Share(String),
+}
+
+impl Storage {
+    /// Identifies a volume. `device` is the result of [`Self::device`].
+    pub fn of_volume(name: &str, driver: &str, filesystem: &str, device: &str) -> Self {
+        let is_local_driver = matches!(driver, "" | "local");
+        match (is_local_driver && is_node_local_filesystem(filesystem), device) {
+            _ if filesystem == "tmpfs" => Self::Local(name.to_owned()),
+            (true, "") => Self::Local(name.to_owned()),
+            (true, _) => Self::Path(device.to_owned()),
+            (false, "") => Self::Share(format!("{driver}:{name}")),
+            (false, _) => Self::Share(device.to_owned()),
+        }
+    }
+
+    /// Normalizes the driver options `device` and `o`. NFS names its server in either of them.
+    pub fn device(device: &str, options: &str) -> String {
+        let server = options.split(',').find_map(|option| option.strip_prefix("addr="));
+        let server = server.filter(|_| device.starts_with(':')).unwrap_or_default();
+        let trimmed = device.trim_end_matches('/');
+        format!("{server}{}", if trimmed.is_empty() { device } else { trimmed })
+    }
+}
+
+impl Mount {
+    /// Returns the storage of a named volume or a bind mount.
+    pub fn storage(&self) -> Option<Storage> {
+        let Self { source, driver, filesystem, device, .. } = self;
+        match &*self.kind {
+            _ if source.is_empty() || &**filesystem == "tmpfs" => None,
+            "bind" => Some(Storage::Path(Storage::device(source, ""))),
+            "volume" => Some(Storage::of_volume(source, driver, filesystem, device)),
+            "cluster" => Some(Storage::Share(source.to_string())),
+            _ => None,
+        }
+    }
+}
+
+/// Where a service has the data in its local volumes and host paths.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DataLocation {
+    /// No node is known to have any data.
+    Unknown,
+    /// The service uses the copies on these nodes.
+    Current(BTreeSet<NodeId>),
+    /// Any of these nodes may have the copy that was written last.
+    Ambiguous(BTreeSet<NodeId>),
+}
+
+impl DataLocation {
+    /// Returns the nodes that are known to have current data.
+    pub fn current(&self) -> impl Iterator<Item = &NodeId> {
+        let nodes = if let Self::Current(nodes) = self { Some(nodes) } else { None };
+        nodes.into_iter().flatten()
+    }
+
+    /// Returns the node with the current data, if there is exactly one.
+    pub fn node(&self) -> Option<&NodeId> {
+        self.current().next().filter(|_| self.current().count() == 1)
+    }
+
+    fn includes(&self, node: &NodeId) -> bool {
+        matches!(self, Self::Current(nodes) | Self::Ambiguous(nodes) if nodes.contains(node))
+    }
+}
+
+/// Locates the data of `service`. The evidence is a running task, then the constraints and the
+/// stop's record, then the newest task, and finally the copies on the nodes that have been read.
+pub fn locate_data(service: &Service, store: &Store) -> DataLocation {
+    let only = |node: &NodeId| DataLocation::Current(BTreeSet::from([node.clone()]));
+    let running = store.tasks_of(&service.id).filter(|t| store.is_running(t) && t.is_wanted());
+    let running: BTreeSet<NodeId> = running.filter_map(|task| task.node.clone()).collect();
+    let mut constraints = service.constraints.clone();
+    constraints.retain(|constraint| &**constraint != STOPPED_CONSTRAINT);
+    let allowed = store.nodes().filter(|node| unmet_constraint(&constraints, node).is_none());
+    let allowed: BTreeSet<NodeId> = allowed.map(|node| node.id.clone()).collect();
+    if service.mode.is_global() {
+        return DataLocation::Current(&running | &allowed);
+    } else if !running.is_empty() {
+        return DataLocation::Current(running);
+    }
+
+    let previous = service.previous.as_deref().and_then(|spec| serde_json::from_str(spec).ok());
+    let pin = allowed.first().filter(|_| allowed.len() == 1);
+    let last = recorded_node(service, previous.as_ref()).or_else(|| last_node(service, pin, store));
+    if let Some(id) = last.as_ref().filter(|id| allowed.contains(*id) || store.node(id).is_none()) {
+        return only(id);
+    }
+    let may_have_copy = |id: &NodeId| has_copy(service, id, store) != Some(false);
+    let has_run_on = |id: &NodeId| {
+        last.as_ref() == Some(id) || started_tasks(service, store).any(|task| is_on(task, id))
+    };
+    let is_known = |id: &NodeId| has_copy(service, id, store).unwrap_or_else(|| has_run_on(id));
+    let mut candidates: BTreeSet<NodeId> = match &last {
+        Some(last) => allowed.iter().chain([last]).cloned().collect(),
+        None => store.nodes().map(|node| node.id.clone()).collect(),
+    };
+    candidates.retain(may_have_copy);
+    if let Some(pin) = pin.filter(|pin| candidates.contains(*pin)) {
+        let is_uncontested = candidates.iter().all(|id| id == pin || !is_known(id));
+        if is_uncontested || last.is_none() && was_scaled_to_zero_in_place(service, previous) {
+            return only(pin);
+        }
+    }
+    match candidates.len() {
+        _ if !candidates.iter().any(is_known) => DataLocation::Unknown,
+        1 => DataLocation::Current(candidates),
+        _ => DataLocation::Ambiguous(candidates),
+    }
+}
+
+/// Returns the node that the stop recorded, unless the service was started by other means since.
+fn recorded_node(service: &Service, previous: Option<&Value>) -> Option<NodeId> {
+    let has_outlived_stop = |node: &NodeId| {
+        previous.is_some_and(|spec| {
+            spec["Labels"][STOPPED_NODE_LABEL] == node.as_str()
+                && spec["Mode"]["Replicated"]["Replicas"] != 0
+        })
+    };
+    service.stopped_on().filter(|node| service.transfer().is_some() || !has_outlived_stop(node))
+}
+
+/// Returns true if the last update stopped the tasks and left their constraints unchanged.
+fn was_scaled_to_zero_in_place(service: &Service, previous: Option<Value>) -> bool {
+    let had_same_placement = |spec: Value| {
+        let constraints = items(&spec["TaskTemplate"]["Placement"]["Constraints"]).iter();
+        spec["Mode"]["Replicated"]["Replicas"] != 0
+            && constraints.filter_map(Value::as_str).eq(service.constraints.iter().map(|c| &**c))
+    };
+    service.mode == Mode::Replicated(0)
+        && service.label(STOPPED_NODE_LABEL).is_none()
+        && previous.is_none_or(had_same_placement)
+}
+
+fn is_on(task: &Task, node: &NodeId) -> bool {
+    task.node.as_ref() == Some(node)
+}
+
+fn all_tasks<'s>(service: &'s Service, store: &'s Store) -> impl Iterator<Item = &'s Task> {
+    store.tasks_of(&service.id).chain(store.observations().removed_tasks(&service.id))
+}
+
+/// Returns the tasks that have had a process, including those that were deleted under observation.
+pub fn started_tasks<'s>(service: &'s Service, store: &'s Store) -> impl Iterator<Item = &'s Task> {
+    let has_started = |task: &&Task| task.state.is_terminal() || task.state == TaskState::Running;
+    all_tasks(service, store).filter(|task| task.container.is_some()).filter(has_started)
+}
+
+/// Returns the node of the newest task, unless a newer one may have been deleted. Scaling down
+/// deletes the running task, but not its predecessors.
+fn last_node(service: &Service, pin: Option<&NodeId>, store: &Store) -> Option<NodeId> {
+    let task = started_tasks(service, store).max_by_key(|task| task.created)?;
+    let (node, ended) = (task.node.as_ref()?, task.updated.max(task.since)?);
+    let later = all_tasks(service, store).filter_map(|other| other.created);
+    let is_newest = match later.filter(|created| Some(*created) > task.created).min() {
+        _ if service.mode == Mode::Replicated(0) => service.updated <= Some(ended),
+        Some(next) => next <= ended.saturating_add(REPLACEMENT_DELAY),
+        None => true,
+    };
+    // A task may have failed because it found no data on its node.
+    let may_have_strayed = task.state.is_failure()
+        && pin != Some(node)
+        && started_tasks(service, store).any(|other| !is_on(other, node));
+    (is_newest && !may_have_strayed && !service.has_several_replicas()).then(|| node.clone())
+}
+
+/// Returns whether `node` has a local volume of `service`, or `None` if that is unknown.
+fn has_copy(service: &Service, node: &NodeId, store: &Store) -> Option<bool> {
+    let survey = store.node_facts().surveys.get(node)?.as_ref().ok()?;
+    let is_named = |mount: &&Mount| mount.is_local_volume() && !mount.source.contains("{{");
+    let volumes = service.mounts.iter().filter(is_named);
+    volumes.map(|mount| survey.volume(&mount.source).is_some()).max()
+}
+
+impl Service {
+    /// Returns true if the service has more than one replica, or had before it was stopped.
+    pub fn has_several_replicas(&self) -> bool {
+        match self.mode {
+            Mode::Replicated(0) => self.label(STOPPED_LABEL).is_some_and(|count| count != "1"),
+            _ => matches!(self.mode, Mode::Replicated(2..)),
+        }
+    }
+
+    /// Returns the service's mount of the named volume `name`.
+    pub fn volume(&self, name: &str) -> Option<&Mount> {
+        self.mounts.iter().find(|mount| mount.is_named_volume() && &*mount.source == name)
+    }
+}
+
+/// The services that mount a volume by its name, each with the location of its data.
+pub struct VolumeUse<'s> {
+    name: &'s str,
+    store: &'s Store,
+    services: Vec<(&'s Service, DataLocation)>,
+}
+
+impl<'s> VolumeUse<'s> {
+    pub fn new(name: &'s str, store: &'s Store) -> Self {
+        let services = store.services().filter(|service| service.volume(name).is_some());
+        let services = services.map(|service| (service, locate_data(service, store))).collect();
+        Self { name, store, services }
+    }
+
+    fn copy_on(&self, node: &NodeId) -> Option<&'s VolumeCopy> {
+        self.store.node_facts().surveys.get(node)?.as_ref().ok()?.volume(self.name)
+    }
+
+    /// Identifies the storage that the volume has on `node`. An existing volume keeps its options,
+    /// whatever the specs say.
+    pub fn storage_on(&self, node: &NodeId) -> Storage {
+        let in_specs = || self.services.iter().find_map(|(s, _)| s.volume(self.name)?.storage());
+        let storage = self.copy_on(node).map_or_else(in_specs, |copy| copy.storage.clone());
+        storage.unwrap_or_else(|| Storage::Local(self.name.to_owned()))
+    }
+
+    fn is_in_use_on(&self, node: &NodeId) -> bool {
+        self.copy_on(node).is_some_and(|copy| copy.users.iter().any(|user| user.is_running))
+    }
+
+    /// Returns the services whose data the copy on `node` is or may be, sorted by name.
+    pub fn users_on(&self, node: &NodeId) -> Vec<&'s Service> {
+        let is_share = matches!(self.storage_on(node), Storage::Share(_));
+        let located = self.services.iter().filter(|(_, location)| {
+            is_share || *location == DataLocation::Unknown || location.includes(node)
+        });
+        let running = self.copy_on(node).into_iter().flat_map(|copy| &copy.users);
+        let running = running.filter(|user| user.is_running).filter_map(|u| u.service.as_ref());
+        let mut users: Vec<&Service> = located.map(|(service, _)| *service).collect();
+        users.extend(running.filter_map(|id| self.store.service(id)));
+        users.sort_by_key(|service| &service.name);
+        users.dedup_by_key(|service| service.id.clone());
+        users
+    }
+
+    /// Returns true if a task or another container uses the copy on `node`.
+    pub fn is_current(&self, node: &NodeId) -> bool {
+        let mut nodes = self.services.iter().flat_map(|(_, location)| location.current());
+        self.is_in_use_on(node) || nodes.any(|id| id == node)
+    }
+
+    /// Returns the reason why the copy on `node` must not be read or replaced, if there is one.
+    pub fn staleness(&self, node: &NodeId) -> Option<Staleness> {
+        let recorded = self.store.stale_copy(self.name, node).map(|record| record.staleness);
+        let uses_another = |(service, location): &(&Service, DataLocation)| {
+            !service.mode.is_global() && matches!(location, DataLocation::Current(_))
+        };
+        let is_unused = matches!(self.storage_on(node), Storage::Local(_))
+            && self.services.iter().any(uses_another)
+            && self.services.iter().all(|(_, location)| !location.includes(node));
+        match recorded {
+            Some(Staleness::Incomplete) => recorded,
+            _ if self.is_current(node) => None,
+            _ => recorded.or(is_unused.then_some(Staleness::Unused)),
+        }
+    }
+
+    /// Returns the nodes that have, or may have, a copy that is not stale. A share counts once.
+    pub fn candidates(&self) -> BTreeSet<NodeId> {
+        let surveys = &self.store.node_facts().surveys;
+        let is_unread = |id: &NodeId| !surveys.get(id).is_some_and(Result::is_ok);
+        let mut nodes: BTreeSet<NodeId> = self.store.nodes().map(|node| node.id.clone()).collect();
+        nodes.retain(|id| is_unread(id) || self.copy_on(id).is_some());
+        let is_located = |id: &NodeId| {
+            self.is_in_use_on(id) || self.services.iter().any(|(_, found)| found.includes(id))
+        };
+        let is_superseded = |id: &NodeId| self.staleness(id) == Some(Staleness::Superseded);
+        let is_settled = self.services.iter().all(|(_, found)| *found != DataLocation::Unknown);
+        if is_settled && !self.services.is_empty() && nodes.iter().any(is_located) {
+            nodes.retain(is_located);
+        } else if !nodes.iter().all(is_superseded) {
+            nodes.retain(|id| !is_superseded(id));
+        }
+        let mut readable = nodes.iter().filter(|id| !is_unread(id));
+        match readable.next().map(|id| (id, self.storage_on(id))) {
+            Some((id, share @ Storage::Share(_)))
+                if readable.all(|other| self.storage_on(other) == share) =>
+            {
+                BTreeSet::from([id.clone()])
+            }
+            _ => nodes,
+        }
+    }
+
+    /// Describes the copies on `nodes`, for the user to choose from.
+    pub fn describe(&self, nodes: &BTreeSet<NodeId>) -> Copies {
+        let describe = |id: &NodeId| {
+            let tasks = self.services.iter().flat_map(|(s, _)| started_tasks(s, self.store));
+            let last = tasks.filter(|task| is_on(task, id)).filter_map(|task| task.since).max();
+            let size = self.copy_on(id).and_then(|copy| copy.size);
+            let state = match self.copy_on(id) {
+                None => CopyState::Unread,
+                Some(_) if self.is_in_use_on(id) => CopyState::InUse,
+                Some(_) => CopyState::Idle(last),
+            };
+            CopySummary { node: self.store.node_label(id), size, state }
+        };
+        let mut copies: Vec<CopySummary> = nodes.iter().map(describe).collect();
+        copies.sort_by(|a, b| a.node.cmp(&b.node));
+        Copies(copies)
+    }
+}
+
+/// The copies of a volume among which the evidence does not decide.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Copies(pub Vec<CopySummary>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopySummary {
+    pub node: String,
+    pub size: Option<u64>,
+    pub state: CopyState,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyState {
+    /// The node could not be read, so it may have no copy.
+    Unread,
+    InUse,
+    /// Holds the end of the last task that Swarm still lists. A deleted task may have run later.
+    Idle(Option<Timestamp>),
+}
+
+impl fmt::Display for Copies {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let describe = |CopySummary { node, size, state }: &CopySummary| {
+            let size = size.map_or_else(|| "size unknown".to_owned(), format_bytes);
+            match state {
+                CopyState::Unread => format!("{node} (can't be read)"),
+                CopyState::InUse => format!("{node} ({size}, in use)"),
+                CopyState::Idle(None) => format!("{node} ({size}, last use unknown)"),
+                CopyState::Idle(Some(at)) => {
+                    format!("{node} ({size}, last known use {})", at.format_date_time())
+                }
+            }
+        };
+        f.write_str(&self.0.iter().map(describe).collect::<Vec<_>>().join(", "))
+    }
+}
+
+/// A local volume that several services mount, although they may run on different nodes.
+pub struct SplitVolume<'s> {
+    pub name: &'s str,
+    /// The services, sorted by name.
+    pub services: Vec<&'s Service>,
+    /// The nodes on which the services have their data now.
+    pub nodes: BTreeSet<NodeId>,
+}
+
+impl SplitVolume<'_> {
+    /// Returns a node on which all of the services can run without leaving data behind.
+    pub fn meeting_node<'s>(&self, store: &'s Store) -> Option<&'s Node> {
+        let contents = store.node_facts().nodes.iter();
+        let holders = contents.filter(|(_, node)| node.volumes.contains(self.name));
+        let homes = match self.nodes.is_empty() {
+            true => holders.map(|(id, _)| id.clone()).collect(),
+            false => self.nodes.clone(),
+        };
+        let suits_all = |node: &&Node| {
+            homes.iter().all(|id| *id == node.id)
+                && self.services.iter().all(|service| super::may_run(service, node))
+        };
+        store.nodes().filter(suits_all).min_by_key(|node| &node.hostname)
+    }
+}
+
+/// Returns the local volumes that one of `services` writes and another may see a different copy of.
+pub fn split_volumes<'s>(
+    services: impl IntoIterator<Item = &'s Service>,
+    store: &Store,
+) -> Vec<SplitVolume<'s>> {
+    let is_exempt = |service: &Service| {
+        service.mode.is_global()
+            || service.mode == Mode::Replicated(0)
+            || service.is_disposable()
+            || service.is_one_off()
+    };
+    let mut mounts: Vec<(&Mount, &Service)> = Vec::new();
+    for service in services.into_iter().filter(|service| !is_exempt(service)) {
+        let is_plain = |m: &&Mount| m.is_local_volume() && m.device.is_empty();
+        let plain = service.mounts.iter().filter(is_plain);
+        mounts.extend(plain.filter(|m| !m.source.contains("{{")).map(|mount| (mount, service)));
+    }
+    mounts.sort_by_key(|(mount, service)| (&mount.source, &service.name, mount.read_only));
+    mounts.dedup_by_key(|(mount, service)| (mount.source.clone(), service.name.clone()));
+    let to_split = |group: &[(&'s Mount, &'s Service)]| {
+        let [(mount, _), _, ..] = group else { return None };
+        let services: Vec<&Service> = group.iter().map(|(_, service)| *service).collect();
+        let is_allowed = |node: &&Node| {
+            services.iter().any(|service| unmet_constraint(&service.constraints, node).is_none())
+        };
+        if group.iter().all(|(m, _)| m.read_only) || store.nodes().filter(is_allowed).count() < 2 {
+            return None;
+        }
+        let existing = services.iter().filter_map(|service| store.service(&service.id));
+        let locations: Vec<DataLocation> = existing.map(|s| locate_data(s, store)).collect();
+        let nodes = locations.iter().flat_map(DataLocation::current).cloned().collect();
+        Some(SplitVolume { name: &mount.source, services, nodes })
+    };
+    mounts.chunk_by(|a, b| a.0.source == b.0.source).filter_map(to_split).collect()
+}

@@ -1,0 +1,203 @@
+//! Checks the location of a service's data against generated histories, which know the copy that
+//! was written last.
+
+use std::collections::BTreeSet;
+
+use fastrand::Rng;
+use serde_json::{Value, json};
+use skep::{
+    action::plan::{Change, Document, Plan},
+    cluster::{
+        Availability, DataLocation, Delta, Mode, NodeFacts, NodeId, NodeSurvey, Store, Task,
+        TaskState, VolumeCopy, VolumeUse, locate_data, may_run,
+    },
+    grant::ClusterNo,
+};
+
+use super::transfers;
+use crate::cluster_fixture::{Cluster, NOW, ago};
+
+struct History {
+    rng: Rng,
+    swarm: Cluster,
+    /// The task that each new one is a copy of.
+    model: Task,
+    spec: Value,
+    /// The number of seconds until [`NOW`].
+    age: i64,
+    copies: BTreeSet<NodeId>,
+    written_last: Option<NodeId>,
+    steps: Vec<String>,
+}
+
+impl History {
+    fn new(seed: u64) -> Self {
+        let mut swarm = transfers::swarm().node("n3");
+        let model = swarm.tasks.remove(0);
+        let (rng, spec, copies) = (Rng::with_seed(seed), Value::Null, BTreeSet::new());
+        Self { rng, swarm, model, spec, age: 9_000, copies, written_last: None, steps: Vec::new() }
+    }
+
+    fn running(&self) -> bool {
+        self.swarm.tasks.iter().any(|task| task.state == TaskState::Running)
+    }
+
+    fn store(&self, reads_nodes: bool) -> Store {
+        let survey = |id: &NodeId| {
+            let copy = VolumeCopy { name: "data".into(), is_plain: true, ..Default::default() };
+            let volumes = Vec::from_iter(self.copies.contains(id).then_some(copy));
+            (id.clone(), Ok(NodeSurvey { volumes, ..Default::default() }))
+        };
+        let nodes = self.swarm.nodes.iter().filter(|_| reads_nodes);
+        let surveys = nodes.map(|node| survey(&node.id)).collect();
+        let mut store = self.swarm.store();
+        store.apply(Delta::NodeFacts(NodeFacts { surveys, ..Default::default() }.into()), NOW);
+        store
+    }
+
+    fn write(&mut self, edit: impl FnOnce(&mut Value)) {
+        let (db, previous) = (self.swarm.last(), self.spec.clone());
+        edit(&mut self.spec);
+        let (spec, text) = (&self.spec, |value: &Value| value.as_str().unwrap().into());
+        db.previous = (!previous.is_null()).then(|| previous.to_string().into());
+        (db.spec, db.updated) = (spec.to_string().into(), Some(ago(self.age)));
+        db.mode = Mode::Replicated(spec["Mode"]["Replicated"]["Replicas"].as_u64().unwrap());
+        let labels = spec["Labels"].as_object().into_iter().flatten();
+        db.labels = labels.map(|(key, value)| (key.as_str().into(), text(value))).collect();
+        let constraints = spec["TaskTemplate"]["Placement"]["Constraints"].as_array();
+        db.constraints = constraints.into_iter().flatten().map(text).collect();
+        self.schedule();
+    }
+
+    fn end_task(&mut self, state: TaskState) {
+        for task in self.swarm.tasks.iter_mut().filter(|task| task.state == TaskState::Running) {
+            (task.state, task.desired) = (state.clone(), TaskState::Shutdown);
+            (task.since, task.updated) = (Some(ago(self.age)), Some(ago(self.age)));
+        }
+    }
+
+    /// Does what the orchestrator and the scheduler do. Each task writes to its node's copy.
+    fn schedule(&mut self) {
+        let (db, now) = (self.swarm.last().clone(), Some(ago(self.age)));
+        if db.mode == Mode::Replicated(0) {
+            return self.swarm.tasks.retain(|task| task.state.is_terminal());
+        }
+        let eligible = self.swarm.nodes.iter().filter(|node| may_run(&db, node));
+        let eligible: Vec<NodeId> = eligible.map(|node| node.id.clone()).collect();
+        if !self.written_last.as_ref().is_some_and(|node| eligible.contains(node)) {
+            self.end_task(TaskState::Shutdown);
+        }
+        if self.swarm.tasks.iter().all(|task| task.state.is_terminal()) {
+            let id = format!("task{}", self.age).as_str().into();
+            let (state, model) = (TaskState::Pending, self.model.clone());
+            let task = Task { id, state, node: None, container: None, created: now, ..model };
+            self.swarm.tasks.push(task);
+        }
+        let task = self.swarm.tasks.last_mut().unwrap();
+        if let Some(node) = self.rng.choice(eligible).filter(|_| task.node.is_none()) {
+            (task.state, task.since, task.updated) = (TaskState::Running, now, now);
+            (task.node, task.container) = (Some(node.clone()), Some("c".into()));
+            self.copies.insert(node.clone());
+            self.written_last = Some(node);
+        }
+    }
+
+    fn apply(&mut self, change: &Change, reads_nodes: bool) {
+        let raw = json!({ "ID": "id-of-db", "Version": { "Index": 9 }, "Spec": self.spec });
+        let documents = [Document::from_service(&raw).unwrap()];
+        let mut plan = Plan::new(ClusterNo(0), &documents, change, &self.store(reads_nodes));
+        if let Some(step) = plan.steps.pop() {
+            self.write(|spec| *spec = step.after);
+        }
+    }
+
+    fn step(&mut self) {
+        self.age -= 60;
+        let index = self.rng.usize(..3);
+        let (node, host) = (self.swarm.nodes[index].id.clone(), format!("n{}", index + 1));
+        let is_pinned = self.rng.bool();
+        let pin = json!({ "Constraints": [format!("node.hostname=={host}")] });
+        let placement = if is_pinned { pin.clone() } else { json!({}) };
+        let steps =
+            ["deploy", "pin", "stop", "old stop", "start", "move", "drain", "fail", "forget"];
+        let step = if self.spec.is_null() { "deploy" } else { self.rng.choice(steps).unwrap() };
+        self.steps.push(format!("{step} {host} {is_pinned}"));
+        match step {
+            "deploy" => {
+                self.end_task(TaskState::Shutdown);
+                self.write(|spec| {
+                    *spec = transfers::spec(&host);
+                    spec["TaskTemplate"]["Placement"] = placement;
+                });
+            }
+            "pin" => self.write(|spec| spec["TaskTemplate"]["Placement"] = placement),
+            "stop" => self.apply(&Change::Stop, false),
+            "old stop" if self.running() => self.write(|spec| {
+                spec["Mode"]["Replicated"]["Replicas"] = 0.into();
+                spec["Labels"]["skep.stopped"] = "1".into();
+            }),
+            "start" => {
+                let before = self.written_last.clone();
+                self.apply(&Change::Start, true);
+                assert!(before.is_none() || self.written_last == before, "{:?}", self.steps);
+            }
+            "move" if self.written_last.is_some() => {
+                self.apply(&Change::Stop, false);
+                self.copies.insert(node.clone());
+                self.written_last = Some(node.clone());
+                self.write(|spec| {
+                    spec["TaskTemplate"]["Placement"] = pin;
+                    spec["Labels"]["skep.stopped.node"] = node.as_str().into();
+                });
+            }
+            "drain" => {
+                let availability = &mut self.swarm.nodes[index].availability;
+                let is_active = *availability == Availability::Active;
+                *availability = if is_active { Availability::Drain } else { Availability::Active };
+                self.schedule();
+            }
+            "fail" => {
+                self.end_task(TaskState::Failed);
+                self.schedule();
+            }
+            "forget" => {
+                let ended = self.swarm.tasks.iter().filter(|task| task.state.is_terminal()).count();
+                self.swarm.tasks.drain(..self.rng.usize(..=ended));
+            }
+            _ => {}
+        }
+    }
+}
+
+#[test]
+fn location_is_the_copy_that_was_written_last_or_is_ambiguous() {
+    let (mut ambiguous, mut found_among_several) = (0, 0);
+    for seed in 0..1_000 {
+        let mut history = History::new(seed);
+        for _ in 0..20 {
+            history.step();
+            let Some(expected) = &history.written_last else { continue };
+            let store = history.store(true);
+            let location = locate_data(store.service_by_name("db").unwrap(), &store);
+            let context = format!("seed {seed}: {location:?}, not {expected}: {:?}", history.steps);
+            let is_obvious = history.running() || history.copies.len() == 1;
+            match &location {
+                DataLocation::Ambiguous(nodes) => {
+                    assert!(!is_obvious && nodes.contains(expected), "{context}");
+                    ambiguous += 1;
+                }
+                _ => {
+                    assert_eq!(location.node(), Some(expected), "{context}");
+                    found_among_several += usize::from(!is_obvious);
+                }
+            }
+            let usage = VolumeUse::new("data", &store);
+            assert!(usage.candidates().contains(expected), "{context}");
+            assert_eq!(usage.staleness(expected), None, "{context}");
+        }
+    }
+    assert!(
+        ambiguous > 100 && found_among_several > ambiguous,
+        "{ambiguous} {found_among_several}"
+    );
+}
