@@ -108,7 +108,7 @@ pub fn locate_data(service: &Service, store: &Store) -> DataLocation {
 
     let previous = service.previous.as_deref().and_then(|spec| serde_json::from_str(spec).ok());
     let pin = allowed.first().filter(|_| allowed.len() == 1);
-    let last = recorded_node(service, previous.as_ref()).or_else(|| last_node(service, pin, store));
+    let last = recorded_node(service, previous.as_ref()).or_else(|| last_task_node(service, store));
     if let Some(id) = last.as_ref().filter(|id| allowed.contains(*id) || store.node(id).is_none()) {
         return only(id);
     }
@@ -174,7 +174,7 @@ pub fn started_tasks<'s>(service: &'s Service, store: &'s Store) -> impl Iterato
 
 /// Returns the node of the newest task, unless a newer one may have been deleted. Scaling down
 /// deletes the running task, but not its predecessors.
-fn last_node(service: &Service, pin: Option<&NodeId>, store: &Store) -> Option<NodeId> {
+pub fn last_task_node(service: &Service, store: &Store) -> Option<NodeId> {
     let task = started_tasks(service, store).max_by_key(|task| task.created)?;
     let (node, ended) = (task.node.as_ref()?, task.updated.max(task.since)?);
     let later = all_tasks(service, store).filter_map(|other| other.created);
@@ -185,7 +185,9 @@ fn last_node(service: &Service, pin: Option<&NodeId>, store: &Store) -> Option<N
     };
     // A task may have failed because it found no data on its node.
     let may_have_strayed = task.state.is_failure()
-        && pin != Some(node)
+        && store
+            .nodes()
+            .any(|n| n.id != *node && unmet_constraint(&service.constraints, n).is_none())
         && started_tasks(service, store).any(|other| !is_on(other, node));
     (is_newest && !may_have_strayed && !service.has_several_replicas()).then(|| node.clone())
 }

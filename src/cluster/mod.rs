@@ -42,8 +42,8 @@ pub use attachments::{AttachedContainer, NetworkInUse};
 pub use audit_result::AuditResult;
 pub use clock::Clock;
 pub use data_location::{
-    Copies, CopyState, CopySummary, DataLocation, SplitVolume, Storage, VolumeUse, locate_data,
-    split_volumes, started_tasks,
+    Copies, CopyState, CopySummary, DataLocation, SplitVolume, Storage, VolumeUse, last_task_node,
+    locate_data, split_volumes, started_tasks,
 };
 pub use delta::{ClusterInfo, Delta, EngineEvent, ListId, ListScope};
 pub use disk_usage::{

@@ -506,6 +506,7 @@ fn start_without_a_record_looks_for_the_volume_and_refuses_to_choose_among_copie
 fn new_service_is_warned_away_from_nodes_that_lack_its_existing_volume() {
     let mut setup = Setup::new(1, &[volume()]).images("m1", Vec::new()).images("w1", Vec::new());
     setup.cluster.tasks.clear();
+    setup.cluster.last().mode = Mode::Replicated(0);
     assert_eq!(setup.risks_of_new_service(|_| {}), []);
     setup.facts.nodes.get_mut(&NodeId::from("id-of-w1")).unwrap().volumes.insert("data".into());
     let risks = setup.risks_of_new_service(|_| {});

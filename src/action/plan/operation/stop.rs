@@ -22,12 +22,11 @@ use crate::{
     },
     cluster::{
         Availability, DataLocation, Mount, NodeId, Service, Store, SurveyQuery, VolumeUse,
-        locate_data, may_run,
+        last_task_node, locate_data, may_run,
         spec::{
             PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, UNKNOWN_NODE,
             is_stopped_spec, remove_start_pin, remove_transfer_labels, start_pin, undo_stop,
         },
-        started_tasks,
     },
     text::pluralize,
 };
@@ -87,11 +86,9 @@ impl Operation for Stop {
             && !service.is_disposable()
         {
             // The constraints can change while the service is stopped, so a pin is no record.
-            let location = locate_data(service, store);
-            let has_run = |id: &&NodeId| {
-                started_tasks(service, store).any(|task| task.node.as_ref() == Some(id))
-            };
-            let node = location.node().filter(has_run).map_or(UNKNOWN_NODE, NodeId::as_str);
+            let running = running_tasks(service, store).pop().and_then(|task| task.node.clone());
+            let node = running.or_else(|| last_task_node(service, store));
+            let node = node.as_ref().map_or(UNKNOWN_NODE, NodeId::as_str);
             set_field(after, &["Labels", STOPPED_NODE_LABEL], node)?;
         }
         Ok(Vec::new())
