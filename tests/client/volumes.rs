@@ -53,8 +53,10 @@ async fn demo_moves_a_service_and_copies_an_image_between_its_nodes() {
 async fn backup_checks_its_output_in_a_dry_run_and_removes_only_abandoned_partial_files() {
     let (demo, dir) = serve("calm", &[]);
     let backup = async |output: &str, flag: &str| {
-        let line =
-            format!("backup shop_db_data --live {flag} -o {}/{output}", dir.path().display());
+        let line = format!(
+            "backup shop_db_data_old --node mgr-1 {flag} -o {}/{output}",
+            dir.path().display()
+        );
         volume(&host(&demo), &line).await.0
     };
     let [abandoned, active] = [".skep-a.partial", ".skep-b.partial"].map(|n| dir.path().join(n));
@@ -72,6 +74,7 @@ async fn archive_inside_one_directory_replaces_other_data_only_with_strip_compon
     let (demo, dir) = serve("calm", &[]);
     let (host, file) = (host(&demo), dir.path().join("wrapped.tar"));
     let mut archive = tar::Builder::new(fs::File::create(&file).unwrap());
+    archive.append_dir("wrapper", "src").unwrap();
     archive.append_path_with_name("Cargo.toml", "wrapper/table").unwrap();
     archive.finish().unwrap();
     let listing: Value = serde_json::from_str(&volume(&host, "ls --json").await.1).unwrap();

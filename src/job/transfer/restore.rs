@@ -158,7 +158,7 @@ impl Run<'_> {
             ensure!(
                 old.has_entry(name).await?,
                 "everything in the archive is inside {}/, which {volume} does not have. Use \
-                 --strip-components 1 to remove that directory, or 0 to keep it",
+                 --strip-components N to remove N leading directories, or 0 to keep them",
                 clean(name)
             );
         }

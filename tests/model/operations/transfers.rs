@@ -576,3 +576,21 @@ fn each_copy_lists_only_the_services_that_use_it() {
         assert_eq!((users, usage.staleness(&node(host))), (vec![service], None));
     }
 }
+
+#[test]
+fn advice_to_copy_an_image_knows_whether_the_service_is_pinned_to_a_digest() {
+    for (image, expected) in [("db:1@sha256:01", true), ("db:1", false)] {
+        let mut swarm = swarm();
+        swarm.last().image = image.into();
+        let mut store = store_with(&swarm, [in_use(), survey(vec![])]);
+        let mut facts = store.node_facts().clone();
+        facts.nodes.insert(node("n2"), NodeContents::default());
+        facts.pulls.insert(image.into(), skep::cluster::Pull::Impossible("not found".into()));
+        store.apply(Delta::NodeFacts(facts.into()), NOW);
+        let Err(TransferRefusal::ImageMissing { has_digest, .. }) = plan(&store, move_to_n2())
+        else {
+            panic!()
+        };
+        assert_eq!(has_digest, expected);
+    }
+}

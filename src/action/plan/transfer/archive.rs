@@ -310,7 +310,7 @@ fn hold_all(
         let location = locate_data(service, store);
         let home = location.node().filter(|_| !is_local).map(|node| draft.site(node));
         let mut hold = draft.hold_in_place(service, home.as_ref().unwrap_or(site))?;
-        if matches!(storage, Storage::Share(_)) || hold.is_roaming {
+        if !is_local || hold.is_roaming {
             hold.nodes.extend(store.nodes().filter(|n| n.is_up()).map(|node| node.id.clone()));
         }
         holds.push(hold);

@@ -50,9 +50,9 @@ impl TransferKind {
 
     pub fn usage(self) -> &'static str {
         match self {
-            Self::Backup => " VOLUME FILE [--stop | --live] [--node NODE] [--stale]",
+            Self::Backup => " NAME FILE [--stop | --live] [--node NODE] [--stale]",
             Self::Restore => {
-                " VOLUME FILE [--replace] [--node NODE] [--stale] [--strip-components N]"
+                " NAME FILE [--replace] [--node NODE] [--stale] [--strip-components N]"
             }
             Self::Move => " SERVICE NODE [--from NODE], or SERVICE --undo after an interruption",
             Self::Image => " IMAGE [NODE…] [--from NODE]",
