@@ -101,8 +101,9 @@ impl Risk {
             Self::VolumeSplit { service, volume, others, pin } => format!(
                 "{service} and {} get separate copies of the local volume {volume} on different nodes. {}",
                 list(others),
-                pin.as_ref()
-                    .map_or("Pin them to one node.".into(), |pin| format!("Pin it with {pin}."))
+                pin.as_ref().map_or("Pin them to one node.".into(), |pin| format!(
+                    "Pin {service} with {pin}."
+                ))
             ),
             Self::SecondServer { service, other, mount } => format!(
                 "{service} and {other} may write to {mount} at once and corrupt it. Stop {other} first."
