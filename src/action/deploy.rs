@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use super::{
     execute::{Executor, Outcome, StepEvent, find},
     follow::is_intact,
-    plan::{ApprovedStack, CreatedIds, CredentialHasher, ReadBack, StackPlan, Step, Target},
+    plan::{ApprovedStack, CreatedIds, CredentialHasher, ReadBack, Step, Target},
 };
 use crate::{
     action::spec::StackObject,
-    cluster::{StackDeploy, Timestamp},
+    cluster::StackDeploy,
     state::{DeployProgressFile, Record},
 };
 
@@ -143,12 +143,4 @@ impl Executor {
             }
         }
     }
-}
-
-/// Returns the history records of a plan without changes, which still counts as a deploy. `now` is
-/// the local time, like that of every other deploy in the history.
-pub fn unchanged_records(plan: &StackPlan, user: &str, now: Timestamp) -> Vec<Record> {
-    let specs = plan.unchanged_services(&StackDeploy { at: now, who: Some(user.into()) });
-    let specs = (!specs.is_empty()).then_some(Record::Specs(specs));
-    plan.undone.clone().map(Record::Undone).into_iter().chain(specs).collect()
 }

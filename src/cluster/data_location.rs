@@ -282,6 +282,18 @@ impl<'s> VolumeUse<'s> {
         }
     }
 
+    /// Returns true if the copy on `node` may have data that the current copy lacks, because a
+    /// service went to another node without it.
+    pub fn is_left_behind(&self, node: &NodeId) -> bool {
+        let is_recorded = |id: &NodeId| self.store.stale_copy(self.name, id).is_some();
+        let has_left = |(service, location): &(&Service, DataLocation)| {
+            let has_run_here = started_tasks(service, self.store).any(|task| is_on(task, node));
+            !service.is_disposable()
+                && location.node().is_some_and(|id| has_run_here || is_recorded(id))
+        };
+        self.staleness(node) == Some(Staleness::Unused) && self.services.iter().any(has_left)
+    }
+
     /// Returns the nodes that have, or may have, a copy that is not stale. A share counts once.
     pub fn candidates(&self) -> BTreeSet<NodeId> {
         let surveys = &self.store.node_facts().surveys;
@@ -318,6 +330,9 @@ impl<'s> VolumeUse<'s> {
             let state = match self.copy_on(id) {
                 None => CopyState::Unread,
                 Some(_) if self.is_in_use_on(id) => CopyState::InUse,
+                Some(_) if self.staleness(id) == Some(Staleness::Superseded) => {
+                    CopyState::Superseded
+                }
                 Some(_) => CopyState::Idle(last),
             };
             CopySummary { node: self.store.node_label(id), size, state }
@@ -344,6 +359,7 @@ pub enum CopyState {
     /// The node could not be read, so it may have no copy.
     Unread,
     InUse,
+    Superseded,
     /// Holds the end of the last task that Swarm still lists. A deleted task may have run later.
     Idle(Option<Timestamp>),
 }
@@ -355,6 +371,7 @@ impl fmt::Display for Copies {
             match state {
                 CopyState::Unread => format!("{node} (can't be read)"),
                 CopyState::InUse => format!("{node} ({size}, in use)"),
+                CopyState::Superseded => format!("{node} ({size}, superseded by a move)"),
                 CopyState::Idle(None) => format!("{node} ({size}, last use unknown)"),
                 CopyState::Idle(Some(at)) => {
                     format!("{node} ({size}, last known use {})", at.format_date_time())

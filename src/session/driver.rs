@@ -8,9 +8,10 @@ use super::{Command, Token};
 use crate::{
     action::{
         follow::{ActionTracker, MaintenanceTracker, PlanTracker},
-        plan::ApprovedStack,
+        plan::{ApprovedStack, StackPlan},
     },
-    cluster::{ServiceId, Store, Timestamp},
+    cluster::{ServiceId, StackDeploy, Store, Timestamp},
+    state::Record,
 };
 
 /// A job that advances whenever the cluster's state changes.
@@ -37,6 +38,14 @@ pub fn start_deploy(tracker: &mut PlanTracker, approved: ApprovedStack) -> Optio
     }
     tracker.send_in_turn(approved);
     tracker.take_due_step().map(|stage| Command::Deploy(Box::new(stage)))
+}
+
+/// Returns the history records of a plan without changes, which still counts as a deploy. `now` is
+/// the local time, like that of every other deploy in the history.
+pub fn unchanged_records(plan: &StackPlan, user: &str, now: Timestamp) -> Vec<Record> {
+    let specs = plan.unchanged_services(&StackDeploy { at: now, who: Some(user.into()) });
+    let specs = (!specs.is_empty()).then_some(Record::Specs(specs));
+    plan.undone.clone().map(Record::Undone).into_iter().chain(specs).collect()
 }
 
 impl Driver for ActionTracker {

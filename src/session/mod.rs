@@ -28,6 +28,7 @@ mod stacks;
 pub(crate) mod swarm_claims;
 mod watch;
 
+pub use crate::state::Record;
 pub use actor::SessionConfig;
 pub use connection::{
     leaderless::leaderless,
@@ -38,7 +39,7 @@ pub use connection::{
     selector::{Loader, Manager, Rating, Selected, SwarmScope},
 };
 pub use content::read_content;
-pub use driver::{Driver, start_deploy};
+pub use driver::{Driver, start_deploy, unchanged_records};
 pub use export::read_stack;
 pub use logs::ends::read_log_tails;
 pub use logs::{

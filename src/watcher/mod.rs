@@ -28,8 +28,7 @@ use crate::{
         Delta, EngineEvent, EntryLevel, Leaderless, MAX_ELECTION_TIME, Machine, NodeId, Period,
         Store, Timestamp,
     },
-    session::{Command, ConnectionStatus, Event, Generation},
-    state::Record,
+    session::{Command, ConnectionStatus, Event, Generation, Record},
     text::format_duration_exact,
     triage::{ActiveSilences, Problem, Quiet, RuleId, Severity, Thresholds, Triage, rank},
 };

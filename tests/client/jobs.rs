@@ -158,19 +158,23 @@ impl Swarm {
 }
 
 /// Runs `line` once for each of its writes, with that write rejected, and once without a failure.
-/// `check` receives the Swarm afterward, and whether the command succeeded.
-async fn fail_each_write(line: &str, check: impl AsyncFn(&Swarm, bool)) {
+/// `check` receives the Swarm afterward, and the number of writes that were audited as rejected.
+async fn fail_each_write(line: &str, check: impl AsyncFn(&Swarm, usize)) {
     let run = async |index: usize| {
         let swarm = Swarm::new();
         let writes = swarm.reject_write(index);
         let (code, text) = swarm.skep(&format!("{line} --yes")).await;
         let (results, writes) = (swarm.results(), writes.load(Ordering::SeqCst));
         let count = |wanted| results.iter().filter(|result| **result == wanted).count();
-        let failures = usize::from(index < writes);
-        let counts = (code, count(AuditResult::Applied), count(AuditResult::Rejected) > 0);
-        let expected = (failures as i32, writes - failures, failures > 0);
-        assert_eq!(counts, expected, "{line}, write {index}: {text}");
-        check(&swarm, code == 0).await;
+        let (applied, rejected) = (
+            count(AuditResult::Applied),
+            count(AuditResult::Rejected) + count(AuditResult::Conflict),
+        );
+        // The removal of a network is retried, and has one audit record for all attempts.
+        let retries = usize::from(index < writes && rejected == 0);
+        let expected = (i32::from(rejected > 0), writes - retries);
+        assert_eq!((code, applied + rejected), expected, "{line}, write {index}: {text}");
+        check(&swarm, rejected).await;
         writes
     };
     let writes = run(usize::MAX).await;
@@ -182,7 +186,7 @@ async fn fail_each_write(line: &str, check: impl AsyncFn(&Swarm, bool)) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_drain_is_undone_or_can_be_finished_whichever_write_fails() {
-    fail_each_write("node drain --graceful node-4", async |swarm, is_success| {
+    fail_each_write("node drain --graceful node-4", async |swarm, rejected| {
         let state = async || {
             let (nodes, services) = (swarm.list("/nodes").await, swarm.list("/services").await);
             let node = nodes.iter().find(|node| node["Description"]["Hostname"] == "node-4");
@@ -191,9 +195,9 @@ async fn failed_drain_is_undone_or_can_be_finished_whichever_write_fails() {
                 || services.iter().any(|s| s["Spec"]["Labels"].get("skep.move").is_some());
             (spec["Availability"].as_str().unwrap().to_owned(), is_marked)
         };
-        if !is_success && state().await.1 {
+        if rejected > 0 && state().await.1 {
             assert_eq!(swarm.skep("node drain --graceful node-4 --yes").await.0, 0);
-        } else if !is_success {
+        } else if rejected > 0 {
             return assert_eq!(state().await, ("active".into(), false));
         }
         assert_eq!(state().await, ("drain".into(), false));
@@ -203,7 +207,7 @@ async fn failed_drain_is_undone_or_can_be_finished_whichever_write_fails() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stack_removal_stops_at_whichever_write_fails() {
-    fail_each_write("stack rm shop --detach", async |swarm, is_success| {
+    fail_each_write("stack rm shop --detach", async |swarm, rejected| {
         let mut objects = Vec::new();
         for path in ["/services", "/secrets", "/configs", "/networks"] {
             objects.extend(swarm.list(path).await);
@@ -212,18 +216,18 @@ async fn stack_removal_stops_at_whichever_write_fails() {
             let labels = object.get("Labels").unwrap_or(&object["Spec"]["Labels"]);
             labels["com.docker.stack.namespace"] == "shop"
         };
-        assert_eq!(objects.iter().any(is_left), !is_success);
+        assert_eq!(objects.iter().any(is_left), rejected > 0);
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn prune_continues_after_whichever_removal_fails() {
-    fail_each_write("prune --older-than 0s", async |swarm, is_success| {
+    fail_each_write("prune --older-than 0s", async |swarm, rejected| {
         let (_, plan) = swarm.skep("prune --older-than 0s --dry-run --json").await;
         let mut values = serde_json::Deserializer::from_str(&plan).into_iter::<Value>();
         let left = values.next().unwrap().unwrap()["remove"].as_array().unwrap().len();
-        assert_eq!(left, usize::from(!is_success));
+        assert_eq!(left, rejected);
     })
     .await;
 }

@@ -77,11 +77,15 @@ const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
 ];
 
 /// The only types of sessions and their I/O layers that the pure layers may import: those that
-/// commands and events carry.
+/// commands and events carry, and the pure drivers that produce commands.
 const SESSION_PROTOCOL_TYPES: &[&str] = &[
     "Command",
     "Event",
     "Sessions",
+    "Driver",
+    "start_deploy",
+    "unchanged_records",
+    "Record",
     "DeployOptions",
     "DeployedFiles",
     "FollowedLog",

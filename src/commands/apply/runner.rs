@@ -114,6 +114,9 @@ impl Runner {
             Err(signal) => {
                 self.shut_down(session, true).await;
                 self.report_steps();
+                let notice = "interrupted. Swarm continues any rollout that has started, but skep \
+                              won't check it or roll it back";
+                print_notices(&[notice.into()]);
                 return Err(signal.into());
             }
         };

@@ -6,10 +6,7 @@ use anyhow::{Context, Result, anyhow, bail};
 
 use super::{ROTATE_HINT, plan, plan_without_files, removal::wait_for_tasks, request, rollback};
 use crate::{
-    action::{
-        deploy::unchanged_records,
-        plan::{OriginalPolicy, StackPlan},
-    },
+    action::plan::{OriginalPolicy, StackPlan},
     cli::{ConfirmArgs, DeployArgs, StackFiles},
     commands::{
         apply::{ApplyOutcome, PlanApplier, Runner, WaitOptions},
@@ -22,7 +19,7 @@ use crate::{
     },
     config::FailOn,
     connect::ClusterTarget,
-    session::{Command, StackRequest},
+    session::{Command, StackRequest, unchanged_records},
     state::{DISK, DeployedFiles, History, Record},
     terminal::Interrupted,
     text::parse_ago,

@@ -86,7 +86,7 @@ fn describe_layout(manifest: &Manifest) -> String {
 
 impl Run<'_> {
     pub(super) async fn restore(self, restore: &Restore) -> Result<String> {
-        let Destination { volume, site, .. } = &restore.destination;
+        let Destination { volume, site, existing, .. } = &restore.destination;
         let (file, manifest) = self.check_archive(restore).await.context("nothing was changed")?;
         self.remove_helpers(site, &[volume]).await?;
         let root = self.check_layout(restore, &manifest).await;
@@ -106,7 +106,13 @@ impl Run<'_> {
             result = result.context(context);
         }
         let result = match (result, self.start_all(&restore.holds).await) {
-            (Ok(()), started) => started.context("the volume is restored"),
+            (Ok(()), started) => started.with_context(|| match existing {
+                Existing::Data { safety, .. } => format!(
+                    "the volume is restored, and its previous data is in {safety}. To go back, \
+                     back up that volume and restore the archive"
+                ),
+                Existing::Nothing | Existing::Leftover => "the volume is restored".to_owned(),
+            }),
             (Err(error), started) => {
                 if is_put_back && started.is_ok() {
                     self.context.mark_undone();

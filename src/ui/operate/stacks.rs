@@ -6,13 +6,14 @@ use std::path::PathBuf;
 use super::Operator;
 use crate::{
     action::{
-        deploy::unchanged_records,
         follow::{Phase, PlanEvent, PlanTracker, Stop, StopCause},
         plan::{ApprovedStack, Change, NodeChange, Recording, Target},
     },
     cluster::Subject,
-    session::{Command, DeployedFiles, Outcome, StackRequest, Token, start_deploy},
-    state::Record,
+    session::{
+        Command, DeployedFiles, Outcome, Record, StackRequest, Token, start_deploy,
+        unchanged_records,
+    },
     ui::{
         app::{cluster::Cluster, settings::StackPlanOptions},
         input::{deploy_args::DeployArgs, line_editor::LineEditor},

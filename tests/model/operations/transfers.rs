@@ -335,6 +335,9 @@ fn removal_tells_the_current_copy_from_a_superseded_one() {
     assert!(warnings(&moved, "n1").contains(&current));
     assert_eq!(warnings(&moved, "n2"), [CleanupWarning::DataLoss]);
     assert!(!warnings(&swarm(), "n1").contains(&current));
+    let returned = with_record(swarm(), "n1", Staleness::Superseded);
+    assert!(warnings(&returned, "n2").contains(&CleanupWarning::LeftBehind));
+    assert!(warnings(&returned, "n1").contains(&CleanupWarning::LastUsed));
     assert!(warnings(&stopped(None), "n1").contains(&CleanupWarning::LastUsed));
     assert!(!warnings(&stopped(None), "n2").contains(&CleanupWarning::LastUsed));
 }
@@ -442,7 +445,23 @@ fn backup_follows_a_service_that_has_returned_to_a_superseded_copy() {
     let store = store_with(&with_record(swarm(), "n1", Staleness::Superseded), [in_use(), idle()]);
     let (backup, warnings) = stopped_backup(&store, choice(None, false)).unwrap();
     assert_eq!(backup.site.name, "n1");
-    assert!(warnings.contains(&TransferWarning::Superseded));
+    let nodes = "n2".to_owned();
+    assert!(warnings.contains(&TransferWarning::DataLeftBehind { nodes, is_certain: true }));
+}
+
+#[test]
+fn backup_warns_only_if_the_service_has_left_another_copy_behind() {
+    let warning = TransferWarning::DataLeftBehind { nodes: "n2".into(), is_certain: false };
+    let warns = |swarm: &Cluster, other: NodeSurvey| {
+        let store = store_with(swarm, [in_use(), other]);
+        stopped_backup(&store, choice(None, false)).unwrap().1.contains(&warning)
+    };
+    let mut strayed = swarm().task(1, TaskState::Shutdown, "", 600);
+    strayed.tasks[1].node = Some(node("n2"));
+    assert!(warns(&strayed, idle()));
+    assert!(!warns(&strayed, survey(vec![])), "the old copy has been removed");
+    assert!(!warns(&swarm(), idle()), "no task has used the other copy");
+    assert!(!warns(&with_record(strayed, "n2", Staleness::Superseded), idle()), "it was moved");
 }
 
 #[test]

@@ -119,11 +119,16 @@ pub enum CleanupWarning {
     CurrentCopy(String),
     #[error("This copy has the current data of a service.")]
     LastUsed,
+    #[error("This may be the only copy of its data. The service went to another node without it.")]
+    LeftBehind,
 }
 
 /// The reason why a volume can't be removed from a node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{volume} is in use on {host} by {}", pluralize(*.containers, "container", "containers"))]
+#[error(
+    "{volume} is in use on {host} by {}. Stopped containers count too, until they are removed",
+    pluralize(*.containers, "container", "containers")
+)]
 pub struct VolumeInUse {
     pub volume: Arc<str>,
     pub host: String,
@@ -318,7 +323,9 @@ impl CleanupPlan {
             .stale_copies()
             .filter(|copy| *copy.volume == *volume.name && copy.staleness == Staleness::Superseded);
         let superseded: Vec<String> = superseded.map(|copy| store.node_label(&copy.node)).collect();
-        if staleness.is_none() && !superseded.is_empty() {
+        if usage.is_left_behind(node) {
+            warnings.push(CleanupWarning::LeftBehind);
+        } else if staleness.is_none() && !superseded.is_empty() && !superseded.contains(&host) {
             warnings.push(CleanupWarning::CurrentCopy(name_list(
                 superseded.iter().map(String::as_str),
             )));

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{
     Backup, BackupMode, CopyChoice, Hold, Restore, Site, Transfer, TransferRefusal,
     TransferWarning,
-    draft::{Draft, Planned, reject_foreign_containers, with_size},
+    draft::{Draft, Planned, reject_foreign_containers, site_names, with_size},
 };
 use crate::{
     cluster::{
@@ -41,6 +41,19 @@ pub(super) fn backup(
     };
     if let Some(staleness @ Staleness::Incomplete) = check_staleness(draft, choice, &site)? {
         return Err(TransferRefusal::StaleSource { volume: name, node: host, staleness });
+    }
+    let (usage, mut others) = (VolumeUse::new(volume, draft.store), draft.all_sites());
+    others.retain(|other| {
+        draft.survey(other).is_ok_and(|survey| survey.volume(volume).is_some())
+            && usage.is_left_behind(&other.id)
+    });
+    if usage.is_current(&site.id) && !others.is_empty() {
+        // This warning names the other copy, so it replaces the general one.
+        draft.warnings.retain(|warning| *warning != TransferWarning::Superseded);
+        let is_certain = draft.store.stale_copy(volume, &site.id).is_some();
+        draft
+            .warnings
+            .push(TransferWarning::DataLeftBehind { nodes: site_names(&others), is_certain });
     }
     let is_old = |node: &Node| {
         let major = node.engine.split('.').next().and_then(|major| major.parse::<u32>().ok());

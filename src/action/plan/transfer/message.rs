@@ -44,7 +44,7 @@ pub enum TransferRefusal {
         "{volume} on {node} has a driver or driver options, so it may be a share or a host path"
     )]
     NotPlain { volume: String, node: String },
-    #[error("{volume} on {node} is {}. See 'skep volume ls' for its other copies", .staleness.as_str())]
+    #[error("{volume} on {node} is {}. To use another copy, first constrain the service to the node that has it", .staleness.as_str())]
     StaleSource { volume: String, node: String, staleness: Staleness },
     #[error("{volume} is in use by {users}. Use --stop for a consistent backup, or --live")]
     InUse { volume: String, users: String },
@@ -102,6 +102,12 @@ pub enum TransferWarning {
     Superseded,
     #[error("This copy is stale. Its service uses the copy on another node.")]
     Unused,
+    #[error(
+        "This copy {} the data on {nodes}, which the service left behind. Back that copy up too \
+         (--node, --stale), or remove it.",
+        if *.is_certain { "lacks" } else { "may lack" }
+    )]
+    DataLeftBehind { nodes: String, is_certain: bool },
     #[error("{0} uses this path on another node. If the nodes don't share it, this copy is stale.")]
     UsedElsewhere(String),
     #[error("If the nodes share this path, {0} can write during the copy from another node.")]
@@ -144,10 +150,14 @@ impl TransferWarning {
     pub fn severity(&self) -> Severity {
         match self {
             Self::Replacement(risk) => risk.severity(),
-            Self::Downtime(_) | Self::Replaced { .. } | Self::TagReplaced(_) => Severity::Danger,
+            Self::DataLeftBehind { is_certain: true, .. }
+            | Self::Downtime(_)
+            | Self::Replaced { .. }
+            | Self::TagReplaced(_) => Severity::Danger,
             Self::Inconsistent(_)
             | Self::Superseded
             | Self::Unused
+            | Self::DataLeftBehind { .. }
             | Self::UsedElsewhere(_)
             | Self::MayBeShared(_)
             | Self::OmissionsUndetectable(_)
