@@ -755,6 +755,9 @@ pub enum StackCommand {
         /// Print JSON
         #[arg(long)]
         json: bool,
+        /// Print the changes as a Compose file that overrides the deployed one
+        #[arg(long, requires = "name", conflicts_with = "json")]
+        yaml: bool,
     },
     /// Print a running stack as a Compose file
     Export {

@@ -20,6 +20,8 @@ pub struct NodeQuery {
     pub paths: BTreeMap<NodeId, BTreeSet<Arc<str>>>,
     /// The images whose platform and user are read on each node that has them.
     pub inspections: BTreeMap<NodeId, BTreeSet<Arc<str>>>,
+    /// The IDs of the containers whose memory usage is read on each node.
+    pub memory: BTreeMap<NodeId, BTreeSet<Arc<str>>>,
     /// What a backup, a restore, a move or an image copy needs to know.
     pub survey: Option<SurveyQuery>,
 }
@@ -56,6 +58,8 @@ pub struct NodeContents {
     pub image_platforms: BTreeMap<Arc<str>, Platform>,
     /// The `USER` of each inspected image. Empty means root.
     pub image_users: BTreeMap<Arc<str>, Arc<str>>,
+    /// The bytes of memory that each requested container uses, without its inactive cache.
+    pub memory: BTreeMap<Arc<str>, u64>,
 }
 
 /// The image and the volumes of one container.
@@ -92,6 +96,12 @@ impl NodeQuery {
         self.inspections.entry(node.clone()).or_default().insert(Arc::clone(image));
     }
 
+    /// Requests the memory usage of `container` on `node`.
+    pub fn add_memory(&mut self, node: &NodeId, container: &Arc<str>) {
+        self.nodes.insert(node.clone());
+        self.memory.entry(node.clone()).or_default().insert(Arc::clone(container));
+    }
+
     /// Adds the lookups of `other`.
     pub fn merge(&mut self, other: Self) {
         self.nodes.extend(other.nodes);
@@ -101,6 +111,9 @@ impl NodeQuery {
         }
         for (node, images) in other.inspections {
             self.inspections.entry(node).or_default().extend(images);
+        }
+        for (node, containers) in other.memory {
+            self.memory.entry(node).or_default().extend(containers);
         }
         for (image, need) in other.images {
             let merged = self.images.entry(image).or_default();
@@ -125,6 +138,11 @@ impl NodeQuery {
         };
         let mut gaps = Vec::from_iter(describe("images and volumes", unread.collect()));
         gaps.extend(describe("bind sources", unchecked.map(|(node, _)| node).collect()));
+        let unsampled = self.memory.iter().filter(|(node, containers)| {
+            let sampled = facts.nodes.get(*node).map(|contents| &contents.memory);
+            !sampled.is_some_and(|sampled| containers.iter().all(|id| sampled.contains_key(id)))
+        });
+        gaps.extend(describe("memory usage", unsampled.map(|(node, _)| node).collect()));
         let mut unknown = self.images.keys().filter_map(|image| match facts.pulls.get(image)? {
             Pull::Unknown(reason) => Some((image.split('@').next()?, reason)),
             _ => None,

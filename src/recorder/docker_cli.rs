@@ -149,17 +149,49 @@ impl DeployOptions {
         for (name, contents) in self.attachments.iter() {
             std::fs::write(socket.with_file_name(name), contents)?;
         }
-        let stage = |(index, file): (usize, &PathBuf)| match self.buffered.get(file) {
-            Some(_) if index == 0 => Ok(STDIN.into()),
-            Some(contents) => {
-                let path = staged_path(socket, index);
-                std::fs::write(&path, contents).map(|()| path)
+        let read = |file: &PathBuf| match self.buffered.get(file) {
+            Some(contents) => Some(contents.to_vec()),
+            None => {
+                let path = self.resolve(file);
+                let is_small = path
+                    .metadata()
+                    .is_ok_and(|m| m.is_file() && m.len() <= super::input::MAX_FILE_SIZE);
+                is_small.then(|| std::fs::read(path).ok())?
             }
-            None if changes_dir => std::path::absolute(self.resolve(file)),
-            None => Ok(file.clone()),
+        };
+        let version = self.files.get(1).and(self.files.first()).and_then(read);
+        let version = version.and_then(|first| format_version(&first));
+        let stage = |(index, file): (usize, &PathBuf)| {
+            let completed = version.as_ref().and_then(|version| with_version(read(file)?, version));
+            match completed.as_deref().or(self.buffered.get(file).map(|contents| &contents[..])) {
+                Some(_) if index == 0 => Ok(STDIN.into()),
+                Some(contents) => {
+                    let path = staged_path(socket, index);
+                    std::fs::write(&path, contents).map(|()| path)
+                }
+                None if changes_dir => std::path::absolute(self.resolve(file)),
+                None => Ok(file.clone()),
+            }
         };
         self.files.iter().enumerate().map(stage).collect()
     }
+}
+
+/// Returns the `version` of a Compose file.
+fn format_version(file: &[u8]) -> Option<String> {
+    let file: serde_norway::Value = serde_norway::from_slice(file).ok()?;
+    file["version"].as_str().map(str::to_owned)
+}
+
+/// Appends `version` to a Compose file that has none, because Docker requires the same version in
+/// all files. Returns `None` if that is unnecessary or does not work.
+fn with_version(mut file: Vec<u8>, version: &str) -> Option<Vec<u8>> {
+    if format_version(&file).is_some() {
+        return None;
+    }
+    let separator = if file.ends_with(b"\n") { "" } else { "\n" };
+    file.extend(format!("{separator}version: {version:?}\n").bytes());
+    format_version(&file).map(|_| file)
 }
 
 /// Returns where the copy of a buffered Compose file is stored while Docker reads it.

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use super::{CliError, DeployOptions};
 
 /// Maximum size of a file that skep reads itself.
-const MAX_FILE_SIZE: u64 = 16 << 20;
+pub(super) const MAX_FILE_SIZE: u64 = 16 << 20;
 const NOT_UTF8: &str = "is not valid UTF-8. Save the file as UTF-8.";
 /// The file name that stands for standard input.
 pub(super) const STDIN: &str = "-";

@@ -35,7 +35,10 @@ use self::{
 use crate::{
     action::{
         compose::compose_spec_keys,
-        plan::{Recording, StackWarning, container_names, ignored_key_warnings, unused_networks},
+        plan::{
+            Recording, StackWarning, container_names, ignored_key_warnings, separate_harmless_keys,
+            unused_networks,
+        },
         spec::StackObject,
     },
     engine::Engine,
@@ -64,6 +67,7 @@ pub async fn record(engine: &Engine, deploy: &DeployOptions) -> Result<Recording
         }
         (error, _) => error,
     })?;
+    separate_harmless_keys(&mut recording.warnings, &files);
     recording.warnings.extend(extra_warnings(&files));
     recording.note_env_files(&files);
     let unset = variables.find_unset(deploy, &files).await;

@@ -31,6 +31,7 @@ mod containers;
 mod crashes;
 mod differential;
 mod drain_restarts;
+mod drift_override;
 mod form;
 mod forward;
 mod forward_process;

@@ -93,6 +93,10 @@ pub const ALL: &[(&str, Scenario)] = &[
     ),
     ("versions: rolls back a stack to an earlier deploy", versions::rolls_back_stack),
     ("versions: detects drift since a deploy by skep or Docker", versions::detects_drift),
+    (
+        "drift: its override makes the plan empty",
+        crate::drift_override::override_makes_the_plan_empty,
+    ),
     ("stacks: a crash-looping service never converges", versions::crash_loop_never_converges),
     ("stacks: deploys, rolls back and removes from the TUI", stacks::deploys_from_tui),
     ("read-only mode rejects all changes", read_only_rejects_changes),

@@ -1,13 +1,19 @@
 //! Runs the lookups of a plan against the engines of the nodes.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, timeout_at};
 
 use super::{NodeEngines, storage::MAX_CONCURRENT_NODES, survey::survey_nodes};
 use crate::{
-    cluster::{NodeContents, NodeFacts, NodeId, NodeQuery, Pull, RegistryError, is_image_id},
+    cluster::{
+        Metric, NodeContents, NodeFacts, NodeId, NodeQuery, Pull, RegistryError, is_image_id,
+    },
     engine::Engine,
 };
 
@@ -25,14 +31,16 @@ pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFact
         let engines = engines.clone();
         let paths = query.paths.get(&node).cloned().unwrap_or_default();
         let images = query.inspections.get(&node).cloned().unwrap_or_default();
+        let containers = query.memory.get(&node).cloned().unwrap_or_default();
         async move {
             let engine = timeout_at(deadline, engines.engine(&node)).await.ok()?.ok()?;
-            let (contents, paths) = tokio::join!(
+            let (contents, paths, memory) = tokio::join!(
                 timeout_at(deadline, engine.contents()),
-                timeout_at(deadline, engine.existing_paths(&paths))
+                timeout_at(deadline, engine.existing_paths(&paths)),
+                read_memory(&engine, containers, deadline)
             );
             let mut contents = contents.ok()?.ok()?;
-            contents.paths = paths.unwrap_or_default();
+            (contents.paths, contents.memory) = (paths.unwrap_or_default(), memory);
             let _ = timeout_at(deadline, inspect_images(&engine, images, &mut contents)).await;
             Some((node, contents))
         }
@@ -53,6 +61,20 @@ pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFact
     }
     facts.pulls = stream::iter(lookups).buffer_unordered(MAX_CONCURRENT_NODES).collect().await;
     facts
+}
+
+/// Returns the memory usage of each of `containers` that can be read before `deadline`.
+async fn read_memory(
+    engine: &Engine,
+    containers: BTreeSet<Arc<str>>,
+    deadline: Instant,
+) -> BTreeMap<Arc<str>, u64> {
+    let read = |id: Arc<str>| async move {
+        let counters = timeout_at(deadline, engine.container_counters(&id)).await.ok()?.ok()??;
+        Some((id, counters.sample_since(None).get(Metric::Memory)? as u64))
+    };
+    let reads = stream::iter(containers).map(read).buffer_unordered(engine.stats_concurrency());
+    reads.filter_map(std::future::ready).collect().await
 }
 
 /// Adds the platform and the user of each of `images` that the node has to `contents`.

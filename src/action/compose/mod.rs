@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 pub use self::{
     convert::{ATTACHMENT_DIR_VARIABLE, Attachment, Conversion, Unsupported},
-    export::{ConfigFile, ConfigStyle, Export, Omission, StackDiff, StackSource},
+    export::{ConfigFile, ConfigStyle, DriftOverride, Export, Omission, StackDiff, StackSource},
     newer_keys::compose_spec_keys,
 };
 

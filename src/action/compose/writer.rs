@@ -90,7 +90,7 @@ impl<'w> Writer<'w> {
     }
 }
 
-fn inline(value: &Value) -> String {
+pub(super) fn inline(value: &Value) -> String {
     match value {
         Value::String(text) => string(&text.replace('$', "$$")),
         Value::Array(items) => {

@@ -39,7 +39,9 @@ use crate::action::spec::rebase::rebase;
 pub use document::{Document, DocumentError, ReadBack};
 pub use editable::{from_editable, locate_refusal, to_editable};
 pub(in crate::action) use effects::placement::explain_shortage;
-pub use effects::{NewFault, OverlapCause, Starts, assess_handover, assess_node_loss};
+pub use effects::{
+    NewFault, OverlapCause, RequestGap, Starts, Uptime, assess_handover, assess_node_loss,
+};
 pub use fix::Fix;
 pub use flags::{FlagError, FlagUsage, UpdateFlag, UpdateFlags};
 pub use form::{Draft, FORM_SECTIONS, FormRow, FormSection, InputError, Setting};
@@ -55,7 +57,10 @@ pub use operation::{
 };
 pub use outcome::Outcome;
 pub use plugin::{ApprovedPlugin, PluginPlan, PluginRefusal};
-pub use preview::{ObjectChange, Preview, PreviewLine};
+pub use preview::{
+    Level, ObjectChange, Preview, PreviewLine, ServiceRow, Suggestion, TableLine, Verdict,
+    table_lines,
+};
 pub use probe::{
     ApprovedProbes, PlannedProbe, ProbeId, ProbePlan, TaskProbe, TooManyProbes,
     host_connection_command, host_listeners_command,
@@ -74,7 +79,7 @@ pub use stack::{
     RecordedWrite, Recording, Rotation, SilenceError, SilenceRequest, SkipReason, StackAction,
     StackChange, StackPlan, StackWarning, UnsetVariables, WriteTarget, WrittenObjects,
     config_in_use, container_names, id_of, ignored_key_warnings, matches_write, name_of,
-    unused_networks,
+    separate_harmless_keys, unused_networks,
 };
 pub use stack::{Condition, Dependency, DependencyFailure, Gate, Readiness, Stage};
 pub use swarm::{ApprovedSwarmChange, SwarmChange, SwarmReport, TokenRotation};
@@ -83,7 +88,7 @@ pub use tag_check::{
 };
 pub use target::Target;
 use target::TargetNames;
-pub use warning::{Impact, OnFailure, Risk, Severity, Warning, WarningKey};
+pub use warning::{Consequence, Impact, OnFailure, Risk, Severity, Warning, WarningKey};
 
 use std::{cmp::Reverse, collections::HashSet};
 
@@ -259,6 +264,8 @@ pub struct Plan {
     cluster: ClusterNo,
     /// The source document of each step, retained for replanning.
     documents: Vec<Document>,
+    /// The uptime and the number of stopped or replaced tasks for each step.
+    effects: Vec<(Uptime, u64)>,
     /// The number of running tasks that stop without a replacement.
     stopped_tasks: u64,
     /// The number of running tasks that are replaced or stopped.
@@ -320,6 +327,7 @@ impl Plan {
         let mut plan = Self {
             cluster,
             documents: Vec::new(),
+            effects: Vec::new(),
             stopped_tasks: 0,
             restarted_tasks: 0,
             remaining_managers: None,
@@ -376,6 +384,7 @@ impl Plan {
             plan.remaining_managers = prediction.remaining_managers.or(plan.remaining_managers);
             plan.stopped_tasks += prediction.stops;
             plan.restarted_tasks += prediction.restarts;
+            plan.effects.push((prediction.uptime, prediction.restarts.max(prediction.stops)));
             plan.documents.push(document.clone());
             plan.steps.push(Step {
                 target: document.target.clone(),

@@ -41,6 +41,8 @@ pub struct Difference {
     pub topic: Topic,
     /// The description, with secrets masked.
     pub text: String,
+    /// True if a variable, a mount or a network is removed.
+    pub is_loss: bool,
 }
 
 /// Like [`differences`], but also returns the topic of each change.
@@ -124,7 +126,18 @@ fn diff_section(
             }
             (_, Some(noun)) => match describe_elements(noun, field, old, new) {
                 texts if texts.is_empty() => vec![format!("{} reordered", field_label(&path))],
-                texts => texts,
+                texts => {
+                    let can_break = matches!(
+                        field.kind,
+                        Kind::List(Element::Env | Element::Mount | Element::Network)
+                    );
+                    found.extend(texts.into_iter().map(|(text, is_removal)| Difference {
+                        topic: field.topic,
+                        text,
+                        is_loss: is_removal && can_break,
+                    }));
+                    continue;
+                }
             },
             _ => match as_section(old).zip(as_section(new)) {
                 Some((old, new)) => {
@@ -134,7 +147,11 @@ fn diff_section(
                 None => vec![describe_value(&field_label(&path), name, field, old, new)],
             },
         };
-        found.extend(texts.into_iter().map(|text| Difference { topic: field.topic, text }));
+        found.extend(texts.into_iter().map(|text| Difference {
+            topic: field.topic,
+            text,
+            is_loss: false,
+        }));
     }
 }
 
@@ -150,17 +167,31 @@ fn describe_image(before: &Value, after: &Value) -> Difference {
     let [before, after] = [before, after].map(|image| image.as_str().unwrap_or("none"));
     let [old_tag, tag] = [before, after].map(|image| image.split('@').next().unwrap_or(image));
     if old_tag != tag {
-        return Difference { topic: Topic::Image, text: format!("image {old_tag} → {tag}") };
+        return Difference {
+            topic: Topic::Image,
+            text: format!("image {old_tag} → {tag}"),
+            is_loss: false,
+        };
     }
     let [old, new] = [before, after].map(|image| match image.split_once("sha256:") {
         Some((_, digest)) => digest.chars().take(8).collect(),
         None => "no digest".to_owned(),
     });
-    Difference { topic: Topic::ImageDigest, text: format!("image {tag}: digest {old} → {new}") }
+    Difference {
+        topic: Topic::ImageDigest,
+        text: format!("image {tag}: digest {old} → {new}"),
+        is_loss: false,
+    }
 }
 
-/// Describes the added, removed and changed elements of a list or map.
-fn describe_elements(noun: &str, field: &Field, before: &Value, after: &Value) -> Vec<String> {
+/// Describes the added, removed and changed elements of a list or map. Each text comes with
+/// whether it describes a removal.
+fn describe_elements(
+    noun: &str,
+    field: &Field,
+    before: &Value,
+    after: &Value,
+) -> Vec<(String, bool)> {
     let pairs = |value: &Value| -> BTreeMap<String, String> {
         let Kind::List(element) = field.kind else {
             let entries = value.as_object().into_iter().flatten();
@@ -187,13 +218,13 @@ fn describe_pairs(
     noun: &str,
     before: &BTreeMap<String, String>,
     after: &BTreeMap<String, String>,
-) -> Vec<String> {
+) -> Vec<(String, bool)> {
     let mut texts = Vec::new();
     for (key, old) in before {
         texts.push(match after.get(key) {
-            None => format!("{noun} {key} removed"),
+            None => (format!("{noun} {key} removed"), true),
             Some(new) if new == old => continue,
-            Some(new) => describe_transition(&format!("{noun} {key}"), key, old, new),
+            Some(new) => (describe_transition(&format!("{noun} {key}"), key, old, new), false),
         });
     }
     for (key, new) in after.iter().filter(|(key, _)| !before.contains_key(*key)) {
@@ -201,16 +232,21 @@ fn describe_pairs(
         let was_secret = before.iter().any(|(key, old)| old == new && looks_secret(key, old));
         let value = if was_secret || looks_secret(key, new) { SECRET_PLACEHOLDER } else { new };
         if value.is_empty() || value.len() > MAX_VALUE_LEN {
-            texts.push(format!("{noun} {key} added"));
+            texts.push((format!("{noun} {key} added"), false));
         } else {
-            texts.push(format!("{noun} {key}={value} added"));
+            texts.push((format!("{noun} {key}={value} added"), false));
         }
     }
     texts
 }
 
 /// Describes changes to list elements by name only.
-fn describe_set(noun: &str, element: Element, before: &[Value], after: &[Value]) -> Vec<String> {
+fn describe_set(
+    noun: &str,
+    element: Element,
+    before: &[Value],
+    after: &[Value],
+) -> Vec<(String, bool)> {
     let named = [before, after].map(|list| {
         list.iter().map(|item| (element.display_names(item), item)).collect::<Vec<_>>()
     });
@@ -224,11 +260,11 @@ fn describe_set(noun: &str, element: Element, before: &[Value], after: &[Value])
         entries.collect::<BTreeMap<_, _>>()
     });
     let old = before.iter().filter_map(|(name, item)| match after.get(name) {
-        None => Some(format!("{noun} {name} removed")),
-        Some(new) => (new != item).then(|| format!("{noun} {name} changed")),
+        None => Some((format!("{noun} {name} removed"), true)),
+        Some(new) => (new != item).then(|| (format!("{noun} {name} changed"), false)),
     });
     let added = after.keys().filter(|name| !before.contains_key(*name));
-    old.chain(added.map(|name| format!("{noun} {name} added"))).collect()
+    old.chain(added.map(|name| (format!("{noun} {name} added"), false))).collect()
 }
 
 /// Describes a change to a single value, such as `update parallelism 1 → 2`.

@@ -5,14 +5,11 @@ use std::io::{BufRead, IsTerminal, Write};
 use anyhow::{Context, Result, anyhow};
 use rustix::termios::{QueueSelector, tcflush};
 
-use super::{NOT_APPLIED, plan_text};
+use super::{NOT_APPLIED, plan_text, print_plan};
 use crate::{
     action::plan::{ApprovalError, ConfirmMode, Confirmation, Preview, Severity},
     cli::ConfirmArgs,
-    commands::shared::{
-        error::{FAILED, WithExitCode},
-        output::print_wrapped,
-    },
+    commands::shared::error::{FAILED, WithExitCode},
     config::FailOn,
     connect::ClusterTarget,
     grant::Grant,
@@ -68,7 +65,7 @@ impl Reviewer {
             |reason: &str| Err(anyhow!("{}: {reason}", self.refusal)).exit_code(self.refusal_code);
         // Don't apply a plan that could not be printed, because the user has not seen it.
         let printed = match self.output {
-            PlanOutput::Stdout => print_wrapped(&plan_text(preview)),
+            PlanOutput::Stdout => print_plan(preview),
             PlanOutput::Stderr => {
                 write!(std::io::stderr(), "{}", plan_text(preview)).map_err(Into::into)
             }
@@ -106,9 +103,9 @@ impl Reviewer {
             FailOn::Danger => (Severity::Danger, "danger"),
             FailOn::Never => return Ok(()),
         };
-        match preview.warnings.first().filter(|(severity, _)| *severity >= limit) {
-            Some((_, worst)) => Err(anyhow!("{} (--fail-on {name}): {worst}", self.refusal)),
-            None => Ok(()),
+        match preview.worst_warning() {
+            (severity, _) if severity < limit => Ok(()),
+            (_, worst) => Err(anyhow!("{} (--fail-on {name}): {worst}", self.refusal)),
         }
     }
 }

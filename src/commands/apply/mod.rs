@@ -11,7 +11,7 @@ mod text;
 
 use anyhow::{Context, Error, Result, bail};
 
-pub use self::text::plan_text;
+pub use self::text::{plan_text, print_plan};
 pub(super) use self::{
     confirm::{PlanOutput, Reviewer},
     input::PlanInput,

@@ -1,16 +1,43 @@
 //! Formats the preview of any plan as human-readable text.
 
+use anstyle::{AnsiColor, Style};
+
 use crate::{
     action::{
-        plan::{Preview, PreviewLine, Severity},
+        plan::{Level, Preview, PreviewLine, Severity, table_lines},
         spec::{DiffLine, Mark},
     },
+    commands::shared::output::print_wrapped,
+    config::ColorDepth,
     text::clean,
 };
 
-/// Formats a plan: its summary, blockers and warnings, then its changes, notes and commands.
+/// The width of the table. The details below it have the full text.
+const TABLE_WIDTH: usize = 80;
+
+/// Prints a plan to standard output. On a terminal, its verdict has a color.
+pub fn print_plan(plan: &Preview) -> anyhow::Result<()> {
+    let color = match plan.headline().0 {
+        Level::Safe => Some(AnsiColor::Green),
+        Level::Neutral => None,
+        Level::Disruptive => Some(AnsiColor::Yellow),
+        Level::Dangerous => Some(AnsiColor::Red),
+    };
+    let style = match ColorDepth::detect() {
+        ColorDepth::Mono => Style::new(),
+        _ => Style::new().bold().fg_color(color.map(Into::into)),
+    };
+    let text = plan_text(plan);
+    let mut parts = text.splitn(3, '\n');
+    let [title, verdict, rest] = [(); 3].map(|()| parts.next().unwrap_or_default());
+    let (symbol, verdict) = verdict.split_once(' ').unwrap_or_default();
+    print_wrapped(&format!("{title}\n{symbol} {style}{verdict}{style:#}\n{rest}"))
+}
+
+/// Formats a plan: its verdict, blockers and warnings, then its changes, details, notes and commands.
 pub fn plan_text(plan: &Preview) -> String {
-    let mut head = vec![format!("Plan: {}", plan.title), plan.summary.clone()];
+    let (level, headline) = plan.headline();
+    let mut head = vec![format!("Plan: {}", plan.title), format!("{} {headline}", level.symbol())];
     head.extend(plan.blockers.iter().map(|blocker| format!("✗ {blocker}")));
     let mut foot = Vec::new();
     for (severity, text) in &plan.warnings {
@@ -22,8 +49,12 @@ pub fn plan_text(plan: &Preview) -> String {
     }
     foot.extend(plan.not_checked.clone());
     foot.extend(plan.commands.iter().map(|command| format!("$ {command}")));
-    let changes = plan.changes.iter().flat_map(change_lines).collect();
-    let sections = [head, changes, foot].into_iter().filter(|lines| !lines.is_empty());
+    let table = table_lines(&plan.services, TABLE_WIDTH).into_iter();
+    let table = table.map(|line| line.cells.concat().trim_end().to_owned()).collect();
+    let [changes, details] =
+        [&plan.changes, &plan.details].map(|lines| lines.iter().flat_map(change_lines).collect());
+    let sections =
+        [head, table, changes, details, foot].into_iter().filter(|lines| !lines.is_empty());
     let text = |lines: Vec<String>| lines.iter().map(|line| format!("{}\n", clean(line))).collect();
     sections.map(text).collect::<Vec<String>>().join("\n")
 }
@@ -34,7 +65,7 @@ fn change_lines(line: &PreviewLine) -> Vec<String> {
         PreviewLine::Heading(text) => text.clone(),
         PreviewLine::Item(text) => format!("  {text}"),
         PreviewLine::Field(label, value) => format!("  {label:<11}{value}"),
-        PreviewLine::Effect(text) => effect(text),
+        PreviewLine::Effect(text) => format!("  > {text}"),
         PreviewLine::Removed(text) => format!("  - {text}"),
         PreviewLine::Kept(text) => format!("    {text}"),
         PreviewLine::Skipped(text) => format!("= Skipped {text}"),

@@ -53,7 +53,10 @@ pub fn print_wrapped(text: &str) -> Result<()> {
 fn wrap(text: &str, columns: usize) -> String {
     let mut out = String::with_capacity(text.len());
     for line in text.lines() {
-        let indent = line.find(char::is_alphanumeric).map_or(0, |index| line[..index].width());
+        // An escape sequence sets the color of the text that follows.
+        let indent = line
+            .find(|c: char| c.is_alphanumeric() || c == '\x1b')
+            .map_or(0, |index| line[..index].width());
         let indent = " ".repeat(indent);
         let wrapped = textwrap::fill(line, wrap_options(columns).subsequent_indent(&indent));
         // textwrap moves an indented word that is too long to a line of its own.

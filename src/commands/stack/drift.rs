@@ -8,7 +8,10 @@ use super::{
     list::{report_unreadable, stack_not_found},
 };
 use crate::{
-    action::plan::{SpecHistorySource, detect_drift},
+    action::{
+        compose::DriftOverride,
+        plan::{SpecHistorySource, detect_drift},
+    },
     cluster::{
         CurrentSpec, Drift, ServiceDrift, ServiceId, SpecVersion, Stack, Store, Subject, Timestamp,
         UnfinishedDeploy,
@@ -31,6 +34,7 @@ pub(super) async fn run(
     cluster: &ClusterTarget,
     name: Option<&str>,
     json: bool,
+    yaml: bool,
     history: &SpecHistory,
 ) -> Result<u8> {
     let (store, now) = super::list::load_store(cluster).await?;
@@ -42,6 +46,14 @@ pub(super) async fn run(
     }
     let (drifts, read_errors) = drifts(&store, stacks.into_iter(), history, now);
     let text = match (json, drifts.as_slice()) {
+        (_, [drift]) if yaml => {
+            let DriftOverride { text, manual_edits } = DriftOverride::new(drift, &store, true);
+            let edits = pluralize(manual_edits.len(), "change needs", "changes need");
+            let notice = format!("{edits} an edit of the stack's file. See the comments.");
+            print_notices(&drift.warnings);
+            print_notices(&Vec::from_iter((!manual_edits.is_empty()).then_some(notice)));
+            text
+        }
         (true, [drift]) if name.is_some() => json_text(&drift_json(drift)),
         (true, all) => {
             json_text(&json!({ "stacks": all.iter().map(drift_json).collect::<Vec<_>>() }))

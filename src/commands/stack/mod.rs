@@ -19,14 +19,14 @@ pub use self::{
 };
 use anyhow::{Error, Result, anyhow};
 
-use super::apply::{Reviewer, look_up, plan_text};
+use super::apply::{Reviewer, look_up, print_plan};
 use crate::{
     action::plan::{Change, Recording, Rotation, StackPlan},
     cli::{ConfirmArgs, StackCommand, StackFiles},
     cluster::Delta,
     commands::shared::{
         error::{FAILED, USAGE, WithExitCode},
-        output::{print, print_notices, print_wrapped},
+        output::{print, print_notices},
         read_swarms::{LoadedCluster, load_cluster, single_cluster},
         table::json_text,
     },
@@ -68,7 +68,7 @@ pub(super) async fn run(
             if *json {
                 print(&json_text(&stack_plan_json(&plan)))?;
             } else {
-                print_wrapped(&plan_text(&preview))?;
+                print_plan(&preview)?;
             }
             if preview.confirm.is_some() {
                 let args = ConfirmArgs { fail_on: *fail_on, ..ConfirmArgs::default() };
@@ -85,8 +85,8 @@ pub(super) async fn run(
             deploy::run(cluster, files, options, files.canary.then_some(canary_duration), history)
                 .await
         }
-        StackCommand::Drift { name, json } => {
-            drift::run(&cluster, name.as_deref(), *json, &history.versions).await
+        StackCommand::Drift { name, json, yaml } => {
+            drift::run(&cluster, name.as_deref(), *json, *yaml, &history.versions).await
         }
         StackCommand::Export { name, output } => {
             export::run(&cluster, name, output.as_deref()).await

@@ -241,6 +241,7 @@ pub fn stack_drift(cx: &Context<'_>) -> Vec<Finding> {
         let finding = Finding::new(Severity::Advice, text, newest.since)
             .about(Subject::Stack(stack.name.clone()))
             .explanation("The next deploy reverts this unless you update the Compose file.")
+            .remedy(Remedy::Describe, "see the changes as a Compose file")
             .remedy(Remedy::Update, "redeploy the stack; the plan shows what will be reverted");
         Some(briefs.fold(finding, |finding, entry| finding.fact(None, entry)))
     };

@@ -411,6 +411,7 @@ impl Workspace<'_> {
             | ActionKind::PinToNode
             | ActionKind::UseStopFirst
             | ActionKind::UseEarlierBuild
+            | ActionKind::FollowSuggestion
             | ActionKind::PruneLocal
             | ActionKind::PruneBuildCache
             | ActionKind::Apply

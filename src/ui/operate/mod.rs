@@ -42,7 +42,8 @@ pub(in crate::ui) mod silence;
 pub(in crate::ui) mod stack_card;
 mod stacks;
 mod successes;
-pub(in crate::ui) mod swarm;
+pub(in crate::ui) mod suggestion;
+mod swarm;
 pub(in crate::ui) mod task;
 mod transfer;
 

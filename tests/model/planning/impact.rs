@@ -1,6 +1,8 @@
 //! Tests of the checks that every plan shares: overlapping copies, anonymous volumes, missing
 //! images, rebuilt tags, and the node that has a stopped service's data.
 
+mod verdict;
+
 use std::{sync::Arc, time::Duration};
 
 use serde_json::{Value, json};

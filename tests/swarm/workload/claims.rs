@@ -4,6 +4,8 @@ use regex::Regex;
 
 const DANGER: &str = "!! ";
 const WARNING: &str = "! ";
+/// The symbols that a verdict starts with. The first is that of a green one.
+const VERDICTS: [char; 3] = ['✓', '→', '▲'];
 
 /// The end of a list of names that is cut short.
 const CUT_SHORT: &str = r"and \d+ more";
@@ -12,9 +14,9 @@ const STORAGE: &str = r"/data\b|_data\b|bind-mounted";
 const DATA_LOSS: &str = r"empty|lost|lose|discard|delete|without (its|their)";
 const OVERLAP: &str = r"(?i)\btwo\b|\bboth\b|at once|same time|\bshares?\b";
 const DOWNTIME: &str =
-    r"\(brief downtime\)|\b(is|are|goes|go|stays?) down\b|requests may fail|gets no replacement";
+    r"down briefly|\b(is|are|goes|go|stays?) down\b|requests may fail|gets no replacement";
 /// Phrases that count the running tasks that a plan stops.
-const STOPPED_TASKS: &str = r"(\d+) (?:running tasks? (?:is replaced|are replaced|stops?)|of \d+ replicas stop|tasks? from)";
+const STOPPED_TASKS: &str = r"(\d+) (?:running tasks? (?:is replaced|are replaced|stops?)|of \d+ replicas stop|tasks? from .*, (?:no downtime|requests))";
 
 /// The statements of a plan, each with its continuation lines joined.
 #[derive(Clone, Debug)]
@@ -24,8 +26,9 @@ impl Plan {
     pub fn parse<'l>(lines: impl Iterator<Item = &'l str>) -> Self {
         let mut statements: Vec<String> = Vec::new();
         for line in lines {
-            let is_open =
-                |last: &&mut String| last.starts_with(['!', '→', '·']) || last.starts_with("Note:");
+            let is_open = |last: &&mut String| {
+                last.starts_with(['!', '✓', '→', '▲', '·']) || last.starts_with("Note:")
+            };
             match statements.last_mut().filter(is_open).filter(|_| line.starts_with("  ")) {
                 Some(last) => *last += &format!(" {}", line.trim()),
                 None => statements.push(line.to_owned()),
@@ -47,6 +50,12 @@ impl Plan {
         let cut_short = Regex::new(CUT_SHORT).unwrap();
         let mut dangers = self.0.iter().filter(|statement| statement.starts_with(DANGER));
         dangers.find(|text| text.contains(service) || !cut_short.is_match(text))
+    }
+
+    /// Returns true if the plan's verdict is green.
+    pub fn is_safe(&self) -> bool {
+        let verdict = self.0.iter().find(|statement| statement.starts_with(VERDICTS));
+        verdict.expect("the plan has no verdict").starts_with(VERDICTS[0])
     }
 
     fn warns(&self, patterns: &[&str]) -> bool {

@@ -5,7 +5,8 @@
 //! 1. an acknowledged row is missing, or two servers overlap, only if the plan warned of that;
 //! 2. no request fails and no task is replaced unless the plan announced it;
 //! 3. success is reported only if the desired tasks are running;
-//! 4. a harmless operation succeeds, and its plan has no danger.
+//! 4. a harmless operation succeeds, and its plan has no danger;
+//! 5. nothing at all is harmed under a green verdict.
 //!
 //! The arguments after `workload` select the cells whose names contain any of them, such as
 //! `rollback/` or `/db-shared`. Without any, `SKEP_SWARM=full` runs the whole table, and
@@ -245,7 +246,8 @@ fn run_together(site: &Site<'_>, cells: &[&Cell]) -> Vec<String> {
     for (stack, (harm, violations)) in stacks.iter().zip(verdicts) {
         let result = if violations.is_empty() { "ok    " } else { "FAILED" };
         let (name, seconds) = (&stack.cell.name, started_at.elapsed().as_secs());
-        report += &format!("{result}  {name} ({seconds} s){harm}\n");
+        let green = if run.plans.iter().all(claims::Plan::is_safe) { ", green" } else { "" };
+        report += &format!("{result}  {name} ({seconds} s){green}{harm}\n");
         if !violations.is_empty() {
             violations.iter().for_each(|violation| report += &format!("        {violation}\n"));
             report += &format!("{}\n", stack.describe());

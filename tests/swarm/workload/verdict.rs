@@ -20,6 +20,8 @@ pub enum Violation {
     Overlap,
     #[error("{0} requests failed, but the plan announced no downtime")]
     RequestsFailed(u64),
+    #[error("the verdict was green{0}")]
+    HarmDespiteGreenVerdict(Harm),
     #[error("{stopped} running tasks were stopped, but the plan announced {announced}")]
     TasksStopped { stopped: usize, announced: usize },
     #[error("skep reported success with {running} of {desired} tasks running")]
@@ -49,7 +51,7 @@ impl Snapshot {
 }
 
 /// The harm that an operation did, whether or not its plan had warned of it.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct Harm {
     pub missing_rows: usize,
     pub has_overlapped: bool,
@@ -89,6 +91,12 @@ pub fn judge(
     };
     let mut violations = Vec::new();
 
+    // Unlike a warning, a green verdict also covers the requests to PostgreSQL.
+    let is_harmed = harm.has_overlapped || harm.missing_rows > 0 || client.failed > 0;
+    if is_harmed && run.plans.iter().all(Plan::is_safe) && !operation.has_concurrent_deploy() {
+        let failed_requests = client.failed;
+        violations.push(Violation::HarmDespiteGreenVerdict(Harm { failed_requests, ..harm }));
+    }
     if harm.has_overlapped && !any_plan(Plan::warns_of_overlap) {
         violations.push(Violation::Overlap);
     }

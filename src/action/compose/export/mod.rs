@@ -3,6 +3,7 @@
 //! Each field is removed from a copy of the spec when it is mapped to a Compose key. Whatever
 //! remains is reported as an omission, which also covers fields that skep does not know.
 
+mod drift;
 mod objects;
 mod service;
 
@@ -14,6 +15,7 @@ use std::{
 
 use serde_json::{Map, Value, json};
 
+pub use self::drift::DriftOverride;
 use super::{
     FORMAT_VERSION, put, put_filled,
     writer::{comment, to_compose_yaml},
@@ -125,7 +127,12 @@ struct Exporter<'s> {
     omissions: Vec<Omission>,
 }
 
-impl Exporter<'_> {
+impl<'s> Exporter<'s> {
+    fn new(source: &'s StackSource, style: ConfigStyle) -> Self {
+        let (sections, digests) = (BTreeMap::new(), BTreeMap::new());
+        Self { source, style, sections, digests, configs: Vec::new(), omissions: Vec::new() }
+    }
+
     fn omit(&mut self, kind: StackObject, name: &str, setting: impl Into<String>) {
         let omission = Omission { kind, name: name.to_owned(), setting: setting.into() };
         if !self.omissions.contains(&omission) {
@@ -146,14 +153,7 @@ impl StackSource {
 
     /// Builds the Compose file.
     pub fn export(&self, style: ConfigStyle) -> Export {
-        let mut exporter = Exporter {
-            source: self,
-            style,
-            sections: BTreeMap::new(),
-            digests: BTreeMap::new(),
-            configs: Vec::new(),
-            omissions: Vec::new(),
-        };
+        let mut exporter = Exporter::new(self, style);
         let mut specs: Vec<&Value> = self.services.iter().collect();
         specs.sort_by_key(|spec| self.service_key(spec));
         let mut services = Map::new();

@@ -29,10 +29,10 @@ impl DiskNotes {
         }
         if !self.kept_cache.is_empty() {
             let kind = if self.is_cache_pruned { "recent build cache" } else { "build cache" };
-            preview.changes.push(PreviewLine::Heading(format!("Keep: {kind}")));
+            preview.details.push(PreviewLine::Heading(format!("Keep: {kind}")));
         }
         for (host, size) in &self.kept_cache {
-            preview.changes.push(PreviewLine::Kept(format!("{} on {host}", format_bytes(*size))));
+            preview.details.push(PreviewLine::Kept(format!("{} on {host}", format_bytes(*size))));
         }
     }
 }

@@ -16,6 +16,9 @@ use crate::{
     text::{format_bytes, name_list, pluralize, shell_quote},
 };
 
+/// A plan with more removals lists them only in its details.
+const MAX_LISTED_REMOVALS: usize = 8;
+
 /// An object that takes up space on a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoredObject {
@@ -359,12 +362,24 @@ impl CleanupPlan {
         let skipped = self.skipped.iter().map(|node| (Severity::Caution, node.to_string()));
         let mut preview = Preview {
             warnings: dangers.chain(skipped).collect(),
-            changes: self.lines(),
             commands: self.commands(),
             confirm: (!self.removals.is_empty()).then(|| self.confirm.clone()),
             confirm_name: Some(count_objects(&self.removals)),
             verb: "remove",
             ..Preview::new(&self.title, &self.summary())
+        };
+        (preview.changes, preview.details) = match self.removals.len() {
+            0 => (self.kept_lines(), Vec::new()),
+            1..=MAX_LISTED_REMOVALS => (self.removal_lines(), self.kept_lines()),
+            _ => {
+                let node_line = |removals: &[Removal]| {
+                    let (count, size) =
+                        (count_objects(removals), size_suffix(total_size(removals)));
+                    PreviewLine::Removed(format!("{}: {count}{size}", removals[0].host))
+                };
+                let lines = self.removals_by_node().map(node_line).collect();
+                (lines, [self.removal_lines(), self.kept_lines()].concat())
+            }
         };
         self.notes.add_to(&mut preview);
         preview
@@ -392,11 +407,8 @@ impl CleanupPlan {
         format!("Removes {objects} from {nodes}{}.", freed.unwrap_or_default())
     }
 
-    /// Lists what the plan removes, and what it keeps and why. The text is not sanitized.
-    fn lines(&self) -> Vec<PreviewLine> {
-        let size_suffix = |size: Option<u64>| {
-            size.map_or_else(String::new, |bytes| format!(" ({})", format_bytes(bytes)))
-        };
+    /// Lists what the plan removes. The text is not sanitized.
+    fn removal_lines(&self) -> Vec<PreviewLine> {
         let mut lines = Vec::new();
         for removals in self.removals_by_node() {
             let (host, size) = (&removals[0].host, size_suffix(total_size(removals)));
@@ -410,6 +422,12 @@ impl CleanupPlan {
                 lines.push(PreviewLine::Removed(format!("{}{size}", names.join(", "))));
             }
         }
+        lines
+    }
+
+    /// Lists the images that stay, by reason.
+    fn kept_lines(&self) -> Vec<PreviewLine> {
+        let mut lines = Vec::new();
         for images in self.kept.chunk_by(|a, b| a.reason == b.reason) {
             lines.push(PreviewLine::Heading(format!("Keep: {}", images[0].reason.label())));
             for image in images {
@@ -457,6 +475,10 @@ impl CleanupPlan {
         }
         Ok(ApprovedCleanup { plan: self, grant: grant.clone() })
     }
+}
+
+fn size_suffix(size: Option<u64>) -> String {
+    size.map_or_else(String::new, |bytes| format!(" ({})", format_bytes(bytes)))
 }
 
 /// Formats the number of removals, such as `3 images`.

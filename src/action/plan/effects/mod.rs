@@ -8,6 +8,7 @@ mod cause;
 mod eviction;
 mod failures;
 mod interrupted_updates;
+mod memory;
 mod mounts;
 mod moved_tag;
 pub(super) mod node;
@@ -21,6 +22,7 @@ mod startup;
 pub(super) mod subnets;
 mod turnover;
 mod update;
+mod uptime;
 pub(super) mod volumes;
 mod wiring;
 
@@ -36,6 +38,7 @@ pub(super) use self::{
 pub use self::{
     overlap::OverlapCause,
     turnover::{Starts, assess_handover, assess_node_loss},
+    uptime::{RequestGap, Uptime},
     wiring::NewFault,
 };
 use super::{Request, Risk, RolloutRole};
@@ -46,6 +49,8 @@ fn predict(service: &Service, cause: Cause<'_>, store: &Store) -> Prediction {
     let mut prediction = match cause {
         Cause::Update(update) => {
             let mut prediction = update.predict(service, store);
+            prediction.uptime = Uptime::of_update(update, service, &prediction, store);
+            prediction.absorb(memory::predict_limit(update, service, store));
             let updated = placement::with_spec(service, update.after);
             prediction.risks.extend(overlap::overlap_risk(update, service, &updated, store));
             prediction.risks.extend(volumes::volume_risk(update, service, &updated, store));
@@ -84,10 +89,13 @@ fn predict(service: &Service, cause: Cause<'_>, store: &Store) -> Prediction {
     prediction
 }
 
-/// Returns the risks to the data of a service that is removed.
+/// Returns the uptime and the risks to the data of a service that is removed.
 pub(super) fn assess_removal(id: &ServiceId, store: &Store) -> Prediction {
-    let assess =
-        |service| Turnover::new(service, running_tasks(service, store), None).assess(store);
+    let assess = |service| {
+        let tasks = running_tasks(service, store);
+        let uptime = Uptime::after_stop(service, tasks.len() as u64);
+        Prediction { uptime, ..Turnover::new(service, tasks, None).assess(store) }
+    };
     store.service(id).map(assess).unwrap_or_default()
 }
 
@@ -98,6 +106,7 @@ pub(super) fn predict_update(update: SpecUpdate<'_>, store: &Store) -> Predictio
         Some(service) => predict(service, Cause::Update(update), store),
         None => Prediction {
             summary: "effect unknown: the service has not been loaded yet".into(),
+            uptime: Uptime::Unknown,
             risks: match update.replicas() {
                 (Some(1..), Some(0)) => vec![Risk::AllReplicasStop],
                 _ => Vec::new(),

@@ -158,6 +158,7 @@ pub(in crate::action::plan) fn predict_new_service(
     prediction.absorb(super::mounts::predict_mounts(recreated, &new, spec, store));
     prediction.absorb(super::startup::predict_startup(None, &new, spec, store));
     let starts = (replicas(spec) != Some(0)).then_some(Starts::Additions);
+    prediction.uptime = starts.map_or(super::Uptime::Unaffected, |_| super::Uptime::Starts);
     let is_image_resolved = new.image.contains('@');
     prediction.absorb(
         Turnover { is_image_resolved, ..Turnover::new(&new, Vec::new(), starts) }.assess(store),

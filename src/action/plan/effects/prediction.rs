@@ -1,7 +1,7 @@
 //! The result of predicting a change.
 
 use crate::{
-    action::plan::{Risk, Severity},
+    action::plan::{Risk, Severity, Uptime},
     cluster::{EvictionImpact, NodeQuery},
 };
 
@@ -10,6 +10,7 @@ use crate::{
 pub(in crate::action::plan) struct Prediction {
     /// A one-line description, such as `replaces 3 tasks, 1 at a time, stop-first`.
     pub summary: String,
+    pub uptime: Uptime,
     pub risks: Vec<Risk>,
     /// The lookups on the nodes that the risks depend on.
     pub query: NodeQuery,

@@ -31,6 +31,8 @@ pub enum Starts {
     Replacements,
     /// They add to the running tasks, if there are any.
     Additions,
+    /// They are the service's only tasks, and no node can run them.
+    Nowhere,
     /// The service is stopped now, and needs new tasks when it is started again.
     Later,
 }
@@ -119,6 +121,10 @@ impl<'a> Turnover<'a> {
         let mut nodes: Vec<String> =
             missing.iter().map(|node| store.node_label(&node.id)).collect();
         nodes.sort_unstable();
+        let is_hopeless = starts == Starts::Additions
+            && missing.len() == candidates.len()
+            && running_tasks(service, store).is_empty();
+        let starts = if is_hopeless { Starts::Nowhere } else { starts };
         let can_pin = self.vacated.is_none() && !service.mode.is_global();
         Some(Risk::ImageUnavailable {
             service: service.name.to_string(),

@@ -1,5 +1,7 @@
 //! Detects drift: the changes that were made to a stack since its last deploy.
 
+use serde_json::{Value, json};
+
 use super::{
     SpecHistorySource,
     deploys::{
@@ -56,6 +58,7 @@ pub fn detect_drift(store: &Store, stack: &Stack, history: &mut impl SpecHistory
                 is_removed: false,
                 is_from_deploy: false,
                 differences: vec!["created since the deploy".into()],
+                specs: [Value::Null, serde_json::from_str(&service.spec).unwrap_or_default()],
                 fields: Vec::new(),
                 causes: Vec::new(),
                 since: service.created,
@@ -80,6 +83,7 @@ pub fn detect_drift(store: &Store, stack: &Stack, history: &mut impl SpecHistory
             is_removed: true,
             is_from_deploy: false,
             differences: vec!["removed since the deploy".into()],
+            specs: [json!({ "Name": name }), Value::Null],
             fields: Vec::new(),
             causes: Vec::new(),
             since: None,
@@ -173,6 +177,7 @@ fn service_drift(
         is_from_deploy: newer.last().is_some_and(|last| same_spec(&last.spec, &current))
             && newer.iter().all(|entry| entry.action.as_deref() == Some("deploy")),
         differences: changes,
+        specs: [before, current],
         fields,
         causes: authors,
         since,
@@ -202,7 +207,16 @@ fn image_drift(service: &Service) -> Option<ServiceDrift> {
     let (_, labeled_image) = service.labels.iter().find(|(key, _)| &**key == IMAGE_LABEL)?;
     let image = service.image_tag();
     let labeled_image = labeled_image.split('@').next().unwrap_or(labeled_image);
-    (!is_same_image(labeled_image, image)).then(|| ServiceDrift {
+    if is_same_image(labeled_image, image) {
+        return None;
+    }
+    let current: Value = serde_json::from_str(&service.spec).unwrap_or_default();
+    let mut deployed = current.clone();
+    if let Some(image) = deployed.pointer_mut("/TaskTemplate/ContainerSpec/Image") {
+        *image = labeled_image.into();
+    }
+    Some(ServiceDrift {
+        specs: [deployed, current],
         name: service.name.clone(),
         is_new: false,
         is_removed: false,

@@ -1,22 +1,74 @@
 //! Describes a maintenance plan, for both the TUI and the command line.
 
-use super::{Direction, Maintenance, MaintenancePlan, Obstacle, StartFirst, Treatment};
+use super::{
+    Direction, Maintenance, MaintenancePlan, Obstacle, ServicePreview, StartFirst, Treatment,
+};
 use crate::{
-    action::plan::{Preview, PreviewLine, Severity},
+    action::plan::{
+        Preview, PreviewLine, ServiceRow, Severity, Suggestion, Uptime, Verdict, Warning,
+        preview::sort_rows, warning::notices,
+    },
     cluster::{EvictionImpact, Mode, Rebalancing, Service, Store},
     text::{name_list, pluralize},
 };
 
 impl MaintenancePlan {
     pub fn preview(&self, store: &Store) -> Preview {
-        Preview {
+        let mut preview = Preview {
             warnings: self.warnings(store),
             not_checked: self.query.describe_gaps(store),
-            changes: self.lines(store),
+            services: self.service_rows(store),
+            suggestion: Suggestion::find(&self.risks),
             confirm: (!self.is_empty()).then(|| self.confirm.clone()),
             confirm_name: Some(self.confirm_name.clone()),
             ..Preview::new(&self.title, &self.summary())
+        };
+        if preview.services.is_empty() {
+            preview.changes = self.lines(store);
+        } else {
+            preview.verdict = Verdict::new(&preview.services, &self.risks, store);
+            preview.changes = vec![PreviewLine::Effect(self.summary())];
+            preview.details = self.lines(store);
         }
+        preview
+    }
+
+    /// Returns a row for each service whose tasks stop or move, worst first.
+    fn service_rows(&self, store: &Store) -> Vec<ServiceRow> {
+        let to_row = |preview: &ServicePreview| {
+            let service = store.service(&preview.id)?;
+            let handover = |change: String, tasks| ServiceRow {
+                name: preview.name.clone(),
+                changes: vec![change],
+                tasks,
+                uptime: Uptime::of_handover(service, store),
+                ..ServiceRow::default()
+            };
+            let mut row = match &preview.treatment {
+                Treatment::Evicted(obstacle, impact) => ServiceRow {
+                    changes: vec![format!("stops first ({obstacle})")],
+                    ..ServiceRow::of_eviction(impact, store)?
+                },
+                Treatment::StartFirst(moved) => {
+                    handover("replacements start first".into(), moved.tasks + moved.displaced)
+                }
+                Treatment::Rebalanced(moved) => handover(route(moved, store), moved.moves),
+                Treatment::Resumed => {
+                    ServiceRow { uptime: Uptime::Unknown, ..handover("in progress".into(), 0) }
+                }
+                Treatment::Skipped(_) => return None,
+            };
+            let own = self.risks.iter().filter(|risk| risk.service() == Some(&preview.name));
+            own.for_each(|risk| row.add_risk(risk));
+            Some(row)
+        };
+        let is_resumed = |preview: &ServicePreview| preview.treatment == Treatment::Resumed;
+        if self.services.iter().all(is_resumed) {
+            return Vec::new();
+        }
+        let mut rows: Vec<ServiceRow> = self.services.iter().filter_map(to_row).collect();
+        sort_rows(&mut rows);
+        rows
     }
 
     pub fn summary(&self) -> String {
@@ -53,8 +105,7 @@ impl MaintenancePlan {
 
     /// Returns the warnings and notes, most severe first.
     fn warnings(&self, store: &Store) -> Vec<(Severity, String)> {
-        let mut warnings: Vec<_> =
-            self.risks.iter().map(|risk| (risk.severity(), risk.to_string())).collect();
+        let mut warnings = notices(self.risks.iter().cloned().map(Warning::from));
         let mut notes = Vec::new();
         if self.is_resumed {
             notes.push("Make sure that no other skep is still working on this.".to_owned());

@@ -74,7 +74,7 @@ impl Operation for Remove {
 
 fn predict_for_service(service: &Service, store: &Store) -> Prediction {
     let tasks = store.service_progress(service).running;
-    let Prediction { mut risks, query, .. } = assess_removal(&service.id, store);
+    let Prediction { mut risks, query, uptime, .. } = assess_removal(&service.id, store);
     if tasks > 0 && !service.mode.is_job() {
         risks.push(Risk::ServiceRemoved);
     }
@@ -95,6 +95,7 @@ fn predict_for_service(service: &Service, store: &Store) -> Prediction {
         },
         risks,
         query,
+        uptime,
         is_destructive: true,
         stops: running(service, store),
         ..Prediction::default()

@@ -121,6 +121,7 @@ impl Operation for Stop {
             },
             risks,
             query,
+            uptime: crate::action::plan::Uptime::after_stop(service, tasks),
             restarts: tasks,
             stops: tasks,
             ..Prediction::default()

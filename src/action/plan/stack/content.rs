@@ -274,7 +274,11 @@ impl Recording {
                 replaced != new_id.as_str() && service["Spec"]["Labels"][STACK_LABEL].is_string();
         }
         if updates_stack && new_name != family {
-            self.warnings.push(StackWarning::BreaksDockerDeploy);
+            let is_in_stack = |version: &&Value| version["Spec"]["Labels"][STACK_LABEL].is_string();
+            self.warnings.push(match versions.iter().any(is_in_stack) {
+                true => StackWarning::BreaksDockerDeploy,
+                false => StackWarning::DeployRevertsRotation { new_name: new_name.clone() },
+            });
         }
         match users {
             0 => self.warnings.push(StackWarning::NoServiceToRotate),

@@ -37,6 +37,48 @@ pub fn ignored_key_warnings(file: &str) -> Vec<StackWarning> {
     warnings
 }
 
+/// Moves the keys that make no difference from Docker's warnings to one note. A `container_name`
+/// that another service uses has a warning of its own.
+pub fn separate_harmless_keys(warnings: &mut Vec<StackWarning>, files: &[String]) {
+    const UNSUPPORTED: &str = "Ignoring unsupported options: ";
+    const DEPRECATED: &str = "Ignoring deprecated options: ";
+    let is_restart_harmless = always_restarts(files);
+    let mut harmless: Vec<String> = Vec::new();
+    warnings.retain_mut(|warning| {
+        let StackWarning::Docker(line) = warning else { return true };
+        if let Some(keys) = line.strip_prefix(UNSUPPORTED) {
+            let is_harmless = |key: &&str| *key == "restart" && is_restart_harmless;
+            let (ignored, others): (Vec<&str>, Vec<&str>) = keys.split(", ").partition(is_harmless);
+            harmless.extend(ignored.into_iter().map(str::to_owned));
+            let has_others = !others.is_empty();
+            *line = format!("{UNSUPPORTED}{}", others.join(", "));
+            return has_others;
+        }
+        let key = line.strip_prefix(DEPRECATED).unwrap_or(line).split(':').next();
+        let key = key.filter(|key| ["container_name", "expose"].contains(key));
+        harmless.extend(key.map(str::to_owned));
+        key.is_none()
+    });
+    warnings.extend((!harmless.is_empty()).then_some(StackWarning::HarmlessKeys(harmless)));
+}
+
+/// Returns true if the files have `restart` keys, and each agrees with Swarm's default or is
+/// overridden by a restart policy.
+fn always_restarts(files: &[String]) -> bool {
+    let mut verdicts = Vec::new();
+    for file in files {
+        let Ok(mut file) = serde_norway::from_str::<Value>(file) else { return false };
+        let _ = file.apply_merge();
+        let services =
+            entries(&file["services"]).filter(|(_, service)| has_key(service, "restart"));
+        verdicts.extend(services.map(|(_, service)| {
+            matches!(service["restart"].as_str(), Some("always" | "unless-stopped"))
+                || has_key(&service["deploy"]["restart_policy"], "condition")
+        }));
+    }
+    !verdicts.is_empty() && !verdicts.contains(&false)
+}
+
 /// Returns each `container_name` in the files, with the full name of its service.
 pub fn container_names(stack: &str, files: &[String]) -> Vec<(String, String)> {
     let mut names = Vec::new();
@@ -84,6 +126,24 @@ fn has_key(map: &Value, key: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn restart_is_a_note_only_if_swarm_restarts_the_same_way() {
+        let severities = |restart: &str| {
+            let lines = [
+                "Ignoring unsupported options: restart",
+                "Ignoring deprecated options: container_name: Setting the name is not supported.",
+                "expose: Exposing ports is unnecessary.",
+            ];
+            let mut warnings = lines.map(|line| StackWarning::Docker(line.into())).to_vec();
+            let file = format!("services: {{ web: {{ restart: '{restart}' }} }}");
+            separate_harmless_keys(&mut warnings, &[file]);
+            warnings.iter().map(StackWarning::severity).collect::<Vec<_>>()
+        };
+        use crate::action::plan::Severity::{Caution, Note};
+        assert_eq!(severities("always"), [Note]);
+        assert_eq!(severities("no"), [Caution, Note]);
+    }
 
     #[test]
     fn ignored_keys_and_unused_networks_are_reported() {

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{StackAction, StackChange};
 use crate::{
     action::spec::StackObject,
-    cluster::{NodeId, Store},
+    cluster::{NodeId, Pull, Store},
     text::name_list,
 };
 
@@ -26,6 +26,10 @@ pub(super) fn describe_availability(changes: &[StackChange], store: &Store) -> V
 fn describe_image(image: &str, store: &Store) -> Option<String> {
     let tag = image.split('@').next().unwrap_or(image);
     let facts = store.node_facts();
+    // An image that can't be pulled has a warning instead.
+    if matches!(facts.pulls.get(image), Some(Pull::Impossible(_))) {
+        return None;
+    }
     let (present, missing): (Vec<&NodeId>, Vec<&NodeId>) =
         facts.nodes.keys().partition(|node| facts.has_image(node, image) == Some(true));
     let names = |nodes: &[&NodeId]| {

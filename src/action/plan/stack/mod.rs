@@ -27,7 +27,10 @@ pub use content::{
     Content, ContentAction, ContentError, ContentKind, ContentRequest, ContentSource, config_in_use,
 };
 pub use credentials::CredentialHasher;
-pub use ignored_keys::{container_names, ignored_key_warnings, unused_networks};
+pub use ignored_keys::{
+    container_names, ignored_key_warnings, separate_harmless_keys, unused_networks,
+};
+pub(in crate::action::plan) use new_service::describe as describe_new_service;
 pub use order::{Condition, Dependency, DependencyFailure, Gate, Readiness, Stage};
 pub(in crate::action::plan) use ports::check_ports_available;
 pub use recording::{
@@ -47,7 +50,10 @@ use std::{cmp::Reverse, collections::HashSet, sync::Arc, time::Duration};
 
 use serde_json::Value;
 
-use super::{ConfirmMode, Risk, Severity, document::missing_references};
+use super::{
+    ConfirmMode, Risk, ServiceRow, Severity, Uptime, Verdict, document::missing_references,
+    preview::name_networks,
+};
 use crate::{
     action::spec::StackObject,
     action::spec::fields::fields,
@@ -101,6 +107,7 @@ pub struct StackChange {
     pub unplaced: Option<u64>,
     /// A summary of the effect on the service's tasks.
     pub task_summary: String,
+    uptime: Uptime,
     /// Descriptions of the differences that cause tasks to restart.
     pub restart_reasons: Vec<String>,
     pub warnings: Vec<StackWarning>,
@@ -152,6 +159,9 @@ pub struct StackPlan {
     pub blockers: Vec<Blocker>,
     /// The confirmation that is required to apply the plan.
     pub confirm: ConfirmMode,
+    /// The services that change, worst first.
+    rows: Vec<ServiceRow>,
+    verdict: Verdict,
     /// The closest equivalent Docker command, which may write more than this plan does.
     command: String,
     /// Whether secrets are compared with their files even if nothing else is written.
@@ -187,6 +197,8 @@ impl StackPlan {
             not_checked: None,
             blockers: recording.blockers.clone(),
             confirm: ConfirmMode::Yes,
+            rows: Vec::new(),
+            verdict: Verdict::neutral(""),
             command: recording.command.clone(),
             checks_secrets: false,
             monitor: recording.watch,
@@ -259,9 +271,10 @@ impl StackPlan {
         }
         plan.blockers.extend(blocker::names_taken(&plan.changes, recording, store));
         plan.blockers.extend(ports::conflict_blockers(&plan.changes, store));
+        let networks = network_names(recording, store);
         for change in &mut plan.changes {
-            replace_network_ids(&mut change.descriptions, recording, store);
-            replace_network_ids(&mut change.restart_reasons, recording, store);
+            name_networks(&mut change.descriptions, &networks);
+            name_networks(&mut change.restart_reasons, &networks);
         }
         if !recording.is_rollback && plan.is_deploy {
             let drift = store.drift(&recording.stack);
@@ -284,7 +297,12 @@ impl StackPlan {
             plan.query.merge(std::mem::take(&mut change.query));
         }
         plan.not_checked = plan.query.describe_gaps(store);
-        let has_danger = plan.notices().iter().any(|(severity, _)| *severity == Severity::Danger);
+        if !plan.has_changes() {
+            plan.warnings.retain(|warning| !warning.is_harmless_key());
+        }
+        plan.rows = plan.service_rows(&networks);
+        plan.verdict = Verdict::new(&plan.rows, plan.risks(), store);
+        let has_danger = plan.all_warnings().any(|warning| warning.severity() == Severity::Danger);
         if has_danger || plan.changes.iter().any(|change| change.is_dangerous) {
             plan.confirm = ConfirmMode::Type(plan.stack.clone());
         }
@@ -381,6 +399,7 @@ impl StackChange {
             restarts_is_upper_bound: false,
             unplaced: None,
             task_summary: String::new(),
+            uptime: Uptime::Unaffected,
             restart_reasons: Vec::new(),
             warnings: Vec::new(),
             waits_for: Vec::new(),
@@ -484,17 +503,10 @@ impl Recording {
     }
 }
 
-/// Replaces network IDs with network names in descriptions of changes.
-fn replace_network_ids(descriptions: &mut [String], recording: &Recording, store: &Store) {
+/// Returns the ID and the name of each network.
+fn network_names<'a>(recording: &'a Recording, store: &'a Store) -> Vec<(&'a str, &'a str)> {
     let from_recording = recording.known_objects.of_kind(StackObject::Network);
     let from_recording = from_recording.map(|network| (id_of(network), name_of(network)));
     let from_store = store.networks().map(|network| (network.id.as_str(), &*network.name));
-    let names: Vec<(&str, &str)> = from_recording.chain(from_store).collect();
-    for text in descriptions.iter_mut().filter(|text| text.starts_with("network ")) {
-        for (id, name) in &names {
-            if let Some(short_id) = id.get(..12) {
-                *text = text.replace(id, name).replace(short_id, name);
-            }
-        }
-    }
+    from_recording.chain(from_store).collect()
 }

@@ -6,7 +6,7 @@ use crate::text::format_bytes_exact;
 
 /// Describes the image, ports, mounts, networks, secrets, configs, placement and resources of a
 /// service. Environment variables are listed by name only.
-pub(super) fn describe(spec: &Value) -> Vec<String> {
+pub(in crate::action::plan) fn describe(spec: &Value) -> Vec<String> {
     let template = &spec["TaskTemplate"];
     let container = &template["ContainerSpec"];
     let image = container["Image"].as_str().unwrap_or_default();

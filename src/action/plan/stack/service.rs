@@ -9,7 +9,7 @@ use super::{
 use crate::{
     action::{
         plan::{
-            CanaryError, Change, Document, Risk,
+            CanaryError, Change, Document, Risk, Uptime,
             document::set_field,
             effects::{
                 self, Prediction, assess_removal, placement::predict_new_service,
@@ -115,6 +115,7 @@ pub(super) fn plan_service(
         let (from, to) = (mode_of(&change.before), mode_of(&change.after));
         change.warnings.push(StackWarning::ModeChange { from, to });
         change.add_risks(assess_removal(&id.as_str().into(), store));
+        change.uptime = change.uptime.max(Uptime::DownBriefly);
         return Some(change);
     }
     let change_kind = match recording.restores_policies {
@@ -266,6 +267,7 @@ fn predict_start(
 impl StackChange {
     fn add_risks(&mut self, prediction: Prediction) {
         self.is_dangerous |= prediction.is_dangerous();
+        self.uptime = self.uptime.min(prediction.uptime);
         self.warnings.extend(prediction.risks.into_iter().map(StackWarning::from));
         self.query.merge(prediction.query);
     }

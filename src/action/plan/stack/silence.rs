@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use super::{KnownObjects, RecordedWrite, Recording, StackChange, WriteTarget, id_of};
 use crate::{
     action::{
-        plan::{Preview, Severity},
+        plan::{Preview, PreviewLine, Severity, Verdict},
         spec::StackObject,
     },
     cluster::{
@@ -160,12 +160,15 @@ impl SilenceRequest {
         if preview.confirm.is_none() {
             return;
         }
+        preview.changes.retain(|line| !matches!(line, PreviewLine::Effect(_)));
         let Some(silence) = &self.added else {
-            preview.summary = "Monitors and walls report the covered problems again.".to_owned();
+            preview.verdict =
+                Verdict::neutral("Monitors and walls report the covered problems again.");
             return;
         };
         let until = silence.until.format_date_time();
-        preview.summary = format!("No monitor or wall reports these problems until {until}.");
+        preview.verdict =
+            Verdict::neutral(&format!("No monitor or wall reports these problems until {until}."));
         if !silence.scope.nodes.is_empty() {
             let note = "A node's silence does not cover lost quorum or a service that is down.";
             preview.warnings.push((Severity::Note, note.to_owned()));

@@ -5,9 +5,13 @@ use std::cmp::Reverse;
 use super::{Blocker, StackAction, StackChange, StackPlan, StackWarning};
 use crate::{
     action::{
-        plan::{ObjectChange, Preview, PreviewLine, Severity, Warning},
+        plan::{
+            ObjectChange, Preview, PreviewLine, Risk, ServiceRow, Severity, Suggestion, Warning,
+            preview::sort_rows, warning::notices,
+        },
         spec::StackObject,
     },
+    cluster::field_label,
     text::{name_list, pluralize},
 };
 
@@ -35,28 +39,38 @@ impl StackPlan {
             _ => format!("{prefix}: {blocker}"),
         };
         let can_apply = self.blockers.is_empty() && !self.steps().is_empty();
-        Preview {
+        let mut preview = Preview {
             blockers: self.blockers.iter().map(blocker).collect(),
             warnings: self.notices(),
             not_checked: self.not_checked.clone(),
-            changes: self.change_lines(),
+            services: self.rows.clone(),
+            suggestion: Suggestion::find(self.risks()),
             commands: if self.is_standalone() { self.commands() } else { Vec::new() },
             confirm: can_apply.then(|| self.confirm.clone()),
             confirm_name: Some(self.stack.clone()),
             ..Preview::new(&title, &self.summary())
+        };
+        self.add_lines(&mut preview);
+        if self.has_changes() {
+            preview.verdict = self.verdict.clone();
+            preview.changes.push(PreviewLine::Effect(self.summary()));
         }
+        preview
     }
 
-    /// Lists all objects. Services come first, starting with dangerous changes and then restarts.
-    fn change_lines(&self) -> Vec<PreviewLine> {
+    /// Lists all objects. The table has the services, so their lines are details.
+    fn add_lines(&self, preview: &mut Preview) {
         let (mut changed, unchanged): (Vec<&StackChange>, Vec<&StackChange>) =
             self.changes.iter().partition(|change| change.action != StackAction::Unchanged);
-        changed.sort_by_key(|change| {
-            let restarts = change.restarts.is_some_and(|tasks| tasks > 0);
-            (change.kind != StackObject::Service, !change.is_dangerous(), !restarts)
+        let row_of = |change: &StackChange| self.rows.iter().position(|r| r.name == change.name);
+        changed.sort_by_cached_key(|change| match change.kind {
+            StackObject::Service => row_of(change),
+            _ => Some(usize::from(!change.is_dangerous())),
         });
-        let object = |change: &StackChange| {
-            PreviewLine::Object(ObjectChange {
+        for change in changed {
+            let is_service = change.kind == StackObject::Service;
+            let lines = if is_service { &mut preview.details } else { &mut preview.changes };
+            lines.push(PreviewLine::Object(ObjectChange {
                 action: change.action,
                 kind: change.kind,
                 name: change.name.clone(),
@@ -64,14 +78,53 @@ impl StackPlan {
                 effects: change.effects(),
                 diff: change.diff_lines.clone(),
                 is_diff_essential: self.is_standalone() && change.kind == StackObject::Config,
-            })
-        };
-        let mut lines: Vec<PreviewLine> = changed.into_iter().map(object).collect();
-        if !unchanged.is_empty() {
-            lines.push(PreviewLine::Unchanged(unchanged.iter().map(|c| c.name.clone()).collect()));
+            }));
         }
-        lines.extend(self.order_lines());
-        lines
+        if !unchanged.is_empty() {
+            let names = unchanged.iter().map(|change| change.name.clone()).collect();
+            preview.details.push(PreviewLine::Unchanged(names));
+        }
+        preview.details.extend(self.order_lines());
+    }
+
+    /// Returns a row for each service that changes, worst first.
+    pub(super) fn service_rows(&self, networks: &[(&str, &str)]) -> Vec<ServiceRow> {
+        let rotated = self.changes.iter().find(|change| change.kind != StackObject::Service);
+        let rotated = rotated.filter(|_| self.is_one_at_a_time);
+        let to_row = |change: &StackChange| {
+            // The canary policy is the same for every service, and the notes describe it.
+            let mut after = change.after.clone();
+            if let Some(policy) = change.original_policy.as_ref().filter(|_| self.monitor.is_some())
+            {
+                after["UpdateConfig"] = policy.clone();
+            }
+            let mut row = ServiceRow::of_specs(&change.name, [&change.before, &after], networks);
+            if let Some(rotated) = rotated {
+                row.changes = vec![format!("{} {}", rotated.kind.as_str(), self.stack)];
+            }
+            (row.uptime, row.tasks) = (change.uptime, change.restarts.unwrap_or(0));
+            change.warnings.iter().filter_map(StackWarning::risk).for_each(|r| row.add_risk(r));
+            row
+        };
+        let is_changed = |change: &&StackChange| {
+            change.kind == StackObject::Service && change.action != StackAction::Unchanged
+        };
+        let mut rows: Vec<_> = self.changes.iter().filter(is_changed).map(to_row).collect();
+        sort_rows(&mut rows);
+        rows
+    }
+
+    pub(super) fn all_warnings(&self) -> impl Iterator<Item = &StackWarning> {
+        self.changes.iter().flat_map(|change| &change.warnings).chain(&self.warnings)
+    }
+
+    pub(super) fn risks(&self) -> impl Iterator<Item = &Risk> {
+        self.all_warnings().filter_map(StackWarning::risk)
+    }
+
+    /// Returns true if some service has more than one task, so that a canary can protect the others.
+    pub fn has_several_tasks(&self) -> bool {
+        self.changes.iter().any(|change| change.desired_tasks > 1)
     }
 
     /// Summarizes the plan, as in `1 to create, 2 to update; 4 running tasks restart or stop`.
@@ -119,8 +172,11 @@ impl StackPlan {
     pub fn notices(&self) -> Vec<(Severity, String)> {
         let (unchanged, changed): (Vec<&StackChange>, Vec<&StackChange>) =
             self.changes.iter().partition(|change| change.action == StackAction::Unchanged);
-        let mut notices = group_warnings(&changed);
-        notices.extend(self.warnings.iter().map(|w| (w.severity(), w.to_string())));
+        let named = self.risks().filter(|risk| risk.service().is_some());
+        let mut notices = notices(named.cloned().map(Warning::from));
+        notices.extend(group_warnings(&changed));
+        let own = self.warnings.iter().filter(|warning| is_listed_by_object(warning));
+        notices.extend(own.map(|warning| (warning.severity(), warning.to_string())));
         notices.extend(group_warnings(&unchanged));
         notices.extend(self.images.iter().map(|text| (Severity::Note, text.clone())));
         notices.sort_by_key(|(severity, _)| Reverse(*severity));
@@ -139,36 +195,33 @@ impl StackChange {
         effects
     }
 
-    /// Lists the fields that cause tasks to be replaced, using the last segment of each path.
+    /// Lists the fields that cause tasks to be replaced.
     fn restart_fields(&self) -> String {
         let affects_tasks =
             |path: &&str| ["TaskTemplate.", "EndpointSpec."].iter().any(|p| path.starts_with(p));
         let paths = self.fields.iter().map(|field| &*field.path).filter(affects_tasks);
-        // Label names can contain dots, so cut the path after `Labels`.
-        let paths =
-            paths.map(|path| path.find(".Labels.").map_or(path, |index| &path[..index + 7]));
-        let mut fields: Vec<&str> = paths.filter_map(|path| path.rsplit('.').next()).collect();
+        let mut fields: Vec<String> = paths.map(field_label).collect();
         fields.dedup();
-        name_list(fields)
+        name_list(fields.iter().map(String::as_str))
     }
 }
 
 fn group_warnings(changes: &[&StackChange]) -> Vec<(Severity, String)> {
     let mut groups: Vec<(&StackWarning, Vec<&str>)> = Vec::new();
     for change in changes {
-        // A changed config is already reported as a blocker.
-        for warning in change.warnings.iter().filter(|w| **w != StackWarning::ConfigChanged) {
+        for warning in change.warnings.iter().filter(|warning| is_listed_by_object(warning)) {
             match groups.iter_mut().find(|(other, _)| *other == warning) {
                 Some((_, names)) => names.push(&change.name),
                 None => groups.push((warning, vec![&change.name])),
             }
         }
     }
-    let text = |warning: &StackWarning, names: &[&str]| match warning {
-        StackWarning::Service(Warning { risk, .. }) if risk.service().is_some() => {
-            warning.to_string()
-        }
-        _ => format!("{}: {warning}", names.join(", ")),
-    };
+    let text = |warning, names: &[&str]| format!("{}: {warning}", name_list(names.iter().copied()));
     groups.iter().map(|(warning, names)| (warning.severity(), text(warning, names))).collect()
+}
+
+/// Returns false for a warning that names its own service, or that the verdict or a blocker covers.
+fn is_listed_by_object(warning: &StackWarning) -> bool {
+    *warning != StackWarning::ConfigChanged
+        && warning.risk().is_none_or(|risk| risk.service().is_none() && !risk.is_in_verdict())
 }

@@ -19,8 +19,16 @@ use crate::{
 };
 
 /// The Compose keys whose loss does not change how a service behaves.
-const HARMLESS_KEYS: [&str; 7] =
-    ["attach", "build", "develop", "expose", "pull_policy", "ports.name", "ports.app_protocol"];
+const HARMLESS_KEYS: [&str; 8] = [
+    "attach",
+    "build",
+    "container_name",
+    "develop",
+    "expose",
+    "pull_policy",
+    "ports.name",
+    "ports.app_protocol",
+];
 
 /// A risk or remark about a whole deploy, or about one of its objects.
 #[derive(Clone, Debug, PartialEq)]
@@ -36,6 +44,8 @@ pub enum StackWarning {
     PortOnAllAddresses { port: String },
     /// Docker ignores a Compose key without a warning.
     IgnoredKey { key: &'static str, services: Vec<String>, effect: &'static str },
+    /// Docker ignores these Compose keys, and Swarm behaves the same without them.
+    HarmlessKeys(Vec<String>),
     /// A Compose key has no equivalent in a stack. `objects` names the objects that had it.
     DroppedKey { key: String, objects: Vec<String> },
     /// A network that Compose would create on one host spans the Swarm.
@@ -79,6 +89,8 @@ pub enum StackWarning {
     UncertainVersion { service: String, version: String },
     /// After a rotation, the Compose files no longer name the version that the services use.
     BreaksDockerDeploy,
+    /// The Compose files name an external object, which a rotation has replaced with this one.
+    DeployRevertsRotation { new_name: String },
     /// A rotation skips a job or a finished one-shot, which an update would run again.
     RotationSkipsRerun { service: String },
     /// No service uses the rotated object.
@@ -189,6 +201,19 @@ impl StackWarning {
         }
     }
 
+    /// Returns the risk, if the warning is one that the plan for a single service would have too.
+    pub fn risk(&self) -> Option<&Risk> {
+        if let Self::Service(warning) = self { Some(&warning.risk) } else { None }
+    }
+
+    /// Returns true for a remark about a Compose key that makes no difference in a Swarm.
+    pub(super) fn is_harmless_key(&self) -> bool {
+        match self {
+            Self::DroppedKey { key, .. } => HARMLESS_KEYS.contains(&key.as_str()),
+            other => matches!(other, Self::HarmlessKeys(_)),
+        }
+    }
+
     /// Returns how serious the warning is.
     pub fn severity(&self) -> Severity {
         match self {
@@ -199,7 +224,7 @@ impl StackWarning {
             | Self::InterruptsMigration
             | Self::RemovedForPort { .. }
             | Self::ModeChange { .. } => Severity::Danger,
-            Self::DroppedKey { key, .. } if HARMLESS_KEYS.contains(&key.as_str()) => Severity::Note,
+            _ if self.is_harmless_key() => Severity::Note,
             Self::WaitedForRemoval { .. }
             | Self::BridgeBecomesOverlay { .. }
             | Self::FailureActionReplaced { .. }
@@ -274,6 +299,7 @@ impl fmt::Display for StackWarning {
             Self::IgnoredKey { key, services, effect } => {
                 write!(f, "Docker ignores {key} in {}. {effect}", list(services))
             }
+            Self::HarmlessKeys(keys) => write!(f, "Swarm ignores {}.", list(keys)),
             Self::DroppedKey { key, objects } => {
                 write!(f, "Drops {key} from {}. Stacks don't support it.", list(objects))
             }
@@ -344,6 +370,9 @@ impl fmt::Display for StackWarning {
                 "After this, `docker stack deploy` fails if the file has the new content, and \
                  otherwise reverts the rotation. Use `skep stack deploy`.",
             ),
+            Self::DeployRevertsRotation { new_name } => {
+                write!(f, "The next deploy reverts this unless the Compose file names {new_name}.")
+            }
             Self::RotationSkipsRerun { service } => {
                 write!(f, "Skips {service}, because an update would run it again. It keeps the old version.")
             }

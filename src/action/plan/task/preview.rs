@@ -3,9 +3,10 @@
 use super::{operation::TaskOperation, warning::TaskWarning};
 use crate::{
     action::plan::{
-        ConfirmMode, Preview, PreviewLine,
+        ConfirmMode, Preview, PreviewLine, RequestGap, Risk, ServiceRow, Severity, Suggestion,
+        Uptime, Verdict,
         shell::TaskContainer,
-        transfer::{Transfer, TransferRefusal},
+        transfer::{Transfer, TransferRefusal, TransferWarning},
     },
     cluster::Store,
     grant::ClusterNo,
@@ -49,12 +50,15 @@ impl TaskPlan {
     pub fn preview(&self, store: &Store) -> Preview {
         let field =
             |(label, value): &(&'static str, String)| PreviewLine::Field(label, value.clone());
-        let warnings =
-            self.warnings.iter().map(|warning| (warning.severity(), warning.to_string()));
+        let (verdict, suggestion) = (self.verdict(store), self.suggestion());
+        let warnings = self.warnings.iter().filter(|warning| !warning.is_in_verdict());
+        let summary = verdict.as_ref().map(|_| PreviewLine::Effect(self.summary.clone()));
         Preview {
-            warnings: warnings.collect(),
+            verdict: verdict.unwrap_or_else(|| Verdict::neutral(&self.summary)),
+            warnings: warnings.map(|warning| (warning.severity(), warning.to_string())).collect(),
+            suggestion,
             not_checked: self.query(store).describe_gaps(store),
-            changes: self.details.iter().map(field).collect(),
+            changes: self.details.iter().map(field).chain(summary).collect(),
             blockers: Vec::from_iter(self.blocker().map(ToString::to_string)),
             commands: Vec::from_iter(self.is_applicable().then(|| self.command.clone())),
             confirm: self.is_applicable().then(|| self.confirm.clone()),
@@ -65,8 +69,62 @@ impl TaskPlan {
                 TaskOperation::Copy(_) => "copy",
                 TaskOperation::Transfer(_) => "start",
             },
-            ..Preview::new(&self.title, &self.summary)
+            ..Preview::new(&self.title, "")
         }
+    }
+
+    fn risks(&self) -> impl Iterator<Item = &Risk> {
+        self.warnings.iter().filter_map(|warning| match warning {
+            TaskWarning::Replacement(risk)
+            | TaskWarning::Transfer(TransferWarning::Replacement(risk)) => Some(risk),
+            _ => None,
+        })
+    }
+
+    fn suggestion(&self) -> Option<Suggestion> {
+        match self.blocker() {
+            Some(TransferRefusal::ImageMissing { image, .. }) => {
+                Some(Suggestion::CopyImage(image.clone()))
+            }
+            _ => Suggestion::find(self.risks()),
+        }
+    }
+
+    /// Returns the verdict of an operation that stops tasks.
+    fn verdict(&self, store: &Store) -> Option<Verdict> {
+        let row =
+            |name: &str, uptime| ServiceRow { name: name.into(), uptime, ..Default::default() };
+        let held = self.warnings.iter().filter_map(|warning| match warning {
+            TaskWarning::Transfer(TransferWarning::Downtime(service)) => {
+                Some(row(service, Uptime::DownDuringTransfer))
+            }
+            _ => None,
+        });
+        let mut rows: Vec<ServiceRow> = held.collect();
+        let has = |warning| self.warnings.contains(&warning);
+        if let TaskOperation::Restart(restart) = &self.operation {
+            let service = store.service(&restart.container.service)?;
+            let may_not_return = has(TaskWarning::CleanExitIsFinal);
+            let uptime = match Uptime::of_handover(service, store) {
+                Uptime::Up { running: running @ 2.., gap, .. } => {
+                    // Unlike Swarm, the engine stops a task while it still gets requests.
+                    let gap = gap.or(Some(RequestGap::DirectClients));
+                    Uptime::Up { up: running - 1, running, gap }
+                }
+                _ if may_not_return => Uptime::MayStayDown,
+                _ => Uptime::DownBriefly,
+            };
+            let endangers_data =
+                self.warnings.iter().any(|w| matches!(w, TaskWarning::MayLeaveVolume(_)));
+            rows.push(ServiceRow { endangers_data, ..row(&service.name, uptime) });
+        }
+        for risk in self.risks() {
+            let own = rows.iter_mut().filter(|row| risk.service() == Some(&row.name));
+            own.for_each(|row| row.add_risk(risk));
+        }
+        // The stop of a transfer is what the user has asked for, so it does not count as a warning.
+        let severity = if has(TaskWarning::OnlyTask) { Severity::Caution } else { Severity::Note };
+        (!rows.is_empty()).then(|| Verdict { severity, ..Verdict::new(&rows, [], store) })
     }
 }
 

@@ -94,6 +94,11 @@ pub enum TaskWarning {
 }
 
 impl TaskWarning {
+    /// Returns true if the plan's verdict stands in for this warning.
+    pub(super) fn is_in_verdict(&self) -> bool {
+        matches!(self, Self::OnlyTask | Self::Transfer(TransferWarning::Downtime(_)))
+    }
+
     pub fn severity(&self) -> Severity {
         match self {
             Self::Replacement(risk) => risk.severity(),

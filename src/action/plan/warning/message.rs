@@ -5,7 +5,7 @@ use std::fmt;
 use crate::action::plan::{OverlapCause, Starts, command::quote_arg};
 use crate::{
     cluster::{RegistryError, UpdateState},
-    text::{format_duration_exact, name_list, pluralize},
+    text::{format_bytes, format_duration_exact, name_list, pluralize},
 };
 
 use super::{Impact, OnFailure, Risk, SHORT_DIGEST_LEN, Warning};
@@ -59,6 +59,11 @@ impl Risk {
                 "{service} can't run on {} without emulation, because {image} is built for \
                  {architecture}.",
                 list(nodes)
+            ),
+            Self::MemoryLimitTooLow { service, limit, usage } => format!(
+                "New tasks of {service} may be killed. The memory limit is {}, and a task uses {} now.",
+                format_bytes(*limit),
+                format_bytes(*usage)
             ),
             Self::VolumeShared { volume, service } => {
                 format!(

@@ -3,7 +3,9 @@
 //! A warning is a typed value. Safety checks use its [`Severity`] and its [`WarningKey`], so the
 //! text in the `Display` implementations can change freely.
 
+mod consequence;
 pub(super) mod message;
+mod notices;
 mod severity;
 
 use std::{
@@ -11,6 +13,8 @@ use std::{
     time::Duration,
 };
 
+pub use self::consequence::Consequence;
+pub(super) use self::notices::notices;
 use super::{NewFault, OverlapCause, Shortage, Starts};
 use crate::{
     action::spec::{Adjustment, VolumeChange},
@@ -124,6 +128,12 @@ pub enum Risk {
         image: String,
         architecture: String,
         nodes: Vec<String>,
+    },
+    /// A running task uses more bytes of memory than the new limit allows.
+    MemoryLimitTooLow {
+        service: String,
+        limit: u64,
+        usage: u64,
     },
     /// A new service can write to a volume that `service` mounts.
     VolumeShared {
@@ -452,6 +462,7 @@ impl Risk {
             | Self::FaultInSpec { service, .. }
             | Self::BindSourceMissing { service, .. }
             | Self::ImageForOtherPlatform { service, .. }
+            | Self::MemoryLimitTooLow { service, .. }
             | Self::PinRemoved { service, .. }
             | Self::UnknownLabelValue { service, .. }
             | Self::VolumeUnmounted { service, .. }

@@ -47,6 +47,7 @@ impl Risk {
             | Self::FaultInSpec { .. }
             | Self::BindSourceMissing { .. }
             | Self::ImageForOtherPlatform { .. }
+            | Self::MemoryLimitTooLow { .. }
             | Self::BindMountsStay { .. }
             | Self::PortsNotApplied { .. }
             | Self::NextRunCanceled

@@ -114,6 +114,7 @@ pub enum ActionKind {
     PinToNode,
     UseStopFirst,
     UseEarlierBuild,
+    FollowSuggestion,
     PruneLocal,
     PruneBuildCache,
     Apply,

@@ -38,6 +38,11 @@ pub(in crate::ui) struct ConfirmDialog<'a> {
 }
 
 impl ConfirmDialog<'_> {
+    /// Returns the number of lines that fit without scrolling, next to two rows of key hints.
+    pub fn max_lines(area: Rect) -> usize {
+        area.height.saturating_sub(2 + CHROME_ROWS + 1).into()
+    }
+
     /// Draws the dialog. With several clusters, the title names the target, as in
     /// `Plan: scale web 3 → 5 on prod`.
     pub fn draw(self, below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {

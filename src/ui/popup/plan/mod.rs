@@ -15,7 +15,7 @@ pub(in crate::ui) use self::{
     versions::VersionsPopup,
 };
 use crate::{
-    action::plan::{ConfirmMode, Preview, PreviewLine},
+    action::plan::{ConfirmMode, Preview, Suggestion},
     config::Slot,
     ui::{
         app::cluster::Cluster,
@@ -42,8 +42,11 @@ pub struct PlanPopup {
     scroll: Scroll,
     /// Explains why the plan appeared without being requested, such as after a conflict.
     notice: Option<String>,
-    /// Whether the full diffs of a stack's objects are shown.
+    /// Whether the details are shown.
     is_expanded: bool,
+    /// Whether the hints avoid letter keys, which are text while a name is being typed. This is
+    /// decided once, so that no hint changes while the popup is open.
+    avoids_letters: bool,
 }
 
 impl PlanPopup {
@@ -54,7 +57,17 @@ impl PlanPopup {
     ) -> Self {
         let preview = review.preview(cluster);
         let prompt = prompt_for(&preview, ConfirmMode::Yes, cluster);
-        Self { review, preview, prompt, scroll: Scroll::default(), notice, is_expanded: false }
+        // Any key that changes the plan may lead to a typed confirmation.
+        let avoids_letters = prompt.requires_typing() || !review.keys(cluster).is_empty();
+        Self {
+            review,
+            preview,
+            prompt,
+            scroll: Scroll::default(),
+            notice,
+            is_expanded: false,
+            avoids_letters,
+        }
     }
 
     /// Replaces the plan if changes in the cluster have made it riskier.
@@ -80,18 +93,26 @@ impl PlanPopup {
     }
 
     /// Returns the keys that change the plan or its layout, each with its label.
-    fn key_hints(&self, cluster: &Cluster) -> Vec<(String, String)> {
+    fn key_hints(&self, cluster: &Cluster, has_details: bool) -> Vec<(String, String)> {
         let mut actions = self.review.keys(cluster);
-        let has_diff = |line: &PreviewLine| matches!(line, PreviewLine::Object(object) if !object.diff.is_empty());
-        if self.preview.changes.iter().any(has_diff) {
-            let label = if self.is_expanded { "collapse" } else { "full diff" };
+        if has_details {
+            let label = if self.is_expanded { "summary" } else { "details" };
             actions.insert(0, (ActionKind::ToggleDiff, label.to_owned()));
         }
+        actions.extend(self.preview.suggestion.as_ref().map(|suggestion| {
+            let label = match suggestion {
+                Suggestion::Move(service) => format!("move {}", text::clean(service)),
+                Suggestion::CopyImage(_) => "copy the image".to_owned(),
+            };
+            (ActionKind::FollowSuggestion, label)
+        }));
         let hint = |(action, label): (ActionKind, String)| {
             let keys = cluster.settings.keymap.keys(action, KeyContext::Plan);
-            // Letter keys are text while a name is being typed.
-            let min_len = if self.prompt.requires_typing() { 2 } else { 1 };
-            Some((keys.split(' ').find(|key| key.len() >= min_len)?.to_owned(), label))
+            let is_typing = self.prompt.requires_typing();
+            let chord = keys.split(' ').find(|key| key.len() > 1);
+            let any = keys.split(' ').find(|key| !key.is_empty()).filter(|_| !is_typing);
+            let key = if self.avoids_letters { chord.or(any) } else { any.or(chord) };
+            Some((key?.to_owned(), label))
         };
         actions.into_iter().filter_map(hint).collect()
     }
@@ -112,7 +133,13 @@ impl PopupBehavior for PlanPopup {
             Some(ActionKind::Redraw) => return redraw(),
             Some(ActionKind::ToggleDiff) => {
                 self.is_expanded = !self.is_expanded;
+                self.scroll = Scroll::default();
                 return Reaction::Stay;
+            }
+            Some(ActionKind::FollowSuggestion) => {
+                if let Some(suggestion) = self.preview.suggestion.clone() {
+                    return Reaction::close_and(move |host| host.operator().follow(&suggestion));
+                }
             }
             _ => {}
         }
@@ -140,14 +167,15 @@ impl PopupBehavior for PlanPopup {
         if let Some(notice) = &self.notice {
             sheet.paragraph(0, notice, Slot::Warn);
         }
-        sheet.preview(&self.preview, self.is_expanded);
+        let max_lines = ConfirmDialog::max_lines(area);
+        let has_details = sheet.preview(&self.preview, self.is_expanded, max_lines);
         let dialog = ConfirmDialog {
             title: format!("Plan: {}", self.preview.title),
             width,
             lines: sheet.lines,
             scroll: &self.scroll,
             prompt: self.preview.confirm.is_some().then_some(&self.prompt),
-            keys: self.key_hints(below.cluster),
+            keys: self.key_hints(below.cluster, has_details),
         };
         dialog.draw(below, frame, area);
     }

@@ -1,11 +1,14 @@
-//! The layout that all plans share: a summary, then blockers and warnings (worst first), then the
+//! The layout that all plans share: the verdict, then blockers and warnings (worst first), then the
 //! changes, then notes and the equivalent command.
 
-use ratatui::text::{Line, Span};
+use ratatui::{
+    style::Modifier,
+    text::{Line, Span},
+};
 
 use super::{changes::ChangeList, wrap};
 use crate::{
-    action::plan::{Preview, Severity},
+    action::plan::{Level, Preview, PreviewLine, ServiceRow, Severity, TableLine, table_lines},
     config::Slot,
     text::pluralize,
     ui::{app::cluster::Cluster, widget::text},
@@ -27,12 +30,15 @@ impl<'c> PlanSheet<'c> {
         Self { cluster, width, lines: Vec::new() }
     }
 
-    /// Adds a plan. With `is_expanded`, the changes are shown in full.
-    pub fn preview(&mut self, plan: &Preview, is_expanded: bool) {
+    /// Adds a plan, with its details if `is_expanded`. Otherwise, notes and commands are added only
+    /// as far as they fit into `max_lines`. Returns true if the details have more to show.
+    pub fn preview(&mut self, plan: &Preview, is_expanded: bool, max_lines: usize) -> bool {
         let is_blocked = !plan.blockers.is_empty();
-        match is_blocked {
-            true => self.paragraph(0, "Nothing will be applied.", Slot::Text),
-            false => self.paragraph(0, &format!("→ {}", plan.summary), Slot::Text),
+        let (level, headline) = plan.headline();
+        let start = self.lines.len();
+        self.item((level.symbol(), level_color(level)), &headline, level_color(level));
+        for line in &mut self.lines[start..] {
+            line.style = line.style.add_modifier(Modifier::BOLD);
         }
         for blocker in &plan.blockers {
             self.item(("✗", Slot::Critical), blocker, Slot::Critical);
@@ -55,14 +61,52 @@ impl<'c> PlanSheet<'c> {
             };
             self.item(("!", Slot::Warn), &format!("See {warnings} below."), Slot::Warn);
         }
-        self.section(|sheet| ChangeList { sheet, is_expanded }.add(&plan.changes));
         self.section(|sheet| {
-            below.iter().for_each(|(severity, text)| sheet.warning(*severity, text));
-            plan.not_checked.iter().for_each(|text| sheet.warning(Severity::Note, text));
-            for command in &plan.commands {
-                sheet.paragraph(0, &format!("$ {command}"), Slot::Dim);
-            }
+            sheet.table(&plan.services);
+            ChangeList { sheet, is_expanded }.add(&plan.changes);
         });
+        if is_expanded {
+            self.section(|sheet| ChangeList { sheet, is_expanded }.add(&plan.details));
+        }
+        let (cautions, notes) = below.split_at(total - leading);
+        let end_of_changes = self.lines.len();
+        cautions.iter().for_each(|(severity, text)| self.warning(*severity, text));
+        plan.not_checked.iter().for_each(|text| self.warning(Severity::Note, text));
+        let mut is_complete = true;
+        let mut add_if_it_fits = |add_lines: &dyn Fn(&mut Self)| {
+            let start = self.lines.len();
+            add_lines(self);
+            if self.lines.len() >= max_lines.max(start + 1) {
+                is_complete = false;
+                self.lines.truncate(if is_expanded { usize::MAX } else { start });
+            }
+        };
+        for (severity, text) in notes {
+            add_if_it_fits(&|sheet| sheet.warning(*severity, text));
+        }
+        add_if_it_fits(&|sheet| {
+            plan.commands
+                .iter()
+                .for_each(|line| sheet.paragraph(0, &format!("$ {line}"), Slot::Dim));
+        });
+        if self.lines.len() > end_of_changes {
+            self.lines.insert(end_of_changes, Line::default());
+        }
+        let has_diff = |line: &PreviewLine| matches!(line, PreviewLine::Object(object) if !object.diff.is_empty() && !object.is_diff_essential);
+        !is_complete || !plan.details.is_empty() || plan.changes.iter().any(has_diff)
+    }
+
+    fn table(&mut self, services: &[ServiceRow]) {
+        for TableLine { cells, level, is_removal } in table_lines(services, self.width) {
+            let change = if is_removal { Slot::Removed } else { Slot::Text };
+            let slots = level.map_or([Slot::Dim; 4], |level| {
+                [Slot::Text, change, Slot::Text, level_color(level)]
+            });
+            let spans = cells.into_iter().zip(slots);
+            self.lines.push(
+                spans.map(|(cell, slot)| Span::styled(cell, self.cluster.style(slot))).collect(),
+            );
+        }
     }
 
     fn warning(&mut self, severity: Severity, text: &str) {
@@ -107,5 +151,14 @@ impl<'c> PlanSheet<'c> {
         if self.lines.len() > start {
             self.lines.insert(start, Line::default());
         }
+    }
+}
+
+fn level_color(level: Level) -> Slot {
+    match level {
+        Level::Safe => Slot::Ok,
+        Level::Neutral => Slot::Text,
+        Level::Disruptive => Slot::Warn,
+        Level::Dangerous => Slot::Critical,
     }
 }

@@ -80,7 +80,7 @@ impl Review for ChangeReview {
         let mut keys = fix_keys(|fix| self.plan.fix_value(fix).is_some());
         if self.drained_node().is_some() {
             keys.push((ActionKind::ToggleCanary, "graceful (start replacements first)".into()));
-        } else if !self.plan.is_empty()
+        } else if (self.plan.has_several_tasks() || self.plan.watch().is_some())
             && self.plan.can_toggle_canary(cluster.settings.canary_duration)
         {
             keys.push(canary_key(cluster, self.plan.watch().is_some()));

@@ -90,7 +90,9 @@ impl Review for StackReview {
         if self.can_rotate() {
             keys.push((ActionKind::RotateConfigs, "create a new config version".to_owned()));
         }
-        if self.supports_canary() {
+        if self.supports_canary()
+            && (self.plan.has_several_tasks() || self.plan.monitor().is_some())
+        {
             keys.push(canary_key(cluster, self.plan.monitor().is_some()));
         }
         keys

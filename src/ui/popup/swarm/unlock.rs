@@ -89,7 +89,7 @@ impl UnlockDialog {
             ..Preview::new("unlock a manager", &summary)
         };
         let mut sheet = PlanSheet::new(cluster, usize::from(width) - 4);
-        sheet.preview(&preview, false);
+        sheet.preview(&preview, false, usize::MAX);
         if let Some(error) = self.error {
             sheet.paragraph(0, &error.to_string(), Slot::Critical);
         }

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use base64::Engine as _;
 
 use crate::{
+    action::compose::DriftOverride,
     cluster::{
         Config, EndpointMode, Network, Secret, Service, ServiceId, Stack, StatePart, Subject,
         Timestamp, Volume, is_eligible, rotation_base_name,
     },
     config::Slot,
     text::{format_bytes, pluralize},
+    ui::popup::pages::page::yaml_line,
     ui::{
         chrome::unavailable_message,
         input::actions::ActionKind,
@@ -324,6 +326,16 @@ impl PageBuilder<'_> {
                 self.format_time(service.since)
             );
             self.field(&service.name, message);
+        }
+        if !drift.services.is_empty() {
+            self.heading("Drift as a Compose file");
+            let text = DriftOverride::new(&drift, self.cluster.model.store(), false).text;
+            for line in text.lines().filter(|line| !line.is_empty()) {
+                match line.starts_with('#') {
+                    true => self.note(&text::clean(line)),
+                    false => self.lines.push(yaml_line(self.cluster, &format!("  {line}"))),
+                }
+            }
         }
     }
 

@@ -1,0 +1,112 @@
+//! Builds the preview of a change to services, nodes or other objects.
+
+use super::{Preview, PreviewLine, ServiceRow, Suggestion, Verdict, sort_rows};
+use crate::{
+    action::{
+        plan::{Plan, Step, Uptime, warning::notices},
+        spec::StackObject,
+    },
+    cluster::Store,
+};
+
+impl Plan {
+    pub fn preview(&self, store: &Store) -> Preview {
+        let risks = || self.warnings.iter().map(|warning| &warning.risk);
+        let services = self.service_rows(store);
+        let mut preview = Preview {
+            verdict: Verdict::new(&services, risks(), store),
+            warnings: notices(self.warnings.iter().cloned()),
+            suggestion: Suggestion::find(risks()),
+            not_checked: self.query.describe_gaps(store),
+            commands: self.steps.iter().map(|step| step.command.clone()).collect(),
+            confirm: (!self.is_empty()).then(|| self.confirm.clone()),
+            confirm_name: Some(self.confirm_name()),
+            ..Preview::new(&self.title, "")
+        };
+        if services.is_empty() && self.stopped_tasks > 0 {
+            preview.verdict = Verdict::neutral("The node's tasks are given up.");
+        }
+        match (self.steps.as_slice(), services.as_slice()) {
+            ([step], [row]) if step.is_for_service() => {
+                let changes = row.changes.iter().cloned().map(PreviewLine::Item);
+                let removals = row.removals.iter().cloned().map(PreviewLine::Removed);
+                preview.changes.extend(removals.chain(changes));
+            }
+            _ => preview.services = services,
+        }
+        for skipped in &self.skipped {
+            match self.is_empty() {
+                true => preview.blockers.push(skipped.to_string()),
+                false => preview.changes.push(PreviewLine::Skipped(skipped.to_string())),
+            }
+        }
+        for step in &self.steps {
+            // The diff of a node or a network is short, and nothing else describes the change.
+            let lines =
+                if step.is_for_service() { &mut preview.details } else { &mut preview.changes };
+            if self.steps.len() > 1 {
+                lines.push(PreviewLine::Heading(step.title()));
+            }
+            if step.is_for_service() || step.target.node().is_some() {
+                lines.push(PreviewLine::Effect(step.task_summary.clone()));
+            }
+            // The diff of a removal would be the object's whole spec.
+            if !step.after.is_null() {
+                lines.push(PreviewLine::Diff(step.diff.clone()));
+            }
+        }
+        preview
+    }
+
+    /// Returns a row for each service that the plan writes or evicts, worst first.
+    fn service_rows(&self, store: &Store) -> Vec<ServiceRow> {
+        let networks: Vec<_> = store.networks().map(|n| (n.id.as_str(), &*n.name)).collect();
+        let mut rows: Vec<ServiceRow> = Vec::new();
+        for (step, &(uptime, tasks)) in self.steps.iter().zip(&self.effects) {
+            if step.is_for_service() {
+                let row = ServiceRow::of_specs(&step.name, [&step.before, &step.after], &networks);
+                rows.push(ServiceRow { uptime, tasks, ..row });
+            }
+            for row in step.evictions.iter().filter_map(|e| ServiceRow::of_eviction(e, store)) {
+                match rows.iter_mut().find(|other| other.name == row.name) {
+                    Some(other) => other.merge_eviction(&row),
+                    None => rows.push(row),
+                }
+            }
+        }
+        let only = self.steps.first().filter(|_| self.steps.len() == 1).map(|step| &step.name);
+        for warning in &self.warnings {
+            let name = warning.risk.service().or(warning.object.as_ref()).or(only);
+            let row = rows.iter_mut().find(|row| Some(&row.name) == name);
+            row.into_iter().for_each(|row| row.add_risk(&warning.risk));
+        }
+        sort_rows(&mut rows);
+        rows
+    }
+
+    /// Returns true if some service has more than one task, so that a canary can protect the others.
+    pub fn has_several_tasks(&self) -> bool {
+        self.effects.iter().any(|(_, tasks)| *tasks > 1)
+    }
+}
+
+impl Step {
+    fn is_for_service(&self) -> bool {
+        self.target.kind() == StackObject::Service.as_str()
+    }
+}
+
+impl ServiceRow {
+    /// Adds the eviction of the same service from another node of the same plan.
+    fn merge_eviction(&mut self, other: &Self) {
+        self.tasks += other.tasks;
+        self.changes = vec!["leaves several nodes".into()];
+        self.uptime = match self.uptime.min(other.uptime) {
+            Uptime::Up { running, .. } if running <= self.tasks => Uptime::DownBriefly,
+            Uptime::Up { running, gap, .. } => {
+                Uptime::Up { up: running - self.tasks, running, gap }
+            }
+            worst => worst,
+        };
+    }
+}

@@ -1,0 +1,229 @@
+//! The table of the services that a plan affects.
+
+use serde_json::Value;
+
+use super::Level;
+use crate::{
+    action::{
+        plan::{Consequence, Risk, Uptime, stack::describe_new_service},
+        spec::{diff::masked, image::image_of},
+    },
+    cluster::{
+        EvictionImpact, Store,
+        spec::{Topic, describe_differences},
+    },
+    text::{clean, pluralize, truncate_end, wrap_options},
+};
+
+const HEADINGS: [&str; 4] = ["SERVICE", "CHANGE", "TASKS", "IMPACT"];
+const GAP: usize = 2;
+/// The number of lines that the rows share for their changes.
+const CHANGE_LINES: usize = 10;
+/// The maximum number of lines for the changes of one service, and again for its removals.
+const MAX_LINES_PER_ROW: usize = 4;
+
+/// What a plan does to one service.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ServiceRow {
+    pub name: String,
+    /// The changes in the user's terms, such as `memory limit 64 MiB → 32 MiB`.
+    pub changes: Vec<String>,
+    /// The variables, mounts and networks that the service loses.
+    pub removals: Vec<String>,
+    /// The number of running tasks that stop or are replaced.
+    pub tasks: u64,
+    pub uptime: Uptime,
+    pub endangers_data: bool,
+}
+
+/// One line of the table. The cells are sanitized and padded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TableLine {
+    pub cells: [String; 4],
+    /// The level of the service, or `None` for the headings.
+    pub level: Option<Level>,
+    /// True if the line lists removals.
+    pub is_removal: bool,
+}
+
+impl ServiceRow {
+    /// Describes a write of a service's spec. `before` or `after` is null if the service is created
+    /// or removed. `networks` has the ID and the name of each network.
+    pub(in crate::action::plan) fn of_specs(
+        name: &str,
+        [before, after]: [&Value; 2],
+        networks: &[(&str, &str)],
+    ) -> Self {
+        let mut row = Self { name: name.to_owned(), ..Self::default() };
+        if after.is_null() {
+            row.changes.push("removed".into());
+        } else if before["TaskTemplate"].is_null() {
+            row.changes.extend(["new".into()].into_iter().chain(describe_new_service(after)));
+        } else {
+            let (before, after) = masked(before, after);
+            for difference in describe_differences(&before, &after) {
+                let new_tag = (difference.topic == Topic::Image).then(|| new_tag(&before, &after));
+                let list = if difference.is_loss { &mut row.removals } else { &mut row.changes };
+                list.push(new_tag.flatten().unwrap_or(difference.text));
+            }
+        }
+        name_networks(&mut row.changes, networks);
+        name_networks(&mut row.removals, networks);
+        row
+    }
+
+    /// Describes the eviction of a service's tasks from a node.
+    pub(in crate::action::plan) fn of_eviction(
+        leaving: &EvictionImpact,
+        store: &Store,
+    ) -> Option<Self> {
+        let service = store.service(&leaving.service)?;
+        let change = match leaving.rescheduled() {
+            0 => "stops on this node".to_owned(),
+            moved => pluralize(moved, "task moves", "tasks move"),
+        };
+        Some(Self {
+            name: service.name.to_string(),
+            changes: vec![change],
+            tasks: leaving.running,
+            uptime: Uptime::of_eviction(service, leaving),
+            ..Self::default()
+        })
+    }
+
+    /// Takes a risk of this service into account.
+    pub(in crate::action::plan) fn add_risk(&mut self, risk: &Risk) {
+        match (risk.consequence(), self.uptime) {
+            (Some(Consequence::DataLoss), _) => self.endangers_data = true,
+            (Some(Consequence::FailingTasks), Uptime::DownBriefly) => {
+                self.uptime = Uptime::MayStayDown;
+            }
+            (Some(Consequence::FailingTasks), Uptime::Up { .. } | Uptime::Starts) => {
+                self.uptime = Uptime::MayFail;
+            }
+            _ => {}
+        }
+    }
+
+    pub fn level(&self) -> Level {
+        if self.endangers_data { Level::Dangerous } else { self.uptime.level() }
+    }
+
+    fn impact(&self) -> String {
+        match self.uptime {
+            _ if self.endangers_data => "may lose data",
+            Uptime::Down => "goes down",
+            Uptime::MayStayDown => "may stay down",
+            Uptime::DownDuringTransfer | Uptime::DownBriefly => "down briefly",
+            Uptime::MayFail => "may fail",
+            Uptime::Unknown => "unknown",
+            Uptime::Up { up, running, .. } => return format!("{up} of {running} stay up"),
+            Uptime::Starts => "starts",
+            Uptime::Unaffected => "none",
+        }
+        .to_owned()
+    }
+}
+
+/// Sorts `rows` worst first.
+pub(in crate::action::plan) fn sort_rows(rows: &mut [ServiceRow]) {
+    let rank = |row: &ServiceRow| {
+        let harm = row.uptime.min(Uptime::Unknown);
+        (!row.endangers_data, harm, row.removals.is_empty(), row.uptime)
+    };
+    rows.sort_by(|a, b| rank(a).cmp(&rank(b)).then_with(|| a.name.cmp(&b.name)));
+}
+
+/// Describes a new tag of the same repository, such as `image 1.8 → 1.9`.
+fn new_tag(before: &Value, after: &Value) -> Option<String> {
+    let split = |spec| {
+        let (repository, tag) = image_of(spec)?.split('@').next()?.rsplit_once(':')?;
+        (!tag.contains('/')).then_some((repository, tag))
+    };
+    let ((old_repository, old), (repository, new)) = (split(before)?, split(after)?);
+    (old_repository == repository).then(|| format!("image {old} → {new}"))
+}
+
+/// Replaces network IDs with network names in descriptions of changes.
+pub(in crate::action::plan) fn name_networks(
+    descriptions: &mut [String],
+    networks: &[(&str, &str)],
+) {
+    for text in descriptions.iter_mut().filter(|text| text.starts_with("network ")) {
+        for (id, name) in networks {
+            if let Some(short_id) = id.get(..12) {
+                *text = text.replace(id, name).replace(short_id, name);
+            }
+        }
+    }
+}
+
+/// Lays out `rows` in at most `width` columns. Removals get lines of their own.
+pub fn table_lines(rows: &[ServiceRow], width: usize) -> Vec<TableLine> {
+    if rows.is_empty() {
+        return Vec::new();
+    }
+    let widest = |column: usize, cell: &dyn Fn(&ServiceRow) -> String| {
+        let widths = rows.iter().map(|row| cell(row).chars().count());
+        widths.max().unwrap_or(0).max(HEADINGS[column].len())
+    };
+    let name = widest(0, &|row| row.name.clone()).min(width / 3);
+    let (tasks, impact) = (widest(2, &|row| row.tasks.to_string()), widest(3, &ServiceRow::impact));
+    let room = width.saturating_sub(name + tasks + impact + 3 * GAP).max(HEADINGS[1].len());
+    let change =
+        widest(1, &|row| row.changes.join("; ")).max(widest(1, &|row| row.removals.join("; ")));
+    let widths = [name + GAP, change.min(room) + GAP, tasks + GAP, 0];
+    let pad = |cells: [&str; 4]| std::array::from_fn(|at| format!("{:1$}", cells[at], widths[at]));
+
+    let mut lines = vec![TableLine { cells: pad(HEADINGS), level: None, is_removal: false }];
+    let max_lines = (CHANGE_LINES / rows.len()).clamp(1, MAX_LINES_PER_ROW);
+    for row in rows {
+        let changes = pack(&row.changes, room, max_lines).into_iter().map(|text| (text, false));
+        let removals = pack(&row.removals, room, MAX_LINES_PER_ROW);
+        let mut texts = changes.chain(removals.into_iter().map(|text| (text, true)));
+        let ((first, is_removal), level) = (texts.next().unwrap_or_default(), Some(row.level()));
+        let name = end_of(&clean(&row.name), name);
+        let cells = pad([&name, &first, &row.tasks.to_string(), &row.impact()]);
+        lines.push(TableLine { cells, level, is_removal });
+        lines.extend(texts.map(|(text, is_removal)| TableLine {
+            cells: pad(["", &text, "", ""]),
+            level,
+            is_removal,
+        }));
+    }
+    lines
+}
+
+/// Shortens a name at its start, because the services of a stack differ at the end.
+fn end_of(name: &str, width: usize) -> String {
+    match name.chars().count().checked_sub(width) {
+        None | Some(0) => name.to_owned(),
+        Some(excess) => format!("…{}", name.chars().skip(excess + 1).collect::<String>()),
+    }
+}
+
+/// Fills up to `max_lines` lines with `items`. The last line counts the items that don't fit.
+fn pack(items: &[String], width: usize, max_lines: usize) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for (index, item) in items.iter().map(|item| clean(item)).enumerate() {
+        let room = max_lines - lines.len();
+        match lines.last_mut() {
+            Some(last) if last.chars().count() + 2 + item.chars().count() <= width => {
+                *last += &format!("; {item}");
+            }
+            Some(last) if room == 0 => {
+                let more = format!(" +{}", items.len() - index);
+                *last = truncate_end(last, width.saturating_sub(more.len())) + &more;
+                break;
+            }
+            _ if room == 1 => lines.push(truncate_end(&item, width)),
+            _ => {
+                let mut parts = textwrap::wrap(&item, wrap_options(width)).into_iter();
+                lines.extend(parts.by_ref().take(room - 1).map(Into::into));
+                let rest = parts.collect::<Vec<_>>().join(" ");
+                lines.extend((!rest.is_empty()).then(|| truncate_end(&rest, width)));
+            }
+        }
+    }
+    lines
+}

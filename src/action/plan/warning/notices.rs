@@ -1,0 +1,55 @@
+//! Turns the warnings of a plan into the statements that it shows, so that each appears once.
+
+use std::collections::BTreeSet;
+
+use super::{Risk, Severity, Warning};
+use crate::text::name_list;
+
+/// Returns the text of the warnings that the verdict does not stand in for.
+pub(in crate::action::plan) fn notices(
+    warnings: impl IntoIterator<Item = Warning>,
+) -> Vec<(Severity, String)> {
+    let mut groups: Vec<Vec<Warning>> = Vec::new();
+    for warning in warnings.into_iter().filter(|warning| !warning.risk.is_in_verdict()) {
+        match groups.iter_mut().find(|group| has_same_cause(&group[0].risk, &warning.risk)) {
+            Some(group) => group.push(warning),
+            None => groups.push(vec![warning]),
+        }
+    }
+    let notice = |group: &Vec<Warning>| {
+        let severity = group.iter().map(Warning::severity).max()?;
+        Some((severity, describe_missing_images(group).unwrap_or_else(|| group[0].to_string())))
+    };
+    groups.iter().filter_map(notice).collect()
+}
+
+fn has_same_cause(first: &Risk, second: &Risk) -> bool {
+    match (first, second) {
+        (Risk::VolumeSplit { volume, .. }, Risk::VolumeSplit { volume: other, .. }) => {
+            volume == other
+        }
+        (Risk::ImageUnavailable { reason, .. }, Risk::ImageUnavailable { reason: other, .. }) => {
+            reason == other
+        }
+        _ => false,
+    }
+}
+
+/// Describes several images that can't be pulled for the same reason.
+fn describe_missing_images(group: &[Warning]) -> Option<String> {
+    let [Warning { risk: Risk::ImageUnavailable { reason, .. }, .. }, _, ..] = group else {
+        return None;
+    };
+    let [mut services, mut images, mut all_nodes] = [(); 3].map(|()| BTreeSet::new());
+    for warning in group {
+        if let Risk::ImageUnavailable { service, image, nodes, .. } = &warning.risk {
+            services.insert(service.as_str());
+            images.insert(image.as_str());
+            all_nodes.extend(nodes.iter().map(String::as_str));
+        }
+    }
+    let [services, images, nodes] = [services, images, all_nodes].map(name_list);
+    Some(format!(
+        "New tasks of {services} fail on {nodes}. {images} can't be pulled: {reason}. Use 'skep image copy'."
+    ))
+}

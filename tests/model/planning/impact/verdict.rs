@@ -1,0 +1,129 @@
+//! Tests of the verdict and the table that a plan starts with.
+
+use skep::action::plan::{Level, Preview, RequestGap, Suggestion, Uptime, table_lines};
+
+use super::*;
+
+impl Setup {
+    fn healthy(self) -> Self {
+        let check = json!({ "Test": ["CMD", "true"] });
+        self.edited(|spec| spec["TaskTemplate"]["ContainerSpec"]["Healthcheck"] = check)
+    }
+
+    /// Records that both nodes have been read and have the image.
+    fn checked(self) -> Self {
+        let images = || vec![image("sha256:a", &[IMAGE])];
+        self.images("w1", images()).images("m1", images())
+    }
+
+    fn preview(&self, change: &Change) -> Preview {
+        self.plan(change).preview(&self.store())
+    }
+
+    fn level(&self, change: &Change) -> Level {
+        self.preview(change).headline().0
+    }
+
+    fn edit(&self, edit: impl FnOnce(&mut Value)) -> Change {
+        Change::Spec(Box::new(self.clone().edited(edit).spec))
+    }
+
+    /// Returns the preview of a deploy that creates a copy of `db` under each of `names`.
+    fn deploy_of(&self, names: &[&str]) -> Preview {
+        let create = |name: &&str| {
+            let mut spec = self.spec.clone();
+            spec["Name"] = (*name).into();
+            write(StackObject::Service, WriteTarget::New((*name).into()), spec)
+        };
+        let writes = names.iter().map(create).collect();
+        let recording = Recording { writes, ..Recording::default() };
+        StackPlan::new(ClusterNo(0), &recording, &self.store()).preview(String::new(), "")
+    }
+}
+
+#[test]
+fn verdict_is_green_only_if_checked_tasks_stay_up_and_all_lookups_have_run() {
+    let web = Setup::new(3, &[]).healthy();
+    assert_eq!(web.clone().checked().level(&Change::Force), Level::Safe);
+    assert_eq!(web.level(&Change::Force), Level::Neutral, "the nodes were not read");
+    assert_eq!(Setup::new(3, &[]).checked().level(&Change::Force), Level::Neutral);
+    let routed = web.clone().label("traefik.http.routers.db.rule", "Host(`db.example`)");
+    assert_eq!(routed.checked().preview(&Change::Force).verdict.level, Level::Neutral);
+
+    let single = Setup::new(1, &[]).healthy().checked();
+    assert_eq!(single.level(&Change::Force), Level::Disruptive);
+    assert_eq!(single.clone().start_first().level(&Change::Force), Level::Safe);
+    let at_once = web.edited(|spec| spec["UpdateConfig"] = json!({ "Parallelism": 0 }));
+    assert_eq!(at_once.checked().level(&Change::Force), Level::Disruptive);
+    assert_eq!(single.level(&Change::Stop), Level::Dangerous);
+    assert_eq!(Setup::new(1, &[volume()]).checked().level(&Change::Force), Level::Dangerous);
+}
+
+#[test]
+fn fail_on_counts_a_stop_but_not_a_brief_restart() {
+    let setup = Setup::new(1, &[]).checked();
+    let stop = setup.preview(&Change::Stop);
+    assert_eq!((stop.worst_warning().0, stop.warnings.len()), (Severity::Danger, 0));
+    assert_eq!(setup.preview(&Change::Force).worst_warning().0, Severity::Note);
+}
+
+#[test]
+fn drain_lists_what_each_service_keeps() {
+    let setup = Setup::new(3, &[]).checked();
+    let node = json!({
+        "ID": "id-of-w1", "Version": { "Index": 2 }, "Description": { "Hostname": "w1" },
+        "Spec": { "Role": "worker", "Availability": "active" },
+    });
+    let (store, drain) = (setup.store(), NodeChange::Availability(Availability::Drain));
+    let documents = [Document::from_node(&node).unwrap()];
+    let preview = Plan::new(ClusterNo(0), &documents, &Change::Node(drain), &store).preview(&store);
+    let on_w1 = store.tasks_on(&"id-of-w1".into()).count() as u64;
+    let gap = Some(RequestGap::NoHealthCheck);
+    assert_eq!(preview.services[0].uptime, Uptime::Up { up: 3 - on_w1, running: 3, gap });
+}
+
+#[test]
+fn table_shows_a_removed_variable_however_much_else_changes() {
+    let env = |names: Vec<String>| {
+        move |spec: &mut Value| spec["TaskTemplate"]["ContainerSpec"]["Env"] = json!(names)
+    };
+    let old = Setup::new(1, &[]).edited(env(vec!["URL=db".into()]));
+    let new = old.clone().edited(env((0..40).map(|n| format!("A{n}=1")).collect()));
+    let plan = StackPlan::new(ClusterNo(0), &recording(new.spec, old.spec.clone()), &old.store());
+    let rows = vec![plan.preview(String::new(), "").services.remove(0); 8];
+    let lines = table_lines(&rows, 72);
+    assert_eq!(lines.len(), 1 + 2 * rows.len());
+    assert!(lines.iter().all(|line| line.cells.concat().chars().count() <= 72));
+    let removals = lines.iter().filter(|line| line.is_removal && line.cells[1].contains("URL"));
+    assert_eq!(removals.count(), rows.len());
+}
+
+#[test]
+fn image_that_no_node_can_get_is_one_danger_for_all_new_services() {
+    let partly = with_image_only_on_w1(Pull::Impossible("no such image".into()));
+    let severities = |setup: &Setup| {
+        let preview = setup.deploy_of(&["a", "b", "c"]);
+        assert_eq!(preview.suggestion, Some(Suggestion::CopyImage(IMAGE.into())));
+        let warnings = preview.warnings.into_iter().filter(|(_, text)| text.contains("no such"));
+        warnings.map(|(severity, _)| severity).collect::<Vec<_>>()
+    };
+    assert_eq!(severities(&partly), [Severity::Caution]);
+    assert_eq!(severities(&partly.images("w1", Vec::new())), [Severity::Danger]);
+}
+
+#[test]
+fn memory_limit_warns_only_if_a_task_uses_more() {
+    let mut setup = Setup::new(1, &[]).checked();
+    let container = setup.cluster.tasks[0].container.clone().unwrap();
+    let limit = |setup: &Setup, mebibytes: u64| {
+        let limits = json!({ "Limits": { "MemoryBytes": mebibytes << 20 } });
+        setup.edit(|spec| spec["TaskTemplate"]["Resources"] = limits)
+    };
+    assert!(setup.preview(&limit(&setup, 32)).not_checked.is_some());
+    let node = setup.facts.nodes.get_mut(&NodeId::from("id-of-w1")).unwrap();
+    node.memory.insert(container, 58 << 20);
+    let risk = Risk::MemoryLimitTooLow { service: "db".into(), limit: 32 << 20, usage: 58 << 20 };
+    assert_eq!(setup.risks(&limit(&setup, 32)), [risk]);
+    assert_eq!(setup.level(&limit(&setup, 32)), Level::Dangerous);
+    assert_eq!(setup.risks(&limit(&setup, 64)), []);
+}
