@@ -34,6 +34,7 @@ fn editor_gets_the_keyboard_and_a_private_file_that_is_removed() {
     let mut tui = open_editor(dir.path(), script);
     tui.wait_for_text(LONG_TIMEOUT, "ready");
     tui.keys("17\r");
+    tui.show_plan_details();
     tui.wait_for_line(LONG_TIMEOUT, &["+", "Replicas: 17"]);
     assert_eq!(fs::read_to_string(dir.path().join("modes")).unwrap(), "700\n600\n");
     assert_file_was_removed(dir.path());

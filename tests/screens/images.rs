@@ -135,6 +135,7 @@ fn prune_shows_its_plan_and_then_its_progress() {
     respond_with_images(&mut driver);
     assert_line(&driver, 80, &["Plan: prune images"]);
     assert_line(&driver, 80, &["- shop/api:1.2"]);
+    driver.keys("x");
     assert_line(&driver, 80, &["shop/api:1.8 on m1", "shop_api"]);
     assert_line(&driver, 80, &["n2 is skipped"]);
     assert!(applied(&driver).is_none());
@@ -176,6 +177,7 @@ fn prune_plan_has_the_options_of_the_command() {
     driver.keys(":images<enter>K");
     respond_with_everything(&mut driver);
     assert_line(&driver, 80, &["Nothing to remove"]);
+    driver.keys("x");
     assert_line(&driver, 80, &["157 MiB on m1"]);
     assert_line(&driver, 80, &["shop_api", "102 MiB"]);
     driver.keys("<tab>B");

@@ -187,7 +187,7 @@ fn draining_several_nodes_reports_their_combined_impact() {
     };
     driver.respond_with_documents(nodes.iter().zip(["n2", "n3"]).map(document).collect());
     let screen = driver.screen(120, 40);
-    assert_eq!(screen.matches("db goes down").count(), 1, "{screen}");
+    assert_eq!(screen.matches("db goes down because").count(), 1, "{screen}");
     assert!(!screen.contains("up with fewer replicas"), "{screen}");
 }
 
@@ -201,7 +201,7 @@ fn prompt_and_plan_name_all_marked_services() {
     assert_eq!(requested_ids(&driver), ["id-of-api", "id-of-db"]);
     driver.respond_with_documents(vec![document("api"), document("db")]);
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("2 services: api, db"), "{screen}");
+    assert!(screen.contains("db, api stay up"), "{screen}");
     // The cursor has moved on to web, which is not one of the two marked services.
     driver.keys("<esc><esc>d");
     assert!(driver.screen(120, 40).contains("2 rows are marked"), "{}", driver.screen(120, 40));
@@ -252,6 +252,8 @@ fn long_image_scrolls_in_the_prompt_and_the_diff_shows_the_changed_part() {
     driver.respond_with_documents(vec![response]);
     let screen = driver.screen(80, 24);
     assert!(screen.contains("is removed because it would keep the"), "{screen}");
+    driver.keys("x");
+    let screen = driver.screen(80, 24);
     assert!(screen.contains("- Image: …") && screen.contains("/api:1.9 "), "{screen}");
     assert!(screen.contains("/api:1.8@sha256:0123"), "{screen}");
 }
@@ -386,12 +388,12 @@ fn plan_is_rebuilt_when_its_impact_grows() {
     let mut driver = Driver::new(&idle(false), false);
     driver.keys("2/web<enter>:remove<enter>");
     driver.respond_with_documents(vec![document("web")]);
-    assert!(driver.screen(120, 40).contains("no tasks are running"), "{}", driver.screen(120, 40));
+    assert!(driver.screen(120, 40).contains("No running task stops"), "{}", driver.screen(120, 40));
     driver.send_deltas(idle(true).deltas(2));
     driver.keys("web<enter>");
     let screen = driver.screen(120, 40);
     assert!(!sent(&driver) && screen.contains("New plan:"), "{screen}");
-    assert!(screen.contains("2 running tasks stop"), "{screen}");
+    assert!(screen.contains("web goes down"), "{screen}");
     driver.keys("web<enter>");
     assert!(sent(&driver));
 }

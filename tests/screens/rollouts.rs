@@ -124,6 +124,7 @@ fn canary_card_counts_down_and_offers_next_steps() {
     let before = request_count(&driver);
     driver.keys("<c-g>");
     driver.respond_with_documents(vec![document(&spec("shop/api:1.9", true), 100)]);
+    driver.keys("x");
     let screen = driver.screen(140, 50);
     assert!(screen.contains("Plan: promote the canary of shop_api"), "{screen}");
     assert!(screen.contains("3 running tasks are replaced, 2 at a time"), "{screen}");

@@ -567,7 +567,7 @@ fn stack_rolls_back_to_an_earlier_deploy() {
     record(&mut driver, Ok(recording));
     let screen = driver.screen(80, 24);
     assert!(screen.contains("Plan: roll back stack shop"), "{screen}");
-    assert!(screen.contains("image shop_web:3 → shop_web:1"), "{screen}");
+    assert!(screen.contains("image 3 → 1"), "{screen}");
     assert!(screen.contains("Skips service shop_mail"), "{screen}");
     driver.advance_secs(1);
     driver.keys("y");

@@ -35,6 +35,7 @@ fn start_canary(tui: &mut Tui) {
     tui.wait_for_text(SHORT_TIMEOUT, "Tab canary (30s per task)");
     tui.keys("\t");
     tui.wait_for_text(SHORT_TIMEOUT, "Plan: update image of slow (canary)");
+    tui.show_plan_details();
     tui.wait_for_line(SHORT_TIMEOUT, &["+", "FailureAction: rollback"]);
     tui.keys("y");
     tui.wait_for_line(LONG_TIMEOUT, &["◐", "update image of slow (canary)", "next task in"]);
@@ -58,6 +59,7 @@ pub fn service_canary(lab: &Lab) {
 
     tui.keys("\x07");
     tui.wait_for_text(SHORT_TIMEOUT, "Plan: promote the canary of slow");
+    tui.show_plan_details();
     tui.wait_for_text(SHORT_TIMEOUT, "2 at a time");
     tui.keys("y");
     tui.wait_for_line(LONG_TIMEOUT, &["✓", "promote canary: update image of slow", "converged"]);
@@ -70,6 +72,7 @@ pub fn service_canary(lab: &Lab) {
     );
     tui.keys("\x12");
     tui.wait_for_text(SHORT_TIMEOUT, "Plan: roll back slow");
+    tui.show_plan_details();
     tui.wait_for_line(SHORT_TIMEOUT, &["+", "Image: lab/app:1.0"]);
     tui.keys("y");
     tui.wait_for_line(LONG_TIMEOUT, &["✓", "roll back slow", "converged"]);
@@ -150,6 +153,7 @@ pub fn stack_canary(lab: &Lab) {
 
     tui.keys("\x07");
     tui.wait_for_text(LONG_TIMEOUT, "Plan: promote the canary of first");
+    tui.show_plan_details();
     tui.wait_for_text(SHORT_TIMEOUT, "2 running tasks are replaced, 2 at a time");
     tui.keys("y");
     tui.wait_for_line(LONG_TIMEOUT, &["promote the canary of first", "2 of 3 services converged"]);

@@ -214,6 +214,13 @@ impl Tui {
         self.wait_until(timeout, &format!("the screen shows {text:?}"), |s| s.contains(text))
     }
 
+    /// Waits for a plan, and expands its details.
+    pub fn show_plan_details(&mut self) {
+        self.wait_for_text(LONG_TIMEOUT, "x details");
+        self.keys("\x18");
+        self.wait_for_text(LONG_TIMEOUT, "x summary");
+    }
+
     /// Waits until a single line contains all of `parts`.
     pub fn wait_for_line(&self, timeout: Duration, parts: &[&str]) -> Duration {
         self.wait_until(timeout, &format!("a line contains {parts:?}"), |s| {

@@ -20,6 +20,7 @@ pub fn scales_service(lab: &Lab) {
     tui.select_service("web");
     scale_to(&mut tui, "5");
     tui.wait_for_text(SHORT_TIMEOUT, "docker service scale web=5");
+    tui.show_plan_details();
     tui.wait_for_text(SHORT_TIMEOUT, "2 replicas start");
     // Enter does not confirm a plan.
     tui.keys("\r");
@@ -31,7 +32,7 @@ pub fn scales_service(lab: &Lab) {
     tui.keys("x");
 
     scale_to(&mut tui, "0");
-    tui.wait_for_text(SHORT_TIMEOUT, "all replicas stop");
+    tui.wait_for_text(SHORT_TIMEOUT, "goes down.");
     tui.keys("y\r");
     tui.wait_for_text(SHORT_TIMEOUT, "does not match");
     assert_eq!(lab.inspect("web", "{{.Spec.Mode.Replicated.Replicas}}"), "5");
@@ -71,6 +72,7 @@ pub fn updates_image(lab: &Lab) {
     let mut tui = open_tui(lab, 2);
     tui.select_service("web");
     set_image(&mut tui, "lab/app:1.1");
+    tui.show_plan_details();
     tui.wait_for_line(SHORT_TIMEOUT, &["-", "Image: lab/app:1.0"]);
     tui.wait_for_line(SHORT_TIMEOUT, &["+", "Image: lab/app:1.1"]);
     tui.wait_for_text(SHORT_TIMEOUT, "has no digest");
@@ -117,6 +119,7 @@ pub fn rolls_back_missing_image(lab: &Lab) {
     }
     tui.keys("\x12");
     tui.wait_for_text(SHORT_TIMEOUT, "Plan: roll back web");
+    tui.show_plan_details();
     tui.wait_for_line(SHORT_TIMEOUT, &["+", &format!("Image: {before}")]);
     tui.keys("y");
     tui.wait_for_line(LONG_TIMEOUT, &["✓", "roll back web", "converged"]);
@@ -130,6 +133,7 @@ pub fn forces_update(lab: &Lab) {
     let before = lab.inspect("web", "{{.Spec.TaskTemplate.ForceUpdate}}");
     tui.keys("f");
     tui.wait_for_text(SHORT_TIMEOUT, "docker service update --force web");
+    tui.show_plan_details();
     tui.wait_for_text(SHORT_TIMEOUT, "running tasks are replaced");
     tui.keys("y");
     tui.wait_for_line(LONG_TIMEOUT, &["✓", "force update web", "converged"]);
@@ -160,6 +164,7 @@ pub fn edits_spec(lab: &Lab) {
     // Edit a label. `Labels` is on the second line, and `team: hive` is on the third.
     tui.keys("\x1b[B\x1b[B\x1b[F-edited\x13");
     tui.wait_for_text(SHORT_TIMEOUT, "Plan: update web");
+    tui.show_plan_details();
     tui.wait_for_line(SHORT_TIMEOUT, &["+", "team: hive-edited"]);
     tui.wait_for_text(SHORT_TIMEOUT, "no tasks are affected");
     tui.wait_for_text(SHORT_TIMEOUT, "--label-add team=hive-edited");
@@ -379,6 +384,7 @@ pub fn removes_service_and_secret(lab: &Lab) {
     tui.select_service("old-api");
     tui.keys("\x1b[3~");
     tui.wait_for_text(SHORT_TIMEOUT, "docker service rm old-api");
+    tui.show_plan_details();
     tui.wait_for_text(SHORT_TIMEOUT, "2 running tasks stop");
     tui.keys("old-api\r");
     tui.wait_for_line(LONG_TIMEOUT, &["✓", "remove old-api"]);

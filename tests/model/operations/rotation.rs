@@ -171,9 +171,11 @@ fn deploy_reuses_the_version_after_the_original_was_removed() {
 }
 
 #[test]
-fn rotation_warns_about_docker_deploys_only_if_it_updates_a_stack() {
+fn rotation_of_an_external_secret_warns_about_deploys_only_if_it_updates_a_stack() {
     let warns = |service| {
-        rotate("pw", &[(service, &["pw"])]).warnings.contains(&StackWarning::BreaksDockerDeploy)
+        let warnings = rotate("pw", &[(service, &["pw"])]).warnings;
+        assert!(!warnings.contains(&StackWarning::BreaksDockerDeploy));
+        warnings.iter().any(|w| matches!(w, StackWarning::DeployRevertsRotation { .. }))
     };
     assert!(warns("shop_web") && !warns("web"));
 }

@@ -104,8 +104,7 @@ fn in_tui(stack: &Stack<'_>, key: &str, prompt: Option<(&str, String)>) -> Run {
     let typed = Regex::new(r#"type "(.+)" to confirm"#).unwrap();
     let is_open = |screen: &str| screen.contains("y apply") || typed.is_match(screen);
     tui.wait_until(LONG_TIMEOUT, "the plan is shown", is_open);
-    tui.keys("\x18");
-    tui.wait_for_text(LONG_TIMEOUT, "x summary");
+    tui.show_plan_details();
     // A plan that has just changed ignores a confirmation. The last one shown is the one applied.
     let mut shown = String::new();
     crate::lab::poll(LONG_TIMEOUT, Duration::from_secs(1), "the plan is confirmed", || {

@@ -28,7 +28,14 @@ impl Plan {
         }
         match (self.steps.as_slice(), services.as_slice()) {
             ([step], [row]) if step.is_for_service() => {
-                let changes = row.changes.iter().cloned().map(PreviewLine::Item);
+                // The title already says that the service is created or removed.
+                let (sign, skipped) =
+                    match step.before["TaskTemplate"].is_null() || step.after.is_null() {
+                        true => ("+", 1),
+                        false => ("~", 0),
+                    };
+                let changes = row.changes.iter().skip(skipped);
+                let changes = changes.map(|change| PreviewLine::Item(format!("{sign} {change}")));
                 let removals = row.removals.iter().cloned().map(PreviewLine::Removed);
                 preview.changes.extend(removals.chain(changes));
             }

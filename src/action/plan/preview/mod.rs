@@ -130,8 +130,8 @@ impl Preview {
         }
     }
 
-    /// Returns the statement that the plan starts with. It is safe only if the plan has no warning
-    /// and all checks have run.
+    /// Returns the statement that the plan starts with. It is safe only if the plan has no warning,
+    /// all checks have run, and `y` confirms it.
     pub fn headline(&self) -> (Level, String) {
         let Verdict { level, text, .. } = &self.verdict;
         match self.warnings.first().map(|(severity, _)| severity) {
@@ -141,7 +141,11 @@ impl Preview {
             }
             Some(Severity::Danger) => (Level::Dangerous, text.clone()),
             Some(Severity::Caution) => (Level::Neutral.max(*level), text.clone()),
-            _ if self.not_checked.is_some() => (Level::Neutral.max(*level), text.clone()),
+            _ if self.not_checked.is_some()
+                || matches!(self.confirm, Some(ConfirmMode::Type(_))) =>
+            {
+                (Level::Neutral.max(*level), text.clone())
+            }
             _ => (*level, text.clone()),
         }
     }

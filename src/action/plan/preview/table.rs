@@ -109,6 +109,10 @@ impl ServiceRow {
         if self.endangers_data { Level::Dangerous } else { self.uptime.level() }
     }
 
+    fn task_count(&self) -> String {
+        if self.tasks == 0 { "-".to_owned() } else { self.tasks.to_string() }
+    }
+
     fn impact(&self) -> String {
         match self.uptime {
             _ if self.endangers_data => "may lose data",
@@ -168,7 +172,7 @@ pub fn table_lines(rows: &[ServiceRow], width: usize) -> Vec<TableLine> {
         widths.max().unwrap_or(0).max(HEADINGS[column].len())
     };
     let name = widest(0, &|row| row.name.clone()).min(width / 3);
-    let (tasks, impact) = (widest(2, &|row| row.tasks.to_string()), widest(3, &ServiceRow::impact));
+    let (tasks, impact) = (widest(2, &ServiceRow::task_count), widest(3, &ServiceRow::impact));
     let room = width.saturating_sub(name + tasks + impact + 3 * GAP).max(HEADINGS[1].len());
     let change =
         widest(1, &|row| row.changes.join("; ")).max(widest(1, &|row| row.removals.join("; ")));
@@ -183,7 +187,7 @@ pub fn table_lines(rows: &[ServiceRow], width: usize) -> Vec<TableLine> {
         let mut texts = changes.chain(removals.into_iter().map(|text| (text, true)));
         let ((first, is_removal), level) = (texts.next().unwrap_or_default(), Some(row.level()));
         let name = end_of(&clean(&row.name), name);
-        let cells = pad([&name, &first, &row.tasks.to_string(), &row.impact()]);
+        let cells = pad([&name, &first, &row.task_count(), &row.impact()]);
         lines.push(TableLine { cells, level, is_removal });
         lines.extend(texts.map(|(text, is_removal)| TableLine {
             cells: pad(["", &text, "", ""]),

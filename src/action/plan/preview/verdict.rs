@@ -125,15 +125,15 @@ fn describe_uptime(services: &[ServiceRow]) -> String {
             format!("{name} stays up with {up} of {running} tasks.")
         }
         [(name, ..)] => format!("{name} stays up."),
-        all => format!("All {} services stay up.", all.len()),
+        all => format!("{} stay up.", name_list(all.iter().map(|(name, ..)| name.as_str()))),
     };
     match up.iter().filter_map(|(.., gap)| *gap).min() {
         None => subject,
         Some(RequestGap::NoHealthCheck) => {
-            format!("{subject} Without a health check, some requests may fail.")
+            format!("{subject} Requests may fail (no health check).")
         }
         Some(RequestGap::DirectClients) => {
-            format!("{subject} Requests that go straight to a stopping task may fail.")
+            format!("{subject} Requests to a stopping task may fail.")
         }
     }
 }

@@ -52,7 +52,7 @@ impl ChangeList<'_, '_> {
                 sheet.paragraph(0, &format!("{label:<11}{value}"), Slot::Text);
             }
             PreviewLine::Effect(text) => sheet.paragraph(0, &format!("→ {text}"), Slot::Dim),
-            PreviewLine::Removed(text) => sheet.paragraph(0, &format!("- {text}"), Slot::Removed),
+            PreviewLine::Removed(text) => sheet.paragraph(2, &format!("- {text}"), Slot::Removed),
             PreviewLine::Kept(text) => sheet.paragraph(2, text, Slot::Dim),
             PreviewLine::Skipped(text) => {
                 sheet.item(("✗", Slot::Critical), &format!("Skipped {text}"), Slot::Critical);

@@ -1,6 +1,6 @@
 //! Tests of the verdict and the table that a plan starts with.
 
-use skep::action::plan::{Level, Preview, RequestGap, Suggestion, Uptime, table_lines};
+use skep::action::plan::{Level, Preview, Suggestion, Uptime, table_lines};
 
 use super::*;
 
@@ -78,8 +78,7 @@ fn drain_lists_what_each_service_keeps() {
     let documents = [Document::from_node(&node).unwrap()];
     let preview = Plan::new(ClusterNo(0), &documents, &Change::Node(drain), &store).preview(&store);
     let on_w1 = store.tasks_on(&"id-of-w1".into()).count() as u64;
-    let gap = Some(RequestGap::NoHealthCheck);
-    assert_eq!(preview.services[0].uptime, Uptime::Up { up: 3 - on_w1, running: 3, gap });
+    assert_eq!(preview.services[0].uptime, Uptime::Up { up: 3 - on_w1, running: 3, gap: None });
 }
 
 #[test]
