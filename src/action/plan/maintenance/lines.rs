@@ -85,6 +85,9 @@ impl MaintenancePlan {
                 "Waits for the remaining replacements, drains the node and restores the specs."
                     .into()
             }
+            (Maintenance::Drain(_), _) if self.goal.handovers.is_empty() => {
+                "Drains the node. No replacement can start first.".into()
+            }
             (Maintenance::Drain(_), _) => {
                 format!(
                     "Pauses the node, and drains it once the replacements run. {moves} this way."

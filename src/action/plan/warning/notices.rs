@@ -18,7 +18,14 @@ pub(in crate::action::plan) fn notices(
     }
     let notice = |group: &Vec<Warning>| {
         let severity = group.iter().map(Warning::severity).max()?;
-        Some((severity, describe_missing_images(group).unwrap_or_else(|| group[0].to_string())))
+        let first = &group[0];
+        let objects = group.iter().filter_map(|warning| warning.object.as_deref());
+        let is_shared = group.len() > 1 && first.object.is_some() && first.risk.service().is_none();
+        let text = match is_shared {
+            true => format!("{}: {}", name_list(objects), first.risk),
+            false => describe_missing_images(group).unwrap_or_else(|| first.to_string()),
+        };
+        Some((severity, text))
     };
     groups.iter().filter_map(notice).collect()
 }
@@ -31,7 +38,7 @@ fn has_same_cause(first: &Risk, second: &Risk) -> bool {
         (Risk::ImageUnavailable { reason, .. }, Risk::ImageUnavailable { reason: other, .. }) => {
             reason == other
         }
-        _ => false,
+        _ => first == second,
     }
 }
 
