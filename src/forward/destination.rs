@@ -142,6 +142,13 @@ impl Destination {
         Ok(result.ok().and_then(Result::ok))
     }
 
+    /// Returns an error if every connection needs a helper, and the forward may not start one.
+    pub fn missing_permission(&self, forward: &Forward) -> Option<ForwardError> {
+        let (task, port) = (self.container.name.clone(), forward.plan.ports.first()?.remote);
+        (!self.is_direct.load(Relaxed) && !forward.approved.allows_helper())
+            .then_some(ForwardError::HelperNotAllowed { task, port })
+    }
+
     fn is_own_listener(&self, forward: &Forward, address: IpAddr, port: u16) -> bool {
         address.is_loopback()
             && !matches!(self.engine.endpoint(), Endpoint::Ssh(_))
@@ -181,6 +188,9 @@ impl Destination {
             return Ok(Arc::clone(helper));
         }
         let TaskContainer { name, host, id, .. } = &self.container;
+        if !forward.approved.allows_helper() {
+            return Err(ForwardError::HelperNotAllowed { task: name.clone(), port });
+        }
         let configured = forward.starter.debug_image.as_deref();
         let mut reason = match configured {
             Some(image) => format!("debug_image {image} is not on {host}. Pull it there"),

@@ -79,6 +79,10 @@ pub enum ForwardError {
          {reason}"
     )]
     NoHelper { task: String, port: u16, reason: String },
+    #[error(
+        "can't reach {task} on port {port}. The port is closed, or it needs a helper container"
+    )]
+    HelperNotAllowed { task: String, port: u16 },
     #[error("{0} uses this machine's network, so port {1} would be forwarded to itself")]
     Loop(String, u16),
     #[error("{0} has no running task")]
@@ -111,11 +115,12 @@ pub fn start_forward(
     approved: &ApprovedForward,
 ) -> mpsc::Receiver<ForwardEvent> {
     let (events, receiver) = mpsc::channel(EVENT_CAPACITY);
-    let plan = approved.plan().clone();
+    let (plan, approved) = (approved.plan().clone(), approved.clone());
     tokio::spawn(async move {
         let mut forward = Forward {
             starter,
             plan,
+            approved,
             events: events.clone(),
             current: Mutex::default(),
             counters: Counters::default(),
@@ -133,7 +138,9 @@ pub fn start_forward(
 /// The state that the connections of one forward share.
 struct Forward {
     starter: ShellStarter,
+    /// The plan, with the ports that the system has chosen.
     plan: ForwardPlan,
+    approved: ApprovedForward,
     events: mpsc::Sender<ForwardEvent>,
     /// The lock ensures that only one connection looks for a new task.
     current: Mutex<Option<Arc<Destination>>>,
@@ -149,8 +156,11 @@ impl Forward {
         for port in &mut self.plan.ports {
             listeners.push((listen(port).await?, port.remote));
         }
-        self.destination().await?;
+        let needs_permission = self.destination().await?.missing_permission(self);
         self.report(ForwardEvent::Listening(self.plan.ports.clone())).await;
+        if let Some(error) = needs_permission {
+            self.report(ForwardEvent::Failed(error)).await;
+        }
         tokio::select! {
             error = self.accept_connections(&listeners) => Err(error),
             error = self.check_task() => Err(error),

@@ -76,11 +76,36 @@ async fn k9s_preset_works_in_a_terminal() {
         assert_eq!(setup.audit(2)[1]["service"], "shop_db");
         setup.tui.wait_for_text(LONG_TIMEOUT, "converged");
         setup.press("\r", "Tasks of shop_db");
-        setup.open_and_close("s", "Plan: shell in shop_db.1");
+        setup.press("s", "skep: shell in shop_db.1");
+        setup.press("\r~.", "Tasks of shop_db");
         setup.press("p", "Logs of shop_db.1 (");
         setup.press("\x01", "All kinds");
         setup.press("-", "Logs of shop_db.1 (");
         setup.tui.quit();
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn forward_waits_for_a_confirmation_before_it_starts_a_helper() {
+    tokio::task::block_in_place(|| {
+        let mut setup = Setup::new("");
+        setup.tui.select_service("shop_db");
+        let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        setup.press("F", "Forward to shop_db");
+        setup.press(&format!("\x15{port}:9\r"), "forwards 1");
+        let helpers = |setup: &Setup| {
+            setup.demo.requests().iter().filter(|r| r.contains("/containers/create")).count()
+        };
+        let connect = || crate::forward_process::exchange(port, b"").is_ok();
+        setup.tui.wait_until(LONG_TIMEOUT, "the port accepts a connection", |_| connect());
+        setup.tui.wait_for_text(LONG_TIMEOUT, "helper container for the forward");
+        assert_eq!(helpers(&setup), 0);
+        // A plan ignores a confirmation that comes too soon.
+        while setup.tui.screen().contains("helper container for the forward") {
+            setup.tui.keys("y");
+            std::thread::sleep(std::time::Duration::from_secs(1));
+        }
+        setup.tui.wait_until(LONG_TIMEOUT, "a helper starts", |_| connect() && helpers(&setup) > 0);
     });
 }
 

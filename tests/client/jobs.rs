@@ -314,6 +314,13 @@ async fn ui_stays_on_screen_during_a_backup_and_starts_the_service_before_it_qui
     }
     tui.keys(&format!(":backup shop_db_data {} --stop\r", archive.display()));
     tui.wait_for_text(LONG_TIMEOUT, "Plan: back up shop_db_data");
+    tui.keys("\x1b");
+    tui.wait_until(LONG_TIMEOUT, "the plan closes", |screen| !screen.contains("Plan: "));
+    // The form stops the service by default.
+    tui.keys(":volumes shop_db_data\r");
+    tui.wait_for_line(LONG_TIMEOUT, &["›", "shop_db_data "]);
+    tui.keys(&format!("W{}\r", archive.display()));
+    tui.wait_for_text(LONG_TIMEOUT, "Plan: back up shop_db_data");
     tui.keys("shop_db_data\r");
     tui.wait_for_text(LONG_TIMEOUT, "reading shop_db_data");
     assert!(tui.in_alternate_screen());

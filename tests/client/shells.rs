@@ -108,8 +108,6 @@ async fn exiting_the_ui_during_startup_terminates_the_shell() {
         tui.keys(&format!("4/\x15{TASK}\r"));
         tui.wait_for_line(LONG_TIMEOUT, &["›", TASK]);
         tui.keys("!");
-        tui.wait_for_text(LONG_TIMEOUT, &format!("Plan: shell in {TASK}"));
-        tui.keys("y");
         wait("the shell is running", || engine.pid().is_some());
         match keys {
             Some(keys) => keys.chars().for_each(|key| tui.keys(&key.to_string())),
@@ -202,8 +200,6 @@ async fn ui_suspended_during_a_shell_resumes_in_that_shell() {
     tui.keys(&format!("4/\x15{TASK}\r"));
     tui.wait_for_line(LONG_TIMEOUT, &["›", TASK]);
     tui.keys("!");
-    tui.wait_for_text(LONG_TIMEOUT, &format!("Plan: shell in {TASK}"));
-    tui.keys("y");
     tui.wait_for_text(LONG_TIMEOUT, "skep: shell in");
     tui.keys("\rPS1='in''side '\r");
     tui.wait_for_text(LONG_TIMEOUT, "inside");
@@ -414,8 +410,6 @@ async fn what_a_shell_wrote_is_not_written_over_afterwards() {
     tui.keys(&format!("4/\x15{TASK}\r"));
     tui.wait_for_line(LONG_TIMEOUT, &["›", TASK]);
     tui.keys("!");
-    tui.wait_for_text(LONG_TIMEOUT, &format!("Plan: shell in {TASK}"));
-    tui.keys("y");
     tui.wait_for_text(LONG_TIMEOUT, "skep: shell in");
     send_signal(tui.pid(), Signal::TERM);
     tui.wait_for_exit(LONG_TIMEOUT);

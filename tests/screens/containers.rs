@@ -469,7 +469,7 @@ fn container_page_opens_logs_and_help_and_explains_unavailable_keys() {
     send_containers(&mut driver, &c.nodes[1].id, &sample_containers(&c));
     driver.keys("/exporter<enter>d!");
     let screen = driver.screen(100, 30);
-    assert!(screen.contains("A shell requires a task"), "{screen}");
+    assert!(screen.contains("Select a running service or task"), "{screen}");
     driver.keys("D");
     let screen = driver.screen(100, 30);
     assert!(screen.contains("D does nothing here."), "{screen}");
@@ -523,7 +523,7 @@ fn shell_is_offered_only_for_the_container_of_a_running_task() {
         driver.keys(&format!("/{filter}<enter>{keys}"));
         let screen = driver.screen(120, 40);
         assert_eq!(
-            screen.contains("Plan: shell in web.1"),
+            driver.effects.iter().any(|effect| matches!(effect, Effect::Shell(..))),
             is_offered,
             "{filter} {keys}: {screen}"
         );

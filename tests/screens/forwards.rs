@@ -27,7 +27,7 @@ fn started(driver: &Driver) -> Option<(Token, ForwardPlan)> {
 }
 
 #[test]
-fn forward_is_offered_confirmed_listed_and_stopped() {
+fn forward_is_offered_started_listed_and_stopped() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>F");
     let request = commands(&driver).find_map(|command| match command {
@@ -37,9 +37,6 @@ fn forward_is_offered_confirmed_listed_and_stopped() {
     driver.send(Event::ExposedPorts(request.unwrap(), vec![80, 9090]));
     insta::assert_snapshot!("forward_prompt", driver.screen(80, 24));
     driver.keys("<tab><enter>");
-    insta::assert_snapshot!("forward_plan", driver.screen(80, 24));
-    assert!(started(&driver).is_none());
-    driver.keys("y");
     let (token, plan) = started(&driver).unwrap();
     assert_eq!(plan.ports, [PortMapping { local: 9090, remote: 9090 }]);
     assert_eq!(plan.target.task, None);
@@ -70,11 +67,48 @@ fn forward_from_a_task_stays_with_it_and_is_refused_in_read_only_mode() {
     for read_only in [false, true] {
         let mut driver = Driver::new(&shop(), read_only);
         driver.keys("4/shop_api.3<enter>F");
-        driver.keys(if read_only { "y" } else { "8080:80<enter>y" });
+        driver.keys(if read_only { "y" } else { "8080:80<enter>" });
         let target =
             started(&driver).map(|(_, plan)| (plan.target.name, plan.target.task.is_some()));
         assert_eq!(target, (!read_only).then(|| ("shop_api.3".to_owned(), true)));
     }
+}
+
+#[test]
+fn forward_creates_a_container_only_after_a_confirmation() {
+    let mut driver = Driver::new(&shop(), false);
+    driver.keys("2/shop_api<enter>F9090<enter>");
+    let sent = commands(&driver).find_map(|command| match command {
+        Command::Forward(token, approved) => Some((*token, approved.clone())),
+        _ => None,
+    });
+    let (token, approved) = sent.unwrap();
+    let error = ForwardError::HelperNotAllowed { task: "shop_api.2".into(), port: 9090 };
+    driver.send(Event::Forward(token, ForwardEvent::Failed(error)));
+    insta::assert_snapshot!("forward_plan", driver.screen(80, 24));
+    assert!(!approved.allows_helper());
+    driver.keys("y");
+    assert!(approved.allows_helper());
+}
+
+#[test]
+fn forward_in_production_requires_typing_the_name() {
+    let mut driver = crate::shell::production();
+    driver.keys("2/shop_api<enter>F9090<enter>y<enter>");
+    assert!(started(&driver).is_none());
+    driver.keys("<c-u>shop_api<enter>");
+    assert!(started(&driver).is_some());
+}
+
+#[test]
+fn quitting_with_an_open_forward_requires_a_confirmation() {
+    let quits = |driver: &Driver| driver.effects.iter().any(|e| matches!(e, Effect::Quit));
+    let mut driver = Driver::new(&shop(), false);
+    driver.keys("2/shop_api<enter>F9090<enter>q");
+    insta::assert_snapshot!("forward_quit", driver.screen(80, 24));
+    assert!(!quits(&driver));
+    driver.keys("y");
+    assert!(quits(&driver));
 }
 
 #[test]

@@ -48,6 +48,7 @@ mod stacks;
 mod swarm;
 mod synonyms;
 mod tasks;
+mod transfers;
 mod triage;
 mod usage;
 mod views;

@@ -128,3 +128,15 @@ fn selected_service_is_highlighted_among_two_hundred_nodes() {
     assert!(screen.contains("db.") && screen.contains("on 3 nodes"), "{screen}");
     assert_eq!(screen.lines().skip(1).collect::<String>().matches('●').count(), 3, "{screen}");
 }
+
+#[test]
+fn failure_leaves_the_map_once_a_new_spec_runs() {
+    for (template, is_shown) in [(0, true), (1, false)] {
+        let c = cluster().manager("a").service("web", 1);
+        let mut c = c.task(1, TaskState::Failed, "task: non-zero exit (1)", 10);
+        std::sync::Arc::make_mut(&mut c.tasks[1].spec).template += template;
+        let mut driver = Driver::new(&c, false);
+        driver.keys("M");
+        assert_eq!(driver.screen(80, 24).contains("1 failed"), is_shown, "{template}");
+    }
+}

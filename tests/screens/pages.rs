@@ -1,7 +1,13 @@
 //! How pages and prompts describe services that aren't running, and invalid input.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use skep::cluster::{Mode, RestartCondition, TaskState};
+use serde_json::json;
+use skep::{
+    action::plan::ServiceHistory,
+    cluster::{Mode, RestartCondition, TaskState},
+    session::{Command, Event},
+    ui::Effect,
+};
 
 use crate::{
     cluster_fixture::{ago, cluster, shop},
@@ -93,4 +99,25 @@ fn invalid_image_error_is_not_truncated() {
     let text = screen.split_whitespace().filter(|w| *w != "│").collect::<Vec<_>>().join(" ");
     assert!(text.contains("invalid digest '"), "{screen}");
     assert!(text.contains("and 64 hexadecimal digits"), "{screen}");
+}
+
+#[test]
+fn service_page_names_the_time_and_the_author_of_the_last_change() {
+    let document = document("web", 1);
+    let mut c = cluster().manager("m1").service("web", 1);
+    (c.last().previous, c.last().spec) = (Some("{}".into()), document.spec.to_string().into());
+    let mut driver = Driver::new(&c, true);
+    driver.keys("2d");
+    let token = driver.effects.iter().find_map(|effect| match effect {
+        Effect::Session(_, Command::Versions(token, _)) => Some(*token),
+        _ => None,
+    });
+    let stored = json!({
+        "hash": "", "version": 1, "at": ago(60), "exactly": true, "who": "ann", "image": "",
+        "spec": document.spec,
+    });
+    let versions = vec![serde_json::from_value(stored).unwrap()];
+    let history = ServiceHistory { document, versions, incomplete_reason: None };
+    driver.send(Event::Versions(token.unwrap(), Ok(Box::new(history))));
+    insta::assert_snapshot!("service_changed", driver.screen(80, 40));
 }

@@ -204,3 +204,24 @@ fn card_counts_old_tasks_after_a_rollback() {
     let screen = send_update(&mut driver, UpdateState::RollbackCompleted, None);
     assert!(screen.contains("4/4 on the old spec") && !screen.contains("/4 new"), "{screen}");
 }
+
+#[test]
+fn shortage_that_the_plan_predicted_is_not_marked_as_a_failure() {
+    let mut c = crate::cluster_fixture::cluster().manager("m1").service("web", 1);
+    c.last().max_per_node = 1;
+    let mut driver = Driver::new(&c, false);
+    driver.keys("2:scale web 2<enter>");
+    let mut document = crate::views::document("web", 1);
+    document.spec["TaskTemplate"]["Placement"] = json!({ "MaxReplicas": 1 });
+    let target = document.target.clone();
+    c.last().spec = document.spec.to_string().replace(r#""Replicas":1"#, r#""Replicas":2"#).into();
+    driver.respond_with_documents(vec![document]);
+    driver.keys("y");
+    let outcome = Outcome::Applied { version: 43, warnings: Vec::new() };
+    driver.send(Event::Outcome(target, Box::new(outcome)));
+    (c.last().version, c.last().mode) = (43, skep::cluster::Mode::Replicated(2));
+    c = c.task(2, TaskState::Pending, "no suitable node (max replicas per node limit exceed)", 60);
+    c.tasks[1].node = None;
+    driver.send_deltas(c.deltas(2));
+    insta::assert_snapshot!("predicted_shortage", driver.screen(80, 24));
+}

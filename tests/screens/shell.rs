@@ -56,14 +56,10 @@ fn is_handed_over(driver: &Driver) -> bool {
 }
 
 #[test]
-fn confirmed_shell_takes_over_the_terminal() {
+fn shell_takes_over_the_terminal_without_a_confirmation() {
     let mut driver = with_task_selected(false);
     driver.keys("!");
-    insta::assert_snapshot!("shell_asked", driver.screen(80, 24));
-    driver.keys("<enter>");
-    assert!(shell_request(&driver).is_none(), "Enter should not confirm");
-    driver.keys("y");
-    let token = shell_request(&driver).expect("y should confirm");
+    let token = shell_request(&driver).expect("the shell should start");
     insta::assert_snapshot!("shell_starting", driver.screen(80, 24));
     driver.send(Event::Shell(token, Box::new(Ok(shell_connection("shop_web.2")))));
     assert!(is_handed_over(&driver));
@@ -94,7 +90,7 @@ fn failure_to_record_a_shell_is_reported() {
 #[test]
 fn canceled_shell_does_not_take_over_the_terminal() {
     let mut driver = with_task_selected(false);
-    driver.keys("!y");
+    driver.keys("!");
     let token = shell_request(&driver).unwrap();
     driver.keys("<esc>");
     driver.send(Event::Shell(token, Box::new(Ok(shell_connection("shop_web.2")))));
@@ -104,7 +100,7 @@ fn canceled_shell_does_not_take_over_the_terminal() {
 #[test]
 fn container_without_a_shell_offers_a_debug_container_with_its_own_confirmation() {
     let mut driver = with_task_selected(false);
-    driver.keys("!y");
+    driver.keys("!");
     let token = shell_request(&driver).unwrap();
     driver.effects.clear();
     let error = ShellError::NoShell(vec!["alpine:3.20".into(), "alpine:3.19".into()]);
@@ -122,7 +118,7 @@ fn container_without_a_shell_offers_a_debug_container_with_its_own_confirmation(
 #[test]
 fn shell_start_failure_shows_the_reason() {
     let mut driver = with_task_selected(false);
-    driver.keys("!y");
+    driver.keys("!");
     let token = shell_request(&driver).unwrap();
     let reason = "shop_web.2 runs on node-2, which can't be reached: no login; run ssh-add";
     let error = ShellError::Unreachable(reason.into());
@@ -135,7 +131,7 @@ fn shell_start_failure_shows_the_reason() {
 #[test]
 fn shell_error_stays_fully_visible_until_a_key_is_pressed() {
     let mut driver = with_task_selected(false);
-    driver.keys("!y");
+    driver.keys("!");
     let token = shell_request(&driver).unwrap();
     let reason = "shop_web.2 runs on node-2, which can't be reached: ssh://ops@node-2.example.org: the host key is not \
                known (No ED25519 host key is known for node-2.example.org): run 'ssh ops@node-2.example.org' once and \
@@ -175,8 +171,8 @@ fn shell_is_unavailable_in_read_only_mode() {
     assert!(shell_request(&driver).is_none());
 }
 
-#[test]
-fn shell_in_production_requires_typing_the_task_name() {
+/// Returns a driver that is connected to a production cluster.
+pub fn production() -> Driver {
     let open = OpenCluster {
         endpoint: "unix:///test.sock".into(),
         grant: write_grant(ClusterNo(0), false, true),
@@ -190,6 +186,12 @@ fn shell_in_production_requires_typing_the_task_name() {
     let mut deltas = vec![skep::cluster::Delta::Cluster(cluster.info())];
     deltas.extend(cluster.deltas(1));
     driver.send_deltas(deltas);
+    driver
+}
+
+#[test]
+fn shell_in_production_requires_typing_the_task_name() {
+    let mut driver = production();
     driver.keys("4/shop_web.2<enter>!y<enter>");
     assert!(shell_request(&driver).is_none());
     insta::assert_snapshot!("shell_production", driver.screen(80, 24));
@@ -203,6 +205,6 @@ fn shell_opens_from_the_task_page() {
     driver.keys("d");
     let page = driver.screen(100, 30);
     assert!(page.contains("! shell"), "{page}");
-    driver.keys("!y");
+    driver.keys("!");
     assert!(shell_request(&driver).is_some());
 }

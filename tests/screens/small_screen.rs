@@ -3,8 +3,8 @@
 use ratatui::style::Modifier;
 use skep::{
     cluster::{NodeState, TaskState},
-    session::{Command, Event, LogFrame, Output},
-    ui::Effect,
+    session::{Command, Event, LogFrame, Outcome, Output},
+    ui::{Effect, View},
 };
 
 use crate::{
@@ -73,17 +73,16 @@ fn typing_replaces_the_old_filter_unless_the_cursor_moves_first() {
 }
 
 #[test]
-fn shell_on_a_service_needs_exactly_one_running_task() {
+fn shell_on_a_service_prefers_a_running_task_on_the_connected_manager() {
     let shell_in = |service: &str| {
-        driver_after(&format!("2/{service}<enter>!y")).effects.iter().find_map(
-            |effect| match effect {
-                Effect::Shell(_, _, approved) => Some(approved.plan().name.clone()),
-                _ => None,
-            },
-        )
+        driver_after(&format!("2/{service}<enter>!")).effects.iter().find_map(|effect| match effect
+        {
+            Effect::Shell(_, _, approved) => Some(approved.plan().name.clone()),
+            _ => None,
+        })
     };
     assert_eq!(shell_in("shop_db").as_deref(), Some("shop_db.1"));
-    assert_eq!(shell_in("shop_web"), None);
+    assert_eq!(shell_in("shop_web").as_deref(), Some("shop_web.2"));
 }
 
 #[test]
@@ -107,6 +106,81 @@ fn footer_shows_edit_shell_and_the_event_filter_where_they_apply() {
         driver_after(keys).screen(80, 24).lines().last().unwrap().contains(&format!(" {key} "))
     };
     assert!(has_key("2", 'e') && !has_key("3", 'e'));
-    assert!(has_key("2/shop_db<enter>", '!') && !has_key("2/shop_web<enter>", '!'));
+    assert!(
+        has_key("2/shop_db<enter>", '!') && has_key("2/shop_web<enter>", '!') && !has_key("3", '!')
+    );
     assert!(has_key("5", 'V') && has_key("5VV", 'V') && !has_key("2", 'V'));
+}
+
+#[test]
+fn esc_returns_to_the_previous_screen() {
+    for (origin, detour) in
+        [("71", "l"), ("71", "6"), ("1z", "5"), ("2d", "l"), ("2d", "y"), ("2d", ":")]
+    {
+        let mut driver = driver_after(origin);
+        let before = driver.screen(80, 24);
+        driver.keys(detour);
+        assert_ne!(driver.screen(80, 24), before, "{origin} {detour}");
+        driver.keys("<esc>");
+        assert_eq!(driver.screen(80, 24), before, "{origin} {detour}");
+    }
+}
+
+#[test]
+fn palette_works_on_every_page() {
+    let expected = driver_after(":networks<enter>").screen(80, 24);
+    for page in ["2d", "2y", "?", "V", ":contexts<enter>", ":swarm<enter>"] {
+        let mut driver = driver_after(page);
+        let before = driver.screen(80, 24);
+        driver.keys(":networks<enter>");
+        assert_eq!(driver.screen(80, 24), expected, "{page}");
+        driver.keys("<esc>");
+        assert_eq!(driver.screen(80, 24), before, "{page}");
+    }
+}
+
+#[test]
+fn every_view_is_named_next_to_the_key_for_all_views() {
+    for view in View::ALL {
+        let mut driver = driver_after(&format!(":{}<enter>", view.kind().id));
+        // A tip about the view's key covers the border for a few seconds.
+        driver.advance_secs(10);
+        let screen = driver.screen(80, 24);
+        assert!(screen.contains(&format!(" {} · all views: 0 ", view.name())), "{screen}");
+    }
+}
+
+#[test]
+fn problems_list_keeps_its_height_when_the_selection_moves() {
+    let many = (0..12).fold(shop(), |c, n| {
+        let name = format!("extra-{n}");
+        c.node(&name).down(&name, "heartbeat failure")
+    });
+    let mut driver = Driver::new(&many, false);
+    driver.keys("7");
+    let list_end = |driver: &Driver| driver.screen(80, 29).lines().position(|l| l.starts_with('╰'));
+    let first = list_end(&driver);
+    for _ in 0..14 {
+        driver.keys("j");
+        assert_eq!(list_end(&driver), first, "{}", driver.screen(80, 29));
+    }
+}
+
+#[test]
+fn finished_actions_take_one_line_and_leave_the_diagnosis_on_screen() {
+    let mut driver = driver_after("2");
+    for name in ["shop_db", "shop_web", "edge_proxy"] {
+        driver.advance_secs(1);
+        driver.keys(&format!(":scale {name} 7<enter>"));
+        let document = crate::views::document(name, 1);
+        let target = document.target.clone();
+        driver.respond_with_documents(vec![document]);
+        driver.keys("y");
+        let outcome = Outcome::Rejected("the manager is busy".into());
+        driver.send(Event::Outcome(target, Box::new(outcome)));
+    }
+    driver.keys("j");
+    insta::assert_snapshot!("finished_actions", driver.screen(80, 24));
+    driver.keys("7");
+    insta::assert_snapshot!("finished_actions_below_problems", driver.screen(80, 24));
 }

@@ -132,7 +132,10 @@ fn stack_is_deployed_from_compose_files() {
     }]));
     driver.keys("9ju");
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("files: /srv/shop/compose.yml /srv/shop/prod.yml"), "{screen}");
+    assert!(
+        screen.contains("files           /srv/shop/compose.yml /srv/shop/prod.yml"),
+        "{screen}"
+    );
     assert!(commands(&driver).any(|command| matches!(command, Command::DeployedFiles)));
     // A deploy by another skep process updates the prompt, unless the user has already typed in it.
     let deployed = |file: &str| {
@@ -144,10 +147,10 @@ fn stack_is_deployed_from_compose_files() {
         }])
     };
     driver.send(deployed("/srv/shop/new.yml"));
-    assert!(driver.screen(80, 24).contains("files: /srv/shop/new.yml"));
+    assert!(driver.screen(80, 24).contains("files           /srv/shop/new.yml"));
     driver.keys("x");
     driver.send(deployed("/srv/shop/newer.yml"));
-    assert!(driver.screen(80, 24).contains("files: /srv/shop/new.ymlx"));
+    assert!(driver.screen(80, 24).contains("files           /srv/shop/new.ymlx"));
     driver.keys("<c-u>shop/compose.yml --prune<enter>");
     assert_snapshots("stack_recording", &driver);
     let Some((_, StackRequest::Deploy(deployed, _))) = stack_request(&driver) else { panic!() };
@@ -165,7 +168,7 @@ fn stack_is_deployed_from_compose_files() {
     assert!(!driver.screen(200, 60).contains("abcdef"), "secret values should be masked");
     // Esc returns to the file prompt.
     driver.keys("<esc>");
-    assert!(driver.screen(80, 24).contains("files: shop/compose.yml --prune"));
+    assert!(driver.screen(80, 24).contains("prune           yes"));
     driver.keys("<enter>");
     record(&mut driver, Ok(deploy()));
     driver.keys("<enter>");
@@ -182,6 +185,58 @@ fn stack_is_deployed_from_compose_files() {
     );
 }
 
+fn list_directory(driver: &mut Driver, names: &[&str]) {
+    let token = commands(driver).rev().find_map(|command| match command {
+        Command::ListDirectory(token, _) => Some(*token),
+        _ => None,
+    });
+    driver.send(Event::Directory(token.unwrap(), names.iter().map(|&name| name.into()).collect()));
+}
+
+#[test]
+fn deploy_form_offers_a_file_completes_paths_and_sets_options() {
+    let mut driver = Driver::new(&shop(), false);
+    driver.keys("9ju");
+    list_directory(&mut driver, &["a.yml", "compose.yml"]);
+    driver.keys("<end> my<tab>");
+    list_directory(&mut driver, &["my file.yml", "my notes.txt"]);
+    driver.keys("<down><down>y<up><up><up><up><up>n<enter>");
+    let Some((_, StackRequest::Deploy(deploy, _))) = stack_request(&driver) else { panic!() };
+    assert_eq!(deploy.files, ["compose.yml", "my file.yml"].map(std::path::PathBuf::from));
+    assert_eq!((deploy.prune, deploy.resolve_image.as_deref()), (true, Some("never")));
+}
+
+#[test]
+fn export_is_copied_as_shown_and_saved_to_a_new_file() {
+    let mut driver = Driver::new(&shop(), true);
+    driver.keys("9jy");
+    let token = commands(&driver).find_map(|command| match command {
+        Command::ReadStacks(token, _) => Some(*token),
+        _ => None,
+    });
+    let mut web = spec("shop_web", "web:1", 2);
+    web["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["API_TOKEN=abcdef"]);
+    let source = skep::action::compose::StackSource {
+        stack: "shop".into(),
+        services: vec![web],
+        networks: Default::default(),
+        configs: Default::default(),
+    };
+    driver.send(Event::Stacks(token.unwrap(), Ok(vec![source])));
+    driver.keys("cW");
+    insta::assert_snapshot!("export_form", driver.screen(80, 24));
+    driver.keys("<enter>W<down><tab><enter>");
+    let outputs = driver.effects.iter().filter_map(|effect| match effect {
+        Effect::Copy(text) => Some(text),
+        Effect::Write { path, text, create_new: true, .. } if path.ends_with("shop.yml") => {
+            Some(text)
+        }
+        _ => None,
+    });
+    let has_value: Vec<bool> = outputs.map(|text| text.contains("abcdef")).collect();
+    assert_eq!(has_value, [false, true, false]);
+}
+
 #[test]
 fn esc_cancels_a_recording() {
     let mut driver = Driver::new(&shop(), false);
@@ -191,9 +246,12 @@ fn esc_cancels_a_recording() {
     assert!(commands(&driver).any(|command| matches!(command, Command::StopRecording)));
     driver.send(Event::StackRecorded(token, Ok(Box::new(deploy()))));
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("files: compose.yml") && !screen.contains("Plan:"), "{screen}");
+    assert!(
+        screen.contains("files           compose.yml") && !screen.contains("Plan:"),
+        "{screen}"
+    );
     driver.keys("<esc>");
-    assert!(!driver.screen(80, 24).contains("files:"));
+    assert!(!driver.screen(80, 24).contains("╭ Deploy"));
 }
 
 #[test]
@@ -322,23 +380,20 @@ fn esc_after_a_complete_deploy_command_returns_to_the_view() {
     record(&mut driver, Ok(deploy()));
     assert!(driver.screen(80, 24).contains("Plan: deploy shop"));
     driver.keys("<esc>");
-    assert!(!driver.screen(80, 24).contains("files:"), "{}", driver.screen(80, 24));
+    assert!(!driver.screen(80, 24).contains("╭ Deploy"), "{}", driver.screen(80, 24));
     driver.keys(command);
     driver.keys("<esc>");
-    assert!(!driver.screen(80, 24).contains("files:"), "{}", driver.screen(80, 24));
+    assert!(!driver.screen(80, 24).contains("╭ Deploy"), "{}", driver.screen(80, 24));
     assert!(commands(&driver).any(|command| matches!(command, Command::StopRecording)));
     // An error opens the prompt so that the user can correct the arguments.
     driver.keys(command);
     record(&mut driver, Err("open a.yml: no such file"));
     let screen = driver.screen(80, 24);
-    assert!(
-        screen.contains("files, then a name: a.yml shop") && screen.contains("no such file"),
-        "{screen}"
-    );
+    assert!(screen.contains("stack           shop") && screen.contains("no such file"), "{screen}");
     driver.keys("<enter>");
     record(&mut driver, Ok(deploy()));
     driver.keys("<esc>");
-    assert!(driver.screen(80, 24).contains("files, then a name: a.yml shop"));
+    assert!(driver.screen(80, 24).contains("stack           shop"));
 }
 
 #[test]

@@ -263,3 +263,37 @@ fn service_stays_in_the_usage_view_after_its_only_task_has_failed() {
     let screen = driver.screen(160, 45);
     assert!(screen.contains("›shop_db") && screen.contains("not running"), "{screen}");
 }
+
+#[test]
+fn form_shows_the_usage_of_the_busiest_task_next_to_the_limits() {
+    let c = with_containers(cluster().manager("m1").service("shop_db", 2));
+    let mut driver = Driver::new(&c, false);
+    driver.keys("2u<tab>");
+    driver.respond_with_documents(vec![crate::views::document("shop_db", 2)]);
+    assert_eq!(targets(&driver).len(), 2);
+    let sample = |(task, megabytes): (&Task, f64)| {
+        let sample = Sample::default().with(Metric::Cpu, 25.0);
+        (task.id.clone(), sample.with(Metric::Memory, megabytes * 1_048_576.0))
+    };
+    let samples = Ok(c.tasks.iter().zip([40.0, 58.0]).map(sample).collect());
+    let source = SampleSource::Node(c.nodes[0].id.clone());
+    driver.send(Event::Samples(SampleBatch { source, samples }));
+    driver.keys("<tab><tab>32M");
+    insta::assert_snapshot!("form_usage", driver.screen(80, 24));
+}
+
+#[test]
+fn sparklines_of_a_column_share_one_scale() {
+    let mut c = cluster().manager("m1").service("a", 1).service("b", 1).service("c", 4);
+    c.tasks.iter_mut().for_each(|task| task.container = Some(task.id.as_str().into()));
+    let mut driver = sampled(&c);
+    driver.keys("2");
+    driver.screen(160, 24);
+    driver.advance_secs(1);
+    let screen = driver.screen(160, 24);
+    let peak = |name: &str| {
+        let row = screen.lines().find(|line| line.contains(&format!("  {name}  "))).unwrap();
+        row.chars().filter(|c| ('▁'..='█').contains(c)).max()
+    };
+    assert_eq!([peak("a"), peak("c")], [Some('▁'), Some('▅')], "{screen}");
+}

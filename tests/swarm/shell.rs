@@ -316,8 +316,6 @@ pub fn shell_from_tui(lab: &Lab) {
         screen.lines().any(|line| line.contains('›') && line.contains("shells.node1"))
     });
     tui.keys("!");
-    tui.wait_for_text(SHORT_TIMEOUT, "Plan: shell in shells.node1");
-    tui.keys("y");
     tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
     assert!(!tui.in_alternate_screen(), "the shell should use the main screen");
     tui.keys("stty size\r");
@@ -332,8 +330,6 @@ pub fn shell_from_tui(lab: &Lab) {
     assert_no_leftovers(lab, 1);
     // The container is killed while the shell is open.
     tui.keys("!");
-    tui.wait_for_text(SHORT_TIMEOUT, "Plan: shell in shells.node1");
-    tui.keys("y");
     tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
     let id = lab.docker(1, &["ps", "--quiet", "--filter", "name=shells"]);
     lab.docker(1, &["kill", &id]);
@@ -349,8 +345,6 @@ pub fn shell_from_tui(lab: &Lab) {
     // The killed task counts as history once its replacement is shown.
     tui.wait_for_line(LONG_TIMEOUT, &["›", "running", "+1"]);
     tui.keys("!");
-    tui.wait_for_text(SHORT_TIMEOUT, "Plan: shell in shells.node1");
-    tui.keys("y");
     tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
     tui.keys(&format!("{LONG_COMMAND}\r"));
     wait(SHORT_TIMEOUT, "the command is running", || {

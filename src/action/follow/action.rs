@@ -34,6 +34,8 @@ pub struct ActionTracker {
     pub audit_error: Option<String>,
     /// True if the rollout was already in progress when this process discovered it.
     pub is_adopted: bool,
+    /// True if the plan warned that some tasks would find no node.
+    pub expects_shortage: bool,
     step: Box<Step>,
     /// The version that the write produced, once the write is known to be applied.
     written_version: Option<u64>,
@@ -75,6 +77,7 @@ impl ActionTracker {
             started_at: now,
             audit_error: None,
             is_adopted: false,
+            expects_shortage: false,
             step: Box::new(step.clone()),
             written_version: None,
             progress,
@@ -300,6 +303,11 @@ impl ActionTracker {
     /// Returns the reason why the action can't make progress without intervention.
     pub fn stuck(&self) -> Option<&str> {
         self.rollout()?.stuck.as_deref()
+    }
+
+    /// Returns true if tasks are waiting for a node, as the plan predicted.
+    pub fn is_stuck_as_predicted(&self) -> bool {
+        self.expects_shortage && self.stuck().is_some()
     }
 
     /// Returns the task with the most relevant logs: a failed task, or else the newest canary task.

@@ -18,7 +18,9 @@ use crate::{
             ApprovedMaintenance, Direction, Failure, Goal, Maintenance, Next, ServiceState,
         },
     },
-    cluster::{Availability, Mode, ServiceId, Store, Timestamp, same_spec},
+    cluster::{
+        Availability, Mode, Service, ServiceId, Store, Timestamp, same_spec, simulate_eviction,
+    },
     text::name_list,
 };
 
@@ -72,6 +74,9 @@ pub struct MaintenanceTracker {
     affected: BTreeSet<ServiceId>,
     /// The temporary specs that other clients must not change while the handovers are in progress.
     expected_specs: HashMap<ServiceId, Value>,
+    /// The number of tasks of each service that were predicted to find no other node.
+    stranded: Option<HashMap<ServiceId, u64>>,
+    is_predicted: bool,
     has_drained: bool,
     /// Since when the writes have been done and the running counts have not been changing.
     settled_at: Option<Timestamp>,
@@ -79,6 +84,15 @@ pub struct MaintenanceTracker {
     direction_since: Timestamp,
     progressed_at: Timestamp,
     retry_at: Timestamp,
+}
+
+/// Repeats the plan's prediction of the tasks that a drain stops without a replacement.
+fn stranded_tasks(goal: &Goal, store: &Store) -> HashMap<ServiceId, u64> {
+    let Maintenance::Drain(id) = &goal.operation else { return HashMap::new() };
+    let impacts =
+        store.node(id).into_iter().flat_map(|node| simulate_eviction(store, node, |_| true));
+    let evicted = impacts.filter(|impact| goal.evicted.contains(&impact.service));
+    evicted.map(|impact| (impact.service, impact.unschedulable + impact.not_restarted)).collect()
 }
 
 impl MaintenanceTracker {
@@ -96,6 +110,8 @@ impl MaintenanceTracker {
             started: HashSet::new(),
             affected: BTreeSet::new(),
             expected_specs: HashMap::new(),
+            stranded: None,
+            is_predicted: false,
             has_drained: false,
             settled_at: None,
             direction_since: now,
@@ -114,6 +130,11 @@ impl MaintenanceTracker {
 
     pub fn is_finished(&self) -> bool {
         self.status != MaintenanceStatus::InProgress
+    }
+
+    /// Returns true if the only missing tasks are those that the plan predicted.
+    pub fn is_degraded_as_predicted(&self) -> bool {
+        self.is_predicted
     }
 
     /// Returns true if the operation is still heading for a drained node or an even spread.
@@ -225,6 +246,13 @@ impl MaintenanceTracker {
         } else if let Some(short) = names(ServiceState::is_short) {
             if self.settled_at.get_or_insert(now).age(now) >= SETTLE_TIME {
                 self.status = MaintenanceStatus::Degraded(Failure::TasksMissing(short));
+                let is_predicted = |service: &Service| {
+                    let state = ServiceState::of(service, store);
+                    let stranded = self.stranded.as_ref().and_then(|all| all.get(&service.id));
+                    state.running + stranded.copied().unwrap_or(0) >= state.desired
+                };
+                let mut services = self.affected.iter().filter_map(|id| store.service(id));
+                self.is_predicted = self.failure.is_none() && services.all(is_predicted);
             }
         } else {
             self.status =
@@ -239,6 +267,7 @@ impl MaintenanceTracker {
             return None;
         }
         self.adopt_progress(store);
+        self.stranded.get_or_insert_with(|| stranded_tasks(&self.goal, store));
         let is_overdue = self.progressed_at.age(now) >= self.timeout;
         match self.next(store, now) {
             Next::Done => self.verify(store, now, is_overdue),

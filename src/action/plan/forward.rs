@@ -1,6 +1,13 @@
 //! Plans for forwarding local ports to a service or a task.
 
-use std::{fmt, str::FromStr};
+use std::{
+    fmt,
+    str::FromStr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use super::{
     ApprovalError, ConfirmMode, Confirmation, Preview, PreviewLine, Severity, ShellRefusal,
@@ -114,13 +121,37 @@ pub struct ForwardPlan {
     pub ports: Vec<PortMapping>,
 }
 
-/// A forward that the user has confirmed. Only [`ForwardPlan::approve`] can create it.
+/// A forward that may run. Only a [`ForwardPlan`] and a grant can create it.
 #[derive(Clone, Debug)]
-pub struct ApprovedForward(ForwardPlan);
+pub struct ApprovedForward {
+    plan: ForwardPlan,
+    /// Shared by all clones, so that a confirmation reaches the running forward.
+    allows_helper: Arc<AtomicBool>,
+}
 
 impl ApprovedForward {
     pub fn plan(&self) -> &ForwardPlan {
-        &self.0
+        &self.plan
+    }
+
+    /// Returns true if the forward may start helper containers.
+    pub fn allows_helper(&self) -> bool {
+        self.allows_helper.load(Ordering::Relaxed)
+    }
+
+    /// Allows the forward to start helper containers from now on.
+    ///
+    /// # Errors
+    /// Fails if the grant is for another cluster or the confirmation is wrong.
+    pub fn allow_helper(
+        &self,
+        grant: &ShellGrant,
+        confirmation: &Confirmation,
+    ) -> Result<(), ApprovalError> {
+        let mode = ConfirmMode::Yes.for_grant(grant, &self.plan.target.name);
+        mode.check(self.plan.cluster, grant, confirmation)?;
+        self.allows_helper.store(true, Ordering::Relaxed);
+        Ok(())
     }
 }
 
@@ -193,8 +224,20 @@ impl ForwardPlan {
         grant: &ShellGrant,
         confirmation: &Confirmation,
     ) -> Result<ApprovedForward, ApprovalError> {
-        let mode = ConfirmMode::Yes.for_grant(grant, &self.target.name);
-        mode.check(self.cluster, grant, confirmation)?;
-        Ok(ApprovedForward(self))
+        let approved = ApprovedForward { plan: self, allows_helper: Arc::default() };
+        approved.allow_helper(grant, confirmation)?;
+        Ok(approved)
+    }
+
+    /// Approves the plan without a confirmation. Such a forward creates no container.
+    ///
+    /// # Errors
+    /// Fails if the grant is for another cluster or for a production cluster.
+    pub fn approve_without_helper(
+        self,
+        grant: &ShellGrant,
+    ) -> Result<ApprovedForward, ApprovalError> {
+        ConfirmMode::Yes.check(self.cluster, grant, &Confirmation::Yes)?;
+        Ok(ApprovedForward { plan: self, allows_helper: Arc::default() })
     }
 }

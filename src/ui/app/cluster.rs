@@ -11,7 +11,7 @@ use crate::{
         follow::{ActionTracker, Phase},
         plan::{NodeChange, Target},
     },
-    cluster::{Availability, EntryLevel, NodeId, ServiceId, Subject, Timestamp},
+    cluster::{Availability, EntryLevel, NodeId, ServiceId, SpecVersion, Subject, Timestamp},
     config::Slot,
     grant::ClusterNo,
     session::{Command, DeployedFiles, Driver, Token},
@@ -47,6 +47,10 @@ pub(in crate::ui) struct PopupMemory {
     pub files: Vec<DeployedFiles>,
     /// When the open page was last reloaded.
     pub page_loaded_at: Option<Timestamp>,
+    /// The pending request for the spec history of the service on the describe page.
+    pub history_request: Option<Token>,
+    /// The newest spec in that history, which names its author.
+    pub newest_spec: Option<SpecVersion>,
 }
 
 /// What this cluster's screens need to know about the other clusters.
@@ -62,6 +66,8 @@ pub(in crate::ui) struct OtherClusters {
     /// True if another cluster has an action in progress.
     pub busy: bool,
     pub has_running_job: bool,
+    /// The number of open forwards in all clusters.
+    pub forwards: usize,
     /// A stack in another cluster whose deploy failed and can be rolled back.
     pub failed_stack: Option<String>,
 }

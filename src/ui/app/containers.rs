@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use crate::{
     access::NodeAccessError,
-    cluster::{Container, ContainerId, Membership, NodeId, Subject, TaskId},
+    cluster::{Container, ContainerId, Membership, NodeId, Subject, Task, TaskId},
     ui::app::model::Model,
 };
 
@@ -86,6 +86,19 @@ impl Model {
             }
             _ => None,
         }
+    }
+
+    /// Returns the running task in which a shell for `subject` opens. For a service, a task on the
+    /// connected manager is preferred, because that node needs no login.
+    pub(in crate::ui) fn shell_task(&self, subject: &Subject) -> Option<&Task> {
+        let store = self.live();
+        let Subject::Service(id) = subject else {
+            return store.task(&self.task_of(subject)?).filter(|task| store.is_running(task));
+        };
+        store.tasks_of(id).filter(|task| store.is_running(task)).min_by_key(|task| {
+            let node = task.node.as_ref().map(NodeId::as_str);
+            (!task.is_wanted(), node != Some(&*store.info().manager_id), task.slot, node)
+        })
     }
 
     /// Returns the display name of any object, including containers.

@@ -83,14 +83,19 @@ fn screen(app: &App, frame: &mut Frame<'_>, area: Rect) {
         if !tabs.is_empty() {
             tabs::draw(view_state, frame, tabs);
         }
+        let mut view_area = body;
         match overlay {
             Some(screen) => screen.draw(cx, frame, body),
             None => {
                 // Reserve space so that the progress card does not hide the bottom of the screen.
-                let card_height = progress::height(cluster, body);
+                let card_height = progress::height(view_state, body);
                 screens.draw(cx, frame, body, card_height);
                 progress::draw(view_state, frame, body);
+                view_area.height = body.height.saturating_sub(card_height);
             }
+        }
+        if tabs.is_empty() && popups.is_empty() {
+            tabs::draw_in_border(view_state, frame, view_area);
         }
         // The keys of the view don't work while a popup is open.
         if popups.is_empty() {

@@ -40,6 +40,7 @@ use crate::{
             kinds::{MultiClusterView, View},
             registry::MultiClusterScreens,
             screen_state::ScreenState,
+            usage::columns::SparklineScales,
         },
         terminal::{
             performance::Performance,
@@ -231,8 +232,9 @@ impl App {
             (busy, failed.map(str::to_owned))
         };
         let has_running_job = self.open_clusters().any(|other| other.operations.has_running_job());
+        let forwards = self.open_clusters().map(|cluster| cluster.forwards.len()).sum();
         let others = &mut self.clusters[self.current].others;
-        others.has_running_job = has_running_job;
+        (others.has_running_job, others.forwards) = (has_running_job, forwards);
         (others.busy, others.failed_stack) = (busy, failed_stack);
     }
 
@@ -370,6 +372,10 @@ impl App {
         let container_node =
             is_shown.then(|| self.layers[index].container_node(&self.clusters[index])).flatten();
         self.clusters[index].subscribe(watched_services, visible_nodes, container_node);
+        if self.multi_cluster.active.is_none() {
+            let model = &mut self.clusters[index].model;
+            model.sparkline_scales = SparklineScales::new(&sampled, model);
+        }
         self.clusters[index].sample(sampled);
         if is_shown && self.layers[index].screens.view == View::Routes {
             self.clusters[index].refresh_route_sockets();

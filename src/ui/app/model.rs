@@ -12,6 +12,7 @@ use crate::{
     triage::{Problem, Severity},
     ui::{
         app::{containers::NodeContainers, storage::Storage},
+        screen::usage::columns::SparklineScales,
         table::order::NameOrder,
     },
     watcher::Watcher,
@@ -40,6 +41,7 @@ pub struct Model {
     consequences_key: Option<(u64, usize)>,
     /// Services and nodes sorted by name.
     pub(in crate::ui) order: NameOrder,
+    pub(in crate::ui) sparkline_scales: SparklineScales,
 }
 
 /// The snapshot that is displayed during a pause.
@@ -64,6 +66,7 @@ impl Model {
             consequences: HashMap::new(),
             consequences_key: None,
             order: NameOrder::default(),
+            sparkline_scales: SparklineScales::default(),
         }
     }
 

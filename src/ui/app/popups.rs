@@ -42,7 +42,10 @@ impl Host for Workspace<'_> {
 
     /// Runs a palette command. On failure, the palette stays open and shows the error.
     fn run_palette_command(&mut self, command: String, key: &str) {
-        if let Err(error) = self.run_command(&command) {
+        let mut result = Ok(());
+        let pages = self.popups.drain(..self.popups.len().saturating_sub(1)).collect();
+        self.leave_pages(pages, |workspace| result = workspace.run_command(&command));
+        if let Err(error) = result {
             if let Some(Popup::Palette(palette)) = self.popups.last_mut() {
                 palette.error = Some(error);
             }

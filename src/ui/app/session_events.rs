@@ -85,7 +85,7 @@ impl Workspace<'_> {
                 self.operator().stack_recorded(token, recorded)
             }
             Event::Directory(token, names) => match self.popups.last_mut() {
-                Some(Popup::StackFiles(prompt)) => prompt.complete(token, &names),
+                Some(Popup::Arguments(form)) => form.handle_listing(token, &names),
                 Some(Popup::Content(prompt)) => prompt.complete(token, &names),
                 _ => {}
             },
@@ -111,7 +111,7 @@ impl Workspace<'_> {
                 self.screens.routes.table.invalidate();
             }
             Event::Shell(token, started) => self.operator().handle_shell_start(token, *started),
-            Event::Forward(token, event) => self.cluster.handle_forward_event(token, event),
+            Event::Forward(token, event) => self.operator().handle_forward_event(token, event),
             Event::ExposedPorts(token, ports) => self.operator().handle_exposed_ports(token, ports),
             Event::JobReady(job) => {
                 self.cluster.effects.push(Effect::RunTask(self.cluster.no, job))

@@ -96,17 +96,17 @@ impl Layers {
         visible
     }
 
-    /// Returns the objects whose usage is on screen. A page covers everything below it.
+    /// Returns the objects whose usage is on screen. A page or a form covers everything below it.
     pub fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {
-        let page = self.popups.iter().rev().find_map(|popup| match popup {
-            Popup::Page(page) => Some(&page.kind),
+        let covering = self.popups.iter().rev().find_map(|popup| match popup {
+            Popup::Page(Page { kind: PageKind::Describe { subject, .. }, .. }) => {
+                Some(vec![subject.clone()])
+            }
+            Popup::Page(_) => Some(Vec::new()),
+            Popup::Form(form) => Some(Vec::from_iter(form.subject())),
             _ => None,
         });
-        match page {
-            Some(PageKind::Describe { subject, .. }) => vec![subject.clone()],
-            Some(_) => Vec::new(),
-            None => self.screens.sampled_subjects(cx),
-        }
+        covering.unwrap_or_else(|| self.screens.sampled_subjects(cx))
     }
 
     /// Returns the node whose containers are on screen, unless the display is paused.
@@ -146,6 +146,24 @@ impl Workspace<'_> {
         match self.multi_cluster.screen_mut() {
             Some(overlay) => overlay,
             None => self.screens.focused_mut(),
+        }
+    }
+
+    /// Runs `action`, which was started from `pages`, so that Esc returns to those pages.
+    pub(in crate::ui) fn leave_pages(
+        &mut self,
+        mut pages: Vec<Popup>,
+        action: impl FnOnce(&mut Self),
+    ) {
+        let departures = self.screens.departures;
+        action(self);
+        // A plugin runs for as long as its page exists.
+        pages.retain(|page| !matches!(page, Popup::Page(Page { kind: PageKind::Plugin(_), .. })));
+        match (self.screens.back.last_mut(), self.popups.last()) {
+            (_, Some(Popup::Line(_))) => {}
+            (_, Some(_)) => drop(self.popups.splice(..0, pages)),
+            (Some(origin), None) if self.screens.departures != departures => origin.pages = pages,
+            (_, None) => {}
         }
     }
 

@@ -86,6 +86,28 @@ pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: R
     frame.render_widget(spans.collect::<Line<'_>>(), area);
 }
 
+/// Stands in for the tabs on a short terminal. Names the view and the key that lists all views, in
+/// a free part of the border of `area`.
+pub(in crate::ui) fn draw_in_border(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
+    let cluster = state.cluster;
+    let name = state.multi_cluster.active.map_or(state.screens.view.name(), MultiClusterView::name);
+    let mut label = Line::from(Span::styled(format!(" {name} "), cluster.style(Slot::Title)));
+    if let Some(key) = cluster.key_for(ActionKind::GoTo(View::All), state.context()) {
+        label.push_span(Span::styled("· all views: ", cluster.style(Slot::Dim)));
+        label.push_span(Span::styled(format!("{key} "), cluster.style(Slot::Key)));
+    }
+    let width = label.width() as u16;
+    let x = area.right().saturating_sub(width + 2);
+    let places = [area.bottom().saturating_sub(1), area.y].map(|y| Rect::new(x, y, width, 1));
+    let buffer = frame.buffer_mut();
+    let is_free = |place: &Rect| {
+        place.positions().all(|at| buffer.cell(at).is_some_and(|cell| cell.symbol() == "─"))
+    };
+    if let Some(place) = places.into_iter().find(is_free) {
+        frame.render_widget(label, place);
+    }
+}
+
 /// Returns the action of the tab at column `x` of `area`, unless its view is already shown.
 pub(in crate::ui) fn action_at(state: ScreenState<'_>, area: Rect, x: u16) -> Option<ActionKind> {
     let mut end = usize::from(area.x);

@@ -43,6 +43,9 @@ impl ScreenState<'_> {
             Requirement::NodeOrTask => {
                 matches!(subject(), Some(Subject::Node(_) | Subject::Task(..)))
             }
+            Requirement::Task if action.kind == ActionKind::Shell => {
+                subject().is_some_and(|subject| self.cluster.model.shell_task(&subject).is_some())
+            }
             Requirement::Task => self.selected_task().is_some(),
             Requirement::Object => subject().is_some(),
             Requirement::Service if is_rotation(action.kind, subject().as_ref()) => true,
@@ -114,7 +117,7 @@ impl ScreenState<'_> {
             ActionKind::Edit => {
                 services_in(self.subject().as_slice(), cluster.model.store()).len() <= 1
             }
-            ActionKind::Shell | ActionKind::RestartTask | ActionKind::CopyFiles => {
+            ActionKind::RestartTask | ActionKind::CopyFiles => {
                 self.selected_task().is_some_and(|id| {
                     let store = cluster.model.live();
                     store.task(&id).is_some_and(|task| store.is_running(task))

@@ -214,7 +214,7 @@ impl Workspace<'_> {
             }
             ActionKind::Describe => self.describe_subject(Subject::Service(id)),
             ActionKind::Yaml => self.open_yaml_for(&Subject::Service(id)),
-            ActionKind::Shell => self.operator().confirm_shell_for(Some(Subject::Service(id))),
+            ActionKind::Shell => self.operator().open_shell(Some(Subject::Service(id))),
             _ if actions::action(act).writes => self.act_on(act, &[Subject::Service(id)]),
             _ => {}
         }

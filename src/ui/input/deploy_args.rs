@@ -1,4 +1,4 @@
-//! Parses the input of the deploy prompt: Compose files, Docker-style options and the stack name.
+//! Parses the arguments of a deploy: Compose files, Docker-style options and the stack name.
 
 use std::path::{Path, PathBuf};
 
@@ -9,12 +9,6 @@ use crate::{
     session::{DeployOptions, DeployedFiles, StackRequest},
     text::shell_quote,
 };
-
-/// The supported options, split into lines for the prompt's hint.
-pub const OPTIONS: [&str; 2] = [
-    "--env-file FILE  --prune  --canary  --rotate  --rotate-secret NAME",
-    "--with-registry-auth  --resolve-image WHEN  --compose-spec  --profile P",
-];
 
 /// The base directories for resolving paths that the user types.
 #[derive(Clone, Copy, Debug)]
@@ -45,12 +39,9 @@ impl BaseDirs<'_> {
         relative_to(self.working_dir).or_else(in_home).unwrap_or_else(|| shell_quote(path))
     }
 
-    /// Splits the last word of `line` into the directory to list and the prefix to complete.
-    pub fn split_for_completion<'l>(&self, line: &'l str) -> (PathBuf, &'l str) {
-        let word = &line[line.rfind(' ').map_or(0, |at| at + 1)..];
-        let (dir, prefix) = word.split_at(word.rfind('/').map_or(0, |at| at + 1));
-        let dir = shlex::split(dir).and_then(|mut parts| parts.pop()).unwrap_or_default();
-        (self.working_dir.join(self.resolve(&dir)), prefix)
+    /// Like [`Self::resolve`], but also resolves a relative path.
+    pub fn absolute(&self, typed: &str) -> PathBuf {
+        self.working_dir.join(self.resolve(typed))
     }
 
     /// Returns the name of the directory that contains `file`, without resolving symlinks.
@@ -60,9 +51,9 @@ impl BaseDirs<'_> {
     }
 }
 
-/// Returns the directories and YAML files that start with `prefix`. Falls back to any matching
-/// files if there are none.
-pub fn completions<'n>(prefix: &str, names: &'n [String]) -> Vec<&'n str> {
+/// Returns the names that start with `prefix`. With `prefers_yaml`, other files than directories and
+/// YAML files are returned only if nothing else matches.
+pub fn completions<'n>(prefix: &str, names: &'n [String], prefers_yaml: bool) -> Vec<&'n str> {
     // Hidden files are offered only if the prefix starts with a dot.
     let is_match = |name: &&str| {
         name.starts_with(prefix) && (name.starts_with('.') <= prefix.starts_with('.'))
@@ -70,7 +61,7 @@ pub fn completions<'n>(prefix: &str, names: &'n [String]) -> Vec<&'n str> {
     let matches: Vec<&str> = names.iter().map(String::as_str).filter(is_match).collect();
     let is_preferred = |name: &&str| [".yml", ".yaml", "/"].iter().any(|end| name.ends_with(end));
     let preferred: Vec<&str> = matches.iter().copied().filter(is_preferred).collect();
-    if preferred.is_empty() { matches } else { preferred }
+    if preferred.is_empty() || !prefers_yaml { matches } else { preferred }
 }
 
 /// Returns the longest common prefix of `names`.
@@ -84,7 +75,7 @@ pub fn common_prefix<'n>(names: &[&'n str]) -> &'n str {
     &first[..end]
 }
 
-/// The parsed input of the deploy prompt. Like Docker, it accepts `--flag=false`.
+/// The arguments of a deploy. Like Docker, it accepts `--flag=false`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Parser)]
 #[command(no_binary_name = true, disable_help_flag = true, args_override_self = true)]
 #[command(mut_args = |arg| match arg.get_action() {
@@ -105,21 +96,21 @@ pub struct DeployArgs {
     #[arg(long)]
     pub canary: bool,
     #[arg(long = "env-file")]
-    env_files: Vec<String>,
+    pub env_files: Vec<String>,
     #[arg(long)]
-    prune: bool,
+    pub prune: bool,
     #[arg(long)]
-    compose_spec: bool,
+    pub compose_spec: bool,
     #[arg(long = "profile")]
-    profiles: Vec<String>,
+    pub profiles: Vec<String>,
     #[arg(long)]
-    rotate: bool,
+    pub rotate: bool,
     #[arg(long)]
-    rotate_secret: Vec<String>,
+    pub rotate_secret: Vec<String>,
     #[arg(long = "with-registry-auth")]
-    registry_auth: bool,
+    pub registry_auth: bool,
     #[arg(long)]
-    resolve_image: Option<String>,
+    pub resolve_image: Option<String>,
     /// Ignored, like `quiet`, so that a Docker command line can be pasted.
     #[arg(short, long)]
     detach: bool,
@@ -165,8 +156,6 @@ impl DeployArgs {
                 "Omit --rollback-on-failure. Here, skep offers a rollback if the deploy fails."
                     .into(),
             );
-        } else if !parsed.profiles.is_empty() && !parsed.compose_spec {
-            return Err("--profile requires --compose-spec".into());
         }
         Ok(parsed)
     }
@@ -199,10 +188,12 @@ impl DeployArgs {
     ) -> Result<StackRequest, String> {
         if self.files.is_empty() {
             return Err("Enter a Compose file, such as compose.yml".into());
+        } else if !self.profiles.is_empty() && !self.compose_spec {
+            return Err("--profile requires --compose-spec".into());
         }
         let stack = stack.map(str::to_owned).or_else(|| self.stack(folders));
         let deploy = DeployOptions {
-            stack: stack.ok_or("Enter the stack name after the files")?,
+            stack: stack.ok_or("Enter the stack name")?,
             files: self.files.iter().map(|file| folders.resolve(file)).collect(),
             env_files: self.env_files.iter().map(|file| folders.resolve(file)).collect(),
             prune: self.prune,
@@ -293,22 +284,10 @@ mod tests {
 
     #[test]
     fn completes_partial_paths() {
-        for (line, dir, prefix) in [
-            ("a.yml sho", "/srv/infra/", "sho"),
-            ("shop/com", "/srv/infra/shop/", "com"),
-            ("~/x", "/home/ann/", "x"),
-            ("", "/srv/infra/", ""),
-        ] {
-            assert_eq!(
-                base_dirs().split_for_completion(line),
-                (PathBuf::from(dir), prefix),
-                "{line}"
-            );
-        }
         let names = ["a.sh", "compose.prod.yml", "compose.yml", "conf/", ".env", ".github/"];
         let names = names.map(str::to_owned);
         let complete = |prefix: &str| {
-            let found = completions(prefix, &names);
+            let found = completions(prefix, &names, true);
             (common_prefix(&found).to_owned(), found.len())
         };
         assert_eq!(complete("c"), ("co".into(), 3));

@@ -73,6 +73,12 @@ impl Workspace<'_> {
 
     /// Passes a key to the topmost popup.
     pub(in crate::ui) fn handle_popup_key(&mut self, key: &KeyEvent) {
+        let action = self.cluster.settings.keymap.lookup(KeyContext::Page, key);
+        if action.is_some_and(|action| action.kind == ActionKind::Palette)
+            && self.popups.last().is_some_and(Popup::is_page)
+        {
+            return self.popups.push(Popup::Palette(Palette::default()));
+        }
         let Some(mut top) = self.popups.pop() else { return };
         let reaction = if is_ctrl_c(key) && !top.behavior().handles_ctrl_c() {
             Reaction::Cancel
@@ -89,6 +95,12 @@ impl Workspace<'_> {
             Reaction::StayAnd(callback) => {
                 self.popups.push(top);
                 callback(self);
+            }
+            // Esc returns to a page that the user has left for something else.
+            Reaction::CloseAnd(callback) if matches!(top, Popup::Page(_) | Popup::Palette(_)) => {
+                let mut pages = std::mem::take(self.popups);
+                pages.extend(Some(top).filter(Popup::is_page));
+                self.leave_pages(pages, |workspace| callback(workspace));
             }
             Reaction::CloseAnd(callback) => callback(self),
         }
@@ -189,7 +201,7 @@ impl Workspace<'_> {
                         if self.screens.logs.log.is_none()
                             && self.view_state().single_target().is_ok() =>
                     {
-                        self.open_logs();
+                        self.open_logs(false);
                     }
                     View::Containers => {
                         if let Some((node, container)) = self.selected_node_and_container() {
@@ -223,7 +235,7 @@ impl Workspace<'_> {
             ActionKind::Back | ActionKind::LastView if self.multi_cluster.active.is_some() => {
                 self.multi_cluster.active = None
             }
-            ActionKind::Back => self.screens.go_back(self.cluster),
+            ActionKind::Back => self.popups.extend(self.screens.go_back(self.cluster)),
             ActionKind::LastView => self.screens.go_to_last_view(self.cluster),
             ActionKind::Filter => {
                 let prompt = LinePrompt::filter(self.filter_text());
@@ -292,7 +304,7 @@ impl Workspace<'_> {
             }
             ActionKind::Shell => {
                 let under_cursor = self.view_state().subject();
-                self.operator().confirm_shell_for(under_cursor);
+                self.operator().open_shell(under_cursor);
             }
             ActionKind::PortForward => {
                 let under_cursor = self.view_state().subject();
@@ -319,7 +331,7 @@ impl Workspace<'_> {
                 let image = self.view_state().screen().selected_image();
                 self.operator().prompt_for_image_copy(image.as_deref());
             }
-            ActionKind::OpenLogs => self.open_logs(),
+            ActionKind::OpenLogs => self.open_logs(true),
             ActionKind::NodeLogs => self.open_selected_node_logs(),
             ActionKind::PreviousLog => self.open_previous_log(),
             ActionKind::OpenMoreLogs => self.open_stack_logs_for_selection(),
@@ -403,6 +415,8 @@ impl Workspace<'_> {
             ActionKind::Quit => self.operator().quit(),
             // Popups handle these themselves.
             ActionKind::Reveal
+            | ActionKind::CopyPage
+            | ActionKind::SavePage
             | ActionKind::ShowPlan
             | ActionKind::ExternalEditor
             | ActionKind::ToggleCanary

@@ -2,9 +2,9 @@
 
 use super::Operator;
 use crate::{
-    action::plan::{ApprovedForward, ForwardTarget, PortMapping},
+    action::plan::{ApprovedForward, ForwardPlan, ForwardTarget, PortMapping},
     cluster::{Subject, Timestamp},
-    forward::{ForwardEvent, ForwardTraffic},
+    forward::{ForwardError, ForwardEvent, ForwardTraffic},
     session::{Command, Token},
     ui::{
         app::cluster::Cluster,
@@ -27,6 +27,8 @@ pub(in crate::ui) struct OpenForward {
     /// True if no data has been received since that error.
     pub is_failing: bool,
     pub started_at: Timestamp,
+    /// The approval to extend if the forward needs a helper container. It is offered only once.
+    approved: Option<ApprovedForward>,
 }
 
 impl Operator<'_> {
@@ -57,6 +59,28 @@ impl Operator<'_> {
         }
     }
 
+    /// Starts a forward. In production, it is confirmed first.
+    pub(in crate::ui) fn open_forward(&mut self, plan: ForwardPlan) {
+        let grant = self.cluster.settings.shell.as_ref();
+        match grant.map(|grant| plan.clone().approve_without_helper(grant)) {
+            Some(Ok(approved)) => self.start_forward(approved),
+            _ => self.review(plan, None),
+        }
+    }
+
+    /// Handles an event, and asks for confirmation if the forward needs a helper container.
+    pub(in crate::ui) fn handle_forward_event(&mut self, token: Token, event: ForwardEvent) {
+        if let ForwardEvent::Failed(error @ ForwardError::HelperNotAllowed { .. }) = &event
+            && self.popups.is_empty()
+            && let Some(forward) = self.cluster.forwards.iter_mut().find(|f| f.token == token)
+            && let Some(approved) = forward.approved.take()
+        {
+            (forward.error, forward.is_failing) = (Some(error.to_string()), true);
+            return self.review(approved, None);
+        }
+        self.cluster.handle_forward_event(token, event);
+    }
+
     pub(in crate::ui) fn start_forward(&mut self, approved: ApprovedForward) {
         self.popups.clear();
         let (token, plan) = (self.cluster.new_token(), approved.plan());
@@ -69,6 +93,7 @@ impl Operator<'_> {
             error: None,
             is_failing: false,
             started_at: self.cluster.manager_now(),
+            approved: Some(approved.clone()),
         };
         self.cluster.forwards.push(forward);
         self.cluster.send_command(Command::Forward(token, Box::new(approved)));
@@ -89,7 +114,7 @@ impl Cluster {
         ForwardTarget::find(&query, self.model.live()).map_err(|reason| reason.to_string())
     }
 
-    pub(in crate::ui) fn handle_forward_event(&mut self, token: Token, event: ForwardEvent) {
+    fn handle_forward_event(&mut self, token: Token, event: ForwardEvent) {
         let Some(forward) = self.forwards.iter_mut().find(|f| f.token == token) else { return };
         let name = forward.target.clone();
         match event {

@@ -14,14 +14,19 @@ use crate::{
     },
 };
 
-fn tracker_card(tracker: &MaintenanceTracker, cluster: &Cluster) -> Card {
+pub(super) fn tracker_card(tracker: &MaintenanceTracker, cluster: &Cluster) -> Card {
     let outcome = JobOutcome::of_maintenance(tracker);
-    let (glyph, slot) = Card::mark(outcome.as_ref());
+    let is_predicted = tracker.is_degraded_as_predicted();
+    let (glyph, slot) =
+        if is_predicted { ("✓", Slot::Warn) } else { Card::mark(outcome.as_ref()) };
     let age = text::format_age(tracker.started_at.age(cluster.manager_now()));
     let (status, failure) = match (&outcome, &tracker.failure) {
         (None, None) => (format!("running {age}"), None),
         (None, Some(cause)) => ("undoing".to_owned(), Some(cause.to_string())),
         (Some(done @ JobOutcome::Done(_)), _) => (done.label().to_owned(), None),
+        (Some(outcome), _) if is_predicted => {
+            ("done, as predicted".to_owned(), Some(format!("It {outcome}")))
+        }
         (Some(outcome), _) => (outcome.label().to_owned(), Some(format!("It {outcome}"))),
     };
     let awaited = tracker.awaited.as_ref().filter(|_| outcome.is_none());
@@ -37,17 +42,14 @@ fn tracker_card(tracker: &MaintenanceTracker, cluster: &Cluster) -> Card {
     Card { glyph, slot, title: tracker.title().to_owned(), status, details }
 }
 
-/// Returns the lines of this process's `latest` operation, and of each unfinished operation. Each
-/// detail is limited to `max_lines` lines.
-pub(super) fn lines(
+/// Returns the lines of the unfinished operations that this process is not running. Each detail is
+/// limited to `max_lines` lines.
+pub(super) fn unfinished_lines(
     cluster: &Cluster,
-    latest: Option<&MaintenanceTracker>,
     width: usize,
     max_lines: usize,
 ) -> Vec<Line<'static>> {
-    let operations = &cluster.operations;
-    let mut cards: Vec<Card> =
-        latest.into_iter().map(|tracker| tracker_card(tracker, cluster)).collect();
+    let (operations, mut cards) = (&cluster.operations, Vec::new());
     let running = operations.running_maintenance().map(MaintenanceTracker::operation);
     let key = cluster.key_for(ActionKind::Recover, KeyContext::Table);
     let hint = key.filter(|_| !cluster.is_read_only());

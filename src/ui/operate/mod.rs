@@ -51,8 +51,8 @@ use crate::{
     action::{
         follow::{ActionTracker, Phase},
         plan::{
-            ApprovedPlan, Change, Document, NodeChange, Plan, Refusal, Skipped, Target, Targets,
-            format_labels, maintenance::Direction,
+            ApprovedPlan, Change, Document, NodeChange, Plan, Refusal, Risk, Skipped, Target,
+            Targets, format_labels, maintenance::Direction,
         },
     },
     cluster::{Availability, DataKind, Delta, NodeFacts, ServiceId, Subject},
@@ -341,7 +341,12 @@ impl Operator<'_> {
         }
         let started_at = self.cluster.manager_now();
         for step in &approved.plan().steps {
-            self.cluster.follow(ActionTracker::new(step, started_at));
+            let mut follow = ActionTracker::new(step, started_at);
+            follow.expects_shortage = approved.plan().warnings.iter().any(|warning| {
+                matches!(warning.risk, Risk::Unschedulable(_))
+                    && warning.object.as_ref().is_none_or(|name| *name == step.name)
+            });
+            self.cluster.follow(follow);
         }
         self.popups.clear();
         self.cluster.send_command(Command::Apply(approved));

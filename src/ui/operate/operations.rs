@@ -148,6 +148,14 @@ impl Operations {
         self.maintenance.as_ref().filter(|tracker| !tracker.is_finished())
     }
 
+    pub fn are_all_finished(&self) -> bool {
+        self.follows.iter().all(ActionTracker::is_finished)
+            && self.stacks.iter().all(|stack| stack.follow.is_finished())
+            && !self.has_running_job()
+            && self.running_maintenance().is_none()
+            && self.unfinished.is_empty()
+    }
+
     pub fn has_running_job(&self) -> bool {
         self.jobs.iter().any(|job| !job.is_finished())
     }

@@ -24,8 +24,8 @@ use crate::{
         chrome::{clear, draw_border},
         input::actions::ActionKind,
         operate::{maintenance_card, stack_card},
-        popup::{Page, PageKind, Popup, Quit},
-        screen::screen_state::ScreenState,
+        popup::{Page, PageKind, Popup, Quit, behavior::key_hints},
+        screen::{kinds::View, problems, screen_state::ScreenState},
         widget::text,
     },
 };
@@ -35,19 +35,33 @@ const MAX_HEIGHT_DIVISOR: u16 = 3;
 /// The maximum number of lines per detail message.
 const MAX_DETAIL_LINES: usize = 4;
 
+/// Up to this height of the body, a finished action takes one line.
+const MAX_SHORT_BODY_HEIGHT: u16 = 22;
+
 /// Returns the height of the panel, or 0 if it is empty.
-pub(in crate::ui) fn height(cluster: &Cluster, body: Rect) -> u16 {
-    match lines(cluster, body).len() as u16 {
+pub(in crate::ui) fn height(below: ScreenState<'_>, body: Rect) -> u16 {
+    let max_height = max_height(below, body);
+    match lines(below, body).len() as u16 {
         0 => 0,
-        lines => (lines + 2).min(max_height(body)),
+        lines => (lines + 2).min(max_height),
     }
+}
+
+/// Returns true if the panel is above a diagnosis, and there is too little room for both.
+fn yields_to_diagnosis(below: ScreenState<'_>, body: Rect) -> bool {
+    below.screens.view == View::Problems && body.height <= MAX_SHORT_BODY_HEIGHT
 }
 
 /// Shown after demoting the only manager that skep could use.
 const DEMOTED_WARNING: &str = "skep was connected to this node and can't reach another manager. The Swarm's current state is unknown.";
 
-fn max_height(body: Rect) -> u16 {
-    (body.height / MAX_HEIGHT_DIVISOR).max(3)
+fn max_height(below: ScreenState<'_>, body: Rect) -> u16 {
+    let height = body.height / MAX_HEIGHT_DIVISOR;
+    match yields_to_diagnosis(below, body) {
+        true if below.cluster.operations.are_all_finished() => 1,
+        true => height.min(body.height.saturating_sub(problems::MIN_SPLIT_HEIGHT)).max(3),
+        false => height.max(3),
+    }
 }
 
 /// Returns the width available for text inside the panel.
@@ -55,20 +69,44 @@ fn text_width(body: Rect) -> usize {
     body.width.saturating_sub(4).into()
 }
 
-fn lines(cluster: &Cluster, body: Rect) -> Vec<Line<'static>> {
-    let size = (text_width(body), usize::from(max_height(body) - 2));
+fn lines(below: ScreenState<'_>, body: Rect) -> Vec<Line<'static>> {
+    let cluster = below.cluster;
+    let size = (text_width(body), usize::from(max_height(below, body).saturating_sub(2)));
     let is_shown = |started_at, title: &str| !cluster.has_left_panel(started_at, title);
     let stack_lines = |stack: &_| stack_card::lines(cluster, stack, size);
-    cards(cluster, size.0, MAX_DETAIL_LINES, is_shown, stack_lines)
+    let mut lines = Vec::new();
+    for (index, mut card) in
+        cards(cluster, size.0, MAX_DETAIL_LINES, is_shown, stack_lines).into_iter().enumerate()
+    {
+        // The details of the latest action are the only explanation of its result on other views.
+        let is_explained = index == 0 && !yields_to_diagnosis(below, body);
+        let is_brief = cluster.is_success(card.started_at, card.title) || !is_explained;
+        if card.is_finished && is_brief && body.height <= MAX_SHORT_BODY_HEIGHT {
+            card.lines.truncate(1);
+        }
+        lines.extend(card.lines);
+    }
+    lines
+}
+
+/// The lines of one action.
+struct Entry<'a> {
+    is_finished: bool,
+    started_at: Timestamp,
+    title: &'a str,
+    lines: Vec<Line<'static>>,
 }
 
 /// Returns the panel's content without truncation, for the Actions page.
 fn full_lines(cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
     let untruncated = |stack: &_| stack_card::lines_with_limit(cluster, stack, width, usize::MAX);
     cards(cluster, width, usize::MAX, |_, _| true, untruncated)
+        .into_iter()
+        .flat_map(|card| card.lines)
+        .collect()
 }
 
-/// Returns the lines of the actions whose start time and title `is_shown` accepts, with each detail
+/// Returns the entries of the actions whose start time and title `is_shown` accepts, with each detail
 /// message limited to `max_lines` lines. Unfinished actions come first, newest first, so that they
 /// stay visible when space is short.
 fn cards(
@@ -77,34 +115,39 @@ fn cards(
     max_lines: usize,
     is_shown: impl Fn(Timestamp, &str) -> bool,
     stack_lines: impl Fn(&PlanTracker) -> Vec<Line<'static>>,
-) -> Vec<Line<'static>> {
+) -> Vec<Entry<'_>> {
     let operations = &cluster.operations;
-    let stacks = operations.stacks.iter().rev().map(|stack| &stack.follow);
-    let stacks = stacks.filter(|follow| is_shown(follow.started_at, &follow.title));
-    let stacks =
-        stacks.map(|follow| (follow.is_finished(), follow.started_at, stack_lines(follow)));
-    let others = operations.follows.iter().rev();
-    let others = others.filter(|follow| is_shown(follow.started_at, &follow.title));
-    let others = others.map(|follow| {
-        (follow.is_finished(), follow.started_at, action_card(cluster, follow, width, max_lines))
-    });
-    let jobs = operations.jobs.iter().rev().filter(|job| is_shown(job.started_at, &job.title));
-    let jobs = jobs.map(|job| {
-        let lines = job.card(cluster.manager_now()).lines(cluster, width, max_lines);
-        (job.is_finished(), job.started_at, lines)
-    });
-    let mut cards: Vec<_> = stacks.chain(others).chain(jobs).collect();
-    cards.sort_by_key(|(is_finished, started_at, _)| (*is_finished, Reverse(*started_at)));
-    let maintenance = operations.maintenance.as_ref();
-    let maintenance = maintenance.filter(|tracker| is_shown(tracker.started_at, tracker.title()));
-    let mut lines = maintenance_card::lines(cluster, maintenance, width, max_lines);
-    lines.extend(cards.into_iter().flat_map(|(.., lines)| lines));
-    lines
+    let mut cards = Vec::new();
+    let mut add = |is_finished, started_at, title, lines: &dyn Fn() -> Vec<Line<'static>>| {
+        if is_shown(started_at, title) {
+            cards.push(Entry { is_finished, started_at, title, lines: lines() });
+        }
+    };
+    if let Some(job) = &operations.maintenance {
+        let card = || maintenance_card::tracker_card(job, cluster).lines(cluster, width, max_lines);
+        add(job.is_finished(), job.started_at, job.title(), &card);
+    }
+    for plan in operations.stacks.iter().rev().map(|stack| &stack.follow) {
+        add(plan.is_finished(), plan.started_at, &plan.title, &|| stack_lines(plan));
+    }
+    for follow in operations.follows.iter().rev() {
+        let card = || action_card(cluster, follow, width, max_lines);
+        add(follow.is_finished(), follow.started_at, &follow.title, &card);
+    }
+    for job in operations.jobs.iter().rev() {
+        let card = || job.card(cluster.manager_now()).lines(cluster, width, max_lines);
+        add(job.is_finished(), job.started_at, &job.title, &card);
+    }
+    let abandoned = || maintenance_card::unfinished_lines(cluster, width, max_lines);
+    add(false, cluster.manager_now(), "", &abandoned);
+    cards.retain(|card| !card.lines.is_empty());
+    cards.sort_by_key(|card| (card.is_finished, Reverse(card.started_at)));
+    cards
 }
 
 pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, body: Rect) {
     let cluster = below.cluster;
-    let mut lines = lines(cluster, body);
+    let mut lines = lines(below, body);
     if lines.is_empty() {
         return;
     }
@@ -124,9 +167,12 @@ pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, body: R
         }
         _ => label.to_owned(),
     };
-    let height = height(cluster, body);
+    let height = height(below, body);
     let area = Rect { y: body.bottom().saturating_sub(height), height, ..body };
     clear(cluster, frame, area);
+    if height == 1 {
+        return draw_summary(below, frame, area);
+    }
     let mut hints = vec![Span::styled(" Actions ", cluster.style(Slot::Title))];
     let mut remaining_width = usize::from(area.width).saturating_sub(" Actions ".len() + 2);
     let can_cancel_job = cluster.operations.jobs.iter().any(|job| job.can_be_canceled());
@@ -198,6 +244,18 @@ pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, body: R
     }
 }
 
+/// Draws the latest action in one row, with the key that shows all of them.
+fn draw_summary(below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
+    let cluster = below.cluster;
+    let key = cluster.key_for(ActionKind::Actions, below.context());
+    let hint = key_hints(cluster, &Vec::from_iter(key.as_deref().map(|key| (key, "show all"))));
+    let width = usize::from(area.width).saturating_sub(hint.width() + 2);
+    let mut line = full_lines(cluster, width).into_iter().next().unwrap_or_default();
+    line.spans.insert(0, Span::raw(" "));
+    line.extend([Span::raw(" ")].into_iter().chain(hint));
+    frame.render_widget(line, area);
+}
+
 /// Returns the lines of an action on one object.
 fn action_card(
     cluster: &Cluster,
@@ -207,6 +265,9 @@ fn action_card(
 ) -> Vec<Line<'static>> {
     let (glyph, slot, status) = match &follow.phase {
         Phase::Sending => ("◌", Slot::Busy, "sending".to_owned()),
+        Phase::Converging if follow.is_stuck_as_predicted() => {
+            ("!", Slot::Warn, "stuck, as predicted".into())
+        }
         Phase::Converging if follow.stuck().is_some() => ("!", Slot::Critical, "stuck".into()),
         Phase::Converging if follow.rollout().is_some_and(Rollout::is_rolling_back) => {
             ("◐", Slot::Warn, "rolling back".into())
@@ -263,7 +324,7 @@ fn action_card(
         push_detail(DEMOTED_WARNING, Slot::Warn);
     }
     if let Some(reason) = follow.stuck().filter(|_| follow.phase == Phase::Converging) {
-        push_detail(reason, Slot::Critical);
+        push_detail(reason, slot);
     }
     if let Some((_, reason)) = follow.failing().filter(|_| follow.phase != Phase::Done) {
         push_detail(reason, Slot::Warn);
@@ -506,7 +567,8 @@ impl Operator<'_> {
             || self.cluster.others.busy;
         let failed = self.cluster.operations.failed_stack().map(str::to_owned);
         let failed = failed.or_else(|| self.cluster.others.failed_stack.clone());
-        if busy || failed.is_some() {
+        let forwards = self.cluster.others.forwards;
+        if busy || failed.is_some() || forwards > 0 {
             let is_rotating = self.cluster.operations.is_rotating();
             self.popups.push(Popup::Quit(Quit {
                 busy,
@@ -515,6 +577,7 @@ impl Operator<'_> {
                 is_moving_tasks,
                 is_rotating,
                 failed_stack: failed,
+                forwards,
             }));
         } else {
             self.cluster.effects.push(Effect::Quit);

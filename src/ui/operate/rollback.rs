@@ -61,6 +61,12 @@ impl Operator<'_> {
         token: Token,
         result: Result<Box<ServiceHistory>, String>,
     ) {
+        let memory = &mut self.cluster.popup_memory;
+        if memory.history_request.take_if(|pending| *pending == token).is_some() {
+            memory.newest_spec =
+                result.ok().and_then(|history| history.versions.into_iter().next());
+            return;
+        }
         if self.finish_waiting(token).is_none() {
             return;
         }

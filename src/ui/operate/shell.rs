@@ -1,11 +1,10 @@
-//! Opens a shell in a task's container: confirms it, hands over the terminal and reports the
-//! result.
+//! Opens a shell in a task's container: hands over the terminal and reports the result.
 
 use super::{Operator, operations::PendingOperation};
 use crate::{
     access::{ShellError, ShellHandle, ShellOutcome, ShellWarning, ShellWarningKind},
-    action::plan::{ApprovedShell, ShellPlan},
-    cluster::{Subject, TaskId},
+    action::plan::{ApprovedShell, Confirmation, ShellPlan},
+    cluster::Subject,
     session::Token,
     ui::app::{Effect, cluster::Cluster, message::ShellExit},
 };
@@ -13,29 +12,26 @@ use crate::{
 const NO_SHELL: &str = "This container has no shell. You can start a debug container instead:";
 
 impl Operator<'_> {
-    /// Asks whether to start a shell in the task that `subject` stands for.
-    pub(in crate::ui) fn confirm_shell_for(&mut self, subject: Option<Subject>) {
-        match subject.and_then(|subject| self.cluster.model.task_of(&subject)) {
-            Some(id) => self.confirm_shell(&id),
-            None => self.cluster.show_toast(
-                "Select a running task to open a shell. Enter on a service lists its tasks.",
-            ),
-        }
-    }
-
-    /// Asks whether to start a shell in a task.
-    pub(in crate::ui) fn confirm_shell(&mut self, id: &TaskId) {
+    /// Starts a shell in the task that `subject` stands for. In production, it is confirmed first.
+    pub(in crate::ui) fn open_shell(&mut self, subject: Option<Subject>) {
         let Some(grant) = self.cluster.settings.shell.as_ref() else {
             return self
                 .cluster
                 .show_toast("Read-only: running commands in containers is disabled.");
         };
-        let store = self.cluster.model.live();
-        let Some(task) = store.task(id) else {
-            return self.cluster.show_toast("This task no longer exists.");
+        let (model, store) = (&self.cluster.model, self.cluster.model.live());
+        // The plan explains why a task that is not running has no shell.
+        let task = subject.and_then(|subject| {
+            model.shell_task(&subject).or_else(|| store.task(&model.task_of(&subject)?))
+        });
+        let Some(task) = task else {
+            return self.cluster.show_toast("Select a running service or task to open a shell.");
         };
         match ShellPlan::new(grant, task, Vec::new(), store) {
-            Ok(plan) => self.review(plan, None),
+            Ok(plan) => match plan.clone().approve(grant, &Confirmation::Yes) {
+                Ok(approved) => self.start_shell(approved),
+                Err(_) => self.review(plan, None),
+            },
             Err(reason) => self.cluster.show_toast(reason.to_string()),
         }
     }

@@ -16,9 +16,9 @@ use crate::{
     },
     ui::{
         app::{cluster::Cluster, settings::StackPlanOptions},
-        input::{deploy_args::DeployArgs, line_editor::LineEditor},
+        input::deploy_args::DeployArgs,
         operate::operations::StackOperation,
-        popup::{Popup, StackPrompt, Waiting, review::StackReview},
+        popup::{ArgumentForm, Popup, Waiting, form::Purpose, review::StackReview},
     },
 };
 
@@ -109,25 +109,22 @@ impl Operator<'_> {
             self.remove_stack(rest.to_owned());
             return Some(Ok(()));
         }
-        let line = match DeployArgs::parse(rest, false) {
+        let mut line = match DeployArgs::parse(rest, false) {
             Ok(line) => line,
             Err(reason) => return Some(Err(reason)),
         };
         self.popups.pop();
         if line.files.is_empty() {
-            self.prompt_for_files(line.name.as_deref());
-            if let Some(Popup::StackFiles(prompt)) = self.popups.last_mut() {
-                prompt.can_apply = can_apply;
-            }
+            self.open_deploy_form(line.name.as_deref(), can_apply);
             return Some(Ok(()));
         }
-        let mut prompt = StackPrompt::new(None, LineEditor::with_text(rest));
-        prompt.can_apply = can_apply;
-        // Without a stack name, the prompt stays open and suggests the directory's name.
-        let request = line.request(None, self.cluster.settings.base_dirs());
-        let request = request.ok().filter(|_| line.name.is_some());
-        prompt.is_from_command = request.is_some();
-        self.popups.push(Popup::StackFiles(prompt));
+        // Without a stack name, the form stays open and suggests the directory's name.
+        let dirs = self.cluster.settings.base_dirs();
+        let request = line.request(None, dirs).ok().filter(|_| line.name.is_some());
+        line.name = line.stack(dirs);
+        let mut form = ArgumentForm::deploy(None, can_apply, &line);
+        form.is_from_command = request.is_some();
+        self.popups.push(Popup::Arguments(Box::new(form)));
         if let Some(request) = request {
             let is_canary = line.canary;
             self.plan_stack(StackPlanOptions {
@@ -156,7 +153,7 @@ impl Operator<'_> {
             return;
         }
         let prompt = match self.popups.last_mut() {
-            Some(Popup::StackFiles(prompt)) if prompt.waiting == Some(token) => Some(prompt),
+            Some(Popup::Arguments(prompt)) if prompt.waiting == Some(token) => Some(prompt),
             _ => None,
         };
         match (recorded, prompt) {
@@ -240,42 +237,39 @@ impl StackOperation {
 }
 
 impl Cluster {
-    /// Returns the files and options of the stack's last deploy, as the user would type them.
-    fn last_files(&self, stack: Option<&str>) -> String {
-        let last_deploys = &self.popup_memory.files;
-        let last_deploys =
-            stack.and_then(|stack| last_deploys.iter().find(|files| files.stack == stack));
-        last_deploys
-            .map(|last| DeployArgs::format(last, self.settings.base_dirs()))
-            .unwrap_or_default()
+    /// Returns the deploy form, filled in with the arguments of the stack's last deploy.
+    fn deploy_form(&self, stack: Option<&str>, can_apply: bool) -> Option<ArgumentForm> {
+        let last = self.popup_memory.files.iter().find(|last| Some(&*last.stack) == stack)?;
+        let line = DeployArgs::format(last, self.settings.base_dirs());
+        Some(ArgumentForm::deploy(stack, can_apply, &DeployArgs::parse(&line, true).ok()?))
     }
 }
 
 impl Operator<'_> {
     pub(in crate::ui) fn prompt_for_files(&mut self, stack: Option<&str>) {
-        let line = self.cluster.last_files(stack);
-        let prompt = StackPrompt::new(stack, LineEditor::with_text(&line));
-        self.popups.push(Popup::StackFiles(prompt));
+        self.open_deploy_form(stack, true);
+    }
+
+    fn open_deploy_form(&mut self, stack: Option<&str>, can_apply: bool) {
+        let empty = || ArgumentForm::deploy(stack, can_apply, &DeployArgs::default());
+        let form = self.cluster.deploy_form(stack, can_apply).unwrap_or_else(empty);
+        self.popups.push(Popup::Arguments(Box::new(form)));
         if stack.is_some() {
             self.cluster.send_command(Command::DeployedFiles);
         }
+        self.list_dir(self.cluster.settings.base_dirs().absolute(""));
     }
 
     /// Stores the files of each stack's last deploy, which may have come from another skep process.
-    /// An open prompt is updated with them unless the user has edited it.
+    /// An open form is updated with them unless the user has edited it.
     pub(in crate::ui) fn handle_deployed_files(&mut self, files: Vec<DeployedFiles>) {
-        let prompt = match self.popups.last_mut() {
-            Some(Popup::StackFiles(prompt)) if prompt.waiting.is_none() => Some(prompt),
-            _ => None,
-        };
-        let is_unedited = |prompt: &&mut StackPrompt, cluster: &Cluster| {
-            prompt.input.text() == cluster.last_files(prompt.stack.as_deref())
-        };
-        let prompt =
-            prompt.filter(|prompt| prompt.stack.is_some() && is_unedited(prompt, self.cluster));
         self.cluster.popup_memory.files = files;
-        if let Some(prompt) = prompt {
-            prompt.input = LineEditor::with_text(&self.cluster.last_files(prompt.stack.as_deref()));
+        if let Some(Popup::Arguments(form)) = self.popups.last_mut()
+            && let Purpose::Deploy { stack, can_apply } = &form.purpose
+            && !form.is_edited
+            && let Some(current) = self.cluster.deploy_form(stack.as_deref(), *can_apply)
+        {
+            **form = current;
         }
     }
 
@@ -283,7 +277,7 @@ impl Operator<'_> {
     pub(in crate::ui) fn plan_stack(&mut self, options: StackPlanOptions) {
         let token = self.cluster.new_token();
         match self.popups.last_mut() {
-            Some(Popup::StackFiles(prompt)) => prompt.waiting = Some(token),
+            Some(Popup::Arguments(form)) if options.notice.is_none() => form.waiting = Some(token),
             Some(Popup::Content(prompt)) if options.notice.is_none() => {
                 prompt.waiting = Some(token)
             }
@@ -301,11 +295,11 @@ impl Operator<'_> {
         self.cluster.operations.stack_plan = Some((token, options));
     }
 
-    /// Requests a directory listing for path completion.
+    /// Requests a directory listing, for path completion or a default file.
     pub(in crate::ui) fn list_dir(&mut self, dir: PathBuf) {
         let token = self.cluster.new_token();
         match self.popups.last_mut() {
-            Some(Popup::StackFiles(prompt)) => prompt.start_completion(token),
+            Some(Popup::Arguments(form)) => form.listing = Some(token),
             Some(Popup::Content(prompt)) => prompt.completing = Some(token),
             _ => {}
         }

@@ -39,6 +39,11 @@ impl Cluster {
         self.operations.successes = Successes(actions.map(with_time).collect());
     }
 
+    /// Returns true if the action has succeeded and needs no more attention.
+    pub(super) fn is_success(&self, started_at: Timestamp, title: &str) -> bool {
+        self.operations.successes.0.contains_key(&(started_at, title.to_owned()))
+    }
+
     /// Returns true if the action succeeded so long ago that the panel no longer shows it.
     pub(super) fn has_left_panel(&self, started_at: Timestamp, title: &str) -> bool {
         let since = self.operations.successes.0.get(&(started_at, title.to_owned()));

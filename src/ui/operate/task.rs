@@ -74,7 +74,13 @@ impl Operator<'_> {
                 TaskPromptKind::ExecAll(service.into()).parse(rest, home)
             }
             ("cp", _) => TaskPromptKind::Copy.parse(arguments, home),
-            _ => TaskPromptKind::Transfer(TransferKind::from_verb(verb)?).parse(arguments, home),
+            _ => {
+                let (kind, dirs) =
+                    (TransferKind::from_verb(verb)?, self.cluster.settings.base_dirs());
+                let words = shlex::split(arguments).ok_or_else(|| "A quote is not closed.".into());
+                let request = words.and_then(|words| kind.parse(words, |path| dirs.resolve(path)));
+                request.map(TaskRequest::Transfer)
+            }
         };
         let planned = request.and_then(|request| TaskReview::new(self.cluster, request));
         Some(planned.map(|plan| {

@@ -1,59 +1,49 @@
-//! Prompts for the arguments of a backup, a restore, a move or an image copy.
+//! Opens the form of a backup, a restore, a move or an image copy.
 
 use super::Operator;
 use crate::{
     cluster::Subject,
-    text::shell_quote,
-    ui::popup::{
-        Popup,
-        prompts::{
-            task::{TaskPrompt, TaskPromptKind},
-            transfer::TransferKind,
-        },
-    },
+    ui::popup::{ArgumentForm, Popup, prompts::transfer::TransferKind},
 };
 
 impl Operator<'_> {
-    /// Opens the prompt for `kind`, filled in from the selected volume or service.
+    /// Opens the form for `kind`, filled in from the selected volume or service.
     pub(in crate::ui) fn prompt_for_transfer(&mut self, kind: TransferKind, selection: &[Subject]) {
         let store = self.cluster.model.live();
-        let text = match (kind, selection) {
+        let form = match (kind, selection) {
             (TransferKind::Backup, [Subject::Volume(volume)]) => {
-                let date: String = self.cluster.now().to_string().chars().take(19).collect();
-                let file = format!("{volume}-{}.tar.gz", date.replace([':', '-'], ""));
-                Some(format!("{} {} ", shell_quote(volume), shell_quote(&file)))
+                Some(ArgumentForm::backup(volume, store, self.cluster.now()))
             }
             (TransferKind::Restore, [Subject::Volume(volume)]) => {
-                Some(format!("{} ", shell_quote(volume)))
+                Some(ArgumentForm::restore(volume, store))
             }
             (TransferKind::Move, [Subject::Service(id) | Subject::Task(_, id)]) => store
                 .service(id)
                 .filter(|service| service.local_volume().is_some())
-                .map(|service| {
-                    let target = service.transfer_target();
-                    let target = target.map(|id| shell_quote(store.hostname(&id)));
-                    format!("{} {}", shell_quote(&service.name), target.unwrap_or_default())
-                }),
+                .map(|service| ArgumentForm::relocate(service, store)),
             _ => None,
         };
-        self.open_transfer_prompt(kind, text);
+        self.open_transfer_form(kind, form);
     }
 
     pub(in crate::ui) fn prompt_for_image_copy(&mut self, image: Option<&str>) {
-        let text = image.map(|image| format!("{} ", shell_quote(image)));
-        self.open_transfer_prompt(TransferKind::Image, text);
+        let form = image.map(|image| ArgumentForm::copy_image(image, self.cluster.model.live()));
+        self.open_transfer_form(TransferKind::Image, form);
     }
 
-    /// Opens a prompt with `text`. Without one, nothing suitable is selected.
-    fn open_transfer_prompt(&mut self, kind: TransferKind, text: Option<String>) {
-        let Some(text) = &text else {
+    /// Opens `form`. Without one, nothing suitable is selected.
+    fn open_transfer_form(&mut self, kind: TransferKind, form: Option<ArgumentForm>) {
+        let Some(form) = form else {
             return self.cluster.show_toast(match kind {
                 TransferKind::Backup | TransferKind::Restore => "Select one volume in :volumes.",
                 TransferKind::Move => "Select one service that has a local volume.",
                 TransferKind::Image => "Select an image in :images.",
             });
         };
-        self.popups.push(Popup::TaskPrompt(TaskPrompt::new(TaskPromptKind::Transfer(kind), text)));
+        self.popups.push(Popup::Arguments(Box::new(form)));
+        if kind == TransferKind::Restore {
+            self.list_dir(self.cluster.settings.base_dirs().absolute(""));
+        }
     }
 
     /// Offers to finish or undo an interrupted move. Returns false if there is none.

@@ -56,7 +56,7 @@ pub struct Help {
     scroll: Scroll,
     search: LineEditor,
     /// Whether keys go to the search text.
-    is_typing: bool,
+    pub(super) is_typing: bool,
 }
 
 /// The keys of a page, which don't depend on the view behind it.

@@ -29,7 +29,6 @@ pub(in crate::ui) use self::pages::page::{DocumentResult, Page, PageKind};
 pub(in crate::ui) use self::prompts::content::ContentPrompt;
 pub(in crate::ui) use self::prompts::line_prompt::LinePrompt;
 pub(in crate::ui) use self::prompts::new_service::NewServiceMenu;
-pub(in crate::ui) use self::prompts::stack_files::StackPrompt;
 pub(in crate::ui) use self::prompts::value_prompt::{PromptKind, ValuePrompt};
 pub(in crate::ui) use crate::ui::popup::behavior::{
     Host, Placement, PopupBehavior, Reaction, is_ctrl_c,
@@ -38,7 +37,7 @@ pub(in crate::ui) use crate::ui::popup::cleanup::CleanupPopup;
 pub(in crate::ui) use crate::ui::popup::contexts::Contexts;
 pub(in crate::ui) use crate::ui::popup::copy::CopyMenu;
 pub(in crate::ui) use crate::ui::popup::editor::Editor;
-pub(in crate::ui) use crate::ui::popup::form::ServiceForm;
+pub(in crate::ui) use crate::ui::popup::form::{ArgumentForm, ServiceForm};
 pub(in crate::ui) use crate::ui::popup::help::Help;
 pub(in crate::ui) use crate::ui::popup::image_updates::ImageUpdates;
 pub(in crate::ui) use crate::ui::popup::network_check::NetworkCheckPopup;
@@ -61,8 +60,8 @@ pub enum Popup {
     Plan(Box<PlanPopup>),
     /// A list of specs that a service can be rolled back to.
     Versions(Box<VersionsPopup>),
-    /// A prompt for the Compose files to deploy.
-    StackFiles(StackPrompt),
+    /// The form for the arguments of a deploy, a transfer or an export.
+    Arguments(Box<ArgumentForm>),
     /// A prompt for the content of a secret or config.
     Content(Box<ContentPrompt>),
     /// A prompt for the duration and comment of a silence.
@@ -108,16 +107,29 @@ impl Popup {
             || matches!(self, Self::Swarm(swarm) if swarm.has_dialog())
             || matches!(self, Self::Form(_) | Self::NewService(_) | Self::NewNetwork(_))
             || matches!(self, Self::TaskPrompt(_) | Self::Forward(_))
+            || matches!(self, Self::Arguments(form) if form.purpose.is_transfer())
+    }
+
+    /// Returns true if the popup only shows information, so that the palette can open on top of it.
+    pub(in crate::ui) fn is_page(&self) -> bool {
+        match self {
+            Self::Page(_) | Self::Contexts(_) | Self::ImageUpdates(_) | Self::NetworkCheck(_) => {
+                true
+            }
+            Self::Help(help) => !help.is_typing,
+            Self::Swarm(swarm) => !swarm.has_dialog(),
+            _ => false,
+        }
     }
 
     /// Names this popup in the Esc hint of a plan that was opened from it.
     pub(in crate::ui) fn back_label(&self) -> Option<&'static str> {
         match self {
             Self::ValuePrompt(_) | Self::Silence(_) | Self::Forward(_) => Some("the prompt"),
-            Self::StackFiles(_) | Self::Content(_) | Self::TaskPrompt(_) => Some("the prompt"),
+            Self::Content(_) | Self::TaskPrompt(_) => Some("the prompt"),
             Self::NewNetwork(_) => Some("the prompt"),
             Self::Editor(_) => Some("the editor"),
-            Self::Form(_) => Some("the form"),
+            Self::Form(_) | Self::Arguments(_) => Some("the form"),
             Self::Versions(_) | Self::ImageUpdates(_) => Some("the list"),
             Self::NetworkCheck(_) => Some("the check"),
             Self::Swarm(_) => Some("the page"),
@@ -132,7 +144,7 @@ impl Popup {
             Self::Waiting(popup) => popup,
             Self::Plan(popup) => &**popup,
             Self::Versions(popup) => &**popup,
-            Self::StackFiles(popup) => popup,
+            Self::Arguments(popup) => &**popup,
             Self::Content(popup) => &**popup,
             Self::NetworkCheck(popup) => &**popup,
             Self::TaskPrompt(popup) => popup,
@@ -161,7 +173,7 @@ impl Popup {
             Self::Waiting(popup) => popup,
             Self::Plan(popup) => &mut **popup,
             Self::Versions(popup) => &mut **popup,
-            Self::StackFiles(popup) => popup,
+            Self::Arguments(popup) => &mut **popup,
             Self::Content(popup) => &mut **popup,
             Self::NetworkCheck(popup) => &mut **popup,
             Self::TaskPrompt(popup) => popup,

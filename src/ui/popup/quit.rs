@@ -1,4 +1,4 @@
-//! Confirms quitting while an action is in progress or a failed deploy can still be rolled back.
+//! Confirms quitting while an action or a forward runs, or a failed deploy can be rolled back.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{
@@ -9,6 +9,7 @@ use ratatui::{
 
 use crate::{
     config::Slot,
+    text::pluralize,
     ui::{
         app::Effect,
         chrome::popup,
@@ -36,6 +37,8 @@ pub struct Quit {
     pub is_rotating: bool,
     /// A stack whose deploy failed and can be rolled back.
     pub failed_stack: Option<String>,
+    /// The number of open forwards.
+    pub forwards: usize,
 }
 
 /// Width of the popup in columns.
@@ -73,7 +76,14 @@ impl PopupBehavior for Quit {
             let stack = text::clean(stack);
             format!("If you quit, the failed deploy of {stack} can no longer be rolled back in one step.")
         });
-        let text_lines = self.busy.then(|| busy.to_owned()).into_iter().chain(failed);
+        let forwards = (self.forwards > 0).then(|| {
+            format!(
+                "Quitting closes {}.",
+                pluralize(self.forwards, "port forward", "port forwards")
+            )
+        });
+        let text_lines =
+            [self.busy.then(|| busy.to_owned()), failed, forwards].into_iter().flatten();
         let text_lines =
             text_lines.flat_map(|text_lines| wrap(&text_lines, usize::from(WIDTH) - 4));
         let mut lines: Vec<Line<'_>> =

@@ -4,16 +4,30 @@ use crate::{
     cluster::{ServiceId, Subject},
     ui::{
         app::cluster::Cluster,
+        popup::Popup,
         screen::{
             Count, Cx, Screen,
             kinds::{MultiClusterView, View},
             registry::{MultiClusterScreens, Screens},
+            tasks::TaskScope,
         },
     },
 };
 
 /// Maximum number of views in the navigation history.
 const MAX_HISTORY: usize = 50;
+
+/// A screen that Esc returns to.
+pub(in crate::ui) struct Location {
+    view: View,
+    scope: TaskScope,
+    /// The focused pane of the Overview.
+    pane: View,
+    is_zoomed: bool,
+    shows_logs: bool,
+    /// The pages that were open on top of the view.
+    pub pages: Vec<Popup>,
+}
 
 impl Screens {
     /// Returns the focused view. On the Overview, this is the focused pane.
@@ -133,16 +147,29 @@ impl Screens {
     /// Switches to a view. If the view is already shown, it may reset to its initial position.
     pub fn go(&mut self, view: View, cluster: &Cluster) {
         if view != self.view {
-            self.back.push((self.view, self.tasks.scope.clone()));
-            if self.back.len() > MAX_HISTORY {
-                self.back.remove(0);
-            }
+            self.remember_location();
             self.switch_to(view);
         }
         self.get_mut(view).on_open(false, cluster);
         self.reset_overview_scope();
         self.overview.zoomed = false;
         self.tasks.invalidate();
+    }
+
+    /// Adds the current screen to the history.
+    pub fn remember_location(&mut self) {
+        self.back.push(Location {
+            view: self.view,
+            scope: self.tasks.scope.clone(),
+            pane: self.overview.pane(),
+            is_zoomed: self.overview.zoomed,
+            shows_logs: self.overview.shows_logs,
+            pages: Vec::new(),
+        });
+        self.departures += 1;
+        if self.back.len() > MAX_HISTORY {
+            self.back.remove(0);
+        }
     }
 
     fn switch_to(&mut self, view: View) {
@@ -168,28 +195,29 @@ impl Screens {
     }
 
     /// Handles Esc by clearing marks or a filter, closing a detail pane, or returning to the
-    /// previous view.
-    pub fn go_back(&mut self, cluster: &Cluster) {
+    /// previous screen. Returns the pages that were open there.
+    pub fn go_back(&mut self, cluster: &Cluster) -> Vec<Popup> {
         if self.has_visible_marks() {
-            return self.clear_marks();
-        }
-        if self.focused_mut().handle_escape() {
-            return;
-        }
-        if self.overview.zoomed {
+            self.clear_marks();
+        } else if self.focused_mut().handle_escape() {
+        } else if self.overview.zoomed {
             self.overview.zoomed = false;
-        } else if let Some((view, scope)) = self.back.pop() {
-            self.switch_to(view);
-            self.tasks.scope = scope;
-            self.tasks.invalidate();
-            self.get_mut(view).on_open(true, cluster);
+        } else if let Some(location) = self.back.pop() {
+            self.switch_to(location.view);
+            self.tasks.scope = location.scope;
+            self.focus_pane(location.pane);
+            (self.overview.zoomed, self.overview.shows_logs) =
+                (location.is_zoomed, location.shows_logs);
+            self.get_mut(location.view).on_open(true, cluster);
             self.reset_overview_scope();
+            return location.pages;
         } else if self.has_any_marks() {
             self.clear_marks();
         } else {
             self.switch_to(View::Overview);
             self.reset_overview_scope();
         }
+        Vec::new()
     }
 
     /// Returns true if Esc would have any effect.

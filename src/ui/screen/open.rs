@@ -61,7 +61,8 @@ fn inspect_command(subject: &Subject, token: Token) -> Option<Command> {
 }
 
 impl Workspace<'_> {
-    pub(in crate::ui) fn open_logs(&mut self) {
+    /// Opens the logs of the selection. With `prefers_pane`, the Overview shows them in a pane.
+    pub(in crate::ui) fn open_logs(&mut self, prefers_pane: bool) {
         let services_source = |ids: Vec<ServiceId>| {
             let names = self.cluster.services_label(&ids);
             (LogSource::Services(ids), names)
@@ -117,11 +118,10 @@ impl Workspace<'_> {
         {
             log.seek_end(task.into());
         }
-        if self.screens.view == View::Overview && !self.screens.overview.zoomed {
-            // Logs open in the bottom pane first. Pressing `l` again, or `6`, makes them full size.
-            if self.screens.focus() == View::Logs {
-                self.go_to(View::Logs);
-            }
+        // Logs open in the bottom pane first. Pressing `l` again, or `6`, makes them full size.
+        let has_panes = self.screens.view == View::Overview && !self.screens.overview.zoomed;
+        if prefers_pane && has_panes && self.screens.focus() != View::Logs {
+            self.screens.remember_location();
             self.screens.overview.focus(View::Logs);
         } else {
             self.go_to(View::Logs);
@@ -230,6 +230,7 @@ impl Workspace<'_> {
             // There is nothing to fetch for this object.
             None => document = Some(Ok(Box::default())),
         }
+        self.request_author(&subject);
         let kind = PageKind::Describe { subject, document, token };
         self.popups.push(Popup::Page(Page::new(title, kind)));
     }
@@ -311,7 +312,16 @@ impl Workspace<'_> {
         {
             *token = new_token;
             self.cluster.send_command(command);
+            self.request_author(&subject);
         }
+    }
+
+    /// Requests the spec history of a service, which is the only record of who changed it.
+    fn request_author(&mut self, subject: &Subject) {
+        let Subject::Service(id) = subject else { return };
+        let token = self.cluster.new_token();
+        self.cluster.popup_memory.history_request = Some(token);
+        self.cluster.send_command(Command::Versions(token, id.clone()));
     }
 
     /// Opens the list related to `subject`, such as a service's tasks or a secret's services.

@@ -16,7 +16,6 @@ use crate::{
     config::Slot,
     ui::{
         app::cluster::Cluster,
-        input::actions::{ActionKind, KeyContext},
         screen::{Cx, kinds::View, registry::Screens},
     },
 };
@@ -42,18 +41,6 @@ pub enum Edge {
 
 /// The panes, in Tab order.
 const PANES: [View; 5] = [View::Services, View::Nodes, View::Tasks, View::Events, View::Logs];
-
-/// Returns key hints for screens that have no pane. A small terminal has no other hint for them.
-fn other_screen_hints(cluster: &Cluster) -> Line<'static> {
-    let mut spans = Vec::new();
-    for view in [View::Stacks, View::All] {
-        if let Some(key) = cluster.key_for(ActionKind::GoTo(view), KeyContext::Table) {
-            spans.push(Span::styled(key, cluster.style(Slot::Key)));
-            spans.push(Span::styled(format!(": {}  ", view.name()), cluster.style(Slot::Dim)));
-        }
-    }
-    Line::from(spans)
-}
 
 /// Minimum terminal width for showing events and logs side by side.
 const SIDE_BY_SIDE_MIN_WIDTH: u16 = 180;
@@ -328,12 +315,6 @@ impl Screens {
             }
         }
         spans.push(Span::styled(" (Tab)", cluster.style(Slot::Dim)));
-        let (tabs, others) = (Line::from(spans), other_screen_hints(cluster));
-        let row = Rect { height: 1, ..area };
-        if tabs.width() + others.width() < row.width.into() {
-            frame.render_widget(others.right_aligned(), row);
-        }
-        let width = row.width.min(tabs.width() as u16);
-        frame.render_widget(tabs, Rect { width, ..row });
+        frame.render_widget(Line::from(spans), Rect { height: 1, ..area });
     }
 }

@@ -3,6 +3,7 @@
 use crate::ui::screen::{
     Screen,
     kinds::{MultiClusterView, View, kinds, multi_cluster_kinds},
+    navigate::Location,
     overview::Overview,
     tasks::TaskScope,
 };
@@ -13,7 +14,9 @@ macro_rules! screens {
         pub(in crate::ui) struct Screens {
             pub view: View,
             /// The navigation history that Esc goes back through.
-            pub back: Vec<(View, TaskScope)>,
+            pub back: Vec<Location>,
+            /// The number of entries that have ever been added to the history.
+            pub departures: u64,
             /// The view that was shown before the current one.
             pub last: Option<(View, TaskScope)>,
             pub overview: Overview,
@@ -26,6 +29,7 @@ macro_rules! screens {
                 Self {
                     view,
                     back: Vec::new(),
+                    departures: 0,
                     last: None,
                     overview: Overview::default(),
                     $($(#[$attr])* $module: crate::ui::screen::$module::$view::default(),)*

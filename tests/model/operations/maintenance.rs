@@ -422,9 +422,20 @@ fn concurrent_deploy_stops_the_operation_and_the_result_has_the_real_counts() {
             true => (MaintenanceStatus::Degraded(Failure::TasksMissing("web".into())), 1),
         };
         assert_eq!(swarm.advance(&mut tracker, 100), status);
+        assert!(!tracker.is_degraded_as_predicted());
         let states = tracker.service_states(&swarm.store());
         assert_eq!((states[0].running, states[0].desired), (running, 3));
     }
+}
+
+#[test]
+fn drain_that_strands_a_pinned_task_ends_as_predicted() {
+    let mut swarm = Swarm::new("c", true);
+    swarm.c.last().constraints = vec!["node.hostname==c".into()];
+    let mut tracker = swarm.start(swarm.plan(&Maintenance::Drain(id("c"))));
+    let degraded = MaintenanceStatus::Degraded(Failure::TasksMissing("web".into()));
+    assert_eq!(swarm.advance(&mut tracker, 1_000), degraded);
+    assert!(tracker.is_degraded_as_predicted());
 }
 
 #[test]

@@ -1,12 +1,14 @@
 //! The sections and rows of the service form. The field table provides their types.
 
-use crate::cluster::spec::Field;
+use crate::cluster::{Metric, spec::Field};
 
 pub(super) const NAME: &str = "Name";
 pub(super) const IMAGE: &str = "TaskTemplate.ContainerSpec.Image";
 pub(super) const MODE: &str = "Mode";
 pub(super) const HEALTH_TEST: &str = "TaskTemplate.ContainerSpec.Healthcheck.Test";
 pub(super) const CONSTRAINTS: &str = "TaskTemplate.Placement.Constraints";
+const MEMORY_LIMIT: &str = "TaskTemplate.Resources.Limits.MemoryBytes";
+const CPU_LIMIT: &str = "TaskTemplate.Resources.Limits.NanoCPUs";
 
 /// A single value or a list that the form can edit.
 #[derive(Debug, PartialEq, Eq)]
@@ -21,6 +23,15 @@ pub struct Setting {
 impl Setting {
     pub(super) fn field(&self) -> &'static Field {
         Field::at(self.path)
+    }
+
+    /// Returns the metric that this setting limits, if any.
+    pub fn limited_metric(&self) -> Option<Metric> {
+        match self.path {
+            MEMORY_LIMIT => Some(Metric::Memory),
+            CPU_LIMIT => Some(Metric::Cpu),
+            _ => None,
+        }
     }
 
     /// Returns true if the setting is offered only for a new service.
@@ -78,8 +89,8 @@ pub static FORM_SECTIONS: [FormSection; 12] = [
     section("Environment", &[setting("variable", "TaskTemplate.ContainerSpec.Env", "KEY=value. This replaces a variable with the same key.")]),
     section("Ports", &[setting("port", "EndpointSpec.Ports", "8080:80, 9000:53/udp, or mode=host,published=8080,target=80")]),
     section("Resources", &[
-        setting("memory limit", "TaskTemplate.Resources.Limits.MemoryBytes", SIZE),
-        setting("CPU limit", "TaskTemplate.Resources.Limits.NanoCPUs", CPUS),
+        setting("memory limit", MEMORY_LIMIT, SIZE),
+        setting("CPU limit", CPU_LIMIT, CPUS),
         setting("memory reservation", "TaskTemplate.Resources.Reservations.MemoryBytes", SIZE),
         setting("CPU reservation", "TaskTemplate.Resources.Reservations.NanoCPUs", CPUS),
     ]),

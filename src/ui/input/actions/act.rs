@@ -107,6 +107,8 @@ pub enum ActionKind {
     Edit,
     Redraw,
     Reveal,
+    CopyPage,
+    SavePage,
     ShowPlan,
     ExternalEditor,
     ToggleCanary,

@@ -1,4 +1,4 @@
-//! Draws the service form: the sections, their rows with help below the focused one, and the diff.
+//! Draws the forms: the rows with help and choices, and for a service its sections and the diff.
 
 use ratatui::{
     Frame,
@@ -7,16 +7,19 @@ use ratatui::{
     widgets::{Block, Borders},
 };
 
-use super::ServiceForm;
+use super::{ArgumentForm, Purpose, ServiceForm};
 use crate::{
     action::plan::{FORM_SECTIONS, FormRow},
-    cluster::{Availability, Node, NodeState},
+    cluster::{Availability, Metric, Node, NodeState, Subject, Task},
     config::Slot,
     text::{name_list, pluralize},
     ui::{
         app::cluster::Cluster,
-        chrome::{clear, draw_border},
-        input::actions::{ActionKind, KeyContext},
+        chrome::{clear, draw_border, popup},
+        input::{
+            actions::{ActionKind, KeyContext},
+            line_editor::LineEditor,
+        },
         popup::behavior::{draw_lines, input_spans, key_hints, title},
         widget::{diff, text},
     },
@@ -33,6 +36,46 @@ const SIDE_BY_SIDE_MIN_WIDTH: u16 = 110;
 const MIN_DIFF_HEIGHT: u16 = 4;
 /// The number of lines that stay visible below the cursor, so that the choices are not hidden.
 const LOOKAHEAD: usize = 5;
+/// The columns for a row's marker and a limit, before the usage.
+const USAGE_OFFSET: usize = 10;
+const ARGUMENTS_WIDTH: u16 = 76;
+/// The lines that an argument form reserves for help and choices, so that its size is constant.
+const ARGUMENTS_HELP_HEIGHT: usize = 6;
+
+pub(super) fn draw_arguments(form: &ArgumentForm, cluster: &Cluster, frame: &mut Frame<'_>) {
+    let height = (form.fields.len() + ARGUMENTS_HELP_HEIGHT + 3) as u16;
+    let inner = popup(cluster, frame, ARGUMENTS_WIDTH, height, title(cluster, &form.title));
+    let [body, keys] = Layout::vertical([Constraint::Fill(1), Constraint::Length(1)]).areas(inner);
+    let (focused, width) = (&form.fields[form.focus], usize::from(body.width));
+    let label_width = form.fields.iter().map(|field| field.label.len() + 2).max().unwrap_or(0);
+    let rows = form.fields.iter().enumerate().map(|(index, field)| {
+        let label = format!("{:<label_width$}", field.label);
+        let input = (index == form.focus).then_some(&field.input);
+        input_line(cluster, (label, false), input, field.input.text(), width)
+    });
+    let mut lines: Vec<_> = rows.collect();
+    let (message, slot) = match &form.error {
+        Some(error) => (format!("✗ {error}"), Slot::Critical),
+        None if form.waiting.is_some() => {
+            ("Reading the files with the Docker CLI (no changes are made)…".into(), Slot::Busy)
+        }
+        None => (focused.hint.to_owned(), Slot::Dim),
+    };
+    let help_width = width.saturating_sub(text::width(HELP_PREFIX) + 1);
+    let mut help = message_lines(cluster, &message, slot, help_width, ARGUMENTS_HELP_HEIGHT);
+    let (room, selected) = (ARGUMENTS_HELP_HEIGHT - help.len(), focused.choice_index());
+    let first = selected.map_or(0, |index| (index + 1).saturating_sub(room));
+    let choices = focused.choices.iter().enumerate().skip(first).take(room);
+    help.extend(
+        choices.map(|(index, choice)| choice_line(cluster, choice, Some(index) == selected)),
+    );
+    let overflow = (form.focus + 1 + help.len()).saturating_sub(body.height.into());
+    lines.splice(form.focus + 1..form.focus + 1, help);
+    draw_lines(frame, body, lines.split_off(overflow.min(form.focus)));
+    let verb = if matches!(form.purpose, Purpose::Export { .. }) { "save" } else { "show plan" };
+    let hints = [("Enter", verb), ("↑↓", "move"), ("Tab", "choose or complete"), ("Esc", "cancel")];
+    draw_lines(frame, keys, vec![key_hints(cluster, &hints)]);
+}
 
 pub(super) fn draw(form: &ServiceForm, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     clear(cluster, frame, area);
@@ -124,13 +167,7 @@ fn row_lines(form: &ServiceForm, cluster: &Cluster, area: Rect) -> Vec<Line<'sta
         Some(row) => row_line(form, cluster, *row, label_width, area.width.into()),
         None => {
             let choice = &choices[index - rows.len()];
-            let (marker, slot) =
-                if index == cursor { ("▸", Slot::Selected) } else { (" ", Slot::Dim) };
-            let mut line = Line::default();
-            line.push_span(Span::styled(
-                format!("   {marker} {}", text::clean(choice)),
-                cluster.style(slot),
-            ));
+            let mut line = choice_line(cluster, choice, index == cursor);
             line.extend(match_count(cluster, form.row, choice));
             line
         }
@@ -139,6 +176,34 @@ fn row_lines(form: &ServiceForm, cluster: &Cluster, area: Rect) -> Vec<Line<'sta
     let position = (form.row_index() + 1).saturating_sub(first).min(lines.len());
     lines.splice(position..position, help);
     lines
+}
+
+fn choice_line(cluster: &Cluster, choice: &str, is_selected: bool) -> Line<'static> {
+    let (marker, slot) = if is_selected { ("▸", Slot::Selected) } else { (" ", Slot::Dim) };
+    Span::styled(format!("   {marker} {}", text::clean(choice)), cluster.style(slot)).into()
+}
+
+/// Returns a row with `value`, or with `input` if the row has the focus.
+fn input_line(
+    cluster: &Cluster,
+    (label, is_changed): (String, bool),
+    input: Option<&LineEditor>,
+    value: &str,
+    width: usize,
+) -> Line<'static> {
+    let max_width = width.saturating_sub(label.len() + 3);
+    let mut line = Line::from(vec![
+        Span::raw(" "),
+        change_marker(cluster, is_changed),
+        Span::styled(label, cluster.style(if input.is_some() { Slot::Key } else { Slot::Dim })),
+    ]);
+    if let Some(input) = input {
+        line.extend(input_spans(cluster, input, max_width.try_into().unwrap_or(u16::MAX)));
+    } else {
+        let shown = text::truncate(&text::clean(value), max_width).into_owned();
+        line.push_span(Span::styled(shown, cluster.style(Slot::Text)));
+    }
+    line
 }
 
 fn row_line(
@@ -153,22 +218,37 @@ fn row_line(
         FormRow::Entry(..) => String::new(),
         FormRow::New(setting) => format!("+ {}: ", setting.label),
     };
-    let max_width = width.saturating_sub(label.len() + 3);
-    let is_focused = row == form.row;
-    let mut line = Line::from(vec![
-        Span::raw(" "),
-        change_marker(cluster, form.draft.is_row_changed(row)),
-        Span::styled(label, cluster.style(if is_focused { Slot::Key } else { Slot::Dim })),
-    ]);
-    let value = if is_focused { form.input.text().to_owned() } else { form.draft.text(row) };
-    if is_focused {
-        line.extend(input_spans(cluster, &form.input, max_width.try_into().unwrap_or(u16::MAX)));
-    } else {
-        let shown = text::truncate(&text::clean(&value), max_width).into_owned();
-        line.push_span(Span::styled(shown, cluster.style(Slot::Text)));
-    }
+    let input = (row == form.row).then_some(&form.input);
+    let value = input.map_or_else(|| form.draft.text(row), |input| input.text().to_owned());
+    let label = (label, form.draft.is_row_changed(row));
+    let mut line = input_line(cluster, label, input, &value, width);
     line.extend(match_count(cluster, row, &value));
+    if let Some(usage) = usage(form, cluster, row) {
+        let padding = (label_width + USAGE_OFFSET).saturating_sub(line.width());
+        line.push_span(Span::styled(
+            format!("{:padding$}  {usage}", ""),
+            cluster.style(Slot::Info),
+        ));
+    }
     line
+}
+
+/// Describes the usage of the busiest task, if `row` limits a resource. Limits apply to each task.
+fn usage(form: &ServiceForm, cluster: &Cluster, row: FormRow) -> Option<String> {
+    let (metric, subject) = (row.setting().limited_metric()?, form.subject()?);
+    let store = cluster.model.live();
+    let running = store.usage_tasks(&subject).filter(|task| store.is_running(task));
+    let usage_of = |task: &Task| {
+        let subject = Subject::Task(task.id.clone(), task.service.clone());
+        store.usage_of(&subject, metric, cluster.manager_now()).measurement.current()
+    };
+    let values: Vec<Option<f64>> = running.map(usage_of).collect();
+    let prefix = if values.contains(&None) { "≥" } else { "" };
+    match (values.iter().flatten().copied().reduce(f64::max), metric) {
+        (None, _) => (!values.is_empty()).then(|| "usage unknown".into()),
+        (Some(max), Metric::Cpu) => Some(format!("busiest task: {prefix}{:.2}", max / 100.0)),
+        (Some(max), _) => Some(format!("busiest task: {prefix}{}", metric.format(max))),
+    }
 }
 
 /// Returns the number of nodes that `value` matches, if it is a constraint.
@@ -193,14 +273,22 @@ fn help_lines(form: &ServiceForm, cluster: &Cluster, width: usize) -> Vec<Line<'
         messages.push((format!("Replaces {}", form.draft.text(replaced)), Slot::Info));
     }
     messages.push((form.row.setting().hint.to_owned(), Slot::Dim));
-    let mut lines = Vec::new();
-    for (message, slot) in messages {
-        let message = text::clean(&message);
-        let wrapped = text::wrap_words(&message, width.max(1)).take(MAX_MESSAGE_ROWS);
-        let style = cluster.style(slot);
-        lines.extend(wrapped.map(|line| Line::styled(format!("{HELP_PREFIX}{line}"), style)));
-    }
-    lines
+    let lines = |(message, slot): (String, Slot)| {
+        message_lines(cluster, &message, slot, width, MAX_MESSAGE_ROWS)
+    };
+    messages.into_iter().flat_map(lines).collect()
+}
+
+fn message_lines(
+    cluster: &Cluster,
+    message: &str,
+    slot: Slot,
+    width: usize,
+    max_rows: usize,
+) -> Vec<Line<'static>> {
+    let message = text::clean(message);
+    let wrapped = text::wrap_words(&message, width.max(1)).take(max_rows);
+    wrapped.map(|line| Line::styled(format!("{HELP_PREFIX}{line}"), cluster.style(slot))).collect()
 }
 
 /// Lists `nodes`, and marks those that accept no tasks at the moment.

@@ -1,16 +1,21 @@
-//! A form for the common settings of an existing or new service. The focused row is a text input.
+//! The forms: one for the common settings of a service, and one for the arguments of an operation.
+//! The focused row is a text input.
 
+mod arguments;
 mod draw;
+mod field;
+mod purpose;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::{Frame, layout::Rect};
 
+pub(in crate::ui) use self::{arguments::ArgumentForm, purpose::Purpose};
 use crate::{
     action::{
         plan::{Change, Document, Draft, FORM_SECTIONS, FormRow},
         spec::DiffLine,
     },
-    cluster::Store,
+    cluster::{Store, Subject},
     ui::{
         app::settings::FormPurpose,
         input::{
@@ -76,6 +81,11 @@ impl ServiceForm {
         }
         form.change_section(1, store);
         form
+    }
+
+    /// Returns the service that is being edited, or `None` for a new service.
+    pub(in crate::ui) fn subject(&self) -> Option<Subject> {
+        self.draft.existing().map(|document| document.target.subject())
     }
 
     fn rows(&self) -> Vec<FormRow> {

@@ -10,8 +10,8 @@ use crate::{
     config::Slot,
     session::{Command, Token},
     ui::{
-        app::{cluster::Cluster, workspace::Workspace},
-        popup::Popup,
+        app::{Effect, cluster::Cluster, workspace::Workspace},
+        popup::{ArgumentForm, Popup, Reaction},
         widget::{diff, text},
     },
 };
@@ -31,11 +31,33 @@ pub struct ExportPage {
 enum Content {
     Loading,
     Failed(String),
-    File([String; 2]),
+    File { stack: String, texts: [String; 2] },
     Diff { stacks: [String; 2], diffs: [StackDiff; 2] },
 }
 
 impl ExportPage {
+    pub(in crate::ui) fn has_file(&self) -> bool {
+        matches!(self.content, Content::File { .. })
+    }
+
+    /// Copies the Compose file as it is shown.
+    pub(in crate::ui) fn copy(&self, reveal: bool) -> Reaction {
+        let Content::File { texts, .. } = &self.content else { return Reaction::Stay };
+        let text = texts[usize::from(reveal)].clone();
+        let note = if text == texts[1] { "" } else { " Sensitive values are masked." };
+        Reaction::stay_and(move |host| {
+            host.cluster_mut().show_toast(format!("Copied the Compose file.{note}"));
+            host.cluster_mut().effects.push(Effect::Copy(text));
+        })
+    }
+
+    /// Opens the form that saves the Compose file.
+    pub(in crate::ui) fn save(&self) -> Reaction {
+        let Content::File { stack, texts } = &self.content else { return Reaction::Stay };
+        let form = Box::new(ArgumentForm::export(stack, texts.clone()));
+        Reaction::stay_and(|host| host.operator().popups.push(Popup::Arguments(form)))
+    }
+
     pub(in crate::ui) fn lines(
         &self,
         cluster: &Cluster,
@@ -51,7 +73,7 @@ impl ExportPage {
         match &self.content {
             Content::Loading => return styled("loading…", Slot::Dim),
             Content::Failed(reason) => return styled(reason, Slot::Critical),
-            Content::File(texts) => {
+            Content::File { texts, .. } => {
                 for line in texts[usize::from(reveal)].lines().take(MAX_LINES + 1) {
                     match line.starts_with('#') {
                         true => lines.extend(styled(line, Slot::Warn)),
@@ -118,9 +140,11 @@ impl Workspace<'_> {
                 stacks: [old.stack.clone(), new.stack.clone()],
                 diffs: [false, true].map(|reveal| old.diff(new, reveal)),
             },
-            Ok([source, ..]) => Content::File(
-                [&source.masked(), source].map(|source| source.export(ConfigStyle::External).text),
-            ),
+            Ok([source, ..]) => Content::File {
+                stack: source.stack.clone(),
+                texts: [&source.masked(), source]
+                    .map(|source| source.export(ConfigStyle::External).text),
+            },
             Ok([]) => return,
             Err(reason) => Content::Failed(reason.clone()),
         };

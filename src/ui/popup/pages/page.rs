@@ -119,16 +119,19 @@ impl Page {
                 PageKind::Describe { subject, .. } => {
                     subject.is_inspectable() && !matches!(subject, Subject::Secret(_))
                 }
-                kind => matches!(kind, PageKind::Compare(_) | PageKind::Yaml { .. }),
+                kind => matches!(
+                    kind,
+                    PageKind::Compare(_) | PageKind::Yaml { .. } | PageKind::Export(_)
+                ),
             },
+            (ActionKind::CopyPage | ActionKind::SavePage, _) => {
+                matches!(&self.kind, PageKind::Export(page) if page.has_file())
+            }
             (ActionKind::MeasureVolumes, _) => self.node().is_some(),
             (_, None) => matches!(action.requires, Requirement::Nothing | Requirement::Rows),
             (ActionKind::Yaml, Some(subject)) => subject.is_inspectable(),
             (ActionKind::Compare, Some(subject)) => matches!(subject, Subject::Config(_)),
-            (ActionKind::Shell, Some(subject)) => {
-                let task = cluster.model.task_of(subject).and_then(|id| store.task(&id));
-                task.is_some_and(|task| store.is_running(task))
-            }
+            (ActionKind::Shell, Some(subject)) => cluster.model.shell_task(subject).is_some(),
             (ActionKind::Update, Some(Subject::Stack(name))) => !name.is_empty(),
             (ActionKind::Start, Some(Subject::Service(_))) => {
                 has_stopped_service(subject.as_slice(), store)
@@ -154,7 +157,7 @@ impl PopupBehavior for Page {
             ActionKind::Redraw => return redraw(),
             ActionKind::Yaml => {
                 let subject = self.subject();
-                return Reaction::close_and(move |host| {
+                return Reaction::stay_and(move |host| {
                     if let Some(subject) = subject {
                         host.show_yaml(&subject);
                     }
@@ -173,10 +176,14 @@ impl PopupBehavior for Page {
             }
             ActionKind::Shell => {
                 let subject = self.subject();
-                if let Some(id) = subject.and_then(|subject| cluster.model.task_of(&subject)) {
-                    return Reaction::stay_and(move |host| host.operator().confirm_shell(&id));
-                }
-                return toast("A shell requires a task. Select one first.");
+                return Reaction::stay_and(move |host| host.operator().open_shell(subject));
+            }
+            act @ (ActionKind::CopyPage | ActionKind::SavePage) => {
+                return match &self.kind {
+                    PageKind::Export(page) if act == ActionKind::SavePage => page.save(),
+                    PageKind::Export(page) => page.copy(self.reveal),
+                    _ => toast("This page has no Compose file."),
+                };
             }
             ActionKind::OpenLogs => {
                 let Some(subject) = self.subject() else {
@@ -255,13 +262,7 @@ impl PopupBehavior for Page {
                         "Compose file",
                     ));
                 }
-                let store = cluster.model.store();
-                let task = cluster.model.task_of(subject);
-                if !cluster.is_read_only()
-                    && task
-                        .and_then(|id| store.task(&id))
-                        .is_some_and(|task| store.is_running(task))
-                {
+                if !cluster.is_read_only() && cluster.model.shell_task(subject).is_some() {
                     let keymap = cluster.settings.keymap.for_subject(Some(subject));
                     keys.push((keymap.first_key(ActionKind::Shell, KeyContext::Page), "shell"));
                 }
@@ -295,6 +296,10 @@ impl PopupBehavior for Page {
             }
             PageKind::Export(page) => {
                 keys.push(reveal);
+                if page.has_file() {
+                    keys.push((cluster.key_for(ActionKind::CopyPage, KeyContext::Page), "copy"));
+                    keys.push((cluster.key_for(ActionKind::SavePage, KeyContext::Page), "save"));
+                }
                 page.lines(cluster, self.reveal, body.width as usize)
             }
             PageKind::Versions => describe::versions::lines(cluster, body.width as usize),

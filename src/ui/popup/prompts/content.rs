@@ -15,7 +15,10 @@ use crate::{
     ui::{
         app::{cluster::Cluster, settings::StackPlanOptions},
         chrome::popup,
-        input::{deploy_args::common_prefix, line_editor::LineEditor},
+        input::{
+            deploy_args::{common_prefix, completions},
+            line_editor::LineEditor,
+        },
         popup::{
             behavior::{
                 Host, PopupBehavior, Reaction, draw_lines, input_spans, open_external_editor, title,
@@ -93,11 +96,7 @@ impl ContentPrompt {
             return;
         }
         let prefix = self.split_path().1.to_owned();
-        // Hidden files are offered only if the prefix starts with a dot.
-        let is_match = |name: &&str| {
-            name.starts_with(&prefix) && !(prefix.is_empty() && name.starts_with('.'))
-        };
-        let matches: Vec<&str> = entries.iter().map(String::as_str).filter(is_match).collect();
+        let matches = completions(&prefix, entries, false);
         self.file.insert(common_prefix(&matches).strip_prefix(&prefix).unwrap_or_default());
         self.error = matches.is_empty().then(|| "no such file".into());
         self.candidates = match matches.as_slice() {

@@ -83,7 +83,7 @@ impl PopupBehavior for ForwardPrompt {
             KeyCode::Esc => return Reaction::Cancel,
             KeyCode::Tab => self.fill_in_next_port(),
             KeyCode::Enter => match self.plan(below.cluster) {
-                Ok(plan) => return Reaction::stay_and(|host| host.operator().review(plan, None)),
+                Ok(plan) => return Reaction::stay_and(|host| host.operator().open_forward(plan)),
                 Err(error) => self.error = Some(error),
             },
             _ if self.input.handle_key(key) => self.error = None,
@@ -105,6 +105,7 @@ impl PopupBehavior for ForwardPrompt {
         };
         let prompt = TextPrompt {
             title: &format!("Forward to {}", self.target.name),
+            verb: if below.cluster.settings.production { "show plan" } else { "forward" },
             label: "ports",
             input: &self.input,
             hint: &hint,

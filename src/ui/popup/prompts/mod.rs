@@ -6,7 +6,6 @@ pub(crate) mod line_prompt;
 pub(crate) mod new_network;
 pub(crate) mod new_service;
 pub(crate) mod silence;
-pub(crate) mod stack_files;
 pub(crate) mod task;
 pub(crate) mod text_prompt;
 pub(crate) mod transfer;

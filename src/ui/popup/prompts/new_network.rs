@@ -78,6 +78,7 @@ impl PopupBehavior for NetworkPrompt {
     fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {
         let prompt = TextPrompt {
             title: "Create an overlay network",
+            verb: "show plan",
             label: "network",
             input: &self.input,
             hint: SYNTAX,

@@ -17,7 +17,6 @@ use crate::{
         input::line_editor::LineEditor,
         popup::{
             behavior::{PopupBehavior, Reaction, draw_lines, input_spans, title},
-            prompts::transfer::TransferKind,
             review::TaskReview,
         },
         screen::screen_state::ScreenState,
@@ -39,7 +38,6 @@ pub enum TaskPromptKind {
     /// A command for all tasks of the named service.
     ExecAll(String),
     Copy,
-    Transfer(TransferKind),
 }
 
 impl TaskPromptKind {
@@ -61,7 +59,6 @@ impl TaskPromptKind {
             _ => word.clone(),
         };
         match self {
-            Self::Transfer(kind) => kind.parse(words, expand).map(TaskRequest::Transfer),
             Self::Run(service) => {
                 let no_entrypoint = take_flag(NO_ENTRYPOINT);
                 take_flag("--");
@@ -133,7 +130,6 @@ impl PopupBehavior for TaskPrompt {
             TaskPromptKind::ExecAll(service) => {
                 (format!("Exec in all tasks of {service}"), " command: ", command_hint)
             }
-            TaskPromptKind::Transfer(kind) => (kind.title().to_owned(), " > ", kind.usage()),
             TaskPromptKind::Copy => {
                 ("Copy files".to_owned(), " paths: ", " TASK:PATH LOCAL, or LOCAL TASK:PATH")
             }

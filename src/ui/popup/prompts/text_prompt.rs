@@ -1,4 +1,4 @@
-//! Draws a popup with one line of input that leads to a plan.
+//! Draws a popup with one line of input.
 
 use ratatui::{
     Frame,
@@ -23,6 +23,8 @@ const MAX_MESSAGE_ROWS: usize = 4;
 /// The contents of a prompt.
 pub struct TextPrompt<'a> {
     pub title: &'a str,
+    /// What Enter does.
+    pub verb: &'a str,
     pub label: &'a str,
     pub input: &'a LineEditor,
     pub hint: &'a str,
@@ -49,7 +51,7 @@ impl TextPrompt<'_> {
         let max_width = inner.width.saturating_sub(label.len() as u16);
         let mut input = vec![Span::styled(label, cluster.style(Slot::Dim))];
         input.extend(input_spans(cluster, self.input, max_width));
-        let keys = [&[("Enter", "show plan")], self.keys, &[("Esc", "cancel")]].concat();
+        let keys = [&[("Enter", self.verb)], self.keys, &[("Esc", "cancel")]].concat();
         let lines = [Line::from(input)].into_iter().chain(messages);
         draw_lines(frame, inner, lines.chain([key_hints(cluster, &keys)]).collect());
     }

@@ -1,4 +1,4 @@
-//! The arguments of a backup, a restore, a move or an image copy, as they are typed in a prompt.
+//! The arguments of a backup, a restore, a move or an image copy, as they are typed in the palette.
 
 use std::path::PathBuf;
 
@@ -12,7 +12,7 @@ pub enum TransferKind {
     Image,
 }
 
-/// The words of a prompt that have not been interpreted yet.
+/// The words of a command that have not been interpreted yet.
 struct Words(Vec<String>);
 
 impl Words {
@@ -39,16 +39,7 @@ impl TransferKind {
         }
     }
 
-    pub fn title(self) -> &'static str {
-        match self {
-            Self::Backup => "Back up a volume",
-            Self::Restore => "Restore a volume",
-            Self::Move => "Move a service with its data",
-            Self::Image => "Copy an image to other nodes",
-        }
-    }
-
-    pub fn usage(self) -> &'static str {
+    fn usage(self) -> &'static str {
         match self {
             Self::Backup => " NAME FILE [--stop | --live] [--node NODE] [--stale]",
             Self::Restore => {
@@ -62,11 +53,11 @@ impl TransferKind {
     /// Interprets `words`. `expand` resolves a leading `~` in a path.
     ///
     /// # Errors
-    /// Returns a message for the user if the words don't match [`Self::usage`].
+    /// Returns a message for the user if the words don't match the command's usage.
     pub fn parse(
         self,
         words: Vec<String>,
-        expand: impl Fn(&String) -> String,
+        expand: impl Fn(&str) -> PathBuf,
     ) -> Result<TransferRequest, String> {
         let mut words = Words(words);
         // The flags that the commands need for these arguments are accepted too.
@@ -82,7 +73,7 @@ impl TransferKind {
         };
         let replace = self == Self::Restore && words.take_flag("--replace");
         let undo = self == Self::Move && words.take_flag("--undo");
-        let file = |path: &String| Some(PathBuf::from(expand(path)));
+        let file = |path: &String| Some(expand(path));
         let usage = || Err(format!("Enter{}.", self.usage()));
         let allows_stale =
             matches!(self, Self::Backup | Self::Restore) && words.take_flag("--stale");
@@ -122,9 +113,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prompts_accept_the_flags_that_choose_a_copy_or_a_layout() {
+    fn commands_accept_the_flags_that_choose_a_copy_or_a_layout() {
         let parse = |kind: TransferKind, line: &str| {
-            kind.parse(line.split(' ').map(String::from).collect(), String::clone)
+            kind.parse(line.split(' ').map(String::from).collect(), |path| path.into())
         };
         let copy = CopyChoice { volume: "data".into(), node: None, allows_stale: true };
         assert_eq!(

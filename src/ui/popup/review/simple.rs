@@ -3,8 +3,8 @@
 use super::{ConfirmResult, Response, Review, required};
 use crate::{
     action::plan::{
-        Confirmation, ForwardPlan, PluginPlan, PluginRefusal, Preview, ProbePlan, Severity,
-        ShellPlan, TokenRotation,
+        ApprovedForward, Confirmation, ForwardPlan, PluginPlan, PluginRefusal, Preview, ProbePlan,
+        Severity, ShellPlan, TokenRotation,
         cleanup::CleanupPlan,
         task::{TaskPlan, TaskRequest},
     },
@@ -58,6 +58,20 @@ impl Review for ForwardPlan {
         let grant = required(cluster.settings.shell.as_ref())?;
         let approved = self.clone().approve(grant, confirmation)?;
         close_and(|host| host.operator().start_forward(approved))
+    }
+}
+
+/// The helper container of a forward that was started without a confirmation.
+impl Review for ApprovedForward {
+    fn preview(&self, _: &Cluster) -> Preview {
+        let title = format!("helper container for the forward to {}", self.plan().target.name);
+        let summary = "The port can't be reached from the node. It is closed, or needs a helper.";
+        Preview { title, summary: summary.into(), verb: "allow", ..self.plan().preview() }
+    }
+
+    fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
+        self.allow_helper(required(cluster.settings.shell.as_ref())?, confirmation)?;
+        close_and(|host| host.cluster_mut().show_toast("The next connection uses a helper."))
     }
 }
 

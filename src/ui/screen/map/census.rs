@@ -33,7 +33,8 @@ impl CellState {
     pub fn of(task: &Task, store: &Store, now: Timestamp) -> Option<Self> {
         if task.state.is_terminal() {
             let is_recent = task.since.is_some_and(|since| since.age(now) < FAILURE_WINDOW);
-            return (task.failed() && (is_recent || task.is_wanted())).then_some(Self::Failed);
+            let is_current = || task.is_wanted() || is_recent && !is_fixed(task, store);
+            return (task.failed() && is_current()).then_some(Self::Failed);
         }
         match tasks::slot(task, store) {
             Slot::Critical => Some(Self::Failed),
@@ -53,6 +54,16 @@ impl CellState {
             Self::Running => ("■", Slot::Ok, "running"),
         }
     }
+}
+
+/// Returns true if the service of a failed task has been changed since, and has all of its tasks.
+/// Without a change, the next task may fail in the same way.
+fn is_fixed(task: &Task, store: &Store) -> bool {
+    store.service(&task.service).is_none_or(|service| {
+        let is_changed = service.template != task.spec.template
+            || task.since.is_some() && service.spec_changed_at() > task.since;
+        is_changed && store.service_progress(service).is_satisfied()
+    })
 }
 
 /// The tasks on one node.

@@ -20,6 +20,8 @@ const MIN_SIZE: (u16, u16) = (23, 3);
 /// From this height on, each meter has its own row.
 const MIN_HEIGHT_FOR_ROWS: u16 = 9;
 const LABEL_WIDTH: usize = 5;
+/// Precedes the CPU and the memory, which leave out the host's other processes.
+const TASKS_PREFIX: &str = "tasks ";
 /// The width of a value such as ` ≥100%`.
 const PERCENT_WIDTH: usize = 6;
 /// The width of an amount such as ` 1.2G/16G`.
@@ -124,13 +126,19 @@ pub(super) fn draw(
     frame: &mut Frame<'_>,
     area: Rect,
 ) {
-    let ([cpu, memory, disk], width) =
-        (Reading::all(node, &cluster.model), usize::from(area.width));
+    let ([cpu, memory, disk], width) = (
+        Reading::all(node, &cluster.model),
+        usize::from(area.width).saturating_sub(TASKS_PREFIX.len()),
+    );
     let disk = Some(disk).filter(|disk| reads_host || disk.amounts.is_some());
     let readings: Vec<Reading> = [cpu, memory].into_iter().chain(disk).collect();
     if area.height > 1 {
-        for (row, reading) in area.rows().zip(&readings) {
-            frame.render_widget(Line::from(reading.spans(cluster, reading.labels[0], width)), row);
+        for ((row, reading), prefix) in
+            area.rows().zip(&readings).zip([TASKS_PREFIX, TASKS_PREFIX, "host  "])
+        {
+            let mut line = Line::from(Span::styled(prefix, cluster.style(Slot::Dim)));
+            line.extend(reading.spans(cluster, reading.labels[0], width));
+            frame.render_widget(line, row);
         }
         return;
     }
@@ -139,6 +147,9 @@ pub(super) fn draw(
         let parts = readings.iter().map(|r| r.spans(cluster, r.labels[form], width_each));
         Line::from(parts.collect::<Vec<_>>().join(&Span::raw(" ")))
     };
-    let line = (0..2).map(line).find(|line| line.width() <= width).unwrap_or_else(|| line(2));
+    let mut line = (0..2).map(line).find(|line| line.width() <= width).unwrap_or_else(|| line(2));
+    // A truncated percentage would be wrong.
+    let prefix = if line.width() <= width { TASKS_PREFIX } else { "t " };
+    line.spans.insert(0, Span::styled(prefix, cluster.style(Slot::Dim)));
     frame.render_widget(line, area);
 }

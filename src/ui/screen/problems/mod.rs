@@ -311,11 +311,16 @@ impl Screen for Problems {
     }
 }
 
+/// The height that the list and the detail pane need together.
+pub(in crate::ui) const MIN_SPLIT_HEIGHT: u16 = 14;
+/// The height that a long list leaves for the detail pane.
+const DETAIL_HEIGHT: u16 = 24;
+
 impl Problems {
     fn draw_list_and_detail(&self, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         let (table, detail) = (&self.table, &self.detail);
         let Some(problem) =
-            self.problem(cluster).filter(|_| area.height >= 14 || detail.has_focus())
+            self.problem(cluster).filter(|_| area.height >= MIN_SPLIT_HEIGHT || detail.has_focus())
         else {
             return self.draw_list(cluster, frame, area);
         };
@@ -325,15 +330,13 @@ impl Problems {
             self.detail.last_lines.as_ref(),
             area.width.saturating_sub(2) as usize,
         );
-        // The list gets the rows that the detail pane leaves free, or a third of the height if that
-        // is more, but never more rows than it needs.
-        let desired_height = table.rows().len() as u16 + 3;
-        let min_height = area.height / 3;
-        let top = desired_height
-            .min((area.height - (lines.len() as u16 + 2).min(area.height)).max(min_height));
+        // The height of the list depends on neither the selected problem nor the Actions panel.
+        let full_height = frame.area().bottom().saturating_sub(area.y + 1);
+        let max_height = (full_height / 3).max(full_height.saturating_sub(DETAIL_HEIGHT));
+        let top = max_height.min(table.rows().len().min(usize::from(full_height)) as u16 + 3);
         let [above, below] =
             Layout::vertical([Constraint::Length(top.max(5)), Constraint::Min(6)]).areas(area);
-        let below = if detail.zoomed || area.height < 14 {
+        let below = if detail.zoomed || area.height < MIN_SPLIT_HEIGHT {
             area
         } else {
             self.draw_list(cluster, frame, above);

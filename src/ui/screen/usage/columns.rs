@@ -25,6 +25,8 @@ const VALUE_WIDTH: usize = 5;
 const LIMIT_WIDTH: usize = 5;
 /// The number of history steps in a sparkline, which cover one minute.
 const SPARKLINE_STEPS: usize = 6;
+/// The number of rows that determine the scale of the sparklines, which is more than fit on screen.
+const MAX_SCALED_ROWS: usize = 100;
 const MIN_SPARKLINE_STEPS: usize = 3;
 /// The minimum width to which long text columns yield, so that usage displaces fewer columns.
 const MIN_TEXT_WIDTH: usize = 20;
@@ -69,6 +71,34 @@ pub(in crate::ui) fn color(total: &UsageTotal) -> Slot {
     }
 }
 
+/// The values at the top of the CPU and memory sparklines, which all rows of a column share.
+#[derive(Default)]
+pub(in crate::ui) struct SparklineScales {
+    cpu: f64,
+    memory: f64,
+}
+
+impl SparklineScales {
+    /// Returns the scales that fit `subjects`, of which the visible ones come first.
+    pub fn new(subjects: &[Subject], model: &Model) -> Self {
+        let store = model.store();
+        let scale = |metric| {
+            let rows = subjects.iter().filter(|subject| **subject != Subject::Other);
+            let scales = rows.take(MAX_SCALED_ROWS).map(|subject| {
+                let tasks = store.usage_tasks(subject);
+                let history = store.usage().history(tasks, metric, SPARKLINE_STEPS, model.now);
+                usage_chart::scale(metric, &history, None)
+            });
+            scales.fold(0.0, f64::max)
+        };
+        Self { cpu: scale(Metric::Cpu), memory: scale(Metric::Memory) }
+    }
+
+    fn of(&self, metric: Metric) -> f64 {
+        if metric == Metric::Cpu { self.cpu } else { self.memory }
+    }
+}
+
 /// Returns a cell such as `▂▃▃▄▅▆  96M/128M`. A narrow column omits the sparkline, then the limit.
 fn cell(row: &impl HasUsage, model: &Model, metric: Metric) -> Cell<'static> {
     let (store, subject) = (model.store(), row.usage_subject(model));
@@ -80,7 +110,7 @@ fn cell(row: &impl HasUsage, model: &Model, metric: Metric) -> Cell<'static> {
     }
     let history =
         store.usage().history(store.usage_tasks(&subject), metric, SPARKLINE_STEPS, model.now);
-    let scale = usage_chart::scale(metric, &history, total.limit);
+    let scale = usage_chart::scale(metric, &history, None).max(model.sparkline_scales.of(metric));
     let value = format!("{:>VALUE_WIDTH$}", total.measurement.format(metric));
     // Few services have a CPU limit, so only the memory column has room for one.
     let limit = (metric == Metric::Memory).then(|| {

@@ -9,7 +9,7 @@ use crate::{
     action::spec::{Mark, diff_specs},
     cluster::{
         Mode, PublishMode, Service, ServiceId, SlotKey, StatePart, Store, Subject, Task,
-        TaskHealthCheck, TaskState, changes, worst_node_loss,
+        TaskHealthCheck, TaskState, changes, same_spec, worst_node_loss,
     },
     config::Slot,
     text::{format_bytes, format_duration_exact, pluralize},
@@ -24,7 +24,6 @@ use crate::{
 
 /// Maximum number of spec diff lines to show.
 const MAX_DIFF_LINES: usize = 60;
-
 impl PageBuilder<'_> {
     pub(in crate::ui) fn service(&mut self, id: &ServiceId, s: &Service) {
         let subject = Subject::Service(id.clone());
@@ -59,9 +58,7 @@ impl PageBuilder<'_> {
         self.styled_field("tasks", state + &self.scaled_to_zero_note(s), slot);
         self.problems(&subject);
         self.field("created", self.format_time(s.created));
-        let changed = store.spec_changed_at(s);
-        let unknown_time = "unknown (the last update changed nothing)".to_owned();
-        self.field("changed", changed.map_or(unknown_time, |at| self.format_time(at)));
+        self.field("changed", self.time_and_author(s));
         self.field("version", s.version.to_string());
         if let Some(loss) = worst_node_loss(store, s) {
             let node = store.hostname(&loss.node);
@@ -125,6 +122,24 @@ impl PageBuilder<'_> {
             }
         }
         self.history(&subject);
+    }
+
+    /// Describes when and by whom the service was last changed. The engine records no author.
+    fn time_and_author(&self, service: &Service) -> String {
+        let stored = self.cluster.popup_memory.newest_spec.as_ref().filter(|stored| {
+            serde_json::from_str(&service.spec).is_ok_and(|spec| same_spec(&stored.spec, &spec))
+        });
+        let author = match stored {
+            Some(stored) if stored.start().is_auto_rollback => Some("an automatic rollback"),
+            _ => stored.and_then(|stored| stored.who.as_deref()),
+        };
+        let at = stored.filter(|_| author.is_some()).map(|stored| stored.at);
+        match at.or_else(|| self.cluster.model.store().spec_changed_at(service)) {
+            Some(at) => {
+                format!("{} by {}", self.format_time(at), author.unwrap_or("an unknown user"))
+            }
+            None => "unknown (the last update changed nothing)".to_owned(),
+        }
     }
 
     /// Returns a suffix such as `, scaled 1 → 0 …` if the service is known to have been stopped.
@@ -414,6 +429,9 @@ impl PageBuilder<'_> {
             self.field("message", &update.message);
             self.field("started", self.format_time(update.started));
             self.field("completed", self.format_time(update.completed));
+        } else if s.previous.is_some() {
+            // The engine clears the status with each update, and sets it only if tasks are replaced.
+            self.field("state", "no rollout since the last change");
         } else {
             self.field("state", "never updated");
         }

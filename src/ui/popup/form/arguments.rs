@@ -1,0 +1,135 @@
+//! The form for the arguments of an operation. It has one section, and each row is a [`Field`].
+
+use crossterm::event::{KeyCode, KeyEvent};
+use ratatui::{Frame, layout::Rect};
+
+use super::{
+    draw,
+    field::{Field, FieldKind, Name},
+    purpose::Purpose,
+};
+use crate::{
+    session::Token,
+    ui::{
+        input::line_editor::LineEditor,
+        popup::behavior::{Host, PopupBehavior, Reaction},
+        screen::screen_state::ScreenState,
+    },
+};
+
+/// The form of a backup, a restore, a move, an image copy, a deploy or an export.
+#[derive(Debug)]
+pub struct ArgumentForm {
+    pub(in crate::ui) purpose: Purpose,
+    pub(super) title: String,
+    /// The rows. There is always at least one.
+    pub(super) fields: Vec<Field>,
+    pub(super) focus: usize,
+    /// True once the user has changed a row. Defaults that arrive later are then ignored.
+    pub is_edited: bool,
+    /// True if a palette command supplied all arguments. The form then stays open only on errors.
+    pub is_from_command: bool,
+    /// The reason why the input or the plan was rejected.
+    pub error: Option<String>,
+    /// The pending request while the Docker CLI reads the files of a deploy.
+    pub waiting: Option<Token>,
+    /// The pending directory listing.
+    pub listing: Option<Token>,
+    /// True if that listing is for Tab. Otherwise, it is searched for a default file.
+    is_completing: bool,
+}
+
+impl ArgumentForm {
+    pub(super) fn new(purpose: Purpose, title: String, fields: Vec<Field>) -> Self {
+        Self {
+            purpose,
+            title,
+            fields,
+            focus: 0,
+            is_edited: false,
+            is_from_command: false,
+            error: None,
+            waiting: None,
+            listing: None,
+            is_completing: false,
+        }
+    }
+
+    /// Returns the text of a row, which is empty if the form has no such row.
+    pub(super) fn text(&self, name: Name) -> &str {
+        self.fields.iter().find(|field| field.name == name).map_or("", |f| f.input.text().trim())
+    }
+
+    /// Handles the entries of the directory that was requested with `token`.
+    pub fn handle_listing(&mut self, token: Token, entries: &[String]) {
+        if self.listing.take_if(|pending| *pending == token).is_none() {
+            return;
+        }
+        if self.is_completing {
+            self.error =
+                (!self.fields[self.focus].complete(entries)).then(|| "No such file.".into());
+        } else if let Some(file) = self.purpose.default_file(entries)
+            && self.fields[0].input.text().is_empty()
+        {
+            self.fields[0].input = LineEditor::prefilled(file);
+        }
+    }
+
+    fn move_focus(&mut self, offset: usize) {
+        self.focus = (self.focus + offset) % self.fields.len();
+        (self.error, self.listing) = (None, None);
+    }
+
+    fn mark_edited(&mut self) {
+        (self.is_edited, self.error, self.listing) = (true, None, None);
+    }
+}
+
+impl PopupBehavior for ArgumentForm {
+    fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
+        let field = &mut self.fields[self.focus];
+        match key.code {
+            KeyCode::Esc if !self.is_from_command && self.waiting.take().is_some() => {
+                return Reaction::stay_and(|host| host.operator().stop_recording());
+            }
+            KeyCode::Esc => return Reaction::Cancel,
+            _ if self.waiting.is_some() => {}
+            KeyCode::Enter => {
+                (self.error, self.listing) = (None, None);
+                match self.submit(below.cluster) {
+                    Ok(reaction) => return reaction,
+                    Err(error) => self.error = Some(error),
+                }
+            }
+            KeyCode::Down => self.move_focus(1),
+            KeyCode::Up => self.move_focus(self.fields.len() - 1),
+            KeyCode::Tab if matches!(field.kind, FieldKind::Path | FieldKind::Paths) => {
+                let dir = below.cluster.settings.base_dirs().absolute(&field.split_path().0);
+                (self.is_edited, self.is_completing) = (true, true);
+                return Reaction::stay_and(move |host| host.operator().list_dir(dir));
+            }
+            _ if field.handle_key(key) => self.mark_edited(),
+            _ => {}
+        }
+        Reaction::Stay
+    }
+
+    fn paste(&mut self, text: &str) -> Reaction {
+        let field = &mut self.fields[self.focus];
+        if self.waiting.is_none() && field.kind != FieldKind::Choice {
+            field.input.insert(text.trim_end_matches(['\r', '\n']));
+            self.mark_edited();
+        }
+        Reaction::Stay
+    }
+
+    fn cancel(&mut self, host: &mut dyn Host) {
+        if self.waiting.is_some() {
+            host.operator().stop_recording();
+        }
+    }
+
+    fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {
+        draw::draw_arguments(self, below.cluster, frame);
+    }
+}
