@@ -76,8 +76,8 @@ async fn k9s_preset_works_in_a_terminal() {
         assert_eq!(setup.audit(2)[1]["service"], "shop_db");
         setup.tui.wait_for_text(LONG_TIMEOUT, "converged");
         setup.press("\r", "Tasks of shop_db");
-        setup.press("s", "skep: shell in shop_db.1");
-        setup.press("\r~.", "Tasks of shop_db");
+        // The simulated Swarm has shells only on its manager.
+        setup.press("s", "shop_db.1 runs on node-6");
         setup.press("p", "Logs of shop_db.1 (");
         setup.press("\x01", "All kinds");
         setup.press("-", "Logs of shop_db.1 (");
@@ -89,9 +89,9 @@ async fn k9s_preset_works_in_a_terminal() {
 async fn forward_waits_for_a_confirmation_before_it_starts_a_helper() {
     tokio::task::block_in_place(|| {
         let mut setup = Setup::new("");
-        setup.tui.select_service("shop_db");
+        setup.tui.select_service("mon_agent");
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        setup.press("F", "Forward to shop_db");
+        setup.press("F", "Forward to mon_agent");
         setup.press(&format!("\x15{port}:9\r"), "forwards 1");
         let helpers = |setup: &Setup| {
             setup.demo.requests().iter().filter(|r| r.contains("/containers/create")).count()
