@@ -103,6 +103,11 @@ pub enum ForwardError {
 }
 
 impl ForwardError {
+    /// Returns true if a later connection may succeed once the user has allowed a helper container.
+    pub fn needs_confirmation(&self) -> bool {
+        matches!(self, Self::HelperNotAllowed { .. })
+    }
+
     /// Returns true if no later connection can succeed.
     fn is_final(&self) -> bool {
         matches!(self, Self::TaskStopped(_) | Self::ServiceRemoved(_))

@@ -4,7 +4,7 @@ use super::Operator;
 use crate::{
     action::plan::{ApprovedForward, ForwardPlan, ForwardTarget, PortMapping},
     cluster::{Subject, Timestamp},
-    forward::{ForwardError, ForwardEvent, ForwardTraffic},
+    forward::{ForwardEvent, ForwardTraffic},
     session::{Command, Token},
     ui::{
         app::cluster::Cluster,
@@ -70,7 +70,8 @@ impl Operator<'_> {
 
     /// Handles an event, and asks for confirmation if the forward needs a helper container.
     pub(in crate::ui) fn handle_forward_event(&mut self, token: Token, event: ForwardEvent) {
-        if let ForwardEvent::Failed(error @ ForwardError::HelperNotAllowed { .. }) = &event
+        if let ForwardEvent::Failed(error) = &event
+            && error.needs_confirmation()
             && self.popups.is_empty()
             && let Some(forward) = self.cluster.forwards.iter_mut().find(|f| f.token == token)
             && let Some(approved) = forward.approved.take()
