@@ -243,6 +243,8 @@ pub enum Command {
     ContainerDocument(Token, NodeId, ContainerId),
     /// Reads the exit details of these tasks' containers, but only from nodes already connected.
     ContainerExits(Vec<(TaskId, NodeId, Arc<str>)>),
+    /// Sets whether the cluster is off screen, where a failed task doesn't speed up polling.
+    Background(bool),
     /// Signals that the user is active.
     UserActive,
     /// Requests a report of the load that watching causes.

@@ -14,16 +14,17 @@ use super::{
 const SWARMS: usize = 50;
 /// The size of each Swarm.
 const SIZE: &[&str] = &["--nodes", "200", "--services", "60", "--tasks", "3000"];
+const SETTLE_TIME: Duration = Duration::from_secs(30);
 /// How long to measure the idle cost, after startup has settled.
 const MEASURE_TIME: Duration = Duration::from_secs(60);
 
-/// Opens 50 Swarms of 200 nodes and 3,000 tasks. In each, one task changes every ten seconds.
-pub fn clusters() {
+/// Starts `count` simulated Swarms with `args`, and opens them in the Clusters view.
+fn open(prefix: &str, count: usize, args: &[&str]) -> (Vec<DemoServer>, Skep) {
     let mut servers = Vec::new();
     let mut config = String::new();
-    for index in 0..SWARMS {
-        let (seed, name) = (index.to_string(), format!("s{index:02}"));
-        let args = [SIZE, &["--churn", "0.1", "--seed", &seed]].concat();
+    for index in 0..count {
+        let (seed, name) = (index.to_string(), format!("{prefix}{index:02}"));
+        let args = [args, &["--seed", &seed]].concat();
         servers.push(DemoServer::start_with_socket(&format!("{name}.sock"), &args));
         let socket = servers[index].socket.display();
         let _ =
@@ -32,6 +33,28 @@ pub fn clusters() {
     let file = scratch_dir().join("clusters.toml");
     std::fs::write(&file, config).unwrap();
     let skep = Skep::with_args(&["--config", &file.display().to_string(), "--view", "clusters"]);
+    (servers, skep)
+}
+
+pub fn clusters() {
+    mostly_idle();
+    failing();
+}
+
+/// Opens 30 Swarms of 100 nodes and 1,000 tasks. In each, one task changes every second.
+fn failing() {
+    let (_servers, skep) = open("f", 30, &["--nodes", "100", "--tasks", "1000", "--churn", "1"]);
+    std::thread::sleep(SETTLE_TIME);
+    let (used, started_at) = (cpu_time(skep.pid()), Instant::now());
+    std::thread::sleep(MEASURE_TIME);
+    let used = (cpu_time(skep.pid()) - used).div_duration_f64(started_at.elapsed());
+    let detail = format!("{:.1}% of a core", used * 100.0);
+    print_row("30 Swarms with failing tasks: CPU / 6%", used / 0.06, &detail);
+}
+
+/// Opens 50 Swarms of 200 nodes and 3,000 tasks. In each, one task changes every ten seconds.
+fn mostly_idle() {
+    let (_servers, skep) = open("s", SWARMS, &[SIZE, &["--churn", "0.1"]].concat());
     // The list is longer than the screen, so the visible rows stand in for the rest. Clusters at
     // the end of the list connect last.
     let first_frame = skep.wait_for(skep.started_at, "the first frame", |s| s.contains("s00"));
@@ -47,7 +70,7 @@ pub fn clusters() {
         ratio(all_connected, Duration::from_secs(2)),
         &detail,
     );
-    std::thread::sleep(Duration::from_secs(30));
+    std::thread::sleep(SETTLE_TIME);
     let (used, written, started_at) = (cpu_time(skep.pid()), skep.bytes_written(), Instant::now());
     std::thread::sleep(MEASURE_TIME);
     let elapsed = started_at.elapsed().as_secs_f64();

@@ -55,6 +55,10 @@ impl Actor {
                 containers::inspect_container(&self.nodes, &self.out, token, (node, id));
             }
             Command::ContainerExits(tasks) => fetch_container_exits(&self.nodes, &self.out, tasks),
+            Command::Background(is_background) => {
+                self.is_background = is_background;
+                watch.set_background(is_background);
+            }
             Command::UserActive => watch.record_keypress(),
             Command::Usage => {
                 let (out, usage) = (self.out.clone(), Box::new(watch.usage()));
@@ -193,6 +197,7 @@ impl Actor {
                 Some(join) = self.joins.recv() => self.add_managers(join).await,
                 command = self.inbox.recv() => match command.ok_or(UiClosed)? {
                     Command::Watch(services) => self.watched = services,
+                    Command::Background(is_background) => self.is_background = is_background,
                     Command::Logs(view, tasks) => self.logs = (view, tasks),
                     Command::SearchLogs(searches) => self.search_logs(searches),
                     Command::ExplainOutages(outages) => self.explain_outages(outages),

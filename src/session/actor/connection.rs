@@ -95,6 +95,7 @@ impl Actor {
         self.load_history(&engine, watch.events_since());
         self.persist_specs(&mut watch);
         watch.watch(self.watched.clone());
+        watch.set_background(self.is_background);
         // An endpoint that denies Swarm events denies container events too.
         let _exit_feed = (!watch.lacks_events())
             .then(|| ExitFeed::start(engine.clone(), self.exit_sender.clone()));

@@ -198,6 +198,7 @@ impl Actor {
                 command = self.inbox.recv() => match command {
                     None => return false,
                     Some(Command::Watch(services)) => self.watched = services,
+                    Some(Command::Background(is_background)) => self.is_background = is_background,
                     Some(_) => {}
                 }
             }

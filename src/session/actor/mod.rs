@@ -105,6 +105,8 @@ pub(super) struct Actor {
     generation: Generation,
     /// The services that the UI asked to watch. Like `logs`, this survives a reconnect.
     watched: Vec<ServiceId>,
+    /// Whether the cluster is off screen.
+    is_background: bool,
     logs: (Token, Vec<FollowedLog>),
     tails: Tails,
     searches: Searches,
@@ -210,6 +212,7 @@ impl Actor {
             swarm: None,
             generation: Generation(0),
             watched: Vec::new(),
+            is_background: false,
             logs: (Token(0), Vec::new()),
             tails: Tails::default(),
             searches: Searches::default(),

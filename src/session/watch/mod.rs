@@ -135,6 +135,8 @@ pub(in crate::session) struct Watch {
     meter: Meter,
     /// The time of the last cluster activity.
     last_activity: Instant,
+    /// Whether the cluster is off screen.
+    is_background: bool,
     /// The time of the last key press.
     last_keypress: Option<Instant>,
     /// The time of the last external change, such as a service update.
@@ -193,6 +195,7 @@ impl Watch {
             meter: Meter::new(now),
             // There has been no activity yet, so start halfway to the idle polling rate.
             last_activity: now.checked_sub(IDLE_AFTER / 2).unwrap_or(now),
+            is_background: false,
             last_keypress: None,
             last_external_change: None,
             service_list_bytes: 0,
@@ -364,6 +367,15 @@ impl Watch {
     /// Returns all services if any were added, changed or removed since the last call.
     pub fn new_services(&mut self) -> Option<Vec<std::sync::Arc<Service>>> {
         self.new_specs.take_services()
+    }
+
+    /// Sets whether the cluster is off screen.
+    pub fn set_background(&mut self, is_background: bool) {
+        if std::mem::replace(&mut self.is_background, is_background) != is_background {
+            let now = Instant::now();
+            self.rebalance_budget(now);
+            self.update_intervals(now);
+        }
     }
 
     /// Records a key press, which temporarily speeds up polling.

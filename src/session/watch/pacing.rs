@@ -113,6 +113,11 @@ impl Watch {
         self.last_keypress.is_some_and(|at| now.duration_since(at) < USER_ACTIVE_WINDOW)
     }
 
+    /// Returns true if a task has failed recently and the cluster is not off screen.
+    fn is_following_incident(&self, now: Instant) -> bool {
+        !self.is_background && self.hot_services.has_recent_failure(now)
+    }
+
     /// Distributes the budget among the request kinds.
     ///
     /// Without recent key presses, external changes or task failures, the budget is capped below
@@ -128,7 +133,7 @@ impl Watch {
             self.last_external_change.is_some_and(|at| now.duration_since(at) < IDLE_AFTER);
         let has_full_budget = self.is_user_active(now)
             || has_recent_change
-            || self.hot_services.has_recent_failure(now)
+            || self.is_following_incident(now)
             || self.service_list_bytes == 0;
         let (rate, min_bytes) = if has_full_budget {
             (self.budget.rate, 0)
@@ -187,7 +192,7 @@ impl Watch {
         if !self.feed.is_open() {
             self.pacer(RequestKind::Pulse).update_interval(Duration::ZERO, now);
         }
-        if self.hot_services.has_recent_failure(now) {
+        if self.is_following_incident(now) {
             self.pacer(RequestKind::Pulse).set_interval(INCIDENT_PULSE_INTERVAL, now);
         }
         if self.feed.is_forbidden() {
