@@ -32,6 +32,9 @@ impl ActiveSilences {
     /// A grouped problem is covered together with its parent, unless it is an outage. A service
     /// that is down needs a silence of its own, because a reboot is not supposed to cause that.
     pub fn covering(&self, store: &Store, problem: &Problem) -> Option<&Arc<Silence>> {
+        if self.silences.is_empty() {
+            return None;
+        }
         let silence = self.selecting(store, problem)?;
         let is_covered = |related: &Arc<Problem>| {
             related.subject == problem.subject

@@ -87,6 +87,9 @@ pub fn name_ambiguous(cx: &Context<'_>) -> Vec<Finding> {
 
 /// Explains the failures of a client with a host name that it can't resolve.
 pub fn dependency_unreachable(s: &ServiceContext<'_>) -> Option<Finding> {
+    if s.service.wiring.references.is_empty() {
+        return None;
+    }
     let exit = exit_code(s)?;
     let fault = unresolvable(s.cx, s.service)?;
     let explanation =
