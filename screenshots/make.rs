@@ -54,8 +54,7 @@ const SCREENSHOTS: &[Screenshot] = &[
     screenshot("stacks", (120, 20), 50.0, "9", 1.0),
     screenshot("networks", (120, 20), 10.0, ":networks\r", 1.0),
     screenshot("events", (120, 36), 50.0, "5V", 1.0),
-    Screenshot { args: &["--wall"], ..screenshot("wall", (120, 36), 2.0, " ", 48.0) },
-    Screenshot { args: &["--wall"], ..screenshot("wall-services", (120, 36), 2.0, " ~jj", 30.0) },
+    Screenshot { args: &["--wall"], ..screenshot("wall", (160, 50), 2.0, "", 48.0) },
     Screenshot {
         args: &["--theme", "light"],
         default_colors: svg::LIGHT,

@@ -109,10 +109,24 @@ impl Default for RolloutConfig {
     }
 }
 
+/// A page of the wall display.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
+#[serde(rename_all = "lowercase")]
+pub enum WallPage {
+    /// The services, the nodes and the last hour.
+    Board,
+    /// The services that use the most memory and CPU.
+    Usage,
+    /// The tasks on each node.
+    Map,
+}
+
 /// Settings for the wall display.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
 #[serde(default, deny_unknown_fields)]
 pub struct WallConfig {
+    /// The pages that are shown in turn.
+    pub pages: Vec<WallPage>,
     /// How long each page is shown.
     #[serde(deserialize_with = "super::triage::duration")]
     pub turn: std::time::Duration,
@@ -126,7 +140,7 @@ pub struct WallConfig {
 impl Default for WallConfig {
     fn default() -> Self {
         let turn = std::time::Duration::from_secs(10);
-        Self { turn, bell: false, on_critical: Vec::new() }
+        Self { pages: vec![WallPage::Board], turn, bell: false, on_critical: Vec::new() }
     }
 }
 

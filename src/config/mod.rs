@@ -15,6 +15,7 @@ mod triage;
 pub use colors::{ColorDepth, ColorError, TerminalColors, badge_style, nearest_ansi256};
 pub use file::{
     Borders, ClusterConfig, ConfigError, ConfigFile, EXAMPLE_CONFIG, FailOn, RolloutConfig,
+    WallPage,
 };
 pub use keys::{KeyConfig, KeyOverride};
 pub use located::Located;

@@ -149,6 +149,7 @@ pub struct Theme {
     name: String,
     styles: BTreeMap<Slot, Style>,
     screen: Style,
+    background: Option<HexColor>,
     depth: ColorDepth,
 }
 
@@ -164,6 +165,23 @@ impl Theme {
     /// Returns the base style of the screen. It is empty if the terminal's background is kept.
     pub fn screen(&self) -> Style {
         self.screen
+    }
+
+    /// Returns the background mixed with `percent` of the slot's color, or `None` below 256 colors.
+    pub fn tint(&self, slot: Slot, percent: u16) -> Option<Color> {
+        let (r, g, b) = match self.style(slot).fg? {
+            Color::Rgb(r, g, b) => (r, g, b),
+            Color::Indexed(index) => {
+                let rgb = anstyle_lossy::xterm_to_rgb(index.into(), anstyle_lossy::palette::VGA);
+                (rgb.0, rgb.1, rgb.2)
+            }
+            _ => return None,
+        };
+        let mix = |color: u8, base: u8| {
+            ((u16::from(color) * percent + u16::from(base) * (100 - percent)) / 100) as u8
+        };
+        let base = self.background?;
+        HexColor(mix(r, base.0), mix(g, base.1), mix(b, base.2)).at_depth(self.depth)
     }
 
     /// Returns the color depth that the theme uses on this terminal.
@@ -201,7 +219,7 @@ impl Theme {
                 }
             }
         }
-        Self { name: name.to_owned(), styles, screen, depth }
+        Self { name: name.to_owned(), styles, screen, background: Some(file.background), depth }
     }
 }
 

@@ -12,7 +12,7 @@ async fn locale_without_utf8_produces_ascii_output() {
     tokio::task::block_in_place(|| {
         let locale = ("LC_ALL".to_owned(), "en_US.ISO-8859-1".to_owned());
         let mut tui = Tui::start_with_env(100, 30, &["--wall", "-H", &host], &[locale]);
-        tui.wait_for_text(LONG_TIMEOUT, "tasks running");
+        tui.wait_for_text(LONG_TIMEOUT, " live ");
         tui.keys("w");
         tui.wait_for_text(LONG_TIMEOUT, "+ Services");
         tui.keys("2?");

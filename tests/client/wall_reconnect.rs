@@ -26,7 +26,7 @@ async fn wall_mode_survives_reconnects_and_resizes() {
     let args = ["--wall", "-H", &host, "--config", config.to_str().unwrap()];
     let mut tui = tokio::task::block_in_place(|| {
         let tui = Tui::start(100, 30, &args);
-        tui.wait_for_text(LONG_TIMEOUT, "tasks running");
+        tui.wait_for_text(LONG_TIMEOUT, " live ");
         tui
     });
     let mut demo = Some(demo);
@@ -62,7 +62,7 @@ async fn lost_connection_runs_on_critical_once() {
     tokio::task::block_in_place(|| {
         let args = ["--wall", "-H", &host, "--config", config.to_str().unwrap()];
         let tui = Tui::start(100, 30, &args);
-        tui.wait_for_text(LONG_TIMEOUT, "tasks running");
+        tui.wait_for_text(LONG_TIMEOUT, " live ");
         drop(demo);
         let started_at = Instant::now();
         while !marker.exists() {

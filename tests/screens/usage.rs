@@ -92,7 +92,7 @@ fn tasks_are_sampled_at_the_normal_pace_only_while_usage_is_on_screen() {
         (":usage<enter>", 6),
         ("/db<enter>", 1),
         ("p", 0),
-        ("pw", 0),
+        ("pw", 6),
     ] {
         driver.keys(keys);
         assert_eq!(targets(&driver).len(), count, "after {keys}");

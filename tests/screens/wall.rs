@@ -1,12 +1,18 @@
-//! Wall mode: its pages, its alerts, and a simulated ten-day run.
+//! Wall mode: its board, its alerts, and a simulated ten-day run.
 
 use std::{cell::RefCell, io::Write, rc::Rc, time::Duration};
 
-use ratatui::{Terminal, TerminalOptions, Viewport, backend::CrosstermBackend, layout::Rect};
+use ratatui::{
+    Terminal, TerminalOptions, Viewport, backend::CrosstermBackend, buffer::Cell, layout::Rect,
+};
 use skep::{
     cluster::{Delta, ListId, ListScope, Mode, NodeState, RestartCondition, TaskState},
+    config::Slot,
     session::{Command, ConnectionStatus, Event, Generation},
-    ui::{Effect, Keymap, OpenCluster, StartupOptions, WallSettings, actions::ACTIONS, draw},
+    ui::{
+        Appearance, Effect, Keymap, OpenCluster, StartupOptions, WallSettings, actions::ACTIONS,
+        draw,
+    },
 };
 
 use crate::{
@@ -14,7 +20,7 @@ use crate::{
     driver::Driver,
 };
 
-const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (200, 60)];
+const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (240, 67)];
 
 fn open_wall(cluster: &Cluster, wall: WallSettings) -> Driver {
     let open = OpenCluster { endpoint: "unix:///test.sock".into(), ..OpenCluster::default() };
@@ -42,22 +48,73 @@ fn disconnect(driver: &mut Driver, generation: u64) {
 }
 
 #[test]
-fn wall_pages_match_snapshots() {
+fn board_matches_snapshots() {
     let mut driver = open_wall(&shop(), WallSettings::default());
-    for page in ["figures", "problems", "services", "nodes", "failures"] {
+    for state in ["board", "lost"] {
         for (width, height) in SIZES {
-            let name = format!("wall_{page}_{width}x{height}");
+            let name = format!("wall_{state}_{width}x{height}");
             insta::assert_snapshot!(name, driver.screen(width, height));
         }
-        driver.keys("j");
+        disconnect(&mut driver, 2);
+        driver.advance_secs(1);
     }
-    disconnect(&mut driver, 2);
-    driver.advance_secs(1);
-    for (width, height) in SIZES {
-        insta::assert_snapshot!(
-            format!("wall_lost_{width}x{height}"),
-            driver.screen(width, height)
-        );
+}
+
+#[test]
+fn stale_data_takes_over_a_healthy_banner() {
+    let mut driver = open_wall(&stacks(1, 5), WallSettings::default());
+    insta::assert_snapshot!("wall_healthy_80x24", driver.screen(80, 24));
+    driver.advance_secs(10);
+    insta::assert_snapshot!("wall_stale_80x24", driver.screen(80, 24));
+}
+
+/// Returns a cluster with `count` stacks of `size` healthy services each.
+fn stacks(count: usize, size: usize) -> Cluster {
+    let mut c = cluster().manager("m1");
+    for index in 0..count * size {
+        c = c.service(&format!("s{}_a{index}", index / size), 1);
+        c.last().stack = Some(format!("s{}", index / size).into());
+    }
+    c
+}
+
+#[test]
+fn services_that_are_down_keep_their_tiles_among_hundreds() {
+    let critical = Appearance::default().theme.style(Slot::Banner).bg;
+    for (count, size) in [(1, 500), (25, 20), (500, 1), (10, 5)] {
+        let mut c = stacks(count, size);
+        let down = ["a7", "a23", "a49"];
+        c.tasks.retain(|task| !down.iter().any(|name| task.service.as_str().ends_with(name)));
+        let driver = open_wall(&c, WallSettings::default());
+        for (width, height) in SIZES {
+            let cells = driver.buffer(width, height).content;
+            let red: String =
+                cells.iter().filter(|cell| Some(cell.bg) == critical).map(Cell::symbol).collect();
+            assert_eq!(red.matches("✗ DOWN").count(), 3, "{}", driver.screen(width, height));
+        }
+        if count == 25 {
+            insta::assert_snapshot!("wall_500_services_120x40", driver.screen(120, 40));
+        }
+    }
+}
+
+#[test]
+fn services_that_do_not_fit_are_counted_in_the_last_tile() {
+    let mut c = stacks(1, 100);
+    c.tasks.clear();
+    let driver = open_wall(&c, WallSettings::default());
+    insta::assert_snapshot!("wall_all_down_80x24", driver.screen(80, 24));
+}
+
+#[test]
+fn board_draws_at_any_size() {
+    for mut driver in [open_wall(&shop(), WallSettings::default()), clusters(30, true)] {
+        for width in [1, 31, 32, 33, 45, 79, 160] {
+            for height in (1..26).chain([32, 33, 55]) {
+                assert_eq!(driver.buffer(width, height).area, Rect::new(0, 0, width, height));
+                driver.keys("k");
+            }
+        }
     }
 }
 
@@ -73,10 +130,8 @@ fn huge_service_name_does_not_hide_other_problems() {
             c = c.task(slot, TaskState::Failed, "task: non-zero exit (3)", age);
         }
     }
-    let mut driver = open_wall(&c, WallSettings::default());
-    driver.keys("j");
-    let screen = driver.screen(80, 24);
-    assert!(screen.contains("Problems") && screen.contains("shop_api"), "{screen}");
+    let screen = open_wall(&c, WallSettings::default()).screen(80, 24);
+    assert!(screen.contains("shop_api"), "{screen}");
     assert_eq!(screen.matches("exit 3").count(), 2, "{screen}");
 }
 
@@ -95,7 +150,13 @@ fn no_key_on_the_wall_starts_a_write() {
         matches!(
             e,
             Effect::Redraw
-                | Effect::Session(_, Command::Watch(_) | Command::Sample(_) | Command::UserActive)
+                | Effect::Session(
+                    _,
+                    Command::Watch(_)
+                        | Command::Sample(_)
+                        | Command::Background(_)
+                        | Command::UserActive
+                )
         )
     };
     let other: Vec<_> = driver.effects.iter().filter(|e| !harmless(e)).collect();
@@ -104,25 +165,27 @@ fn no_key_on_the_wall_starts_a_write() {
     assert!(driver.screen(120, 40).contains("╭ Services"), "w should close the wall");
 }
 
+/// Returns the title of the current page, or `None` for the board.
+fn page_title(driver: &Driver) -> Option<&'static str> {
+    let screen = driver.screen(120, 40);
+    let header = screen.trim_start().lines().next().unwrap();
+    ["Usage", "Map"].into_iter().find(|title| header.contains(title))
+}
+
 #[test]
-fn pages_rotate_automatically_until_held() {
+fn page_opened_by_key_returns_to_the_board_unless_held() {
     let mut driver = open_wall(&shop(), WallSettings::default());
-    let title = |d: &Driver| d.screen(120, 40).lines().next().unwrap_or("").to_owned();
-    let mut seen = Vec::new();
-    for _ in 0..60 {
-        driver.advance_secs(1);
-        driver.send_deltas(vec![]);
-        seen.push(title(&driver).split_whitespace().nth(3).unwrap_or("").to_owned());
+    for _ in 0..30 {
+        run_for(&mut driver, 1);
+        assert_eq!(page_title(&driver), None);
     }
-    seen.dedup();
-    assert_eq!(seen[..6], ["Swarm", "Problems", "Services", "Nodes:", "Failures,", "Usage"]);
-    driver.keys("<space>");
-    let held = driver.screen(120, 40).lines().nth(3).map(str::to_owned);
-    for _ in 0..60 {
-        driver.advance_secs(1);
-        driver.send_deltas(vec![]);
-    }
-    assert_eq!(driver.screen(120, 40).lines().nth(3).map(str::to_owned), held);
+    driver.keys("j");
+    assert_eq!(page_title(&driver), Some("Usage"));
+    run_for(&mut driver, 11);
+    assert_eq!(page_title(&driver), None);
+    driver.keys("k<space>");
+    run_for(&mut driver, 30);
+    assert_eq!(page_title(&driver), Some("Map"));
 }
 
 /// Advances the clock by `secs` seconds and sends an empty update every second.
@@ -324,7 +387,6 @@ fn wall_stays_correct_and_bounded_for_ten_days() {
     let mut terminal =
         Terminal::with_options(CrosstermBackend::new(writer.clone()), options).unwrap();
     let (mut generation, mut lost_until, mut losses) = (1, 0, 0);
-    let mut pages = std::collections::BTreeSet::new();
     let mut offsets = std::collections::BTreeSet::new();
     let mut rng = fastrand::Rng::with_seed(3);
     for minute in (0..10 * 24 * 60_i64).step_by(STEP as usize) {
@@ -363,21 +425,20 @@ fn wall_stays_correct_and_bounded_for_ten_days() {
         let first = screen.lines().find(|l| !l.trim().is_empty()).unwrap_or("");
         if minute < lost_until {
             assert!(screen.contains("connection refused"), "minute {minute}:\n{screen}");
-            let cell = parser.borrow().screen().cell(20, 60).unwrap().bgcolor();
-            assert_ne!(cell, vt100::Color::Default, "the alert color should fill the screen");
+            let cell = parser.borrow().screen().cell(3, 3).unwrap().bgcolor();
+            assert_ne!(cell, vt100::Color::Default, "the alert color should fill the banner");
         } else {
             assert!(first.contains("live"), "minute {minute}:\n{screen}");
-            pages.insert(first.split_whitespace().nth(3).unwrap_or("").to_owned());
             offsets.insert(first.len() - first.trim_start().len());
         }
     }
     assert!(losses > 5, "{losses}");
-    assert_eq!(pages.len(), 7, "{pages:?}");
     assert!(offsets.len() > 1, "the content should shift to prevent burn-in");
     // The journal stays bounded and frames stay small.
     assert!(driver.app.cluster().model.store().journal().iter().len() <= 10_000);
     let bytes_per_frame = *writer.1.borrow() / (10 * 24 * 60 / STEP as u64);
-    assert!(bytes_per_frame < 8_000, "{bytes_per_frame} bytes per frame");
+    // Each of these frames is a full repaint, because the board has shifted since the last one.
+    assert!(bytes_per_frame < 16_000, "{bytes_per_frame} bytes per frame");
 }
 
 #[test]
@@ -387,9 +448,9 @@ fn services_with_long_names_stay_distinguishable() {
     for region in regions {
         c = c.service(&format!("payments-production_checkout-gateway-{region}"), 1);
     }
-    let mut driver = open_wall(&c, WallSettings::default());
-    driver.keys("jj");
-    for (width, height) in SIZES {
+    let driver = open_wall(&c, WallSettings::default());
+    // The largest size shows the whole names in large letters.
+    for &(width, height) in &SIZES[..2] {
         let screen = driver.screen(width, height);
         for region in regions {
             assert!(
@@ -424,28 +485,25 @@ fn one_shot_services() -> Cluster {
 
 #[test]
 fn completed_work_is_not_shown_as_down() {
-    let mut driver = open_wall(&one_shot_services(), WallSettings::default());
-    assert!(driver.screen(80, 24).contains("services converged"));
-    driver.keys("jj");
+    let driver = open_wall(&one_shot_services(), WallSettings::default());
     insta::assert_snapshot!("wall_done_120x40", driver.screen(120, 40));
     let screen = driver.screen(120, 14);
     insta::assert_snapshot!("wall_done_120x14", screen);
-    assert_eq!(screen.matches("0/1").count(), 1, "{screen}");
 }
 
-/// Opens thirty clusters. `c27` has two services down, `c29` is unreachable, and the rest are
-/// healthy.
-fn thirty_clusters(is_wall: bool) -> Driver {
+/// Opens `count` clusters. The last is unreachable, the third from last has two services down, and
+/// the rest are healthy.
+fn clusters(count: usize, is_wall: bool) -> Driver {
     let open = |index| OpenCluster { name: Some(format!("c{index}")), ..OpenCluster::default() };
     let wall = WallSettings { open_at_startup: is_wall, ..WallSettings::default() };
     let mut driver = Driver::with_options(
         StartupOptions { wall, ..StartupOptions::default() },
-        (0..30).map(open).collect(),
+        (0..count).map(open).collect(),
     );
     let (endpoint, wait) = ("unix:///test.sock".to_owned(), Duration::from_secs(1));
-    for index in 0..29 {
+    for index in 0..count - 1 {
         let mut c = cluster().manager("m1").service("web", 1).service("db", 1);
-        c.tasks.retain(|_| index != 27);
+        c.tasks.retain(|_| index != count - 3);
         let status =
             ConnectionStatus::Live { endpoint: endpoint.clone(), skew: 0, round_trip: wait };
         driver.send_to(index, Event::Connection(Generation(1), status));
@@ -458,31 +516,35 @@ fn thirty_clusters(is_wall: bool) -> Driver {
         retry_in: wait,
         leaderless: None,
     };
-    driver.send_to(29, Event::Connection(Generation(1), lost));
+    driver.send_to(count - 1, Event::Connection(Generation(1), lost));
     driver.advance_secs(1);
     driver
 }
 
 #[test]
-fn lost_cluster_is_shown_on_every_wall_page() {
-    let mut driver = thirty_clusters(true);
-    while !driver.screen(80, 24).contains("all clusters") {
-        driver.keys("j");
-    }
-    let all = driver.screen(80, 24);
-    let first = all.lines().find(|line| line.contains('✗')).unwrap_or_default();
-    assert!(first.contains("c29") && first.contains("lost: no route"), "{all}");
-    assert!(all.contains(" more") && !all.contains("0/0"), "{all}");
-    for _ in 0..5 {
-        driver.keys("j");
-        let page = driver.screen(80, 24);
-        assert!(page.contains("✗ c29 is offline: no route"), "{page}");
-    }
+fn clusters_that_fit_share_one_page() {
+    let mut driver = clusters(3, true);
+    insta::assert_snapshot!("wall_three_clusters_120x40", driver.screen(120, 40));
+    driver.keys("j");
+    assert_eq!(page_title(&driver), Some("Usage"));
+}
+
+#[test]
+fn clusters_that_do_not_fit_take_turns_below_the_same_banner() {
+    let mut driver = clusters(30, true);
+    insta::assert_snapshot!("wall_thirty_clusters_80x24", driver.screen(80, 24));
+    let first = driver.screen(80, 24);
+    driver.advance_secs(1);
+    driver.keys("j");
+    let second = driver.screen(80, 24);
+    let banner = |screen: &str| screen.trim_start().lines().skip(1).take(6).collect::<String>();
+    assert_eq!(banner(&first), banner(&second));
+    assert!(first.contains("page 1/") && second.contains("page 2/"), "{second}");
 }
 
 #[test]
 fn clusters_view_lists_a_lost_cluster_first() {
-    let mut driver = thirty_clusters(false);
+    let mut driver = clusters(30, false);
     driver.keys("8");
     let screen = driver.screen(80, 24);
     assert!(screen.lines().next().unwrap().contains("✗ c29 +1"), "{screen}");

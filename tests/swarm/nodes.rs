@@ -115,16 +115,16 @@ pub fn lost_node_is_reported(lab: &Lab) {
 
 pub fn reconnects_after_manager_restart(lab: &Lab) {
     let mut wall = Tui::start(160, 50, &["--wall", "-H", &lab.endpoint(3)]);
-    wall.wait_for_text(SHORT_TIMEOUT, "services converged");
+    wall.wait_for_text(SHORT_TIMEOUT, "nodes 5/5");
     let mut tui = open_tui(lab, 3);
     tui.wait_for_line(SHORT_TIMEOUT, &["web", "3/3"]);
     tui.select_service("web");
     lab.crash(3);
     tui.wait_for_text(LONG_TIMEOUT, "✗ lost");
     tui.wait_for_text(SHORT_TIMEOUT, "retry in");
-    // The wall replaces its usual content with the connection failure.
+    // The wall reports the connection failure and the age of its last counts.
     wall.wait_until(SHORT_TIMEOUT, "the wall shows the lost connection", |s| {
-        s.contains("retry in") && s.contains("nodes 5/5") && !s.contains("converged")
+        s.contains("retry in") && s.contains("ago: nodes 5/5")
     });
     // The last known state stays on the screen.
     tui.wait_for_line(SHORT_TIMEOUT, &["web", "lab/app"]);

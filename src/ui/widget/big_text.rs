@@ -1,115 +1,98 @@
-//! Large numbers and names that are legible from across a room.
+//! Capital letters that are legible from across a room.
+//!
+//! At scale 1, a pixel is one column wide and half a row high. Text is drawn whole or not at all.
 
 use font8x8::legacy::BASIC_LEGACY;
-use ratatui::{buffer::Buffer, layout::Rect, style::Style, symbols::pixel::QUADRANTS};
+use ratatui::{buffer::Buffer, layout::Rect, style::Style};
 
-/// A 3x5 pixel font. Each row of a glyph is stored in three bits.
-const FONT: &[(char, [u8; 5])] = &[
-    ('0', [0b111, 0b101, 0b101, 0b101, 0b111]),
-    ('1', [0b010, 0b110, 0b010, 0b010, 0b111]),
-    ('2', [0b111, 0b001, 0b111, 0b100, 0b111]),
-    ('3', [0b111, 0b001, 0b111, 0b001, 0b111]),
-    ('4', [0b101, 0b101, 0b111, 0b001, 0b001]),
-    ('5', [0b111, 0b100, 0b111, 0b001, 0b111]),
-    ('6', [0b111, 0b100, 0b111, 0b101, 0b111]),
-    ('7', [0b111, 0b001, 0b010, 0b010, 0b010]),
-    ('8', [0b111, 0b101, 0b111, 0b101, 0b111]),
-    ('9', [0b111, 0b101, 0b111, 0b001, 0b111]),
-    ('/', [0b001, 0b001, 0b010, 0b100, 0b100]),
-    (':', [0b000, 0b010, 0b000, 0b010, 0b000]),
-    ('?', [0b111, 0b001, 0b011, 0b000, 0b010]),
-    ('k', [0b100, 0b101, 0b110, 0b101, 0b101]),
-    ('L', [0b100, 0b100, 0b100, 0b100, 0b111]),
-    ('O', [0b111, 0b101, 0b101, 0b101, 0b111]),
-    ('S', [0b111, 0b100, 0b111, 0b001, 0b111]),
-    ('T', [0b111, 0b010, 0b010, 0b010, 0b010]),
-];
+/// The height of a letter in pixels.
+const HEIGHT: u16 = 7;
+const SPACE_WIDTH: usize = 3;
+/// No screen is wide enough for longer text.
+const MAX_LEN: usize = 64;
 
-/// Width of a glyph in pixels, including the gap after it.
-const ADVANCE: u16 = 4;
-const HEIGHT: u16 = 5;
-
-/// Returns the largest scale at which `text` fits, or 0 if it fits only as plain text. At scale
-/// `n`, each pixel is `n` rows high and `2n` columns wide.
-pub fn scale(text: &str, width: u16, height: u16) -> u16 {
-    let pixels = text.chars().count() as u16 * ADVANCE;
-    if pixels == 0 {
-        return 0;
+/// Returns the rows of a character's pixels. The lowest bit of a row is its leftmost pixel.
+fn glyph(c: char) -> Option<[u8; 8]> {
+    match c.to_ascii_uppercase() {
+        // The font's serifs blur at a distance, and its underscore is below the baseline.
+        'B' => Some([0x1f, 0x33, 0x33, 0x1f, 0x33, 0x33, 0x1f, 0]),
+        'C' => Some([0x1e, 0x33, 0x03, 0x03, 0x03, 0x33, 0x1e, 0]),
+        'D' => Some([0x1f, 0x33, 0x33, 0x33, 0x33, 0x33, 0x1f, 0]),
+        'E' => Some([0x3f, 0x03, 0x03, 0x1f, 0x03, 0x03, 0x3f, 0]),
+        'F' => Some([0x3f, 0x03, 0x03, 0x1f, 0x03, 0x03, 0x03, 0]),
+        'G' => Some([0x1e, 0x33, 0x03, 0x3b, 0x33, 0x33, 0x1e, 0]),
+        'K' => Some([0x33, 0x1b, 0x0f, 0x07, 0x0f, 0x1b, 0x33, 0]),
+        'L' => Some([0x03, 0x03, 0x03, 0x03, 0x03, 0x03, 0x1f, 0]),
+        'O' => Some([0x1e, 0x33, 0x33, 0x33, 0x33, 0x33, 0x1e, 0]),
+        'P' => Some([0x1f, 0x33, 0x33, 0x1f, 0x03, 0x03, 0x03, 0]),
+        'R' => Some([0x1f, 0x33, 0x33, 0x1f, 0x0f, 0x1b, 0x33, 0]),
+        'S' => Some([0x1e, 0x33, 0x03, 0x1e, 0x30, 0x33, 0x1e, 0]),
+        'T' => Some([0x3f, 0x0c, 0x0c, 0x0c, 0x0c, 0x0c, 0x0c, 0]),
+        'U' => Some([0x33, 0x33, 0x33, 0x33, 0x33, 0x33, 0x1e, 0]),
+        'V' => Some([0x63, 0x63, 0x63, 0x36, 0x36, 0x1c, 0x08, 0]),
+        'Y' => Some([0x33, 0x33, 0x33, 0x1e, 0x0c, 0x0c, 0x0c, 0]),
+        '_' => Some([0, 0, 0, 0, 0, 0, 0x0f, 0]),
+        '-' => Some([0, 0, 0, 0x0f, 0, 0, 0, 0]),
+        c @ ' '..='~' => BASIC_LEGACY.get(c as usize).copied(),
+        _ => None,
     }
-    // The last character needs no gap.
-    ((width + 2) / (pixels * 2)).min(height / HEIGHT).min(4)
 }
 
-/// Returns the width and height of `text` at `scale`, in cells.
-pub fn size(text: &str, scale: u16) -> (u16, u16) {
-    let chars = text.chars().count() as u16;
-    if scale == 0 { (chars, 1) } else { (chars * ADVANCE * 2 * scale - 2 * scale, HEIGHT * scale) }
+/// One line of large text.
+pub struct BigText {
+    /// The columns of pixels. The lowest bit of a column is its top pixel.
+    columns: Vec<u8>,
 }
 
-/// Draws `text` using block characters as pixels.
-pub fn draw(text: &str, scale: u16, area: Rect, buf: &mut Buffer, style: Style) {
-    let area = area.intersection(buf.area);
-    if scale == 0 {
-        buf.set_stringn(area.x, area.y, text, area.width as usize, style);
-        return;
-    }
-    for (index, c) in text.chars().enumerate() {
-        let Some((_, rows)) = FONT.iter().find(|(glyph, _)| *glyph == c) else { continue };
-        let left = area.x + index as u16 * ADVANCE * 2 * scale;
-        for (row, bits) in rows.iter().enumerate() {
-            for column in 0..3_u16 {
-                if bits >> (2 - column) & 1 == 0 {
-                    continue;
-                }
-                let pixel = Rect {
-                    x: left + column * 2 * scale,
-                    y: area.y + row as u16 * scale,
-                    width: 2 * scale,
-                    height: scale,
-                };
-                for position in pixel.intersection(area).positions() {
-                    buf[position].set_symbol("█").set_style(style);
-                }
-            }
+impl BigText {
+    /// Returns `None` if `text` is too long or the font lacks one of its characters.
+    pub fn new(text: &str) -> Option<Self> {
+        if text.len() > MAX_LEN {
+            return None;
         }
+        let mut columns = Vec::new();
+        for c in text.chars() {
+            let rows = glyph(c)?;
+            let column = |x: u8| (0..8).zip(rows).map(|(y, row)| (row >> x & 1) << y).sum::<u8>();
+            columns.extend((0..8).map(column).filter(|column| *column != 0));
+            columns.extend(std::iter::repeat_n(0, if c == ' ' { SPACE_WIDTH } else { 1 }));
+        }
+        columns.pop();
+        Some(Self { columns })
     }
-}
 
-/// Height of a large name, in rows.
-pub const NAME_HEIGHT: u16 = 4;
-/// Columns per character of a large name at full width. `NARROW_CHAR_WIDTH` is half of this.
-const WIDE_CHAR_WIDTH: u16 = 8;
-const NARROW_CHAR_WIDTH: u16 = 4;
+    /// Returns the number of rows that text takes up at `scale`.
+    pub fn rows(scale: u16) -> u16 {
+        (HEIGHT * scale).div_ceil(2)
+    }
 
-/// Returns true if the large font can render every character of `name`.
-pub fn can_render_name(name: &str) -> bool {
-    !name.is_empty() && name.bytes().all(|b| b.is_ascii_graphic() || b == b' ')
-}
+    /// Returns the largest scale at which the text fits, or 0 if it doesn't fit. ASCII has no half
+    /// blocks, so it allows only even scales.
+    pub fn max_scale(&self, width: u16, height: u16, is_ascii: bool) -> u16 {
+        let scale = (width / (self.columns.len() as u16).max(1)).min(2 * height / HEIGHT);
+        if is_ascii { scale & !1 } else { scale }
+    }
 
-/// Returns true if `name` fits in `columns` at full width.
-pub fn fits_at_full_width(name: &str, columns: u16) -> bool {
-    name.len() as u16 * WIDE_CHAR_WIDTH <= columns
-}
-
-/// Draws `name` in the large font, truncated to fit `area`.
-pub fn name(name: &str, wide: bool, area: Rect, buf: &mut Buffer, style: Style) {
-    let char_width = if wide { WIDE_CHAR_WIDTH } else { NARROW_CHAR_WIDTH };
-    let label = super::text::truncate(name, usize::from(area.width / char_width));
-    // The font has no ellipsis.
-    let label = label.replace('…', ".");
-    let area = area.intersection(buf.area);
-    for (index, c) in (0..).zip(label.chars()) {
-        let Some(glyph) = BASIC_LEGACY.get(c as usize) else { continue };
-        let cells = Rect::new(area.x + index * char_width, area.y, char_width, NAME_HEIGHT);
-        for position in cells.intersection(area).positions() {
-            let (column, row) = (position.x - cells.x, usize::from(position.y - cells.y));
-            // A cell shows two rows of pixels. The lowest bit of a row is its leftmost pixel.
-            let halves = |pixels: u8| match wide {
-                true => (pixels >> column & 1) * 0b11,
-                false => pixels >> (2 * column) & 0b11,
+    /// Draws the text in the center of `area`. `scale` must be between 1 and [`Self::max_scale`].
+    pub fn draw(&self, scale: u16, area: Rect, buf: &mut Buffer, style: Style) {
+        let width = self.columns.len() as u16 * scale;
+        let left = area.x + area.width.saturating_sub(width) / 2;
+        let margin = (2 * area.height).saturating_sub(HEIGHT * scale).div_ceil(2);
+        let margin = if scale.is_multiple_of(2) { margin & !1 } else { margin };
+        for position in (Rect { x: left, width, ..area }).intersection(buf.area).positions() {
+            let column = self.columns[usize::from((position.x - left) / scale)];
+            let is_set = |half: u16| {
+                let y = (2 * (position.y - area.y) + half).checked_sub(margin);
+                y.is_some_and(|y| y / scale < HEIGHT && column >> (y / scale) & 1 == 1)
             };
-            let quadrants = halves(glyph[2 * row]) | halves(glyph[2 * row + 1]) << 2;
-            buf[position].set_char(QUADRANTS[usize::from(quadrants)]).set_style(style);
+            let (symbol, style) = match (is_set(0), is_set(1)) {
+                // A matching background closes the gaps that some fonts leave between blocks.
+                (true, true) => ("█", Style { bg: style.bg.and(style.fg), ..style }),
+                (true, false) => ("▀", style),
+                (false, true) => ("▄", style),
+                (false, false) => continue,
+            };
+            buf[position].set_symbol(symbol).set_style(style);
         }
     }
 }
@@ -119,15 +102,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_uses_largest_scale_that_fits() {
-        assert_eq!(scale("6/6", 22, 5), 1);
-        assert_eq!(scale("6/6", 21, 5), 0);
-        assert_eq!(scale("6/6", 60, 10), 2);
-        assert_eq!(size("6/6", 1), (22, 5));
-        let mut buf = Buffer::empty(Rect::new(0, 0, 6, 5));
-        draw("7", 1, buf.area, &mut buf, Style::new());
-        let row = |y: u16| (0..6).map(|x| buf[(x, y)].symbol()).collect::<String>();
-        assert_eq!(row(0), "██████");
-        assert_eq!(row(4), "  ██  ");
+    fn text_that_does_not_fit_whole_has_no_scale() {
+        let text = BigText::new("OK").unwrap();
+        assert_eq!(text.max_scale(13, 4, false), 1);
+        assert_eq!(text.max_scale(12, 4, false), 0);
+        assert_eq!(text.max_scale(15, 3, false), 0);
+        assert_eq!(text.max_scale(45, 11, false), 3);
+        assert_eq!(text.max_scale(45, 11, true), 2);
+        assert!(BigText::new("größe").is_none());
     }
 }

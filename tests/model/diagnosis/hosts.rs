@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use skep::{
     access::{NodeAccess, NodeAccessStatus},
-    cluster::{Delta, Disk, Machine, NodeId, Store, TaskState, UpdateState},
+    cluster::{Delta, Disk, Machine, NodeId, Store, TaskState, Timestamp, UpdateState},
     monitor::{HostPoller, MAX_CONCURRENT_POLLS},
     triage::{RuleId, Thresholds, problems},
 };
@@ -22,12 +22,17 @@ pub fn machine(free_mib: u64) -> Arc<Machine> {
     Arc::new(Machine { disk, memory, available_memory, ..Machine::default() })
 }
 
-/// Records one reading per minute, up to now. `free_mib` gets the index of the reading.
-pub fn record_disk(store: &mut Store, node: &NodeId, minutes: u64, free_mib: fn(u64) -> u64) {
-    for minute in 0..=minutes {
+/// Returns one reading per minute, up to now. `free_mib` gets the index of the reading.
+pub fn disk_readings(
+    node: &NodeId,
+    minutes: u64,
+    free_mib: fn(u64) -> u64,
+) -> Vec<(Delta, Timestamp)> {
+    let reading = |minute| {
         let at = ago((minutes - minute) as i64 * 60);
-        store.apply(Delta::Machine(node.clone(), machine(free_mib(minute))), at);
-    }
+        (Delta::Machine(node.clone(), machine(free_mib(minute))), at)
+    };
+    (0..=minutes).map(reading).collect()
 }
 
 /// Returns a service whose task was killed at each of the given ages in minutes, oldest first.
@@ -51,7 +56,9 @@ fn active_rules(store: &Store) -> Vec<RuleId> {
 fn only_sustained_growth_that_fills_the_disk_soon_is_reported() {
     let is_reported = |minutes, free_mib| {
         let mut store = healthy().store();
-        record_disk(&mut store, &"id-of-w1".into(), minutes, free_mib);
+        for (delta, at) in disk_readings(&"id-of-w1".into(), minutes, free_mib) {
+            store.apply(delta, at);
+        }
         active_rules(&store) == [RuleId::NodeDiskFilling]
     };
     assert!(is_reported(20, |n| 100_000 - 500 * n), "full in three hours");

@@ -20,4 +20,5 @@ pub mod rules;
 pub mod triage;
 pub mod updates;
 pub mod usage;
+pub mod wall;
 pub mod wiring;

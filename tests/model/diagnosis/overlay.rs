@@ -24,9 +24,9 @@ use crate::{
 
 const ALL: [u8; 3] = [1, 2, 3];
 
-/// Makes n3 miss from two peer lists in a row.
-pub fn lose_peer(store: &mut Store) {
-    read_peers(store, &[1, 2], &[ago(45), NOW]);
+/// Returns two consecutive peer lists that lack n3.
+pub fn lost_peer() -> [(Delta, Timestamp); 2] {
+    [ago(45), NOW].map(|at| (Delta::Peers(back(), peers(&[1, 2])), at))
 }
 
 fn read_peers(store: &mut Store, numbers: &[u8], times: &[Timestamp]) {
@@ -82,7 +82,7 @@ fn missing_peer_is_not_reported_without_firm_evidence() {
     assert_eq!(reported_after_two_lists(&c, &[]), [], "the manager has not joined");
     assert_eq!(reported_after_two_lists(&c, &[1, 2, 99]), [], "another advertised address");
     let mut store = c.store();
-    lose_peer(&mut store);
+    read_peers(&mut store, &[1, 2], &[ago(45), NOW]);
     store.apply(Delta::Cluster(c.info()), NOW);
     assert_eq!(reported(&store), [], "connected to another manager");
 }

@@ -8,7 +8,7 @@ use skep::{
         Attachment, Availability, Delta, Entry, EntryCategory, EntryLevel, FailureAction, ListId,
         ListScope, Mode, Mount, NodeState, Platform, Port, PublishMode, Reachability, Reference,
         Resources, RestartCondition, Role, StatePart, Store, Subject, Task, TaskId, TaskSpec,
-        TaskState, UpdateState,
+        TaskState, Timestamp, UpdateState,
     },
     triage::{Problem, RULES, Remedy, RuleId, Severity, Thresholds, problems},
 };
@@ -92,7 +92,7 @@ fn event(age: i64, subject: Subject, meaning: EntryCategory, text: &str) -> Entr
 }
 
 /// A cluster and its earlier timeline entries.
-struct Scenario(Cluster, Vec<Entry>);
+pub struct Scenario(pub Cluster, pub Vec<Entry>);
 
 impl From<Cluster> for Scenario {
     fn from(cluster: Cluster) -> Self {
@@ -106,11 +106,17 @@ impl Scenario {
         store.load_history(self.1.clone());
         store
     }
-}
 
-fn tiny_network(store: &mut Store) {
-    let networks = cluster().network("back", "10.9.0.0/29").networks;
-    store.apply(Delta::Networks(networks), NOW);
+    /// Returns the samples and other readings that `rule` needs in order to fire.
+    pub fn readings(&self, rule: RuleId) -> Vec<(Delta, Timestamp)> {
+        match rule {
+            RuleId::PeerMissing => overlay::lost_peer().into(),
+            RuleId::AddressExhaustion => {
+                vec![(Delta::Networks(cluster().network("back", "10.9.0.0/29").networks), NOW)]
+            }
+            _ => usage::samples_for(rule, &self.store()),
+        }
+    }
 }
 
 fn publish_port(c: &mut Cluster, mode: PublishMode) {
@@ -167,7 +173,7 @@ fn moved_with_volume(end: TaskState) -> Cluster {
 
 /// Returns each rule's ID, a scenario that triggers it, and text that its message must contain.
 #[allow(clippy::too_many_lines, reason = "one table")]
-fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
+pub fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
     let prefix = "no suitable node";
     let exit = |code: i64| format!("task: non-zero exit ({code})");
     let failed_update = "update rolled back due to failure or early termination of task x";
@@ -291,7 +297,7 @@ fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
     ]
 }
 
-fn find(all: &[Arc<Problem>], rule: RuleId) -> Option<&Arc<Problem>> {
+pub fn find(all: &[Arc<Problem>], rule: RuleId) -> Option<&Arc<Problem>> {
     all.iter()
         .flat_map(|p| std::iter::once(p).chain(&p.related))
         .find(|p| p.rule == rule || p.cause == Some(rule))
@@ -303,12 +309,8 @@ fn every_rule_fires_in_its_scenario() {
     let mut failures = Vec::new();
     for (rule, scenario, expected) in cases() {
         let mut store = scenario.store();
-        usage::add_samples_for(rule, &mut store);
-        if rule == RuleId::PeerMissing {
-            overlay::lose_peer(&mut store);
-        }
-        if rule == RuleId::AddressExhaustion {
-            tiny_network(&mut store);
+        for (delta, at) in scenario.readings(rule) {
+            store.apply(delta, at);
         }
         let all = problems(&store, NOW, &thresholds);
         match find(&all, rule) {

@@ -35,10 +35,13 @@ fn throttled(percent: f64) -> Sample {
     sample
 }
 
-fn record(store: &mut Store, task: &Task, sample: Sample, at: Timestamp) {
+fn sampled(task: &Task, sample: Sample) -> Delta {
     let source = SampleSource::Node(task.node.clone().unwrap());
-    let samples = Ok(vec![(task.id.clone(), sample)]);
-    store.apply(Delta::Samples(SampleBatch { source, samples }), at);
+    Delta::Samples(SampleBatch { source, samples: Ok(vec![(task.id.clone(), sample)]) })
+}
+
+fn record(store: &mut Store, task: &Task, sample: Sample, at: Timestamp) {
+    store.apply(sampled(task, sample), at);
 }
 
 fn web(c: &Cluster) -> Subject {
@@ -49,40 +52,33 @@ fn is_reported(store: &Store, rule: RuleId) -> bool {
     problems(store, NOW, &Thresholds::default()).iter().any(|problem| problem.rule == rule)
 }
 
-/// Adds the samples that make `rule` fire, if it is one of the usage rules.
-pub fn add_samples_for(rule: RuleId, store: &mut Store) {
-    let Some(task) = store.tasks().find(|task| task.node.is_some()).cloned() else { return };
-    let mut host = |machine| {
-        store.apply(Delta::Machine(task.node.clone().unwrap(), Arc::new(machine)), NOW);
-    };
+/// Returns the samples that make `rule` fire, if it is one of the usage rules.
+pub fn samples_for(rule: RuleId, store: &Store) -> Vec<(Delta, Timestamp)> {
+    let placed = store.tasks().find_map(|task| Some((task, task.node.clone()?)));
+    let Some((task, node)) = placed else { return Vec::new() };
+    let host = |machine| vec![(Delta::Machine(node.clone(), Arc::new(machine)), NOW)];
     match rule {
-        RuleId::NodeMemoryLow => {
-            host(Machine {
-                memory: Some(8 << 30),
-                available_memory: Some(1 << 29),
-                ..Machine::default()
-            });
-        }
-        RuleId::NodeDiskLow => {
-            host(Machine {
-                disk: Some(Disk { total: 50 << 30, free: 1 << 30 }),
-                ..Machine::default()
-            });
-        }
+        RuleId::NodeMemoryLow => host(Machine {
+            memory: Some(8 << 30),
+            available_memory: Some(1 << 29),
+            ..Machine::default()
+        }),
+        RuleId::NodeDiskLow => host(Machine {
+            disk: Some(Disk { total: 50 << 30, free: 1 << 30 }),
+            ..Machine::default()
+        }),
         RuleId::NodeDiskFilling => {
-            crate::diagnosis::hosts::record_disk(store, &task.node.unwrap(), 20, |n| {
-                100_000 - 500 * n
-            });
+            crate::diagnosis::hosts::disk_readings(&node, 20, |n| 100_000 - 500 * n)
         }
-        RuleId::MemoryNearLimit => record(store, &task, memory(95.0), NOW),
+        RuleId::MemoryNearLimit => vec![(sampled(task, memory(95.0)), NOW)],
         RuleId::CpuThrottled => {
-            (0..=3).rev().for_each(|n| record(store, &task, throttled(80.0), ago(n * 10)));
+            (0..=3).rev().map(|n| (sampled(task, throttled(80.0)), ago(n * 10))).collect()
         }
-        _ => {}
+        _ => Vec::new(),
     }
 }
 
-/// Returns the cluster in which [`add_samples_for`] triggers the usage rules.
+/// Returns the cluster in which [`samples_for`] triggers the usage rules.
 pub fn rule_scenario() -> Cluster {
     limited()
 }

@@ -12,7 +12,7 @@ use crate::{
     triage::{Problem, RuleId, Severity},
     ui::{
         app::{Effect, cluster::Cluster},
-        screen::wall::{WallPage, WallSettings},
+        screen::wall::WallSettings,
         widget::text,
     },
     watcher::ConnectionState,
@@ -57,15 +57,15 @@ pub(super) struct Alarms {
 }
 
 impl Alarms {
-    /// Updates the tracked findings. Returns the page to show if there is a new one.
+    /// Updates the tracked findings. Returns the cluster to show if it has a new one.
     pub fn update<'b>(
         &mut self,
         clusters: impl Iterator<Item = &'b Cluster>,
         now: Timestamp,
-    ) -> Option<WallPage> {
+    ) -> Option<ClusterNo> {
         let mut previous = std::mem::take(&mut self.findings);
         let is_first = self.checked_clusters.is_empty();
-        let (mut disconnect_page, mut problem_page) = (None, None);
+        let (mut disconnected, mut troubled) = (None, None);
         for cluster in clusters {
             let no = cluster.no;
             // A finding can't be considered new until the initial load has finished.
@@ -75,11 +75,7 @@ impl Alarms {
                 let key = (no, "link", disconnect.cluster.clone());
                 match previous.remove(&key) {
                     Some(existing) => disconnect.carry_over(&existing),
-                    None => {
-                        disconnect_page = Some(WallPage::Disconnected(no))
-                            .filter(|_| !is_first)
-                            .or(disconnect_page)
-                    }
+                    None => disconnected = Some(no).filter(|_| !is_first).or(disconnected),
                 }
                 self.findings.insert(key, disconnect);
             }
@@ -89,12 +85,12 @@ impl Alarms {
                 match previous.remove(&key) {
                     Some(existing) => finding.carry_over(&existing),
                     None if is_baseline => {}
-                    None => problem_page = problem_page.or(Some(WallPage::Problems(no))),
+                    None => troubled = troubled.or(Some(no)),
                 }
                 self.findings.insert(key, finding);
             }
         }
-        disconnect_page.or(problem_page)
+        disconnected.or(troubled)
     }
 
     /// Marks all current findings as reported.

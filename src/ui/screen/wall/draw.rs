@@ -1,318 +1,194 @@
-//! Draws the wall's header, footer, and current page, to be readable from several meters away.
-
-use std::cmp::Reverse;
+//! Lays out the wall: the header, the banner and the current page.
 
 use ratatui::{
     Frame,
-    layout::Rect,
+    buffer::Buffer,
+    layout::{Constraint, Layout, Rect},
     style::Modifier,
     text::{Line, Span},
+    widgets::Widget,
 };
 
+use super::{
+    Wall, banner, map, section,
+    status::{Assessment, Status},
+    tiles::{Grid, Tile},
+    usage,
+};
 use crate::{
-    cluster::Timestamp,
-    config::Slot,
-    triage::Severity,
+    config::{Slot, WallPage},
     ui::{
         app::cluster::Cluster,
         chrome::{draw_tiny, nodes_ready, services_converged, tasks_running},
-        screen::{
-            Cx,
-            problems::format,
-            wall::{Wall, WallPage, failures, findings, lists, map, metrics, usage},
-        },
-        widget::{big_text, caption, text},
+        screen::Cx,
+        widget::text,
     },
     watcher::ConnectionState,
 };
 
-/// Maximum number of pages shown as dots. Beyond this, the footer shows a page number instead.
-const MAX_PAGE_DOTS: usize = 15;
-/// The rows that the LOST page reserves for normal text and the footer.
-const LOST_DETAIL_ROWS: u16 = 8;
-
-/// Returns the wall's area, shifted slightly to prevent burn-in, or `None` if it is too small.
-fn rect(wall: &Wall, now: Timestamp, area: Rect) -> Option<Rect> {
-    let (dx, dy) = wall.burn_in_offset(now);
-    let area = Rect {
-        x: area.x + dx.min(area.width),
-        y: area.y + dy.min(area.height),
-        width: area.width.saturating_sub(2),
-        height: area.height.saturating_sub(1),
-    };
-    (area.width >= 20 && area.height >= 6).then_some(area)
-}
+/// The smallest section of a cluster that shares the board, including its heading.
+const MIN_SECTION: (u16, u16) = (76, 5);
 
 /// Draws the current page.
-pub(in crate::ui) fn draw(wall: &Wall, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
-    let Some(area) = rect(wall, cx.cluster.now(), area) else {
+pub(super) fn draw(wall: &Wall, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
+    if area.width < 32 || area.height < 9 {
         return draw_tiny(cx.cluster, None, frame, area);
+    }
+    let (dx, dy) = wall.burn_in_offset(cx.cluster.now());
+    let area = Rect::new(area.x + dx, area.y + dy, area.width - 2, area.height - 1);
+    let all: Vec<Assessment<'_>> = cx.open_clusters().map(Assessment::new).collect();
+    let (page, no) = wall.page;
+    let index = all.iter().position(|each| each.cluster.no == no).unwrap_or(0);
+    let Some(cluster) = all.get(index).map(|each| each.cluster) else { return };
+    let (banner_height, problem_rows) = match (page, area.height) {
+        (WallPage::Board, 54..) => (13, 5),
+        (WallPage::Board, 32..) => (9, 4),
+        (WallPage::Board, 20..) => (5, 3),
+        (_, 32..) => (5, 1),
+        (WallPage::Board, 11..) => (1, 2),
+        _ => (1, 1),
     };
-    let page = wall.page;
-    let cluster = match page {
-        WallPage::Clusters => cx.cluster,
-        WallPage::Disconnected(no)
-        | WallPage::Metrics(no)
-        | WallPage::Problems(no)
-        | WallPage::Services(no)
-        | WallPage::Nodes(no)
-        | WallPage::Map(no)
-        | WallPage::Usage(no)
-        | WallPage::Failures(no) => {
-            cx.open_clusters().find(|open| open.no == no).unwrap_or(cx.cluster)
+    let heights = [1, banner_height + problem_rows, u16::from(area.height >= 20)];
+    let [header, top, _, body] =
+        Layout::vertical(heights.map(Constraint::Length).into_iter().chain([Constraint::Fill(1)]))
+            .areas(area);
+    banner::draw(&all, problem_rows, top, frame.buffer_mut());
+    let is_shared = page == WallPage::Board && all.len() > 1;
+    let mut title = match page {
+        WallPage::Board if is_shared => draw_sections(wall, &all, index, body, frame.buffer_mut()),
+        WallPage::Board => {
+            section::draw(&all[index], body, frame.buffer_mut());
+            String::new()
+        }
+        WallPage::Usage => {
+            usage::draw(cluster, frame, body);
+            "  Usage".to_owned()
+        }
+        WallPage::Map => {
+            map::draw(cluster, frame, body);
+            "  Map".to_owned()
         }
     };
-    if matches!(page, WallPage::Disconnected(_)) {
-        return draw_disconnected(wall, cx, cluster, frame, area);
-    }
-    draw_header(wall, cx, cluster, frame, Rect { height: 1, ..area });
-    let footer = Rect { y: area.bottom() - 1, height: 1, ..area };
-    draw_footer(wall, cx, cluster, frame, footer);
-    let body = Rect { y: area.y + 2, height: area.height.saturating_sub(4), ..area };
-    match page {
-        WallPage::Clusters => lists::draw_clusters(cx.open_clusters().collect(), frame, body),
-        WallPage::Metrics(_) => metrics::draw(cluster, frame, body),
-        WallPage::Problems(_) => findings::draw(cluster, frame, body),
-        WallPage::Services(_) => lists::draw_services(cluster, frame, body),
-        WallPage::Nodes(_) => lists::draw_nodes(cluster, frame, body),
-        WallPage::Map(_) => map::draw(cluster, frame, body),
-        WallPage::Usage(_) => usage::draw(cluster, frame, body),
-        WallPage::Failures(_) => failures::draw(cluster, frame, body),
-        WallPage::Disconnected(_) => {}
-    }
-}
-
-/// Draws the header: the heartbeat, data status, cluster name, page title, and clock.
-fn draw_header(wall: &Wall, cx: Cx<'_>, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
-    let has_several_clusters = cx.open_clusters().count() > 1;
-    let name = match wall.page {
-        WallPage::Clusters => "all clusters".to_owned(),
-        _ if has_several_clusters || cluster.settings.has_custom_name => {
-            text::clean(&cluster.settings.name).into_owned()
-        }
-        _ => text::clean(&cluster.model.store().info().manager).into_owned(),
-    };
-    let title = match wall.page {
-        WallPage::Clusters => "Clusters",
-        WallPage::Disconnected(_) => "Lost",
-        WallPage::Metrics(_) => "Swarm",
-        WallPage::Problems(_) => "Problems",
-        WallPage::Services(_) => "Services",
-        WallPage::Nodes(_) => "Nodes: tasks running",
-        WallPage::Map(_) => "Map",
-        WallPage::Usage(_) => "Usage by service",
-        WallPage::Failures(_) => "Failures, last hour",
-    };
-    let silent = cluster.watcher().unresponsive_list();
-    let has_gaps = cluster.model.live().unavailable().has_read_errors();
-    let (heartbeat, slot) = match (cluster.is_live() && !has_gaps, wall.heartbeat) {
-        (true, true) => ("●", Slot::Ok),
-        (true, false) => ("○", Slot::Ok),
-        (false, _) => ("◍", Slot::Warn),
-    };
-    let state = match (cluster.is_live(), silent) {
-        (true, None) if has_gaps => " partial data".to_owned(),
-        (true, None) => " live".to_owned(),
-        (true, Some((list, age))) => format!(" {list} silent for {}", text::format_age(age)),
-        (false, _) => format!(" silent for {}", text::format_age(cluster.watcher().data_age())),
-    };
-    let mut spans = vec![
-        Span::styled(heartbeat, cluster.style(slot)),
-        Span::styled(state, cluster.style(slot)),
-        Span::raw("   "),
-        Span::styled(name, cluster.style(Slot::Title)),
-        Span::styled(format!("   {title}"), cluster.style(Slot::Text)),
-    ];
     if wall.is_paused {
-        spans.push(Span::styled("   paused", cluster.style(Slot::Info)));
+        title += "  held";
     }
-    frame.render_widget(Line::from(spans), area);
-    let clock = format!(" {}", clock(cluster));
-    let width = text::width(&clock) as u16;
-    let place =
-        Rect { x: area.right().saturating_sub(width), width: width.min(area.width), ..area };
-    let bold = cluster.style(Slot::Text).add_modifier(Modifier::BOLD);
-    frame.render_widget(Line::styled(clock, bold), place);
-}
-
-fn clock(cluster: &Cluster) -> String {
-    cluster.manager_now().format_time()
-}
-
-/// Draws the footer: the page indicator, and the worst problem so that it is always visible.
-fn draw_footer(wall: &Wall, cx: Cx<'_>, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
-    let pages = Wall::pages(cx.open_clusters());
-    let dot = |page: &WallPage| match *page == wall.page {
-        true => Span::styled("● ", cluster.style(Slot::Info)),
-        false => Span::styled("· ", cluster.style(Slot::Border)),
-    };
-    let mut line: Line<'_> = if pages.len() <= MAX_PAGE_DOTS {
-        pages.iter().map(dot).collect()
-    } else {
-        let index = pages.iter().position(|page| *page == wall.page).unwrap_or(0);
-        Span::styled(format!("{}/{} ", index + 1, pages.len()), cluster.style(Slot::Dim)).into()
-    };
-    let available = (area.width as usize).saturating_sub(line.width() + 4);
-    if let Some((severity, message)) =
-        other_disconnects(wall, cx).or_else(|| worst_problem(wall, cx, available))
-    {
-        let message = format!(
-            " {} {}",
-            format::glyph(severity),
-            text::truncate(&text::clean(&message), available)
-        );
-        line.push_span(Span::styled(message, cluster.style(format::slot(severity))));
+    let clock = format!("  {}", cluster.manager_now().format_time());
+    let right = Line::from(vec![
+        Span::styled(title, cluster.style(Slot::Info)),
+        Span::styled(clock, cluster.style(Slot::Text).add_modifier(Modifier::BOLD)),
+    ]);
+    let widths = [Constraint::Fill(1), Constraint::Length(right.width() as u16)];
+    let [left, clock] = Layout::horizontal(widths).areas(header);
+    frame.render_widget(right, clock);
+    match is_shared {
+        true => frame.render_widget(
+            Line::styled(format!("{} clusters", all.len()), cluster.style(Slot::Title)),
+            left,
+        ),
+        false => draw_heading(wall, cluster, all.len(), left, frame.buffer_mut()),
     }
-    frame.render_widget(line, area);
 }
 
-/// Returns a message about disconnected clusters, excluding the one on the current page.
-fn other_disconnects(wall: &Wall, cx: Cx<'_>) -> Option<(Severity, String)> {
-    let others =
-        cx.open_clusters().filter(|cluster| wall.page != WallPage::Disconnected(cluster.no));
-    let disconnected: Vec<_> = others
-        .filter_map(|cluster| {
-            Some((&*cluster.settings.name, cluster.watcher().disconnect_reason()?))
-        })
-        .collect();
-    let message = match disconnected.as_slice() {
-        [] => return None,
-        [(name, reason)] => format!("{name} is offline: {reason}"),
-        all => {
-            let names: Vec<&str> = all.iter().map(|(name, _)| *name).collect();
-            let more = if matches!(wall.page, WallPage::Disconnected(_)) { " more" } else { "" };
-            format!("{}{more} clusters are offline: {}", all.len(), names.join(", "))
-        }
-    };
-    Some((Severity::Critical, message))
-}
-
-/// Returns the worst problem across all clusters, unless the current page already shows it.
-fn worst_problem(wall: &Wall, cx: Cx<'_>, available: usize) -> Option<(Severity, String)> {
-    let (cluster, problem) = cx
-        .open_clusters()
-        .filter_map(|b| Some((b, b.active_problems().next()?)))
-        .min_by_key(|(cluster, p)| (Reverse(p.severity), !p.is_new(cluster.model.now), p.urgency()))
-        .filter(|(cluster, _)| wall.page != WallPage::Problems(cluster.no))?;
-    let mut message = format::new_prefix(problem, cluster.model.now).to_owned();
-    if cx.open_clusters().count() > 1 {
-        message += &format!("{}: ", cluster.settings.name);
-    }
-    message += &format::fit_message(problem, available.saturating_sub(text::width(&message)));
-    Some((problem.severity, message))
-}
-
-/// Draws a prominent full-screen notice for a cluster that is not connected.
-fn draw_disconnected(
+/// Draws a section for each cluster on the page of `all[index]`. If the clusters need several
+/// pages, each page also has a tile for every cluster, and the page number is returned.
+fn draw_sections(
     wall: &Wall,
-    cx: Cx<'_>,
+    all: &[Assessment<'_>],
+    index: usize,
+    mut area: Rect,
+    buf: &mut Buffer,
+) -> String {
+    let max_columns = usize::from(area.width / MIN_SECTION.0).max(1);
+    let capacity = |area: Rect| max_columns * usize::from(area.height / MIN_SECTION.1).max(1);
+    if all.len() > capacity(area) {
+        let rows = all.len().div_ceil((area.width / 20).max(1).into());
+        let height = rows.min((area.height / 5).max(1).into()) as u16;
+        let [strip, rest] = Layout::vertical([height.into(), Constraint::Fill(1)]).areas(area);
+        let appearance = &all[index].cluster.settings.appearance;
+        let tiles =
+            all.iter().map(|each| Tile::new(&each.cluster.settings.name, each.status, vec![]));
+        let grid = Grid { appearance, area: strip, label_width: 0, is_outdated: false };
+        grid.draw_folded("", tiles.collect(), buf);
+        area = rest;
+    }
+    let per_page = capacity(area).min(all.len());
+    wall.clusters_per_page.set(per_page);
+    let rows = per_page.div_ceil(max_columns);
+    let spacing = u16::from(usize::from(area.height) >= rows * usize::from(MIN_SECTION.1 + 2));
+    let places = Layout::vertical(vec![Constraint::Fill(1); rows]).spacing(spacing).split(area);
+    let shown = all.chunks(per_page).nth(index / per_page).unwrap_or_default();
+    for (row, place) in shown.chunks(per_page.div_ceil(rows)).zip(places.iter()) {
+        let columns = Layout::horizontal(vec![Constraint::Fill(1); row.len()]).spacing(3);
+        for (each, place) in row.iter().zip(columns.split(*place).iter()) {
+            let [heading, body] = Layout::vertical([1.into(), Constraint::Fill(1)]).areas(*place);
+            let is_calm = matches!(each.status, Status::Ok | Status::Converging);
+            draw_heading(wall, each.cluster, all.len(), heading, buf);
+            // One background for the whole heading marks where a section starts.
+            let theme = &each.cluster.settings.appearance.theme;
+            let fill =
+                if is_calm { theme.style(Slot::Header) } else { each.status.level().fill(theme) };
+            buf.set_style(heading, fill);
+            section::draw(each, body, buf);
+        }
+    }
+    match all.len().div_ceil(per_page) {
+        1 => String::new(),
+        pages => format!("  page {}/{pages}", index / per_page + 1),
+    }
+}
+
+/// Returns the name of a cluster, which is its manager's if the cluster is unnamed and alone.
+pub(super) fn cluster_name(cluster: &Cluster, open_clusters: usize) -> String {
+    let manager = &cluster.model.live().info().manager;
+    let is_named = open_clusters > 1 || cluster.settings.has_custom_name || manager.is_empty();
+    text::clean(if is_named { &cluster.settings.name } else { manager }).into_owned()
+}
+
+/// Draws a cluster's name, the state of its data and, if they fit, its counts.
+fn draw_heading(
+    wall: &Wall,
     cluster: &Cluster,
-    frame: &mut Frame<'_>,
+    open_clusters: usize,
     area: Rect,
+    buf: &mut Buffer,
 ) {
-    let (style, reason, retry_label) = match &cluster.connection().state {
-        ConnectionState::Lost { reason, retry_at: next, .. } => {
-            let reason = cluster.watcher().disconnect_reason().unwrap_or(reason.into());
-            let wait = cluster.now().nanos_until(*next).max(0) as u64 / 1_000_000_000;
-            let retry_label =
-                if wait == 0 { "retrying".into() } else { format!("retry in {wait}s") };
-            (cluster.style(Slot::Banner), text::clean(&reason).into_owned(), retry_label)
+    let (store, watcher) = (cluster.model.live(), cluster.watcher());
+    let age = text::format_age(watcher.data_age());
+    let (state, slot) = match &cluster.connection().state {
+        ConnectionState::Lost { retry_at, .. } => match cluster.now().age(*retry_at).as_secs() {
+            0 => ("✗ lost, retrying".to_owned(), Slot::Critical),
+            wait => (format!("✗ lost, retry in {wait}s"), Slot::Critical),
+        },
+        ConnectionState::Connecting { .. } => ("◌ connecting".to_owned(), Slot::Busy),
+        _ if !cluster.is_live() => ("◍ silent".to_owned(), Slot::Warn),
+        _ if store.unavailable().has_read_errors() || watcher.unresponsive_list().is_some() => {
+            ("◍ partial data".to_owned(), Slot::Warn)
         }
-        ConnectionState::Connecting { endpoint } | ConnectionState::Live { endpoint } => {
-            let message = format!("connecting to {}", text::clean(endpoint));
-            (cluster.style(Slot::Text), message, String::new())
-        }
+        _ => (format!("{} live", if wall.heartbeat { "●" } else { "○" }), Slot::Ok),
     };
-    let full_area = frame.area();
-    frame.buffer_mut().set_style(full_area, style);
-    let mut y = area.y + area.height / 12;
-    if let ConnectionState::Lost { endpoint, .. } = &cluster.connection().state {
-        let scale = big_text::scale("LOST", area.width, area.height / 3);
-        let (width, height) = big_text::size("LOST", scale);
-        let place = Rect {
-            x: area.x + area.width.saturating_sub(width) / 2,
-            y,
-            width,
-            height: height.min(area.height),
-        };
-        big_text::draw("LOST", scale, place, frame.buffer_mut(), style);
-        y += height + 1;
-        let rows = area.bottom().saturating_sub(y + LOST_DETAIL_ROWS);
-        let max_lines =
-            if cluster.settings.appearance.ascii { 0 } else { rows / caption::MIN_HEIGHT };
-        // The endpoint would use up the room for the cause, and is shown below anyway.
-        let cause = reason.strip_prefix(&format!("{endpoint}: ")).unwrap_or(&reason);
-        for line in caption::wrap_clauses(cause, area.width, max_lines.into()) {
-            let place = Rect { y, height: caption::MIN_HEIGHT, ..area };
-            caption::draw_centered(&line, caption::MIN_SCALE, place, frame.buffer_mut(), style);
-            y += caption::MIN_HEIGHT;
-        }
-        y += 1;
+    let name = cluster_name(cluster, open_clusters);
+    let line = Line::from(vec![
+        Span::styled(text::name(&name, (area.width / 3).into()), cluster.style(Slot::Title)),
+        Span::styled(format!("  {state}"), cluster.style(slot)),
+    ]);
+    let free = usize::from(area.width).saturating_sub(line.width() + 2);
+    line.render(area, buf);
+    if cluster.connection().last_update.is_none() {
+        return;
     }
-    let mut lines = vec![cluster.settings.name.clone()];
-    lines.extend(text::wrap_words(&reason, area.width as usize - 4).map(str::to_owned));
-    if let (Some(_), ConnectionState::Lost { .. }) =
-        (cluster.connection().last_update, &cluster.connection().state)
-    {
-        let store = cluster.model.store();
-        let age = text::format_age(cluster.watcher().data_age());
-        lines.push(String::new());
-        lines.push(format!(
-            "{age} ago: nodes {}, services {}, tasks {}",
-            nodes_ready(store),
-            services_converged(store),
-            tasks_running(store),
-        ));
-    }
-    lines.push(retry_label);
-    lines.push(clock(cluster));
-    for message in lines {
-        if y >= area.bottom() {
-            break;
-        }
-        let message = text::clean(&message).into_owned();
-        let message = text::truncate(&message, area.width as usize).into_owned();
-        let x = area.x + area.width.saturating_sub(text::width(&message) as u16) / 2;
-        let place = Rect { x, y, width: area.right() - x, height: 1 };
-        frame.render_widget(Line::styled(message, style), place);
-        y += 1;
-    }
-    if cx.open_clusters().count() > 1 {
-        draw_footer(wall, cx, cluster, frame, Rect { y: area.bottom() - 1, height: 1, ..area });
+    let when = if watcher.is_stale() { format!("{age} ago: ") } else { String::new() };
+    let counts =
+        format!("{when}nodes {}  services {}", nodes_ready(store), services_converged(store));
+    let variants =
+        [format!("{counts}  tasks {}", tasks_running(store)), counts, when.replace(": ", "")];
+    if let Some(counts) = variants.into_iter().find(|counts| text::width(counts) <= free) {
+        let counts = Span::styled(counts, cluster.style(Slot::Text));
+        Line::from(counts).right_aligned().render(area, buf);
     }
 }
 
-/// Draws a centered message for a page that has nothing to report, below an optional large
-/// `headline`.
-pub(in crate::ui) fn draw_all_clear(
-    cluster: &Cluster,
-    frame: &mut Frame<'_>,
-    area: Rect,
-    headline: Option<&str>,
-    message: &str,
-) {
-    let x = area.x + area.width.saturating_sub(text::width(message) as u16) / 2;
-    let place = Rect { x, y: area.y + area.height / 2, width: area.right() - x, height: 1 };
-    let style = cluster.style(Slot::Ok).add_modifier(Modifier::BOLD);
-    frame.render_widget(Line::styled(message, style), place);
-    let Some(headline) = headline.filter(|_| !cluster.settings.appearance.ascii) else { return };
-    let fits = |scale: &u16| {
-        scale * caption::HEIGHT < area.height / 2 && caption::fits(headline, area.width, *scale)
-    };
-    if let Some(scale) = (caption::MIN_SCALE..=4).rev().find(fits) {
-        let height = scale * caption::HEIGHT;
-        let above = Rect { y: place.y - height - 1, height, ..area };
-        caption::draw_centered(headline, scale, above, frame.buffer_mut(), style);
+pub(super) fn draw_lines(buf: &mut Buffer, area: Rect, lines: Vec<Line<'_>>) {
+    for (line, row) in lines.into_iter().zip(area.rows()) {
+        line.render(row, buf);
     }
-}
-
-pub(in crate::ui) fn draw_lines(frame: &mut Frame<'_>, area: Rect, lines: Vec<Line<'_>>) {
-    for (index, line) in lines.into_iter().take(area.height as usize).enumerate() {
-        frame.render_widget(line, Rect { y: area.y + index as u16, height: 1, ..area });
-    }
-}
-
-pub(in crate::ui) fn pad(message: &str, width: usize) -> String {
-    let cut = text::truncate(message, width);
-    format!("{cut}{}", " ".repeat(width.saturating_sub(text::width(&cut))))
 }

@@ -21,6 +21,8 @@ pub(super) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         let line = Line::styled(reason, cluster.style(Slot::Warn)).centered();
         return frame.render_widget(line, Rect { y: area.y + area.height / 2, height: 1, ..area });
     }
+    // The last row is for the legend.
+    let area = Rect { height: area.height.saturating_sub(1), ..area };
     let nodes = take_census(&cluster.model, |_| true);
     let pending = Pending::find(&cluster.model);
     let [above, below] = split_pending(&pending, area);
@@ -34,9 +36,8 @@ pub(super) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         selected: None,
         selected_task: None,
         is_marked: &|_| false,
-        large_names: !cluster.settings.appearance.ascii,
+        large_names: false,
     };
     let legend = view.draw(frame).legend;
-    // The legend takes the blank row above the wall's footer.
     frame.render_widget(legend, Rect { y: area.bottom(), height: 1, ..area });
 }

@@ -1,22 +1,24 @@
-//! The wall: a read-only dashboard for an unattended display. Its pages rotate automatically.
+//! The wall: a read-only board for an unattended display, on which color and area show the state.
 
 mod alarm;
-pub(in crate::ui) mod draw;
-pub(in crate::ui) mod failures;
-pub(in crate::ui) mod findings;
-pub(in crate::ui) mod lists;
+mod banner;
+mod draw;
 mod map;
-pub(in crate::ui) mod metrics;
-pub(in crate::ui) mod settings;
+mod section;
+mod settings;
+mod status;
 mod tiles;
 mod usage;
 
 pub use settings::WallSettings;
 
+use std::cell::Cell;
+
 use ratatui::{Frame, layout::Rect};
 
 use crate::{
     cluster::{MAX_SAMPLED_NODES, Subject, Timestamp},
+    config::WallPage,
     grant::ClusterNo,
     ui::{
         app::{Effect, cluster::Cluster},
@@ -24,7 +26,6 @@ use crate::{
         screen::{Cx, Handled, Screen, wall::alarm::Alarms},
         table::rows::Rows,
     },
-    watcher::ConnectionState,
 };
 
 /// The number of page intervals for which a new critical finding stays on screen.
@@ -32,40 +33,30 @@ const CRITICAL_PAGE_INTERVALS: i32 = 3;
 /// The number of seconds between the small position shifts that prevent screen burn-in.
 const SHIFT_INTERVAL_SECS: u64 = 120;
 
-/// A page of the wall.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::ui) enum WallPage {
-    /// A summary of every cluster.
-    Clusters,
-    /// The connection error of a disconnected cluster.
-    Disconnected(ClusterNo),
-    /// Node, service, task, and problem counts.
-    Metrics(ClusterNo),
-    Problems(ClusterNo),
-    Services(ClusterNo),
-    Nodes(ClusterNo),
-    /// The tasks on each node.
-    Map(ClusterNo),
-    /// The services that use the most memory and CPU.
-    Usage(ClusterNo),
-    /// Task failures in the last hour.
-    Failures(ClusterNo),
-}
+/// The board shows usage meters only up to this number of nodes, across all clusters.
+const MAX_METERED_NODES: usize = 12;
+
+/// A kind of page and a cluster that it shows.
+type Page = (WallPage, ClusterNo);
 
 /// The state of the wall.
 #[derive(Debug)]
 pub(in crate::ui) struct Wall {
     pub settings: WallSettings,
-    pub page: WallPage,
+    page: Page,
     /// The available pages as of the last refresh.
-    pages: Vec<WallPage>,
+    pages: Vec<Page>,
+    /// The kinds of pages that are shown in turn.
+    rotation: Vec<WallPage>,
+    /// How many clusters shared the board in the last frame.
+    clusters_per_page: Cell<usize>,
     /// Whether the user has paused the page rotation.
-    pub is_paused: bool,
+    is_paused: bool,
     /// Whether the wall has just been opened, in which case existing findings don't trigger alerts.
     is_opening: bool,
     page_shown_at: Option<Timestamp>,
     /// The heartbeat indicator. It toggles when data arrives, so it stops when the data does.
-    pub heartbeat: bool,
+    heartbeat: bool,
     last_seen: Option<Timestamp>,
     alarms: Alarms,
 }
@@ -74,7 +65,9 @@ impl Default for Wall {
     fn default() -> Self {
         Self {
             settings: WallSettings::default(),
-            page: WallPage::Clusters,
+            page: (WallPage::Board, ClusterNo(0)),
+            rotation: vec![WallPage::Board],
+            clusters_per_page: Cell::new(usize::MAX),
             pages: Vec::new(),
             is_paused: false,
             is_opening: false,
@@ -88,49 +81,42 @@ impl Default for Wall {
 
 impl Wall {
     /// Returns the current burn-in offset as columns and rows from the top left corner.
-    pub fn burn_in_offset(&self, now: Timestamp) -> (u16, u16) {
+    fn burn_in_offset(&self, now: Timestamp) -> (u16, u16) {
         let step = (now.nanos().max(0) as u64 / 1_000_000_000 / SHIFT_INTERVAL_SECS) % 6;
         [(0, 0), (1, 0), (2, 0), (2, 1), (1, 1), (0, 1)][step as usize]
     }
 
-    /// Returns the available pages in rotation order.
-    pub fn pages<'b>(clusters: impl Iterator<Item = &'b Cluster> + Clone) -> Vec<WallPage> {
-        let mut pages = Vec::new();
-        if clusters.clone().count() > 1 {
-            pages.push(WallPage::Clusters);
-        }
-        for cluster in clusters {
-            let no = cluster.no;
-            if matches!(cluster.connection().state, ConnectionState::Lost { .. })
-                || cluster.connection().last_update.is_none()
-            {
-                pages.push(WallPage::Disconnected(no));
-                continue;
+    /// Lists the available pages: those of the board, and then the others of each live cluster.
+    fn update_pages(&mut self, cx: Cx<'_>) {
+        let open: Vec<ClusterNo> = cx.open_clusters().map(|cluster| cluster.no).collect();
+        self.pages.clear();
+        for shown in open.chunks(self.clusters_per_page.get()) {
+            self.pages.push((WallPage::Board, shown[0]));
+            if self.page.0 == WallPage::Board && shown.contains(&self.page.1) {
+                self.page.1 = shown[0];
             }
-            pages.extend([WallPage::Metrics(no), WallPage::Problems(no), WallPage::Services(no)]);
-            pages.extend([WallPage::Nodes(no), WallPage::Failures(no), WallPage::Usage(no)]);
-            pages.push(WallPage::Map(no));
         }
-        pages
+        for cluster in cx.open_clusters().filter(|cluster| cluster.is_live()) {
+            self.pages.extend([WallPage::Usage, WallPage::Map].map(|page| (page, cluster.no)));
+        }
     }
 
-    fn show_page(&mut self, page: Option<WallPage>, now: Timestamp) {
+    fn show_page(&mut self, page: Option<Page>, now: Timestamp) {
         if let Some(page) = page {
             self.page = page;
             self.page_shown_at = Some(now);
         }
     }
 
-    /// Moves forward or backward by `delta` pages, wrapping around.
-    fn step(&mut self, delta: isize, now: Timestamp) {
-        let index = self.pages.iter().position(|page| *page == self.page).unwrap_or(0);
-        let next = (index as isize + delta).rem_euclid(self.pages.len().max(1) as isize) as usize;
-        self.show_page(self.pages.get(next).copied(), now);
+    /// Returns all pages in order, starting after the current one and ending with it.
+    fn following_pages(&self) -> impl DoubleEndedIterator<Item = Page> {
+        let next = self.pages.iter().position(|page| *page == self.page).map_or(0, |at| at + 1);
+        self.pages[next..].iter().chain(&self.pages[..next]).copied()
     }
 
-    /// Switches to the page of a new critical finding, unless the rotation is paused.
+    /// Switches to the board that has a new critical finding, unless the rotation is paused.
     fn check_alarms<'b>(&mut self, clusters: impl Iterator<Item = &'b Cluster>, now: Timestamp) {
-        let alert_page = self.alarms.update(clusters, now);
+        let alert_page = self.alarms.update(clusters, now).map(|no| (WallPage::Board, no));
         if let Some(page) = alert_page.filter(|_| !self.is_paused) {
             let extra_nanos = i64::try_from(
                 (self.settings.page_interval * (CRITICAL_PAGE_INTERVALS as u32 - 1)).as_nanos(),
@@ -146,7 +132,7 @@ impl Screen for Wall {
     }
 
     fn refresh(&mut self, cx: Cx<'_>) {
-        self.pages = Self::pages(cx.open_clusters());
+        self.update_pages(cx);
         if std::mem::take(&mut self.is_opening) {
             // Findings that already exist must not ring the bell or run the hook.
             self.check_alarms(cx.open_clusters(), cx.cluster.now());
@@ -162,14 +148,15 @@ impl Screen for Wall {
             self.heartbeat = !self.heartbeat;
         }
         self.check_alarms(cx.open_clusters(), now);
-        let index = self.pages.iter().position(|page| *page == self.page);
+        self.update_pages(cx);
         let interval = i64::try_from(self.settings.page_interval.as_nanos()).unwrap_or(i64::MAX);
         let elapsed = self.page_shown_at.get_or_insert(now).nanos_until(now);
-        match index {
-            // The current page no longer exists, for example because its cluster disconnected.
-            None => self.show_page(self.pages.first().copied(), now),
-            Some(_) if !self.is_paused && elapsed >= interval => self.step(1, now),
-            Some(_) => {}
+        if !self.pages.contains(&self.page) {
+            // The page no longer exists, for example because its cluster disconnected.
+            self.show_page(self.pages.first().copied(), now);
+        } else if !self.is_paused && elapsed >= interval {
+            let next = self.following_pages().find(|(page, _)| self.rotation.contains(page));
+            self.show_page(next.or(self.pages.first().copied()), now);
         }
         self.alarms.fire_alerts(&self.settings, now)
     }
@@ -187,9 +174,15 @@ impl Screen for Wall {
     }
 
     fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {
-        let has_meters = self.page == WallPage::Map(cx.cluster.no)
-            && cx.cluster.model.store().nodes().len() <= MAX_SAMPLED_NODES;
-        let is_shown = has_meters || self.page == WallPage::Usage(cx.cluster.no);
+        let nodes = |cluster: &Cluster| cluster.model.store().nodes().len();
+        let is_shown = match self.page {
+            (WallPage::Board, _) => {
+                cx.open_clusters().map(nodes).sum::<usize>() <= MAX_METERED_NODES
+            }
+            (_, no) if no != cx.cluster.no => false,
+            (WallPage::Usage, _) => true,
+            (WallPage::Map, _) => nodes(cx.cluster) <= MAX_SAMPLED_NODES,
+        };
         let services = cx.cluster.model.store().services().filter(|_| is_shown);
         services.map(|service| Subject::Service(service.id.clone())).collect()
     }
@@ -213,12 +206,16 @@ impl Screen for Wall {
             ActionKind::NextPane
             | ActionKind::Down
             | ActionKind::PageDown
-            | ActionKind::NextCluster => self.step(1, cluster.now()),
+            | ActionKind::NextCluster => {
+                let next = self.following_pages().next();
+                self.show_page(next, cluster.now());
+            }
             ActionKind::PreviousPane
             | ActionKind::Up
             | ActionKind::PageUp
             | ActionKind::PreviousCluster => {
-                self.step(-1, cluster.now());
+                let previous = self.following_pages().nth_back(1);
+                self.show_page(previous, cluster.now());
             }
             _ => return Handled::No,
         }

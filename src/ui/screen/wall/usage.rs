@@ -7,7 +7,7 @@ use ratatui::{
     text::{Line, Span},
 };
 
-use super::draw::{draw_lines, pad};
+use super::draw::draw_lines;
 use crate::{
     cluster::{Measurement, Metric, Subject, UsageTotal},
     config::Slot,
@@ -66,5 +66,9 @@ fn draw_ranking(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect, title: &st
             lines.push(Line::default());
         }
     }
-    draw_lines(frame, area, lines);
+    draw_lines(frame.buffer_mut(), area, lines);
+}
+
+fn pad(name: &str, width: usize) -> String {
+    format!("{name}{}", " ".repeat(width.saturating_sub(text::width(name))))
 }

@@ -1,0 +1,136 @@
+//! The top of every page: the worst state in large letters, and the current problems below it.
+
+use std::cmp::Reverse;
+
+use ratatui::{buffer::Buffer, layout::Rect, style::Modifier, text::Line, widgets::Widget};
+
+use super::{
+    draw::{cluster_name, draw_lines},
+    status::{Assessment, Level, Status},
+};
+use crate::{
+    config::Slot,
+    triage::{Problem, RuleId},
+    ui::{
+        app::cluster::Cluster,
+        screen::problems::format,
+        widget::{big_text::BigText, text},
+    },
+    watcher::ConnectionState,
+};
+
+/// The width of a problem's glyph and age, including the gaps.
+const INDENT: usize = 8;
+
+/// Draws the banner and up to `max_rows` rows of problems. The banner takes the rows that the
+/// problems leave, so that nothing below `area` moves.
+pub(super) fn draw(all: &[Assessment<'_>], max_rows: u16, area: Rect, buf: &mut Buffer) {
+    let Some(worst) = all.iter().rev().max_by_key(|each| each.status.rank()) else { return };
+    let lines = problem_lines(all, area.width.into(), max_rows.into());
+    let banner = Rect { height: area.height - lines.len() as u16, ..area };
+    draw_lines(buf, Rect { y: banner.bottom(), height: lines.len() as u16, ..area }, lines);
+
+    let (appearance, level) = (&worst.cluster.settings.appearance, worst.status.level());
+    let style = level.fill(&appearance.theme).add_modifier(Modifier::BOLD);
+    buf.set_style(banner, style);
+    let needs_name = worst.status.is_outdated() || all.len() > 1 && level > Level::Ok;
+    let (name, headlines) = (cluster_name(worst.cluster, all.len()), worst.headlines());
+    let named = format!("{name} {}", headlines[0]);
+    // The size doesn't depend on the number of problems.
+    let height = (area.height - max_rows).saturating_sub(1);
+    let enlarge = |headline: &String| {
+        let text = BigText::new(headline)?;
+        let scale = text.max_scale(area.width.saturating_sub(2), height, appearance.ascii);
+        (scale > 0).then_some((text, scale))
+    };
+    let large = headlines.iter().find_map(enlarge);
+    let min_scale = large.as_ref().map_or(1, |(_, scale)| (*scale).min(2));
+    let large_named = enlarge(&named).filter(|(_, scale)| needs_name && *scale >= min_scale);
+    let (caption, y) = match (&large_named, &large) {
+        (None, None) => {
+            let text = if needs_name { &named } else { &headlines[0] };
+            (format!("{} {text}", level.glyph()), banner.y + banner.height / 2)
+        }
+        (None, Some(_)) if needs_name => (name, banner.bottom() - 1),
+        _ => (String::new(), banner.bottom()),
+    };
+    if let Some((text, scale)) = large_named.or(large) {
+        text.draw(scale, Rect { height: y - banner.y, ..banner }, buf, style);
+    }
+    let caption = Line::raw(text::name(&caption, area.width.into())).centered();
+    caption.render(Rect { y, height: 1, ..area }.intersection(banner), buf);
+}
+
+/// Returns the reason why a cluster's data is missing or old, if it is.
+fn data_notice(assessment: &Assessment<'_>) -> Option<String> {
+    let (cluster, watcher) = (assessment.cluster, assessment.cluster.watcher());
+    let age = text::format_age(watcher.data_age());
+    match (&cluster.connection().state, watcher.unresponsive_list()) {
+        (ConnectionState::Lost { .. }, _) => watcher.disconnect_reason().map(Into::into),
+        (ConnectionState::Connecting { endpoint }, _) => Some(format!("connecting to {endpoint}")),
+        _ if watcher.is_stale() => Some(format!("the manager has been silent for {age}")),
+        (_, Some((list, age))) => Some(format!("{list} silent for {}", text::format_age(age))),
+        _ if assessment.status == Status::Paused => Some("the display is paused".to_owned()),
+        _ => cluster.model.live().unavailable().essential_summary(),
+    }
+}
+
+/// Returns the data notices and then the problems of all clusters, worst first.
+fn problem_lines(all: &[Assessment<'_>], width: usize, max_rows: usize) -> Vec<Line<'static>> {
+    let Some(first) = all.first().filter(|_| max_rows > 0) else { return Vec::new() };
+    let available = width.saturating_sub(INDENT).max(1);
+    let prefix = |cluster: &Cluster| match all.len() {
+        1 => String::new(),
+        count => format!("{}: ", cluster_name(cluster, count)),
+    };
+    let mut worst_first: Vec<&Assessment<'_>> = all.iter().collect();
+    worst_first.sort_by_key(|each| Reverse(each.status.rank()));
+    // Each item has a color, a glyph with an age, a full message and a one-line message.
+    let mut items: Vec<(Slot, String, String, String)> = Vec::new();
+    let mut problems: Vec<(&Cluster, &Problem)> = Vec::new();
+    for each in worst_first {
+        if let Some(notice) = data_notice(each) {
+            let (level, message) = (each.status.level(), prefix(each.cluster) + &notice);
+            items.push((level.slot(), level.glyph().to_owned(), message.clone(), message));
+        }
+        // Lost quorum is already given as the reason for the lost connection.
+        let is_reason = each.cluster.watcher().leaderless().is_some();
+        let own = each.cluster.active_problems();
+        let own = own.filter(|problem| !is_reason || problem.rule != RuleId::QuorumLost);
+        problems.extend(own.map(|problem| (each.cluster, problem)));
+    }
+    let total = items.len() + problems.len();
+    problems.sort_by_key(|(c, p)| (Reverse(p.severity), !p.is_new(c.model.now), p.urgency()));
+    items.extend(problems.into_iter().take(max_rows).map(|(cluster, problem)| {
+        let now = cluster.model.now;
+        let prefix = format::new_prefix(problem, now).to_owned() + &prefix(cluster);
+        let short = format::fit_message(problem, available.saturating_sub(text::width(&prefix)));
+        let lead =
+            format!("{} {:>4}", format::glyph(problem.severity), problem.since.format_age(now));
+        (format::slot(problem.severity), lead, prefix.clone() + &problem.message, prefix + &short)
+    }));
+    let mut spare_rows = max_rows.saturating_sub(total);
+    let mut lines = Vec::new();
+    for (index, (slot, lead, full, short)) in items.iter().take(max_rows).enumerate() {
+        let full = text::clean(full);
+        let mut parts: Vec<String> =
+            text::wrap_words(&full, available).take(spare_rows + 2).map(Into::into).collect();
+        if parts.len() > spare_rows + 1 || total > max_rows {
+            let is_last = index + 1 == max_rows && total > max_rows;
+            let more =
+                if is_last { format!("  +{} more", total - max_rows) } else { String::new() };
+            let short = text::clean(short);
+            parts = vec![format!(
+                "{}{more}",
+                text::truncate(&short, available.saturating_sub(more.len()))
+            )];
+        }
+        spare_rows -= parts.len().saturating_sub(1);
+        let leads = std::iter::once(lead.as_str()).chain(std::iter::repeat(""));
+        let line = |(lead, part)| {
+            Line::styled(format!("{lead:INDENT$}{part}"), first.cluster.style(*slot))
+        };
+        lines.extend(leads.zip(parts).map(line));
+    }
+    lines
+}

@@ -1,0 +1,231 @@
+//! Reduces the problems of a cluster to one typed status for each service, each node and the whole.
+
+use std::collections::HashMap;
+
+use ratatui::style::{Color, Modifier, Style};
+
+use crate::{
+    cluster::{Availability, Node, NodeState, Service, Subject},
+    config::{Slot, Theme},
+    triage::{Problem, RuleId, Severity},
+    ui::app::cluster::Cluster,
+};
+
+/// How much attention a status needs, from least to most. It determines the color.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Level {
+    Ok,
+    /// A change is in progress, and no problem has been found.
+    Busy,
+    /// The state is unknown, or its problems are muted.
+    Unknown,
+    Warning,
+    Critical,
+}
+
+impl Level {
+    pub fn glyph(self) -> &'static str {
+        match self {
+            Self::Ok => "✓",
+            Self::Busy => "◐",
+            Self::Unknown => "?",
+            Self::Warning => "!",
+            Self::Critical => "✗",
+        }
+    }
+
+    pub fn slot(self) -> Slot {
+        match self {
+            Self::Ok => Slot::Ok,
+            Self::Busy => Slot::Busy,
+            Self::Unknown => Slot::Dim,
+            Self::Warning => Slot::Warn,
+            Self::Critical => Slot::Critical,
+        }
+    }
+
+    /// Returns the style of a filled area. Trouble gets a solid color, and anything else a tint.
+    pub fn fill(self, theme: &Theme) -> Style {
+        let text = theme.style(self.slot());
+        match (self, text.fg) {
+            (Self::Critical, _) => theme.style(Slot::Banner),
+            (Self::Warning, None) => text.add_modifier(Modifier::REVERSED),
+            (Self::Warning, Some(color)) => text
+                .fg(theme.tint(Slot::Warn, 0).unwrap_or(Color::Black))
+                .bg(theme.tint(Slot::Warn, 90).unwrap_or(color)),
+            _ => Style { bg: theme.tint(self.slot(), 20), ..text },
+        }
+    }
+}
+
+/// What is the matter with an object or a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Status {
+    Ok,
+    Converging,
+    Updating,
+    /// A node is paused or drained.
+    Inactive,
+    Loading,
+    Muted,
+    Unknown,
+    Problem(Severity, RuleId),
+    /// The display is paused, so problems are not being detected.
+    Paused,
+    Stale,
+    NoLeader,
+    Lost,
+}
+
+impl Status {
+    pub fn level(self) -> Level {
+        match self {
+            Self::Ok => Level::Ok,
+            Self::Converging | Self::Updating | Self::Inactive => Level::Busy,
+            Self::Loading | Self::Muted | Self::Unknown => Level::Unknown,
+            Self::Problem(Severity::Critical, _) | Self::NoLeader | Self::Lost => Level::Critical,
+            Self::Problem(..) | Self::Paused | Self::Stale => Level::Warning,
+        }
+    }
+
+    /// Returns a key that is greater for a worse status. A loss of data outranks any problem.
+    pub fn rank(self) -> (u8, Level, u8) {
+        let (data_loss, impact) = match self {
+            Self::Lost | Self::NoLeader | Self::Problem(_, RuleId::QuorumLost) => (2, 0),
+            Self::Stale | Self::Paused => (1, 0),
+            Self::Problem(_, rule) => (0, rule.rule().impact),
+            _ => (0, u8::from(self == Self::Updating)),
+        };
+        (data_loss, self.level(), impact)
+    }
+
+    /// Returns true if the cluster's objects can only be shown as they were last seen.
+    pub fn is_outdated(self) -> bool {
+        self.rank().0 > 0
+    }
+
+    /// Returns one or two words that fit in large letters at 80 columns.
+    pub fn label(self) -> &'static str {
+        use RuleId as R;
+        match self {
+            Self::Ok => "ALL OK",
+            Self::Converging => "CHANGING",
+            Self::Updating => "UPDATING",
+            Self::Inactive => "INACTIVE",
+            Self::Loading => "LOADING",
+            Self::Muted => "MUTED",
+            Self::Unknown => "UNKNOWN",
+            Self::Paused => "PAUSED",
+            Self::Stale => "STALE",
+            Self::NoLeader => "NO LEADER",
+            Self::Lost => "LOST",
+            Self::Problem(severity, rule) => match rule {
+                R::QuorumLost => "NO QUORUM",
+                R::QuorumRisk => "AT RISK",
+                R::ServiceDown | R::NodeDown | R::NodeDisconnected => "DOWN",
+                R::ProxyBroken | R::RouteBroken => "SITE DOWN",
+                R::StaleVolume => "OLD DATA",
+                R::UpdatePaused | R::RollbackPaused | R::UpdateEndless => "FAILING",
+                R::UpdateStuck | R::UpdateSlow => "STUCK",
+                R::UpdateRolledBack => "ROLLBACK",
+                R::CrashLoop | R::OomRepeated => "CRASHING",
+                R::ServiceBelow | R::GlobalMissing | R::RouteDegraded => "DEGRADED",
+                R::JobFailed => "FAILED",
+                R::DiskFull | R::NodeDiskLow | R::NodeDiskFilling => "LOW DISK",
+                R::MemoryNearLimit | R::NodeMemoryLow => "MEMORY",
+                _ if severity == Severity::Critical => "CRITICAL",
+                _ => "WARNING",
+            },
+        }
+    }
+}
+
+/// The status of a cluster and of its objects.
+pub(super) struct Assessment<'a> {
+    pub cluster: &'a Cluster,
+    pub status: Status,
+    /// The worst status of each object that has an open problem.
+    subjects: HashMap<Subject, Status>,
+}
+
+impl<'a> Assessment<'a> {
+    pub fn new(cluster: &'a Cluster) -> Self {
+        let mut this = Self { cluster, status: Status::Ok, subjects: HashMap::new() };
+        for problem in cluster.problems().iter().filter(|p| p.resolved_at.is_none()) {
+            this.add(problem, problem.is_suppressed());
+        }
+        let (watcher, store) = (cluster.watcher(), cluster.model.live());
+        let has_gaps = store.unavailable().essential_names().is_some();
+        let found = (this.subjects.values().copied())
+            .chain(store.services().map(|service| this.service(service)))
+            .chain(store.nodes().map(|node| this.node(node)).filter(|s| *s != Status::Inactive))
+            .chain((!store.is_loaded()).then_some(Status::Loading))
+            .chain(has_gaps.then_some(Status::Unknown));
+        let worst = found.max_by_key(|status| status.rank()).unwrap_or(Status::Ok);
+        this.status = match cluster.connection() {
+            _ if matches!(worst, Status::Problem(_, RuleId::QuorumLost)) => worst,
+            _ if watcher.leaderless().is_some() => Status::NoLeader,
+            connection if connection.is_lost() => Status::Lost,
+            connection if connection.last_update.is_none() => Status::Loading,
+            _ if !cluster.is_live() || watcher.unresponsive_list().is_some() => Status::Stale,
+            _ if cluster.model.is_paused() => Status::Paused,
+            _ => worst,
+        };
+        this
+    }
+
+    fn add(&mut self, problem: &Problem, is_muted: bool) {
+        if problem.severity == Severity::Advice {
+            return;
+        }
+        let status =
+            if is_muted { Status::Muted } else { Status::Problem(problem.severity, problem.rule) };
+        let service = problem.subject.service().cloned().map(Subject::Service);
+        let subject = service.unwrap_or_else(|| problem.subject.clone());
+        let worst = self.subjects.entry(subject).or_insert(status);
+        *worst = std::cmp::max_by_key(status, *worst, |status| status.rank());
+        problem.related.iter().for_each(|related| self.add(related, is_muted));
+    }
+
+    /// Returns the status of a service. Problems come first, because task counts fluctuate.
+    pub fn service(&self, service: &Service) -> Status {
+        let store = self.cluster.model.live();
+        match self.subjects.get(&Subject::Service(service.id.clone())) {
+            Some(status) => *status,
+            None if service.is_unreadable || !store.tasks_known() => Status::Unknown,
+            None if service.is_updating() => Status::Updating,
+            None if !store.service_progress(service).is_satisfied() => Status::Converging,
+            None => Status::Ok,
+        }
+    }
+
+    pub fn node(&self, node: &Node) -> Status {
+        match self.subjects.get(&Subject::Node(node.id.clone())) {
+            Some(status) => *status,
+            None if node.state != NodeState::Ready => Status::Unknown,
+            None if node.availability != Availability::Active => Status::Inactive,
+            None => Status::Ok,
+        }
+    }
+
+    /// Returns the texts that the banner can show for the status, the most informative first.
+    pub fn headlines(&self) -> Vec<String> {
+        let count = |rules: &[RuleId]| {
+            let has_rule = |s: &&Status| matches!(s, Status::Problem(_, r) if rules.contains(r));
+            self.subjects.values().filter(has_rule).count()
+        };
+        let nodes = [RuleId::NodeDown, RuleId::NodeDisconnected];
+        let headlines = match self.status {
+            Status::Problem(_, rule) if nodes.contains(&rule) => match count(&nodes) {
+                1 => vec!["NODE DOWN".to_owned()],
+                count => vec![format!("{count} NODES DOWN"), "NODES DOWN".to_owned()],
+            },
+            Status::Problem(_, RuleId::ServiceDown) => {
+                vec![format!("{} DOWN", count(&[RuleId::ServiceDown]))]
+            }
+            Status::Problem(_, RuleId::QuorumRisk) => vec!["QUORUM AT RISK".to_owned()],
+            _ => Vec::new(),
+        };
+        headlines.into_iter().chain([self.status.label().to_owned()]).collect()
+    }
+}
