@@ -41,7 +41,7 @@ pub struct Cli {
     /// sixteen, mono or a custom theme [default: dark or light, to match the terminal]
     #[arg(long, value_name = "NAME")]
     pub theme: Option<String>,
-    /// Show a read-only wall display that cycles through its pages automatically
+    /// Show a read-only status board for a wall display
     #[arg(long)]
     pub wall: bool,
     /// Initial view: overview, services, nodes, tasks, events, logs, problems, stacks, networks,

@@ -281,6 +281,7 @@ pub(super) async fn run(
         customization: Arc::new(customization),
         wall: ui::WallSettings {
             open_at_startup: cli.wall,
+            pages: file.wall.pages.clone(),
             page_interval: file.wall.turn.max(MIN_WALL_PAGE_TIME),
             bell: file.wall.bell,
             on_critical: file.wall.on_critical.clone(),

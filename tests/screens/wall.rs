@@ -7,7 +7,7 @@ use ratatui::{
 };
 use skep::{
     cluster::{Delta, ListId, ListScope, Mode, NodeState, RestartCondition, TaskState},
-    config::Slot,
+    config::{Slot, WallPage},
     session::{Command, ConnectionStatus, Event, Generation},
     ui::{
         Appearance, Effect, Keymap, OpenCluster, StartupOptions, WallSettings, actions::ACTIONS,
@@ -186,6 +186,39 @@ fn page_opened_by_key_returns_to_the_board_unless_held() {
     driver.keys("k<space>");
     run_for(&mut driver, 30);
     assert_eq!(page_title(&driver), Some("Map"));
+}
+
+#[test]
+fn listed_pages_are_shown_in_turn() {
+    let pages = vec![WallPage::Board, WallPage::Map];
+    let mut driver = open_wall(&shop(), WallSettings { pages, ..WallSettings::default() });
+    let mut seen = Vec::new();
+    for _ in 0..25 {
+        run_for(&mut driver, 1);
+        seen.push(page_title(&driver));
+    }
+    seen.dedup();
+    assert_eq!(seen, [None, Some("Map"), None]);
+}
+
+#[test]
+fn only_clusters_on_screen_are_polled_in_the_foreground() {
+    let background = |driver: &Driver| {
+        let mut states = [false; 3];
+        for effect in &driver.effects {
+            if let Effect::Session(no, Command::Background(is_background)) = effect {
+                states[no.0] = *is_background;
+            }
+        }
+        states
+    };
+    let mut driver = clusters(3, false);
+    assert_eq!(background(&driver), [false, true, true]);
+    for (keys, expected) in [("8", [true; 3]), ("<esc>w", [false; 3])] {
+        driver.keys(keys);
+        driver.advance_secs(1);
+        assert_eq!(background(&driver), expected, "after {keys}");
+    }
 }
 
 /// Advances the clock by `secs` seconds and sends an empty update every second.

@@ -354,6 +354,12 @@ impl Cluster {
         self.send_commands(command);
     }
 
+    /// Tells the session whether the cluster is on screen. A running operation counts as such.
+    pub(super) fn set_visible(&mut self, is_visible: bool) {
+        let command = self.subscriptions.set_background(!is_visible && !self.is_busy());
+        self.send_commands(command);
+    }
+
     /// Tells the session what is on screen. The services of running operations are watched too.
     pub(super) fn subscribe(
         &mut self,

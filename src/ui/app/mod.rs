@@ -371,6 +371,8 @@ impl App {
             is_shown.then(|| self.layers[index].container_node(&self.clusters[index])).flatten();
         self.clusters[index].subscribe(watched_services, visible_nodes, container_node);
         self.clusters[index].sample(sampled);
+        let is_on_wall = self.multi_cluster.active == Some(MultiClusterView::Wall);
+        self.clusters[index].set_visible(is_shown || is_on_wall);
         if is_shown && self.layers[index].screens.view == View::Routes {
             self.clusters[index].refresh_route_sockets();
         }

@@ -16,6 +16,7 @@ pub(super) struct Subscriptions {
     services: Vec<ServiceId>,
     nodes: Vec<NodeId>,
     container_node: Option<NodeId>,
+    is_background: bool,
     /// When the session was last notified of user activity.
     last_activity: Option<Timestamp>,
 }
@@ -39,6 +40,11 @@ impl Subscriptions {
     /// Sets the node whose containers are listed.
     pub fn set_container_node(&mut self, node: Option<NodeId>) -> Option<Command> {
         update(&mut self.container_node, node).map(Command::Containers)
+    }
+
+    /// Sets whether the cluster is off screen.
+    pub fn set_background(&mut self, is_background: bool) -> Option<Command> {
+        update(&mut self.is_background, is_background).map(Command::Background)
     }
 
     /// Records user activity. Notifications are throttled, because keys can arrive in bursts.

@@ -2,7 +2,6 @@
 
 pub mod bar;
 pub mod big_text;
-pub mod caption;
 pub mod diff;
 pub mod image;
 pub mod sparkline;

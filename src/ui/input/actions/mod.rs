@@ -703,7 +703,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             ActionKind::Wall,
             "wall",
             &["w"],
-            "toggle the wall (auto-rotating dashboard)",
+            "toggle the wall (status board)",
             &[Table, Events, Problems, Log, Wall],
             Nothing,
         ),

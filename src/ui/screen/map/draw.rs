@@ -22,7 +22,7 @@ use crate::{
         app::cluster::Cluster,
         chrome::{draw_border, unavailable_message},
         screen::nodes,
-        widget::{caption, text},
+        widget::text,
     },
 };
 
@@ -56,8 +56,6 @@ pub(in crate::ui) struct MapView<'a> {
     /// The selected task, whose service is highlighted on all nodes.
     pub selected_task: Option<&'a Task>,
     pub is_marked: &'a dyn Fn(&NodeCensus) -> bool,
-    /// Whether to draw names in large letters if the boxes have room for them.
-    pub large_names: bool,
     /// Whether the host metrics of the nodes on the page are being read.
     pub reads_hosts: bool,
 }
@@ -128,10 +126,7 @@ impl MapView<'_> {
             .collect();
         let names: Vec<_> = page.iter().map(|(.., node)| text::clean(&node.hostname)).collect();
         let names: Vec<&str> = names.iter().map(|name| &**name).collect();
-        let (width, height) = self.grid.node_size();
-        let has_room = self.large_names && height >= 2 * caption::MIN_HEIGHT + 4;
-        let large_names =
-            has_room.then(|| caption::fit_names(&names, width - 4, caption::MIN_SCALE)).flatten();
+        let (width, _) = self.grid.node_size();
         let longest = names.iter().map(|name| text::width(name)).max().unwrap_or(0);
         let name_width = match self.grid.has_boxes {
             true => usize::from(width - TITLE_OVERHEAD),
@@ -158,8 +153,7 @@ impl MapView<'_> {
                     .push_span(Span::styled(format!("{status} "), self.cluster.style(Slot::Dim)));
                 let is_selected = self.selected == Some(*index);
                 let inner = draw_border(self.cluster, frame, area, heading, is_selected);
-                let large_name = large_names.as_ref().map(|names| names[position].as_str());
-                let tasks = self.draw_above_tasks(node, large_name, frame, inner);
+                let tasks = self.draw_above_tasks(node, frame, inner);
                 if let Some(areas) = self.draw_labels(census, frame, tasks) {
                     label_areas.extend(areas);
                     continue;
@@ -189,20 +183,9 @@ impl MapView<'_> {
         DrawnPage { legend: self.legend(tasks_per_cell), labels: label_areas }
     }
 
-    /// Draws the large name and the meters inside a box. Returns the area that is left for tasks.
-    fn draw_above_tasks(
-        &self,
-        node: &Node,
-        large_name: Option<&str>,
-        frame: &mut Frame<'_>,
-        inner: Rect,
-    ) -> Rect {
-        let mut padded = Rect { x: inner.x + 1, width: inner.width.saturating_sub(1), ..inner };
-        if let Some(name) = large_name {
-            let style = self.cluster.style(nodes::state_color(node));
-            caption::draw(name, caption::MIN_SCALE, padded, frame.buffer_mut(), style);
-            padded.y += caption::MIN_HEIGHT + 1;
-        }
+    /// Draws the meters inside a box. Returns the area that is left for tasks.
+    fn draw_above_tasks(&self, node: &Node, frame: &mut Frame<'_>, inner: Rect) -> Rect {
+        let padded = Rect { x: inner.x + 1, width: inner.width.saturating_sub(1), ..inner };
         let height = self.grid.meter_rows();
         if height > 0 {
             let width = padded.width - u16::from(height > 1);

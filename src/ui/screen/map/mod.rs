@@ -258,7 +258,6 @@ impl Screen for Map {
             selected: selected_task.is_none_or(|task| task.node.is_some()).then(|| table.index()),
             selected_task,
             is_marked: &|node| table.marked.contains(&node.id),
-            large_names: false,
             reads_hosts: true,
         };
         let mut page = view.draw(frame);

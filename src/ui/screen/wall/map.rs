@@ -36,7 +36,6 @@ pub(super) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         selected: None,
         selected_task: None,
         is_marked: &|_| false,
-        large_names: false,
     };
     let legend = view.draw(frame).legend;
     frame.render_widget(legend, Rect { y: area.bottom(), height: 1, ..area });

@@ -46,8 +46,6 @@ pub(in crate::ui) struct Wall {
     page: Page,
     /// The available pages as of the last refresh.
     pages: Vec<Page>,
-    /// The kinds of pages that are shown in turn.
-    rotation: Vec<WallPage>,
     /// How many clusters shared the board in the last frame.
     clusters_per_page: Cell<usize>,
     /// Whether the user has paused the page rotation.
@@ -66,7 +64,6 @@ impl Default for Wall {
         Self {
             settings: WallSettings::default(),
             page: (WallPage::Board, ClusterNo(0)),
-            rotation: vec![WallPage::Board],
             clusters_per_page: Cell::new(usize::MAX),
             pages: Vec::new(),
             is_paused: false,
@@ -155,7 +152,7 @@ impl Screen for Wall {
             // The page no longer exists, for example because its cluster disconnected.
             self.show_page(self.pages.first().copied(), now);
         } else if !self.is_paused && elapsed >= interval {
-            let next = self.following_pages().find(|(page, _)| self.rotation.contains(page));
+            let next = self.following_pages().find(|(page, _)| self.settings.pages.contains(page));
             self.show_page(next.or(self.pages.first().copied()), now);
         }
         self.alarms.fire_alerts(&self.settings, now)

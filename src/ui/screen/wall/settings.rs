@@ -2,10 +2,14 @@
 
 use std::time::Duration;
 
+use crate::config::WallPage;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WallSettings {
     /// Whether to show the wall at startup.
     pub open_at_startup: bool,
+    /// The pages that are shown in turn.
+    pub pages: Vec<WallPage>,
     /// How long each page is shown.
     pub page_interval: Duration,
     /// Whether to ring the terminal bell for a new critical finding.
@@ -18,6 +22,7 @@ impl Default for WallSettings {
     fn default() -> Self {
         Self {
             open_at_startup: false,
+            pages: vec![WallPage::Board],
             page_interval: Duration::from_secs(10),
             bell: false,
             on_critical: Vec::new(),
