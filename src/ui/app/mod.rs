@@ -377,6 +377,8 @@ impl App {
             model.sparkline_scales = SparklineScales::new(&sampled, model);
         }
         self.clusters[index].sample(sampled);
+        let is_on_wall = self.multi_cluster.active == Some(MultiClusterView::Wall);
+        self.clusters[index].set_visible(is_shown || is_on_wall);
         if is_shown && self.layers[index].screens.view == View::Routes {
             self.clusters[index].refresh_route_sockets();
         }
