@@ -125,5 +125,6 @@ pub async fn skep(args: &[&str]) -> (i32, String, String) {
 fn report_skip(reason: &str) {
     use std::io::Write;
     let thread = std::thread::current();
-    writeln!(std::io::stderr(), "skipped {}: {reason}", thread.name().unwrap_or("a test")).unwrap();
+    let line = format!("skipped {}: {reason}\n", thread.name().unwrap_or("a test"));
+    std::io::stderr().write_all(line.as_bytes()).unwrap();
 }

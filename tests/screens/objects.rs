@@ -119,6 +119,9 @@ fn stack_drift_appears_in_the_row_and_on_the_page() {
     assert!(row(160, 40).contains("1 of 3: web: image web:1 → web:2"), "{}", row(160, 40));
     driver.keys("d");
     insta::assert_snapshot!("stack_page_drift", driver.screen(100, 40));
+    driver.keys("c");
+    let expected = "services:\n  web:\n    image: web:2\n";
+    assert!(driver.effects.iter().any(|e| matches!(e, Effect::Copy(text) if text == expected)));
 }
 
 /// Each lookup takes the search term and at most six other keystrokes.

@@ -172,5 +172,6 @@ fn diff_ignores_the_prefix_and_masks_sensitive_values() {
         );
         assert_eq!(format!("{diff:?}").contains("hunter2"), reveal);
         assert_eq!(diff.changed_configs, ["conf"]);
+        assert!(diff.lines[0].mark == Mark::Gap && diff.lines[0].text.starts_with("services."));
     }
 }

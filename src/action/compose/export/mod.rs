@@ -24,7 +24,7 @@ use crate::{
     action::{
         plan::{StackAction, StackPlan, name_of},
         spec::{
-            DiffLine, StackObject,
+            DiffLine, Mark, StackObject,
             diff::{mark_changed_secrets, texts},
             fields::fields,
             mask_document,
@@ -230,10 +230,45 @@ impl StackSource {
             new.1.iter().any(|other| other.name == config.name && other.content != config.content)
         });
         StackDiff {
-            lines: texts(&old.0, &new.0, DIFF_TIMEOUT),
+            lines: diff_by_object(&old.0, &new.0),
             changed_configs: changed.map(|config| config.name.clone()).collect(),
         }
     }
+}
+
+/// Splits a Compose file into its objects, each under a heading such as `services.api`.
+fn split_objects(text: &str) -> BTreeMap<String, String> {
+    let (mut objects, mut section, mut heading) = (BTreeMap::new(), "", String::new());
+    for line in text.lines().filter(|line| !line.is_empty()) {
+        let key = line.trim_start().split(':').next().unwrap_or_default();
+        match line.len() - line.trim_start().len() {
+            0 if line.starts_with('#') => heading = "notes".into(),
+            0 => (section, heading) = (key, key.into()),
+            2 => heading = format!("{section}.{key}"),
+            _ => {}
+        }
+        let object: &mut String = objects.entry(heading.clone()).or_default();
+        object.extend([line, "\n"]);
+    }
+    objects
+}
+
+/// Returns the differences between two Compose files, under the name of the object that has them.
+fn diff_by_object(old: &str, new: &str) -> Vec<DiffLine> {
+    let [old, new] = [old, new].map(split_objects);
+    let mut lines = Vec::new();
+    for heading in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
+        let [old, new] = [&old, &new].map(|all| all.get(heading).map_or("", String::as_str));
+        let mut changes = texts(old, new, DIFF_TIMEOUT);
+        if changes.first().is_some_and(|first| first.mark != Mark::Gap) {
+            changes.insert(0, DiffLine { mark: Mark::Gap, text: String::new() });
+        }
+        for gap in changes.iter_mut().filter(|line| line.mark == Mark::Gap) {
+            gap.text.clone_from(heading);
+        }
+        lines.extend(changes);
+    }
+    lines
 }
 
 /// Replaces the prefix of `stack` wherever it starts a word.

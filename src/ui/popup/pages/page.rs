@@ -8,11 +8,14 @@ use ratatui::{
 };
 
 use crate::{
+    action::compose::DriftOverride,
     action::spec::{mask_document, to_yaml},
+    cluster::Drift,
     cluster::{NodeId, Subject},
     config::Slot,
     session::Token,
     triage::reach::ReachReport,
+    ui::app::Effect,
     ui::{
         app::cluster::Cluster,
         chrome::{clear, draw_border},
@@ -108,6 +111,12 @@ impl Page {
         }
     }
 
+    /// Returns the drift of the stack that this page describes, if a service has drifted.
+    fn drift<'c>(&self, cluster: &'c Cluster) -> Option<&'c Drift> {
+        let Subject::Stack(name) = self.subject()? else { return None };
+        cluster.model.store().drift(&name).filter(|drift| !drift.services.is_empty())
+    }
+
     /// Returns true if `action` has an effect on this page.
     fn offers(&self, action: &Action, cluster: &Cluster) -> bool {
         if !action.contexts.contains(&KeyContext::Page) || action.writes && cluster.is_read_only() {
@@ -124,6 +133,7 @@ impl Page {
                     PageKind::Compare(_) | PageKind::Yaml { .. } | PageKind::Export(_)
                 ),
             },
+            (ActionKind::CopyPage, Some(_)) => self.drift(cluster).is_some(),
             (ActionKind::CopyPage | ActionKind::SavePage, _) => {
                 matches!(&self.kind, PageKind::Export(page) if page.has_file())
             }
@@ -179,6 +189,14 @@ impl PopupBehavior for Page {
                 return Reaction::stay_and(move |host| host.operator().open_shell(subject));
             }
             act @ (ActionKind::CopyPage | ActionKind::SavePage) => {
+                if let Some(drift) = self.drift(cluster).filter(|_| act == ActionKind::CopyPage) {
+                    let text = DriftOverride::new(drift, cluster.model.store(), false).text;
+                    return Reaction::stay_and(move |host| {
+                        host.cluster_mut()
+                            .show_toast("Copied the drift, with sensitive values masked.");
+                        host.cluster_mut().effects.push(Effect::Copy(text));
+                    });
+                }
                 return match &self.kind {
                     PageKind::Export(page) if act == ActionKind::SavePage => page.save(),
                     PageKind::Export(page) => page.copy(self.reveal),
@@ -260,6 +278,12 @@ impl PopupBehavior for Page {
                     keys.push((
                         cluster.key_for(ActionKind::Yaml, KeyContext::Page),
                         "Compose file",
+                    ));
+                }
+                if self.drift(cluster).is_some() {
+                    keys.push((
+                        cluster.key_for(ActionKind::CopyPage, KeyContext::Page),
+                        "copy drift",
                     ));
                 }
                 if !cluster.is_read_only() && cluster.model.shell_task(subject).is_some() {

@@ -4,7 +4,7 @@ use super::{ConfirmResult, Response, Review, required};
 use crate::{
     action::plan::{
         ApprovedForward, Confirmation, ForwardPlan, PluginPlan, PluginRefusal, Preview, ProbePlan,
-        Severity, ShellPlan, TokenRotation,
+        Severity, ShellPlan, TokenRotation, Verdict,
         cleanup::CleanupPlan,
         task::{TaskPlan, TaskRequest},
     },
@@ -66,7 +66,12 @@ impl Review for ApprovedForward {
     fn preview(&self, _: &Cluster) -> Preview {
         let title = format!("helper container for the forward to {}", self.plan().target.name);
         let summary = "The port can't be reached from the node. It is closed, or needs a helper.";
-        Preview { title, summary: summary.into(), verb: "allow", ..self.plan().preview() }
+        Preview {
+            title,
+            verdict: Verdict::neutral(summary),
+            verb: "allow",
+            ..self.plan().preview()
+        }
     }
 
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
