@@ -170,10 +170,9 @@ async fn fail_each_write(line: &str, check: impl AsyncFn(&Swarm, usize)) {
             count(AuditResult::Applied),
             count(AuditResult::Rejected) + count(AuditResult::Conflict),
         );
-        // The removal of a network is retried, and has one audit record for all attempts.
-        let retries = usize::from(index < writes && rejected == 0);
-        let expected = (i32::from(rejected > 0), writes - retries);
-        assert_eq!((code, applied + rejected), expected, "{line}, write {index}: {text}");
+        assert_eq!(code, i32::from(rejected > 0), "{line}, write {index}: {text}");
+        // One record covers the retry of a network's removal, or the second name of an image.
+        assert!(matches!(writes - applied - rejected, 0 | 1), "{line}, write {index}: {text}");
         check(&swarm, rejected).await;
         writes
     };

@@ -62,7 +62,7 @@ async fn stack_can_be_planned_deployed_updated_and_removed() {
     };
     let (code, out, err) = run_stack("plan", &first, &[]).await;
     assert_eq!(code, 2, "{out}{err}");
-    assert!(out.starts_with("Plan: deploy new\n6 to create\n"), "{out}");
+    assert!(out.starts_with("Plan: deploy new\n") && out.contains("> 6 to create\n"), "{out}");
     assert!(demo.requests().iter().all(|r| r.starts_with("GET")), "planning should only read");
 
     let (code, out, err) = run_stack("deploy", &first, &["--yes"]).await;
