@@ -132,7 +132,7 @@ fn canary_card_counts_down_and_offers_next_steps() {
     driver.respond_with_documents(vec![document(&spec("shop/api:1.9", true), 100)]);
     let screen = driver.screen(140, 50);
     assert!(
-        screen.contains("Plan: roll back shop_api") && screen.contains("+ Image: shop/api:1.8"),
+        screen.contains("Plan: roll back shop_api") && screen.contains("image 1.9 → 1.8"),
         "{screen}"
     );
     assert_eq!(request_count(&driver), before + 2);

@@ -423,7 +423,7 @@ pub fn deploys_from_tui(lab: &Lab) {
     tui.keys("u");
     tui.wait_for_text(SHORT_TIMEOUT, "first.yml");
     tui.keys(&format!("\x15'{second}'\r"));
-    tui.wait_for_text(LONG_TIMEOUT, "image lab/app:1.0 → lab/app:1.1");
+    tui.wait_for_text(LONG_TIMEOUT, "image 1.0 → 1.1");
     tui.wait_for_text(SHORT_TIMEOUT, "1 to update");
     tui.keys("y");
     tui.wait_for_line(LONG_TIMEOUT, &["✗", "deploy keyed"]);

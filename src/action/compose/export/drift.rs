@@ -82,7 +82,9 @@ impl DriftOverride {
             }
             let changes =
                 difference(&format!("services.{key}"), [old, new, &shown], &mut manual_edits);
-            if let (Some(changes), Value::Object(services)) = (changes, &mut document["services"]) {
+            if let (Some(changes), Some(Value::Object(services))) =
+                (changes, document.get_mut("services"))
+            {
                 services.insert(key.to_owned(), changes);
             }
         }
@@ -123,13 +125,14 @@ impl Exporter<'_> {
         if spec["Mode"]["Replicated"]["Replicas"] == 1 {
             put(&mut service, "deploy.replicas", 1);
         }
-        service["networks"] = match service["networks"].take() {
+        let networks = match service["networks"].clone() {
             Value::Null => json!({ "default": null }),
             Value::Array(keys) => {
                 keys.iter().filter_map(Value::as_str).map(|key| (key, Value::Null)).collect()
             }
             map => map,
         };
+        put(&mut service, "networks", networks);
         service
     }
 }

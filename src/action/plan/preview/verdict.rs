@@ -129,6 +129,13 @@ fn describe_uptime(services: &[ServiceRow]) -> String {
     };
     match up.iter().filter_map(|(.., gap)| *gap).min() {
         None => subject,
+        Some(gap @ RequestGap::NoHealthCheck)
+            if up.iter().any(|(.., other)| *other != Some(gap)) =>
+        {
+            let unchecked = up.iter().filter(|(.., other)| *other == Some(gap));
+            let names = name_list(unchecked.map(|(name, ..)| name.as_str()));
+            format!("{subject} Requests to {names} may fail (no health check).")
+        }
         Some(RequestGap::NoHealthCheck) => {
             format!("{subject} Requests may fail (no health check).")
         }

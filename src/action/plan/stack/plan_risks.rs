@@ -20,7 +20,7 @@ use crate::{
     cluster::{
         Drift, FieldDiff, ServiceDrift, Store, field_label,
         rotation::{is_truncated_version, rotation_family},
-        spec::{is_stopped_spec, items, variables},
+        spec::{TRANSFER_LABEL, is_stopped_spec, items, variables},
     },
 };
 
@@ -138,8 +138,12 @@ pub(super) fn started_service(change: &StackChange) -> Option<StackWarning> {
     let runs_afterward = change.action != StackAction::Remove
         && !is_stopped_spec(&change.after)
         && replicas(&change.after) != Some(0);
-    (is_stopped_spec(&change.before) && runs_afterward)
-        .then_some(StackWarning::StartsStoppedService)
+    (is_stopped_spec(&change.before) && runs_afterward).then(|| {
+        match change.before["Labels"][TRANSFER_LABEL].is_null() {
+            true => StackWarning::StartsStoppedService,
+            false => StackWarning::InterruptsTransfer,
+        }
+    })
 }
 
 /// Warns about each secret or config that `change` takes from a rotated version back to an earlier

@@ -7,7 +7,7 @@ use crate::{
     action::{
         plan::{
             ObjectChange, Preview, PreviewLine, Risk, ServiceRow, Severity, Suggestion, Warning,
-            preview::sort_rows, warning::notices,
+            preview::sort_rows, rollout::policy::set_policy, warning::notices,
         },
         spec::StackObject,
     },
@@ -96,7 +96,7 @@ impl StackPlan {
             let mut after = change.after.clone();
             if let Some(policy) = change.original_policy.as_ref().filter(|_| self.monitor.is_some())
             {
-                after["UpdateConfig"] = policy.clone();
+                set_policy(&mut after, policy);
             }
             let mut row = ServiceRow::of_specs(&change.name, [&change.before, &after], networks);
             if let Some(rotated) = rotated {

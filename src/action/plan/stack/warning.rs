@@ -106,6 +106,8 @@ pub enum StackWarning {
     RevertsDrift { changes: Vec<String>, by: Vec<String> },
     /// The deploy starts a stopped service.
     StartsStoppedService,
+    /// The deploy starts a service that a backup, a restore or a move has stopped.
+    InterruptsTransfer,
     /// A service of the stack is missing from the Compose files.
     NotInFiles { service: String },
     /// An unchanged job does not run again.
@@ -222,6 +224,7 @@ impl StackWarning {
             | Self::UndoesRotation { .. }
             | Self::NeverCompletes { .. }
             | Self::InterruptsMigration
+            | Self::InterruptsTransfer
             | Self::RemovedForPort { .. }
             | Self::ModeChange { .. } => Severity::Danger,
             _ if self.is_harmless_key() => Severity::Note,
@@ -392,6 +395,10 @@ impl fmt::Display for StackWarning {
                 write!(f, "Reverts changes since the last deploy: {}", list(changes))?;
                 if by.is_empty() { Ok(()) } else { write!(f, " ({})", list(by)) }
             }
+            Self::InterruptsTransfer => f.write_str(
+                "A backup, a restore or a move has stopped this service, and may still be copying \
+                 its data. This plan starts it.",
+            ),
             Self::StartsStoppedService => f.write_str("Stopped now, and started by this plan."),
             Self::NotInFiles { service } => {
                 write!(f, "Service {service} is not in the Compose files. Use --prune to remove it.")

@@ -124,7 +124,15 @@ impl TaskPlan {
         }
         // The stop of a transfer is what the user has asked for, so it does not count as a warning.
         let severity = if has(TaskWarning::OnlyTask) { Severity::Caution } else { Severity::Note };
-        (!rows.is_empty()).then(|| Verdict { severity, ..Verdict::new(&rows, [], store) })
+        let mut verdict = Verdict { severity, ..Verdict::new(&rows, [], store) };
+        for warning in &self.warnings {
+            if let TaskWarning::Transfer(TransferWarning::Replaced { volume, node, .. }) = warning {
+                verdict
+                    .text
+                    .insert_str(0, &format!("The data in {volume} on {node} is replaced. "));
+            }
+        }
+        (!rows.is_empty()).then_some(verdict)
     }
 }
 

@@ -134,7 +134,7 @@ fn service_tile(assessment: &Assessment<'_>, service: &Service) -> Tile {
     let (current, total) = services::healthy_counts(&progress);
     let details = match services::meaning(&progress, cluster.manager_now()) {
         _ if status == Status::Unknown => Vec::new(),
-        _ if service.is_stopped() => vec!["stopped".to_owned()],
+        _ if !service.wants_tasks() => vec!["stopped".to_owned()],
         Some(idle) if status == Status::Ok => vec![idle, "idle".to_owned()],
         _ => vec![format!("{current}/{total}")],
     };

@@ -14,6 +14,7 @@ use crate::{
     ui::{app::cluster::Cluster, screen::usage::columns::color, widget::text},
 };
 
+const ONE_CORE_PERCENT: f64 = 100.0;
 const VALUE_WIDTH: usize = 7;
 const MAX_NAME_WIDTH: usize = 28;
 
@@ -42,6 +43,8 @@ fn draw_ranking(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect, title: &st
     let rows = usize::from(area.height).saturating_sub(2);
     ranking.truncate(rows);
     let max = ranking.first().and_then(|(_, total)| total.measurement.current()).unwrap_or(0.0);
+    // On an idle Swarm, a full bar would look like a saturated CPU.
+    let max = if metric == Metric::Cpu { max.max(ONE_CORE_PERCENT) } else { max };
     let names: Vec<_> = ranking.iter().map(|(name, _)| text::clean(name)).collect();
     let names: Vec<&str> = names.iter().map(|name| &**name).collect();
     let longest = names.iter().map(|name| text::width(name)).max().unwrap_or(0);

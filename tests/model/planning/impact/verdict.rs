@@ -126,3 +126,16 @@ fn memory_limit_warns_only_if_a_task_uses_more() {
     assert_eq!(setup.level(&limit(&setup, 32)), Level::Dangerous);
     assert_eq!(setup.risks(&limit(&setup, 64)), []);
 }
+
+#[test]
+fn deploy_that_starts_a_service_during_its_backup_is_a_danger() {
+    let running = Setup::new(1, &[]);
+    let stopped = running.after(&Change::Stop);
+    let interrupts = |current: Setup| {
+        let recording = recording(running.spec.clone(), current.spec.clone());
+        let plan = StackPlan::new(ClusterNo(0), &recording, &current.store());
+        plan.changes.iter().any(|c| c.warnings.contains(&StackWarning::InterruptsTransfer))
+    };
+    assert!(interrupts(stopped.clone().label("skep.transfer", "t1")));
+    assert!(!interrupts(stopped));
+}
