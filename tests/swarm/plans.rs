@@ -135,6 +135,8 @@ pub fn report_later_failures(lab: &Lab) {
     let options = ["--replicas", "1", "--update-monitor", "2s", "lab/app:1.0"];
     create(lab, "late", &[&options[..], &fails_late].concat());
     tui.select_service("late");
+    // A plan that is built before the task runs asks for confirmation again.
+    tui.wait_for_line(SHORT_TIMEOUT, &["›", "late", "1/1"]);
     tui.keys("f");
     tui.wait_for_text(SHORT_TIMEOUT, "Plan: force update late");
     tui.keys("y");
