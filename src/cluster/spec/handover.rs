@@ -1,7 +1,7 @@
 //! The temporary changes of a handover, in which a graceful drain or a rebalance starts a service's
 //! replacement tasks before the old ones stop.
 //!
-//! The label [`HANDOVER_LABEL`] is written together with the changes. It holds everything that is needed
+//! The label [`HANDOVER_LABEL`] is written with the changes. It holds everything that is needed
 //! to undo them, so any skep process can restore the spec.
 
 use serde::{Deserialize, Serialize};

@@ -360,7 +360,7 @@ impl Cluster {
         self.send_commands(command);
     }
 
-    /// Tells the session whether the cluster is on screen. A running operation counts as such.
+    /// Reports to the session whether the cluster is on screen or has a running operation.
     pub(super) fn set_visible(&mut self, is_visible: bool) {
         let command = self.subscriptions.set_background(!is_visible && !self.is_busy());
         self.send_commands(command);

@@ -94,7 +94,7 @@ impl MaintenancePlan {
                 )
             }
             (Maintenance::Rebalance, _) if self.is_empty() && self.services.is_empty() => {
-                "No handover would spread the tasks more evenly.".into()
+                "The tasks can't be spread more evenly.".into()
             }
             (Maintenance::Rebalance, _) if self.is_empty() => "No task can be moved.".into(),
             (Maintenance::Rebalance, _) if self.goal.handovers.is_empty() => {

@@ -24,11 +24,11 @@ impl Plan {
             ..Preview::new(&self.title, "")
         };
         if services.is_empty() && self.stopped_tasks > 0 {
-            preview.verdict = Verdict::neutral("The node's tasks are given up.");
+            preview.verdict = Verdict::neutral("Swarm stops tracking the node's tasks.");
         }
         match (self.steps.as_slice(), services.as_slice()) {
             ([step], [row]) if step.is_for_service() => {
-                // The title already says that the service is created or removed.
+                // The title already shows that the service is created or removed.
                 let (sign, skipped) =
                     match step.before["TaskTemplate"].is_null() || step.after.is_null() {
                         true => ("+", 1),

@@ -1,4 +1,4 @@
-//! The first statement of a plan, which says what happens to users and data.
+//! The first statement of a plan, which summarizes its effect on users and data.
 
 use super::ServiceRow;
 use crate::{

@@ -5,7 +5,7 @@ use super::{Impact, Risk, Severity};
 /// The kind of harm that a risk stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consequence {
-    /// Tasks stop. The verdict and the table show all that the warning would say.
+    /// Tasks stop. The verdict and the table replace the warning.
     Downtime,
     DataLoss,
     FailingTasks,
