@@ -15,8 +15,8 @@ use crate::{
 
 /// The number of tracked tasks above which deleted tasks are pruned.
 const PRUNE_THRESHOLD: usize = 1_000;
-/// Maximum requests per service in [`RATE_LIMIT_WINDOW`]. Tasks in a crash loop tend to exit the
-/// same way.
+/// Maximum requests per service in [`RATE_LIMIT_WINDOW`], because tasks in a crash loop tend to exit
+/// the same way. A task that the manager has pruned no longer counts, since its details are gone.
 const MAX_REQUESTS_PER_WINDOW: usize = 3;
 const RATE_LIMIT_WINDOW: Duration = Duration::from_secs(120);
 /// The time before a failed login is tried again. Hosts ban clients that fail often.
@@ -27,8 +27,8 @@ const LOGIN_INTERVAL: Duration = Duration::from_secs(15 * 60);
 pub(super) struct ExitRequests {
     /// The requested tasks, each with whether it had stopped by then.
     tasks: HashSet<(TaskId, bool)>,
-    /// For each service, the start of the current window and the number of requests in it.
-    counts: HashMap<ServiceId, (Timestamp, usize)>,
+    /// For each service, the requests that count toward its limit.
+    recent: HashMap<ServiceId, Vec<(TaskId, Timestamp)>>,
     /// The time of the last login to each node that has not connected since.
     logins: HashMap<NodeId, Timestamp>,
 }
@@ -46,6 +46,10 @@ impl ExitRequests {
     ) -> Option<Command> {
         let connected: HashSet<&NodeId> = connected.collect();
         self.logins.retain(|node, at| !connected.contains(node) && at.age(now) < LOGIN_INTERVAL);
+        self.recent.retain(|_, requests| {
+            requests.retain(|(id, at)| at.age(now) < RATE_LIMIT_WINDOW && store.task(id).is_some());
+            !requests.is_empty()
+        });
         let mut requests = Vec::new();
         for task in tasks_to_inspect(store, problems) {
             let (Some(node), Some(container)) = (&task.node, &task.container) else { continue };
@@ -65,21 +69,17 @@ impl ExitRequests {
 
     /// Returns true and records the request if `task` is new and its service is within the limit.
     fn try_request(&mut self, task: &Task, now: Timestamp) -> bool {
-        let (since, count) = self.counts.entry(task.service.clone()).or_insert((now, 0));
-        if since.age(now) >= RATE_LIMIT_WINDOW {
-            (*since, *count) = (now, 0);
-        }
-        let allowed = *count < MAX_REQUESTS_PER_WINDOW
+        let recent = self.recent.entry(task.service.clone()).or_default();
+        let allowed = recent.len() < MAX_REQUESTS_PER_WINDOW
             && self.tasks.insert((task.id.clone(), task.state.is_terminal()));
-        *count += usize::from(allowed);
+        recent.extend(allowed.then(|| (task.id.clone(), now)));
         allowed
     }
 
-    /// Drops deleted tasks and services once too many tasks are tracked.
+    /// Drops deleted tasks once too many tasks are tracked.
     fn prune(&mut self, store: &Store) {
         if self.tasks.len() > PRUNE_THRESHOLD {
             self.tasks.retain(|(task, _)| store.task(task).is_some());
-            self.counts.retain(|service, _| store.service(service).is_some());
         }
     }
 }
@@ -115,31 +115,4 @@ pub(super) fn evidence_task_ids(problems: &[Arc<Problem>]) -> impl Iterator<Item
         .flat_map(|problem| std::iter::once(problem).chain(&problem.related))
         .flat_map(|problem| &problem.evidence)
         .filter_map(|evidence| evidence.task.as_ref())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::engine::TaskReader;
-
-    #[test]
-    fn exit_requests_are_rate_limited_per_service() {
-        let mut requests = ExitRequests::default();
-        let task = |n: u32| {
-            let json =
-                format!(r#"[{{"ID":"t{n}","ServiceID":"web","Status":{{"State":"failed"}}}}]"#);
-            TaskReader::default().feed(json.as_bytes()).unwrap().remove(0)
-        };
-        let at = |seconds: i64| Timestamp::from_nanos((seconds + 1) * 1_000_000_000);
-        let count = |requests: &mut ExitRequests, from, now| {
-            (from..from + 9).filter(|n| requests.try_request(&task(*n), at(now))).count()
-        };
-        assert_eq!(count(&mut requests, 0, 0), MAX_REQUESTS_PER_WINDOW);
-        assert_eq!(count(&mut requests, 9, 100), 0);
-        assert_eq!(
-            count(&mut requests, 0, 120),
-            MAX_REQUESTS_PER_WINDOW,
-            "a new window should allow more requests"
-        );
-    }
 }

@@ -121,15 +121,29 @@ fn inspections(watcher: &mut Watcher, c: &Cluster, list: u64) -> usize {
     watcher.take_commands().into_iter().map(count).sum()
 }
 
+fn connected() -> Watcher {
+    let mut watcher = Watcher::new("m1".into(), Thresholds::default(), NOW);
+    let live =
+        ConnectionStatus::Live { endpoint: "m1".into(), skew: 0, round_trip: Duration::ZERO };
+    watcher.handle_event(Event::Connection(Generation(1), live));
+    watcher
+}
+
+#[test]
+fn watcher_limits_inspections_but_replaces_those_of_pruned_tasks() {
+    let killed = "task: non-zero exit (137)";
+    let mut c = ending(TaskState::Failed, killed).task(1, TaskState::Failed, killed, 1);
+    c.tasks.iter_mut().for_each(|task| task.node = Some("id-of-m1".into()));
+    let (mut watcher, newest) = (connected(), c.tasks.pop().unwrap());
+    assert_eq!(inspections(&mut watcher, &c, 1), 3);
+    c.tasks.push(newest);
+    assert_eq!(inspections(&mut watcher, &c, 2), 0);
+    c.tasks.remove(0);
+    assert_eq!(inspections(&mut watcher, &c, 3), 1, "a fast crash loop should keep its cause");
+}
+
 #[test]
 fn watcher_logs_in_to_a_node_once_for_a_failed_health_check_but_not_for_a_crash() {
-    let connected = || {
-        let mut watcher = Watcher::new("m1".into(), Thresholds::default(), NOW);
-        let live =
-            ConnectionStatus::Live { endpoint: "m1".into(), skew: 0, round_trip: Duration::ZERO };
-        watcher.handle_event(Event::Connection(Generation(1), live));
-        watcher
-    };
     let crashing = ending(TaskState::Failed, "task: non-zero exit (3)");
     assert_eq!(inspections(&mut connected(), &crashing, 1), 0);
     let (mut watcher, unhealthy) = (connected(), ending(TaskState::Failed, UNHEALTHY));
