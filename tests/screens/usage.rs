@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use skep::{
     cluster::{
-        Delta, ListId, ListScope, Metric, Sample, SampleBatch, SampleError, SamplePace,
+        Delta, ListId, ListScope, Metric, NodeState, Sample, SampleBatch, SampleError, SamplePace,
         SampleSource, SampleTarget, Subject, Task, TaskState,
     },
     session::{Command, Event},
@@ -296,4 +296,17 @@ fn sparklines_of_a_column_share_one_scale() {
         row.chars().filter(|c| ('▁'..='█').contains(c)).max()
     };
     assert_eq!([peak("a"), peak("c")], [Some('▁'), Some('▅')], "{screen}");
+}
+
+#[test]
+fn wall_keeps_node_meters_when_narrow_and_blames_no_login_for_a_dead_node() {
+    let mut c = shop();
+    let mut driver = sampled(&c);
+    driver.keys("w");
+    insta::assert_snapshot!("wall_meters_80x24", driver.screen(80, 24));
+    c.nodes[2].state = NodeState::Down;
+    c.nodes[2].version += 1;
+    driver.send_deltas(vec![Delta::Nodes(c.nodes.clone())]);
+    driver.keys("j");
+    insta::assert_snapshot!("wall_usage_dead_node_80x24", driver.screen(80, 24));
 }

@@ -587,3 +587,25 @@ fn clusters_view_lists_a_lost_cluster_first() {
         "{screen}"
     );
 }
+
+#[test]
+fn crash_loop_is_shown_as_crashing_and_not_counted_as_healthy() {
+    let mut c = cluster().manager("m1").service("web", 1).service("paused", 0).service("api", 1);
+    c.tasks.pop();
+    for age in [3, 10, 20, 30] {
+        c = c.task(1, TaskState::Failed, "task: non-zero exit (3)", age);
+    }
+    let driver = open_wall(&c, WallSettings::default());
+    insta::assert_snapshot!("wall_crashing_80x24", driver.screen(80, 24));
+}
+
+#[test]
+fn last_hour_marks_a_node_outage_that_has_ended() {
+    let mut c = cluster().manager("m1").node("w1").service("web", 1);
+    let mut driver = open_wall(&c, WallSettings::default());
+    for state in [NodeState::Down, NodeState::Ready] {
+        set_node_state(&mut driver, &mut c, &["w1"], state);
+        run_for(&mut driver, 300);
+    }
+    insta::assert_snapshot!("wall_past_outage_80x24", driver.screen(80, 24));
+}

@@ -127,6 +127,7 @@ pub(in crate::ui) fn missing_from_nodes<'a>(
     store: &Store,
 ) -> Option<String> {
     let (node, hint) = failed.next()?;
+    let hint = if store.node(node).is_some_and(|n| !n.is_up()) { "the node is down" } else { hint };
     let others = match failed.count() {
         0 => String::new(),
         count => format!(" +{count}"),

@@ -19,7 +19,7 @@ use crate::{
     config::{Slot, WallPage},
     ui::{
         app::cluster::Cluster,
-        chrome::{draw_tiny, nodes_ready, services_converged, tasks_running},
+        chrome::{draw_tiny, nodes_ready, tasks_running},
         screen::Cx,
         widget::text,
     },
@@ -85,7 +85,7 @@ pub(super) fn draw(wall: &Wall, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
             Line::styled(format!("{} clusters", all.len()), cluster.style(Slot::Title)),
             left,
         ),
-        false => draw_heading(wall, cluster, all.len(), left, frame.buffer_mut()),
+        false => draw_heading(wall, &all[index], all.len(), left, frame.buffer_mut()),
     }
 }
 
@@ -122,7 +122,7 @@ fn draw_sections(
         for (each, place) in row.iter().zip(columns.split(*place).iter()) {
             let [heading, body] = Layout::vertical([1.into(), Constraint::Fill(1)]).areas(*place);
             let is_calm = matches!(each.status, Status::Ok | Status::Converging);
-            draw_heading(wall, each.cluster, all.len(), heading, buf);
+            draw_heading(wall, each, all.len(), heading, buf);
             // One background for the whole heading marks where a section starts.
             let theme = &each.cluster.settings.appearance.theme;
             let fill =
@@ -147,11 +147,12 @@ pub(super) fn cluster_name(cluster: &Cluster, open_clusters: usize) -> String {
 /// Draws a cluster's name, the state of its data and, if they fit, its counts.
 fn draw_heading(
     wall: &Wall,
-    cluster: &Cluster,
+    assessment: &Assessment<'_>,
     open_clusters: usize,
     area: Rect,
     buf: &mut Buffer,
 ) {
+    let cluster = assessment.cluster;
     let (store, watcher) = (cluster.model.live(), cluster.watcher());
     let age = text::format_age(watcher.data_age());
     let (state, slot) = match &cluster.connection().state {
@@ -178,7 +179,7 @@ fn draw_heading(
     }
     let when = if watcher.is_stale() { format!("{age} ago: ") } else { String::new() };
     let counts =
-        format!("{when}nodes {}  services {}", nodes_ready(store), services_converged(store));
+        format!("{when}nodes {}  services {}", nodes_ready(store), assessment.healthy_services());
     let variants =
         [format!("{counts}  tasks {}", tasks_running(store)), counts, when.replace(": ", "")];
     if let Some(counts) = variants.into_iter().find(|counts| text::width(counts) <= free) {

@@ -14,9 +14,7 @@ use super::{
     tiles::{Grid, Group, Tile},
 };
 use crate::{
-    cluster::{
-        EntryCategory, Measurement, Metric, Node, Period, Service, StatePart, Subject, failures,
-    },
+    cluster::{EntryCategory, Metric, Node, Period, Service, StatePart, Subject, failures},
     config::Slot,
     text::pluralize,
     ui::{
@@ -51,7 +49,8 @@ pub(super) fn draw(assessment: &Assessment<'_>, area: Rect, buf: &mut Buffer) {
     };
     let (node_height, chart_height) = match area.height {
         ..10 => (1, 1),
-        10..20 => (2, 1),
+        10..12 => (2, 1),
+        12..20 => (2, 2),
         20..36 => (3, 3),
         _ => (4, 4),
     };
@@ -145,8 +144,7 @@ fn node_tile(assessment: &Assessment<'_>, node: &Node) -> Tile {
     let (store, now) = (assessment.cluster.model.live(), assessment.cluster.manager_now());
     let of_tasks = |metric: Metric| {
         let usage = store.usage_of(&Subject::Node(node.id.clone()), metric, now);
-        let Measurement::Complete(used) = usage.measurement else { return None };
-        Some(used / metric.amount(node.nano_cpus, node.memory)?)
+        Some(usage.measurement.current()? / metric.amount(node.nano_cpus, node.memory)?)
     };
     let host = store.usage().host(&node.id).filter(|host| host.is_current(now));
     let disk = host.and_then(|host| host.machine.fullest_disk()).filter(|disk| disk.total > 0);
@@ -163,6 +161,7 @@ fn node_tile(assessment: &Assessment<'_>, node: &Node) -> Tile {
     let mut details = Vec::new();
     if node.is_up() && store.tasks_known() {
         details.extend([8, 5, 3, 0].map(meters).into_iter().filter(|meters| !meters.is_empty()));
+        details.extend(shares[1].1.map(|memory| format!("mem {:.0}%", memory * 100.0)));
         details.push(pluralize(store.node_tally(&node.id).running, "task", "tasks"));
     }
     let tile = Tile::new(&node.hostname, assessment.node(node), details);
@@ -172,7 +171,7 @@ fn node_tile(assessment: &Assessment<'_>, node: &Node) -> Tile {
     }
 }
 
-/// Draws the task failures and the changes of the last hour. Time that skep didn't watch is dotted.
+/// Draws the task failures, lost nodes and changes of the last hour. Unobserved time is dotted.
 fn draw_last_hour(cluster: &Cluster, label_width: u16, area: Rect, buf: &mut Buffer) {
     if area.is_empty() {
         return;
@@ -186,8 +185,9 @@ fn draw_last_hour(cluster: &Cluster, label_width: u16, area: Rect, buf: &mut Buf
     let label = Rect::new(label.x, chart.bottom() - 1, label_width - 1, 1);
     Line::styled("last hour", cluster.style(Slot::Title)).right_aligned().render(label, buf);
     let (from, columns) = (now.add_nanos(-HOUR_NANOS), i64::from(chart.width.max(1)));
-    let recent = store.journal().iter().rev().take_while(|entry| entry.at >= from);
-    let changes: Vec<_> = recent.filter(|entry| entry.meaning == EntryCategory::Change).collect();
+    let recent = || store.journal().iter().rev().take_while(|entry| entry.at >= from);
+    let of = |category| recent().filter(|entry| entry.meaning == category).collect();
+    let [changes, outages]: [Vec<_>; 2] = [EntryCategory::Change, EntryCategory::NodeLost].map(of);
     let counts = failures(store.journal(), from, now, columns as usize);
     let max = counts.iter().copied().fold(MIN_CHART_MAX, u32::max);
     let gaps = store.unobserved(Period { from, to: now });
@@ -196,8 +196,10 @@ fn draw_last_hour(cluster: &Cluster, label_width: u16, area: Rect, buf: &mut Buf
         let period = Period { from: time(column), to: time(column + 1) };
         let eighths = (count * u32::from(chart.height) * 8).div_ceil(max);
         let mut has_change = changes.iter().any(|change| period.contains(change.at));
+        let has_outage = outages.iter().any(|outage| period.contains(outage.at));
         for row in 0..chart.height {
             let (symbol, slot) = match eighths.saturating_sub(u32::from(row) * 8).min(8) {
+                _ if has_outage && row == 0 => ("✗", Slot::Critical),
                 0 if std::mem::take(&mut has_change) => ("▲", Slot::Info),
                 0 if row > 0 => break,
                 0 if gaps.iter().any(|gap| gap.contains(period.to)) => ("·", Slot::Border),
@@ -210,7 +212,10 @@ fn draw_last_hour(cluster: &Cluster, label_width: u16, area: Rect, buf: &mut Buf
     }
     let total: u32 = counts.iter().sum();
     let seen = if gaps.is_empty() && cluster.is_live() { "" } else { " seen" };
-    let mut summary = format!("{}{seen}", pluralize(total, "task failure", "task failures"));
+    let mut summary = format!("{}{seen}", pluralize(total, "failure", "failures"));
+    if !outages.is_empty() {
+        summary += &format!("  ✗ {}", pluralize(outages.len(), "node outage", "node outages"));
+    }
     if let Some(change) = changes.first() {
         let age = text::format_age(change.at.age(now));
         summary += &format!("  ▲ {age} ago: {} {}", change.name, change.description());

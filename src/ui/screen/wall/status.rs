@@ -99,6 +99,18 @@ impl Status {
         (data_loss, self.level(), impact)
     }
 
+    /// Returns the worse status of one object. A crash loop that takes it down stays a crash loop.
+    fn combine(self, other: Self) -> Self {
+        use RuleId::{CrashLoop, ServiceDown};
+        match (self, other) {
+            (Self::Problem(severity, ServiceDown), Self::Problem(_, CrashLoop))
+            | (Self::Problem(_, CrashLoop), Self::Problem(severity, ServiceDown)) => {
+                Self::Problem(severity, CrashLoop)
+            }
+            _ => std::cmp::max_by_key(other, self, |status| status.rank()),
+        }
+    }
+
     /// Returns true if the cluster's objects can only be shown as they were last seen.
     pub fn is_outdated(self) -> bool {
         self.rank().0 > 0
@@ -183,7 +195,7 @@ impl<'a> Assessment<'a> {
         let service = problem.subject.service().cloned().map(Subject::Service);
         let subject = service.unwrap_or_else(|| problem.subject.clone());
         let worst = self.subjects.entry(subject).or_insert(status);
-        *worst = std::cmp::max_by_key(status, *worst, |status| status.rank());
+        *worst = worst.combine(status);
         problem.related.iter().for_each(|related| self.add(related, is_muted));
     }
 
@@ -196,6 +208,16 @@ impl<'a> Assessment<'a> {
             None if service.is_updating() => Status::Updating,
             None if !store.service_progress(service).is_satisfied() => Status::Converging,
             None => Status::Ok,
+        }
+    }
+
+    /// Formats the number of services whose tiles are healthy, and the number of all services.
+    pub fn healthy_services(&self) -> String {
+        let store = self.cluster.model.live();
+        let healthy = store.services().filter(|s| self.service(s).level() <= Level::Busy);
+        match store.services_known() && store.tasks_known() {
+            true => format!("{}/{}", healthy.count(), store.services().len()),
+            false => "?".into(),
         }
     }
 
