@@ -1,4 +1,4 @@
-# Packages the static binary, which embeds the manual. See docs/install.md.
+# Packages the static binary, which embeds the manual. See docs/start/install.md.
 #
 #   .ci/release build && .ci/release image
 #   docker run --rm -it -v /var/run/docker.sock:/var/run/docker.sock skep

@@ -6,10 +6,7 @@ mod transfer;
 
 use std::{ffi::OsString, net::SocketAddr, path::PathBuf};
 
-use clap::{
-    Arg, ArgAction, CommandFactory, Parser, Subcommand,
-    builder::{BoolishValueParser, PossibleValue, PossibleValuesParser},
-};
+use clap::{Arg, ArgAction, CommandFactory, Parser, Subcommand, builder::BoolishValueParser};
 
 pub use self::logs::{LogsArgs, MinLevel, NodeLogsArgs, SelectArgs};
 pub use self::service::{ListArgs, NetworkCreateArgs, RolloutArgs, UpdateArgs};
@@ -17,13 +14,14 @@ pub use self::transfer::{BackupArgs, ImageCommand, MoveArgs, RestoreArgs, Volume
 use crate::{
     action::plan::PortMapping,
     config::FailOn,
-    help::{TOPICS, help_template},
+    help::{TOPICS, add_examples, help_template, ui_examples},
 };
 
 /// A terminal UI for live Docker Swarm operation.
 #[derive(Debug, Parser)]
 #[command(name = "skep", version = env!("SKEP_VERSION"), about, disable_help_subcommand = true)]
 #[command(help_template = help_template(&CliCommand::augment_subcommands(clap::Command::new(""))))]
+#[command(after_help = ui_examples(), mut_subcommands = |command| add_examples(command, ""))]
 pub struct Cli {
     /// Docker daemon to connect to: unix:///path, tcp://host:port, ssh://user@host or one of
     /// Docker's short forms (host:2375, :2375, unix://, /path). Repeat it to add more managers of
@@ -132,9 +130,6 @@ pub enum CliCommand {
         json: bool,
     },
     /// Find where a request fails (exit 0 yes, 2 no, 3 not fully tested)
-    #[command(
-        after_help = "Examples:\n  skep reach https://shop.example/cart\n  skep reach shop_api db:5432"
-    )]
     Reach {
         /// The URL to request, or the service or task to connect from
         #[arg(value_name = "URL|FROM")]
@@ -344,11 +339,11 @@ pub enum CliCommand {
         #[command(subcommand)]
         command: Option<ContentCommand>,
     },
-    /// Read the manual
+    /// Read or search the manual
     Help {
-        /// Topic to show (omit to list all topics)
-        #[arg(value_parser = topics())]
-        topic: Option<String>,
+        /// A page, a command, an action, a rule, or words to search for (omit to list the pages)
+        #[arg(value_name = "WORD")]
+        words: Vec<String>,
     },
     /// Print a shell completion script
     Completions {
@@ -973,13 +968,6 @@ pub fn completion_command() -> clap::Command {
     let topics = TOPICS.iter().map(|topic| clap::Command::new(topic.name).about(topic.about));
     let help = clap::Command::new("help").about("Show help on a topic").subcommands(topics);
     Cli::command().mut_subcommand("help", |_| help.disable_help_subcommand(true))
-}
-
-/// Returns a parser that accepts the names and aliases of the help topics.
-fn topics() -> PossibleValuesParser {
-    PossibleValuesParser::new(TOPICS.iter().map(|topic| {
-        PossibleValue::new(topic.name).aliases(topic.aliases.iter().copied()).help(topic.about)
-    }))
 }
 
 #[cfg(test)]

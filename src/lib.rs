@@ -1,7 +1,7 @@
 //! skep is a terminal UI for operating Docker Swarm.
 //!
 //! The library exists for the binary and its tests, and has no stable API. See
-//! `docs/architecture.md` for the layers, the data flow, a glossary and the design decisions.
+//! `docs/dev/architecture.md` for the layers, the data flow, a glossary and the design decisions.
 //!
 //! | Module | Responsibility |
 //! |---|---|

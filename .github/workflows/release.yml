@@ -51,8 +51,29 @@ jobs:
         with:
           name: image-${{ matrix.target }}
           path: target/${{ matrix.target }}.tar
-  publish:
+  test:
     needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    # See the job "swarm" in ci.yml.
+    container:
+      image: rust:bookworm
+      options: --privileged --init --cgroupns host
+      volumes:
+        - /mnt/lab:/tmp
+        - /lib/modules:/lib/modules:ro
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          name: dist-x86_64-unknown-linux-musl
+          path: target/dist
+      - run: chmod 1777 /tmp && apt-get update && apt-get install --yes kmod
+      - uses: mamba-org/setup-micromamba@v2
+      - run: tar -xzf target/dist/*.tar.gz -C target --strip-components 1
+      - run: SKEP_BINARY=target/skep .ci/run release
+  publish:
+    needs: test
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -71,6 +92,7 @@ jobs:
           pattern: image-*
           path: target/images
           merge-multiple: true
+      - run: .ci/release installers "$HOMEPAGE/releases/download/$GITHUB_REF_NAME"
       - run: .ci/release checksums
       - name: Push the container image
         run: |

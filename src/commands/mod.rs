@@ -92,7 +92,11 @@ fn run_offline_command(cli: &Cli) -> Result<Option<u8>> {
             format!("{}\n", path.display())
         }
         Some(CliCommand::Config { command: None, .. }) => EXAMPLE_CONFIG.to_owned(),
-        Some(CliCommand::Help { topic }) => help::help(topic.as_deref()).unwrap_or_default(),
+        Some(CliCommand::Help { words }) if words.is_empty() => help::contents(),
+        Some(CliCommand::Help { words }) => help::look_up(&words.join(" "))
+            .context("the manual doesn't mention that. Run 'skep help' to list its pages.")
+            .exit_code(USAGE)?
+            .render(),
         _ => return Ok(None),
     };
     print(&text).map(|()| Some(0))

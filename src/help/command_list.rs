@@ -1,8 +1,10 @@
-//! The grouped list of commands in `skep --help`, which clap can only print as one list.
+//! The grouped lists of commands in `skep -h` and `skep --help`. clap can only print one list.
 
 use std::fmt::Write;
 
 use clap::{Command, builder::Styles};
+
+use crate::text::wrap_options;
 
 const WIDTH: usize = 80;
 /// The commands under each heading. All remaining commands are listed last.
@@ -17,13 +19,21 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("Monitor", &["monitor", "silence"]),
 ];
 
-/// Returns a clap help template that lists the subcommands of `command` in groups.
-pub fn help_template(command: &Command) -> String {
-    let styles = Styles::default();
-    let (header, literal) = (styles.get_header(), styles.get_literal());
+/// The end of `skep -h`.
+const SHORT_OPTIONS: &str = "\
+  -H, --host <ENDPOINT>  Manager to connect to, such as ssh://ops@mgr-1
+  -c, --context <NAME>   Docker context or configured cluster to connect to
+      --read-only        Disable all changes
+      --wall             Show a read-only status board for a wall display
+      --demo             Use a simulated Swarm
+
+Run 'skep --help' for all options, or 'skep help WORD' for the manual.
+";
+
+/// Returns each heading with its visible subcommands of `command`.
+fn groups(command: &Command) -> Vec<(&'static str, Vec<&Command>)> {
     let mut remaining: Vec<&Command> =
         command.get_subcommands().filter(|command| !command.is_hide_set()).collect();
-    let name_width = remaining.iter().map(|command| command.get_name().len()).max().unwrap_or(0);
     let mut groups = Vec::new();
     for (heading, names) in GROUPS {
         let commands = names.iter().filter_map(|name| command.find_subcommand(name));
@@ -31,7 +41,32 @@ pub fn help_template(command: &Command) -> String {
         remaining.retain(|command| !names.contains(&command.get_name()));
     }
     groups.push(("Setup and help", remaining));
+    groups
+}
 
+/// Returns the summary that `skep -h` prints, which fits on an 80x24 screen.
+pub fn short_help(command: &Command) -> String {
+    let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+    let mut text = format!(
+        "{about}\n\nUsage: skep [OPTIONS]            Start the UI\n       \
+         skep [OPTIONS] COMMAND    Run a command\n\nCommands:\n"
+    );
+    for (heading, commands) in groups(command) {
+        let names: Vec<_> = commands.iter().map(|command| command.get_name()).collect();
+        let (first, rest) = (format!("  {heading:20}"), " ".repeat(22));
+        let options = wrap_options(WIDTH).initial_indent(&first).subsequent_indent(&rest);
+        let _ = writeln!(text, "{}", textwrap::fill(&names.join(", "), options));
+    }
+    format!("{text}\nOptions:\n  {SHORT_OPTIONS}")
+}
+
+/// Returns a clap help template that lists the subcommands of `command` in groups.
+pub fn help_template(command: &Command) -> String {
+    let styles = Styles::default();
+    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let groups = groups(command);
+    let commands = groups.iter().flat_map(|(_, commands)| commands);
+    let name_width = commands.map(|command| command.get_name().len()).max().unwrap_or(0);
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
     let line_break = format!("\n{:1$}", "", name_width + 4);
     for (heading, commands) in groups {

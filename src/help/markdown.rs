@@ -1,14 +1,13 @@
 //! Renders the Markdown of the manual as plain text.
 //!
 //! The manual uses headings, paragraphs, flat lists, code blocks and tables. Images and HTML
-//! comments are omitted, and a link to another page becomes the command that prints that page.
+//! comments are omitted, and a link to another page becomes the command that prints its target.
 
 use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd};
 
-use super::layout::Page;
+use super::{TOPICS, layout::Page};
 
-pub(super) fn render(markdown: &str) -> String {
-    let mut page = Page::default();
+pub(super) fn render(markdown: &str, page: &mut Page) {
     let mut events = Parser::new_ext(markdown, Options::ENABLE_TABLES);
     while let Some(event) = events.next() {
         let Event::Start(tag) = event else { continue };
@@ -27,7 +26,6 @@ pub(super) fn render(markdown: &str) -> String {
             }
         }
     }
-    page.into_string()
 }
 
 /// Consumes the rest of the element that was just opened, and returns its content.
@@ -84,17 +82,29 @@ fn text(content: Vec<Event<'_>>) -> String {
 
 /// Returns the text that follows a link's label. Links to source files get none.
 fn link_target(url: &str) -> String {
-    let path = url.split('#').next().unwrap_or(url);
-    match path.strip_suffix(".md") {
-        _ if url.contains("://") => format!(" ({url})"),
-        Some(topic) if !topic.contains('/') => format!(" (skep help {topic})"),
-        _ => String::new(),
+    if url.contains("://") {
+        return format!(" ({url})");
+    }
+    let (path, anchor) = url.split_once('#').unwrap_or((url, ""));
+    let name = path.rsplit('/').next().and_then(|file| file.strip_suffix(".md"));
+    let Some(topic) = TOPICS.iter().find(|topic| Some(topic.name) == name) else {
+        return String::new();
+    };
+    match topic.sections().iter().find(|section| section.anchor() == anchor) {
+        Some(section) => format!(" ({})", section.command()),
+        None => format!(" (skep help {})", topic.name),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::Page;
+
+    fn render(markdown: &str) -> String {
+        let mut page = Page::default();
+        super::render(markdown, &mut page);
+        page.into_string()
+    }
 
     #[test]
     fn blocks_are_laid_out() {
@@ -107,7 +117,8 @@ mod tests {
 
     #[test]
     fn link_to_a_page_becomes_a_help_command() {
-        assert_eq!(render("See [Logs](logs.md#saving)."), "  See Logs (skep help logs).\n");
+        assert_eq!(render("See [Logs](../guides/logs.md)."), "  See Logs (skep help logs).\n");
+        assert_eq!(render("[It](install.md#upgrade-skep)"), "  It (skep help upgrade)\n");
         assert_eq!(render("See [this file](../CONTRIBUTING.md)."), "  See this file.\n");
     }
 

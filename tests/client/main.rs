@@ -29,6 +29,7 @@ mod habits;
 #[path = "../swarm/harm.rs"]
 mod harm;
 mod hostile;
+mod installer;
 mod jobs;
 mod keyboard;
 #[allow(dead_code, reason = "the soak test uses the other helpers")]

@@ -5,7 +5,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use skep::help::TOPICS;
+use skep::help::{TOPICS, look_up};
 
 use crate::{host, serve, skep};
 
@@ -27,6 +27,7 @@ fn commands(host: &str) -> Vec<Vec<&str>> {
         vec!["completions", "bash"],
         vec!["help"],
         vec!["help", "rules"],
+        vec!["-h"],
         vec!["--help"],
         vec!["--version"],
         vec!["check", "--help"],
@@ -81,25 +82,29 @@ async fn closed_pipe_is_not_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn help_topics_are_listed_completed_and_suggested() {
+async fn help_lists_completes_and_searches_the_manual() {
     let (code, list, _) = skep(&["help"]).await;
     assert_eq!(code, 0);
-    let (code, out, stderr) = skep(&["help", "kyes"]).await;
-    assert_eq!((code, &*out), (64, ""));
-    let shells = ["bash", "zsh", "fish", "elvish", "powershell"];
-    for topic in TOPICS {
-        assert!(
-            list.contains(topic.name) && stderr.contains(topic.name),
-            "{}: {stderr}",
-            topic.name
-        );
-        let (code, text, _) = skep(&["help", topic.name]).await;
-        assert!(code == 0 && text.lines().count() > 8, "{}", topic.name);
-        for shell in shells {
-            let (_, script, _) = skep(&["completions", shell]).await;
-            assert!(script.contains(topic.name), "{shell} completions lack {}", topic.name);
-        }
+    for unknown in ["kyes", "the", &"x".repeat(10_000)] {
+        let (code, out, _) = skep(&["help", unknown]).await;
+        assert_eq!((code, &*out), (64, ""));
     }
+    let mut listings = vec![list];
+    for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
+        listings.push(skep(&["completions", shell]).await.1);
+    }
+    for topic in TOPICS {
+        assert!(listings.iter().all(|text| text.contains(topic.name)), "{}", topic.name);
+    }
+    let (code, text, _) = skep(&["help", "drain", "a", "node"]).await;
+    assert_eq!((code, text), (0, look_up("drain a node").unwrap().render()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn short_help_fits_one_screen() {
+    let (code, text, _) = skep(&["-h"]).await;
+    assert_eq!(code, 0);
+    assert!(text.lines().count() < 24 && text.lines().all(|line| line.len() <= 80), "{text}");
 }
 
 #[test]

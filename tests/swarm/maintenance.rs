@@ -177,7 +177,7 @@ pub fn documented_loop_reboots_every_node(main_lab: &Lab) {
         let (name, host) = (format!("node{node}"), format!("host={}", lab.endpoint(node)));
         lab.docker(1, &["--config", &config, "context", "create", &name, "--docker", &host]);
     }
-    let manual = include_str!("../../docs/maintenance.md");
+    let manual = include_str!("../../docs/guides/maintenance.md");
     let (script, _) = manual.split_once("```bash\n").unwrap().1.split_once("```").unwrap();
     let lab_script = lab.script();
     let output = Command::new("bash")

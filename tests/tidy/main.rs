@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
+mod help;
 mod imports;
 mod json_indexing;
 mod licenses;

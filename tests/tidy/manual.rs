@@ -5,16 +5,16 @@
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
-use clap::{Arg, Command, CommandFactory};
+use clap::{Arg, Command, CommandFactory, Parser as _};
 use pulldown_cmark::{Event, Options, Parser, Tag};
 use skep::{
-    cli::Cli,
+    cli::{Cli, disambiguate_demo_flag},
     config::{ColorDepth, EXAMPLE_CONFIG, TerminalColors, Themes},
     engine::{
         ALLOWED_CLEANUP_REQUESTS, ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_TRANSFER_REQUESTS,
         ALLOWED_WRITES,
     },
-    help::TOPICS,
+    help::{EXAMPLES, TOPICS, Topic},
     triage::{RULES, Role, Rule},
     ui::{
         Keymap,
@@ -52,13 +52,20 @@ const GENERATORS: &[(&str, Generator)] = &[
     }),
 ];
 
-fn markdown_files(dir: &str) -> Vec<PathBuf> {
-    let paths = fs::read_dir(root().join(dir)).unwrap().map(|entry| entry.unwrap().path());
+fn markdown_files(dir: PathBuf) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     paths.filter(|path| path.extension().is_some_and(|extension| extension == "md")).collect()
 }
 
+/// Returns the files in the folders of `docs/`.
+fn manual_pages() -> Vec<PathBuf> {
+    let entries = fs::read_dir(root().join("docs")).unwrap().map(Result::unwrap);
+    let folders = entries.map(|entry| entry.path()).filter(|path| path.is_dir());
+    folders.flat_map(markdown_files).collect()
+}
+
 fn all_pages() -> Vec<PathBuf> {
-    [markdown_files("."), markdown_files("docs")].concat()
+    [markdown_files(root()), markdown_files(root().join("docs")), manual_pages()].concat()
 }
 
 /// Returns `page` with its generated sections rebuilt, and adds their names to `used`.
@@ -115,9 +122,9 @@ fn table<const N: usize>(header: [&str; N], rows: impl IntoIterator<Item = [Stri
 }
 
 fn topics() -> String {
-    let link = |name| format!("[{name}](docs/{name}.md)");
+    let link = |topic: &Topic| format!("[{}]({})", topic.name, &topic.path["docs/".len()..]);
     let tables = TOPICS.chunk_by(|a, b| a.group == b.group).map(|topics| {
-        let rows = topics.iter().map(|topic| [link(topic.name), prose(topic.about)]);
+        let rows = topics.iter().map(|topic| [link(topic), prose(topic.about)]);
         table([topics[0].group, "Contents"], rows)
     });
     tables.collect::<Vec<_>>().join("\n")
@@ -264,28 +271,50 @@ fn generated_sections_are_up_to_date() {
 
 #[test]
 fn every_page_is_a_help_topic() {
-    let pages: BTreeSet<_> = markdown_files("docs").into_iter().collect();
-    let path = |name| root().join(format!("docs/{name}.md"));
-    assert_eq!(pages, TOPICS.iter().map(|topic| path(topic.name)).collect());
+    let pages: BTreeSet<_> = manual_pages().into_iter().collect();
+    assert_eq!(pages, TOPICS.iter().map(|topic| root().join(topic.path)).collect());
 }
 
 #[test]
-fn links_between_pages_resolve() {
+fn links_and_images_resolve() {
+    let mut broken = Vec::new();
     for path in all_pages() {
         let page = fs::read_to_string(&path).unwrap();
         for event in Parser::new_ext(&page, Options::ENABLE_TABLES) {
-            let Event::Start(Tag::Link { dest_url, .. }) = event else { continue };
-            let file = dest_url.split('#').next().unwrap();
-            if file.ends_with(".md") && !file.contains("://") {
-                assert!(path.with_file_name(file).exists(), "{}: {dest_url}", path.display());
+            let Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) = event
+            else {
+                continue;
+            };
+            let (file, anchor) = dest_url.split_once('#').unwrap_or((&dest_url, ""));
+            let target = if file.is_empty() { path.clone() } else { path.with_file_name(file) };
+            let has_anchor = |topic: &'static Topic| {
+                target.file_stem().is_some_and(|name| name == topic.name)
+                    && topic.sections().iter().any(|section| section.anchor() == anchor)
+            };
+            let exists = target.exists() && (anchor.is_empty() || TOPICS.iter().any(has_anchor));
+            if !exists && !file.contains("://") {
+                broken.push(format!("{}: {dest_url}", path.display()));
             }
         }
     }
+    assert!(broken.is_empty(), "{broken:#?}");
 }
 
 #[test]
-fn command_line_accepts_topic_aliases() {
-    for alias in TOPICS.iter().flat_map(|topic| topic.aliases.iter().copied()) {
-        Cli::command().try_get_matches_from(["skep", "help", alias]).unwrap();
+fn example_commands_are_valid() {
+    let mut lines: Vec<String> = EXAMPLES.iter().map(|line| format!("skep {line}")).collect();
+    for page in all_pages().into_iter().map(|path| fs::read_to_string(path).unwrap()) {
+        let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
+        for block in blocks.map(|block| block.replace("\\\n", " ")) {
+            lines.extend(block.lines().filter(|line| line.starts_with("skep ")).map(Into::into));
+        }
     }
+    let is_invalid = |line: &&String| {
+        let words = shlex::split(line).unwrap().into_iter();
+        let words = words.take_while(|word| !word.starts_with(['|', '>', '<', '&', ';']));
+        Cli::try_parse_from(disambiguate_demo_flag(words.map(Into::into)))
+            .is_err_and(|error| error.use_stderr())
+    };
+    let invalid: Vec<_> = lines.iter().filter(is_invalid).collect();
+    assert!(invalid.is_empty(), "{invalid:#?}");
 }

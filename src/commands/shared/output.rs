@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use clap::{Parser, error::ErrorKind};
+use clap::{CommandFactory, Parser, error::ErrorKind};
 use rustix::fs::{OFlags, fcntl_getfl};
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{
@@ -21,11 +21,12 @@ use super::{
     error::{USAGE, exit_code_of},
     read_swarms::now,
 };
-use crate::text::wrap_options;
 use crate::{
     cli::Cli,
     config::state_dir,
+    help::short_help,
     state::{DISK, LogFile, ensure_private_dir},
+    text::wrap_options,
     text::{clean, sanitize_multiline, truncate_middle},
 };
 
@@ -114,6 +115,10 @@ pub fn print_usage(error: &clap::Error) -> u8 {
 
 fn print_sanitized(error: &clap::Error) -> io::Result<()> {
     let args: Vec<String> = std::env::args_os().map(|a| a.to_string_lossy().into_owned()).collect();
+    // clap has only one layout for `-h` and `--help`.
+    if error.kind() == ErrorKind::DisplayHelp && args.get(1).is_some_and(|arg| arg == "-h") {
+        return io::stdout().write_all(short_help(&Cli::command()).as_bytes());
+    }
     if args.iter().all(|arg| clean(arg) == *arg) {
         return error.print();
     }

@@ -145,7 +145,7 @@ fn number_of_series_is_bounded() {
 
 #[test]
 fn shipped_files_match_the_code() {
-    let manual = include_str!("../../../docs/metrics.md");
+    let manual = include_str!("../../../docs/reference/formats.md");
     for family in Family::ALL {
         assert!(manual.contains(&format!("| `{}` |", family.name())), "{family:?}");
     }

@@ -1,0 +1,85 @@
+//! Checks what `skep help WORD` opens, and that every command has help.
+
+use std::collections::BTreeMap;
+
+use clap::{Command, CommandFactory};
+use skep::{
+    cli::Cli,
+    help::{Answer, EXAMPLES, TOPICS, Topic, look_up},
+    triage::RULES,
+    ui::actions::ACTIONS,
+};
+
+/// Returns the page or the section that `query` opens. A list of search results opens nothing.
+fn opened_by(query: &str) -> Option<String> {
+    let section = match look_up(query)? {
+        Answer::Page(topic) => return Some(topic.name.into()),
+        Answer::Section(section, _) => section,
+        Answer::Definitions(tables) => tables[0].0,
+        Answer::Mentions(_) => return None,
+    };
+    Some(format!("{}#{}", section.topic.name, section.anchor()))
+}
+
+/// Returns the paths of the commands below `command`, such as `stack deploy`.
+fn commands(command: &Command) -> Vec<String> {
+    let visible = command.get_subcommands().filter(|command| !command.is_hide_set());
+    let paths = visible.flat_map(|command| {
+        let name = command.get_name();
+        let nested = commands(command).into_iter().map(move |path| format!("{name} {path}"));
+        nested.chain([name.to_owned()])
+    });
+    paths.collect()
+}
+
+#[test]
+fn common_words_and_questions_open_their_sections() {
+    let queries = "drain, rollback, scale, deploy, restore, backup, ssh, stop, restart, undo, shell, \
+        port-forward, upgrade, slack, 502, oom, pending, create a network, rotate a secret, \
+        stack deploy, crash-loop, how do I roll back a service, how do I free disk space, \
+        search the logs, move a database to another node, reboot a node, my site returns 502";
+    let line = |query| format!("{query}: {}\n", opened_by(query).unwrap_or_default());
+    insta::assert_snapshot!(queries.split(", ").map(line).collect::<String>());
+}
+
+#[test]
+fn released_topics_commands_actions_and_rules_open_a_section() {
+    let released = "getting-started install upgrade connect doctor switching k9s views keys plugins wall \
+        rules logs usage nodes networks shell forward port-forward plans editing rollouts \
+        stacks compose export secrets configs registries tasks run cp maintenance rebalance \
+        images prune df volumes backup move swarm monitor notify silences silence metrics \
+        scripting services service config flags exit-codes json security limits performance \
+        costs architecture";
+    let commands = commands(&Cli::command());
+    let names = (released.split(' ').chain(commands.iter().map(String::as_str)))
+        .chain(ACTIONS.iter().map(|action| action.name()))
+        .chain(RULES.iter().map(|rule| rule.id.as_str()));
+    let missing: Vec<_> = names.filter(|name| opened_by(name).is_none()).collect();
+    assert!(missing.is_empty(), "{missing:?}");
+}
+
+#[test]
+fn other_words_are_searched_for() {
+    let Some(Answer::Mentions(sections)) = look_up("NSS") else { panic!("no search results") };
+    assert_eq!(sections[0].topic.name, "install");
+    assert!(look_up("xyzzy").is_none());
+}
+
+#[test]
+fn no_word_opens_two_places() {
+    let mut places: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let sections = TOPICS.iter().flat_map(Topic::sections);
+    let words = sections.flat_map(|section| section.words().map(move |word| (word, section.topic)));
+    for (word, topic) in words.chain(TOPICS.iter().map(|topic| (topic.name, topic))) {
+        places.entry(word).or_default().push(topic.name);
+    }
+    places.retain(|_, pages| pages.len() > 1);
+    assert!(places.is_empty(), "{places:?}");
+}
+
+#[test]
+fn every_command_has_an_example() {
+    let mut missing = commands(&Cli::command());
+    missing.retain(|path| !EXAMPLES.iter().any(|example| example.starts_with(path)));
+    assert!(missing.is_empty(), "{missing:?}");
+}
