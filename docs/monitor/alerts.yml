@@ -1,4 +1,4 @@
-# Prometheus alert rules for skep monitor. See docs/metrics.md.
+# Prometheus alert rules for skep monitor. See docs/reference/formats.md.
 groups:
   - name: skep
     rules:

@@ -1,4 +1,4 @@
-# Runs skep monitor on a manager. See docs/monitor.md.
+# Runs skep monitor on a manager. See docs/guides/monitor.md.
 version: "3.8"
 
 services:

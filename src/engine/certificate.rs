@@ -40,11 +40,11 @@ impl CertificateFault {
             Self::Expired => {
                 "Check the node's clock first. If it is right, the node must rejoin. On the only \
                  manager, leaving deletes all services, secrets and configs, so first stop Docker \
-                 and copy /var/lib/docker/swarm. See 'skep help connect'."
+                 and copy /var/lib/docker/swarm. See 'skep help certificate'."
             }
             Self::Unknown => {
                 "Check the node's clock and the error in 'docker info'. Leaving the Swarm on the \
-                 only manager deletes all services, secrets and configs. See 'skep help connect'."
+                 only manager deletes all services, secrets and configs. See 'skep help certificate'."
             }
         }
     }

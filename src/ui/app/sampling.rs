@@ -112,7 +112,7 @@ impl Sampling {
                 "Only {MAX_SAMPLED_TASKS} tasks are sampled. Filter the list to see others."
             ))
         } else if self.nodes.len() > MAX_SAMPLED_NODES && !usage.uses_prometheus() {
-            Some(format!("Only {MAX_SAMPLED_NODES} nodes are sampled (see 'skep help usage')."))
+            Some(format!("Only {MAX_SAMPLED_NODES} nodes are sampled (see 'skep help cadvisor')."))
         } else {
             None
         }
