@@ -63,6 +63,11 @@ fn templates_are_rejected_only_if_the_engine_rejects_them() {
         "{{with .Task}}{{.ID}}{{end}}",
         "{{or 1 .X}}",
         "{{(.Task).ID}}",
+        "{{range $k, $v := .Service.Labels}}{{$k}}{{break}}{{end}}",
+        "{{with .Service.Labels}}{{range .}}{{.}}{{end}}{{end}}",
+        "{{range .Task.ID | len}}x{{end}}",
+        "{{len .Task.ID}}{{index .Task.Slot 0}}{{index . | print}}",
+        r#"{{template "t"}}{{define "t"}}x{{end}}"#,
     ] {
         assert_eq!(error(valid), None, "{valid}");
     }
@@ -73,6 +78,19 @@ fn templates_are_rejected_only_if_the_engine_rejects_them() {
         assert_eq!(error(invalid), Some(TemplateError::UnknownField), "{invalid}");
     }
     assert_eq!(error("{{ json . }}"), Some(TemplateError::UnknownFunction));
+    for (invalid, expected) in [
+        ("{{range .}}{{.Message}}{{end}}", TemplateError::NotACollection),
+        ("{{- range $i, $e := .Task.Name -}}{{end}}", TemplateError::NotACollection),
+        (r#"{{index . "level"}}"#, TemplateError::NotACollection),
+        ("{{len .Node}}", TemplateError::NotACollection),
+        (r#"{{template "slack.title" .}}"#, TemplateError::UnknownTemplate),
+        ("{{if and .A .B}}x{{end}}", TemplateError::UnknownField),
+        ("{{$.Level}}", TemplateError::UnknownField),
+        ("{{if}}{{end}}", TemplateError::Syntax),
+        ("{{break}}", TemplateError::Syntax),
+    ] {
+        assert_eq!(error(invalid), Some(expected), "{invalid}");
+    }
 }
 
 #[test]

@@ -18,6 +18,12 @@ pub enum TemplateError {
     /// The template reads a field that the engine does not provide.
     #[error("unknown field")]
     UnknownField,
+    /// The template iterates over or indexes a value that has no elements.
+    #[error("not a list or map")]
+    NotACollection,
+    /// The template invokes another template that it does not define.
+    #[error("unknown template")]
+    UnknownTemplate,
 }
 
 /// Keywords that must be closed by `end`.
@@ -57,21 +63,52 @@ pub(super) fn check(text: &str) -> Result<(), TemplateError> {
             (_, rest) = after.split_once("}}").ok_or(TemplateError::Syntax)?;
             continue;
         }
-        let tokens;
+        let mut tokens;
         (tokens, rest) = tokenize(action)?;
-        // Blocks may be skipped or rebind the dot, and `and` and `or` short-circuit.
-        let is_evaluated = depth == 0 && !tokens.iter().any(|word| matches!(*word, "and" | "or"));
+        tokens.pop_if(|last| *last == "-");
+        check_action(&tokens, depth == 0, text)?;
+        // Blocks may be skipped or rebind the dot. `and` and `or` may stop after their first operand.
+        let operator = tokens.iter().position(|word| matches!(*word, "and" | "or"));
+        let evaluated = if depth == 0 { operator.map_or(tokens.len(), |at| at + 2) } else { 0 };
         match *tokens.first().ok_or(TemplateError::Syntax)? {
             "end" => depth = depth.checked_sub(1).ok_or(TemplateError::Syntax)?,
             "else" if depth == 0 => return Err(TemplateError::Syntax),
             keyword if BLOCKS.contains(&keyword) => depth += 1,
             _ => {}
         }
-        for token in tokens {
-            check_token(token, is_evaluated, declares_variables)?;
+        for (index, token) in tokens.iter().enumerate() {
+            check_token(token, index < evaluated, declares_variables)?;
         }
     }
     if depth == 0 { Ok(()) } else { Err(TemplateError::Syntax) }
+}
+
+/// Checks the form of one action of `text`. Only an action outside all blocks is sure to run.
+fn check_action(tokens: &[&str], is_top_level: bool, text: &str) -> Result<(), TemplateError> {
+    let is_struct = |value: &str| {
+        let has_child =
+            |field: &&str| field.strip_prefix(value).is_some_and(|r| r.starts_with('.'));
+        matches!(value, "." | "$") || FIELDS.iter().any(has_child)
+    };
+    let is_string = |value: &str| value != ".Service.Labels" && FIELDS.contains(&value);
+    match *tokens {
+        [keyword] if keyword == "template" || BLOCKS.contains(&keyword) => {
+            Err(TemplateError::Syntax)
+        }
+        _ if !is_top_level => Ok(()),
+        ["break" | "continue" | "nil"] => Err(TemplateError::Syntax),
+        ["range", value] | ["range", .., ":=", value] if is_struct(value) || is_string(value) => {
+            Err(TemplateError::NotACollection)
+        }
+        ["len", value] if is_struct(value) => Err(TemplateError::NotACollection),
+        ["index", value, key, ..] if is_struct(value) && key != "|" => {
+            Err(TemplateError::NotACollection)
+        }
+        ["template", ..] if !text.contains("define") && !text.contains("block") => {
+            Err(TemplateError::UnknownTemplate)
+        }
+        _ => Ok(()),
+    }
 }
 
 fn check_token(
@@ -87,6 +124,8 @@ fn check_token(
     if name.starts_with('$') && name != "$" && !declares_variables {
         return Err(TemplateError::Syntax);
     }
+    // `$` is the root, unless the template declares it again.
+    let token = token.strip_prefix('$').filter(|_| !declares_variables).unwrap_or(token);
     let is_field =
         token.strip_prefix('.').is_some_and(|path| path.starts_with(char::is_alphabetic));
     let leads_to = |field: &&str| {
