@@ -42,6 +42,8 @@ impl ServiceConverter<'_, '_> {
     /// Returns a mount in the stack format, and the fields to add to the recorded mount.
     fn mount(&mut self, mut mount: Value) -> (Value, Value) {
         let (mut entry, mut addition) = (Value::Null, Value::Null);
+        // Compose prints `tmpfs: { size: 0 }` as an empty section.
+        put(&mut entry, "tmpfs", mount.get("tmpfs").map(|_| json!({})));
         for path in [
             "type",
             "source",

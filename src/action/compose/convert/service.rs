@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The keys that have the same meaning and notation in the stack format.
-const SHARED_KEYS: [&str; 39] = [
+const SHARED_KEYS: [&str; 38] = [
     "image",
     "command",
     "entrypoint",
@@ -29,7 +29,6 @@ const SHARED_KEYS: [&str; 39] = [
     "cap_add",
     "cap_drop",
     "sysctls",
-    "ulimits",
     "isolation",
     "credential_spec",
     "stop_signal",
@@ -52,6 +51,15 @@ const SHARED_KEYS: [&str; 39] = [
     "deploy.placement",
     "deploy.resources.limits.pids",
     "deploy.resources.reservations.generic_resources",
+];
+/// The sections that Compose prints as `{}` if all their values are zero or `false`. Docker sends a
+/// different spec for an empty section than for a missing one.
+const ZEROED_SECTIONS: [&str; 5] = [
+    "healthcheck",
+    "deploy.update_config",
+    "deploy.rollback_config",
+    "deploy.resources.limits",
+    "deploy.resources.reservations",
 ];
 /// The keys whose value the stack format wants as a string, each with its older spelling.
 const RESOURCE_KEYS: [(&str, &str); 4] = [
@@ -96,6 +104,11 @@ impl Converter<'_> {
     }
 }
 
+/// Returns the JSON pointer for a dotted path.
+fn pointer(path: &str) -> String {
+    format!("/{}", path.replace('.', "/"))
+}
+
 pub(super) struct ServiceConverter<'c, 's> {
     converter: &'c mut Converter<'s>,
     key: &'c str,
@@ -110,6 +123,11 @@ pub(super) struct ServiceConverter<'c, 's> {
 
 impl ServiceConverter<'_, '_> {
     fn convert(&mut self, active: &[String]) {
+        for path in ZEROED_SECTIONS {
+            if self.rest.pointer(&pointer(path)) == Some(&json!({})) {
+                put(&mut self.output, path, Map::new());
+            }
+        }
         for path in SHARED_KEYS {
             let mut value = take(&mut self.rest, path);
             if let Value::Object(map) = &mut value
@@ -141,6 +159,7 @@ impl ServiceConverter<'_, '_> {
         put_filled(&mut self.output, "extra_hosts", hosts);
         self.environment();
         self.resources();
+        self.ulimits();
         self.restart();
         self.ports();
         self.networks();
@@ -176,7 +195,7 @@ impl ServiceConverter<'_, '_> {
 
     /// Sets a key unless the file has set it under its newer name.
     fn put_default(&mut self, path: &str, value: impl Into<Value>) {
-        if self.output.pointer(&format!("/{}", path.replace('.', "/"))).is_none() {
+        if self.output.pointer(&pointer(path)).is_none() {
             put(&mut self.output, path, value);
         }
     }
@@ -204,6 +223,16 @@ impl ServiceConverter<'_, '_> {
             let value = take(&mut self.rest, older);
             self.put_default(path, value);
         }
+    }
+
+    fn ulimits(&mut self) {
+        let mut ulimits = take_map(&mut self.rest, "ulimits");
+        for limit in ulimits.values_mut().filter(|limit| limit.is_object()) {
+            // Compose omits a limit of zero, but Docker requires both limits.
+            let value = |key: &str| limit.get(key).cloned().unwrap_or(0.into());
+            *limit = json!({ "soft": value("soft"), "hard": value("hard") });
+        }
+        put_filled(&mut self.output, "ulimits", ulimits);
     }
 
     fn restart(&mut self) {
