@@ -89,7 +89,8 @@ pub(super) async fn run(
             drift::run(&cluster, name.as_deref(), *json, *yaml, &history.versions).await
         }
         StackCommand::Export { name, output } => {
-            export::run(&cluster, name, output.as_deref()).await
+            let dir = output.as_deref().filter(|dir| dir.as_os_str() != "-");
+            export::run(&cluster, name, dir).await
         }
         StackCommand::Ls { format: Some(format), .. } => {
             passthrough::list(&cluster, "ls", &[format!("--format={format}")], None).await
