@@ -1,14 +1,20 @@
 //! Records a deploy of files that Docker Compose resolves.
 
-use std::{collections::BTreeSet, ffi::OsString, path::PathBuf, process::Stdio};
+use std::{
+    collections::BTreeSet,
+    ffi::OsString,
+    path::{Path, PathBuf},
+    process::Stdio,
+};
 
 use serde_json::Value;
 
 use super::{
     BufferedInputs, CliError, DeployOptions,
     docker_cli::{docker_command, staged_path, warnings},
+    encoding::is_active,
     input::display_name,
-    query::{QueryOutput, capture},
+    query::{NO_SOCKET, QueryOutput, capture},
     record_files,
     socket::RecordingSocket,
     variables::Variables,
@@ -26,6 +32,57 @@ use crate::{
 /// in the output, so that objects get the same names as in a plain deploy.
 const SUBSTITUTE_PROJECT: &str = "skep0substitute0project";
 
+/// A bug in `docker compose config` that affects `--compose-spec`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ComposeDefect {
+    #[error("doesn't resolve env_file, profiles and some short forms")]
+    Unresolved,
+    #[error("prints YAML instead of JSON")]
+    IgnoresFormat,
+}
+
+impl ComposeDefect {
+    /// Returns the defect of a version such as `2.24.7-desktop.1`.
+    pub fn of(version: &str) -> Option<Self> {
+        match version.split(['-', '+']).next()? {
+            "2.24.7" => Some(Self::Unresolved),
+            "2.25.0" => Some(Self::IgnoresFormat),
+            _ => None,
+        }
+    }
+}
+
+/// Returns the version of the Compose plugin, or `None` if the plugin doesn't run.
+pub async fn compose_version() -> Option<String> {
+    version_with(&Variables::default()).await
+}
+
+async fn version_with(variables: &Variables) -> Option<String> {
+    let mut command = docker_command(Path::new(NO_SOCKET), variables.iter());
+    command.args(["compose", "version", "--short"]).stdin(Stdio::null());
+    let output = capture(command, None).await.ok().filter(|output| output.is_success)?;
+    Some(clean(output.stdout.trim().trim_start_matches('v')).into_owned())
+}
+
+/// Returns the path of a setting that the conversion would get wrong if Compose had not resolved it.
+fn unresolved_setting(project: &Value, profiles: &[String]) -> Option<String> {
+    project["services"].as_object()?.iter().find_map(|(name, service)| {
+        let list = |key: &str| service[key].as_array().into_iter().flatten();
+        let settings = [
+            ("env_file", list("env_file").next().is_some()),
+            ("profiles", !is_active(list("profiles").flat_map(Value::as_str), &profiles.join(","))),
+            ("environment", service["environment"].is_array()),
+            ("extra_hosts", service["extra_hosts"].is_object()),
+            ("group_add", list("group_add").any(Value::is_number)),
+            ("tmpfs", service["tmpfs"].is_string()),
+            ("shm_size", service["shm_size"].is_string()),
+            ("volumes", list("volumes").any(|mount| mount["tmpfs"]["size"].is_string())),
+        ];
+        let (key, _) = settings.into_iter().find(|(_, is_unresolved)| *is_unresolved)?;
+        Some(clean(&format!("services.{name}.{key}")).into_owned())
+    })
+}
+
 /// Has Compose resolve the files, converts the result and records its deploy.
 pub(super) async fn record(
     engine: &Engine,
@@ -35,9 +92,19 @@ pub(super) async fn record(
     let compose = Compose { engine, deploy, variables };
     let output = compose.config(&deploy.profiles, "--format=json").await?;
     let project = output.stdout.replace(SUBSTITUTE_PROJECT, &deploy.stack);
-    let project: Value = serde_json::from_str(&project).map_err(|error| {
-        CliError::Failed(format!("compose config printed invalid JSON ({error})"))
+    let project: Value = serde_json::from_str(&project).or_else(|error| {
+        // Compose 2.25.0 ignores `--format`.
+        let yaml = serde_norway::from_str(&project).ok().filter(Value::is_object);
+        yaml.ok_or_else(|| {
+            CliError::Failed(format!("compose config printed invalid JSON ({error})"))
+        })
     })?;
+    if let Some(setting) = unresolved_setting(&project, &deploy.profiles)
+        && let Some(version) = version_with(variables).await
+        && ComposeDefect::of(&version) == Some(ComposeDefect::Unresolved)
+    {
+        return Err(CliError::ComposeUnresolved { version, setting });
+    }
     let conversion = Conversion::new(&deploy.stack, &project);
     let mut recording = Recording { stack: deploy.stack.clone(), ..Recording::default() };
     if conversion.blockers.is_empty() {
@@ -126,7 +193,12 @@ impl Compose<'_> {
         args.extend((!deploy.env_files.is_empty()).then(|| "--env-file=/dev/null".into()));
         args.extend(profiles.iter().map(|profile| format!("--profile={profile}").into()));
         args.extend(["config".into(), option.into()]);
-        let mut output = self.run(&socket, &args).await?;
+        let mut command = docker_command(&socket.path(), self.variables.iter());
+        command.arg("compose").args(args).stdin(Stdio::null());
+        if let Some(dir) = &deploy.dir {
+            command.current_dir(dir);
+        }
+        let mut output = capture(command, Some(&socket)).await?;
         for (index, file) in deploy.files.iter().enumerate() {
             let copy = staged_path(&socket.path(), index).display().to_string();
             output.stderr = output.stderr.replace(&copy, &display_name(file));
@@ -134,24 +206,8 @@ impl Compose<'_> {
         if output.is_success {
             return Ok(output);
         }
-        let socket = RecordingSocket::bind(self.engine.clone()).map_err(io)?;
-        if !self.run(&socket, &["version".into()]).await?.is_success {
-            return Err(CliError::ComposeMissing);
-        }
+        version_with(self.variables).await.ok_or(CliError::ComposeMissing)?;
         Err(self.invalid(truncate_message(&self.messages(&output.stderr).join(" ")).into_owned()))
-    }
-
-    async fn run(
-        &self,
-        socket: &RecordingSocket,
-        args: &[OsString],
-    ) -> Result<QueryOutput, CliError> {
-        let mut command = docker_command(&socket.path(), self.variables.iter());
-        command.arg("compose").args(args).stdin(Stdio::null());
-        if let Some(dir) = &self.deploy.dir {
-            command.current_dir(dir);
-        }
-        capture(command, Some(socket)).await
     }
 
     /// Returns the warnings and errors that Compose printed, without the values of variables.

@@ -250,6 +250,13 @@ pub enum CliError {
         "--compose-spec needs Docker Compose 2 or newer. Install the plugin (docker-compose-plugin), so that `docker compose version` works"
     )]
     ComposeMissing,
+    /// The installed Compose prints a setting in a form that would be deployed incorrectly.
+    #[error("Docker Compose {version} doesn't resolve {setting}. Upgrade it to 2.26 or newer")]
+    ComposeUnresolved {
+        version: String,
+        /// The path of the setting, such as `services.web.env_file`.
+        setting: String,
+    },
     /// skep can't read a Compose file or an env file.
     #[error("{file}: {reason}")]
     Input {

@@ -58,6 +58,11 @@ pub(super) fn load(
     Ok(())
 }
 
+/// Expands the variables in a value of a Compose file. Returns `None` if that is not possible.
+pub(super) fn expand(text: &str, lookup: impl Fn(&str) -> Option<String>) -> Option<String> {
+    Assignment { line: 0, name: "", template: text.into() }.expand(lookup, MAX_TOTAL_SIZE).ok()
+}
+
 impl Assignment<'_> {
     fn expand(
         &self,

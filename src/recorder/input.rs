@@ -105,6 +105,22 @@ impl DeployOptions {
         first.and_then(|file| file.parent()).map(Path::to_owned).unwrap_or_default()
     }
 
+    /// Returns the files from which Compose loads variables by default.
+    pub(super) fn dot_env_files(&self) -> Vec<PathBuf> {
+        match std::env::var("COMPOSE_ENV_FILES") {
+            _ if !self.compose_spec || !self.env_files.is_empty() => Vec::new(),
+            Ok(list) if !list.is_empty() => list.split(',').map(PathBuf::from).collect(),
+            _ => vec![self.project_dir().join(".env")],
+        }
+    }
+
+    /// Returns the content of a regular file. Reading anything else could consume it or block.
+    pub(super) async fn read_regular(&self, file: &Path) -> Option<Bytes> {
+        let path = self.resolve(file);
+        tokio::fs::metadata(&path).await.ok().filter(std::fs::Metadata::is_file)?;
+        read_file(&path, file).await.ok()
+    }
+
     /// Returns the text of an input.
     pub(super) async fn read_text(&self, file: &Path) -> Result<String, CliError> {
         decode(&self.read(file).await?).ok_or_else(|| unreadable(file, NOT_UTF8))

@@ -7,6 +7,7 @@
 mod cleanup;
 mod compose;
 mod docker_cli;
+mod encoding;
 mod env_file;
 mod input;
 mod interpolation;
@@ -22,6 +23,7 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 pub use cleanup::clean_up_stale_recordings;
+pub use compose::{ComposeDefect, compose_version};
 pub use docker_cli::{CliError, DeployOptions, docker_cli_version};
 pub use input::BufferedInputs;
 pub use query::{QueryOutput, query};
@@ -54,6 +56,7 @@ const MAX_NETWORK_LOOKUPS: usize = 50;
 pub async fn record(engine: &Engine, deploy: &DeployOptions) -> Result<Recording, CliError> {
     deploy.reject_devices().await?;
     let variables = &Variables::load(deploy).await?;
+    encoding::check_env_files(deploy, variables).await?;
     if deploy.compose_spec {
         let recording = compose::record(engine, deploy, variables).await?;
         let container_names = container_names(&deploy.stack, &compose_texts(deploy).await);

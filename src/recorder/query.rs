@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum size of the output on each of stdout and stderr.
 const MAX_OUTPUT_SIZE: u64 = 256 << 20;
 /// An address at which no engine can listen.
-const NO_SOCKET: &str = "/dev/null/docker.sock";
+pub(super) const NO_SOCKET: &str = "/dev/null/docker.sock";
 
 /// The output of a command. It is not sanitized.
 pub struct QueryOutput {

@@ -48,13 +48,29 @@ impl Variables {
         name: &str,
     ) -> Result<Option<String>, CliError> {
         let value = inherited(name).or_else(|| self.0.get(name).cloned());
-        if value.is_some() || !deploy.env_files.is_empty() {
+        if value.is_some() {
             return Ok(value);
         }
-        let (path, mut variables) = (deploy.project_dir().join(".env"), BTreeMap::new());
-        let text = deploy.read_text(&path).await.unwrap_or_default();
-        env_file::load(&text, &mut variables, inherited).map_err(|e| unreadable(&path, e))?;
-        Ok(variables.remove(name))
+        let (mut variables, error) = self.with_dot_env(deploy).await;
+        error.map_or_else(|| Ok(variables.remove(name)), Err)
+    }
+
+    /// Returns these variables and those that Compose loads by default, up to the first error.
+    pub async fn with_dot_env(
+        &self,
+        deploy: &DeployOptions,
+    ) -> (BTreeMap<String, String>, Option<CliError>) {
+        let mut variables = self.0.clone();
+        for path in deploy.dot_env_files() {
+            let bytes = deploy.read_regular(&path).await.unwrap_or_default();
+            // Compose accepts invalid UTF-8 in comments.
+            let text = String::from_utf8_lossy(&bytes);
+            let text = text.trim_start_matches('\u{feff}');
+            if let Err(error) = env_file::load(text, &mut variables, inherited) {
+                return (variables, Some(unreadable(&path, error)));
+            }
+        }
+        (variables, None)
     }
 
     /// Replaces variable values in a Docker CLI message with `${NAME}`. The CLI's errors quote the
@@ -95,7 +111,8 @@ impl Variables {
     }
 }
 
-fn inherited(name: &str) -> Option<String> {
+/// Returns the value of a variable in skep's own environment.
+pub(super) fn inherited(name: &str) -> Option<String> {
     std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
 }
 

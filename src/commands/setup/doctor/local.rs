@@ -9,7 +9,7 @@ use crate::{
     cli::Cli,
     commands::tui::ui_settings,
     config::{ColorDepth, ConfigError, ConfigFile, default_path, state_dir},
-    recorder::{CliError, docker_cli_version},
+    recorder::{CliError, ComposeDefect, compose_version, docker_cli_version},
     state::{DISK, ensure_private_dir},
     terminal::is_utf8,
 };
@@ -111,6 +111,18 @@ pub(super) async fn docker_cli() -> Check {
         Ok(version) => Check::ok(ID, identifier(&version)),
         Err(CliError::TooOld(_)) => Check::warning(ID, "too old", FIX),
         Err(_) => Check::warning(ID, "not found or not working", FIX),
+    }
+}
+
+pub(super) async fn compose() -> Check {
+    const ID: &str = "compose";
+    const FIX: &str = "To use --compose-spec, upgrade Docker Compose to 2.26 or newer.";
+    let Some(version) = compose_version().await else {
+        return Check::ok(ID, "not found, and needed only for --compose-spec");
+    };
+    match ComposeDefect::of(&version) {
+        Some(defect) => Check::warning(ID, format!("{} {defect}", identifier(&version)), FIX),
+        None => Check::ok(ID, identifier(&version)),
     }
 }
 

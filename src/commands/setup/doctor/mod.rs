@@ -77,8 +77,9 @@ fn identifier(text: &str) -> String {
 pub async fn run(cli: &Cli, file: Result<ConfigFile, ConfigError>, json: bool) -> Result<u8> {
     let mut checks = vec![local::version(), local::config(cli, &file)];
     checks.extend([local::state_directory(), local::terminal()]);
-    let (docker_cli, ssh) = tokio::join!(local::docker_cli(), local::ssh());
-    checks.extend([docker_cli, ssh]);
+    let (docker_cli, compose, ssh) =
+        tokio::join!(local::docker_cli(), local::compose(), local::ssh());
+    checks.extend([docker_cli, compose, ssh]);
 
     let has_explicit_target = !cli.hosts.is_empty() || !cli.contexts.is_empty();
     if let Some(scenario) = &cli.demo {
