@@ -34,9 +34,14 @@ pub struct PortMapping {
 impl FromStr for PortMapping {
     type Err = ForwardRefusal;
 
-    /// Parses `PORT`, `LOCAL:PORT` or `:PORT`.
+    /// Parses `PORT`, `LOCAL:PORT` or `:PORT`, each with an optional `/tcp`.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (local, remote) = text.split_once(':').unwrap_or((text, text));
+        let ports = match text.split_once('/') {
+            None => text,
+            Some((ports, protocol)) if protocol.eq_ignore_ascii_case("tcp") => ports,
+            Some(_) => return Err(ForwardRefusal::NotTcp(text.to_owned())),
+        };
+        let (local, remote) = ports.split_once(':').unwrap_or((ports, ports));
         let local = if local.is_empty() { Ok(0) } else { local.parse() };
         match (local, remote.parse()) {
             (Ok(local), Ok(remote)) if remote > 0 => Ok(Self { local, remote }),
@@ -56,6 +61,8 @@ impl fmt::Display for PortMapping {
 pub enum ForwardRefusal {
     #[error("invalid port '{0}': expected PORT or LOCAL:PORT, such as 5432 or 8080:80")]
     InvalidPort(String),
+    #[error("invalid port '{0}': only TCP can be forwarded")]
+    NotTcp(String),
     #[error("a forward needs 1 to {MAX_PORTS} ports")]
     PortCount,
     #[error("local port {0} is given twice")]
@@ -239,5 +246,18 @@ impl ForwardPlan {
     ) -> Result<ApprovedForward, ApprovalError> {
         ConfirmMode::Yes.check(self.cluster, grant, &Confirmation::Yes)?;
         Ok(ApprovedForward { plan: self, allows_helper: Arc::default() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn port_may_name_tcp_but_no_other_protocol() {
+        for (text, local) in [("80/tcp", 80), ("8080:80/TCP", 8080), (":80/tcp", 0)] {
+            assert_eq!(text.parse(), Ok(PortMapping { local, remote: 80 }));
+        }
+        assert_eq!("53/udp".parse::<PortMapping>(), Err(ForwardRefusal::NotTcp("53/udp".into())));
     }
 }
