@@ -3,11 +3,15 @@
 use std::process::ExitCode;
 
 use clap::Parser;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use skep::{
     cli::{Cli, disambiguate_demo_flag},
     commands::{complete_names, print_usage, run},
     connect::run_ssh_holder,
 };
+
+/// The desired soft limit on open files. macOS rejects a higher one (`OPEN_MAX`).
+const MAX_OPEN_FILES: u64 = 10_240;
 
 fn main() -> ExitCode {
     if let Some(code) = run_ssh_holder(std::env::args_os()) {
@@ -16,8 +20,19 @@ fn main() -> ExitCode {
     if complete_names(std::env::args_os()) {
         return ExitCode::SUCCESS;
     }
+    raise_open_file_limit();
     ExitCode::from(match Cli::try_parse_from(disambiguate_demo_flag(std::env::args_os())) {
         Ok(cli) => run(cli),
         Err(error) => print_usage(&error),
     })
+}
+
+/// Raises the soft limit for skep and its ssh processes. A forwarded connection takes four files,
+/// and macOS allows only 256 by default.
+fn raise_open_file_limit() {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let desired = maximum.unwrap_or(u64::MAX).min(MAX_OPEN_FILES);
+    if current.is_some_and(|current| current < desired) {
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(desired), maximum });
+    }
 }

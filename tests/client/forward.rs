@@ -1,6 +1,6 @@
 //! `skep port-forward` against the simulated Swarm.
 
-use std::{fs, net::TcpListener};
+use std::{fs, net::TcpListener, os::unix::fs::PermissionsExt, process::Command};
 
 use serde_json::Value;
 use skep::demo::Demo;
@@ -65,4 +65,20 @@ async fn forward_that_cannot_start_exits_without_a_write() {
         assert_eq!((code, out.as_str()), (expected, ""), "{arguments}: {err}");
     }
     assert!(demo.requests().iter().all(|request| request.starts_with("GET ")));
+}
+
+#[test]
+fn soft_limit_on_open_files_is_raised_for_skep_and_ssh() {
+    let dir = tempfile::tempdir().unwrap();
+    let ssh = dir.path().join("ssh");
+    fs::write(&ssh, "#!/bin/sh\nulimit -Sn >\"$HOME/limit\"\nexit 255\n").unwrap();
+    fs::set_permissions(&ssh, fs::Permissions::from_mode(0o755)).unwrap();
+    let script = "ulimit -Sn 256; ulimit -Hn 1000; PATH=$HOME:$PATH; exec \"$0\" \"$@\"";
+    Command::new("sh")
+        .args(["-c", script, env!("CARGO_BIN_EXE_skep")])
+        .args(["-H", "ssh://127.0.0.1", "port-forward", "web", ":80"])
+        .envs(["HOME", "XDG_STATE_HOME", "XDG_CONFIG_HOME"].map(|name| (name, dir.path())))
+        .output()
+        .unwrap();
+    assert_eq!(fs::read_to_string(dir.path().join("limit")).unwrap(), "1000\n");
 }
