@@ -46,8 +46,10 @@ pub(super) async fn open(control: &Path, address: SocketAddr) -> io::Result<Tunn
     ];
     send(&mut master, &request).await?;
     // ssh ends a direction by closing its descriptor, so each direction needs its own socket.
-    let writer = pass_socket(&master).await?;
-    let reader = pass_socket(&master).await?;
+    // The passed sockets stay open until ssh replies, because macOS can discard a socket in transit
+    // that no process has open.
+    let (writer, _passed_input) = pass_socket(&master).await?;
+    let (reader, _passed_output) = pass_socket(&master).await?;
     if receive_type(&mut master).await? != SESSION_OPENED {
         return Err(io::ErrorKind::ConnectionRefused.into());
     }
@@ -70,8 +72,8 @@ async fn receive_type(master: &mut UnixStream) -> io::Result<u32> {
     Ok(message_type)
 }
 
-/// Creates a pair of sockets, passes one to the master and returns the other.
-async fn pass_socket(master: &UnixStream) -> io::Result<UnixStream> {
+/// Creates a pair of sockets, and passes the second to the master.
+async fn pass_socket(master: &UnixStream) -> io::Result<(UnixStream, net::UnixStream)> {
     let (ours, theirs) = net::UnixStream::pair()?;
     let send = || {
         let descriptors = [theirs.as_fd()];
@@ -82,5 +84,52 @@ async fn pass_socket(master: &UnixStream) -> io::Result<UnixStream> {
     };
     master.async_io(Interest::WRITABLE, send).await?;
     ours.set_nonblocking(true)?;
-    UnixStream::from_std(ours)
+    Ok((UnixStream::from_std(ours)?, theirs))
+}
+
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests {
+    use std::{fs, io::IoSliceMut, os::fd::AsRawFd, path::PathBuf};
+
+    use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
+
+    use super::*;
+
+    /// Receives a socket, closes it and returns its name in `/proc`.
+    fn receive_socket(client: &UnixStream) -> io::Result<PathBuf> {
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+        let mut ancillary = RecvAncillaryBuffer::new(&mut space);
+        recvmsg(client, &mut [IoSliceMut::new(&mut [0])], &mut ancillary, RecvFlags::empty())?;
+        let Some(RecvAncillaryMessage::ScmRights(mut sockets)) = ancillary.drain().next() else {
+            panic!("no socket was passed");
+        };
+        let socket = sockets.next().unwrap();
+        fs::read_link(format!("/proc/self/fd/{}", socket.as_raw_fd()))
+    }
+
+    fn is_open(socket: &PathBuf) -> bool {
+        let mut files = fs::read_dir("/proc/self/fd").unwrap().flatten();
+        files.any(|file| fs::read_link(file.path()).is_ok_and(|name| name == *socket))
+    }
+
+    #[tokio::test]
+    async fn passed_sockets_stay_open_until_ssh_replies() {
+        let dir = tempfile::tempdir().unwrap();
+        let control = dir.path().join("ctl");
+        let listener = tokio::net::UnixListener::bind(&control).unwrap();
+        let master = async {
+            let (mut client, _) = listener.accept().await?;
+            send(&mut client, &[&HELLO.to_be_bytes()]).await?;
+            assert_eq!(receive_type(&mut client).await?, HELLO);
+            assert_eq!(receive_type(&mut client).await?, NEW_STDIO_FORWARD);
+            let receive = || client.async_io(Interest::READABLE, || receive_socket(&client));
+            let sockets = [receive().await?, receive().await?];
+            assert!(sockets.iter().all(is_open));
+            send(&mut client, &[&SESSION_OPENED.to_be_bytes()]).await.map(|()| sockets)
+        };
+        let address = SocketAddr::from(([127, 0, 0, 1], 80));
+        let (sockets, _tunnel) = tokio::try_join!(master, open(&control, address)).unwrap();
+        assert!(!sockets.iter().any(is_open));
+    }
 }
