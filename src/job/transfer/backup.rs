@@ -11,6 +11,7 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use flate2::{Compression, bufread::MultiGzDecoder, write::GzEncoder};
 use rustix::fs::{FlockOperation, flock};
+use rustix::io::Errno;
 use tempfile::NamedTempFile;
 use tokio::task::spawn_blocking;
 
@@ -104,9 +105,13 @@ impl Run<'_> {
             let verified = self.stream((None, None), Some(manifest.bytes), verify).await;
             verified.context("the backup has failed")?;
             let install = move || {
-                partial.as_file().sync_all()?;
+                sync(partial.as_file(), File::sync_all)?;
                 partial.persist(&path)?;
-                File::open(directory_of(&path))?.sync_all()
+                match sync(&File::open(directory_of(&path))?, File::sync_all) {
+                    // Some network file systems can't sync a directory at all.
+                    Err(error) if is_unsupported(&error) => Ok(()),
+                    result => result,
+                }
             };
             spawn_blocking(install).await?.context("can't store the archive")?;
         }
@@ -151,5 +156,32 @@ impl Run<'_> {
             self.require_held(hold, held).await?;
         }
         Ok(manifest)
+    }
+}
+
+/// Flushes `file` with `full_sync`, or with `fsync` if the file system rejects that. On macOS,
+/// [`File::sync_all`] uses `F_FULLFSYNC`, which SMB shares don't support.
+fn sync(file: &File, full_sync: impl Fn(&File) -> std::io::Result<()>) -> std::io::Result<()> {
+    match full_sync(file) {
+        Err(error) if is_unsupported(&error) => Ok(rustix::fs::fsync(file)?),
+        result => result,
+    }
+}
+
+fn is_unsupported(error: &std::io::Error) -> bool {
+    let codes = [Errno::NOTSUP, Errno::OPNOTSUPP, Errno::NOTTY, Errno::INVAL];
+    Errno::from_io_error(error).is_some_and(|code| codes.contains(&code))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sync_falls_back_only_if_a_full_sync_is_unsupported() {
+        let file = tempfile::tempfile().unwrap();
+        assert!(sync(&file, |_| Err(Errno::NOTSUP.into())).is_ok());
+        // A second attempt could succeed although the data is lost.
+        assert!(sync(&file, |_| Err(Errno::IO.into())).is_err());
     }
 }

@@ -1,6 +1,6 @@
 //! Identifies the process that runs a transfer, so that another can tell whether it has died.
 
-use std::{fs, os::unix::fs::MetadataExt, sync::LazyLock};
+use std::{fs, os::unix::fs::MetadataExt, path::Path, process::Command, sync::LazyLock};
 
 use rustix::{
     io::Errno,
@@ -18,15 +18,22 @@ pub(super) enum Owner {
     Remote,
 }
 
-/// Identifies the space in which this process's ID is unique. Only Linux provides that, so every
-/// other process counts as remote on other systems.
+/// Identifies the space in which this process's ID is unique. If that is unknown, every other
+/// process counts as remote.
 static HOST: LazyLock<String> = LazyLock::new(|| {
-    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id");
-    match (boot, fs::metadata("/proc/self/ns/pid")) {
-        (Ok(boot), Ok(namespace)) => format!("{boot:.8}.{}", namespace.ino()),
-        _ => format!("{:016x}", fastrand::u64(..)),
-    }
+    host_id(Path::new("/proc"), Command::new("/usr/sbin/sysctl"))
+        .unwrap_or_else(|| format!("{:016x}", fastrand::u64(..)))
 });
+
+/// Identifies the boot and the PID namespace on Linux, and the boot on macOS.
+fn host_id(proc: &Path, mut sysctl: Command) -> Option<String> {
+    if let Ok(boot) = fs::read_to_string(proc.join("sys/kernel/random/boot_id")) {
+        return Some(format!("{boot:.8}.{}", fs::metadata(proc.join("self/ns/pid")).ok()?.ino()));
+    }
+    let output = sysctl.args(["-n", "kern.bootsessionuuid"]).output().ok()?;
+    let boot = String::from_utf8(output.stdout).ok()?.trim().to_owned();
+    (output.status.success() && !boot.is_empty()).then_some(boot)
+}
 
 /// Returns the label value for this process.
 pub(super) fn current() -> String {
@@ -45,5 +52,29 @@ impl Owner {
             Some(Err(Errno::SRCH)) | None => Self::Free,
             Some(_) => Self::Alive,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_without_proc_is_identified_by_its_boot_session() {
+        let empty = tempfile::tempdir().unwrap();
+        let with_sysctl = |script: &str| {
+            let mut sysctl = Command::new("sh");
+            sysctl.args(["-c", script]);
+            host_id(empty.path(), sysctl)
+        };
+        assert_eq!(with_sysctl("echo 5A1B-77").as_deref(), Some("5A1B-77"));
+        assert_eq!(with_sysctl("echo unknown oid; exit 1"), None);
+        assert_eq!(with_sysctl("true"), None);
+    }
+
+    #[test]
+    fn all_processes_on_this_host_have_the_same_host_id() {
+        let host = host_id(Path::new("/proc"), Command::new("/usr/sbin/sysctl")).unwrap();
+        assert_eq!(Owner::of(&format!("1@{host}")), Owner::Alive);
     }
 }
