@@ -19,6 +19,7 @@ use rustls::pki_types::ServerName;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{TcpStream, UnixStream},
+    sync::{Mutex, Semaphore},
 };
 use tokio_rustls::TlsConnector;
 
@@ -34,6 +35,21 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(2);
 
+/// The streams that port forwards may hold on an SSH connection that the rest of skep uses too.
+const SHARED_STREAMS: usize = 3;
+/// The streams on an SSH connection that only a port forward uses. The other sessions are left for
+/// requests, and for streams that sshd is still closing.
+const DEDICATED_STREAMS: usize = 6;
+
+/// The share of sshd's sessions (`MaxSessions`, 10 by default) that port forwards may use.
+#[derive(Debug)]
+pub struct SessionBudget {
+    /// Locked during requests, so that they reuse idle sessions instead of opening more.
+    pub requests: Mutex<()>,
+    /// One permit for each long-lived stream.
+    pub streams: Arc<Semaphore>,
+}
+
 /// Opens connections to one endpoint. Clones share the SSH login and the loaded TLS certificates.
 #[derive(Clone, Debug)]
 pub struct Connector(Arc<Inner>);
@@ -44,12 +60,13 @@ struct Inner {
     tls: OnceLock<Result<Arc<rustls::ClientConfig>, TlsError>>,
     last_tls_error: LastTlsError,
     ssh: Option<Ssh>,
+    budget: SessionBudget,
 }
 
 impl Connector {
     /// Creates a connector for `endpoint` without connecting.
     pub fn new(endpoint: Endpoint) -> Self {
-        Self::with_node_login(endpoint, None)
+        Self::with_node_login(endpoint, None, SHARED_STREAMS)
     }
 
     /// Creates a connector for a node's engine. If `manager` is set, SSH tunnels through the
@@ -57,10 +74,22 @@ impl Connector {
     ///
     /// The connector logs in only once, because the node's identity is verified after that login.
     pub fn to_node(endpoint: Endpoint, manager: Option<Self>) -> Self {
-        Self::with_node_login(endpoint, Some(NodeLogin { manager }))
+        Self::with_node_login(endpoint, Some(NodeLogin { manager }), SHARED_STREAMS)
     }
 
-    fn with_node_login(endpoint: Endpoint, node: Option<NodeLogin>) -> Self {
+    /// Creates a connector to the same endpoint that has its own SSH connection. Like that of
+    /// [`Self::to_node`], it logs in only once.
+    pub fn dedicated(&self) -> Self {
+        let login = self.ssh().map(Ssh::node_login);
+        Self::with_node_login(self.endpoint().clone(), login, DEDICATED_STREAMS)
+    }
+
+    /// Returns the budget if each connection to the engine takes one of sshd's sessions.
+    pub fn session_budget(&self) -> Option<&SessionBudget> {
+        (self.transport() == Transport::SshStdio).then_some(&self.0.budget)
+    }
+
+    fn with_node_login(endpoint: Endpoint, node: Option<NodeLogin>, streams: usize) -> Self {
         let ssh = match &endpoint {
             Endpoint::Ssh(target) => Some(Ssh::new(target.clone(), node)),
             _ => None,
@@ -70,6 +99,10 @@ impl Connector {
             tls: OnceLock::new(),
             last_tls_error: LastTlsError::default(),
             ssh,
+            budget: SessionBudget {
+                requests: Mutex::default(),
+                streams: Semaphore::new(streams).into(),
+            },
         }))
     }
 

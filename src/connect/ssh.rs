@@ -151,6 +151,11 @@ impl Ssh {
         Self { target, node, master: Mutex::default(), route: watch::Sender::new(None) }
     }
 
+    /// Returns the options for another login to the same host.
+    pub fn node_login(&self) -> NodeLogin {
+        self.node.clone().unwrap_or(NodeLogin { manager: None })
+    }
+
     /// Returns true if the SSH ControlMaster is running.
     pub async fn is_logged_in(&self) -> bool {
         self.master.lock().await.as_mut().is_some_and(Master::is_alive)

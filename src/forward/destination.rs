@@ -1,8 +1,8 @@
 //! The task that a forward currently leads to, and the two ways to reach it.
 
 use std::{
-    collections::HashSet,
-    net::{IpAddr, SocketAddr},
+    collections::{HashMap, HashSet},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -12,13 +12,16 @@ use std::{
 
 use tokio::{net::TcpStream, sync::Mutex};
 
-use super::{Forward, ForwardError, ForwardEvent, relay};
+use super::{
+    Forward, ForwardError, ForwardEvent, relay,
+    sessions::{Session, Sessions, lock_requests},
+};
 use crate::{
     action::{
         audit::{Audit, AuditRecord, ShellRecord},
-        plan::{ForwardTarget, TaskContainer},
+        plan::{ForwardTarget, TaskContainer, TaskProbe},
     },
-    cluster::{AuditResult, ListScope, Task, TaskId, TaskState},
+    cluster::{AuditResult, ListScope, ProbeOutput, Task, TaskId, TaskState},
     connect::{Endpoint, Tunnel},
     engine::{ContainerNetwork, Engine, EngineError, ForwardHelper},
 };
@@ -27,6 +30,10 @@ use crate::{
 const MAX_NODES: usize = 4;
 /// The timeout for a connection to the bridge address, which a firewall on the node may drop.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for listing the task's listening sockets.
+const LISTENERS_TIMEOUT: Duration = Duration::from_secs(5);
+/// The maximum size of that list.
+const MAX_LISTENERS_BYTES: usize = 1 << 20;
 /// The images that are known to have BusyBox, for use if no `debug_image` is configured.
 const BUSYBOX_IMAGES: [&str; 2] = ["busybox", "alpine"];
 
@@ -38,12 +45,51 @@ pub(super) struct Destination {
     /// True if the bridge address is worth trying.
     is_direct: AtomicBool,
     helper: Mutex<Option<Arc<Helper>>>,
+    sessions: Sessions,
     _audit: AuditedSession,
 }
 
 struct Helper {
     container: ForwardHelper,
+    /// The address at which each port was last seen listening.
+    addresses: Mutex<HashMap<u16, IpAddr>>,
+    _session: Session,
     _audit: AuditedSession,
+}
+
+impl Helper {
+    /// Returns the address to connect to for `port`, which is 127.0.0.1 if no listener is found.
+    async fn address_of(&self, engine: &Engine, port: u16) -> IpAddr {
+        let mut addresses = self.addresses.lock().await;
+        if !addresses.contains_key(&port) {
+            let _lock = lock_requests(engine).await;
+            let listeners = tokio::time::timeout(LISTENERS_TIMEOUT, self.listeners(engine)).await;
+            let found = pick_address(&listeners.ok().flatten().unwrap_or_default(), port);
+            addresses.extend(found.map(|address| (port, address)));
+        }
+        addresses.get(&port).copied().unwrap_or(Ipv4Addr::LOCALHOST.into())
+    }
+
+    async fn listeners(&self, engine: &Engine) -> Option<Vec<SocketAddr>> {
+        let command = TaskProbe::Listeners.command();
+        let (_, mut stream) = engine.run_in_helper(&self.container, command).await.ok()?;
+        let mut text = Vec::new();
+        while text.len() < MAX_LISTENERS_BYTES
+            && let Some(chunks) = stream.reader.next().await.ok()?
+        {
+            text.extend(chunks.into_iter().flat_map(|(_, data)| data));
+        }
+        Some(ProbeOutput::parse(&String::from_utf8_lossy(&text))?.listeners)
+    }
+}
+
+/// Returns an address that reaches `port` from inside the task. Prefers loopback, then IPv4.
+fn pick_address(listeners: &[SocketAddr], port: u16) -> Option<IpAddr> {
+    let addresses = listeners.iter().filter(|socket| socket.port() == port).map(SocketAddr::ip);
+    // A socket on `::` usually accepts IPv4 too, and many containers don't have `::1`.
+    let addresses =
+        addresses.map(|ip| if ip.is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { ip });
+    addresses.min_by_key(|ip| (!ip.is_loopback(), *ip))
 }
 
 impl Destination {
@@ -112,12 +158,14 @@ impl Destination {
             && engine.connector().shares_network_with(id, network.pid).await;
         let audit =
             AuditedSession::start(forward, audit_record("port-forward", forward, &container));
-        let (is_direct, helper) = (is_direct.into(), Mutex::default());
-        Ok(Some(Self { engine, network, is_direct, helper, _audit: audit.await, container }))
+        let (is_direct, (helper, sessions)) = (is_direct.into(), Default::default());
+        let _audit = audit.await;
+        Ok(Some(Self { engine, network, is_direct, helper, sessions, _audit, container }))
     }
 
     /// Returns true if the container still runs and holds the same address.
     pub async fn is_current(&self) -> bool {
+        let _lock = lock_requests(&self.engine).await;
         let network = self.engine.container_network(&self.container.id).await;
         network.is_ok_and(|network| network.as_ref() == Some(&self.network))
     }
@@ -155,7 +203,7 @@ impl Destination {
             && forward.plan.ports.iter().any(|mapping| mapping.local == port)
     }
 
-    /// Relays a connection to `port` on the task's loopback interface.
+    /// Relays a connection to `port` from inside the task's network namespace.
     pub async fn relay_through_helper(
         &self,
         forward: &Forward,
@@ -164,7 +212,15 @@ impl Destination {
     ) -> Result<(), ForwardError> {
         let TaskContainer { name, host, .. } = &self.container;
         let helper = self.helper(forward, port).await?;
-        let (exec, stream) = match self.engine.connect_through(&helper.container, port).await {
+        let session = self.sessions.acquire(forward, &self.engine, &self.container).await;
+        let engine = &session.engine;
+        let address = helper.address_of(engine, port).await;
+        let connection = {
+            let _lock = lock_requests(engine).await;
+            let command = vec!["nc".to_owned(), address.to_string(), port.to_string()];
+            engine.run_in_helper(&helper.container, command).await
+        };
+        let (exec, stream) = match connection {
             Ok(connection) => connection,
             Err(error) => {
                 // The helper may have been removed, so the next connection starts another.
@@ -175,8 +231,15 @@ impl Destination {
         if relay::through_command(client, stream, &forward.counters).await {
             return Ok(());
         }
-        match self.engine.exec_state(exec.id()).await.map(|state| state.exit_code) {
-            Ok(Some(1..)) => Err(ForwardError::Refused { task: name.clone(), port }),
+        let state = {
+            let _lock = lock_requests(engine).await;
+            engine.exec_state(exec.id()).await
+        };
+        match state.map(|state| state.exit_code) {
+            Ok(Some(1..)) => {
+                helper.addresses.lock().await.remove(&port);
+                Err(ForwardError::Refused { task: name.clone(), port })
+            }
             _ => Ok(()),
         }
     }
@@ -196,13 +259,18 @@ impl Destination {
             Some(image) => format!("debug_image {image} is not on {host}. Pull it there"),
             None => format!("{host} has no BusyBox image. Pull busybox there, or set debug_image"),
         };
-        let images = self.helper_images(configured).await;
+        let session = self.sessions.acquire(forward, &self.engine, &self.container).await;
+        let engine = session.engine.clone();
+        let _lock = lock_requests(&engine).await;
+        let images = self.helper_images(&engine, configured).await;
         for image in images.map_err(|error| node_error(host, &error))? {
-            match self.engine.start_forward_helper(&image, id).await {
+            match engine.start_forward_helper(&image, id).await {
                 Ok(container) => {
                     let record = audit_record("port-forward helper", forward, &self.container);
                     let audit = AuditedSession::start(forward, record.with("debug_image", image));
-                    let helper = Arc::new(Helper { container, _audit: audit.await });
+                    let (addresses, _audit) = (Mutex::default(), audit.await);
+                    let helper =
+                        Arc::new(Helper { container, addresses, _session: session, _audit });
                     return Ok(Arc::clone(current.insert(helper)));
                 }
                 Err(error) if error.is_connection_error() => return Err(node_error(host, &error)),
@@ -215,8 +283,12 @@ impl Destination {
     }
 
     /// Returns the IDs of the images to try for a helper. No image is ever pulled.
-    async fn helper_images(&self, configured: Option<&str>) -> Result<Vec<String>, EngineError> {
-        let images = self.engine.images().await?;
+    async fn helper_images(
+        &self,
+        engine: &Engine,
+        configured: Option<&str>,
+    ) -> Result<Vec<String>, EngineError> {
+        let images = engine.images().await?;
         let suitable = images.into_iter().find(|image| match configured {
             Some(name) => image.has_name(name),
             None => {
@@ -283,5 +355,25 @@ impl Drop for AuditedSession {
         // A failure is logged by the audit log itself.
         let _ =
             self.write(Some(&ShellRecord { result: AuditResult::Detached, exit: None, detail }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn address_is_picked_from_the_listeners_on_the_port() {
+        for (listeners, expected) in [
+            ("127.0.0.11:4000 10.0.1.5:80", Some("10.0.1.5")),
+            ("10.0.1.5:80 127.0.0.1:80", Some("127.0.0.1")),
+            ("[::1]:80 0.0.0.0:80", Some("127.0.0.1")),
+            ("[::]:80", Some("127.0.0.1")),
+            ("[::1]:80", Some("::1")),
+            ("0.0.0.0:81", None),
+        ] {
+            let sockets: Vec<_> = listeners.split(' ').map(|text| text.parse().unwrap()).collect();
+            assert_eq!(pick_address(&sockets, 80), expected.map(|ip| ip.parse().unwrap()));
+        }
     }
 }

@@ -1,5 +1,11 @@
 //! Tests port forwards to the bridge address and through a helper container.
 
+use std::{
+    fs,
+    io::{Read, Write},
+    net::TcpStream,
+};
+
 use super::{
     forward_process::{ForwardProcess, exchange},
     lab::{Lab, wait},
@@ -9,8 +15,10 @@ use super::{
 };
 
 /// Port 7000 responds once its input has ended, with the number of bytes, the service and the node.
-/// Port 7001 is an HTTP server that listens only on 127.0.0.1.
+/// Port 7001 is an HTTP server that listens only on 127.0.0.1, and port 7003 one that listens only
+/// on the address of its host name. Port 7004 echoes its input.
 const SERVER: &str = "echo private >/index.html; httpd -p 127.0.0.1:7001; \
+    httpd -p $(busybox hostname -i):7003; nc -ll -p 7004 -e cat & \
     exec nc -ll -p 7000 -e sh -c 'echo $(busybox wc -c) $WHO'";
 const HTTP_GET: &[u8] = b"GET / HTTP/1.0\r\n\r\n";
 
@@ -39,6 +47,30 @@ fn wait_for_response(port: u16, request: &[u8], ending: &str) {
     wait(LONG_TIMEOUT, ending, || exchange(port, request).is_ok_and(|text| text.ends_with(ending)));
 }
 
+/// With a key that may not forward, each connection takes one of sshd's 10 sessions.
+fn clients_exceed_the_sessions_of_sshd(lab: &Lab, ssh: &Ssh) {
+    let authorized = lab.path("authorized_keys");
+    let keys = fs::read_to_string(&authorized).unwrap();
+    let restricted: Vec<_> =
+        keys.lines().map(|key| format!("no-port-forwarding {key}\n")).collect();
+    fs::write(&authorized, restricted.concat()).unwrap();
+    let config = config(ssh, lab, "ssh = \"root@{addr}\"\ndebug_image = \"lab/app:1.1\"", &[]);
+    let options = ["--config", &config, "-H", &lab.endpoint(1)];
+    let forward = ForwardProcess::start(&ssh.path(""), (&options, &ssh.env()), "vault", &[7004]);
+    let connect = |_| {
+        let mut client = TcpStream::connect(("127.0.0.1", forward.ports[0])).unwrap();
+        client.set_read_timeout(Some(LONG_TIMEOUT)).unwrap();
+        client.write_all(b"x").unwrap();
+        client
+    };
+    let mut clients: Vec<TcpStream> = (0..12).map(connect).collect();
+    let served = clients.iter_mut().map_while(|client| client.read_exact(&mut [0]).ok()).count();
+    fs::write(&authorized, keys).unwrap();
+    assert_eq!(served, clients.len(), "{}", forward.log());
+    drop(forward);
+    wait(LONG_TIMEOUT, "the helper to remove itself", || helpers(lab, 3) == 0);
+}
+
 pub fn forward_follows_its_service_and_no_other(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
     let (endpoint, env) = (lab.endpoint(1), ssh.env());
@@ -60,14 +92,17 @@ pub fn forward_follows_its_service_and_no_other(lab: &Lab) {
     assert_eq!(exchange(direct.ports[1], HTTP_GET).unwrap_or_default(), "");
     wait(LONG_TIMEOUT, "the missing image", || direct.log().contains("debug_image missing"));
 
-    let internal = start("debug_image = \"lab/app:1.1\"", "vault", &[7000, 7001, 7002]);
+    let internal = start("debug_image = \"lab/app:1.1\"", "vault", &[7000, 7001, 7002, 7003]);
     wait_for_response(internal.ports[0], &[0; 3_000_000], "3000000 vault@node3\n");
     wait_for_response(internal.ports[1], HTTP_GET, "private\n");
+    wait_for_response(internal.ports[3], HTTP_GET, "private\n");
     assert_eq!(exchange(internal.ports[2], b"").unwrap_or_default(), "");
     wait(LONG_TIMEOUT, "the refusal", || internal.log().contains("port 7002"));
     assert_eq!(helpers(lab, 3), 1);
     drop(internal);
     wait(LONG_TIMEOUT, "the helper of a killed skep to remove itself", || helpers(lab, 3) == 0);
+
+    clients_exceed_the_sessions_of_sshd(lab, &ssh);
 
     // Another service takes the lowest free address on the node, which `store` has just released.
     let address = bridge_address(lab, 4, "store");

@@ -66,6 +66,21 @@ pub(super) async fn log_in(
     verify_identity(engine, info, access, &node, &details.hostname)
 }
 
+/// Opens another SSH connection to `node`, whose engine is `current`. Never prompts.
+///
+/// # Errors
+/// Returns the reason if the login fails or leads to another node.
+pub async fn log_in_again(current: &Engine, node: &NodeId) -> Result<Engine, String> {
+    let _turn = LOGIN_PERMITS.acquire().await;
+    let connector = current.connector().dedicated();
+    connector.log_in(SshPrompts::Never).await.map_err(|error| error.to_string())?;
+    let mut engine = Engine::new(connector);
+    let info = engine.node_info(wall_clock).await.map_err(|error| error.to_string())?;
+    let access = NodeAccess::from_transport(engine.transport(), false);
+    let verified = verify_identity(engine, info, access, node, &fallback_name(node));
+    verified.map(|connection| connection.engine).map_err(|error| error.reason)
+}
+
 /// Returns the route to the engine of `node`.
 pub fn route_to(
     settings: &NodeSettings,

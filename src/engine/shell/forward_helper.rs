@@ -70,17 +70,16 @@ impl Engine {
         }
     }
 
-    /// Connects to `port` on the task's loopback interface. A refused connection is an empty stream,
-    /// after which the exec has a nonzero exit code.
+    /// Starts a BusyBox applet in `helper`. `applet` is its name and its arguments.
     ///
     /// # Errors
     /// Fails if the helper has stopped or a request fails.
-    pub async fn connect_through(
+    pub async fn run_in_helper(
         &self,
         helper: &ForwardHelper,
-        port: u16,
+        applet: Vec<String>,
     ) -> Result<(Exec, ShellStream)> {
-        let command = ["busybox", "nc", "127.0.0.1", &port.to_string()].map(str::to_owned).into();
+        let command = ["busybox".to_owned()].into_iter().chain(applet).collect();
         let container = helper.id.clone();
         let spec = ExecSpec { container, command, env: Vec::new(), size: None, stdin: true };
         let exec = self.create_exec(&spec).await?;

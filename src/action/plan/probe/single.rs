@@ -25,17 +25,9 @@ pub enum TaskProbe {
 }
 
 impl TaskProbe {
-    /// Returns the command that runs this test in `task`.
-    ///
-    /// # Errors
-    /// Fails if no command can run in the task.
-    pub fn approve(
-        &self,
-        grant: &ShellGrant,
-        task: &Task,
-        store: &Store,
-    ) -> Result<ApprovedShell, ShellRefusal> {
-        let command = match self {
+    /// Returns the program and the arguments of this test.
+    pub fn command(&self) -> Vec<String> {
+        match self {
             Self::Listeners => {
                 ["sh", "-c", LISTENERS_SCRIPT, "listeners"].map(str::to_owned).into()
             }
@@ -48,7 +40,20 @@ impl TaskProbe {
                     .chain(addresses.iter().map(IpAddr::to_string))
                     .collect()
             }
-        };
+        }
+    }
+
+    /// Returns the command that runs this test in `task`.
+    ///
+    /// # Errors
+    /// Fails if no command can run in the task.
+    pub fn approve(
+        &self,
+        grant: &ShellGrant,
+        task: &Task,
+        store: &Store,
+    ) -> Result<ApprovedShell, ShellRefusal> {
+        let command = self.command();
         Ok(ApprovedShell { plan: ShellPlan::for_task(grant.cluster(), task, command, store)? })
     }
 }
