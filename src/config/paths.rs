@@ -16,10 +16,8 @@ fn platform_dirs() -> Option<ProjectDirs> {
 /// The last one is `$XDG_CONFIG_HOME/skep` or `~/.config/skep`. On macOS, it is preceded by
 /// `~/Library/Application Support/skep`.
 fn config_dirs() -> Vec<PathBuf> {
-    let xdg_home = std::env::var_os("XDG_CONFIG_HOME")
-        .map(PathBuf::from)
-        .filter(|path| path.is_absolute())
-        .or_else(|| Some(BaseDirs::new()?.home_dir().join(".config")));
+    let xdg_home =
+        xdg_home("XDG_CONFIG_HOME").or_else(|| Some(BaseDirs::new()?.home_dir().join(".config")));
     let platform = platform_dirs().map(|dirs| dirs.config_dir().to_owned());
     let mut dirs: Vec<_> = platform.into_iter().chain(xdg_home.map(|d| d.join("skep"))).collect();
     dirs.dedup();
@@ -56,9 +54,21 @@ pub fn themes_dir() -> Option<PathBuf> {
 
 /// Returns the directory that holds the log and the audit file.
 pub fn state_dir() -> PathBuf {
-    let in_home =
-        |dirs: ProjectDirs| Path::to_owned(dirs.state_dir().unwrap_or(dirs.data_local_dir()));
+    let in_home = |dirs: ProjectDirs| match dirs.state_dir() {
+        Some(dir) => dir.to_owned(),
+        None => macos_state_dir(dirs.data_local_dir(), xdg_home("XDG_STATE_HOME")),
+    };
     platform_dirs().map_or_else(|| std::env::temp_dir().join("skep"), in_home)
+}
+
+/// Follows `XDG_STATE_HOME`, unless the platform's directory already holds a history.
+fn macos_state_dir(platform: &Path, xdg_home: Option<PathBuf>) -> PathBuf {
+    let has_history = ["timeline", "audit.jsonl"].iter().any(|name| platform.join(name).exists());
+    xdg_home.filter(|_| !has_history).map_or_else(|| platform.to_owned(), |home| home.join("skep"))
+}
+
+fn xdg_home(variable: &str) -> Option<PathBuf> {
+    std::env::var_os(variable).map(PathBuf::from).filter(|path| path.is_absolute())
 }
 
 #[cfg(test)]
@@ -66,6 +76,16 @@ mod tests {
     use std::fs;
 
     use super::*;
+
+    #[test]
+    fn state_on_macos_follows_xdg_unless_a_history_exists() {
+        let platform = tempfile::tempdir().unwrap();
+        let (platform, xdg) = (platform.path(), Some(PathBuf::from("/state")));
+        assert_eq!(macos_state_dir(platform, None), platform);
+        assert_eq!(macos_state_dir(platform, xdg.clone()), Path::new("/state/skep"));
+        fs::write(platform.join("audit.jsonl"), "").unwrap();
+        assert_eq!(macos_state_dir(platform, xdg), platform);
+    }
 
     #[test]
     fn config_is_found_in_either_directory_and_a_second_file_is_reported() {
