@@ -23,8 +23,8 @@ fn escape(c: char) -> String {
         '\r' => r"\r".into(),
         '\\' | '\'' => format!(r"\{c}"),
         c if is_printable(&c.to_string()) => c.into(),
-        c if c.is_ascii() => format!(r"\x{:02x}", u32::from(c)),
-        c => format!(r"\U{:08x}", u32::from(c)),
+        // The Bash of macOS has no `\U`.
+        c => c.to_string().bytes().map(|byte| format!(r"\x{byte:02x}")).collect(),
     }
 }
 
@@ -38,6 +38,7 @@ mod tests {
     fn quoted_argument_round_trips_through_bash() {
         assert_eq!(quote_arg("a b"), "'a b'");
         assert_eq!(quote_arg("it's\nso"), r"$'it\'s\nso'");
+        assert_eq!(quote_arg("\u{85}"), r"$'\xc2\x85'");
         for text in ["a=line 1\nline 2\\n\t'x'", "\u{1b}[31mred\u{7}1", "right\u{202e}left\u{85}"] {
             assert_eq!(clean(&quote_arg(text)), quote_arg(text));
             let line = format!("printf %s {}", quote_arg(text));
