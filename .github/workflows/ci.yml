@@ -18,6 +18,16 @@ jobs:
         env:
           RUSTDOCFLAGS: -D warnings
       - run: cargo test --locked
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    env:
+      # The default is behind a symbolic link, and leaves little room for the paths of sockets.
+      TMPDIR: /private/tmp
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install stable --profile minimal
+      - run: ulimit -Sn 10240 && cargo test --locked --no-fail-fast
   swarm:
     runs-on: ubuntu-24.04
     timeout-minutes: 120

@@ -2,6 +2,9 @@
 //! their own pseudo-terminal if they request one. As with a real engine, a command keeps running
 //! after its connection is lost.
 
+// The commands need /proc and setsid.
+#![cfg(target_os = "linux")]
+
 use std::{
     collections::HashMap,
     io::{self, BufRead, BufReader, Read, Write},

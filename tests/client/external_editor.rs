@@ -27,6 +27,7 @@ fn assert_file_was_removed(dir: &Path) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs GNU stat and sed")]
 fn editor_gets_the_keyboard_and_a_private_file_that_is_removed() {
     let dir = tempfile::tempdir().unwrap();
     let script = r#"echo "$1" > path; stat -c %a "${1%/*}" "$1" > modes; cp "$1" "$1~"

@@ -49,6 +49,7 @@ fn run_with_stdout(args: &[&str], stdout: impl Into<Stdio>) -> (Option<i32>, Str
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
 async fn unwritable_stdout_is_an_error() {
     let (demo, _dir) = serve("calm", &[]);
     let host = host(&demo);

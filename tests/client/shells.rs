@@ -1,6 +1,9 @@
 //! Container shells under adverse conditions: signals during startup, suspension, and input that is
 //! never read. The commands run on this machine.
 
+// The commands need /proc and setsid.
+#![cfg(target_os = "linux")]
+
 use std::{fs, path::Path, process::Stdio, time::Duration};
 
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};

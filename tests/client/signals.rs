@@ -219,6 +219,7 @@ fn quit_and_assert_shell_works(tui: &mut Tui) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn suspend_restores_the_terminal_until_resumed() {
     let (mut tui, skep) = start_in_shell();
     for by_key in [true, false, true] {
@@ -246,6 +247,7 @@ fn suspend_restores_the_terminal_until_resumed() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn background_process_waits_for_the_terminal_and_can_be_killed() {
     let (mut tui, skep) = start_in_shell();
     let is_stopped = || stat(skep).is_some_and(|(state, _)| state == 'T');
@@ -267,6 +269,7 @@ fn background_process_waits_for_the_terminal_and_can_be_killed() {
 
 /// On exit, skep waits for its files to be written. Here it blocks on a pipe that has no reader.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn input_typed_during_shutdown_goes_to_the_shell() {
     let dir = tempfile::tempdir().unwrap();
     let (file, pipe) = (dir.path().join("log"), dir.path().join("pipe"));
@@ -293,6 +296,7 @@ fn input_typed_during_shutdown_goes_to_the_shell() {
 /// SIGSTOP can't be caught, so the terminal may be in any state when skep resumes. skep must set it
 /// up again, and restore the original state on exit.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn screen_is_redrawn_after_sigstop() {
     let (mut tui, skep) = start_in_shell();
     send_signal(skep, Signal::STOP);
@@ -311,6 +315,7 @@ fn screen_is_redrawn_after_sigstop() {
 
 /// Nothing could resume skep when it runs as an ssh command or as a container's first process.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn suspend_is_ignored_without_job_control() {
     let mut tui = Tui::start(100, 30, &["--demo"]);
     tui.wait_for_text(LONG_TIMEOUT, "● live");
