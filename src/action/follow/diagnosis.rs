@@ -6,9 +6,9 @@ use super::{Phase, TaskCounts};
 use crate::{
     action::plan::explain_shortage,
     cluster::{
-        IdleState, RestartCondition, Service, Store, Task, TaskHistory, TaskId, TaskState,
-        Timestamp, confirmed_crash_loop, exited_prematurely, may_run, stalled_update,
-        unschedulable_task,
+        CrashLoop, IdleState, PublishMode, RestartCondition, Service, Store, Task, TaskHistory,
+        TaskId, TaskState, Timestamp, confirmed_crash_loop, exited_prematurely, may_run,
+        stalled_update, unschedulable_task,
     },
 };
 
@@ -126,10 +126,28 @@ pub(super) fn crash_loop(
     let crash_loop = confirmed_crash_loop(service, store, since, now)?;
     let symptom = match crash_loop.crashes.first()?.state {
         TaskState::Complete => "keep exiting with code 0",
+        TaskState::Rejected if has_no_working_node(&crash_loop, service, store) => {
+            return Some("its new tasks keep being rejected".into());
+        }
         _ => "keep failing",
     };
     let prefix = if service.update.is_some() { "the update finished, but " } else { "" };
     crash_loop.stable.is_empty().then(|| format!("{prefix}its tasks {symptom}"))
+}
+
+/// Returns true if no node is known to accept the rejected tasks of `crash_loop`, for example
+/// because its image is missing. Otherwise, Swarm moves them there after a few more attempts.
+fn has_no_working_node(crash_loop: &CrashLoop<'_>, service: &Service, store: &Store) -> bool {
+    let has_host_port =
+        service.ports.iter().any(|p| p.mode == PublishMode::Host && p.published > 0);
+    let limit = if has_host_port || service.mode.is_global() { 1 } else { service.max_per_node };
+    !crash_loop.stable.iter().any(|task| {
+        let is_neighbor = |other: &&&Task| other.node == task.node;
+        let node = task.node.as_ref().and_then(|id| store.node(id));
+        node.is_some_and(|node| may_run(service, node))
+            && !crash_loop.crashes.iter().any(|crash| is_neighbor(&crash))
+            && (limit == 0 || (crash_loop.stable.iter().filter(is_neighbor).count() as u64) < limit)
+    })
 }
 
 /// Returns the phase of an update that the engine paused with `message`.

@@ -1200,3 +1200,24 @@ fn spec_formatting_by_another_manager_is_not_a_change() {
         assert!(matches!(f.phase, Phase::Unknown { .. }), "{:?}", f.phase);
     }
 }
+
+#[test]
+fn scale_up_fails_when_no_node_accepts_the_new_tasks() {
+    for (max_per_node, rejecting_node, fails) in [(0, 0, true), (0, 1, false), (2, 1, true)] {
+        let mut c = swarm().update(UpdateState::Completed, "");
+        (c.last().version, c.last().max_per_node) = (100, max_per_node);
+        for attempt in 0..3 {
+            c = c.task(3, TaskState::Rejected, "No such image: web:1", -1 - 6 * attempt);
+        }
+        for task in &mut c.tasks {
+            task.node = Some(c.nodes[if task.slot == 3 { rejecting_node } else { 0 }].id.clone());
+            if task.slot == 3 && task.state == TaskState::Running {
+                (task.state, task.created) = (TaskState::Preparing, Some(later(20)));
+            }
+        }
+        let mut f = follow();
+        f.mark_applied(100);
+        f.update(&c.store_at(later(21)), later(21));
+        assert_eq!(matches!(f.phase, Phase::Failed(_)), fails, "{max_per_node} {rejecting_node}");
+    }
+}
