@@ -13,13 +13,13 @@ use crate::{
         user::whoami,
     },
     config::ConfigFile,
-    connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore},
+    connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore, Endpoint},
     monitor::{Monitor, MonitorOptions, NamedTarget},
-    notify::{Message, Notice, Policy, Target},
+    notify::{CommandTarget, Message, Notice, Policy, Target},
     session::{Budget, SessionConfig, Sessions},
     state::History,
     terminal::ExitSignals,
-    text::clean,
+    text::{clean, shell_quote},
 };
 
 pub(super) async fn run(
@@ -43,6 +43,7 @@ pub(super) async fn run(
     if targets.is_empty() {
         print_notices(&["no [[notify]] target is configured. See 'skep help monitor'.".into()]);
     }
+    let command_targets = choice.clusters.iter().map(|c| command_target(c, file)).collect();
     let session = |cluster: ClusterTarget| SessionConfig {
         credentials: CredentialStore::default(),
         managers: cluster.endpoints.into_iter().map(Connector::new).collect(),
@@ -58,6 +59,7 @@ pub(super) async fn run(
     let sessions = Sessions::start(choice.clusters.into_iter().map(session).collect(), Vec::new());
     let monitor = Monitor::new(MonitorOptions {
         clusters,
+        command_targets,
         targets,
         config: file.monitor.clone(),
         thresholds: file.triage.thresholds(),
@@ -72,6 +74,31 @@ pub(super) async fn run(
 fn cluster_name(cluster: &ClusterTarget) -> String {
     let endpoint = || cluster.endpoints.first().map(ToString::to_string);
     cluster.name.clone().or_else(endpoint).unwrap_or_default()
+}
+
+/// Returns the options with which skep and the Docker CLI reach `cluster`.
+fn command_target(cluster: &ClusterTarget, file: &ConfigFile) -> CommandTarget {
+    if cluster.endpoints == [Endpoint::default_socket()] {
+        return CommandTarget::default();
+    }
+    let option = |flag: &str, value: &str| format!("{flag} {}", shell_quote(&clean(value)));
+    let host = |endpoint: &Endpoint| option("-H", &endpoint.to_string());
+    let context = cluster.name.as_deref().map(|name| option("--context", name));
+    // Docker doesn't know the clusters of skep's config file.
+    let is_configured = file.clusters.iter().any(|c| Some(&c.name) == cluster.name.as_ref());
+    let docker = |endpoint: &Endpoint| match (&context, endpoint) {
+        (Some(context), _) if !is_configured => context.clone(),
+        (_, Endpoint::Tls { files, .. }) => {
+            format!("--tls{} {}", if files.verify { "verify" } else { "" }, host(endpoint))
+        }
+        _ => host(endpoint),
+    };
+    let endpoints = cluster.endpoints.iter();
+    let hosts: Vec<String> = endpoints.clone().map(host).collect();
+    CommandTarget {
+        docker: endpoints.map(|endpoint| (endpoint.to_string(), docker(endpoint))).collect(),
+        skep: context.unwrap_or_else(|| hosts.join(" ")),
+    }
 }
 
 fn load_targets(file: &ConfigFile, watched: &[String]) -> Result<Vec<NamedTarget>> {
@@ -108,4 +135,26 @@ async fn send_samples(targets: Vec<NamedTarget>, cluster: String) -> Result<u8> 
         print(&format!("{}\n", clean(&line)))?;
     }
     Ok(if results.iter().all(Result::is_ok) { 0 } else { FAILED })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_select_the_cluster_in_a_way_that_each_program_understands() {
+        let file: ConfigFile = toml::from_str("[[clusters]]\nname = 'prod'").unwrap();
+        for (name, endpoint, expected) in [
+            (Some("prod"), "unix:///var/run/docker.sock", ["", ""]),
+            (Some("prod"), "ssh://a", ["--context prod", "-H ssh://a"]),
+            (Some("my lab"), "ssh://a", ["--context 'my lab'"; 2]),
+            (None, "ssh://a", ["-H ssh://a"; 2]),
+        ] {
+            let (name, endpoints) = (name.map(str::to_owned), vec![endpoint.parse().unwrap()]);
+            let target =
+                command_target(&ClusterTarget { name, endpoints, ..Default::default() }, &file);
+            let docker = target.docker.first().map_or("", |(_, options)| options);
+            assert_eq!([&target.skep, docker], expected);
+        }
+    }
 }

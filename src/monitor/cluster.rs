@@ -10,7 +10,7 @@ use super::{
 use crate::{
     cluster::{MAX_SAMPLED_TASKS, SampleTarget, Timestamp},
     config::MonitorConfig,
-    notify::{LogExcerpts, Observation},
+    notify::{CommandTarget, LogExcerpts, Observation},
     session::{Command, Event},
     state::Record,
     state::{DISK, History},
@@ -25,6 +25,7 @@ pub(super) struct MonitoredCluster {
     pub name: String,
     /// True if another configured cluster is the same Swarm and has taken over the session.
     pub is_duplicate: bool,
+    pub command_target: CommandTarget,
     watcher: Watcher,
     metrics: ClusterMetrics,
     logs: LogExcerpts,
@@ -44,6 +45,7 @@ impl MonitoredCluster {
             metrics: ClusterMetrics::new(&name, watcher.now()),
             name,
             is_duplicate: false,
+            command_target: CommandTarget::default(),
             watcher,
             logs: LogExcerpts::default(),
             hosts: HostPoller::new(config.host_interval),
@@ -143,6 +145,8 @@ impl MonitoredCluster {
             return Observation::empty();
         }
         let mut observation = Observation::new(&self.watcher, &self.mutes);
+        let connected = self.watcher.connection().last_endpoint.as_deref();
+        observation.direct_commands(&self.command_target, connected);
         if self.hosts.is_enabled() {
             observation.require_host_metrics(self.watcher.store(), self.watcher.manager_now());
         }

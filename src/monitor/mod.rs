@@ -28,6 +28,7 @@ use crate::{
     cluster::Timestamp,
     config::MonitorConfig,
     grant::ClusterNo,
+    notify::CommandTarget,
     session::{SessionEvent, Sessions},
     state::History,
     triage::Thresholds,
@@ -42,6 +43,8 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct MonitorOptions {
     /// The name of each cluster, in the order of the sessions.
     pub clusters: Vec<String>,
+    /// How suggested commands reach each cluster, in the same order.
+    pub command_targets: Vec<CommandTarget>,
     pub targets: Vec<NamedTarget>,
     pub config: MonitorConfig,
     pub thresholds: Thresholds,
@@ -66,14 +69,17 @@ fn now() -> Timestamp {
 impl Monitor {
     /// Creates a monitor and loads the alerts of its previous run.
     pub fn new(options: MonitorOptions) -> Self {
-        let MonitorOptions { clusters, targets, config, thresholds, history, log } = options;
+        let MonitorOptions { clusters, command_targets, targets, config, thresholds, history, log } =
+            options;
         let notifier = Notifier::load(&clusters, targets, history.clone(), log);
         blind_spots::in_settings(&config, &thresholds).into_iter().for_each(log);
-        let watch = |name: String| {
+        let watch = |(name, command_target): (String, CommandTarget)| {
             let watcher = Watcher::new(name.clone(), thresholds.clone(), now());
-            MonitoredCluster::new(name, watcher, &config, log)
+            let mut cluster = MonitoredCluster::new(name, watcher, &config, log);
+            cluster.command_target = command_target;
+            cluster
         };
-        let clusters = clusters.into_iter().map(watch).collect();
+        let clusters = clusters.into_iter().zip(command_targets).map(watch).collect();
         Self { clusters, notifier, config, history, log }
     }
 

@@ -19,6 +19,7 @@ mod tracker;
 
 pub use alert::{Alert, Notice};
 pub use log_excerpts::LogExcerpts;
+pub use next_steps::CommandTarget;
 pub use observation::{Condition, Observation, is_muted, stack_of};
 pub use outbox::{DeliveryError, DeliveryOutcome, MAX_QUEUED_NOTICES, Outbox};
 pub use payload::Message;

@@ -1,4 +1,4 @@
-//! Translates a problem's remedies into commands that the reader can paste on a manager.
+//! Translates a problem's remedies into commands that the reader can paste.
 
 use crate::{
     cluster::{Mount, NodeId, Overlap, Service, Store, Subject, without_temporary_changes},
@@ -13,6 +13,29 @@ const MAX_NAME_BYTES: usize = 100;
 /// A suggestion, and the command that applies it. The command is empty if the user has to decide
 /// on a value, work on another machine, or review a plan first.
 pub(super) type NextStep = (String, String);
+
+/// The options that direct suggested commands to a cluster. Empty options select the local socket.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CommandTarget {
+    /// The options for skep, which tries all managers.
+    pub skep: String,
+    /// Each manager's endpoint, with the options for the Docker CLI.
+    pub docker: Vec<(String, String)>,
+}
+
+impl CommandTarget {
+    /// Adds the options to `command`. The Docker CLI uses the `connected` manager, because another
+    /// one may be the subject of the alert.
+    pub(super) fn add_options(&self, command: &mut String, connected: Option<&str>) {
+        let manager = self.docker.iter().find(|(endpoint, _)| Some(endpoint.as_str()) == connected);
+        let docker = manager.or(self.docker.first()).map_or("", |(_, options)| options);
+        let Some((program, arguments)) = command.split_once(' ') else { return };
+        let options = if program == "docker" { docker } else { &self.skep };
+        if !options.is_empty() {
+            *command = format!("{program} {options} {arguments}");
+        }
+    }
+}
 
 /// Returns the first steps for a problem. At least one of them has a command.
 pub(super) fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {

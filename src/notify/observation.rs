@@ -5,7 +5,11 @@ use std::{
     time::Duration,
 };
 
-use super::{alert::Alert, next_steps::next_steps, policy::Policy};
+use super::{
+    alert::Alert,
+    next_steps::{CommandTarget, next_steps},
+    policy::Policy,
+};
 use crate::{
     cluster::{Store, Subject, TaskId, Timestamp},
     config::{AlertFilter, AlertSeverity, CONNECTION_RULE},
@@ -140,6 +144,16 @@ impl Observation {
                     self.unmeasured
                         .insert(Problem::key_of(rule.as_str(), &Subject::Node(node.id.clone())));
                 }
+            }
+        }
+    }
+
+    /// Directs the suggested commands to `target`. `connected` is the endpoint of the manager in use.
+    pub fn direct_commands(&mut self, target: &CommandTarget, connected: Option<&str>) {
+        for Condition { alert, grouped, .. } in &mut self.conditions {
+            let alerts = grouped.iter_mut().map(|condition| &mut condition.alert).chain([alert]);
+            for command in alerts.flat_map(|alert| &mut alert.commands) {
+                target.add_options(command, connected);
             }
         }
     }

@@ -111,6 +111,10 @@ async fn alert_is_sent_once_despite_a_busy_receiver_a_hung_receiver_and_a_restar
         opened["before"]["change"].is_string() && opened["next_steps"][0].is_string(),
         "{opened}"
     );
+    for command in opened["commands"].as_array().unwrap() {
+        let options: Vec<&str> = command.as_str().unwrap().split(' ').skip(1).take(2).collect();
+        assert_eq!(options, ["-H", &hosts[0]]);
+    }
     let mut logged = monitor.log() + &monitor.get("/metrics").1;
     assert_eq!(monitor.stop(), Some(0));
 

@@ -572,3 +572,16 @@ fn text_from_the_cluster_cannot_mention_format_or_overflow() {
         assert!(!message.title().contains('\n'));
     }
 }
+
+#[test]
+fn docker_commands_use_the_connected_manager() {
+    let mut sim = webhook();
+    sim.load(&with_failing(healthy(), "shop_web", 2, 2));
+    sim.notices(20);
+    let docker = ["m1", "m2"].map(|host| (host.to_owned(), format!("-H {host}"))).into();
+    let mut observation = sim.observe();
+    observation
+        .direct_commands(&skep::notify::CommandTarget { skep: String::new(), docker }, Some("m2"));
+    let command = &observation.conditions[0].alert.commands[0];
+    assert_eq!(command, "docker -H m2 service logs --tail 50 shop_web");
+}
