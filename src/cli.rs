@@ -12,7 +12,7 @@ use clap::{
 };
 
 pub use self::logs::{LogsArgs, MinLevel, NodeLogsArgs, SelectArgs};
-pub use self::service::{ListArgs, NetworkCreateArgs, RolloutArgs, UpdateArgs};
+pub use self::service::{Format, ListArgs, NetworkCreateArgs, RolloutArgs, UpdateArgs};
 pub use self::transfer::{BackupArgs, ImageCommand, MoveArgs, RestoreArgs, VolumeCommand};
 use crate::{
     action::plan::PortMapping,
@@ -500,6 +500,9 @@ pub enum NetworkCommand {
     /// Compare each node's view of the overlay networks with the manager's tasks (exit 0 healthy,
     /// 2 unhealthy, 3 unknown)
     Check(NetworkCheckArgs),
+    /// List the Swarm's networks
+    #[command(visible_alias = "list")]
+    Ls(ListArgs),
     /// Create an overlay network
     Create(NetworkCreateArgs),
     /// Remove networks that no service uses
@@ -651,10 +654,15 @@ pub enum ServiceCommand {
         /// Print a JSON array, as Docker does
         #[arg(long)]
         json: bool,
+        /// With "json", the same as --json
+        #[arg(long, short, value_parser = Format::parse_for_inspect)]
+        format: Option<Format>,
         /// Don't mask values that look like passwords or tokens
         #[arg(long)]
         reveal: bool,
     },
+    /// Print service logs, like 'skep logs'
+    Logs(LogsArgs),
     /// Scale services and wait until they converge (exit 0 converged, 1 failed)
     Scale {
         /// A service and its replica count, such as web=5, web=+2 or web=-1

@@ -15,7 +15,7 @@ pub struct LogsArgs {
     pub select: SelectArgs,
     /// Number of lines to read from the end of each task's log, or "all" [default: 1000, or all
     /// with --since or --until]
-    #[arg(long, value_name = "N")]
+    #[arg(long, short = 'n', value_name = "N")]
     pub tail: Option<String>,
     /// Print one JSON object per line
     #[arg(long)]

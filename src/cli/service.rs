@@ -13,7 +13,7 @@ use crate::{
 
 /// The options of the commands that change services and wait for them.
 #[derive(Debug, clap::Args)]
-#[command(mut_args = allow_explicit_detach)]
+#[command(mut_args = allow_docker_bool)]
 pub struct RolloutArgs {
     /// How the plan is applied.
     #[command(flatten)]
@@ -26,14 +26,48 @@ pub struct RolloutArgs {
     pub quiet: bool,
 }
 
-fn allow_explicit_detach(arg: Arg) -> Arg {
-    if arg.get_id() == "detach" { allow_explicit_bool(arg) } else { arg }
+/// Lets the switches that scripts set from a variable take a value, as in `--detach=false`.
+fn allow_docker_bool(arg: Arg) -> Arg {
+    let ids = ["detach", "no_resolve_image", "with_registry_auth"];
+    if ids.contains(&arg.get_id().as_str()) { allow_explicit_bool(arg) } else { arg }
 }
 
-/// The options of `skep service ls` and `skep service ps`.
+/// The values of `--format`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// The JSON that the Docker CLI prints.
+    Json,
+}
+
+impl Format {
+    /// Parses the format of a listing, which has one object per line.
+    fn parse_for_list(text: &str) -> Result<Self, String> {
+        Self::parse(text, |path| format!("--format json | jq -r '{}'", path.unwrap_or(".Name")))
+    }
+
+    /// Parses the format of `inspect`, which prints an array.
+    pub(super) fn parse_for_inspect(text: &str) -> Result<Self, String> {
+        Self::parse(text, |path| format!("--json | jq -r '.[]{}'", path.unwrap_or(".Spec.Name")))
+    }
+
+    /// `example` returns the replacement for a template, given the path of its first field.
+    fn parse(text: &str, example: fn(Option<&str>) -> String) -> Result<Self, String> {
+        if text == "json" {
+            return Ok(Self::Json);
+        }
+        let mut words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '.');
+        let example = example(words.find(|word| word.starts_with('.') && word.len() > 1));
+        Err(format!(
+            "Go templates are not supported. Use --json or --format json with jq:\n\n  {example}"
+        ))
+    }
+}
+
+/// The options of `skep service ls`, `skep service ps` and `skep network ls`.
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
-    /// Filter by id, name, label or mode (ls), or by id, name, node or desired-state (ps)
+    /// Filter by id, name, label or mode (services), by id, name, node or desired-state (tasks), or
+    /// by id, name, label, driver or scope (networks)
     #[arg(long, short, value_name = "KEY=VALUE")]
     pub filter: Vec<String>,
     /// Print only IDs
@@ -42,10 +76,17 @@ pub struct ListArgs {
     /// Print JSON
     #[arg(long)]
     pub json: bool,
+    /// With "json", print one object per line with Docker's field names
+    #[arg(long, value_parser = Format::parse_for_list, conflicts_with = "json")]
+    pub format: Option<Format>,
+    /// Accepted for compatibility. IDs in JSON, images and errors are never truncated.
+    #[arg(long)]
+    pub no_trunc: bool,
 }
 
 /// The arguments of `skep service update`.
 #[derive(Debug, clap::Args)]
+#[command(mut_args = allow_docker_bool)]
 pub struct UpdateArgs {
     /// Service name or ID
     #[arg(value_name = "SERVICE")]
@@ -53,12 +94,15 @@ pub struct UpdateArgs {
     /// Update one task at a time, and monitor it before continuing
     #[arg(long)]
     pub canary: bool,
-    /// Don't query the registry for the image's digest, and send no registry credentials
+    /// Don't query the registry for the image's digest
     #[arg(long)]
     pub no_resolve_image: bool,
-    /// Accepted for compatibility. skep always sends your credentials with a new image.
-    #[arg(long, requires = "image", conflicts_with = "no_resolve_image")]
+    /// Store your registry login in the service, even if nothing else changes
+    #[arg(long)]
     pub with_registry_auth: bool,
+    /// Restore the previous spec, like 'skep service rollback'
+    #[arg(long)]
+    pub rollback: bool,
     /// How the plan is applied.
     #[command(flatten)]
     pub rollout: RolloutArgs,
@@ -143,7 +187,8 @@ fn help(flag: &UpdateFlag) -> String {
         ("no-healthcheck", ..) => "Disable the health check".into(),
         ("entrypoint", ..) => "Set the entrypoint".into(),
         ("log-driver", ..) => "Set the log driver, and replace its options".into(),
-        ("log-opt", ..) => "Set an option of --log-driver".into(),
+        ("log-opt", ..) => "Add or replace an option of the log driver".into(),
+        ("max-concurrent", ..) => "Set how many tasks of a job run at the same time".into(),
         ("cap-add", ..) => "Add a capability, or undo --cap-drop".into(),
         ("cap-drop", ..) => "Drop a capability, or undo --cap-add".into(),
         ("env-add", ..) => "Add or replace an environment variable".into(),

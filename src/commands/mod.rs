@@ -221,6 +221,9 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         Some(CliCommand::Network { command: NetworkCommand::Check(args) }) => {
             network::run(choice, &history(&file, demo.as_ref()), args).await
         }
+        Some(CliCommand::Network { command: NetworkCommand::Ls(args) }) => {
+            network_objects::list(choice, args).await
+        }
         Some(CliCommand::Network { command: NetworkCommand::Create(args) }) => {
             network_objects::create(choice, history(&file, demo.as_ref()), args).await
         }

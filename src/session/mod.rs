@@ -60,7 +60,7 @@ pub use protocol::{
     Reachability, SessionEvent, StorageEvent, StorageRequest, Token,
 };
 pub use reach::Tracer;
-pub use registry::{read_image_facts, resolve_image};
+pub use registry::{read_image_facts, read_login, resolve_image};
 pub use sampler::SampleSources;
 pub use sessions::Sessions;
 pub use stacks::{StackRequest, with_sent_credentials};

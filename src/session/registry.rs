@@ -24,10 +24,16 @@ pub async fn resolve_image(
     credentials: &CredentialStore,
     image: String,
 ) -> ResolvedImage {
-    let login = credentials.lookup(&image).await;
-    let manifest = engine.manifest(&image, header(&login)).await;
+    let resolved = read_login(credentials, image).await;
+    let header = resolved.login.iter().flatten().next().map(|login| login.0.as_str());
+    ResolvedImage { manifest: Some(engine.manifest(&resolved.image, header).await), ..resolved }
+}
+
+/// Looks up the login for the registry of `image`, without querying the registry.
+pub async fn read_login(credentials: &CredentialStore, image: String) -> ResolvedImage {
+    let login = credentials.lookup(&image).await.map_err(|error| error.to_string());
     let login = login.map(|login| login.map(|auth| Credentials(auth.header().to_owned())));
-    ResolvedImage { image, manifest, login: login.map_err(|error| error.to_string()) }
+    ResolvedImage { image, manifest: None, login, renews_login: false }
 }
 
 fn header(login: &Result<Option<RegistryAuth>, CredentialError>) -> Option<&str> {

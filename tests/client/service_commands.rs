@@ -1,8 +1,8 @@
-//! `skep service`, `skep network create|rm` and their completions, against the simulated Swarm.
+//! `skep service`, `skep network` and their completions, against the simulated Swarm.
 
 use std::os::unix::net::UnixListener;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use skep::demo::Demo;
 
 use crate::{host, run, serve, skep};
@@ -86,7 +86,10 @@ async fn invalid_or_unconfirmed_commands_write_nothing() {
         ("service update -y shop_api", 64),
         ("service update -y --credential-spec x shop_api", 64),
         ("service update -y --limit-memory lots shop_api", 64),
-        ("service update -y --log-opt a=b shop_api", 64),
+        ("service update -y --rollback --force shop_api", 64),
+        ("service update -y --max-concurrent 2 shop_api", 1),
+        ("service update -y --mount-add src=a,dst=/d --mount-add src=b,dst=/d shop_api", 64),
+        ("service update -y --with-registry-auth shop_api", 0),
         ("service update -y --no-healthcheck --health-retries 2 shop_api", 64),
         ("service update -y --force --canary --detach shop_api", 64),
         ("service update -y --secret-add missing shop_api", 1),
@@ -170,4 +173,98 @@ async fn retry_of_a_failed_update_fails_without_a_write() {
         let (code, out, err) = skep_at(&demo, update).await;
         assert_eq!((code, count_writes(&demo)), (1, 1), "{out}{err}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn current_tag_is_resolved_whenever_the_image_is_given() {
+    for flags in ["", "--force ", "--with-registry-auth "] {
+        let (demo, _dir) = serve("calm", &[]);
+        let update = format!("service update -yd {flags}--image edge/proxy:1.27 edge_proxy");
+        let image = async || {
+            spec(&demo, "edge_proxy").await["TaskTemplate"]["ContainerSpec"]["Image"].take()
+        };
+        succeed(&demo, &format!("{update} --no-resolve-image")).await;
+        assert_eq!(image().await, "edge/proxy:1.27");
+        succeed(&demo, &update).await;
+        assert!(image().await.as_str().unwrap().starts_with("edge/proxy:1.27@sha256:"), "{flags}");
+        let writes = count_writes(&demo);
+        succeed(&demo, &update.replace("--force ", "")).await;
+        assert_eq!(count_writes(&demo), writes, "the tag has not moved");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn current_tag_that_cannot_be_resolved_counts_as_a_warning() {
+    let (demo, _dir) = serve("calm", &["deny=distribution"]);
+    let update = "service update -yd --image edge/proxy:1.27 edge_proxy";
+    succeed(&demo, update).await;
+    let writes = count_writes(&demo);
+    succeed(&demo, update).await;
+    let code = skep_at(&demo, &format!("{update} --fail-on warning")).await.0;
+    assert_eq!((code, count_writes(&demo)), (1, writes));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn login_is_renewed_without_changing_the_spec_or_querying_the_registry() {
+    let (demo, _dir) = serve("calm", &[]);
+    let (before, host) = (spec(&demo, "shop_api").await, host(&demo));
+    let image = before["TaskTemplate"]["ContainerSpec"]["Image"].as_str().unwrap();
+    for (auth, flags, expected) in [
+        ("not-base64", vec![], (1, 0)),
+        ("YTpi", vec![], (0, 1)),
+        ("YTpi", vec!["--no-resolve-image", "--image", image], (0, 2)),
+    ] {
+        let config = json!({ "auths": { "https://index.docker.io/v1/": { "auth": auth } } });
+        let config = format!("DOCKER_AUTH_CONFIG={config}");
+        let mut args = vec![config.as_str(), env!("CARGO_BIN_EXE_skep"), "-H", &host];
+        args.extend("service update -yd --with-registry-auth shop_api".split(' ').chain(flags));
+        let (code, out, err) = run("env", &args).await;
+        assert_eq!((code, count_writes(&demo)), expected, "{out}{err}");
+    }
+    assert_eq!(spec(&demo, "shop_api").await, before);
+    assert!(!demo.requests().iter().any(|request| request.contains("/distribution/")));
+    assert_eq!(skep_at(&demo, "service rollback -yd shop_api").await.0, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn flags_that_docker_ignores_are_applied_and_can_be_rolled_back() {
+    let (demo, _dir) = serve("calm", &[]);
+    succeed(&demo, "service update -yd --log-driver local --log-opt max-file=2 shop_api").await;
+    let before = spec(&demo, "shop_api").await;
+    succeed(&demo, "service update -yd --log-opt max-size=1m --health-start-interval 2s shop_api")
+        .await;
+    let task = spec(&demo, "shop_api").await["TaskTemplate"].take();
+    let options = json!({ "max-file": "2", "max-size": "1m" });
+    assert_eq!(task["LogDriver"], json!({ "Name": "local", "Options": options }));
+    assert_eq!(task["ContainerSpec"]["Healthcheck"]["StartInterval"], 2_000_000_000);
+    succeed(&demo, "service update -yd --rollback shop_api").await;
+    assert_eq!(spec(&demo, "shop_api").await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn format_json_has_the_field_names_of_docker() {
+    let (demo, _dir) = serve("calm", &[]);
+    for (line, path, expected) in [
+        ("service ls -f name=shop_api", "/Name", "shop_api"),
+        ("service ps shop_api --no-trunc -f desired-state=running", "/DesiredState", "Running"),
+        ("service inspect shop_api", "/0/Spec/Name", "shop_api"),
+        ("network ls -f name=op_net -f driver=overlay", "/Name", "shop_net"),
+    ] {
+        let (_, out, err) = skep_at(&demo, &format!("{line} --format json")).await;
+        let mut values = serde_json::Deserializer::from_str(&out).into_iter::<Value>();
+        assert_eq!(values.next().expect(&err).unwrap().pointer(path).unwrap(), expected);
+    }
+    assert_eq!(json(&demo, "network ls -f name=shop_net").await["networks"][0]["name"], "shop_net");
+    succeed(&demo, "service logs -n 1 shop_api").await;
+}
+
+#[tokio::test]
+async fn go_template_is_rejected_with_its_jq_equivalent() {
+    let mut text = String::new();
+    for (command, template) in [("ps", "table {{.Node}}"), ("inspect", "{{json .Spec.Labels}}")] {
+        let (code, _, err) = skep(&["--demo", "service", command, "a", "--format", template]).await;
+        assert_eq!(code, 64);
+        text += &err;
+    }
+    insta::assert_snapshot!("go_template_errors", text);
 }

@@ -129,7 +129,12 @@ impl Driver {
         }
         if let Some((token, image)) = request.filter(|_| !self.has_registry) {
             let manifest = Err(RegistryError::Unreachable("no such host".into()));
-            let resolved = ResolvedImage { image, manifest, login: Ok(None) };
+            let resolved = ResolvedImage {
+                image,
+                manifest: Some(manifest),
+                login: Ok(None),
+                renews_login: false,
+            };
             self.send(Event::ImageResolved(token, Box::new(resolved)));
         }
     }

@@ -268,6 +268,10 @@ pub const ALL: &[(&str, Scenario)] = &[
         "prune: keeps what a rollback needs, and the logs of crashed tasks",
         cleanup::prune_preserves_rollbacks_and_logs,
     ),
+    (
+        "service commands: a moved tag and a renewed login match Docker",
+        service_commands::moved_tag_and_renewed_login_match_docker,
+    ),
     ("registry: pins and updates a private image", super::registry::updates_private_image),
     (
         "swarm page: rotates a token and unlocks a manager",

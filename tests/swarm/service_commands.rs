@@ -1,11 +1,14 @@
 //! Tests `skep service` and `skep network create|rm`, and compares them with the Docker CLI.
 
+use fastrand::Rng;
 use serde_json::Value;
 use skep::{action::plan::UpdateFlag, cluster::differences};
 
 use super::{
-    lab::{Lab, MONITOR_UNTIL_FAILURE},
+    lab::{Lab, MONITOR_UNTIL_FAILURE, wait},
     reach::skep_with_env,
+    registry::Registry,
+    tui::LONG_TIMEOUT,
 };
 
 /// The manager with the newest engine, which supports the most flags.
@@ -47,6 +50,45 @@ const UPDATES: [&str; 4] = [
     "--host-rm=a:10.0.0.1 --args= --hostname= --cap-add=RESET --update-parallelism=0 --limit-pids=0",
 ];
 
+/// The flags that Docker accepts but ignores in an update.
+const IGNORED_BY_DOCKER: [&str; 2] = ["health-start-interval", "max-concurrent"];
+
+/// A random update takes at most one alternative from each group. Alternatives are separated by
+/// ` | `. The deliberate differences that the manual lists are left out.
+const ALTERNATIVES: [&str; 14] = [
+    "--cap-add=KILL | --cap-drop=kill | --cap-add=KILL --cap-add=cap_kill | --cap-drop=KILL --cap-drop=KILL",
+    "--cap-add=CHOWN | --cap-drop=CHOWN | --cap-drop=ALL",
+    "--cap-add=RESET | --cap-drop=RESET",
+    "--env-add=A=1 | --env-rm=A | --env-add=A=2 --env-rm=A | --env-add=A=3 --env-add=A=4",
+    "--label-add=a=1 --label-rm=a | --label-rm=a | --container-label-add=a --container-label-rm=a",
+    "--mount-add=src=a,dst=/a | --mount-add=type=tmpfs,dst=/a | --mount-rm=/a",
+    "--mount-add=src=b,dst=/b,ro | --mount-rm=/b",
+    "--ulimit-add=core=0 | --ulimit-add=core=1:2 --ulimit-rm=core | --ulimit-rm=core",
+    "--host-add=a:10.0.0.1 | --host-add=a:10.0.0.2 --host-rm=a | --host-rm=a:10.0.0.1",
+    "--secret-rm=flag_secret | --secret-rm=flag_secret --secret-add=source=flag_secret,target=s,mode=0400",
+    "--no-healthcheck | --health-cmd=true | --health-retries=2 | --health-cmd= --health-timeout=1s",
+    "--log-driver=local --log-opt=max-file=3 | --log-driver=json-file | --log-driver=",
+    "--limit-memory=64M | --limit-memory=0 --reserve-cpu=0.1 | --limit-cpu=1 --limit-cpu=2",
+    "--force | --update-delay=0s | --restart-delay=0s | --restart-max-attempts=0 | --init",
+];
+
+fn random_update(rng: &mut Rng) -> Vec<String> {
+    let mut groups = ALTERNATIVES;
+    rng.shuffle(&mut groups);
+    let choose = |group: &&'static str| rng.choice(Vec::from_iter(group.split(" | "))).unwrap();
+    groups[..7].iter().map(choose).flat_map(words).map(str::to_owned).collect()
+}
+
+/// Returns the specs of the services that Docker and skep have updated, without their names.
+fn specs(lab: &Lab) -> [Value; 2] {
+    ["by_docker", "by_skep"].map(|name| {
+        let spec = lab.docker(MANAGER, &["service", "inspect", "--format", "{{json .Spec}}", name]);
+        let mut spec: Value = serde_json::from_str(&spec).unwrap();
+        spec["Name"].take();
+        spec
+    })
+}
+
 fn skep(lab: &Lab, args: &[&str]) -> (i32, String) {
     let endpoint = lab.endpoint(MANAGER);
     let env = [("INHERITED".to_owned(), "yes".to_owned())];
@@ -66,7 +108,11 @@ pub fn update_flags_match_docker(lab: &Lab) {
     let mut updates: Vec<Vec<String>> = UPDATES.into_iter().map(split).collect();
     for flag in UpdateFlag::all() {
         let is_covered = updates.iter().flatten().any(|used| flag_name(used) == flag.name);
-        assert!(is_covered, "--{} has no test", flag.name);
+        assert!(
+            is_covered || IGNORED_BY_DOCKER.contains(&flag.name),
+            "--{} has no test",
+            flag.name
+        );
     }
     // An older CLI or engine lacks some flags.
     let help = lab.docker(MANAGER, &words("service update --help"));
@@ -78,6 +124,9 @@ pub fn update_flags_match_docker(lab: &Lab) {
             updates.iter().flat_map(|flags| flags.chunk_by(|_, b| flag_name(b) == "log-opt"));
         updates = one_by_one.map(<[String]>::to_vec).collect();
     }
+    let seed = std::env::var("SKEP_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let mut rng = Rng::with_seed(seed);
+    updates.extend((0..if crate::is_full() { 100 } else { 12 }).map(|_| random_update(&mut rng)));
 
     let file = lab.path("key.pub").display().to_string();
     lab.docker(1, &["secret", "create", "flag_secret", &file]);
@@ -103,22 +152,54 @@ pub fn update_flags_match_docker(lab: &Lab) {
         let args =
             update("by_skep").into_iter().chain(["--yes"]).chain(for_skep.iter().map(|f| &**f));
         let (code, text) = skep(lab, &Vec::from_iter(args));
-        let [docker, skep] = ["by_docker", "by_skep"].map(|name| {
-            let spec =
-                lab.docker(MANAGER, &["service", "inspect", "--format", "{{json .Spec}}", name]);
-            let mut spec: Value = serde_json::from_str(&spec).unwrap();
-            spec["Name"].take();
-            spec
-        });
+        let [docker, skep] = specs(lab);
         assert!(
             differences(&docker, &skep).is_empty(),
-            "{flags:?}: {code} {text}\n{docker}\n{skep}"
+            "seed {seed}, {flags:?}: {code} {text}\n{docker}\n{skep}"
         );
     }
     assert_eq!(skep(lab, &words("service rm -y by_docker by_skep")).0, 0);
     assert_eq!(skep(lab, &words("network rm -y flag_net")).0, 0);
     lab.docker(1, &words("secret rm flag_secret"));
     lab.docker(1, &words("config rm flag_config"));
+}
+
+pub fn moved_tag_and_renewed_login_match_docker(lab: &Lab) {
+    let registry = Registry::start(lab);
+    let (image, config) =
+        (format!("{}/team/moving:latest", registry.address), registry.config_dir());
+    let endpoint = lab.endpoint(MANAGER);
+    let skep = |line: &str| {
+        let args = [vec!["-H", &endpoint, "service"], words(line), vec!["--yes"]].concat();
+        let (code, text) = skep_with_env(&args, &[("DOCKER_CONFIG".into(), config.clone())]);
+        assert_eq!(code, 0, "{line}: {text}");
+    };
+    for name in ["by_docker", "by_skep", "renewed"] {
+        let create = format!(
+            "service create --detach --no-resolve-image --replicas 0 --stop-grace-period 1s \
+             --update-monitor 1s --constraint node.hostname==node2 --name {name} {image} sleep 999"
+        );
+        lab.docker(MANAGER, &words(&create));
+    }
+    for build in ["first", "second"] {
+        let digest = registry.push(&image, build);
+        let update = format!("update --detach --with-registry-auth --image {image}");
+        lab.docker(
+            MANAGER,
+            &[vec!["--config", &config, "service"], words(&update), vec!["by_docker"]].concat(),
+        );
+        skep(&format!("{update} by_skep"));
+        let [docker, skep] = specs(lab);
+        assert_eq!(skep["TaskTemplate"]["ContainerSpec"]["Image"], format!("{image}@{digest}"));
+        assert!(differences(&docker, &skep).is_empty(), "{docker}\n{skep}");
+    }
+    // The node can pull the image only if the update has stored the login.
+    skep("update --with-registry-auth renewed");
+    skep("scale renewed=1");
+    lab.docker(1, &words("service rm by_docker by_skep renewed"));
+    wait(LONG_TIMEOUT, "the image is removed", || {
+        lab.try_docker(2, &["image", "rm", &image]).status.success()
+    });
 }
 
 pub fn failed_update_shows_the_log_and_exits_with_one(lab: &Lab) {

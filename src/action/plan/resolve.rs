@@ -3,8 +3,19 @@
 //! Planning performs no I/O, so a plan that sets an image is built twice. The first plan names the
 //! image to resolve, and the second includes the result.
 
-use super::{Change, Plan, ResolvedImage, RolloutRole, Step, Target};
+use super::{Change, Document, Plan, Refusal, ResolvedImage, RolloutRole, Step, Target};
 use crate::{action::spec::image::image_of, cluster::Store};
+
+impl Change {
+    /// Returns the image that the service in `document` has after this change, even if that is its
+    /// current one. Returns `None` if the change can't be applied.
+    pub fn resulting_image(&self, document: &Document) -> Option<String> {
+        match self.apply(document) {
+            Err(Refusal::NoEffect(_)) => image_of(&document.spec).map(str::to_owned),
+            spec => image_of(&spec.ok()?).map(str::to_owned),
+        }
+    }
+}
 
 impl Step {
     /// Returns the registry credentials to send, or `None` if the service keeps its stored ones.

@@ -18,24 +18,46 @@ const NO_CREDENTIALS: &str = "e30=";
 pub struct ResolvedImage {
     /// The reference that was resolved.
     pub image: String,
-    pub manifest: Result<Manifest, RegistryError>,
+    /// The registry's response, or `None` if the registry was not queried.
+    pub manifest: Option<Result<Manifest, RegistryError>>,
     /// The user's login for the registry, or the reason why it can't be read.
     pub login: Result<Option<Credentials>, String>,
+    /// True to send the login even if the spec stays the same.
+    pub renews_login: bool,
 }
 
 impl ResolvedImage {
+    /// Completes the result of an operation on the spec `before`. An operation that has no effect
+    /// by itself still needs a write if the tag names another build, or to renew the login.
+    pub(super) fn apply(
+        &self,
+        before: &Value,
+        result: Result<Value, Refusal>,
+    ) -> Result<Value, Refusal> {
+        let mut after = match result {
+            Err(Refusal::NoEffect(_)) => before.clone(),
+            result => result?,
+        };
+        self.pin(before, &mut after)?;
+        if after != *before || self.renews_login && self.usable_login().is_some() {
+            return Ok(after);
+        }
+        let image = &self.image;
+        Err(Refusal::NoEffect(match &self.manifest {
+            Some(Ok(_)) => format!("already runs the latest {image}"),
+            Some(Err(error)) => format!("already has {image}, which may be outdated: {error}"),
+            None => "nothing was changed".into(),
+        }))
+    }
+
     /// Pins the image in the spec `after`, and restricts it to the image's platforms.
-    pub(super) fn pin(&self, before: &Value, after: &mut Value) -> Result<(), Refusal> {
-        let Ok(manifest) = &self.manifest else { return Ok(()) };
+    fn pin(&self, before: &Value, after: &mut Value) -> Result<(), Refusal> {
+        let Some(Ok(manifest)) = &self.manifest else { return Ok(()) };
         if image_of(after) != Some(self.image.as_str()) {
             return Ok(());
         }
         let pinned = with_digest(&self.image, &manifest.digest);
         set_field(after, &IMAGE_PATH, pinned.as_str())?;
-        if *after == *before {
-            let message = format!("already runs the latest {}", self.image);
-            return Err(Refusal::NoEffect(message));
-        }
         let is_edited = image_of(before).is_some() && platforms(before) != platforms(after);
         if image_of(before) != Some(pinned.as_str()) && !is_edited && !manifest.platforms.is_empty()
         {
@@ -49,7 +71,7 @@ impl ResolvedImage {
     /// replace one that may work.
     fn usable_login(&self) -> Option<&Credentials> {
         let login = self.login.as_ref().ok()?.as_ref();
-        login.filter(|_| self.manifest != Err(RegistryError::LoginRejected))
+        login.filter(|_| self.manifest != Some(Err(RegistryError::LoginRejected)))
     }
 
     /// Returns the credentials to send to a service with the spec `before`, or `None` if it keeps
@@ -73,7 +95,7 @@ impl ResolvedImage {
         // The Docker CLI derives the platforms from the image, so they need no flag.
         let mut after = after.clone();
         let resolved: Vec<Value> =
-            self.manifest.iter().flat_map(|m| &m.platforms).map(platform_json).collect();
+            self.manifest.iter().flatten().flat_map(|m| &m.platforms).map(platform_json).collect();
         if platforms(&after).as_array() == Some(&resolved) {
             let _ = set_field(&mut after, &PLATFORMS_PATH, platforms(before).clone());
         }
@@ -88,7 +110,7 @@ impl ResolvedImage {
     pub(super) fn risks(&self) -> Vec<Risk> {
         let registry = || registry_name(&self.image).to_owned();
         let mut risks = Vec::new();
-        if let Err(error) = &self.manifest {
+        if let Some(Err(error)) = &self.manifest {
             let is_pinned = self.image.contains('@');
             let error = error.clone();
             risks.push(Risk::ImageUnresolved { registry: registry(), error, is_pinned });

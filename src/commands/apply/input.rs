@@ -2,36 +2,68 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 
 use super::{NOT_APPLIED, look_up, read_documents};
 use crate::{
-    action::plan::{CanaryError, Change, Document, Plan, Target},
+    action::plan::{CanaryError, Change, Document, Plan, ResolvedImage, Target},
     commands::shared::{output::print_notices, read_swarms::LoadedCluster},
-    connect::{ClusterTarget, CredentialStore},
+    connect::{ClusterTarget, CredentialStore, registry_of},
     grant::ClusterNo,
-    session::resolve_image,
+    session::{read_login, resolve_image},
 };
 
 /// A change and the objects that it applies to.
 pub(in crate::commands) struct PlanInput {
     pub documents: Vec<Document>,
     pub change: Change,
-    /// The logins for resolving a new image, or `None` to write the image as it is.
-    pub credentials: Option<CredentialStore>,
+    /// The lookups for the service's image, or `None` to write the image as it is, without a login.
+    pub registry: Option<RegistryOptions>,
     /// For a canary rollout, how long each task is monitored.
     pub canary: Option<Duration>,
 }
 
+/// How an update uses the registry of the service's image.
+pub(in crate::commands) struct RegistryOptions {
+    pub credentials: CredentialStore,
+    /// Pin the image to the digest that its tag points to.
+    pub resolves_tag: bool,
+    /// Fail if a registry error leaves nothing to write.
+    pub requires_digest: bool,
+    /// Send the login even if the spec stays the same.
+    pub renews_login: bool,
+}
+
+impl RegistryOptions {
+    async fn look_up(&self, image: String, loaded: &mut LoadedCluster) -> Result<ResolvedImage> {
+        let resolved = match self.resolves_tag {
+            true => resolve_image(&loaded.engine, &self.credentials, image).await,
+            false => read_login(&self.credentials, image).await,
+        };
+        loaded.engine.restart_overall_timeout();
+        let registry = registry_of(&resolved.image);
+        match &resolved.login {
+            Err(reason) if self.renews_login => {
+                bail!("{NOT_APPLIED}: can't read your login for {registry}: {reason}")
+            }
+            Ok(None) if self.renews_login => {
+                print_notices(&[format!("No login is sent, because you have none for {registry}.")])
+            }
+            _ => {}
+        }
+        Ok(ResolvedImage { renews_login: self.renews_login, ..resolved })
+    }
+}
+
 impl PlanInput {
     pub fn new(document: Document, change: Change) -> Self {
-        Self { documents: vec![document], change, credentials: None, canary: None }
+        Self { documents: vec![document], change, registry: None, canary: None }
     }
 
     /// Reads the current documents of `targets`.
     pub async fn read(loaded: &LoadedCluster, targets: &[Target], change: Change) -> Result<Self> {
         let documents = read_documents(&loaded.engine, targets).await?;
-        Ok(Self { documents, change, credentials: None, canary: None })
+        Ok(Self { documents, change, registry: None, canary: None })
     }
 
     pub(super) async fn plan(
@@ -39,11 +71,20 @@ impl PlanInput {
         cluster: &ClusterTarget,
         loaded: &mut LoadedCluster,
     ) -> Result<Plan> {
-        let mut plan = Plan::new(ClusterNo(0), &self.documents, &self.change, &loaded.store);
-        if let Some((image, credentials)) = plan.unresolved_image().zip(self.credentials.as_ref()) {
-            let resolved = resolve_image(&loaded.engine, credentials, image.to_owned()).await;
-            loaded.engine.restart_overall_timeout();
-            plan = plan.with_resolved_image(resolved, &loaded.store);
+        let mut change = self.change.clone();
+        if let Some((registry, document)) = self.registry.as_ref().zip(self.documents.first())
+            && let Some(image) = change.resulting_image(document)
+        {
+            let resolved = registry.look_up(image, loaded).await?;
+            change = Change::Resolved(Box::new(change), Box::new(resolved));
+        }
+        let mut plan = Plan::new(ClusterNo(0), &self.documents, &change, &loaded.store);
+        if let Some(ResolvedImage { image, manifest: Some(Err(error)), .. }) =
+            change.resolved_image()
+            && self.registry.as_ref().is_some_and(|registry| registry.requires_digest)
+            && plan.is_empty()
+        {
+            bail!("{NOT_APPLIED}: can't resolve {image}: {error}");
         }
         if let Some(watch) = self.canary.filter(|_| !plan.is_empty()) {
             match plan.toggle_canary(watch, &loaded.store) {

@@ -14,7 +14,7 @@ use anyhow::{Context, Error, Result, bail};
 pub use self::text::{plan_text, print_plan};
 pub(super) use self::{
     confirm::{PlanOutput, Reviewer},
-    input::PlanInput,
+    input::{PlanInput, RegistryOptions},
     maintenance::recovery_hint,
     runner::{ApplyOutcome, Runner, WaitOptions},
 };

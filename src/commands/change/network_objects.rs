@@ -1,23 +1,67 @@
-//! `skep network create` and `skep network rm`.
+//! `skep network ls`, `create` and `rm`.
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
 
+use super::service::list::{FilterKey, has_label, id_lines, json_lines, parse_filters};
 use crate::{
     action::{
         plan::{Change, NewNetwork, Target},
         spec::StackObject,
     },
-    cli::{ApplyArgs, NetworkCreateArgs},
-    cluster::Store,
+    cli::{ApplyArgs, ListArgs, NetworkCreateArgs},
+    cluster::{Network, StatePart, Store},
     commands::{
-        apply::{PlanApplier, PlanInput},
-        shared::read_swarms::LoadedCluster,
+        apply::{PlanApplier, PlanInput, load},
+        inspect::snapshot::{network_json, time_json},
+        shared::{
+            output::{print, print_notices},
+            read_swarms::{LoadedCluster, single_cluster},
+            table::{format_columns, json_text},
+        },
     },
     connect::ClusterSelection,
     state::History,
+    text::clean,
 };
+
+const FILTERS: [FilterKey<Network>; 5] = [
+    ("id", |network, prefix, _| network.id.as_str().starts_with(prefix)),
+    // Docker matches any part of a network's name.
+    ("name", |network, part, _| network.name.contains(part)),
+    ("label", |network, label, _| has_label(&network.labels, label)),
+    ("driver", |network, driver, _| *network.driver == *driver),
+    ("scope", |network, scope, _| *network.scope == *scope),
+];
+
+/// Prints the networks, sorted by name, and returns the exit code.
+pub async fn list(choice: ClusterSelection, args: &ListArgs) -> Result<u8> {
+    let is_match = parse_filters(&args.filter, &FILTERS)?;
+    print_notices(&choice.notices);
+    let loaded = load(&single_cluster(choice.clusters, "network ls")?).await?;
+    let store = &loaded.store;
+    ensure!(store.has_list(StatePart::Networks), "can't read the list of networks");
+    let mut networks: Vec<&Network> = store.networks().filter(|n| is_match(n, store)).collect();
+    networks.sort_by_key(|network| (&network.name, &network.id));
+    let networks = networks.into_iter();
+    print(&if args.quiet {
+        id_lines(networks.map(|network| network.id.as_str()))
+    } else if args.format.is_some() {
+        json_lines(networks.map(|n| {
+            json!({ "Driver": &*n.driver, "ID": n.id.as_str(), "Name": &*n.name, "Scope": &*n.scope })
+        }))
+    } else if args.json {
+        let entries: Vec<Value> = networks.map(|network| network_json(store, network)).collect();
+        json_text(&json!({ "as_of": time_json(Some(loaded.at)), "networks": entries }))
+    } else {
+        let rows = networks.map(|n| [n.id.as_str(), &n.name, &n.driver, &n.scope]);
+        let rows = [["ID", "NAME", "DRIVER", "SCOPE"]].into_iter().chain(rows);
+        format_columns(rows.map(|row| row.map(|cell| clean(cell).into_owned()).into()).collect())
+    })?;
+    Ok(0)
+}
 
 /// Creates an overlay network, and returns the exit code.
 pub async fn create(

@@ -1,6 +1,6 @@
 //! `skep service`: lists and changes services.
 
-mod list;
+pub(super) mod list;
 mod rollout;
 
 use std::time::Duration;
@@ -15,6 +15,7 @@ use crate::{
     commands::{
         apply::PlanApplier,
         containers::task,
+        inspect::logs,
         shared::{output::print_notices, read_swarms::single_cluster},
     },
     connect::{ClusterSelection, CredentialStore},
@@ -45,9 +46,11 @@ pub async fn run(
         ServiceCommand::Ps { names, list } => {
             return list::tasks(&cluster(choice)?, names, list).await;
         }
-        ServiceCommand::Inspect { names, json, reveal } => {
-            return list::inspect(&cluster(choice)?, names, *json, *reveal).await;
+        ServiceCommand::Inspect { names, json, format, reveal } => {
+            let json = *json || format.is_some();
+            return list::inspect(&cluster(choice)?, names, json, *reveal).await;
         }
+        ServiceCommand::Logs(args) => return logs::run(choice, args).await,
         ServiceCommand::Scale { counts, rollout } => {
             return rollout::scale(cluster(choice)?, history, counts, rollout).await;
         }

@@ -58,7 +58,8 @@ fn resolve(
     let plan = Plan::new(ClusterNo(0), &[document(current)], change, &store);
     let image = plan.unresolved_image().expect("the plan should set an image").to_owned();
     let login = Ok(login.map(|login| Credentials(login.into())));
-    let plan = plan.with_resolved_image(ResolvedImage { image, manifest, login }, &store);
+    let resolved = ResolvedImage { image, manifest: Some(manifest), login, renews_login: false };
+    let plan = plan.with_resolved_image(resolved, &store);
     assert_eq!(plan.unresolved_image(), None);
     plan
 }
@@ -217,4 +218,23 @@ fn unpinned_service_is_compared_through_its_containers() {
     let stale = check(unreachable(), Some(rebuilt));
     assert_eq!((stale.status, stale.update()), (ImageStatus::StaleTasks, Some(Change::Force)));
     assert_eq!(stale.stale_tasks, ["web.1"]);
+}
+
+#[test]
+fn login_is_sent_with_an_unchanged_spec_only_if_it_is_renewed_and_usable() {
+    for (renews_login, manifest, expected) in [
+        (true, None, Some(LOGIN)),
+        (true, Some(unreachable()), Some(LOGIN)),
+        (true, Some(Err(RegistryError::LoginRejected)), None),
+        (false, Some(unreachable()), None),
+    ] {
+        let (image, login) = ("app:1".to_owned(), Ok(Some(Credentials(LOGIN.into()))));
+        let resolved = ResolvedImage { image: image.clone(), manifest, login, renews_login };
+        let change = Change::Resolved(Box::new(Change::Image(image)), Box::new(resolved));
+        let plan = Plan::new(ClusterNo(0), &[document("app:1")], &change, &swarm().store());
+        assert_eq!(plan.steps.first().and_then(|step| step.credentials()), expected);
+        for step in plan.steps {
+            assert_eq!(step.command, "docker service update --with-registry-auth web");
+        }
+    }
 }

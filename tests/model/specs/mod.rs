@@ -7,3 +7,4 @@ pub mod lossless;
 pub mod malformed_documents;
 pub mod spec_equivalence;
 pub mod spec_validation;
+mod update_flags;

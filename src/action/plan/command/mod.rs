@@ -34,11 +34,12 @@ pub(super) fn update_command(document: &Document, name: &str, after: &Value) -> 
         // Spelling out a default in the spec only replaces the tasks, just as `--force` does.
         flags.args.push("--force".into());
     }
-    let args = flags.args.join(" ");
     let comment = flags.comment();
+    flags.args.push(quoted_name);
+    let args = flags.args.join(" ");
     let new_image = image_of(after).filter(|image| image_of(before) != Some(*image));
     let resolve_flag = new_image.map_or("", resolve_image_flag);
-    format!("docker service update {resolve_flag}{args} {quoted_name}{comment}")
+    format!("docker service update {resolve_flag}{args}{comment}")
 }
 
 /// Returns `--no-resolve-image` unless the image has a digest. skep writes an image that it

@@ -1,10 +1,10 @@
 //! The flags that add to or remove from the lists and maps of a spec.
 
-use std::net::IpAddr;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use serde_json::{Value, json};
 
-use super::{FlagError, FlagUsage, UpdateFlag, set_at, value_at};
+use super::{FlagError, FlagUsage, UpdateFlag, UpdateFlags, set_at, value_at};
 use crate::cluster::{
     Store,
     spec::{Element, items, plain_text, split_assignment},
@@ -42,7 +42,10 @@ pub(super) fn edit_list(
         let text = network.map_or(&*text, |network| &network.name);
         if flag.usage == FlagUsage::Remove {
             let key = removal_key(flag, element, text)?;
-            list.retain(|item| !has_key(element, item, &key));
+            match element {
+                Element::Host => list.retain_mut(|line| remove_host(line, &key)),
+                _ => list.retain(|item| element.key(item) != key),
+            }
             continue;
         }
         let new = parse(flag, element, text)?;
@@ -105,7 +108,7 @@ fn parse_ulimit((name, limits): (&str, &str)) -> Option<Value> {
     Some(json!({ "Name": name, "Soft": soft, "Hard": hard }))
 }
 
-/// Converts the value of a remove flag to the form that [`has_key`] compares.
+/// Converts the value of a remove flag to the form of [`Element::key`].
 fn removal_key(flag: &UpdateFlag, element: Element, text: &str) -> Result<String, FlagError> {
     Ok(match element {
         Element::Port | Element::Preference => element.key(&parse(flag, element, text)?),
@@ -116,38 +119,58 @@ fn removal_key(flag: &UpdateFlag, element: Element, text: &str) -> Result<String
     })
 }
 
-fn has_key(element: Element, item: &Value, key: &str) -> bool {
-    let own = element.key(item);
-    // A host can also be removed by its name alone.
-    own == key || element == Element::Host && own.split(':').next() == Some(key)
+/// Removes `HOST` or `HOST:IP` from a line of a hosts file. Returns true if a name remains.
+fn remove_host(line: &mut Value, key: &str) -> bool {
+    let text = plain_text(line);
+    let Some((address, names)) = text.split_once(char::is_whitespace) else { return true };
+    let is_removed = |name: &str| name == key || format!("{name}:{address}") == key;
+    let remaining: Vec<&str> = names.split_whitespace().filter(|name| !is_removed(name)).collect();
+    if names.split_whitespace().any(is_removed) {
+        *line = format!("{address} {}", remaining.join(" ")).into();
+    }
+    !remaining.is_empty()
 }
 
-/// Applies `--cap-add` or `--cap-drop`. Each first undoes the other, and `RESET` clears its list.
-pub(super) fn edit_capabilities(
-    flag: &UpdateFlag,
-    text: &str,
-    spec: &mut Value,
-) -> Result<(), FlagError> {
-    let other_path =
-        if flag.path == ADDED_CAPABILITIES { DROPPED_CAPABILITIES } else { ADDED_CAPABILITIES };
-    let [mut own, mut other] = [flag.path, other_path].map(|path| -> Vec<String> {
+/// Rejects two added mounts with one target, because the second would replace the first.
+pub(super) fn check_mount_targets(flags: &UpdateFlags) -> Result<(), FlagError> {
+    let mounts = flags.values("mount-add").filter_map(|text| Element::Mount.parse(text).ok());
+    let mut seen = BTreeSet::new();
+    let mut targets = mounts.map(|mount| Element::Mount.key(&mount));
+    let duplicate = targets.find(|target| !seen.insert(target.clone()));
+    duplicate.map(FlagError::DuplicateMount).map_or(Ok(()), Err)
+}
+
+/// Applies `--cap-add` and then `--cap-drop`. Each first undoes the other. `RESET` clears the
+/// flag's list before any of that.
+pub(super) fn edit_capabilities(flags: &UpdateFlags, spec: &mut Value) -> Result<(), FlagError> {
+    let paths = [ADDED_CAPABILITIES, DROPPED_CAPABILITIES];
+    let old = paths.map(|path| -> BTreeSet<String> {
         items(value_at(spec, path)).iter().map(|item| capability(&plain_text(item))).collect()
     });
-    let name = capability(text);
-    if name == "RESET" {
-        own.clear();
-    } else if other.contains(&name) {
-        other.retain(|existing| *existing != name);
-        set_at(spec, other_path, other)?;
-    } else {
-        own.push(name);
+    let mut named = ["cap-add", "cap-drop"]
+        .map(|name| flags.values(name).map(capability).collect::<BTreeSet<_>>());
+    let mut lists = old.clone();
+    for (list, names) in lists.iter_mut().zip(&mut named) {
+        if names.remove("RESET") {
+            list.clear();
+        }
     }
-    if own.iter().any(|name| name == "ALL") {
-        own.retain(|name| name == "ALL");
+    for (own, names) in named.into_iter().enumerate() {
+        for name in names {
+            if !lists[1 - own].remove(&name) {
+                lists[own].insert(name);
+            }
+            if lists[own].contains("ALL") {
+                lists[own].retain(|name| name == "ALL");
+            }
+        }
     }
-    own.sort();
-    own.dedup();
-    set_at(spec, flag.path, own)
+    for ((path, list), old) in paths.into_iter().zip(lists).zip(old) {
+        if list != old {
+            set_at(spec, path, Vec::from_iter(list))?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the canonical name of a capability, such as `CAP_NET_ADMIN`.

@@ -17,6 +17,13 @@ const LOG_DRIVER: &str = "log-driver";
 /// Sets an option of [`LOG_DRIVER`]. The table has one flag for the driver and its options.
 const LOG_OPTION: &str = "log-opt";
 const NO_HEALTHCHECK: &str = "no-healthcheck";
+const MAX_CONCURRENT: &str = "max-concurrent";
+/// The flags that `docker service update` accepts but ignores, by the paths of their fields. The
+/// table lacks them, so that they never appear in an equivalent command.
+const IGNORED_BY_DOCKER: [(&str, &str); 2] = [
+    ("Mode.ReplicatedJob.MaxConcurrent", MAX_CONCURRENT),
+    ("TaskTemplate.ContainerSpec.Healthcheck.StartInterval", "health-start-interval"),
+];
 const HEALTHCHECK_TEST: &str = "TaskTemplate.ContainerSpec.Healthcheck.Test";
 
 /// A flag of `docker service update`.
@@ -47,8 +54,10 @@ pub enum FlagError {
     Syntax(&'static str, ParseElementError),
     #[error("--{0} {1}")]
     Quantity(&'static str, ParseQuantityError),
-    #[error("--{0} requires --{1}")]
-    Requires(&'static str, &'static str),
+    #[error("--{MAX_CONCURRENT} applies only to a replicated job")]
+    NotReplicatedJob,
+    #[error("two mounts have the target {0}")]
+    DuplicateMount(String),
     #[error("--{0} can't be used with --{1}")]
     Conflict(&'static str, &'static str),
     #[error(transparent)]
@@ -62,7 +71,8 @@ impl UpdateFlag {
     pub fn all() -> Vec<Self> {
         let mut all: Vec<Self> = Vec::new();
         for (path, field) in Field::all() {
-            let Some(name) = field.flag else { continue };
+            let extra = IGNORED_BY_DOCKER.iter().find(|(other, _)| *other == path);
+            let Some(name) = field.flag.or(extra.map(|(_, name)| *name)) else { continue };
             let flag = |name, usage| Self { name, field, usage, path };
             match (name, field.remove_flag) {
                 // Each of these flags also removes from the other's list.
@@ -90,12 +100,17 @@ impl UpdateFlag {
             (NO_HEALTHCHECK, _) => json!({ "Test": ["NONE"] }),
             ("health-cmd", _) if text.is_empty() => Value::Null,
             ("health-cmd", _) => json!(["CMD-SHELL", text]),
+            (MAX_CONCURRENT, _) if value_at(spec, "Mode.ReplicatedJob").is_null() => {
+                return Err(FlagError::NotReplicatedJob);
+            }
+            (LOG_DRIVER, _) if text.is_empty() => return Ok(()),
             (LOG_DRIVER, _) => json!({ "Name": text }),
             (LOG_OPTION, _) => {
                 let options = lists::edit_map(self, &old["Options"], text)?;
-                json!({ "Name": old["Name"], "Options": options })
+                return set_at(spec, &format!("{}.Options", self.path), options);
             }
-            ("cap-add" | "cap-drop", _) => return lists::edit_capabilities(self, text, spec),
+            // These depend on each other, so `UpdateFlags::change` applies them together.
+            ("cap-add" | "cap-drop", _) => return Ok(()),
             (_, Kind::List(element)) => lists::edit_list(self, element, items(&old), text, store)?,
             (_, Kind::Map) => lists::edit_map(self, &old, text)?,
             _ => self.parse_value(text)?,
@@ -152,10 +167,16 @@ impl UpdateFlag {
 pub struct UpdateFlags(pub Vec<(UpdateFlag, String)>);
 
 impl UpdateFlags {
-    fn has(&self, name: &str) -> bool {
+    /// Returns true if the flag was given. A switch must also be true.
+    pub fn has(&self, name: &str) -> bool {
         self.0.iter().any(|(flag, text)| {
             flag.name == name && (flag.usage != FlagUsage::Switch || text == "true")
         })
+    }
+
+    /// Returns the values of a flag, in the order of the command line.
+    fn values(&self, name: &'static str) -> impl Iterator<Item = &str> {
+        self.0.iter().filter(move |(flag, _)| flag.name == name).map(|(_, text)| text.as_str())
     }
 
     /// Returns the change that the flags make to the service in `document`. The flags must be in the
@@ -164,9 +185,7 @@ impl UpdateFlags {
     /// # Errors
     /// Fails if a value is malformed, or names a network, secret or config that doesn't exist.
     pub fn change(&self, document: &Document, store: &Store) -> Result<Change, FlagError> {
-        if self.has(LOG_OPTION) && !self.has(LOG_DRIVER) {
-            return Err(FlagError::Requires(LOG_OPTION, LOG_DRIVER));
-        }
+        lists::check_mount_targets(self)?;
         if let Some((flag, _)) = self.0.iter().find(|(flag, _)| flag.is_health_setting())
             && self.has(NO_HEALTHCHECK)
         {
@@ -194,6 +213,7 @@ impl UpdateFlags {
                 _ => flag.apply(text, &mut spec, store)?,
             }
         }
+        lists::edit_capabilities(self, &mut spec)?;
         names::restore_ids(&mut spec, &document.spec, store).map_err(|(_, refusal)| refusal)?;
         Ok(Change::Spec(Box::new(align_notation(&spec, &document.spec))))
     }

@@ -176,10 +176,11 @@ impl Change {
     /// # Errors
     /// Fails if the change does not apply to this object or would have no effect.
     pub fn apply(&self, document: &Document) -> Result<Value, Refusal> {
-        let mut spec = self.operation().apply(document)?;
-        if let Some(resolved) = self.resolved_image() {
-            resolved.pin(&document.spec, &mut spec)?;
-        }
+        let result = self.operation().apply(document);
+        let mut spec = match self.resolved_image() {
+            Some(resolved) => resolved.apply(&document.spec, result)?,
+            None => result?,
+        };
         if let Some(monitor) = self.split_canary().1 {
             let policy = canary_policy(update_policy(&spec), monitor);
             set_policy(&mut spec, &policy);
@@ -203,8 +204,9 @@ impl Change {
 
     /// Returns the equivalent `docker` command.
     pub(super) fn command(&self, document: &Document, name: &str, after: &Value) -> String {
-        let build = |after: &Value| match self.is_canary() {
-            // The operation's own command would omit the update policy.
+        let renews_login = self.resolved_image().is_some_and(|resolved| resolved.renews_login);
+        let build = |after: &Value| match self.is_canary() || renews_login {
+            // The operation's own command may have no flags for the update policy or the login.
             true => update_command(document, name, after),
             false => self.operation().command(document, name, after),
         };

@@ -1,5 +1,7 @@
 //! `skep service ls`, `ps` and `inspect`.
 
+use std::sync::Arc;
+
 use anyhow::{Context, Result, anyhow};
 use serde_json::{Value, json};
 
@@ -7,10 +9,10 @@ use super::find_service;
 use crate::{
     action::spec::{mask_document, to_yaml},
     cli::ListArgs,
-    cluster::{Service, Store, Task},
+    cluster::{Service, Store, Task, Timestamp},
     commands::{
         apply::load,
-        inspect::snapshot::{service_json, task_json, time_json},
+        inspect::snapshot::{ports, service_json, task_json, time_json},
         shared::{
             error::{USAGE, WithExitCode},
             output::print,
@@ -19,20 +21,17 @@ use crate::{
         stack::list::{report_unreadable, services_table, sorted_tasks, tasks_table},
     },
     connect::ClusterTarget,
-    text::{clean, sanitize_multiline},
+    text::{clean, format_age, sanitize_json, sanitize_multiline},
 };
 
 /// The key of a `--filter`, and a function that tests an object against the filter's value.
-type FilterKey<T> = (&'static str, fn(&T, &str, &Store) -> bool);
+pub(in crate::commands) type FilterKey<T> = (&'static str, fn(&T, &str, &Store) -> bool);
 
 const SERVICE_FILTERS: [FilterKey<Service>; 4] = [
     ("id", |service, prefix, _| service.id.as_str().starts_with(prefix)),
     ("name", |service, prefix, _| service.name.starts_with(prefix)),
     ("mode", |service, mode, _| service.mode.as_str() == mode),
-    ("label", |service, label, _| {
-        let (key, value) = label.split_once('=').map_or((label, None), |(k, v)| (k, Some(v)));
-        service.labels.iter().any(|(k, v)| **k == *key && value.is_none_or(|value| **v == *value))
-    }),
+    ("label", |service, label, _| has_label(&service.labels, label)),
 ];
 
 const TASK_FILTERS: [FilterKey<Task>; 4] = [
@@ -46,9 +45,15 @@ const TASK_FILTERS: [FilterKey<Task>; 4] = [
     }),
 ];
 
+/// Returns true if `labels` match a filter of the form `KEY` or `KEY=VALUE`.
+pub(in crate::commands) fn has_label(labels: &[(Arc<str>, Arc<str>)], filter: &str) -> bool {
+    let (key, value) = filter.split_once('=').map_or((filter, None), |(k, v)| (k, Some(v)));
+    labels.iter().any(|(k, v)| **k == *key && value.is_none_or(|value| **v == *value))
+}
+
 /// Parses filters into a predicate. As in Docker, an object must match one value of each key, and
 /// every label.
-fn parse_filters<'a, T>(
+pub(in crate::commands) fn parse_filters<'a, T>(
     filters: &'a [String],
     keys: &'a [FilterKey<T>],
 ) -> Result<impl Fn(&T, &Store) -> bool + 'a> {
@@ -72,8 +77,48 @@ fn parse_filters<'a, T>(
     })
 }
 
-fn id_lines<'a>(ids: impl Iterator<Item = &'a str>) -> String {
+pub(in crate::commands) fn id_lines<'a>(ids: impl Iterator<Item = &'a str>) -> String {
     ids.map(|id| format!("{}\n", clean(id))).collect()
+}
+
+pub(in crate::commands) fn json_lines(rows: impl Iterator<Item = Value>) -> String {
+    rows.map(|row| format!("{}\n", sanitize_json(&row.to_string()))).collect()
+}
+
+/// Returns a service with the fields of `docker service ls --format json`.
+fn docker_service(store: &Store, service: &Service) -> Value {
+    let own = service_json(store, service);
+    let suffix = match (store.service_progress(service).job, service.max_per_node) {
+        (Some((done, total)), _) => format!(" ({done}/{total} completed)"),
+        (None, 0) => String::new(),
+        (None, max) => format!(" (max {max} per node)"),
+    };
+    json!({
+        "ID": service.id.as_str(),
+        "Image": service.image_tag(),
+        "Mode": service.mode.as_str(),
+        "Name": &*service.name,
+        "Ports": ports(service).join(", "),
+        "Replicas": format!("{}/{}{suffix}", own["running"], own["desired"]),
+    })
+}
+
+/// Returns a task with the fields of `docker service ps --format json`, except for its ports.
+fn docker_task(store: &Store, task: &Task, now: Timestamp) -> Value {
+    let capitalize = |state: &str| -> String {
+        let mut chars = state.chars();
+        chars.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(chars).collect()
+    };
+    let age = task.since.map(|since| format!(" {} ago", format_age(since.age(now))));
+    json!({
+        "CurrentState": capitalize(task.state.as_str()) + &age.unwrap_or_default(),
+        "DesiredState": capitalize(task.desired.as_str()),
+        "Error": &*task.err,
+        "ID": task.id.as_str(),
+        "Image": &*task.spec.image,
+        "Name": store.task_name(task),
+        "Node": task.node.as_ref().map_or("", |node| store.hostname(node)),
+    })
 }
 
 /// Prints the services, sorted by name.
@@ -85,6 +130,8 @@ pub(super) async fn services(cluster: &ClusterTarget, args: &ListArgs) -> Result
     services.sort_by_key(|service| &service.name);
     print(&if args.quiet {
         id_lines(services.iter().map(|service| service.id.as_str()))
+    } else if args.format.is_some() {
+        json_lines(services.iter().map(|service| docker_service(store, service)))
     } else if args.json {
         let entries: Vec<Value> = services.iter().map(|s| service_json(store, s)).collect();
         json_text(&json!({ "as_of": time_json(Some(loaded.at)), "services": entries }))
@@ -109,6 +156,8 @@ pub(super) async fn tasks(
     tasks.retain(|task| is_match(task, store));
     print(&if args.quiet {
         id_lines(tasks.iter().map(|task| task.id.as_str()))
+    } else if args.format.is_some() {
+        json_lines(tasks.iter().map(|task| docker_task(store, task, loaded.at)))
     } else if args.json {
         let entries: Vec<Value> = tasks
             .iter()

@@ -22,7 +22,7 @@ use crate::{
         without_temporary_changes,
     },
     commands::{
-        apply::{ApplyOutcome, NOT_APPLIED, PlanApplier, PlanInput},
+        apply::{ApplyOutcome, NOT_APPLIED, PlanApplier, PlanInput, RegistryOptions},
         shared::{
             error::{FAILED, USAGE, WithExitCode},
             output::print_notices,
@@ -77,29 +77,46 @@ pub(super) async fn update(
     credentials: CredentialStore,
     canary_watch: Duration,
 ) -> Result<u8> {
+    let has_changes = !args.flags.0.is_empty() || args.with_registry_auth;
+    if args.rollback {
+        if has_changes || args.canary {
+            let error = anyhow!("--rollback can't be used with flags that change the service");
+            return Err(error).exit_code(USAGE);
+        }
+        return rollback(cluster, history, &args.service, &args.rollout).await;
+    }
     if args.canary && args.rollout.detach {
         let error =
             anyhow!("--detach can't be used with --canary, which has to wait for the result");
         return Err(error).exit_code(USAGE);
     }
-    if args.flags.0.is_empty() {
+    if !has_changes {
         let error = anyhow!("nothing to update. 'skep service update --help' lists the flags.");
         return Err(error).exit_code(USAGE);
     }
     let canary = args.canary.then_some(canary_watch);
     let mut applier = applier(cluster, history, &args.rollout)?;
     applier.runner.options.per_task = canary.unwrap_or_default();
+    let resolves_tag = args.flags.has("image") && !args.no_resolve_image;
+    let registry = (resolves_tag || args.with_registry_auth).then_some(RegistryOptions {
+        credentials,
+        resolves_tag,
+        requires_digest: applier.reviewer.fail_on == FailOn::Warning,
+        renews_login: args.with_registry_auth,
+    });
     let mut original_policy = None;
     let input = async |loaded: &LoadedCluster| {
         let document = read_service(&args.service, loaded).await?;
         let change = args.flags.change(&document, &loaded.store).or_else(|error| {
-            let is_refused = matches!(error, FlagError::Refused(_) | FlagError::Malformed(_));
+            let is_refused = matches!(
+                error,
+                FlagError::Refused(_) | FlagError::Malformed(_) | FlagError::NotReplicatedJob
+            );
             Err(error).context(NOT_APPLIED).exit_code(if is_refused { FAILED } else { USAGE })
         })?;
         let policy = update_policy(change.edited_spec().unwrap_or(&document.spec)).clone();
         original_policy = Some((document.target.clone(), Change::Policy(policy.into())));
-        let credentials = (!args.no_resolve_image).then_some(credentials);
-        Ok(PlanInput { credentials, canary, ..PlanInput::new(document, change) })
+        Ok(PlanInput { registry, canary, ..PlanInput::new(document, change) })
     };
     let mut outcome = applier.plan_and_apply(input).await;
     if let Some((target, restore)) = original_policy.filter(|_| applier.runner.tracker.is_canary())
@@ -140,6 +157,12 @@ pub(super) async fn rollback(
 /// Returns the change that undoes the last update. After a canary rollout, a drain or a backup, the
 /// engine's previous spec is a temporary one, so the spec before it comes from skep's history.
 fn rollback_change(document: &Document, history: &SpecHistory, store: &Store) -> Result<Change> {
+    if document.previous.as_ref() == Some(&document.spec) {
+        bail!(
+            "{NOT_APPLIED}: the previous spec is identical, as it is after renewing a login. Use \
+             'skep service update' instead."
+        );
+    }
     let is_temporary = |spec: &Value| {
         has_canary_policy(spec)
             || [TRANSFER_LABEL, HANDOVER_LABEL]

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use anyhow::{Result, anyhow};
 use serde_json::{Value, json};
 
+pub use self::objects::network_json;
 use crate::{
     cluster::{Mode, PublishMode, Service, StatePart, Store, Task, Timestamp},
     commands::{

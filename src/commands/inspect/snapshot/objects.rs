@@ -73,7 +73,7 @@ pub(super) fn add_arrays(snapshot: &ClusterSnapshot, out: &mut Value) {
     out["volumes"] = if_services_known(volumes.collect());
 }
 
-fn network_json(store: &Store, n: &Network) -> Value {
+pub fn network_json(store: &Store, n: &Network) -> Value {
     let subnets: Vec<&str> = n.subnets.iter().map(|s| &*s.subnet).collect();
     json!({
         "id": n.id.as_str(),
