@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn commands_select_the_cluster_in_a_way_that_each_program_understands() {
-        let file: ConfigFile = toml::from_str("[[clusters]]\nname = 'prod'").unwrap();
+        let file: ConfigFile = toml::from_str("[[cluster]]\nname = 'prod'").unwrap();
         for (name, endpoint, expected) in [
             (Some("prod"), "unix:///var/run/docker.sock", ["", ""]),
             (Some("prod"), "ssh://a", ["--context prod", "-H ssh://a"]),
