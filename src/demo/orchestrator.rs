@@ -350,9 +350,18 @@ impl Sim {
         if let Some(command) = self.one_off_command(&self.tasks[&number]) {
             return ImageBehavior::Exit(SECOND, i64::from(command == ["false"]));
         }
-        let image = self.tasks[&number].image.split('@').next().unwrap_or("");
-        if let Some(behavior) = self.image_behaviors.get(image) {
-            return behavior.clone();
+        self.behavior_of(&self.tasks[&number].image, &self.tasks[&number].template)
+    }
+
+    /// Returns how a container of `image` behaves with the serialized task template `template`.
+    pub fn behavior_of(&self, image: &str, template: &str) -> ImageBehavior {
+        let image = image.split('@').next().unwrap_or("");
+        match self.image_behaviors.get(image) {
+            Some(ImageBehavior::NeedsEnv(name)) if !template.contains(&format!("\"{name}=")) => {
+                return ImageBehavior::Exit(SECOND * 3 / 2, 1);
+            }
+            Some(ImageBehavior::NeedsEnv(_)) | None => {}
+            Some(behavior) => return behavior.clone(),
         }
         let tag = image.rsplit_once(':').map_or("", |(_, tag)| tag);
         if ["missing", "broken", "nope", "doesnotexist"].contains(&tag) {

@@ -136,6 +136,8 @@ pub(super) enum ImageBehavior {
     NoImage,
     /// The container exits after the given time with the given exit code.
     Exit(Nanos, i64),
+    /// The container exits with an error unless this environment variable is set.
+    NeedsEnv(&'static str),
 }
 
 /// The changes that have been made to the Swarm itself.
@@ -267,14 +269,12 @@ impl Sim {
 
     fn play_story(&mut self) {
         let at = self.now - self.story_started_at;
-        while let Some((when, change)) = self.story.get(self.story_next).copied() {
-            if at < when {
-                return;
+        if let Some((when, change)) = self.story.get(self.story_next).copied() {
+            if at >= when {
+                self.story_next += 1;
+                change(self);
             }
-            self.story_next += 1;
-            change(self);
-        }
-        if self.story_length > 0 && at >= self.story_length {
+        } else if self.story_length > 0 && at >= self.story_length {
             self.story_started_at = self.now;
             self.story_next = 0;
         }

@@ -13,6 +13,10 @@ use super::{
 };
 
 pub(super) const DAY: Nanos = 86_400 * SECOND;
+/// The time in the story at which the bad update is rolled back, unless the user has fixed it.
+const AUTO_ROLLBACK_AT: Nanos = 300 * SECOND;
+/// The time between the last incident and the next run of the story.
+const CALM_PERIOD: Nanos = 60 * SECOND;
 const TRAEFIK_IMAGE: &str = "traefik:v3.7";
 
 /// Builds the Swarm to serve.
@@ -111,19 +115,11 @@ impl Sim {
         }
     }
 
-    fn set_image(&mut self, name: &str, image: &str) {
+    fn set_image(&mut self, name: &str, image: &str, is_rollback: bool) {
         let Some(service) = self.find_service(name) else { return };
         let (id, mut spec) = (service.id.clone(), service.spec.clone());
         spec["TaskTemplate"]["ContainerSpec"]["Image"] = image.into();
-        self.update_service(&id, spec, false);
-    }
-
-    fn roll_back(&mut self, name: &str) {
-        let Some(service) = self.find_service(name) else { return };
-        let id = service.id.clone();
-        if let Some(previous) = service.previous.clone() {
-            self.update_service(&id, previous, true);
-        }
+        self.update_service(&id, spec, is_rollback);
     }
 }
 
@@ -417,8 +413,9 @@ fn add_routes(sim: &mut Sim) {
 /// Schedules the story: a successful deploy, a bad image that pauses an update, a crash loop, a node
 /// that goes down and comes back, and a memory leak. Everything then recovers and the story repeats.
 fn schedule_story(sim: &mut Sim) {
-    sim.image_behaviors.insert("shop/api:1.9".into(), ImageBehavior::Exit(SECOND * 3 / 2, 1));
-    sim.image_behaviors.insert("shop/api:1.10".into(), ImageBehavior::Exit(SECOND * 3 / 2, 1));
+    for image in ["shop/api:1.9", "shop/api:1.10"] {
+        sim.image_behaviors.insert(image.into(), ImageBehavior::NeedsEnv("PAYMENT_URL"));
+    }
     sim.story = vec![
         (3 * SECOND, |sim| {
             let image = if image_of(sim, "shop_web") == "shop/web:2.2" {
@@ -426,9 +423,9 @@ fn schedule_story(sim: &mut Sim) {
             } else {
                 "shop/web:2.2"
             };
-            sim.set_image("shop_web", image);
+            sim.set_image("shop_web", image, false);
         }),
-        (8 * SECOND, |sim| sim.set_image("shop_api", "shop/api:1.9")),
+        (8 * SECOND, |sim| sim.set_image("shop_api", "shop/api:1.9", false)),
         (16 * SECOND, |sim| {
             sim.image_behaviors
                 .insert("shop/worker:3.1".into(), ImageBehavior::Exit(2 * SECOND, 1));
@@ -448,16 +445,94 @@ fn schedule_story(sim: &mut Sim) {
         (100 * SECOND, |sim| {
             sim.image_behaviors.remove("shop/worker:3.1");
         }),
-        (120 * SECOND, |sim| {
-            if image_of(sim, "shop_api") == "shop/api:1.9" {
-                sim.roll_back("shop_api");
-            }
-        }),
         (LEAK_KILLED_AT, kill_leaking_task),
+        (LEAK_KILLED_AT, wait_for_fix),
     ];
-    sim.story_length = 180 * SECOND;
+}
+
+/// Repeats until the user has fixed `shop_api`, or rolls it back at [`AUTO_ROLLBACK_AT`].
+fn wait_for_fix(sim: &mut Sim) {
+    let at = sim.now - sim.story_started_at;
+    let api = sim.find_service("shop_api");
+    let behavior = api.map(|api| sim.behavior_of(api.image(), &api.template));
+    if matches!(behavior, Some(ImageBehavior::Exit(..))) {
+        if at < AUTO_ROLLBACK_AT {
+            sim.story_next -= 1;
+            return;
+        }
+        sim.set_image("shop_api", "shop/api:1.8", true);
+    }
+    sim.story_length = at + CALM_PERIOD;
 }
 
 fn image_of(sim: &Sim, name: &str) -> String {
     sim.find_service(name).map_or(String::new(), |s| s.image().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::demo::Faults;
+
+    fn story_after(secs: u64) -> Sim {
+        let options =
+            Options { scenario: "story".into(), size: None, seed: 1, faults: Faults::default() };
+        let mut sim = build(&options).unwrap();
+        advance(&mut sim, secs);
+        sim
+    }
+
+    fn advance(sim: &mut Sim, secs: u64) {
+        (0..secs).for_each(|_| sim.advance(Duration::from_secs(1)));
+    }
+
+    fn edit_api(sim: &mut Sim, change: impl Fn(&mut Value)) {
+        let api = sim.find_service("shop_api").unwrap();
+        let (id, mut spec) = (api.id.clone(), api.spec.clone());
+        change(&mut spec);
+        sim.update_service(&id, spec, false);
+    }
+
+    /// Returns the images of the tasks of `shop_api` that have run for at least ten seconds.
+    fn stable_api_images(sim: &Sim) -> Vec<&str> {
+        let tasks = sim.find_service("shop_api").unwrap().tasks.iter().map(|n| &sim.tasks[n]);
+        let stable =
+            tasks.filter(|t| t.state == SimState::Running && sim.now - t.started >= 10 * SECOND);
+        stable.map(|task| task.image.as_str()).collect()
+    }
+
+    #[test]
+    fn unfixed_update_is_rolled_back_after_five_minutes() {
+        let mut sim = story_after(30);
+        // After this change, the previous spec has the bad image too.
+        edit_api(&mut sim, |spec| spec["Mode"]["Replicated"]["Replicas"] = 4.into());
+        advance(&mut sim, 265);
+        assert_eq!(image_of(&sim, "shop_api"), "shop/api:1.9");
+        advance(&mut sim, 55);
+        assert_eq!(stable_api_images(&sim), ["shop/api:1.8"; 4]);
+    }
+
+    #[test]
+    fn late_fix_is_followed_by_calm_period_before_story_repeats() {
+        let mut sim = story_after(280);
+        sim.set_image("shop_api", "shop/api:1.8", true);
+        let previous = sim.find_service("shop_api").unwrap().previous.clone();
+        advance(&mut sim, 60);
+        assert_eq!(sim.find_service("shop_api").unwrap().previous, previous);
+        assert_eq!(stable_api_images(&sim), ["shop/api:1.8"; 3]);
+        advance(&mut sim, 10);
+        assert_eq!(image_of(&sim, "shop_api"), "shop/api:1.9");
+    }
+
+    #[test]
+    fn update_fixed_with_missing_variable_is_not_rolled_back() {
+        let mut sim = story_after(30);
+        edit_api(&mut sim, |spec| {
+            spec["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["PAYMENT_URL=http://pay"]);
+        });
+        advance(&mut sim, 310);
+        assert_eq!(stable_api_images(&sim), ["shop/api:1.9"; 3]);
+    }
 }
