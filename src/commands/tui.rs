@@ -287,6 +287,7 @@ pub(super) async fn run(
             on_critical: file.wall.on_critical.clone(),
         },
         help_marker: Some(state_dir().join("help-used")).filter(|path| !path.exists()),
+        is_demo: demo.is_some(),
         view,
         start_in_clusters_view: show_clusters,
         log_keys,

@@ -12,6 +12,7 @@ mod chrome;
 mod columns;
 mod containers;
 mod contexts;
+mod demo;
 mod demotions;
 mod diffs;
 mod driver;

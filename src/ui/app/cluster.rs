@@ -113,6 +113,7 @@ impl Cluster {
         now: Timestamp,
     ) -> Self {
         let watcher = Watcher::new(endpoint, settings.thresholds.clone(), now);
+        let sampling = Sampling::new(settings.is_demo);
         Self {
             no,
             settings,
@@ -122,7 +123,7 @@ impl Cluster {
             needs_refresh: false,
             last_derived: (0, false),
             subscriptions: Subscriptions::default(),
-            sampling: Sampling::default(),
+            sampling,
             sockets: super::sockets::Sockets::default(),
             operations: Operations::default(),
             forwards: Vec::new(),

@@ -6,7 +6,7 @@ use ratatui::{Frame, buffer::Buffer, layout::Rect};
 
 use crate::ui::{
     app::{App, cluster::Cluster, workspace::Layers},
-    chrome::{clear, dim, draw_tiny, footer, header, tabs},
+    chrome::{clear, demo_hint, dim, draw_tiny, footer, header, tabs},
     operate::progress,
     popup::{Placement, Popup},
     screen::{Cx, screen_state::ScreenState},
@@ -92,6 +92,9 @@ fn screen(app: &App, frame: &mut Frame<'_>, area: Rect) {
                 screens.draw(cx, frame, body, card_height);
                 progress::draw(view_state, frame, body);
                 view_area.height = body.height.saturating_sub(card_height);
+                if popups.is_empty() {
+                    demo_hint::draw(view_state, frame, last_row(view_area));
+                }
             }
         }
         if tabs.is_empty() && popups.is_empty() {

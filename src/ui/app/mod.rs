@@ -3,6 +3,7 @@
 
 pub(in crate::ui) mod cluster;
 pub(in crate::ui) mod containers;
+mod demo_history;
 pub(in crate::ui) mod draw;
 pub(in crate::ui) mod message;
 pub(in crate::ui) mod model;
@@ -97,6 +98,7 @@ impl App {
                     keymap: Arc::clone(&options.keymap),
                     customization: Arc::clone(&options.customization),
                     show_help_hint: options.help_marker.is_some(),
+                    is_demo: options.is_demo,
                     log_keys: options.log_keys.clone(),
                     thresholds: options.thresholds.clone(),
                     canary_duration: options.canary_duration,
@@ -249,6 +251,9 @@ impl App {
         for (cluster, layers) in self.clusters.iter_mut().zip(&self.layers) {
             cluster.set_now(now);
             cluster.trend.record(cluster.model.live(), cluster.manager_now());
+            if cluster.settings.is_demo {
+                cluster.trend.backfill();
+            }
             if layers.shows_usage() {
                 cluster.send_command(Command::Usage);
             }

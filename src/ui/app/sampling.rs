@@ -38,13 +38,18 @@ pub(in crate::ui) struct Sampling {
     nodes: Vec<NodeId>,
     /// Whether some tasks were left out because there are too many.
     is_truncated: bool,
-    /// Whether any usage has been on screen.
-    was_shown: bool,
+    /// Whether the other tasks are sampled too. This starts when usage is first on screen.
+    samples_all: bool,
     /// The time of the last input, or of the first update if there has been no input.
     active_at: Option<Timestamp>,
 }
 
 impl Sampling {
+    /// If `samples_all` is true, a small Swarm is sampled even before its usage is on screen.
+    pub fn new(samples_all: bool) -> Self {
+        Self { samples_all, ..Self::default() }
+    }
+
     pub fn record_activity(&mut self, now: Timestamp) {
         self.active_at = Some(now);
     }
@@ -67,7 +72,7 @@ impl Sampling {
             return None;
         }
         self.active_at.get_or_insert(now);
-        self.was_shown |= !subjects.is_empty();
+        self.samples_all |= !subjects.is_empty();
         let mut seen = HashSet::new();
         let mut targets_of = |subjects: &[Subject]| -> Vec<SampleTarget> {
             let targets = subjects.iter().flat_map(|subject| {
@@ -84,7 +89,7 @@ impl Sampling {
         self.nodes = targets.iter().map(|target| target.node.clone()).collect();
         self.nodes.sort();
         self.nodes.dedup();
-        if self.was_shown && !self.is_idle(now) && is_small_swarm(store) {
+        if self.samples_all && !self.is_idle(now) && is_small_swarm(store) {
             targets.extend(targets_of(&[Subject::Other]));
         }
         (self.subjects, self.refreshed_at) = (subjects, Some(now));

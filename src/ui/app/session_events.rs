@@ -5,7 +5,7 @@ use crate::{
     cluster::Timestamp,
     session::{Event, Token},
     ui::{
-        app::{Effect, storage::Storage, workspace::Workspace},
+        app::{Effect, demo_history, storage::Storage, workspace::Workspace},
         operate::operations::Operations,
         popup::{PageKind, Popup},
     },
@@ -23,6 +23,12 @@ impl Workspace<'_> {
             && self.cluster.model.access_hint(node).is_some()
         {
             return;
+        }
+        if let Event::Samples(batch) = &event
+            && self.cluster.settings.is_demo
+        {
+            let now = self.cluster.manager_now();
+            demo_history::backfill(self.cluster.model.live_mut(), batch, now);
         }
         // Most polls report no changes, so they do not trigger a redraw by themselves.
         self.cluster.dirty |= !matches!(event, Event::Update(..));

@@ -41,6 +41,8 @@ pub struct Settings {
     pub log_keys: Vec<String>,
     /// Whether the footer shows the help hint. Cleared once help has been opened.
     pub show_help_hint: bool,
+    /// True for `--demo`, which suggests keys and starts the charts with a simulated history.
+    pub is_demo: bool,
     /// Thresholds for problem detection.
     pub thresholds: Thresholds,
     /// How long a canary rollout monitors each new task.

@@ -22,6 +22,8 @@ pub struct StartupOptions {
     pub customization: Arc<Customization>,
     /// Marker file to create when help is first opened. The footer shows a hint until then.
     pub help_marker: Option<PathBuf>,
+    /// True for `--demo`, which suggests keys and starts the charts with a simulated history.
+    pub is_demo: bool,
     pub wall: WallSettings,
     /// The initial view.
     pub view: View,
@@ -52,6 +54,7 @@ impl Default for StartupOptions {
             keymap: Arc::default(),
             customization: Arc::default(),
             help_marker: None,
+            is_demo: false,
             wall: WallSettings::default(),
             view: View::Overview,
             start_in_clusters_view: false,

@@ -33,6 +33,14 @@ impl Trend {
         }
     }
 
+    /// Repeats the oldest count until the history is full, for the demo.
+    pub fn backfill(&mut self) {
+        while let Some(&(at, count)) = self.running.front().filter(|_| self.running.len() < MINUTES)
+        {
+            self.running.push_front((at - 1, count));
+        }
+    }
+
     /// Returns the number of running tasks in each minute, oldest first.
     pub fn running(&self) -> Vec<u64> {
         self.running.iter().map(|(_, running)| *running).collect()

@@ -1,5 +1,6 @@
 //! The elements shared by every screen: header, status strip, tabs, footer and borders.
 
+pub(in crate::ui) mod demo_hint;
 pub(in crate::ui) mod footer;
 pub(in crate::ui) mod header;
 pub(in crate::ui) mod pane;

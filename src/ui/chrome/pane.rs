@@ -2,6 +2,7 @@
 
 use ratatui::{
     Frame,
+    buffer::Buffer,
     layout::Rect,
     style::Style,
     text::{Line, Span, Text},
@@ -23,6 +24,11 @@ use crate::{
     },
     watcher::ConnectionState,
 };
+
+/// Returns true if `area` contains only a horizontal border, which a label may cover.
+pub(super) fn is_blank_border(buffer: &Buffer, area: Rect) -> bool {
+    area.positions().all(|at| buffer.cell(at).is_some_and(|cell| cell.symbol() == "─"))
+}
 
 /// Draws a pane's border and returns the inner area.
 pub(in crate::ui) fn draw_border(

@@ -9,6 +9,7 @@ use ratatui::{
 use crate::{
     config::Slot,
     ui::{
+        chrome::pane::is_blank_border,
         input::actions::{ACTIONS, Action, ActionKind},
         screen::{
             kinds::{MultiClusterView, View},
@@ -99,11 +100,7 @@ pub(in crate::ui) fn draw_in_border(state: ScreenState<'_>, frame: &mut Frame<'_
     let width = label.width() as u16;
     let x = area.right().saturating_sub(width + 2);
     let places = [area.bottom().saturating_sub(1), area.y].map(|y| Rect::new(x, y, width, 1));
-    let buffer = frame.buffer_mut();
-    let is_free = |place: &Rect| {
-        place.positions().all(|at| buffer.cell(at).is_some_and(|cell| cell.symbol() == "─"))
-    };
-    if let Some(place) = places.into_iter().find(is_free) {
+    if let Some(place) = places.into_iter().find(|at| is_blank_border(frame.buffer_mut(), *at)) {
         frame.render_widget(label, place);
     }
 }

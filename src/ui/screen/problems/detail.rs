@@ -262,7 +262,7 @@ fn push_remedies(builder: &mut DetailBuilder<'_>, problem: &Problem) {
 }
 
 /// Returns the action that applies a remedy from the Problems screen.
-fn action_for(remedy: Remedy) -> ActionKind {
+pub(in crate::ui) fn action_for(remedy: Remedy) -> ActionKind {
     match remedy {
         Remedy::Logs => ActionKind::OpenLogs,
         Remedy::Rollback => ActionKind::Rollback,

@@ -1,0 +1,84 @@
+//! The line that suggests the next key to try in the demo.
+
+use ratatui::{
+    Frame,
+    layout::Rect,
+    text::{Line, Span},
+};
+
+use crate::{
+    config::Slot,
+    triage::{Family, Problem, Remedy},
+    ui::{
+        chrome::pane::is_blank_border,
+        input::actions::{ActionKind, action},
+        screen::{kinds::View, problems::detail::action_for, screen_state::ScreenState},
+        widget::text,
+    },
+};
+
+/// Returns a problem's object and its condition, such as `shop_api is crashing`.
+fn summary(problem: &Problem) -> String {
+    let cause = problem.cause.unwrap_or(problem.rule).rule().family;
+    let condition = match problem.family() {
+        _ if cause == Family::Exit => "is crashing",
+        Family::Update => "failed to update",
+        Family::NodeLoss => "is down",
+        Family::Wiring => "is unreachable",
+        _ => "needs attention",
+    };
+    format!("{} {condition}", problem.object)
+}
+
+/// Returns the current situation, the action to suggest, and the purpose of that action. A problem
+/// that a rollback fixes comes first, so that the hints lead to one complete fix.
+fn suggestion(state: ScreenState<'_>) -> Option<(String, ActionKind, &str)> {
+    let (cluster, view) = (state.cluster, state.screens.view);
+    let is_fixable = |problem: &&Problem| {
+        !cluster.is_read_only() && problem.remedies.iter().any(|(r, _)| *r == Remedy::Rollback)
+    };
+    let fixable = cluster.active_problems().find(is_fixable);
+    let Some(problem) = fixable.or_else(|| cluster.active_problems().next()) else {
+        let usage = ActionKind::GoTo(View::Usage);
+        return (view != View::Usage).then(|| ("No problems".into(), usage, "see resource usage"));
+    };
+    if view != View::Problems {
+        let purpose = if view == View::Logs && fixable.is_some() { "fix it" } else { "see why" };
+        return Some((summary(problem), ActionKind::GoTo(View::Problems), purpose));
+    }
+    let selected = state.screens.problems.problem(cluster)?;
+    let index = |of: &Problem| cluster.problems().iter().position(|p| std::ptr::eq(&**p, of));
+    if fixable.is_none() {
+        let mut steps = selected.remedies.iter().map(|(remedy, text)| (action_for(*remedy), text));
+        let (act, purpose) =
+            steps.find(|(act, _)| !(cluster.is_read_only() && action(*act).writes))?;
+        selected.needs_attention().then(|| (summary(selected), act, purpose.as_str()))
+    } else if index(selected) == index(problem) {
+        Some((summary(problem), ActionKind::Rollback, "roll it back"))
+    } else {
+        let act = if index(selected) < index(problem) { ActionKind::Down } else { ActionKind::Up };
+        let is_in_list = !state.screens.problems.detail.has_focus();
+        is_in_list.then(|| (format!("You can fix {}", problem.object), act, "move to it"))
+    }
+}
+
+/// Draws the hint over the pane border in the row `area`, unless it would cover other text.
+pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
+    let cluster = state.cluster;
+    let is_ready = cluster.settings.is_demo && cluster.is_live() && !cluster.is_busy();
+    let Some((situation, act, purpose)) = is_ready.then(|| suggestion(state)).flatten() else {
+        return;
+    };
+    let mut line = Line::from_iter([
+        Span::styled(" Demo: ", cluster.style(Slot::Title)),
+        Span::styled(format!("{}. Press ", text::clean(&situation)), cluster.style(Slot::Info)),
+        Span::styled(cluster.key_hint_in(act, state.context()), cluster.style(Slot::Key)),
+    ]);
+    let room = usize::from(area.width).saturating_sub(line.width() + 4);
+    let purpose = text::truncate(&format!(" to {} ", text::clean(purpose)), room).into_owned();
+    line.push_span(Span::styled(purpose, cluster.style(Slot::Info)));
+    let place = Rect { x: area.x + 2, width: line.width() as u16, ..area };
+    if is_blank_border(frame.buffer_mut(), place) {
+        frame.render_widget(line, place);
+    }
+}

@@ -1,0 +1,92 @@
+//! The demo suggests the next key, and its charts start with a history.
+
+use std::sync::Arc;
+
+use skep::{
+    cluster::{Delta, Metric, Sample, SampleBatch, SampleSource, USAGE_HISTORY_LEN},
+    commands::write_grant,
+    grant::ClusterNo,
+    session::Event,
+    ui::{KeyOverride, Keymap, OpenCluster, StartupOptions},
+};
+
+use crate::{
+    cluster_fixture::{Cluster, ago, cluster, shop},
+    driver::Driver,
+};
+
+fn demo() -> StartupOptions {
+    StartupOptions { is_demo: true, ..StartupOptions::default() }
+}
+
+fn open(c: &Cluster, options: StartupOptions, read_only: bool) -> Driver {
+    let grant = write_grant(ClusterNo(0), read_only, false);
+    let open = OpenCluster { endpoint: "unix:///test.sock".into(), grant, ..Default::default() };
+    let mut driver = Driver::with_options(options, vec![open]);
+    driver.connect(0);
+    driver.send_deltas([Delta::Cluster(c.info())].into_iter().chain(c.deltas(1)).collect());
+    driver
+}
+
+/// Presses `keys`, and returns the row above the footer.
+fn hint_after(driver: &mut Driver, keys: &str) -> String {
+    driver.keys(keys);
+    format!("{keys:>6} {}\n", driver.screen(80, 24).lines().nth(22).unwrap())
+}
+
+#[test]
+fn hints_follow_problems_view_and_keymap() {
+    let mut driver = open(&shop(), demo(), false);
+    let mut hints = ["", "7", "j", "6"].map(|keys| hint_after(&mut driver, keys)).concat();
+
+    hints += "read-only\n";
+    let mut driver = open(&shop(), demo(), true);
+    hints += &["", "7", "j"].map(|keys| hint_after(&mut driver, keys)).concat();
+
+    hints += "healthy\n";
+    let mut driver = open(&cluster().manager("m1").service("web", 2), demo(), false);
+    hints += &["", "%"].map(|keys| hint_after(&mut driver, keys)).concat();
+
+    hints += "rebound\n";
+    let change = KeyOverride { context: None, action: "problems", keys: &["F9".into()] };
+    let keymap = Arc::new(Keymap::new(None, &[change]).unwrap());
+    hints += &hint_after(&mut open(&shop(), StartupOptions { keymap, ..demo() }, false), "");
+    insta::assert_snapshot!(hints);
+}
+
+#[test]
+fn hint_is_absent_from_wall_and_yields_to_popups_and_toasts() {
+    let screen = |options, keys| {
+        let mut driver = open(&shop(), options, false);
+        driver.keys(keys);
+        driver.screen(80, 24)
+    };
+    assert_ne!(screen(demo(), ""), screen(StartupOptions::default(), ""));
+    for keys in [":wall<enter>", "8", "s", "7m"] {
+        let rows = |options| screen(options, keys).lines().skip(20).collect::<String>();
+        assert_eq!(rows(demo()), rows(StartupOptions::default()), "{keys}");
+    }
+}
+
+#[test]
+fn usage_history_is_simulated_only_in_demo_and_only_since_task_started() {
+    let mut c = cluster().manager("m1").service("web", 2);
+    (c.tasks[0].since, c.tasks[1].since) = (Some(ago(3_600)), Some(ago(35)));
+    let steps = |options| {
+        let mut driver = open(&c, options, true);
+        // The first reading of a task has no rates.
+        let first = Sample::default().with(Metric::Memory, 1e6);
+        for sample in [first, first.with(Metric::Cpu, 20.0)] {
+            let samples = Ok(c.tasks.iter().map(|task| (task.id.clone(), sample)).collect());
+            let source = SampleSource::Node(c.nodes[0].id.clone());
+            driver.send(Event::Samples(SampleBatch { source, samples }));
+        }
+        let usage = driver.app.cluster().model.store().usage();
+        [&c.tasks[0], &c.tasks[1]].map(|task| {
+            let history = usage.history([task], Metric::Cpu, USAGE_HISTORY_LEN, driver.now);
+            history.iter().flatten().count()
+        })
+    };
+    assert_eq!(steps(demo()), [USAGE_HISTORY_LEN, 4]);
+    assert_eq!(steps(StartupOptions::default()), [1, 1]);
+}
