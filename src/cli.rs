@@ -767,7 +767,7 @@ pub enum StackCommand {
         /// Stack name
         #[arg(value_name = "NAME")]
         name: String,
-        /// Write DIR/compose.yml and the config files instead
+        /// Write DIR/compose.yml and the config files instead (- for standard output)
         #[arg(long, short, value_name = "DIR")]
         output: Option<PathBuf>,
     },

@@ -86,7 +86,9 @@ fn search(sections: &[Section], wanted: &[String]) -> Option<Answer> {
         let listed: Vec<_> =
             phrases.filter(|phrase| phrase.iter().all(|t| wanted.contains(t))).flatten().collect();
         let title = terms(&format!("{} {}", section.topic.name, section.title()));
-        let (listed, mentioned) = (count_in(&listed), count_in(&text));
+        // The first word is usually the verb, which matters most.
+        let has_verb = wanted.first().is_some_and(|verb| listed.contains(verb));
+        let (listed, mentioned) = (count_in(&listed) + usize::from(has_verb), count_in(&text));
         let occurrences = text.iter().filter(|term| wanted.contains(term)).count();
         let is_match = listed > 0 || mentioned == wanted.len() && mentioned > 0;
         let score = 3 * listed + 2 * count_in(&title) + mentioned;

@@ -457,6 +457,7 @@ async fn concurrent_deploys_of_the_same_stack_both_succeed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn next_run_cleans_up_after_a_killed_recording() {
     let (demo, dir) = serve("calm", &[]);
     let (host, file) = (host(&demo), file(dir.path(), "a.yml", &[]));

@@ -310,7 +310,9 @@ fn example_commands_are_valid() {
         }
     }
     let is_invalid = |line: &&String| {
-        let words = shlex::split(line).unwrap().into_iter();
+        let line =
+            line.split_once("<(").map_or((*line).clone(), |(start, _)| format!("{start}FILE"));
+        let words = shlex::split(&line).unwrap().into_iter();
         let words = words.take_while(|word| !word.starts_with(['|', '>', '<', '&', ';']));
         Cli::try_parse_from(disambiguate_demo_flag(words.map(Into::into)))
             .is_err_and(|error| error.use_stderr())
