@@ -67,7 +67,7 @@ pub fn registry_auth(s: &ServiceContext<'_>) -> Option<Finding> {
     Some(
         Finding::cause(format!("the registry denied access to {image} on {hosts}"))
         .explanation("The service's registry credentials are missing, expired or lack pull access, or the repository does not exist.")
-        .remedy(Remedy::Describe, "run docker login, then docker service update --with-registry-auth (skep stores no credentials)")
+        .remedy(Remedy::Describe, "run docker login, then skep service update --with-registry-auth")
             .tasks(s.cx, tasks),
     )
 }
