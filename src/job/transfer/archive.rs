@@ -21,7 +21,7 @@ const MAX_PATH_LEN: usize = 4096;
 const MAX_ENTRIES: usize = 20_000_000;
 /// The maximum number of names in [`Manifest::top_level`].
 const MAX_TOP_LEVEL: usize = 1_000;
-/// The start of the name of a file in which macOS stores the attributes of another.
+/// The prefix of AppleDouble files, in which macOS stores another file's attributes.
 const APPLE_DOUBLE: &str = "._";
 
 /// The first half of a SHA-256 hash.
@@ -42,7 +42,7 @@ pub struct Manifest {
     entries: HashMap<Hash, Node>,
     /// The total size of the regular files.
     pub bytes: u64,
-    /// The first names at the top level. The name of a directory ends with a slash.
+    /// The first `MAX_TOP_LEVEL` top-level names. A directory's name ends with a slash.
     pub top_level: BTreeSet<String>,
     /// The directories without entries, with their modes. The root has an empty path.
     pub empty_directories: Vec<(Vec<u8>, u32)>,
@@ -69,7 +69,7 @@ impl VolumeRoot {
     /// Writes the root as the first entry of an archive.
     ///
     /// # Errors
-    /// Fails if the write does.
+    /// Fails if `output` can't be written.
     pub fn write(&self, output: &mut impl Write, root: Root) -> io::Result<()> {
         self.entry.write_header(output, root)
     }
@@ -78,7 +78,7 @@ impl VolumeRoot {
 /// An entry's type, owner, mode and content. Hard links to the same file have equal nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Node {
-    /// A directory that has entries below it, but none of its own.
+    /// A directory that appears in the paths of other entries, but has no entry of its own.
     Implied,
     Directory(Hash),
     Other(Hash),
@@ -131,7 +131,7 @@ impl Manifest {
     /// # Errors
     /// Fails if the archive is truncated or malformed, or if an entry could escape the root.
     pub fn copy(input: impl Read, from: Root, output: impl Write, to: Root) -> io::Result<Self> {
-        Self::transcribe(input, (from, 0), output, to, |_, _| Ok(()))
+        Self::copy_entries(input, (from, 0), output, to, |_, _| Ok(()))
     }
 
     /// Copies a user's archive, and removes `strip` leading directories from each name.
@@ -144,7 +144,7 @@ impl Manifest {
         output: impl Write,
         to: Root,
     ) -> io::Result<Self> {
-        Self::transcribe(input, (Root::CONTENTS, strip), output, to, |_, _| Ok(()))
+        Self::copy_entries(input, (Root::CONTENTS, strip), output, to, |_, _| Ok(()))
     }
 
     /// Checks that the archive `input` has the same names, types, owners, modes and contents.
@@ -158,7 +158,7 @@ impl Manifest {
             (Some(_), _) => Err(invalid_entry(path, "differs from the original")),
             (None, _) => Err(invalid_entry(path, "is not in the original")),
         };
-        let found = Self::transcribe(input, (root, 0), io::sink(), root, compare)?;
+        let found = Self::copy_entries(input, (root, 0), io::sink(), root, compare)?;
         match self.len().saturating_sub(found.len()) {
             0 => Ok(()),
             missing => Err(invalid(format!("{missing} of {} entries are missing", self.len()))),
@@ -174,7 +174,8 @@ impl Manifest {
         self.len() == 0
     }
 
-    /// Returns true if the archive lacks even an entry for its root, unlike that of an empty volume.
+    /// Returns true if the archive has no entries at all. The archive of an empty volume still has
+    /// an entry for its root.
     pub fn has_no_entries(&self) -> bool {
         self.is_empty() && !self.has_root()
     }
@@ -184,15 +185,16 @@ impl Manifest {
         self.entries.get(&key(b"")) != Some(&Node::Implied)
     }
 
-    /// Returns the directory that holds everything in an archive without an entry for its root.
+    /// Returns the top-level directory that contains all other entries, if there is one. Returns
+    /// `None` if the archive has an entry for its root.
     pub fn wrapper(&self) -> Option<&str> {
         let mut names = self.top_level.iter().filter(|name| !name.starts_with(APPLE_DOUBLE));
         names.next()?.strip_suffix('/').filter(|_| names.next().is_none() && !self.has_root())
     }
 
-    /// Updates the top level and the empty directories. The engine lists a directory's entries
-    /// right after it.
-    fn outline(&mut self, Entry { path, header, .. }: &Entry) -> io::Result<()> {
+    /// Adds an entry to `top_level` and `empty_directories`. Relies on the engine listing a
+    /// directory's contents right after the directory.
+    fn record_layout(&mut self, Entry { path, header, .. }: &Entry) -> io::Result<()> {
         let (is_directory, slash) = (header.entry_type().is_dir(), memchr::memchr(b'/', path));
         if !path.is_empty() && self.top_level.len() < MAX_TOP_LEVEL {
             let name = String::from_utf8_lossy(&path[..slash.unwrap_or(path.len())]);
@@ -207,7 +209,7 @@ impl Manifest {
         Ok(())
     }
 
-    fn transcribe(
+    fn copy_entries(
         mut input: impl Read,
         (from, strip): (Root, usize),
         mut output: impl Write,
@@ -223,7 +225,7 @@ impl Manifest {
             let name = path.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
             entry.path = match strip_components(&path, strip) {
                 Some(rest) if kind.is_dir() || !rest.is_empty() || strip == 0 => rest,
-                // These describe the directories that are removed.
+                // Skip the stripped directories and their AppleDouble files.
                 _ if kind.is_dir() || name.starts_with(APPLE_DOUBLE.as_bytes()) => {
                     let length = entry.size.saturating_add(padding(entry.size) as u64);
                     io::copy(&mut input.by_ref().take(length), &mut io::sink())?;
@@ -242,8 +244,8 @@ impl Manifest {
                 }
                 _ => None,
             };
-            manifest.make_room(&entry.path, kind.is_dir())?;
-            manifest.outline(&entry)?;
+            manifest.register_path(&entry.path, kind.is_dir())?;
+            manifest.record_layout(&entry)?;
             let mut hash = entry.hash_metadata()?;
             entry.write_header(&mut output, to)?;
             let mut remaining = entry.size;
@@ -262,7 +264,8 @@ impl Manifest {
             manifest.entries.insert(key(&entry.path), linked.unwrap_or(own));
             manifest.bytes = manifest.bytes.saturating_add(entry.size);
         }
-        // The marker has a second block. Reading to the end also makes gzip check its checksum.
+        // The end-of-archive marker has a second block. Reading to the end also makes gzip verify
+        // its checksum.
         let mut length = BLOCK_LEN;
         read_exact(&mut input, &mut buffer[..length])?;
         while length > 0 {
@@ -276,8 +279,9 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// Checks that `path` is new and that only directories lead to it, and records those.
-    fn make_room(&mut self, path: &[u8], is_directory: bool) -> io::Result<()> {
+    /// Checks that `path` is not a duplicate and that all its ancestors are directories. Records
+    /// the missing ancestors as implied directories.
+    fn register_path(&mut self, path: &[u8], is_directory: bool) -> io::Result<()> {
         for slash in memchr::memrchr_iter(b'/', path) {
             match self.entries.get(&key(&path[..slash])) {
                 Some(Node::Other(_)) => {
@@ -395,7 +399,7 @@ impl Entry {
         Ok(Self { header, path, link, size, records })
     }
 
-    /// Starts the hash of the entry's node.
+    /// Hashes the entry's metadata. The caller adds the content to the returned hash.
     fn hash_metadata(&self) -> io::Result<Context> {
         let (header, kind) = (&self.header, self.header.entry_type());
         // Linux ignores the mode of a symbolic link.

@@ -46,7 +46,7 @@ fn create_partial(path: &Path) -> Result<NamedTempFile> {
     let file =
         builder.prefix(PARTIAL_PREFIX).suffix(PARTIAL_SUFFIX).tempfile_in(directory_of(path));
     let file = file.with_context(|| format!("can't write to {}", path.display()))?;
-    // Where locks are not supported, no other backup gets one either.
+    // If locks are unsupported, `remove_abandoned` can't lock the file either, and skips it.
     let _ = flock(&file, FlockOperation::NonBlockingLockExclusive);
     Ok(file)
 }
@@ -82,12 +82,13 @@ impl Run<'_> {
         };
         self.remove_helpers(site, &[volume]).await?;
         let written = self.write_archive(backup, file).await;
-        // The services don't wait for the verification, and their failure doesn't cost the backup.
+        // Start the services before verifying the archive. The backup is stored even if they fail
+        // to start.
         let started = self.start_all(holds).await;
         if started.is_ok() {
             self.context.mark_undone();
         }
-        self.leave(site).await;
+        self.clean_up_helpers(site).await;
         let manifest = match written {
             Ok(manifest) => Arc::new(manifest),
             Err(error) => {

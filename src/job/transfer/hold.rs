@@ -27,9 +27,9 @@ use crate::{
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long to wait for the node's events after a task has stopped.
 const EVENT_TIMEOUT: Duration = Duration::from_millis(300);
-/// How long the manager may be unavailable, which is enough for an election.
+/// How long to retry while the manager is unavailable. This covers a leader election.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// The maximum number of times that a write is planned again because only the version has changed.
+/// The maximum number of attempts at an update that fails with a version conflict.
 const MAX_CONFLICTS: usize = 5;
 
 impl Run<'_> {
@@ -66,8 +66,9 @@ impl Run<'_> {
             let write =
                 self.context.manager.update_service(&hold.id, current.version, &spec, false);
             let result = self.audited(record, write).await;
-            // The labels tell the states of a hold apart, and the engine stores them unchanged.
-            let written = self.cleanup().read_service(hold).await?;
+            // The labels show whether the update was applied. Each step of a hold sets different
+            // labels, and the engine stores them unchanged.
+            let written = self.uncancelable().read_service(hold).await?;
             let labels = |spec: &Value| spec["Labels"].as_object().cloned().unwrap_or_default();
             match result {
                 _ if labels(&written.spec) == labels(&spec) => return Ok(written),
@@ -79,7 +80,7 @@ impl Run<'_> {
         bail!("{} keeps changing", hold.name)
     }
 
-    fn is_mine(self, spec: &Value) -> bool {
+    fn is_own_hold(self, spec: &Value) -> bool {
         let labels = &spec["Labels"];
         labels[TRANSFER_LABEL] == self.id && labels[TRANSFER_OWNER_LABEL] == self.owner
     }
@@ -102,13 +103,14 @@ impl Run<'_> {
         self.rewrite(hold, ("stop for transfer", "--replicas 0"), edit).await
     }
 
-    /// Fails if the service has been changed since it was stopped with the result `held`.
+    /// Fails if the service differs from `held`, its document right after it was stopped.
     pub(super) async fn require_held(self, hold: &Hold, held: &Document) -> Result<()> {
         require_unchanged(hold, held, &self.read_service(hold).await?)
     }
 
-    /// Replaces the stopped spec in `held` with that of `next`. Returns the new document.
-    pub(super) async fn switch(
+    /// Updates the stopped service to the spec of `next`, without starting it. Returns the new
+    /// document. Fails if the service differs from `held`.
+    pub(super) async fn update_stopped(
         self,
         held: &Document,
         next: &Hold,
@@ -122,9 +124,9 @@ impl Run<'_> {
     }
 
     /// Returns the service's document if this transfer has stopped it and not started it again.
-    pub(super) async fn held(self, hold: &Hold) -> Result<Option<Document>> {
+    pub(super) async fn read_if_held(self, hold: &Hold) -> Result<Option<Document>> {
         let current = self.read_service(hold).await?;
-        Ok((self.is_mine(&current.spec) && is_stopped_spec(&current.spec)).then_some(current))
+        Ok((self.is_own_hold(&current.spec) && is_stopped_spec(&current.spec)).then_some(current))
     }
 
     /// Waits until the service has no task on its nodes, and no container uses `volumes`.
@@ -167,10 +169,10 @@ impl Run<'_> {
         Ok(documents)
     }
 
-    /// Starts the service if this transfer has stopped it. Returns the tasks that it had before, or
-    /// `None` if no task is expected to start.
+    /// Starts the service if this transfer has stopped it. Returns the service's tasks from before
+    /// the start, or `None` if no task is expected to start.
     pub(super) async fn release(self, hold: &Hold) -> Result<Option<Vec<Task>>> {
-        let Some(held) = self.held(hold).await? else { return Ok(None) };
+        let Some(held) = self.read_if_held(hold).await? else { return Ok(None) };
         let mounts = items(&held.spec["TaskTemplate"]["ContainerSpec"]["Mounts"]);
         for record in self.records().await? {
             let is_mounted = mounts.iter().any(|mount| mount["Source"] == record.volume.as_str());
@@ -179,7 +181,7 @@ impl Run<'_> {
         }
         let before = self.context.tasks_of(&hold.id).await?;
         let edit = |current: &Document| {
-            ensure!(self.is_mine(&current.spec), "{} was changed by someone else", hold.name);
+            ensure!(self.is_own_hold(&current.spec), "{} was changed by someone else", hold.name);
             Ok(hold.released(current.spec.clone())?)
         };
         self.rewrite(hold, ("start after transfer", "--replicas N"), edit).await?;
@@ -196,8 +198,8 @@ impl Run<'_> {
         Ok(self.interruptible(self.context.until_stable(start, is_here)).await??)
     }
 
-    /// Warns about each of `holds` whose stop ended in SIGKILL. Swarm deletes a stopped task at once,
-    /// so only the node's events tell.
+    /// Warns about each service in `holds` that was killed with SIGKILL. Swarm deletes a stopped
+    /// task immediately, so only the node's events show the kill.
     pub(super) async fn report_kills(self, exits: Option<TaskExitStream>, holds: &[Hold]) {
         let Some(mut exits) = exits else { return };
         let mut killed = Vec::new();
@@ -222,7 +224,7 @@ impl Run<'_> {
     pub(super) async fn start_all(self, holds: &[Hold]) -> Result<()> {
         let (mut started, mut failures) = (Vec::new(), Vec::new());
         for hold in holds {
-            match self.cleanup().release(hold).await {
+            match self.uncancelable().release(hold).await {
                 Ok(before) => started.extend(before.map(|before| (hold, before))),
                 Err(error) => failures.push(format!(
                     "{0} may still be stopped ({error:#}). Run the command again, or 'skep service start {0}'",
@@ -231,7 +233,7 @@ impl Run<'_> {
             }
         }
         for (hold, before) in started {
-            if let Err(error) = self.cleanup().wait_until_running(hold, &before).await {
+            if let Err(error) = self.uncancelable().wait_until_running(hold, &before).await {
                 failures.push(format!("{} was started, but {error:#}", hold.name));
             }
         }
@@ -245,7 +247,8 @@ pub(super) async fn watch_exits(volumes: &[&Helper]) -> Option<TaskExitStream> {
     volumes.first()?.engine.task_exits().await.ok()
 }
 
-/// The previous spec reveals a start that was followed by another stop.
+/// Fails if `current` differs from `held`. Comparing the previous specs also detects a service that
+/// was started and then stopped again.
 fn require_unchanged(hold: &Hold, held: &Document, current: &Document) -> Result<()> {
     let is_unchanged = current.spec == held.spec && current.previous == held.previous;
     ensure!(is_unchanged, "{} was changed by someone else during the transfer", hold.name);

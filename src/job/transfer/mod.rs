@@ -1,8 +1,10 @@
 //! Runs approved transfers.
 //!
-//! Three rules keep data safe if a transfer fails or skep is killed at any point. A volume is
-//! removed only after a verified copy of it exists. A volume is recorded as incomplete before it is
-//! written, and until it has been verified. A service never starts on a volume with such a record.
+//! Three rules keep data safe if a transfer fails or skep is killed at any point:
+//!
+//! - A volume is removed only after a verified copy of it exists.
+//! - A volume is marked as incomplete from before the first write until it has been verified.
+//! - A service never starts on a volume that is marked as incomplete.
 
 pub mod archive;
 mod backup;
@@ -50,8 +52,9 @@ struct Run<'a> {
     owner: &'a str,
 }
 
-/// Checks a transfer's archive ahead of the job: the path for a backup, or the contents for a
-/// restore, which it describes. This blocks until the whole archive has been read.
+/// Checks a transfer's archive before the job starts. For a backup, checks that the path is
+/// writable. For a restore, blocks until the whole archive has been read, and returns a description
+/// of its contents.
 ///
 /// # Errors
 /// Fails if the job would reject the archive.
@@ -80,7 +83,7 @@ pub(super) async fn run(context: &JobContext, plan: &TransferPlan) -> JobOutcome
         Transfer::Backup(backup) => run.back_up(backup).boxed().await,
         Transfer::Restore(restore) => run.restore(restore).boxed().await,
         Transfer::Move(plan) => run.relocate(plan).boxed().await,
-        Transfer::UndoMove(plan) => run.undo_handover(plan).boxed().await,
+        Transfer::UndoMove(plan) => run.undo_move(plan).boxed().await,
         Transfer::CopyImage(copy) => run.copy_image(copy).boxed().await,
     };
     let is_interrupted = result.as_ref().is_err_and(|error| error.is::<Interrupted>());
@@ -112,8 +115,8 @@ fn on_site(record: AuditRecord, site: &Site) -> AuditRecord {
 }
 
 impl Run<'_> {
-    /// Returns a run for the steps that must finish even if the user has interrupted the transfer.
-    fn cleanup(self) -> Self {
+    /// Returns a copy of this run that ignores cancellation, for the steps that must always finish.
+    fn uncancelable(self) -> Self {
         Self { context: self.shielded, ..self }
     }
 
@@ -121,7 +124,7 @@ impl Run<'_> {
         self.context.send(JobEvent::Status(message)).await;
     }
 
-    /// Reports the failure of a step that the outcome does not depend on.
+    /// Reports an error as a warning, for a step whose failure doesn't fail the transfer.
     async fn warn_on_error(self, result: Result<()>) {
         if let Err(error) = result {
             self.context.warn(format!("{error:#}")).await;
@@ -162,7 +165,7 @@ impl Run<'_> {
         bail!("{} can't be reached: {reason}", site.name)
     }
 
-    /// Sends one write, whose audit record names this transfer.
+    /// Awaits `write` and records it in the audit log with the ID of this transfer.
     async fn audited<T>(
         self,
         record: AuditRecord,

@@ -1,4 +1,4 @@
-//! Identifies the process that runs a transfer, so that another can tell whether it has died.
+//! Identifies the process that runs a transfer, so that another skep can detect that it has died.
 
 use std::{fs, os::unix::fs::MetadataExt, path::Path, process::Command, sync::LazyLock};
 
@@ -18,8 +18,8 @@ pub(super) enum Owner {
     Remote,
 }
 
-/// Identifies the space in which this process's ID is unique. If that is unknown, every other
-/// process counts as remote.
+/// Identifies the boot and the PID namespace in which this process's ID is unique. If they are
+/// unknown, the value is random, so every other process counts as remote.
 static HOST: LazyLock<String> = LazyLock::new(|| {
     host_id(Path::new("/proc"), Command::new("/usr/sbin/sysctl"))
         .unwrap_or_else(|| format!("{:016x}", fastrand::u64(..)))
@@ -35,7 +35,7 @@ fn host_id(proc: &Path, mut sysctl: Command) -> Option<String> {
     (output.status.success() && !boot.is_empty()).then_some(boot)
 }
 
-/// Returns the label value for this process.
+/// Returns the owner label of this process, in the form `PID@HOST`.
 pub(super) fn current() -> String {
     format!("{}@{}", std::process::id(), *HOST)
 }

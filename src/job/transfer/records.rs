@@ -24,7 +24,12 @@ impl Run<'_> {
     }
 
     /// Records that the copy of `volume` on `site` must not be used.
-    pub(super) async fn mark(self, volume: &str, site: &Site, staleness: Staleness) -> Result<()> {
+    pub(super) async fn mark_stale(
+        self,
+        volume: &str,
+        site: &Site,
+        staleness: Staleness,
+    ) -> Result<()> {
         let is_same = |old: &StaleCopy| old.staleness == staleness && old.transfer == self.id;
         if self.records_of(volume, site).await?.iter().any(is_same) {
             return Ok(());
@@ -46,7 +51,7 @@ impl Run<'_> {
     }
 
     /// Removes the records of the copy of `volume` on `site` that `is_selected` accepts.
-    pub(super) async fn unmark(
+    pub(super) async fn unmark_stale(
         self,
         volume: &str,
         site: &Site,

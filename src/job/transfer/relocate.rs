@@ -37,10 +37,10 @@ impl Run<'_> {
         }
         let result = match self.copy_and_commit(plan, &moved).await {
             Ok(copies) => self.start_on_target(plan, &moved, &copies).await,
-            Err(error) => Err(self.cleanup().abandon(plan, error).await),
+            Err(error) => Err(self.uncancelable().abandon(plan, error).await),
         };
-        self.leave(source).await;
-        self.leave(target).await;
+        self.clean_up_helpers(source).await;
+        self.clean_up_helpers(target).await;
         result?;
         if plan.is_in_stack {
             let line =
@@ -58,11 +58,11 @@ impl Run<'_> {
         ))
     }
 
-    pub(super) async fn undo_handover(self, plan: &Move) -> Result<String> {
+    pub(super) async fn undo_move(self, plan: &Move) -> Result<String> {
         self.stop(&plan.hold, Some(&plan.target.id)).await?;
-        let result = self.cleanup().return_to_source(plan).await;
-        self.leave(&plan.source).await;
-        self.leave(&plan.target).await;
+        let result = self.uncancelable().return_to_source(plan).await;
+        self.clean_up_helpers(&plan.source).await;
+        self.clean_up_helpers(&plan.target).await;
         result.map(|()| format!("{} is back on {}", plan.hold.name, plan.source.name))
     }
 
@@ -84,9 +84,10 @@ impl Run<'_> {
             original.require_unused(&before).await?;
             users.push(before);
         }
-        // Replacing a volume removes this process's helpers from the target, so that comes first.
+        // Prepare all volumes before opening any of them, because replacing a volume removes this
+        // process's helpers from the target.
         for volume in &plan.volumes {
-            self.prepare(&volume.destination).await?;
+            self.prepare_destination(&volume.destination).await?;
         }
         let mut copies = Vec::new();
         for (volume, original) in plan.volumes.iter().zip(&originals) {
@@ -101,26 +102,26 @@ impl Run<'_> {
         self.require_held(hold, &held).await?;
         self.interruptible(async {}).await?;
         for volume in volume_names(plan) {
-            self.mark(volume, source, Staleness::Superseded).await?;
-            self.unmark(volume, target, |_| true).await?;
+            self.mark_stale(volume, source, Staleness::Superseded).await?;
+            self.unmark_stale(volume, target, |_| true).await?;
         }
-        self.cleanup().switch(&held, moved, None).await?;
+        self.uncancelable().update_stopped(&held, moved, None).await?;
         Ok(copies)
     }
 
     async fn start_on_target(self, plan: &Move, moved: &Hold, copies: &[Copied]) -> Result<()> {
         let Move { hold: Hold { name, .. }, source, target, .. } = plan;
-        let released = self.cleanup().release(moved).await.with_context(|| {
+        let released = self.uncancelable().release(moved).await.with_context(|| {
             format!("{name} has moved, but is stopped. Run 'skep service start {name}'")
         })?;
         let Some(before) = released else { return Ok(()) };
         let Err(error) = self.wait_until_running(moved, &before).await else { return Ok(()) };
         if let Some(StartError::NeverStarted(_)) = error.downcast_ref() {
-            match self.cleanup().revoke(plan, moved, copies).await {
-                Ok(()) => return Err(self.cleanup().abandon(plan, error).await),
+            match self.uncancelable().roll_back_commit(plan, moved, copies).await {
+                Ok(()) => return Err(self.uncancelable().abandon(plan, error).await),
                 Err(obstacle) => {
                     self.warn_on_error(Err(obstacle)).await;
-                    self.warn_on_error(self.cleanup().release(moved).await.map(drop)).await;
+                    self.warn_on_error(self.uncancelable().release(moved).await.map(drop)).await;
                 }
             }
         }
@@ -130,8 +131,8 @@ impl Run<'_> {
         )))
     }
 
-    /// Takes the commit back, provided that nothing has written to the new copies.
-    async fn revoke(self, plan: &Move, moved: &Hold, copies: &[Copied]) -> Result<()> {
+    /// Rolls back a committed move, provided that nothing has written to the new copies.
+    async fn roll_back_commit(self, plan: &Move, moved: &Hold, copies: &[Copied]) -> Result<()> {
         let spec = moved.released(moved.stopped((self.id, self.owner), None)?)?;
         let held = self.stop(&Hold { spec, ..moved.clone() }, None).await?;
         let helpers: Vec<&Helper> = copies.iter().map(|copy| &copy.helper).collect();
@@ -139,18 +140,20 @@ impl Run<'_> {
         for copy in copies {
             self.verify(&copy.helper, &copy.manifest).await?;
         }
-        self.switch(&held, &plan.hold, Some(&plan.target.id)).await?;
-        // The commit has removed the record that kept deploys away from an earlier copy.
+        self.update_stopped(&held, &plan.hold, Some(&plan.target.id)).await?;
+        // The commit removed the stale-copy record of the target's earlier copy. Mark the volume
+        // again, so that deploys still avoid it.
         for MovedVolume { destination, .. } in &plan.volumes {
             if destination.existing != Existing::Nothing {
-                let marked = self.mark(&destination.volume, &plan.target, Staleness::Superseded);
+                let marked =
+                    self.mark_stale(&destination.volume, &plan.target, Staleness::Superseded);
                 self.warn_on_error(marked.await).await;
             }
         }
         Ok(())
     }
 
-    /// Ends a move that has failed with `error`, and adds the service's state to that error.
+    /// Returns the service to the source after a failed move. Adds the outcome to `error`.
     async fn abandon(self, plan: &Move, error: anyhow::Error) -> anyhow::Error {
         let name = &plan.hold.name;
         match self.return_to_source(plan).await {
@@ -170,7 +173,7 @@ impl Run<'_> {
     async fn return_to_source(self, plan: &Move) -> Result<()> {
         let is_uncommitted =
             |held: &Document| held.spec["Labels"].get(TRANSFER_TARGET_LABEL).is_some();
-        let before = match self.held(&plan.hold).await? {
+        let before = match self.read_if_held(&plan.hold).await? {
             Some(held) if is_uncommitted(&held) => {
                 self.unmark_source(plan).await?;
                 self.release(&plan.hold).await?
@@ -196,8 +199,9 @@ impl Run<'_> {
             let records = self.records_of(volume, &plan.source).await?;
             if records.iter().any(|record| record.transfer == self.id) {
                 // The service has not run on the target, so that copy can be discarded.
-                self.mark(volume, &plan.target, Staleness::Incomplete).await?;
-                self.unmark(volume, &plan.source, |record| record.transfer == self.id).await?;
+                self.mark_stale(volume, &plan.target, Staleness::Incomplete).await?;
+                self.unmark_stale(volume, &plan.source, |record| record.transfer == self.id)
+                    .await?;
             }
         }
         Ok(())

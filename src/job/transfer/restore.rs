@@ -91,13 +91,13 @@ impl Run<'_> {
         self.remove_helpers(site, &[volume]).await?;
         let root = self.check_layout(restore, &manifest).await;
         if root.is_err() {
-            self.leave(site).await;
+            self.clean_up_helpers(site).await;
         }
         let root = root.context("nothing was changed")?;
-        let mut result = self.fill(restore, (file, root), &manifest).await;
+        let mut result = self.write_volume(restore, (file, root), &manifest).await;
         let mut is_put_back = false;
         if result.is_err() {
-            let put_back = self.cleanup().put_back(&restore.destination).await;
+            let put_back = self.uncancelable().roll_back_restore(&restore.destination).await;
             is_put_back = put_back.is_ok();
             let context = match put_back {
                 Ok(()) => "nothing was restored".to_owned(),
@@ -121,7 +121,7 @@ impl Run<'_> {
                 Err(error)
             }
         };
-        self.leave(site).await;
+        self.clean_up_helpers(site).await;
         for service in restore.given_up.iter().filter(|_| result.is_ok()) {
             self.context.warn(TransferWarning::StaysDown(service.clone()).to_string()).await;
         }
@@ -146,8 +146,8 @@ impl Run<'_> {
         Ok((file, Arc::new(manifest)))
     }
 
-    /// Compares an archive without a root with the volume that it replaces, and returns that
-    /// volume's root.
+    /// Checks that the archive's layout matches the volume that it replaces, and returns that
+    /// volume's root. Returns `None` if the archive has its own root entry or replaces no data.
     async fn check_layout(
         self,
         restore: &Restore,
@@ -171,7 +171,7 @@ impl Run<'_> {
         Ok(Some(root))
     }
 
-    async fn fill(
+    async fn write_volume(
         self,
         restore: &Restore,
         (file, root): (File, Option<VolumeRoot>),
@@ -183,7 +183,7 @@ impl Run<'_> {
             Existing::Nothing | Existing::Leftover => None,
         };
         self.stop_all(&restore.holds, Vec::from_iter(&old).as_slice()).await?;
-        self.prepare(&restore.destination).await?;
+        self.prepare_destination(&restore.destination).await?;
         let helper = self.open_for_writing(volume, site).await?;
         helper.require_unused(&[]).await?;
         self.status(format!("writing {volume} on {}", site.name)).await;
@@ -199,11 +199,11 @@ impl Run<'_> {
         let is_lifted = |record: &StaleCopy| {
             record.staleness == Staleness::Incomplete || !restore.stays_superseded
         };
-        self.unmark(volume, site, is_lifted).await
+        self.unmark_stale(volume, site, is_lifted).await
     }
 
     /// Returns the volume to its state before a failed restore.
-    async fn put_back(self, destination: &Destination) -> Result<()> {
+    async fn roll_back_restore(self, destination: &Destination) -> Result<()> {
         let Destination { volume, site, labels, existing } = destination;
         let Existing::Data { safety, size, .. } = existing else {
             return self.discard(volume, site).await;
@@ -215,7 +215,7 @@ impl Run<'_> {
                 self.copy_volume(&saved, &self.open_for_writing(volume, site).await?, *size)
                     .await?;
                 let is_own = |r: &StaleCopy| r.is_unfinished_part_of(self.id);
-                self.unmark(volume, site, is_own).await?;
+                self.unmark_stale(volume, site, is_own).await?;
             }
             anyhow::Ok(())
         };

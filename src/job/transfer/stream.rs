@@ -1,4 +1,4 @@
-//! Streams an archive from a helper container, to one, or between two, in constant memory.
+//! Streams an archive from, to or between helper containers, in constant memory.
 
 use std::{
     io::{self, BufWriter, Read, Write},
@@ -30,10 +30,10 @@ pub(super) const HELPER_ROOT: Root = Root(HELPER_MOUNT);
 /// The number of chunks that are buffered in each direction.
 pub(super) const CHANNEL_CAPACITY: usize = 8;
 pub(super) const CHUNK_LEN: usize = 128 << 10;
-/// How long to wait for the engine's reason after it has closed an upload.
+/// How long to wait for the engine's error response after the engine has closed an upload.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The blocking ends of a stream.
+/// The reader, writer and progress meter that the blocking thread of a stream uses.
 pub(super) struct Pipes {
     pub download: ChunkReader,
     pub upload: BufWriter<ChunkWriter>,
@@ -75,8 +75,8 @@ impl<R: Read> Read for Metered<R> {
 }
 
 impl Run<'_> {
-    /// Runs `work` on a blocking thread, with the volume of `from` as its download and the volume
-    /// of `to` as the destination of its upload.
+    /// Runs `work` on a blocking thread. Its pipes download from the volume of `from` and upload to
+    /// the volume of `to`.
     pub(super) async fn stream<T: Send + 'static>(
         self,
         (from, to): (Option<&Helper>, Option<&Helper>),
@@ -86,7 +86,8 @@ impl Run<'_> {
         let (downloaded, download) = mpsc::channel(CHANNEL_CAPACITY);
         let (upload, uploaded) = mpsc::channel(CHANNEL_CAPACITY);
         let counter = Arc::new(AtomicU64::new(0));
-        // The upload ends only once `work` has returned, so that its error comes first.
+        // Keep the upload open until `work` returns, so that an error from `work` is reported
+        // instead of the engine's error about a truncated upload.
         let open_upload = upload.clone();
         let pipes = Pipes {
             download: ChunkReader::new(download),
@@ -145,12 +146,14 @@ impl Run<'_> {
     }
 
     /// Fails if a directory is empty in `manifest` only because the engine can't read it, as on NFS
-    /// with `root_squash`. The engine reports no error for that, but does for a lookup inside.
+    /// with `root_squash`. The engine archives such a directory without an error, but fails to look
+    /// up a path inside it.
     pub(super) async fn require_complete(self, helper: &Helper, manifest: &Manifest) -> Result<()> {
         let volume = find_volume(&helper.engine, &helper.volume).await?;
         let is_plain = volume.is_some_and(|volume| volume.is_plain);
         for (path, mode) in &manifest.empty_directories {
-            // Each lookup takes a request, and a local disk lets anyone read such a directory.
+            // Save a request. The engine can always read a world-readable directory on a local
+            // disk.
             if is_plain && mode & 0o005 == 0o005 {
                 continue;
             }

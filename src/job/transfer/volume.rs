@@ -17,7 +17,8 @@ use crate::{
     engine::{Engine, EngineError, HELPER_MOUNT},
 };
 
-/// The label of a safety volume. Its value is the name of the volume that was replaced.
+/// The label of a safety volume, which stores the data of a replaced volume. The label's value is
+/// the name of the replaced volume.
 const SAFETY_LABEL: &str = "skep.safety-copy";
 /// How long Swarm may take to remove the containers of a service that has stopped.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -68,8 +69,9 @@ impl Helper {
 }
 
 impl Run<'_> {
-    /// Removes from `site` the helpers of this process and of dead ones. The helpers of other hosts
-    /// are removed only from the `claimed` volumes, whose plan has announced that.
+    /// Removes the helper containers on `site` that belong to this process or to a dead process.
+    /// Helpers from other hosts are removed only if they mount a `claimed` volume, because the plan
+    /// has warned about that takeover.
     pub(super) async fn remove_helpers(self, site: &Site, claimed: &[&str]) -> Result<()> {
         let engine = self.engine(site).await?;
         let mut leftovers = Vec::new();
@@ -94,12 +96,13 @@ impl Run<'_> {
         for id in leftovers {
             self.remove_helper(&engine, site, &id).await?;
         }
-        // The engine refuses while another helper uses the image.
+        // Removing the image fails while another helper uses it, which is harmless.
         let _ = engine.remove_helper_image().await;
         Ok(())
     }
 
-    /// Removes a helper, which stays locked until the node has given up on an interrupted upload.
+    /// Removes a helper container, and retries if that times out. After an interrupted upload, the
+    /// container stays locked until the node notices the lost connection.
     async fn remove_helper(self, engine: &Engine, site: &Site, id: &str) -> Result<()> {
         let started_at = Instant::now();
         let mut removed = self.interruptible(engine.remove_container(id)).await?;
@@ -116,8 +119,8 @@ impl Run<'_> {
     }
 
     /// Removes this process's helpers from `site` at the end of a transfer.
-    pub(super) async fn leave(self, site: &Site) {
-        let removed = self.cleanup().remove_helpers(site, &[]).await;
+    pub(super) async fn clean_up_helpers(self, site: &Site) {
+        let removed = self.uncancelable().remove_helpers(site, &[]).await;
         let hint = || format!("the next transfer on {} removes the helper containers", site.name);
         self.warn_on_error(removed.with_context(hint)).await;
     }
@@ -157,14 +160,15 @@ impl Run<'_> {
         let engine = self.engine(site).await?;
         let is_free = find_volume(&engine, volume).await?.is_none();
         ensure!(is_free, "{volume} has appeared on {} since the plan was made", site.name);
-        self.mark(volume, site, Staleness::Incomplete).await?;
+        self.mark_stale(volume, site, Staleness::Incomplete).await?;
         let record = AuditRecord::new("create volume", format!("docker volume create {volume}"));
         let record = on_site(record.with("volume", volume), site);
         self.audited(record, engine.create_volume(volume, labels)).await
     }
 
-    /// Makes room for `destination`, and creates it. Existing data is saved and verified first.
-    pub(super) async fn prepare(self, destination: &Destination) -> Result<()> {
+    /// Creates the volume of `destination`, replacing any volume with that name. Existing data is
+    /// first copied to a safety volume and verified.
+    pub(super) async fn prepare_destination(self, destination: &Destination) -> Result<()> {
         let Destination { volume, site, labels, existing } = destination;
         match existing {
             Existing::Nothing => {}
@@ -173,17 +177,18 @@ impl Run<'_> {
             }
             Existing::Data { safety, size, containers } => {
                 let old = self.open(volume, site).await?;
-                if let Err(error) = self.save(&old, site, safety, *size).await {
-                    self.warn_on_error(self.cleanup().discard(safety, site).await).await;
+                if let Err(error) = self.create_safety_copy(&old, site, safety, *size).await {
+                    self.warn_on_error(self.uncancelable().discard(safety, site).await).await;
                     return Err(error);
                 }
                 self.remove_task_containers(&old, site, containers).await?;
                 self.remove_helpers(site, &[]).await?;
-                self.mark(volume, site, Staleness::Incomplete).await?;
+                self.mark_stale(volume, site, Staleness::Incomplete).await?;
                 if let Err(error) = self.remove(&old.engine, volume, site).await {
                     if error.downcast_ref::<EngineError>().is_some_and(|e| !e.is_outcome_unknown())
                     {
-                        self.unmark(volume, site, |r| r.is_unfinished_part_of(self.id)).await?;
+                        self.unmark_stale(volume, site, |r| r.is_unfinished_part_of(self.id))
+                            .await?;
                     }
                     return Err(error);
                 }
@@ -193,7 +198,13 @@ impl Run<'_> {
     }
 
     /// Copies the volume of `old` to the new volume `safety`.
-    async fn save(self, old: &Helper, site: &Site, safety: &str, size: Option<u64>) -> Result<()> {
+    async fn create_safety_copy(
+        self,
+        old: &Helper,
+        site: &Site,
+        safety: &str,
+        size: Option<u64>,
+    ) -> Result<()> {
         let before = old.users().await?;
         old.require_unused(&before).await?;
         let labels = BTreeMap::from([(SAFETY_LABEL.to_owned(), old.volume.clone())]);
@@ -201,7 +212,7 @@ impl Run<'_> {
         let copy = self.open_for_writing(safety, site).await?;
         self.copy_volume(old, &copy, size).await?;
         old.require_unused(&before).await?;
-        self.unmark(safety, site, |_| true).await?;
+        self.unmark_stale(safety, site, |_| true).await?;
         self.status(format!("the replaced volume is saved as {safety} on {}", site.name)).await;
         Ok(())
     }
@@ -234,8 +245,8 @@ impl Run<'_> {
             .await
     }
 
-    /// Removes `volume` if this transfer has left it incomplete, and keeps its record. Returns false
-    /// for any other volume.
+    /// Removes `volume` if this transfer has left it incomplete, but not its stale-copy record.
+    /// Returns false if this transfer has no such record for the volume.
     pub(super) async fn remove_incomplete(self, volume: &str, site: &Site) -> Result<bool> {
         let records = self.records_of(volume, site).await?;
         if !records.iter().any(|record| record.is_unfinished_part_of(self.id)) {
@@ -253,6 +264,6 @@ impl Run<'_> {
     pub(super) async fn discard(self, volume: &str, site: &Site) -> Result<()> {
         let removed = self.remove_incomplete(volume, site).await;
         removed.with_context(|| format!("an incomplete {volume} may remain on {}", site.name))?;
-        self.unmark(volume, site, |record| record.is_unfinished_part_of(self.id)).await
+        self.unmark_stale(volume, site, |record| record.is_unfinished_part_of(self.id)).await
     }
 }

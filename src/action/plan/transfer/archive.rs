@@ -17,7 +17,8 @@ use crate::{
     text::{name_list, pluralize, shell_quote, truncate_message},
 };
 
-/// Leaves room for the suffix of a safety volume within the 255 bytes of a directory name.
+/// The maximum length of a volume name. It leaves room for the suffix of a safety volume within the
+/// 255 bytes of a directory name.
 const MAX_NAME_LEN: usize = 200;
 /// The first major version of Docker whose archives have an entry for an unreadable directory.
 const FIRST_ENGINE_TO_LIST_UNREADABLE: u32 = 24;
@@ -29,9 +30,9 @@ pub(super) fn backup(
     output: Option<&Path>,
 ) -> Planned<Transfer> {
     let (volume, node) = (choice.volume.as_str(), choice.node.as_deref());
-    draft.name("back up", volume);
+    draft.set_title("back up", volume);
     if mode == BackupMode::Stop {
-        draft.request_turnover(volume);
+        draft.request_restart_checks(volume);
     }
     let missing = || TransferRefusal::NoSuchObject { kind: "volume", name: volume.to_owned() };
     let site = locate(draft, volume, node)?.ok_or_else(missing)?;
@@ -112,8 +113,8 @@ pub(super) fn restore(
     input: Option<&Path>,
 ) -> Planned<Transfer> {
     let (volume, node) = (choice.volume.as_str(), choice.node.as_deref());
-    draft.name("restore", volume);
-    draft.request_turnover(volume);
+    draft.set_title("restore", volume);
+    draft.request_restart_checks(volume);
     let site = match (locate(draft, volume, node)?, draft.all_sites().as_slice()) {
         (Some(site), _) => site,
         (None, [only]) => only.clone(),
@@ -123,7 +124,7 @@ pub(super) fn restore(
     let copy = draft.copy_on(volume, &site)?;
     if copy.is_some() {
         check_staleness(draft, choice, &site)?;
-        // The restore has its own warning about that record.
+        // A restore reports a superseded copy with `StaysSuperseded` instead.
         draft.warnings.retain(|warning| *warning != TransferWarning::Superseded);
     }
     if copy.is_some() && !replace {
@@ -145,7 +146,7 @@ pub(super) fn restore(
     let services = active_services(draft, volume, &site, copy);
     let holds = hold_all(draft, volume, &site, &services)?;
     let destination = draft.destination(volume, &site, labels)?;
-    // An archive is no newer than the copy on which the service runs elsewhere.
+    // If the service has moved to another node, this copy is still stale after the restore.
     let mut records = draft.store.stale_copies().filter(|copy| copy.is_about(volume, &site.id));
     let superseded = records.find(|copy| copy.staleness == Staleness::Superseded);
     let superseded = superseded.filter(|_| holds.is_empty());

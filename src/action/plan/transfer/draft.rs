@@ -45,7 +45,7 @@ impl<'s> Draft<'s> {
     }
 
     /// Sets the title, and the name that confirms the plan.
-    pub(super) fn name(&mut self, verb: &str, object: &str) {
+    pub(super) fn set_title(&mut self, verb: &str, object: &str) {
         self.title = format!("{verb} {object}");
         self.confirm_name = object.to_owned();
     }
@@ -89,7 +89,7 @@ impl<'s> Draft<'s> {
         }
     }
 
-    /// Returns the copy of `volume` on `site`, and warns if it has the helper of another skep.
+    /// Returns the copy of `volume` on `site`. Warns if another skep's helper container mounts it.
     pub(super) fn copy_on(&mut self, volume: &str, site: &Site) -> Planned<Option<&'s VolumeCopy>> {
         if self.store.node(&site.id).is_some_and(|node| &*node.os == "windows") {
             return Err(TransferRefusal::Windows(site.name.clone()));
@@ -136,7 +136,7 @@ impl<'s> Draft<'s> {
             return Ok(Existing::Leftover);
         }
         let time: String = self.now.to_string().chars().filter(char::is_ascii_digit).collect();
-        // A task may have written to a partial copy, so it is saved too, under a name that says so.
+        // A task may have written to a partial copy, so save it too, with `partial` in its name.
         let is_partial = record.is_some_and(|record| record.staleness == Staleness::Incomplete);
         let kind = if is_partial { "partial" } else { "before" };
         let safety = format!("{}-{kind}-{}", copy.name, time.get(..14).unwrap_or(&time));

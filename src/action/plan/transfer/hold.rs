@@ -47,7 +47,7 @@ pub struct Hold {
     pub node: NodeId,
     /// The nodes on which the service's tasks must stop, and may start again.
     pub nodes: BTreeSet<NodeId>,
-    /// True if all of the service's data is on shares, so that it may start on any node.
+    /// True if all of the service's data is on network shares, so it may start on any node.
     pub is_roaming: bool,
     /// The constraint that is added so that the service starts on `node` again.
     pub pin: Option<String>,
@@ -84,7 +84,7 @@ impl Hold {
         Ok(spec)
     }
 
-    /// Returns the spec that ends the stop in `spec`.
+    /// Returns `spec` without the transfer's labels. Also undoes the stop if `restarts` is set.
     ///
     /// # Errors
     /// Fails if the spec is malformed.
@@ -100,7 +100,7 @@ impl Hold {
         Ok(spec)
     }
 
-    /// Returns the hold of the same service once `pin` ties it to `target`.
+    /// Returns a copy of this hold in which the constraint `pin` ties the service to `target`.
     ///
     /// # Errors
     /// Fails if the spec is malformed.
@@ -188,8 +188,9 @@ impl Draft<'_> {
         })
     }
 
-    /// Requests the lookups for stopping the users of `volume`, before it is known which of them stop.
-    pub(super) fn request_turnover(&mut self, volume: &str) {
+    /// Adds the queries that predict the risks of restarting each service that mounts `volume`. It
+    /// is not yet known which of these services the transfer stops.
+    pub(super) fn request_restart_checks(&mut self, volume: &str) {
         let store = self.store;
         for service in store.services().filter(|service| service.volume(volume).is_some()) {
             let turnover =

@@ -22,7 +22,7 @@ pub(super) fn plan(
     // Without a tag, the engine would save every tag of the repository.
     let has_tag = image.rsplit('/').next().is_some_and(|last| last.contains(':'));
     let image = if has_tag { image.to_owned() } else { format!("{image}:latest") };
-    draft.name("copy", &image);
+    draft.set_title("copy", &image);
     let find = |name: &str| draft.find_node(name).map(|node| draft.site(&node.id));
     let from = from.map(find).transpose()?;
     let named: Vec<Site> = to.iter().map(|name| find(name)).collect::<Planned<_>>()?;
@@ -77,7 +77,8 @@ fn find_source<'s>(
     holders.pop().ok_or_else(|| missing(format!("{image} on any node that can be read")))
 }
 
-/// Returns true if `site` gets the image. Another build is replaced only on a node that `is_named`.
+/// Returns true if the image must be copied to `site`. A different build with the same tag is
+/// replaced only if the user named the node (`is_named`).
 fn needs_copy(
     draft: &mut Draft<'_>,
     (image, build): (&str, &ImageBuild),

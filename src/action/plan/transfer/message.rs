@@ -85,7 +85,7 @@ pub enum TransferRefusal {
 /// A risk of a transfer.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum TransferWarning {
-    /// A risk that every plan reports if it replaces a task.
+    /// A general risk of replacing a task, which other plans report too.
     #[error("{0}")]
     Replacement(Risk),
     #[error("{0} is down until the transfer has finished.")]

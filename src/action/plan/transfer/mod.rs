@@ -1,8 +1,9 @@
 //! Plans for transfers: the backup and the restore of a volume, the move of a service with its
 //! volumes, and the copy of an image.
 //!
-//! A transfer depends on what the nodes hold, so its first plan only has a query. The plan that is
-//! built from the results is either complete or blocked.
+//! A transfer depends on the volumes and images on the nodes, so it is planned twice. The first
+//! plan only has a query for the nodes. The second plan uses the results, and is either complete or
+//! blocked.
 
 mod archive;
 mod draft;
@@ -73,8 +74,8 @@ pub(super) fn plan<'s>(
     }
 }
 
-/// Checks that changing a service's spec from `before` to `after` gives its tasks no new way to
-/// start on a stale copy of a volume.
+/// Checks that changing a service's spec from `before` to `after` doesn't let its tasks start on a
+/// stale copy of a volume that they could not reach before.
 ///
 /// # Errors
 /// Returns the first such copy.

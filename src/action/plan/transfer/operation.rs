@@ -1,4 +1,4 @@
-//! What each transfer does, as the user requested it and once its targets have been resolved.
+//! The types that describe a transfer, both as requested and with its targets resolved.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -19,7 +19,7 @@ pub enum TransferRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CopyChoice {
     pub volume: String,
-    /// The node. Without one, the current copy is selected.
+    /// The node that has the copy, or `None` to select the current copy.
     pub node: Option<String>,
     pub allows_stale: bool,
 }
@@ -71,7 +71,7 @@ pub struct Backup {
     pub site: Site,
     pub size: Option<u64>,
     pub is_live: bool,
-    /// True if the engine may leave out a directory without a trace.
+    /// True if the engine may silently omit unreadable directories from the archive.
     pub may_omit_directories: bool,
     pub holds: Vec<Hold>,
     pub output: Option<PathBuf>,
@@ -119,11 +119,11 @@ pub struct Destination {
     pub existing: Existing,
 }
 
-/// What a node has under the name of a [`Destination`].
+/// The state of the volume, if any, that already has the name of a [`Destination`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Existing {
     Nothing,
-    /// The unfinished copy that the same transfer left, which no task has used.
+    /// An incomplete copy from an earlier attempt at this transfer. No task has used it.
     Leftover,
     /// Data that is copied to the volume `safety` before it is removed.
     Data {

@@ -19,9 +19,9 @@ use crate::{
     text::{format_duration, shell_quote},
 };
 
-/// The rate that the estimate of the downtime assumes, in bytes per second.
+/// The assumed copy rate for estimating the downtime, in bytes per second.
 const ASSUMED_RATE: u64 = 30 << 20;
-/// The time that the estimate allows for the writes to the Swarm and for the new task to start.
+/// The estimated time to update the service and start its new task.
 const OVERHEAD: Duration = Duration::from_secs(10);
 
 pub(super) fn plan(
@@ -32,7 +32,7 @@ pub(super) fn plan(
 ) -> Planned<Transfer> {
     let (store, service) = (draft.store, find_service(draft.store, service)?);
     let (node, name) = (draft.find_node(to)?, service.name.to_string());
-    draft.name("move", &name);
+    draft.set_title("move", &name);
     let volumes = movable_volumes(service, store)?;
     let first = volumes.first().copied().unwrap_or_default();
     let (source, target) = (find_source(draft, service, first, from)?, draft.site(&node.id));
@@ -54,7 +54,7 @@ pub(super) fn plan(
     moved.constraints.retain(|constraint| !is_pin(constraint));
     moved.constraints.push(pin.as_str().into());
     moved.labels.retain(|(key, _)| &**key != STOPPED_LABEL);
-    if let Some(reason) = obstacle(&moved, node, store) {
+    if let Some(reason) = placement_obstacle(&moved, node, store) {
         return Err(TransferRefusal::Unsuitable { service: name, node: target.name, reason });
     }
     let hold = draft.hold(service, &source)?;
@@ -96,10 +96,10 @@ pub(super) fn plan(
     Ok(Transfer::Move(Move { hold, source, target, volumes, pin, is_in_stack }))
 }
 
-/// Plans the return of a service whose move is unfinished. No node has to be reachable for that.
+/// Plans the rollback of an unfinished move. This works even if the nodes are unreachable.
 pub(super) fn undo(draft: &mut Draft<'_>, service: &str) -> Planned<Transfer> {
     let service = find_service(draft.store, service)?;
-    draft.name("undo the move of", &service.name);
+    draft.set_title("undo the move of", &service.name);
     let (Some(id), Some(source), Some(target)) =
         (service.transfer(), service.stopped_on(), service.transfer_target())
     else {
@@ -194,7 +194,7 @@ fn find_source(
 }
 
 /// Returns the reason why the scheduler would not place `service` on `node`.
-fn obstacle(service: &Service, node: &Node, store: &Store) -> Option<String> {
+fn placement_obstacle(service: &Service, node: &Node, store: &Store) -> Option<String> {
     if !node.is_up() {
         Some("the node is down".into())
     } else if node.availability != Availability::Active {
@@ -210,7 +210,8 @@ fn obstacle(service: &Service, node: &Node, store: &Store) -> Option<String> {
     }
 }
 
-/// Checks that the old task takes no data with it, and that the new task gets its image.
+/// Checks that replacing the task loses no anonymous volume, and that the target has the image or
+/// can pull it.
 fn check_turnover(
     draft: &mut Draft<'_>,
     service: &Service,
@@ -264,7 +265,8 @@ fn plan_volume(
     reject_foreign_containers(copy, source, |user| {
         user.is_running && user.service.as_ref() != Some(&service.id)
     })?;
-    // An interrupted move may have marked its source just before the switch.
+    // Ignore this move's own record. An interrupted attempt may have marked the source as stale
+    // just before committing.
     let record = draft.store.stale_copy(volume, &source.id);
     if let Some(record) = record.filter(|record| record.transfer != draft.id) {
         let staleness = record.staleness;
