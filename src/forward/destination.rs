@@ -1,4 +1,4 @@
-//! The task that a forward currently leads to, and the two ways to reach it.
+//! Connects a forward to its current task, either directly or through a helper container.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -32,7 +32,7 @@ const MAX_NODES: usize = 4;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for listing the task's listening sockets.
 const LISTENERS_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum size of that list.
+/// The maximum size of the list of listening sockets.
 const MAX_LISTENERS_BYTES: usize = 1 << 20;
 /// The images that are known to have BusyBox, for use if no `debug_image` is configured.
 const BUSYBOX_IMAGES: [&str; 2] = ["busybox", "alpine"];
@@ -42,7 +42,7 @@ pub(super) struct Destination {
     pub container: TaskContainer,
     engine: Engine,
     network: ContainerNetwork,
-    /// True if the bridge address is worth trying.
+    /// True if connections should try the bridge address before using a helper container.
     is_direct: AtomicBool,
     helper: Mutex<Option<Arc<Helper>>>,
     sessions: Sessions,
@@ -170,7 +170,7 @@ impl Destination {
         network.is_ok_and(|network| network.as_ref() == Some(&self.network))
     }
 
-    /// Connects to `port` at the bridge address. Returns `None` if that takes a helper instead.
+    /// Connects to `port` at the bridge address. Returns `None` if a helper container is needed.
     pub async fn connect(
         &self,
         forward: &Forward,
@@ -274,7 +274,7 @@ impl Destination {
                     return Ok(Arc::clone(current.insert(helper)));
                 }
                 Err(error) if error.is_connection_error() => return Err(node_error(host, &error)),
-                // Most images of tasks have no BusyBox.
+                // The task's own image usually lacks BusyBox, so don't report this failure.
                 Err(_) if configured.is_none() && image == self.network.image => {}
                 Err(error) => reason = format!("BusyBox did not start on {host}: {error}"),
             }
@@ -315,7 +315,7 @@ fn node_error(host: &str, error: &EngineError) -> ForwardError {
     ForwardError::Unreachable(format!("{host}: {error}"))
 }
 
-/// The forwarded data is never recorded.
+/// Builds the audit record for a forward to `container`. The forwarded data is never recorded.
 fn audit_record(action: &str, forward: &Forward, container: &TaskContainer) -> AuditRecord {
     AuditRecord::new(action, forward.plan.command())
         .with("task", container.name.as_str())

@@ -28,7 +28,8 @@ use crate::{
 
 /// The maximum number of open connections. Further clients wait until one closes.
 const MAX_CONNECTIONS: usize = 128;
-/// The interval between checks of the task, which release the helper of a task that has stopped.
+/// The interval between checks that the task still runs. A check also releases the helper container
+/// of a stopped task.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval between traffic reports.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
@@ -102,7 +103,7 @@ pub enum ForwardError {
     ServiceRemoved(String),
     #[error("can't list the tasks: {0}")]
     Manager(String),
-    /// Holds the complete message.
+    /// The task's node can't be reached. Holds the complete error message.
     #[error("{0}")]
     Unreachable(String),
     #[error("not recorded in the audit log: {0}")]
@@ -156,7 +157,7 @@ struct Forward {
     plan: ForwardPlan,
     approved: ApprovedForward,
     events: mpsc::Sender<ForwardEvent>,
-    /// The lock ensures that only one connection looks for a new task.
+    /// The current task. The lock ensures that only one connection searches for a new task.
     current: Mutex<Option<Arc<Destination>>>,
     counters: Counters,
 }
@@ -250,7 +251,8 @@ impl Forward {
         Ok(found)
     }
 
-    /// Follows the service between connections, until an error ends the forward.
+    /// Periodically checks the task, and switches to another task if it has stopped. Returns the
+    /// error that ends the forward.
     async fn check_task(&self) -> ForwardError {
         let mut last_error = None;
         loop {

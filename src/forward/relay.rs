@@ -43,7 +43,8 @@ pub(super) async fn through_tunnel(client: &mut TcpStream, tunnel: Tunnel, count
     let Tunnel { reader, writer, lifeline: _lifeline } = tunnel;
     let (mut from_client, to_client) = client.split();
     let upload = async {
-        // A server may respond and close without reading everything. Its response still counts.
+        // A server may respond and close without reading everything, so ignore upload errors and
+        // continue to relay the response.
         if copy(&mut from_client, writer, &counters.sent).await.is_err() {
             tracing::debug!("a forwarded connection no longer accepts data");
         }

@@ -15,7 +15,7 @@ use crate::{access::nodes::login::log_in_again, action::plan::TaskContainer, eng
 /// The maximum number of SSH connections that one forward opens.
 const MAX_LOGINS: usize = 5;
 
-/// An engine on which one stream may stay open for as long as this value exists.
+/// A reserved SSH session, which allows one open stream to `engine` until it is dropped.
 pub(super) struct Session {
     pub engine: Engine,
     _permit: Option<OwnedSemaphorePermit>,
@@ -28,7 +28,8 @@ pub(super) struct Sessions(Mutex<Logins>);
 #[derive(Default)]
 struct Logins {
     engines: Vec<Engine>,
-    /// A failed login is not repeated, because a server may ban a client for that.
+    /// The error of a failed login. The login is not retried, because the server may ban the
+    /// client.
     error: Option<String>,
     has_reported_limit: bool,
 }
@@ -70,8 +71,8 @@ impl Sessions {
     }
 }
 
-/// Delays the forwards' other requests to `engine` until the result is dropped, if sessions are
-/// limited.
+/// Blocks the other requests of all forwards to `engine` until the guard is dropped. Returns `None`
+/// if sessions are not limited.
 pub(super) async fn lock_requests(engine: &Engine) -> Option<MutexGuard<'_, ()>> {
     Some(engine.connector().session_budget()?.requests.lock().await)
 }

@@ -112,7 +112,7 @@ impl ForwardTarget {
         Ok(Self { name, service, service_name: service_name.unwrap_or_default(), task: Some(task) })
     }
 
-    /// Returns the TCP ports of the tasks that the service publishes.
+    /// Returns the target ports of the service's published TCP ports.
     pub fn published_ports(&self, store: &Store) -> Vec<u16> {
         let ports = store.service(&self.service).into_iter().flat_map(|service| &service.ports);
         let ports = ports.filter(|port| &*port.protocol == "tcp");
