@@ -67,7 +67,7 @@ fn put(root: &mut Value, path: &str, value: impl Into<Value>) {
 }
 
 /// Like [`put`], but also skips an empty string, list or map.
-fn put_filled(root: &mut Value, path: &str, value: impl Into<Value>) {
+fn put_nonempty(root: &mut Value, path: &str, value: impl Into<Value>) {
     let value = value.into();
     if !is_blank(&value) {
         put(root, path, value);
@@ -84,7 +84,7 @@ fn is_blank(value: &Value) -> bool {
     }
 }
 
-/// Returns the dotted path of each value in `root` that is not a map with entries.
+/// Returns the dotted path of each leaf in `root`. A leaf is any value but a nonempty map.
 fn leaf_paths(root: &Value) -> Vec<String> {
     let mut paths = Vec::new();
     for (name, value) in root.as_object().into_iter().flatten() {

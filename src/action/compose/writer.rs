@@ -1,4 +1,4 @@
-//! Writes a Compose document as YAML in the style that people use.
+//! Writes a Compose document as YAML that looks handwritten.
 //!
 //! Docker reads YAML 1.1, in which `no` is a Boolean and `22:22` is a number. General-purpose
 //! writers follow YAML 1.2 and leave such strings unquoted.
@@ -35,7 +35,8 @@ pub(super) fn to_compose_yaml(document: &Value, comments: Comments<'_>) -> Strin
     writer.text
 }
 
-/// Formats a line of a comment. Text from the cluster can't end the comment.
+/// Formats one comment line. Unprintable characters become `?`, so that a newline in text from the
+/// cluster can't end the comment.
 pub(super) fn comment(text: &str) -> String {
     let text: String = text.chars().map(|c| if is_printable(c) { c } else { '?' }).collect();
     format!("# {text}")

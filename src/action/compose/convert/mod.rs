@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, fmt};
 use serde_json::{Map, Value, json};
 
 use super::{
-    FORMAT_VERSION, is_blank, leaf_paths, put, put_filled, take, take_list, take_map, take_text,
+    FORMAT_VERSION, is_blank, leaf_paths, put, put_nonempty, take, take_list, take_map, take_text,
     writer::to_compose_yaml,
 };
 use crate::{
@@ -23,10 +23,11 @@ use crate::{
     cluster::spec::plain_text,
 };
 
-/// The variable that holds the directory of the attachments while Docker reads the converted file.
+/// The environment variable that points to the directory of the [`Attachment`] files while Docker
+/// reads the converted file.
 pub const ATTACHMENT_DIR_VARIABLE: &str = "SKEP_ATTACHMENT_DIR";
 
-/// The keys of each top-level section that the stack format has too.
+/// The keys that Compose and the stack format share, by top-level section.
 const SHARED_KEYS: [(&str, &[&str]); 4] = [
     ("networks", &["driver", "driver_opts", "internal", "attachable", "ipam.driver"]),
     ("volumes", &["driver", "driver_opts"]),
@@ -84,7 +85,8 @@ impl fmt::Display for Unsupported {
     }
 }
 
-/// A Compose project in the stack format, with everything that the format can't hold.
+/// A Compose project converted to the stack format, plus the settings that the format can't
+/// express.
 #[derive(Default)]
 pub struct Conversion {
     /// The file for `docker stack deploy`.
@@ -104,7 +106,7 @@ struct Converter<'s> {
     result: Conversion,
     /// The top-level networks, to which `network_mode` may add one.
     networks: Map<String, Value>,
-    /// The objects that had each dropped key.
+    /// Maps each dropped key to the names of the objects that set it.
     dropped: BTreeMap<String, Vec<String>>,
 }
 
@@ -124,11 +126,11 @@ impl Conversion {
                 let object = converter.object(section, keys, &key, object);
                 (key, object)
             });
-            put_filled(&mut document, section, objects.collect::<Map<_, _>>());
+            put_nonempty(&mut document, section, objects.collect::<Map<_, _>>());
         }
         converter.networks = take_map(&mut document, "networks");
         put(&mut document, "services", converter.services(take_map(&mut project, "services")));
-        put_filled(&mut document, "networks", std::mem::take(&mut converter.networks));
+        put_nonempty(&mut document, "networks", std::mem::take(&mut converter.networks));
         take(&mut project, "name");
         converter.drop_rest("the project", "", &project);
 
@@ -145,7 +147,8 @@ impl Conversion {
         result
     }
 
-    /// Adds what the stack format can't hold to the recording of the converted file.
+    /// Adds the settings that the stack format can't express to `recording`, the recorded deploy of
+    /// the converted file. Also adds the warnings, blockers and dependencies.
     pub fn complete(self, recording: &mut Recording) {
         for write in recording.writes.iter_mut().filter(|w| w.kind == StackObject::Service) {
             if let Some(additions) = self.additions.get(name_of(&write.body)) {
@@ -162,13 +165,13 @@ impl Converter<'_> {
     /// Converts a network, volume, config or secret.
     fn object(&mut self, section: &str, keys: &[&str], key: &str, mut object: Value) -> Value {
         let mut output = Value::from(Map::new());
-        // Compose accepts `bridge` for a network on one host. Its counterpart is the default.
+        // `bridge` is Compose's single-host driver. Drop it, so that Swarm defaults to `overlay`.
         if section == "networks" && object["driver"] == "bridge" {
             take(&mut object, "driver");
             self.result.warnings.push(StackWarning::BridgeBecomesOverlay { network: key.into() });
         }
         for path in ["name", "external", "labels"].iter().chain(keys) {
-            put_filled(&mut output, path, take(&mut object, path));
+            put_nonempty(&mut output, path, take(&mut object, path));
         }
         let owner = format!("{} {key}", section.trim_end_matches('s'));
         let mut subnets = Vec::new();
@@ -176,7 +179,7 @@ impl Converter<'_> {
             subnets.extend(take(&mut pool, "subnet").as_str().map(|net| json!({ "subnet": net })));
             self.drop_rest(&owner, "ipam.config.", &pool);
         }
-        put_filled(&mut output, "ipam.config", subnets);
+        put_nonempty(&mut output, "ipam.config", subnets);
         let (content, variable) = (take(&mut object, "content"), take(&mut object, "environment"));
         let attachment = match (content, variable) {
             (_, Value::String(name)) => Some(Attachment::Variable(name)),
@@ -192,7 +195,7 @@ impl Converter<'_> {
         output
     }
 
-    /// Reports the keys that remain in `rest`, each with `prefix` in front of it.
+    /// Reports each key that remains in `rest` as dropped, prefixed with `prefix`.
     fn drop_rest(&mut self, owner: &str, prefix: &str, rest: &Value) {
         for (key, value) in rest.as_object().into_iter().flatten() {
             match value {
@@ -271,6 +274,6 @@ fn take_texts(root: &mut Value, path: &str) -> Vec<String> {
 }
 
 /// Removes a string and returns it, unless it is empty.
-fn take_word(root: &mut Value, path: &str) -> Option<String> {
+fn take_nonempty_text(root: &mut Value, path: &str) -> Option<String> {
     Some(take_text(root, path)).filter(|text| !text.is_empty())
 }

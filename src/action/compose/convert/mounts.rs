@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{Unsupported, file_mode, number, service::ServiceConverter, take_texts};
 use crate::{
-    action::compose::{put, put_filled, take, take_list},
+    action::compose::{put, put_nonempty, take, take_list},
     cluster::spec::{Unit, plain_text},
 };
 
@@ -35,8 +35,8 @@ impl ServiceConverter<'_, '_> {
             }
             entries.push(entry);
         }
-        put_filled(&mut self.output, "volumes", entries);
-        put_filled(&mut self.additions, "ContainerSpec.Mounts", additions);
+        put_nonempty(&mut self.output, "volumes", entries);
+        put_nonempty(&mut self.additions, "ContainerSpec.Mounts", additions);
     }
 
     /// Returns a mount in the stack format, and the fields to add to the recorded mount.
@@ -53,7 +53,7 @@ impl ServiceConverter<'_, '_> {
             "bind.propagation",
             "volume.nocopy",
         ] {
-            put_filled(&mut entry, path, take(&mut mount, path));
+            put_nonempty(&mut entry, path, take(&mut mount, path));
         }
         let kind = plain_text(&entry["type"]);
         if !["bind", "volume", "tmpfs", "npipe", "cluster"].contains(&kind.as_str()) {

@@ -2,10 +2,10 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Converter, Unsupported, file_mode, take_texts, take_word};
+use super::{Converter, Unsupported, file_mode, take_nonempty_text, take_texts};
 use crate::{
     action::{
-        compose::{put, put_filled, take, take_list, take_map, take_text},
+        compose::{put, put_nonempty, take, take_list, take_map, take_text},
         plan::{Blocker, Condition, Dependency, StackWarning},
     },
     cluster::spec::{Unit, plain_text},
@@ -61,17 +61,18 @@ const ZEROED_SECTIONS: [&str; 5] = [
     "deploy.resources.limits",
     "deploy.resources.reservations",
 ];
-/// The keys whose value the stack format wants as a string, each with its older spelling.
+/// The resource keys that must be strings in the stack format, each with its legacy Compose key.
 const RESOURCE_KEYS: [(&str, &str); 4] = [
     ("deploy.resources.limits.cpus", "cpus"),
     ("deploy.resources.limits.memory", "mem_limit"),
     ("deploy.resources.reservations.cpus", ""),
     ("deploy.resources.reservations.memory", "mem_reservation"),
 ];
-/// The keys that only Swarm's API has, each with its field in the container spec.
+/// The keys that Swarm's API supports but the stack format lacks, each with its field in the
+/// container spec.
 const API_KEYS: [(&str, &str); 3] =
     [("group_add", "Groups"), ("dns_opt", "DNSConfig.Options"), ("oom_score_adj", "OomScoreAdj")];
-/// The keys that Compose has already acted on, or that say nothing about a running service.
+/// The keys that Compose has already resolved, or that don't affect a running service.
 const IRRELEVANT_KEYS: [&str; 4] = ["profiles", "env_file", "label_file", "extends"];
 
 impl Converter<'_> {
@@ -136,11 +137,11 @@ impl ServiceConverter<'_, '_> {
             {
                 map.retain(|key, _| !key.starts_with("x-"));
             }
-            // Swarm can't tell an empty command line from a missing one, so the image's applies.
+            // Swarm treats an empty command line as unset, and uses the image's default.
             if matches!(path, "entrypoint" | "command") && value == json!([]) {
                 self.drop_key(format!("an empty {path}"));
             }
-            put_filled(&mut self.output, path, value);
+            put_nonempty(&mut self.output, path, value);
         }
         if self.output["image"].is_null() {
             self.block(Unsupported::NoImage);
@@ -156,7 +157,7 @@ impl ServiceConverter<'_, '_> {
         put(&mut self.additions, "ContainerSpec.Healthcheck.StartInterval", interval);
         let hosts = take_texts(&mut self.rest, "extra_hosts");
         let hosts: Vec<String> = hosts.iter().map(|host| host.replacen('=', ":", 1)).collect();
-        put_filled(&mut self.output, "extra_hosts", hosts);
+        put_nonempty(&mut self.output, "extra_hosts", hosts);
         self.environment();
         self.resources();
         self.ulimits();
@@ -193,7 +194,7 @@ impl ServiceConverter<'_, '_> {
         self.converter.drop_rest(self.key, prefix, rest);
     }
 
-    /// Sets a key unless the file has set it under its newer name.
+    /// Sets the value at `path` unless the output already has one.
     fn put_default(&mut self, path: &str, value: impl Into<Value>) {
         if self.output.pointer(&pointer(path)).is_none() {
             put(&mut self.output, path, value);
@@ -207,14 +208,16 @@ impl ServiceConverter<'_, '_> {
         // Docker would fill an empty variable from its own environment.
         let empty = variables.iter().filter(|(_, value)| *value == "");
         let empty: Vec<String> = empty.map(|(name, _)| format!("{name}=")).collect();
-        put_filled(&mut self.additions, "ContainerSpec.Env", empty);
-        put_filled(&mut self.output, "environment", variables);
+        put_nonempty(&mut self.additions, "ContainerSpec.Env", empty);
+        put_nonempty(&mut self.output, "environment", variables);
     }
 
     fn resources(&mut self) {
         for (path, older) in RESOURCE_KEYS {
-            let (value, older) =
-                (take_word(&mut self.rest, path), take_word(&mut self.rest, older));
+            let (value, older) = (
+                take_nonempty_text(&mut self.rest, path),
+                take_nonempty_text(&mut self.rest, older),
+            );
             put(&mut self.output, path, value.or(older));
         }
         for (older, path) in
@@ -232,11 +235,11 @@ impl ServiceConverter<'_, '_> {
             let value = |key: &str| limit.get(key).cloned().unwrap_or(0.into());
             *limit = json!({ "soft": value("soft"), "hard": value("hard") });
         }
-        put_filled(&mut self.output, "ulimits", ulimits);
+        put_nonempty(&mut self.output, "ulimits", ulimits);
     }
 
     fn restart(&mut self) {
-        let Some(restart) = take_word(&mut self.rest, "restart") else { return };
+        let Some(restart) = take_nonempty_text(&mut self.rest, "restart") else { return };
         let (when, attempts) = restart.split_once(':').unwrap_or((&restart, ""));
         let condition = match when {
             "no" => "none",
@@ -249,7 +252,7 @@ impl ServiceConverter<'_, '_> {
         self.put_default("deploy.restart_policy", policy);
     }
 
-    /// Adapts a service that another one waits for until it has completed.
+    /// Configures a service to run once, because another service waits for it to complete.
     fn run_once(&mut self) {
         self.put_default("deploy.restart_policy.condition", "none");
         if self.output["deploy"]["mode"].as_str().is_some_and(|mode| mode.ends_with("-job")) {
@@ -261,7 +264,7 @@ impl ServiceConverter<'_, '_> {
         }
         // Swarm counts any early exit as a failed update. It would pause, or rerun the old version.
         let path = "deploy.update_config.failure_action";
-        if take_word(&mut self.output, path).is_some_and(|action| action != "continue") {
+        if take_nonempty_text(&mut self.output, path).is_some_and(|action| action != "continue") {
             let warning = StackWarning::FailureActionReplaced { service: self.name.clone() };
             self.converter.result.warnings.push(warning);
         }
@@ -279,13 +282,13 @@ impl ServiceConverter<'_, '_> {
             for key in ["target", "protocol", "mode"] {
                 put(&mut entry, key, take(&mut port, key));
             }
-            let published = take_word(&mut port, "published");
+            let published = take_nonempty_text(&mut port, "published");
             match published.as_ref().map(|text| text.parse::<u64>().map_err(|_| text)) {
                 Some(Ok(number)) => put(&mut entry, "published", number),
                 Some(Err(range)) => self.block(Unsupported::PortRange(range.clone())),
                 None => {}
             }
-            let address = take_word(&mut port, "host_ip");
+            let address = take_nonempty_text(&mut port, "host_ip");
             if let Some(address) = address.filter(|ip| !matches!(ip.as_str(), "0.0.0.0" | "::")) {
                 let port = published.unwrap_or_else(|| plain_text(&entry["target"]));
                 self.block(Unsupported::HostAddress { address, port });
@@ -296,7 +299,7 @@ impl ServiceConverter<'_, '_> {
                 entries.push(entry);
             }
         }
-        put_filled(&mut self.output, "ports", entries);
+        put_nonempty(&mut self.output, "ports", entries);
     }
 
     fn networks(&mut self) {
@@ -312,7 +315,7 @@ impl ServiceConverter<'_, '_> {
             self.drop_rest("networks.", &settings);
             networks.insert(key, entry);
         }
-        match take_word(&mut self.rest, "network_mode") {
+        match take_nonempty_text(&mut self.rest, "network_mode") {
             Some(mode) if mode == "host" || mode == "bridge" => {
                 let key = format!("skep-{mode}");
                 self.converter
@@ -323,8 +326,8 @@ impl ServiceConverter<'_, '_> {
             Some(mode) => self.block(Unsupported::NetworkMode(mode)),
             None => {}
         }
-        put_filled(&mut self.output, "networks", networks);
-        put_filled(&mut self.additions, "Networks", additions);
+        put_nonempty(&mut self.output, "networks", networks);
+        put_nonempty(&mut self.additions, "Networks", additions);
     }
 
     /// Converts the references in `section`, which is `configs` or `secrets`.
@@ -332,19 +335,20 @@ impl ServiceConverter<'_, '_> {
         let mut entries = Vec::new();
         for mut reference in take_list(&mut self.rest, section) {
             let source = take_text(&mut reference, "source");
-            // Compose spells out the default target. A plain deploy doesn't, and tasks would restart.
-            let target = take_word(&mut reference, "target").filter(|target| {
+            // Compose adds a secret's default target, but a plain deploy doesn't. Omit it, because
+            // the difference would restart the tasks.
+            let target = take_nonempty_text(&mut reference, "target").filter(|target| {
                 section == "configs" || *target != format!("/run/secrets/{source}")
             });
             let mut entry = json!({ "source": source });
             put(&mut entry, "target", target);
-            put(&mut entry, "uid", take_word(&mut reference, "uid"));
-            put(&mut entry, "gid", take_word(&mut reference, "gid"));
+            put(&mut entry, "uid", take_nonempty_text(&mut reference, "uid"));
+            put(&mut entry, "gid", take_nonempty_text(&mut reference, "gid"));
             put(&mut entry, "mode", file_mode(&take(&mut reference, "mode")));
             self.drop_rest(&format!("{section}."), &reference);
             entries.push(entry);
         }
-        put_filled(&mut self.output, section, entries);
+        put_nonempty(&mut self.output, section, entries);
     }
 
     fn security_options(&mut self) {
@@ -363,7 +367,7 @@ impl ServiceConverter<'_, '_> {
     fn dependencies(&mut self, active: &[String]) {
         let mut dependencies = Vec::new();
         for (key, settings) in take_map(&mut self.rest, "depends_on") {
-            // Compose derives such an entry from each link.
+            // Compose adds `restart: true` for each link, so report it only if there are no links.
             if settings["restart"] == true && self.rest["links"].is_null() {
                 self.drop_key("depends_on.restart");
             }

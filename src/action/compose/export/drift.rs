@@ -9,7 +9,7 @@ use super::{ConfigStyle, Exporter, StackSource};
 use crate::{
     action::{
         compose::{
-            put, put_filled,
+            put, put_nonempty,
             writer::{comment, inline, to_compose_yaml},
         },
         spec::mask_document,
@@ -43,18 +43,20 @@ impl DriftOverride {
         let source = StackSource { stack, networks: networks.collect(), ..StackSource::default() };
         let mut exporter = Exporter::new(&source, ConfigStyle::External);
 
-        // The objects of the deploy get their keys first, because the user's file has those keys.
+        // Export the deployed specs first, so that their objects get the keys that the user's file
+        // uses.
         let is_unchanged = |name: &str| drift.services.iter().all(|other| *other.name != *name);
         let members = store.services().filter(|s| s.stack.as_ref() == Some(&drift.stack));
         let unchanged = members.filter(|service| is_unchanged(&service.name));
         let unchanged = unchanged.filter_map(|service| serde_json::from_str(&service.spec).ok());
-        let unchanged: Vec<Value> = unchanged.map(|spec| exporter.any_service(&spec)).collect();
+        let unchanged: Vec<Value> =
+            unchanged.map(|spec| exporter.comparable_service(&spec)).collect();
         let old: Vec<Value> =
-            drift.services.iter().map(|s| exporter.any_service(&s.specs[0])).collect();
+            drift.services.iter().map(|s| exporter.comparable_service(&s.specs[0])).collect();
         let defined = SECTIONS.map(|section| exporter.section(section));
         let known_omissions = exporter.omissions.len();
         let mut new: Vec<Value> =
-            drift.services.iter().map(|s| exporter.any_service(&s.specs[1])).collect();
+            drift.services.iter().map(|s| exporter.comparable_service(&s.specs[1])).collect();
 
         let mut document = json!({ "services": {} });
         let renamed = undo_rotations(&old, &mut new, &unchanged);
@@ -67,7 +69,7 @@ impl DriftOverride {
             if !reveal {
                 let mut spec = service.specs[1].clone();
                 mask_document(&mut spec);
-                let masked = exporter.any_service(&spec);
+                let masked = exporter.comparable_service(&spec);
                 for key in [
                     "environment",
                     "labels",
@@ -99,7 +101,7 @@ impl DriftOverride {
                 }
                 added.entry(old_key).or_insert(entry);
             }
-            put_filled(&mut document, section, added);
+            put_nonempty(&mut document, section, added);
         }
         let mut text = String::new();
         if !manual_edits.is_empty() {
@@ -116,7 +118,7 @@ const SECTIONS: [&str; 4] = ["networks", "volumes", "configs", "secrets"];
 
 impl Exporter<'_> {
     /// Returns the Compose service for `spec` in a form that can be compared, or null for no spec.
-    fn any_service(&mut self, spec: &Value) -> Value {
+    fn comparable_service(&mut self, spec: &Value) -> Value {
         if spec.is_null() {
             return Value::Null;
         }
@@ -137,8 +139,9 @@ impl Exporter<'_> {
     }
 }
 
-/// Finds each secret or config that all of its users have exchanged for another at the same path.
-/// Puts the old reference back into `new`, and returns the section with the old and the new key.
+/// Finds the rotated secrets and configs, which every service has replaced with another at the same
+/// path. Restores the old references in `new`, and returns `(section, old key, new key)` for each
+/// rotation.
 fn undo_rotations(
     old: &[Value],
     new: &mut [Value],
@@ -180,8 +183,8 @@ fn undo_rotations(
     renamed
 }
 
-/// Returns the override that turns `old` into `new`, with the values of `shown`. Adds what it can't
-/// express to `manual`.
+/// Returns the override that turns `old` into `new`. Its values come from `shown`, a copy of `new`
+/// that may be masked. Changes that an override can't express are added to `manual`.
 fn difference(
     path: &str,
     [old, new, shown]: [&Value; 3],

@@ -17,7 +17,7 @@ use serde_json::{Map, Value, json};
 
 pub use self::drift::DriftOverride;
 use super::{
-    FORMAT_VERSION, put, put_filled,
+    FORMAT_VERSION, put, put_nonempty,
     writer::{comment, to_compose_yaml},
 };
 use crate::{
@@ -169,7 +169,7 @@ impl StackSource {
         let newer = NEWER_FORMATS.iter().find(|(path, _)| !select(&document, path).is_empty());
         put(&mut document, "version", newer.map(|(_, version)| *version));
         for section in ["networks", "volumes", "configs", "secrets"] {
-            put_filled(&mut document, section, exporter.section(section));
+            put_nonempty(&mut document, section, exporter.section(section));
         }
 
         let Exporter { digests, configs, omissions, .. } = exporter;
@@ -271,7 +271,7 @@ fn diff_by_object(old: &str, new: &str) -> Vec<DiffLine> {
     lines
 }
 
-/// Replaces the prefix of `stack` wherever it starts a word.
+/// Replaces the prefix of `stack` with `STACK_` wherever it starts a word.
 fn without_prefix(text: &str, stack: &str) -> String {
     let prefix = format!("{stack}_");
     let mut parts = text.split(&prefix);
@@ -285,8 +285,8 @@ fn without_prefix(text: &str, stack: &str) -> String {
 }
 
 impl StackPlan {
-    /// Describes what this plan of an exported file changes. The label that records the image is
-    /// ignored, because `docker service update --image` leaves it stale.
+    /// Lists the changes that deploying an exported file would make, given its plan. The label that
+    /// records the image is ignored, because `docker service update --image` leaves it stale.
     pub fn export_differences(&self) -> Vec<String> {
         let without_label = |spec: &Value| {
             let mut spec = spec.clone();

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::{ConfigFile, ConfigStyle, Export, Exporter};
 use crate::{
     action::{
-        compose::{is_blank, put, put_filled, take_map},
+        compose::{is_blank, put, put_nonempty, take_map},
         plan::name_of,
         spec::StackObject,
     },
@@ -71,8 +71,8 @@ impl Exporter<'_> {
         map
     }
 
-    /// Returns an object's labels without that of the stack, or `None` if the object is not the
-    /// stack's.
+    /// Returns an object's labels without the stack label, or `None` if the object doesn't belong
+    /// to the stack.
     fn own_labels(&self, labels: &Value) -> Option<Map<String, Value>> {
         let mut labels = labels.as_object()?.clone();
         (labels.shift_remove(STACK_LABEL)? == self.source.stack.as_str()).then_some(labels)
@@ -92,21 +92,21 @@ impl Exporter<'_> {
         put(&mut settings, "driver", network["Driver"].as_str().filter(|name| *name != "overlay"));
         let mut options = network["Options"].as_object().cloned().unwrap_or_default();
         options.shift_remove(VXLAN_OPTION);
-        put_filled(&mut settings, "driver_opts", options);
+        put_nonempty(&mut settings, "driver_opts", options);
         for (field, key) in [("Attachable", "attachable"), ("Internal", "internal")] {
             put(&mut settings, key, (network[field] == true).then_some(true));
         }
         let (ipam, pools) = (&network["IPAM"], items(&network["IPAM"]["Config"]));
-        put_filled(
+        put_nonempty(
             &mut settings,
             "ipam.driver",
             ipam["Driver"].as_str().filter(|d| *d != "default"),
         );
         if !matches!(pools, [pool] if looks_allocated(pool)) {
             let subnets = pools.iter().map(|pool| json!({ "subnet": pool["Subnet"] }));
-            put_filled(&mut settings, "ipam.config", subnets.collect::<Vec<_>>());
+            put_nonempty(&mut settings, "ipam.config", subnets.collect::<Vec<_>>());
         }
-        put_filled(&mut settings, "labels", labels);
+        put_nonempty(&mut settings, "labels", labels);
         let any_pool_has = |field: &str| pools.iter().any(|pool| !is_blank(&pool[field]));
         for (setting, is_set) in [
             ("IPv6", network["EnableIPv6"] == true),
@@ -123,7 +123,8 @@ impl Exporter<'_> {
         self.define("networks", name, settings)
     }
 
-    /// Defines the volume of `mount` and returns its key. Takes the options that it exports.
+    /// Defines the volume of `mount` and returns its key. Removes the exported options from
+    /// `mount`.
     pub(super) fn volume(&mut self, name: &str, mount: &mut Value) -> String {
         let Some(labels) = self.own_labels(&mount["VolumeOptions"]["Labels"]) else {
             return self.define("volumes", name, external());
@@ -131,9 +132,9 @@ impl Exporter<'_> {
         take_map(mount, "VolumeOptions.Labels");
         let driver = Value::from(take_map(mount, "VolumeOptions.DriverConfig"));
         let mut settings = Value::Null;
-        put_filled(&mut settings, "driver", driver["Name"].clone());
-        put_filled(&mut settings, "driver_opts", driver["Options"].clone());
-        put_filled(&mut settings, "labels", labels);
+        put_nonempty(&mut settings, "driver", driver["Name"].clone());
+        put_nonempty(&mut settings, "driver_opts", driver["Options"].clone());
+        put_nonempty(&mut settings, "labels", labels);
         self.define("volumes", name, settings)
     }
 
@@ -157,8 +158,8 @@ impl Exporter<'_> {
             return self.define("configs", name, external());
         };
         let mut settings = Value::Null;
-        put_filled(&mut settings, "template_driver", spec["Templating"]["Name"].clone());
-        put_filled(&mut settings, "labels", labels);
+        put_nonempty(&mut settings, "template_driver", spec["Templating"]["Name"].clone());
+        put_nonempty(&mut settings, "labels", labels);
         let key = self.define("configs", name, settings);
         if self.configs.iter().all(|file| file.name != key) {
             self.configs.push(ConfigFile { name: key.clone(), content });

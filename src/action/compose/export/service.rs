@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use super::Exporter;
 use crate::{
     action::{
-        compose::{leaf_paths, put, put_filled, take, take_list, take_map, take_text},
+        compose::{leaf_paths, put, put_nonempty, take, take_list, take_map, take_text},
         plan::name_of,
         spec::StackObject,
     },
@@ -74,7 +74,7 @@ const POLICY_KEYS: [(&str, &str); 6] = [
 ];
 
 impl Exporter<'_> {
-    /// Returns the Compose service for `spec`, and records what it lacks.
+    /// Returns the Compose service for `spec`, and records the settings that can't be exported.
     pub(super) fn service(&mut self, key: &str, spec: &Value) -> Value {
         let lasting = without_temporary_changes(spec);
         let mut service = ServiceExporter {
@@ -132,7 +132,7 @@ impl ServiceExporter<'_, '_> {
             &[("Name", "driver"), ("Options", "options")],
         );
         self.deploy();
-        put_filled(&mut self.output, "deploy.labels", labels);
+        put_nonempty(&mut self.output, "deploy.labels", labels);
 
         // Docker takes the platforms from the registry, and keeps the counter of forced updates.
         take(&mut self.rest, "TaskTemplate.Placement.Platforms");
@@ -155,7 +155,8 @@ impl ServiceExporter<'_, '_> {
         }
     }
 
-    /// Maps each element of the list at `path`. `map` takes the fields that it exports.
+    /// Converts each element of the list at `path` with `map`, which must remove the fields that it
+    /// exports.
     fn each(
         &mut self,
         path: &str,
@@ -178,10 +179,10 @@ impl ServiceExporter<'_, '_> {
                 self.omit(format!("{field} of {name}"));
             }
         }
-        put_filled(&mut self.output, key, entries);
+        put_nonempty(&mut self.output, key, entries);
     }
 
-    /// Exports the image as the stack's file named it, unless it was changed after the deploy.
+    /// Exports the image name from the deployed file, unless the image has changed since then.
     fn image(&mut self, deployed: Value) {
         let image = take_text(&mut self.rest, &container("Image"));
         let (tag, digest) = image.split_once('@').unwrap_or((&image, ""));
@@ -204,7 +205,7 @@ impl ServiceExporter<'_, '_> {
                 self.omit(format!("the earlier values of the variable {name}"));
             }
         }
-        put_filled(&mut self.output, "environment", variables);
+        put_nonempty(&mut self.output, "environment", variables);
     }
 
     fn networks(&mut self) {
@@ -219,12 +220,12 @@ impl ServiceExporter<'_, '_> {
         for mut attachment in attachments {
             let key = self.exporter.network(&take_text(&mut attachment, "Target"));
             let mut aliases = take_list(&mut attachment, "Aliases");
-            // Docker appends the service's key.
+            // Docker adds the service's key as an alias on every deploy, so omit it.
             if let Some(index) = aliases.iter().rposition(|alias| alias == self.key) {
                 aliases.remove(index);
             }
             let mut settings = Value::Null;
-            put_filled(&mut settings, "aliases", aliases);
+            put_nonempty(&mut settings, "aliases", aliases);
             put(&mut settings, "driver_opts", take(&mut attachment, "DriverOpts"));
             for field in leaf_paths(&attachment) {
                 self.omit(format!("{field} of network {key}"));
@@ -270,7 +271,7 @@ impl ServiceExporter<'_, '_> {
             return Some(parts.join(":").into());
         }
         let mut entry = json!({ "type": kind });
-        put_filled(&mut entry, "source", source);
+        put_nonempty(&mut entry, "source", source);
         put(&mut entry, "target", target);
         put(&mut entry, "read_only", is_read_only.then_some(true));
         for section in ["volume", "bind", "tmpfs"] {
@@ -294,7 +295,7 @@ impl ServiceExporter<'_, '_> {
             let address = words.next().unwrap_or_default();
             hosts.extend(words.map(|host| format!("{host}:{address}")));
         }
-        put_filled(&mut self.output, "extra_hosts", hosts);
+        put_nonempty(&mut self.output, "extra_hosts", hosts);
         for (field, key) in [("CapabilityAdd", "cap_add"), ("CapabilityDrop", "cap_drop")] {
             self.each(&container(field), key, |_, name| {
                 Some(name.as_str()?.trim_start_matches("CAP_").into())
@@ -307,10 +308,10 @@ impl ServiceExporter<'_, '_> {
                 if soft == hard { json!(soft) } else { json!({ "soft": soft, "hard": hard }) };
             ulimits.insert(plain_text(&limit["Name"]), value);
         }
-        put_filled(&mut self.output, "ulimits", ulimits);
+        put_nonempty(&mut self.output, "ulimits", ulimits);
         let mut labels = take_map(&mut self.rest, &container("Labels"));
         labels.shift_remove(STACK_LABEL);
-        put_filled(&mut self.output, "labels", labels);
+        put_nonempty(&mut self.output, "labels", labels);
     }
 
     fn deploy(&mut self) {
