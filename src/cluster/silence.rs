@@ -30,7 +30,7 @@ pub struct SilenceScope {
 }
 
 impl SilenceScope {
-    /// Returns each list with the singular name of its items.
+    /// Returns each list with the kind of its items, such as `node`.
     pub fn lists(&self) -> [(&'static str, &[String]); 4] {
         [
             ("node", &self.nodes),
@@ -92,7 +92,7 @@ impl Silence {
                 ".services" => scope.services = list()?,
                 ".stacks" => scope.stacks = list()?,
                 ".rules" => scope.rules = list()?,
-                // Plans would mask a label named `author` as a secret.
+                // The label is not named `author`, because plans would mask that as a secret.
                 ".by" => author = value.to_string(),
                 ".comment" => comment = value.to_string(),
                 // Skipping a misspelled selector could silence more than the author intended.

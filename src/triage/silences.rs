@@ -30,16 +30,17 @@ impl ActiveSilences {
     /// Returns a silence that covers the problem and everything that is grouped under it.
     ///
     /// A grouped problem is covered together with its parent, unless it is an outage. A service
-    /// that is down needs a silence of its own, because a reboot is not supposed to cause that.
+    /// that is down needs its own silence, because planned work such as a node's reboot should not
+    /// cause an outage.
     pub fn covering(&self, store: &Store, problem: &Problem) -> Option<&Arc<Silence>> {
         if self.silences.is_empty() {
             return None;
         }
-        let silence = self.selecting(store, problem)?;
+        let silence = self.find_matching(store, problem)?;
         let is_covered = |related: &Arc<Problem>| {
             related.subject == problem.subject
                 || !related.is_service_down()
-                || self.selecting(store, related).is_some()
+                || self.find_matching(store, related).is_some()
         };
         let is_advice = problem.severity == Severity::Advice;
         (!is_advice && problem.related.iter().all(is_covered)).then_some(silence)
@@ -52,7 +53,7 @@ impl ActiveSilences {
     }
 
     /// Returns a silence whose scope includes the problem itself.
-    fn selecting(&self, store: &Store, problem: &Problem) -> Option<&Arc<Silence>> {
+    fn find_matching(&self, store: &Store, problem: &Problem) -> Option<&Arc<Silence>> {
         let find = |subject: &Subject| {
             self.silences.iter().find(|silence| {
                 selects_rule(&silence.scope, problem)
@@ -84,8 +85,9 @@ impl ActiveSilences {
 }
 
 impl Problem {
-    /// Returns the scope of a silence that covers the problem: its object or else its rule, and the
-    /// services that are down because of it.
+    /// Returns the scope for a new silence that covers the problem. The scope lists the problem's
+    /// node or service, and the services that are down because of the problem. For any other
+    /// subject, it lists only the rule.
     pub fn silence_scope(&self, store: &Store) -> SilenceScope {
         let mut scope = SilenceScope::default();
         match &self.subject {

@@ -49,7 +49,7 @@ pub struct SilenceRequest {
 }
 
 impl SilenceRequest {
-    /// The name that the plan has in place of a stack's name.
+    /// The placeholder that a silence's plan uses as its stack name.
     pub const NAME: &str = "silence";
 
     fn new(store: &Store, now: Timestamp) -> Result<Self, SilenceError> {
@@ -144,7 +144,8 @@ impl SilenceRequest {
         recording
     }
 
-    /// Describes a change as a silence. Unlike other configs, a silence has no content to lose.
+    /// Describes `change` by the silence's scope and expiry instead of a config diff. The change is
+    /// never dangerous, because a silence has no content to lose.
     pub(super) fn describe(&self, change: &mut StackChange) {
         let silence = self.added.iter().chain(&self.existing).find(|s| *s.name == *change.name);
         let description = silence.map_or("malformed".to_owned(), |silence| {
