@@ -132,7 +132,7 @@ impl Conversion {
         put(&mut document, "services", converter.services(take_map(&mut project, "services")));
         put_nonempty(&mut document, "networks", std::mem::take(&mut converter.networks));
         take(&mut project, "name");
-        converter.drop_rest("the project", "", &project);
+        converter.drop_unconverted("the project", "", &project);
 
         let Converter { mut result, dropped, .. } = converter;
         let dropped = dropped.into_iter();
@@ -177,7 +177,7 @@ impl Converter<'_> {
         let mut subnets = Vec::new();
         for mut pool in take_list(&mut object, "ipam.config") {
             subnets.extend(take(&mut pool, "subnet").as_str().map(|net| json!({ "subnet": net })));
-            self.drop_rest(&owner, "ipam.config.", &pool);
+            self.drop_unconverted(&owner, "ipam.config.", &pool);
         }
         put_nonempty(&mut output, "ipam.config", subnets);
         let (content, variable) = (take(&mut object, "content"), take(&mut object, "environment"));
@@ -191,12 +191,12 @@ impl Converter<'_> {
             put(&mut output, "file", format!("{ATTACHMENT_DIR_VARIABLE}/{file}"));
             self.result.attachments.insert(file, attachment);
         }
-        self.drop_rest(&owner, "", &object);
+        self.drop_unconverted(&owner, "", &object);
         output
     }
 
     /// Reports each key that remains in `rest` as dropped, prefixed with `prefix`.
-    fn drop_rest(&mut self, owner: &str, prefix: &str, rest: &Value) {
+    fn drop_unconverted(&mut self, owner: &str, prefix: &str, rest: &Value) {
         for (key, value) in rest.as_object().into_iter().flatten() {
             match value {
                 _ if key.starts_with("x-") || is_blank(value) => {}

@@ -12,13 +12,13 @@ use crate::{
 const DEFAULT_TMPFS_OPTIONS: [&str; 5] = ["", "rw", "noexec", "nosuid", "nodev"];
 
 impl ServiceConverter<'_, '_> {
-    pub fn mounts(&mut self) {
+    pub fn convert_mounts(&mut self) {
         if !take_list(&mut self.rest, "volumes_from").is_empty() {
             self.block(Unsupported::VolumesFrom);
         }
         let mut mounts = take_list(&mut self.rest, "volumes");
         for line in take_texts(&mut self.rest, "tmpfs") {
-            mounts.push(self.tmpfs(&line));
+            mounts.push(self.convert_tmpfs(&line));
         }
         if let Some(size) = number(&take(&mut self.rest, "shm_size"))
             && mounts.iter().all(|mount| mount["target"] != "/dev/shm")
@@ -28,7 +28,7 @@ impl ServiceConverter<'_, '_> {
         }
         let (mut entries, mut additions) = (Vec::new(), Vec::new());
         for mount in mounts {
-            let (entry, mut addition) = self.mount(mount);
+            let (entry, mut addition) = self.convert_mount(mount);
             if !addition.is_null() {
                 put(&mut addition, "Target", entry["target"].clone());
                 additions.push(addition);
@@ -40,7 +40,7 @@ impl ServiceConverter<'_, '_> {
     }
 
     /// Returns a mount in the stack format, and the fields to add to the recorded mount.
-    fn mount(&mut self, mut mount: Value) -> (Value, Value) {
+    fn convert_mount(&mut self, mut mount: Value) -> (Value, Value) {
         let (mut entry, mut addition) = (Value::Null, Value::Null);
         // Compose prints `tmpfs: { size: 0 }` as an empty section.
         put(&mut entry, "tmpfs", mount.get("tmpfs").map(|_| json!({})));
@@ -74,14 +74,14 @@ impl ServiceConverter<'_, '_> {
         // Compose sets this for every bind mount in the short syntax.
         take(&mut mount, "bind.create_host_path");
         for section in ["bind", "volume", "tmpfs"] {
-            self.drop_rest(&format!("volumes.{section}."), &take(&mut mount, section));
+            self.drop_unconverted(&format!("volumes.{section}."), &take(&mut mount, section));
         }
-        self.drop_rest("volumes.", &mount);
+        self.drop_unconverted("volumes.", &mount);
         (entry, addition)
     }
 
     /// Expands an entry of `tmpfs`, such as `/run:size=1m,mode=1777`.
-    fn tmpfs(&mut self, line: &str) -> Value {
+    fn convert_tmpfs(&mut self, line: &str) -> Value {
         let (target, options) = line.split_once(':').unwrap_or((line, ""));
         let mut mount = json!({ "type": "tmpfs", "target": target });
         for option in options.split(',') {

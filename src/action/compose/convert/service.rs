@@ -158,22 +158,22 @@ impl ServiceConverter<'_, '_> {
         let hosts = take_texts(&mut self.rest, "extra_hosts");
         let hosts: Vec<String> = hosts.iter().map(|host| host.replacen('=', ":", 1)).collect();
         put_nonempty(&mut self.output, "extra_hosts", hosts);
-        self.environment();
-        self.resources();
-        self.ulimits();
-        self.restart();
-        self.ports();
-        self.networks();
-        self.mounts();
-        self.files("configs");
-        self.files("secrets");
-        self.security_options();
-        self.dependencies(active);
+        self.convert_environment();
+        self.convert_resources();
+        self.convert_ulimits();
+        self.convert_restart();
+        self.convert_ports();
+        self.convert_networks();
+        self.convert_mounts();
+        self.convert_files("configs");
+        self.convert_files("secrets");
+        self.convert_security_options();
+        self.convert_dependencies(active);
     }
 
     fn finish(mut self) -> Value {
         let rest = self.rest.take();
-        self.drop_rest("", &rest);
+        self.drop_unconverted("", &rest);
         if !self.additions.is_null() {
             let additions = json!({ "TaskTemplate": self.additions });
             self.converter.result.additions.insert(self.name, additions);
@@ -190,8 +190,8 @@ impl ServiceConverter<'_, '_> {
         self.converter.drop_key(self.key, key.into());
     }
 
-    pub fn drop_rest(&mut self, prefix: &str, rest: &Value) {
-        self.converter.drop_rest(self.key, prefix, rest);
+    pub fn drop_unconverted(&mut self, prefix: &str, rest: &Value) {
+        self.converter.drop_unconverted(self.key, prefix, rest);
     }
 
     /// Sets the value at `path` unless the output already has one.
@@ -201,7 +201,7 @@ impl ServiceConverter<'_, '_> {
         }
     }
 
-    fn environment(&mut self) {
+    fn convert_environment(&mut self) {
         let mut variables = take_map(&mut self.rest, "environment");
         // Compose leaves a variable without a value unset, so that the image's value applies.
         variables.retain(|_, value| !value.is_null());
@@ -212,7 +212,7 @@ impl ServiceConverter<'_, '_> {
         put_nonempty(&mut self.output, "environment", variables);
     }
 
-    fn resources(&mut self) {
+    fn convert_resources(&mut self) {
         for (path, older) in RESOURCE_KEYS {
             let (value, older) = (
                 take_nonempty_text(&mut self.rest, path),
@@ -228,7 +228,7 @@ impl ServiceConverter<'_, '_> {
         }
     }
 
-    fn ulimits(&mut self) {
+    fn convert_ulimits(&mut self) {
         let mut ulimits = take_map(&mut self.rest, "ulimits");
         for limit in ulimits.values_mut().filter(|limit| limit.is_object()) {
             // Compose omits a limit of zero, but Docker requires both limits.
@@ -238,7 +238,7 @@ impl ServiceConverter<'_, '_> {
         put_nonempty(&mut self.output, "ulimits", ulimits);
     }
 
-    fn restart(&mut self) {
+    fn convert_restart(&mut self) {
         let Some(restart) = take_nonempty_text(&mut self.rest, "restart") else { return };
         let (when, attempts) = restart.split_once(':').unwrap_or((&restart, ""));
         let condition = match when {
@@ -271,7 +271,7 @@ impl ServiceConverter<'_, '_> {
         put(&mut self.output, path, "continue");
     }
 
-    fn ports(&mut self) {
+    fn convert_ports(&mut self) {
         let ports = take_list(&mut self.rest, "ports");
         if self.rest["network_mode"] == "host" && !ports.is_empty() {
             return self.drop_key("ports");
@@ -293,7 +293,7 @@ impl ServiceConverter<'_, '_> {
                 let port = published.unwrap_or_else(|| plain_text(&entry["target"]));
                 self.block(Unsupported::HostAddress { address, port });
             }
-            self.drop_rest("ports.", &port);
+            self.drop_unconverted("ports.", &port);
             // A port may be listed once for IPv4 and once for IPv6.
             if !entries.contains(&entry) {
                 entries.push(entry);
@@ -302,7 +302,7 @@ impl ServiceConverter<'_, '_> {
         put_nonempty(&mut self.output, "ports", entries);
     }
 
-    fn networks(&mut self) {
+    fn convert_networks(&mut self) {
         let (mut networks, mut additions) = (Map::new(), Vec::new());
         for (key, mut settings) in take_map(&mut self.rest, "networks") {
             let mut entry = Value::Null;
@@ -312,7 +312,7 @@ impl ServiceConverter<'_, '_> {
             {
                 additions.push(json!({ "Target": network["name"], "DriverOpts": options }));
             }
-            self.drop_rest("networks.", &settings);
+            self.drop_unconverted("networks.", &settings);
             networks.insert(key, entry);
         }
         match take_nonempty_text(&mut self.rest, "network_mode") {
@@ -331,7 +331,7 @@ impl ServiceConverter<'_, '_> {
     }
 
     /// Converts the references in `section`, which is `configs` or `secrets`.
-    fn files(&mut self, section: &str) {
+    fn convert_files(&mut self, section: &str) {
         let mut entries = Vec::new();
         for mut reference in take_list(&mut self.rest, section) {
             let source = take_text(&mut reference, "source");
@@ -345,13 +345,13 @@ impl ServiceConverter<'_, '_> {
             put(&mut entry, "uid", take_nonempty_text(&mut reference, "uid"));
             put(&mut entry, "gid", take_nonempty_text(&mut reference, "gid"));
             put(&mut entry, "mode", file_mode(&take(&mut reference, "mode")));
-            self.drop_rest(&format!("{section}."), &reference);
+            self.drop_unconverted(&format!("{section}."), &reference);
             entries.push(entry);
         }
         put_nonempty(&mut self.output, section, entries);
     }
 
-    fn security_options(&mut self) {
+    fn convert_security_options(&mut self) {
         for option in take_texts(&mut self.rest, "security_opt") {
             match option.split_once(['=', ':']).unwrap_or((&option, "true")) {
                 ("no-new-privileges", value) => {
@@ -364,7 +364,7 @@ impl ServiceConverter<'_, '_> {
         }
     }
 
-    fn dependencies(&mut self, active: &[String]) {
+    fn convert_dependencies(&mut self, active: &[String]) {
         let mut dependencies = Vec::new();
         for (key, settings) in take_map(&mut self.rest, "depends_on") {
             // Compose adds `restart: true` for each link, so report it only if there are no links.

@@ -102,7 +102,7 @@ impl Exporter<'_> {
             "ipam.driver",
             ipam["Driver"].as_str().filter(|d| *d != "default"),
         );
-        if !matches!(pools, [pool] if looks_allocated(pool)) {
+        if !matches!(pools, [pool] if is_probably_auto_allocated(pool)) {
             let subnets = pools.iter().map(|pool| json!({ "subnet": pool["Subnet"] }));
             put_nonempty(&mut settings, "ipam.config", subnets.collect::<Vec<_>>());
         }
@@ -170,7 +170,7 @@ impl Exporter<'_> {
 
 /// Returns true for a subnet at the start of Swarm's default address pool. The API does not say
 /// whether a subnet was requested, and a copy of the stack can't use the same one.
-fn looks_allocated(pool: &Value) -> bool {
+fn is_probably_auto_allocated(pool: &Value) -> bool {
     let subnet = pool["Subnet"].as_str().and_then(|subnet| subnet.parse::<Ipv4Net>().ok());
     subnet.is_some_and(|net| net.prefix_len() == 24 && net.addr().octets().starts_with(&[10, 0]))
 }

@@ -39,9 +39,9 @@ impl TransferRequest {
 /// How a backup treats a volume that is in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackupMode {
-    /// The backup is refused.
+    /// The backup is rejected if the volume is in use.
     Unused,
-    /// The services are stopped for the duration.
+    /// The volume's services are stopped during the backup, and started again afterward.
     Stop,
     /// The files are read while they may change.
     Live,

@@ -212,14 +212,17 @@ fn draw_last_hour(cluster: &Cluster, label_width: u16, area: Rect, buf: &mut Buf
     }
     let total: u32 = counts.iter().sum();
     let seen = if gaps.is_empty() && cluster.is_live() { "" } else { " seen" };
-    let mut summary = format!("{}{seen}", pluralize(total, "failure", "failures"));
+    let mut parts = Vec::new();
+    if total > 0 || outages.is_empty() && changes.is_empty() {
+        parts.push(format!("{}{seen}", pluralize(total, "failure", "failures")));
+    }
     if !outages.is_empty() {
-        summary += &format!("  ✗ {}", pluralize(outages.len(), "node outage", "node outages"));
+        parts.push(format!("✗ {}", pluralize(outages.len(), "node outage", "node outages")));
     }
     if let Some(change) = changes.first() {
         let age = text::format_age(change.at.age(now));
-        summary += &format!("  ▲ {age} ago: {} {}", change.name, change.description());
+        parts.push(format!("▲ {age} ago: {} {}", change.name, change.description()));
     }
-    let summary = text::truncate(&text::clean(&summary), legend.width.into()).into_owned();
+    let summary = text::truncate(&text::clean(&parts.join("  ")), legend.width.into()).into_owned();
     Line::styled(summary, cluster.style(Slot::Dim)).render(legend, buf);
 }
