@@ -52,7 +52,7 @@ impl Format {
 
     /// `example` returns the replacement for a template, given the path of its first field.
     fn parse(text: &str, example: fn(Option<&str>) -> String) -> Result<Self, String> {
-        if text == "json" {
+        if ["json", "{{json.}}"].contains(&&*text.replace(' ', "")) {
             return Ok(Self::Json);
         }
         let mut words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '.');

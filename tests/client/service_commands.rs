@@ -205,7 +205,7 @@ async fn current_tag_that_cannot_be_resolved_counts_as_a_warning() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn login_is_renewed_without_changing_the_spec_or_querying_the_registry() {
+async fn login_is_renewed_without_changing_the_spec() {
     let (demo, _dir) = serve("calm", &[]);
     let (before, host) = (spec(&demo, "shop_api").await, host(&demo));
     let image = before["TaskTemplate"]["ContainerSpec"]["Image"].as_str().unwrap();
@@ -222,8 +222,17 @@ async fn login_is_renewed_without_changing_the_spec_or_querying_the_registry() {
         assert_eq!((code, count_writes(&demo)), expected, "{out}{err}");
     }
     assert_eq!(spec(&demo, "shop_api").await, before);
-    assert!(!demo.requests().iter().any(|request| request.contains("/distribution/")));
     assert_eq!(skep_at(&demo, "service rollback -yd shop_api").await.0, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn registry_error_does_not_unpin_the_current_tag() {
+    let (demo, _dir) = serve("calm", &[]);
+    let update = "service update -yd shop_api --image unreachable/api:latest";
+    succeed(&demo, &format!("{update}@sha256:{}", "a".repeat(64))).await;
+    assert_eq!((skep_at(&demo, update).await.0, count_writes(&demo)), (1, 1));
+    succeed(&demo, &format!("{update} --no-resolve-image")).await;
+    assert_eq!(count_writes(&demo), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

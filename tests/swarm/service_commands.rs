@@ -195,6 +195,12 @@ pub fn moved_tag_and_renewed_login_match_docker(lab: &Lab) {
     }
     // The node can pull the image only if the update has stored the login.
     skep("update --with-registry-auth renewed");
+    // A login that the registry rejects must not replace the stored one.
+    let expired = serde_json::json!({ "auths": { &registry.address: { "auth": "YTpi" } } });
+    let args = [vec!["-H", &endpoint], words("service update -y --with-registry-auth renewed")];
+    let env = [("DOCKER_AUTH_CONFIG".into(), expired.to_string())];
+    let (code, text) = skep_with_env(&args.concat(), &env);
+    assert_eq!(code, 1, "{text}");
     skep("scale renewed=1");
     lab.docker(1, &words("service rm by_docker by_skep renewed"));
     wait(LONG_TIMEOUT, "the image is removed", || {

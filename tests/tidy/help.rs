@@ -37,7 +37,8 @@ fn common_words_and_questions_open_their_sections() {
     let queries = "drain, rollback, scale, deploy, restore, backup, ssh, stop, restart, undo, shell, \
         port-forward, upgrade, slack, 502, oom, pending, create a network, rotate a secret, \
         stack deploy, crash-loop, how do I roll back a service, how do I free disk space, \
-        search the logs, move a database to another node, reboot a node, my site returns 502";
+        search the logs, change environment variable, \
+        move a database to another node, reboot a node, my site returns 502";
     let line = |query| format!("{query}: {}\n", opened_by(query).unwrap_or_default());
     insta::assert_snapshot!(queries.split(", ").map(line).collect::<String>());
 }

@@ -150,8 +150,11 @@ fn login_error(
         Endpoint::Ssh(_) if error.needs_prompt => {
             "run 'skep nodes --login' to log in to all nodes interactively".to_owned()
         }
-        _ if node.is_up() => hint(settings),
-        _ => "the Swarm also reports this node as down".to_owned(),
+        _ if !node.is_up() => "the Swarm also reports this node as down".to_owned(),
+        _ if route.jump => {
+            format!("{}, with jump = false if the manager forbids TCP forwarding", hint(settings))
+        }
+        _ => hint(settings),
     };
     NodeAccessError {
         needs_prompt: error.needs_prompt,

@@ -66,6 +66,11 @@ pub fn with_digest(image: &str, digest: &str) -> String {
     }
 }
 
+/// Returns true if `image` is the tag of the pinned image `before`, without a digest.
+pub fn drops_only_digest(before: &str, image: &str) -> bool {
+    before.contains('@') && !image.contains('@') && tagged_name(before) == tagged_name(image)
+}
+
 /// Strips the digest from `image` if the tag differs from `before` but the digest does not.
 ///
 /// Nodes pull by digest, so the new tag would otherwise run the old image. Returns `None` if the

@@ -3,10 +3,15 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use serde_json::Value;
 
 use super::{NOT_APPLIED, look_up, read_documents};
 use crate::{
-    action::plan::{CanaryError, Change, Document, Plan, ResolvedImage, Target},
+    action::{
+        plan::{CanaryError, Change, Document, Plan, ResolvedImage, Target},
+        spec::image::{drops_only_digest, image_of},
+    },
+    cluster::RegistryError,
     commands::shared::{output::print_notices, read_swarms::LoadedCluster},
     connect::{ClusterTarget, CredentialStore, registry_of},
     grant::ClusterNo,
@@ -32,15 +37,36 @@ pub(in crate::commands) struct RegistryOptions {
     pub requires_digest: bool,
     /// Send the login even if the spec stays the same.
     pub renews_login: bool,
+    /// Query the registry. Otherwise the login is sent without being checked.
+    pub queries_registry: bool,
 }
 
 impl RegistryOptions {
-    async fn look_up(&self, image: String, loaded: &mut LoadedCluster) -> Result<ResolvedImage> {
-        let resolved = match self.resolves_tag {
+    /// Looks up `image`, which is to replace the image in the spec `before`.
+    async fn look_up(
+        &self,
+        image: String,
+        before: &Value,
+        loaded: &mut LoadedCluster,
+    ) -> Result<ResolvedImage> {
+        let mut resolved = match self.queries_registry {
             true => resolve_image(&loaded.engine, &self.credentials, image).await,
             false => read_login(&self.credentials, image).await,
         };
         loaded.engine.restart_overall_timeout();
+        if !self.resolves_tag {
+            resolved.manifest.take_if(|manifest| *manifest != Err(RegistryError::LoginRejected));
+        }
+        // Without its digest, the tag may name an older build that a node still has.
+        if let Some(Err(error)) = &resolved.manifest
+            && image_of(before).is_some_and(|old| drops_only_digest(old, &resolved.image))
+        {
+            bail!(
+                "{NOT_APPLIED}: can't resolve {}: {error}. To run whichever build each node has, \
+                 pass --no-resolve-image.",
+                resolved.image
+            );
+        }
         let registry = registry_of(&resolved.image);
         match &resolved.login {
             Err(reason) if self.renews_login => {
@@ -75,13 +101,13 @@ impl PlanInput {
         if let Some((registry, document)) = self.registry.as_ref().zip(self.documents.first())
             && let Some(image) = change.resulting_image(document)
         {
-            let resolved = registry.look_up(image, loaded).await?;
+            let resolved = registry.look_up(image, &document.spec, loaded).await?;
             change = Change::Resolved(Box::new(change), Box::new(resolved));
         }
         let mut plan = Plan::new(ClusterNo(0), &self.documents, &change, &loaded.store);
         if let Some(ResolvedImage { image, manifest: Some(Err(error)), .. }) =
             change.resolved_image()
-            && self.registry.as_ref().is_some_and(|registry| registry.requires_digest)
+            && self.registry.as_ref().is_some_and(|r| r.requires_digest || !r.resolves_tag)
             && plan.is_empty()
         {
             bail!("{NOT_APPLIED}: can't resolve {image}: {error}");

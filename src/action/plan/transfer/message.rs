@@ -90,7 +90,7 @@ pub enum TransferWarning {
     Replacement(Risk),
     #[error("{0} is down until the transfer has finished.")]
     Downtime(String),
-    #[error("{service} is pinned with {pin}, so that it starts next to its data.")]
+    #[error("{service} is pinned to this copy with {pin}. Add that to its Compose file.")]
     Pinned { service: String, pin: String },
     #[error(
         "{0} stays down, because Swarm has given up on it. To start it, run 'skep service update {0} --force'."
@@ -103,8 +103,8 @@ pub enum TransferWarning {
     #[error("This copy is stale. Its service uses the copy on another node.")]
     Unused,
     #[error(
-        "This copy {} the data on {nodes}, which the service left behind. Back that copy up too \
-         (--node, --stale), or remove it.",
+        "This copy {} the data on {nodes}, which the service left behind. Keep your earlier \
+         backups, and back that copy up too (--node, --stale).",
         if *.is_certain { "lacks" } else { "may lack" }
     )]
     DataLeftBehind { nodes: String, is_certain: bool },
@@ -150,14 +150,13 @@ impl TransferWarning {
     pub fn severity(&self) -> Severity {
         match self {
             Self::Replacement(risk) => risk.severity(),
-            Self::DataLeftBehind { is_certain: true, .. }
+            Self::DataLeftBehind { .. }
             | Self::Downtime(_)
             | Self::Replaced { .. }
             | Self::TagReplaced(_) => Severity::Danger,
             Self::Inconsistent(_)
             | Self::Superseded
             | Self::Unused
-            | Self::DataLeftBehind { .. }
             | Self::UsedElsewhere(_)
             | Self::MayBeShared(_)
             | Self::OmissionsUndetectable(_)

@@ -103,6 +103,7 @@ pub(super) async fn update(
         resolves_tag,
         requires_digest: applier.reviewer.fail_on == FailOn::Warning,
         renews_login: args.with_registry_auth,
+        queries_registry: !args.no_resolve_image,
     });
     let mut original_policy = None;
     let input = async |loaded: &LoadedCluster| {
