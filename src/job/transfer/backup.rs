@@ -37,18 +37,26 @@ fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Creates the file that becomes `path` once it is complete. Its mode is 0600.
-fn create_partial(path: &Path) -> Result<NamedTempFile> {
+/// Creates the file that becomes the archive once it is complete, with mode 0600. Returns `None` for
+/// a backup to standard output.
+fn create_partial(backup: &Backup) -> Result<Option<NamedTempFile>> {
+    let Some(path) = &backup.output else { return Ok(None) };
     let is_replaceable = path.symlink_metadata().map_or(true, |metadata| metadata.is_file());
     let is_directory = path.as_os_str().as_encoded_bytes().ends_with(b"/");
     ensure!(is_replaceable && !is_directory, "{} is not a regular file", path.display());
+    ensure!(
+        !(backup.may_lack_data && path.exists()),
+        "{} may have data that the copy on {} lacks, so it is not replaced. Choose another file name",
+        path.display(),
+        backup.site.name
+    );
     let mut builder = tempfile::Builder::new();
     let file =
         builder.prefix(PARTIAL_PREFIX).suffix(PARTIAL_SUFFIX).tempfile_in(directory_of(path));
     let file = file.with_context(|| format!("can't write to {}", path.display()))?;
     // If locks are unsupported, `remove_abandoned` can't lock the file either, and skips it.
     let _ = flock(&file, FlockOperation::NonBlockingLockExclusive);
-    Ok(file)
+    Ok(Some(file))
 }
 
 /// Removes the partial files next to `path` that no running backup has locked.
@@ -68,14 +76,14 @@ fn remove_abandoned(path: &Path) {
 
 /// Fails if the backup could not write its archive.
 pub(super) fn check_output(backup: &Backup) -> Result<()> {
-    backup.output.as_deref().map(create_partial).transpose().map(drop)
+    create_partial(backup).map(drop)
 }
 
 impl Run<'_> {
     pub(super) async fn back_up(self, backup: &Backup) -> Result<String> {
         let Backup { volume, site, holds, output, .. } = backup;
         output.as_deref().into_iter().for_each(remove_abandoned);
-        let partial = output.as_deref().map(create_partial).transpose()?;
+        let partial = create_partial(backup)?;
         let file = match &partial {
             Some(partial) => partial.as_file().try_clone()?,
             None => File::from(io::stdout().as_fd().try_clone_to_owned()?),

@@ -465,6 +465,23 @@ fn backup_warns_only_if_the_service_has_left_another_copy_behind() {
 }
 
 #[test]
+fn backup_keeps_an_earlier_archive_if_the_service_has_left_its_data_behind() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("old.tgz"), "rows").unwrap();
+    let may_write = |swarm: &Cluster, name: &str| {
+        let store = store_with(swarm, [in_use(), idle()]);
+        let (backup, _) = stopped_backup(&store, choice(None, false)).unwrap();
+        let backup = Backup { output: Some(dir.path().join(name)), ..backup };
+        skep::job::inspect_archive(&Transfer::Backup(backup)).is_ok()
+    };
+    let mut strayed = swarm().task(1, TaskState::Shutdown, "", 600);
+    strayed.tasks[1].node = Some(node("n2"));
+    assert!(!may_write(&strayed, "old.tgz"));
+    assert!(may_write(&strayed, "new.tgz"));
+    assert!(may_write(&swarm(), "old.tgz"));
+}
+
+#[test]
 fn move_of_a_stopped_service_trusts_its_pin_unless_the_record_disagrees() {
     let source = |record, from: Option<&str>, to: &str| {
         let (service, from, to) = ("db".into(), from.map(Into::into), to.into());

@@ -48,7 +48,8 @@ pub(super) fn backup(
         draft.survey(other).is_ok_and(|survey| survey.volume(volume).is_some())
             && usage.is_left_behind(&other.id)
     });
-    if usage.is_current(&site.id) && !others.is_empty() {
+    let may_lack_data = usage.is_current(&site.id) && !others.is_empty();
+    if may_lack_data {
         // This warning names the other copy, so it replaces the general one.
         draft.warnings.retain(|warning| *warning != TransferWarning::Superseded);
         let is_certain = draft.store.stale_copy(volume, &site.id).is_some();
@@ -86,6 +87,7 @@ pub(super) fn backup(
         }
     }
     draft.summary = match output {
+        Some(_) if may_lack_data => "The archive is verified. It must have a new file name.",
         Some(_) => "The archive is verified, and then replaces any file with its name.",
         None => "The archive is written to standard output.",
     }
@@ -100,6 +102,7 @@ pub(super) fn backup(
         size: copy.size,
         is_live: mode == BackupMode::Live,
         may_omit_directories,
+        may_lack_data,
         holds,
         output: output.map(Path::to_owned),
     }))

@@ -73,6 +73,9 @@ pub struct Backup {
     pub is_live: bool,
     /// True if the engine may silently omit unreadable directories from the archive.
     pub may_omit_directories: bool,
+    /// True if the service has left another copy behind, so that an earlier archive may have data
+    /// that this copy lacks.
+    pub may_lack_data: bool,
     pub holds: Vec<Hold>,
     pub output: Option<PathBuf>,
 }
