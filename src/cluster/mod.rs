@@ -52,8 +52,8 @@ pub use disk_usage::{
 };
 pub use history::{
     Crash, CrashLimits, CrashLoop, IdleSlots, IdleState, OBSERVATION_PERIOD, RECENT_WINDOW,
-    ServiceHistory, SlotHistory, TaskHistory, classify_idle_slots, confirmed_crash_loop,
-    current_spec_failure, exited_prematurely, running_since,
+    ServiceHistory, SlotHistory, TaskHistory, are_all_tasks_crashing, classify_idle_slots,
+    confirmed_crash_loop, current_spec_failure, exited_prematurely, running_since,
 };
 pub use ids::{ConfigId, ContainerId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 pub use journal::{

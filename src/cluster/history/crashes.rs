@@ -366,6 +366,13 @@ pub fn confirmed_crash_loop<'s>(
     history.crash_loop(Some(since), &clock).filter(|crash_loop| crash_loop.is_confirmed)
 }
 
+/// Returns true if the service was in a crash loop without any stable task when its tasks were listed.
+pub fn are_all_tasks_crashing(service: &Service, store: &Store) -> bool {
+    let Some(clock) = store.tasks_listed_at(&service.id).map(Clock::new) else { return false };
+    let history = ServiceHistory::new(service, store, CrashLimits::DEFAULT, &clock);
+    history.crash_loop(None, &clock).is_some_and(|crash_loop| crash_loop.stable.is_empty())
+}
+
 /// Returns the latest failed task of the current spec, unless there is evidence that the spec
 /// works. Without such evidence, new tasks are likely to fail too.
 pub fn current_spec_failure<'s>(service: &'s Service, store: &'s Store) -> Option<&'s Task> {

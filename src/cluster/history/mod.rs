@@ -11,7 +11,8 @@ mod slots;
 
 pub use crashes::{
     Crash, CrashLimits, CrashLoop, OBSERVATION_PERIOD, RECENT_WINDOW, ServiceHistory,
-    confirmed_crash_loop, current_spec_failure, exited_prematurely, running_since,
+    are_all_tasks_crashing, confirmed_crash_loop, current_spec_failure, exited_prematurely,
+    running_since,
 };
 pub use idle_slots::{IdleSlots, IdleState, classify_idle_slots};
 pub use slots::{SlotHistory, TaskHistory};

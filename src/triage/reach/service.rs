@@ -6,7 +6,7 @@ use super::{ReachReport, Step, StepKind, StepState, Verdict};
 use crate::{
     cluster::{
         ConnectResult, FaultStage, HostReference, Origin, ProbeOutput, Service, SocketCheck, Store,
-        Task, Topology,
+        Task, Topology, are_all_tasks_crashing,
     },
     text::name_list,
     triage::network_check::IssueKind,
@@ -215,12 +215,26 @@ impl<'s> ServiceTrace<'s> {
                 self.steps.push(Step::new(StepKind::Connection, StepState::NotTested, reason));
             }
         }
+        self.blame_crash_loop();
         let verdict = match self.steps.last().map(|step| step.state) {
             _ if self.has_failed() => Verdict::No,
             Some(StepState::Ok) => Verdict::Yes,
             _ => Verdict::NotFullyTested,
         };
         ReachReport { verdict, steps: self.steps }
+    }
+
+    /// Attributes a failure to the server's crash loop. A task that is listed as running can exit
+    /// before the test, and its socket and its DNS record disappear with it.
+    fn blame_crash_loop(&mut self) {
+        if self.has_failed()
+            && let Some(server) = self.server.filter(|s| are_all_tasks_crashing(s, self.store))
+            && let Some(index) = self.steps.iter().position(|step| step.kind == StepKind::Tasks)
+        {
+            self.steps.truncate(index);
+            let text = format!("{} is crash-looping", server.name);
+            self.steps.push(Step::failed(StepKind::Tasks, text, "See its problems or its logs."));
+        }
     }
 }
 

@@ -13,15 +13,16 @@ use skep::{
         spec::StackObject,
     },
     cluster::{
-        Affected, Delta, Effect, NodeId, RestartCondition, RouteState, SocketCheck, Store,
-        TaskState,
+        Affected, ConnectResult, Delta, Effect, NodeId, ProbeOutput, RestartCondition, RouteState,
+        SocketCheck, Store, TaskState,
     },
     engine::decode_service,
     grant::ClusterNo,
     triage::{
         RuleId, Thresholds, blast_radius, problems,
         reach::{
-            Exchange, QueryError, ReachQuery, RequestError, Response, StepKind, UrlTrace, Verdict,
+            Exchange, QueryError, ReachQuery, RequestError, Response, ServiceTrace, StepKind,
+            UrlTrace, Verdict,
         },
     },
 };
@@ -491,6 +492,30 @@ fn response_that_the_proxy_may_have_sent_is_not_fully_tested() {
     }
     assert_eq!(trace("shop.example", Ok((503, 0))), (Verdict::No, StepKind::Request));
     assert_eq!(trace("blog.example", Ok((404, 19))), (Verdict::No, StepKind::Router));
+}
+
+#[test]
+fn failed_lookup_is_attributed_to_the_server_only_if_it_is_crash_looping() {
+    let trace = |crash_ages: &[i64], result| {
+        let mut c = swarm(&[spec("shop_api", &["shop_back"]), spec("shop_db", &["shop_back"])]);
+        c.tasks.pop();
+        for age in crash_ages {
+            c = c.task(1, TaskState::Failed, "task: non-zero exit (1)", *age);
+        }
+        let store = c.task(1, TaskState::Running, "", 1).store();
+        let api = store.service_by_name("shop_api").unwrap();
+        let source = (api, store.representative_task(api));
+        let trace = ServiceTrace::new(&store, source, ("db", Some(5432)));
+        let (names, ports) = ([("db".to_owned(), [].into())].into(), [(5432, result)].into());
+        let test = trace.connection_test().unwrap();
+        let output = ProbeOutput { names, ports, ..ProbeOutput::default() };
+        let report = trace.finish(Some((test, Ok(output))));
+        (report.verdict, report.decisive_step().unwrap().kind)
+    };
+    let crash_loop = [28, 21, 14, 7];
+    assert_eq!(trace(&crash_loop, ConnectResult::Failed), (Verdict::No, StepKind::Tasks));
+    assert_eq!(trace(&crash_loop, ConnectResult::Forwarded), (Verdict::Yes, StepKind::Connection));
+    assert_eq!(trace(&[7], ConnectResult::Failed), (Verdict::No, StepKind::Name));
 }
 
 #[test]
