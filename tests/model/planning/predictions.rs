@@ -208,6 +208,24 @@ fn pin_is_not_offered_when_the_data_may_be_on_another_node() {
 }
 
 #[test]
+fn return_to_an_earlier_copy_is_not_reported_as_starting_empty() {
+    let pin_to_m1 = |c: &Cluster| {
+        let raw = json!({
+            "ID": "id-of-db", "Version": { "Index": 7 },
+            "Spec": spec(&[]), "PreviousSpec": spec(&["node.hostname==m1"]),
+        });
+        let documents = [Document::from_service(&raw).unwrap()];
+        let plan = Plan::new(ClusterNo(0), &documents, &Change::Rollback, &c.store());
+        let returns =
+            |risk: &Risk| matches!(risk, Risk::EarlierCopyUsed { node, .. } if node == "m1");
+        (has(&plan, returns), warns_about_volume(&plan))
+    };
+    let strayed = with_earlier_task_on_m1(database("local"), TaskState::Shutdown, 86_400);
+    assert_eq!(pin_to_m1(&strayed), (true, false));
+    assert_eq!(pin_to_m1(&database("local")), (false, true));
+}
+
+#[test]
 fn tasks_that_never_started_leave_no_copy_of_the_volume() {
     let mut c = database("local");
     Arc::make_mut(&mut c.tasks[0].spec).restart.delay = Duration::from_secs(5);

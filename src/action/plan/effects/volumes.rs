@@ -89,6 +89,11 @@ pub(super) fn volume_risk(
         return None;
     }
     let other_copies = nodes_with_other_copies(service, volume, &homes, store);
+    if let [only] = candidates.as_slice()
+        && let Some(node) = other_copies.iter().find(|name| **name == *only.hostname)
+    {
+        return Some(Risk::EarlierCopyUsed { service: name, volume: source, node: node.clone() });
+    }
     // If the task has moved before, its current node may have only an empty copy.
     let is_unambiguous = homes.len() == 1 && other_copies.is_empty();
     let home = candidates.iter().find(|node| is_unambiguous && homes.contains(&node.id));

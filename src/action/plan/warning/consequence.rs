@@ -24,6 +24,7 @@ impl Risk {
             }
 
             Self::VolumeMayMove { .. }
+            | Self::EarlierCopyUsed { .. }
             | Self::VolumeUnmounted { .. }
             | Self::VolumeExistsElsewhere { .. }
             | Self::PinRemoved { .. }

@@ -95,6 +95,10 @@ impl Risk {
                     "{service} uses the local volume {volume} and starts empty if it moves.{hint}"
                 )
             }
+            Self::EarlierCopyUsed { service, volume, node } => format!(
+                "{service} returns to its earlier copy of {volume} on {node}, without its \
+                 writes on other nodes."
+            ),
             Self::VolumeUnmounted { service, volume, path } => format!(
                 "{service} no longer finds its data in {path}. The data stays in the volume {volume}."
             ),

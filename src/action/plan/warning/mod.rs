@@ -163,6 +163,12 @@ pub enum Risk {
         /// The other nodes on which earlier tasks used the volume.
         other_copies: Vec<String>,
     },
+    /// The task can only start on `node`, where an earlier task used the local volume.
+    EarlierCopyUsed {
+        service: String,
+        volume: String,
+        node: String,
+    },
     /// A service no longer has the volume with its data at `path`.
     VolumeUnmounted {
         service: String,
@@ -458,6 +464,7 @@ impl Risk {
     pub fn service(&self) -> Option<&String> {
         match self {
             Self::VolumeMayMove { service, .. }
+            | Self::EarlierCopyUsed { service, .. }
             | Self::MovableWithData { service }
             | Self::FaultInSpec { service, .. }
             | Self::BindSourceMissing { service, .. }

@@ -23,6 +23,7 @@ impl Risk {
             | Self::SecondServer { .. }
             | Self::DownUntilStarted
             | Self::VolumeMayMove { .. }
+            | Self::EarlierCopyUsed { .. }
             | Self::UpdateCausesOutage
             | Self::ResumesPausedUpdate { .. }
             | Self::ImageFailedBefore { .. }
