@@ -111,10 +111,11 @@ fn main() -> ExitCode {
     let (mut passed, mut failed) = (0, Vec::new());
     let slow = if is_full() { scenarios::SLOW } else { &[] };
     let (first, second) = scenarios::ALL.split_at(scenarios::ALL.len() / 2);
+    let (slow_first, slow_second) = slow.split_at(slow.len().div_ceil(2));
     let selected: Vec<_> = match std::env::var("SKEP_HALF").as_deref() {
         Err(_) => scenarios::ALL.iter().chain(slow).collect(),
-        Ok("1") => first.iter().collect(),
-        Ok("2") => second.iter().chain(slow).collect(),
+        Ok("1") => first.iter().chain(slow_first).collect(),
+        Ok("2") => second.iter().chain(slow_second).collect(),
         Ok(other) => panic!("SKEP_HALF must be 1 or 2, not {other}"),
     };
     for (name, scenario) in selected {
