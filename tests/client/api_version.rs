@@ -15,10 +15,7 @@ async fn client_uses_the_engine_version_up_to_1_55() {
     for (offered, expected) in
         [("1.41", "1.41"), ("1.52", "1.52"), ("1.55", "1.55"), ("1.60", "1.55")]
     {
-        let headers = format!(
-            "Connection: close\r\nApi-Version: {offered}\r\nContent-Length: {}",
-            info.len()
-        );
+        let headers = format!("Api-Version: {offered}\r\nContent-Length: {}", info.len());
         let response = format!("HTTP/1.1 200 OK\r\n{headers}\r\n\r\n{info}");
         proxy.handler(move |_| ProxyAction::Respond(response.clone()));
         let mut engine = Engine::new(Connector::new(proxy.endpoint()));

@@ -311,7 +311,7 @@ async fn exit_causes_do_not_depend_on_which_manager_responds_first() {
         }
     }
     let response = |status: &str, body: &Value| {
-        let (body, head) = (body.to_string(), format!("HTTP/1.1 {status}\r\nConnection: close"));
+        let (body, head) = (body.to_string(), format!("HTTP/1.1 {status}"));
         ProxyAction::Respond(format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()))
     };
     let oom_killed = response("200 OK", &json!({ "State": { "OOMKilled": true } }));

@@ -103,7 +103,7 @@ impl Swarm {
 }
 
 fn response(status: &str, body: &str) -> ProxyAction {
-    ProxyAction::Respond(format!("HTTP/1.1 {status}\r\nConnection: close\r\n\r\n{body}"))
+    ProxyAction::Respond(format!("HTTP/1.1 {status}\r\n\r\n{body}"))
 }
 
 fn container_event(action: &str, service: &str, task: &str) -> Value {

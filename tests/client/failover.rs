@@ -15,15 +15,11 @@ use super::{
 };
 
 fn forbidden() -> ProxyAction {
-    ProxyAction::Respond(
-        "HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: 0\r\n\r\n".into(),
-    )
+    ProxyAction::Respond("HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n".into())
 }
 
 fn truncated() -> ProxyAction {
-    ProxyAction::Respond(
-        "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 99\r\n\r\n[".into(),
-    )
+    ProxyAction::Respond("HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\n[".into())
 }
 
 /// Three managers of the same Swarm.

@@ -245,7 +245,7 @@ async fn transfer_fails_if_the_engine_cannot_look_into_an_empty_directory() {
         archive.append_data(&mut header, name, std::io::empty()).unwrap();
     }
     let body = String::from_utf8(archive.into_inner().unwrap()).unwrap();
-    let head = "HTTP/1.1 200 OK\r\nConnection: close\r\nX-Docker-Container-Path-Stat: e30=";
+    let head = "HTTP/1.1 200 OK\r\nX-Docker-Container-Path-Stat: e30=";
     let download = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     let respond_to_lookups = |status: &'static str| {
         for (proxy, engine) in &swarm.proxies {

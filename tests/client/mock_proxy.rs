@@ -17,7 +17,7 @@ use tokio::{
 pub enum ProxyAction {
     /// Forwards the request to the engine at this socket.
     Forward(PathBuf),
-    /// Sends this raw response and closes the connection.
+    /// Sends this raw response, with `Connection: close` added, and closes the connection.
     Respond(String),
     /// Forwards the request once the sender of this channel has been dropped.
     Hold(watch::Receiver<()>, PathBuf),
@@ -29,7 +29,7 @@ impl ProxyAction {
     /// Responds with `200 OK` and `document` as the body.
     pub fn json(document: &serde_json::Value) -> Self {
         let body = document.to_string();
-        let head = format!("200 OK\r\nConnection: close\r\nContent-Length: {}", body.len());
+        let head = format!("200 OK\r\nContent-Length: {}", body.len());
         Self::Respond(format!("HTTP/1.1 {head}\r\n\r\n{body}"))
     }
 }
@@ -100,7 +100,7 @@ impl MockProxy {
     /// Denies the requests for `paths`, as a socket proxy does.
     pub fn deny(&self, paths: &'static [&'static str]) {
         let upstream = self.engine.clone();
-        let denied = "HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
+        let denied = "HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n";
         self.handler(move |line| match paths.iter().any(|path| line.contains(path)) {
             true => ProxyAction::Respond(denied.into()),
             false => ProxyAction::Forward(upstream.clone()),
@@ -119,7 +119,6 @@ impl MockProxy {
     /// Sends a raw response to requests for `path`. The response must start with the status code.
     pub fn respond(&self, path: &'static str, response: String) {
         let upstream = self.engine.clone();
-        let response = response.replacen("\r\n", "\r\nConnection: close\r\n", 1);
         self.handler(move |line| match line.contains(path) {
             true => ProxyAction::Respond(format!("HTTP/1.1 {response}")),
             false => ProxyAction::Forward(upstream.clone()),
@@ -151,7 +150,11 @@ async fn handle_request(
         let _ = released.changed().await;
     }
     match action {
-        ProxyAction::Respond(response) => client.write_all(response.as_bytes()).await,
+        ProxyAction::Respond(response) => {
+            // Without this header, a fast client sends its next request on the closing connection.
+            let response = response.replacen("\r\n", "\r\nConnection: close\r\n", 1);
+            client.write_all(response.as_bytes()).await
+        }
         ProxyAction::Hang => tokio::io::copy(&mut client, &mut tokio::io::sink()).await.map(drop),
         ProxyAction::Forward(engine) | ProxyAction::Hold(_, engine) => {
             let mut engine = UnixStream::connect(engine).await?;
