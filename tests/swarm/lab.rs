@@ -393,7 +393,9 @@ impl Lab {
     pub fn wait_for_replicas(&self, name: &str, replicas: &str) {
         let expected = format!("{replicas}/{replicas}");
         let filter = format!("name={name}");
-        wait(Duration::from_secs(60), &format!("{name} has {expected}"), || {
+        // An emulated node can take minutes to start its first task.
+        let seconds = if self.engines.split(' ').any(|engine| engine == "vm") { 300 } else { 60 };
+        wait(Duration::from_secs(seconds), &format!("{name} has {expected}"), || {
             let args = ["service", "ls", "--filter", &filter, "--format", "{{.Replicas}}"];
             self.try_docker(1, &args).stdout.trim_ascii() == expected.as_bytes()
         });

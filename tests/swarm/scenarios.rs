@@ -298,10 +298,15 @@ pub const ALL: &[(&str, Scenario)] = &[
 ];
 
 /// Slow scenarios, which run only with `SKEP_SWARM=full`.
+/// Those with a virtual machine come first, so that they are in one half and never run together.
 pub const SLOW: &[(&str, Scenario)] = &[
     (
         "virtual machine: usage and OOM kills on cgroup v2, and containerd's own disk",
         crate::virtual_machine::reads_cgroup_v2_and_the_containerd_disk,
+    ),
+    (
+        "networks: a probe finds a broken mesh and a broken virtual IP",
+        networks::probe_finds_a_broken_mesh_and_a_broken_virtual_ip,
     ),
     (
         "volumes: a full disk, a cut connection and a killed skep lose nothing",
@@ -320,10 +325,6 @@ pub const SLOW: &[(&str, Scenario)] = &[
     (
         "maintenance: the loop in the manual reboots every node",
         maintenance::documented_loop_reboots_every_node,
-    ),
-    (
-        "networks: a probe finds a broken mesh and a broken virtual IP",
-        networks::probe_finds_a_broken_mesh_and_a_broken_virtual_ip,
     ),
     ("crashes: appear on connected nodes", crashes::appear_on_connected_nodes),
     (

@@ -51,7 +51,6 @@ pub fn reads_cgroup_v2_and_the_containerd_disk(_: &Lab) {
     std::fs::write(lab.path("vm/big"), vec![0; 32 << 20]).unwrap();
     let script = format!("cat /file > /dev/null; {BUSY_LOOP}");
     create("busy", &format!("--limit-cpu 0.1 --mount {mount}"), &script);
-    wait(SLOW_TIMEOUT, "the task runs", || !lab.docker(VM, &["ps", "-qf", "name=busy"]).is_empty());
     lab.wait_for_replicas("busy", "1");
     cpu_matches_the_cgroups(lab, &[VM], || skep(&["top", "--json"]));
 
