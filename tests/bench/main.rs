@@ -439,6 +439,7 @@ fn main() {
         ("backup-real", volumes::backup),
         ("log-search-real", log_search::routes),
         ("forward-real", forward::against_ssh),
+        ("largest-builds", scale::compare_builds),
         ("outages", outages::outages),
         ("reactions", reactions::real),
         ("pending", cost::pending),

@@ -221,9 +221,14 @@ impl Skep {
 
     /// Starts skep with exactly these arguments.
     pub fn with_args(args: &[&str]) -> Self {
+        Self::with_binary(Path::new(env!("CARGO_BIN_EXE_skep")), args)
+    }
+
+    /// Like [`Self::with_args`], for any build of skep.
+    pub fn with_binary(binary: &Path, args: &[&str]) -> Self {
         let size = PtySize { cols: 120, rows: 40, pixel_width: 0, pixel_height: 0 };
         let pair = native_pty_system().openpty(size).unwrap();
-        let mut command = CommandBuilder::new(env!("CARGO_BIN_EXE_skep"));
+        let mut command = CommandBuilder::new(binary);
         command.args(args);
         command.env("TERM", "xterm-256color");
         command.env("XDG_STATE_HOME", scratch_dir().join("state"));

@@ -104,6 +104,36 @@ pub fn largest() {
     println!("| 500 task changes per second: terminal output | | {bytes_per_sec:.0} B/s |");
 }
 
+/// Compares the binary in `SKEP_BINARY` with this build, on the load in [`largest`]. Both read from
+/// the same server, because the simulated Swarm's own speed also depends on the build.
+pub fn compare_builds() {
+    let Some(other) = std::env::var_os("SKEP_BINARY") else {
+        return println!("| other build | | skipped: set SKEP_BINARY to its path |");
+    };
+    let other = std::fs::canonicalize(other).expect("SKEP_BINARY must name a file");
+    let binaries = [other.as_path(), Path::new(env!("CARGO_BIN_EXE_skep"))];
+    let server = DemoServer::start(LARGEST);
+    let endpoint = format!("unix://{}", server.socket.display());
+    let measure = |binary: &Path| {
+        let skep = Skep::with_binary(binary, &["-H", &endpoint, "--view", "tasks"]);
+        let load_time = skep.wait_for(skep.started_at, "all tasks to load", all_tasks_loaded);
+        std::thread::sleep(Duration::from_secs(2));
+        [ms(load_time), ms(cpu_time(skep.pid())), memory(skep.pid(), "VmHWM") as f64 / MB]
+    };
+    let mut pairs: Vec<_> = (0..PAIRS).map(|_| binaries.map(measure)).collect();
+    let metrics = [("load time", "ms"), ("CPU time", "ms"), ("peak memory", "MiB")];
+    for (index, (metric, unit)) in metrics.into_iter().enumerate() {
+        let ratio_of = |[other, this]: &[[f64; 3]; 2]| other[index] / this[index];
+        pairs.sort_by(|a, b| ratio_of(a).total_cmp(&ratio_of(b)));
+        let [min, median, max] = [0, PAIRS / 2, PAIRS - 1].map(|rank| ratio_of(&pairs[rank]));
+        let [other, this] = pairs[PAIRS / 2].map(|values| values[index]);
+        let detail = format!(
+            "{other:.0} {unit} / {this:.0} {unit}, median of {PAIRS} pairs (ratios {min:.2} to {max:.2})"
+        );
+        print_row(&format!("{metric} of SKEP_BINARY / of this build"), median, &detail);
+    }
+}
+
 /// Measures the time from the key press to the first frame of Nodes, with 5,000 nodes.
 pub fn open_nodes() {
     let server = DemoServer::start(LARGEST);
