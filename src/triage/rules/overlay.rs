@@ -38,8 +38,12 @@ pub fn peer_missing(cx: &Context<'_>) -> Vec<Finding> {
             .iter()
             .filter_map(|(id, absence)| Some((store.node(id)?, absence)))
             .collect();
+        // A node that returns from a partition announces that the others have failed, which can
+        // remove healthy nodes from the peer lists until the next full exchange of state.
+        let is_settling = store.nodes().any(|node| has_just_changed_state(cx, node, list));
         absent.retain(|(node, absence)| {
             absence.is_confirmed
+                && (!is_settling || absence.since.age(list.read_at) >= JOIN_TIME)
                 && has_had_time_to_join(cx, node, list)
                 && !overlay_tasks(cx, node).is_empty()
         });
@@ -57,8 +61,11 @@ pub fn peer_missing(cx: &Context<'_>) -> Vec<Finding> {
 }
 
 fn has_had_time_to_join(cx: &Context<'_>, node: &Node, list: &PeerList) -> bool {
-    node.state == NodeState::Ready
-        && cx.state_since(node).is_none_or(|since| since.age(list.read_at) >= JOIN_TIME)
+    node.state == NodeState::Ready && !has_just_changed_state(cx, node, list)
+}
+
+fn has_just_changed_state(cx: &Context<'_>, node: &Node, list: &PeerList) -> bool {
+    cx.state_since(node).is_some_and(|since| since.age(list.read_at) < JOIN_TIME)
 }
 
 fn overlay_tasks<'a>(cx: &Context<'a>, node: &Node) -> Vec<&'a Task> {

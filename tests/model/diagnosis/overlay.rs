@@ -59,6 +59,20 @@ fn missing_peer_is_reported_once_it_is_known_not_to_be_going_down() {
 }
 
 #[test]
+fn peer_must_be_missing_for_a_minute_if_another_node_has_just_returned() {
+    let mut c = overlay_cluster();
+    c.nodes[1].updated = Some(ago(10));
+    let mut store = c.store();
+    read_peers(&mut store, &[1, 2], &[NOW]);
+    store.apply(Delta::NodeResponded(node("n3")), NOW);
+    assert_eq!(reported(&store), []);
+
+    let mut store = c.store();
+    read_peers(&mut store, &[1, 2], &[ago(60), NOW]);
+    assert_eq!(reported(&store), [Subject::Node(node("n3"))]);
+}
+
+#[test]
 fn manager_that_has_lost_all_peers_is_reported_instead_of_them() {
     assert_eq!(reported_after_two_lists(&overlay_cluster(), &[1]), [Subject::Node(node("m1"))]);
 }
