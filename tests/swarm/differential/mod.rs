@@ -37,7 +37,9 @@ struct Outcome {
     restarts: u64,
     /// Slots with a task that found no node.
     unplaced: u64,
-    /// The update is waiting for one of those tasks.
+    /// Those of the unplaced slots in which no old task is still running.
+    vacant: u64,
+    /// The update is waiting for a task that found no node.
     is_stalled: bool,
 }
 
@@ -152,9 +154,10 @@ fn compare(attempt: &Attempt, outcome: &Outcome, next_plan: &Value) -> Option<&'
     if outcome.restarts > restarts || outcome.restarts < restarts && !is_upper_bound {
         return Some("wrong number of replaced tasks");
     }
-    // A stalled update has not yet created all of the tasks that would find no node.
+    // A stalled update has not yet created all of the tasks that would find no node. With
+    // start-first, old tasks can also block others, depending on which slot is scheduled first.
     let is_unplaced_right = |unplaced| match outcome.is_stalled {
-        true => (1..=unplaced).contains(&outcome.unplaced),
+        true => unplaced > 0 && outcome.unplaced > 0 && outcome.vacant <= unplaced,
         false => outcome.unplaced == unplaced,
     };
     if service["action"] != "unchanged" && !unplaced.is_some_and(is_unplaced_right) {
@@ -170,10 +173,13 @@ impl Outcome {
             was_running.filter(|(id, _)| !after.tasks.get(*id).is_some_and(Task::is_running));
         let unplaced = after.tasks.iter().filter(|(_, task)| task.is_unplaced());
         let slots: BTreeSet<&str> = unplaced.map(|(_, task)| task.slot.as_str()).collect();
+        let running = after.tasks.values().filter(|task| task.is_running());
+        let occupied: BTreeSet<&str> = running.map(|task| task.slot.as_str()).collect();
         Self {
             is_accepted: attempt.deploy.status.success(),
             restarts: stopped.count() as u64,
             unplaced: slots.len() as u64,
+            vacant: slots.difference(&occupied).count() as u64,
             is_stalled: after.is_updating,
         }
     }
