@@ -22,9 +22,9 @@ use tokio::{
 use super::{
     Connector, Transport,
     endpoint::{DEFAULT_SOCKET, SshTarget},
-    socket_dir::{create_private_dir, current_executable},
+    socket_dir::current_executable,
     ssh_config::accepts_new_host_keys,
-    ssh_holder::HOLDER_SUBCOMMAND,
+    ssh_holder::{CONTROL_SOCKET, HOLDER_SUBCOMMAND, START_FAILED, read_socket_dir},
 };
 use crate::text::{clean, shell_quote};
 
@@ -248,7 +248,7 @@ impl Ssh {
 
     /// Returns the path of the master's control socket, logging in first if necessary.
     pub async fn control_socket(&self) -> Result<PathBuf, SshError> {
-        Ok(self.ensure_master(SshPrompts::Never).await?.0.join("ctl"))
+        Ok(self.ensure_master(SshPrompts::Never).await?.0.join(CONTROL_SOCKET))
     }
 
     /// Starts the master if necessary. Returns its socket directory and the route to the engine.
@@ -297,18 +297,14 @@ impl Ssh {
             SshPrompts::Terminal => "ask",
             SshPrompts::Never => "yes",
         };
-        // The holder removes the directory, so nothing may fail or wait between the two.
         let proxy = self.proxy().await?;
         let executable = current_executable().map_err(|e| ssh_error(e.to_string()))?;
-        let dir = create_private_dir()
-            .map_err(|e| ssh_error(format!("cannot create a directory for the ssh socket: {e}")))?;
         let mut command = Command::new(executable);
-        command.arg0("skep").arg(HOLDER_SUBCOMMAND).arg(&dir);
+        command.arg0("skep").arg(HOLDER_SUBCOMMAND);
         if prompts == SshPrompts::Terminal {
             command.arg("--terminal");
         }
-        command.arg("--").args(self.control_socket_args(&dir));
-        command.args(["-M", "-N", "-o", "ControlMaster=yes", "-o", "ControlPersist=no"]);
+        command.args(["--", "-M", "-N", "-o", "ControlMaster=yes", "-o", "ControlPersist=no"]);
         // These settings detect a dead connection after 4 + 4 + 4 seconds of silence.
         command.args(["-o", "ServerAliveInterval=4", "-o", "ServerAliveCountMax=2"]);
         command.args(["-o", "ConnectTimeout=10", "-o", "ClearAllForwardings=yes"]);
@@ -322,33 +318,37 @@ impl Ssh {
             command.arg("-o").arg(proxy);
         }
         command.args(self.destination_args());
-        command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
-        let mut holder = command.spawn().map_err(|e| {
-            let _ = std::fs::remove_dir_all(&dir);
-            ssh_error(format!("cannot start ssh: {e}"))
-        })?;
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut holder =
+            command.spawn().map_err(|e| ssh_error(format!("cannot start ssh: {e}")))?;
         let lifeline = holder.stdin.take();
+        let stdout =
+            holder.stdout.take().ok_or_else(|| ssh_error("cannot open pipes to ssh".into()))?;
         let stderr_lines = holder.stderr.take().map(|pipe| capture_stderr(pipe, prompts));
-        let mut master = Master { dir, holder, _lifeline: lifeline };
-        let socket = master.dir.join("ctl");
         let timeout =
             if prompts == SshPrompts::Terminal { Duration::from_secs(600) } else { LOGIN_TIMEOUT };
         let logged_in = async {
+            let dir = read_socket_dir(stdout).await?;
             // The control socket appearing is the only sign that ssh has logged in.
-            while !socket.exists() {
+            while !dir.join(CONTROL_SOCKET).exists() {
                 tokio::time::sleep(Duration::from_millis(15)).await;
             }
+            Some(dir)
         };
         tokio::select! {
             biased;
-            _ = master.holder.wait() => {
+            status = holder.wait() => {
                 let stderr_lines = match stderr_lines {
                     Some(stderr_lines) => stderr_lines.await.unwrap_or_default(),
                     None => Vec::new(),
                 };
-                Err(error_from_stderr(&stderr_lines, &self.target))
+                let start_failed = status.is_ok_and(|status| status.code() == Some(START_FAILED.into()));
+                Err(match stderr_lines.last() {
+                    Some(reason) if start_failed => ssh_error(reason.clone()),
+                    _ => error_from_stderr(&stderr_lines, &self.target),
+                })
             }
-            () = logged_in => Ok(master),
+            Some(dir) = logged_in => Ok(Master { dir, holder, _lifeline: lifeline }),
             () = tokio::time::sleep(timeout) => {
                 Err(ssh_error(format!("login timed out after {}", crate::text::format_duration_exact(timeout))))
             }
@@ -366,7 +366,7 @@ impl Ssh {
         let dir = master.as_mut().and_then(|master| master.is_alive().then(|| master.dir.clone()));
         let dir =
             dir.ok_or_else(|| ssh_error("the ssh connection to the manager was lost".into()))?;
-        let control = dir.join("ctl").display().to_string();
+        let control = dir.join(CONTROL_SOCKET).display().to_string();
         let mut args = vec!["ssh".to_owned(), "-S".into(), control];
         args.extend(MULTIPLEX_OPTIONS.map(str::to_owned));
         args.extend(manager.destination_args());
@@ -457,7 +457,7 @@ impl Ssh {
     }
 
     fn control_socket_args(&self, dir: &Path) -> [std::ffi::OsString; 2] {
-        ["-S".into(), dir.join("ctl").into()]
+        ["-S".into(), dir.join(CONTROL_SOCKET).into()]
     }
 
     fn destination_args(&self) -> Vec<String> {

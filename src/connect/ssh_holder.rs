@@ -1,17 +1,34 @@
 //! The helper process that supervises an SSH ControlMaster. It stops the master and removes its
 //! directory when the pipe from skep closes, which also happens if skep is killed.
 
-use std::{ffi::OsString, io, os::fd::AsFd, path::Path, process::Stdio, time::Duration};
+use std::{
+    ffi::OsString,
+    io::{self, Write as _},
+    os::{
+        fd::AsFd,
+        unix::ffi::{OsStrExt, OsStringExt},
+    },
+    path::{Path, PathBuf},
+    process::Stdio,
+    time::Duration,
+};
 
 use tokio::{
-    io::AsyncReadExt,
+    io::{AsyncBufReadExt, AsyncReadExt, BufReader},
     net::unix::pipe,
-    process::Command,
+    process::{Child, ChildStdout, Command},
     signal::unix::{SignalKind, signal},
 };
 
-/// The hidden subcommand that starts the helper: `hold-ssh DIR [--terminal] -- SSH_ARGS...`.
+use super::socket_dir::create_private_dir;
+
+/// The hidden subcommand that starts the helper: `hold-ssh [--terminal] -- SSH_ARGS...`. The helper
+/// creates the directory for the control socket, and prints its path followed by a NUL byte.
 pub(super) const HOLDER_SUBCOMMAND: &str = "hold-ssh";
+/// The name of the master's control socket in that directory.
+pub(super) const CONTROL_SOCKET: &str = "ctl";
+/// The helper's exit code if it could not start ssh. Its stderr then has the reason.
+pub(super) const START_FAILED: u8 = 127;
 
 /// How long ssh has to exit after SIGTERM before it is killed.
 const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_millis(500);
@@ -23,32 +40,64 @@ const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_millis(500);
 pub fn run_ssh_holder(args: impl Iterator<Item = OsString>) -> Option<u8> {
     let mut args = args.skip(1);
     args.next().filter(|arg| arg == HOLDER_SUBCOMMAND)?;
-    let dir = args.next()?;
     let is_interactive = args.next()? == "--terminal";
     let args: Vec<OsString> = args.skip(usize::from(is_interactive)).collect();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-    Some(runtime.block_on(run_master(Path::new(&dir), is_interactive, &args)))
+    Some(runtime.block_on(run_in_private_dir(is_interactive, &args)).unwrap_or_else(|error| {
+        let _ = writeln!(io::stderr(), "cannot start ssh: {error}");
+        START_FAILED
+    }))
 }
 
-/// Runs `ssh` with `args` until either ssh or skep exits. Returns ssh's exit code.
-async fn run_master(dir: &Path, terminal: bool, args: &[OsString]) -> u8 {
+/// Reads the directory that the helper has created. Returns `None` if the helper exits first.
+pub(super) async fn read_socket_dir(stdout: ChildStdout) -> Option<PathBuf> {
+    let mut path = Vec::new();
+    BufReader::new(stdout).read_until(0, &mut path).await.ok()?;
+    (path.pop() == Some(0)).then(|| OsString::from_vec(path).into())
+}
+
+/// Creates the master's directory, runs the master and removes the directory.
+async fn run_in_private_dir(terminal: bool, args: &[OsString]) -> io::Result<u8> {
+    // The terminal can hang up while the helper starts, so handle signals before creating anything.
+    let signaled = termination_signal()?;
+    let dir = create_private_dir().map_err(|error| {
+        io::Error::other(format!("cannot create a directory for its socket: {error}"))
+    })?;
+    let code = match spawn_master(&dir, terminal, args) {
+        Ok(child) => Ok(supervise(child, signaled).await),
+        Err(error) => Err(error),
+    };
+    let _ = std::fs::remove_dir_all(dir);
+    code
+}
+
+/// Reports `dir` to skep, and starts `ssh` with its control socket there.
+fn spawn_master(dir: &Path, terminal: bool, args: &[OsString]) -> io::Result<Child> {
+    io::stdout().write_all(&[dir.as_os_str().as_bytes(), b"\0"].concat())?;
+    io::stdout().flush()?;
     let mut command = Command::new("ssh");
-    command.args(args).stdin(Stdio::null()).stdout(Stdio::null()).kill_on_drop(true);
+    command.arg("-S").arg(dir.join(CONTROL_SOCKET)).args(args);
+    command.stdin(Stdio::null()).stdout(Stdio::null()).kill_on_drop(true);
     if !terminal {
         // Detach from the terminal so that ssh and its jump hosts can't prompt over the UI.
         let _ = rustix::process::setsid();
         command.env("SSH_ASKPASS_REQUIRE", "never");
     }
-    let code = match command.spawn() {
-        Ok(child) => supervise(child).await,
-        Err(error) => {
-            use std::io::Write;
-            let _ = writeln!(std::io::stderr(), "cannot start ssh: {error}");
-            127
+    command.spawn()
+}
+
+/// Installs handlers for SIGTERM, SIGHUP and SIGINT. The future completes when one of them arrives.
+fn termination_signal() -> io::Result<impl Future<Output = ()>> {
+    let mut term = signal(SignalKind::terminate())?;
+    let mut hup = signal(SignalKind::hangup())?;
+    let mut int = signal(SignalKind::interrupt())?;
+    Ok(async move {
+        tokio::select! {
+            _ = term.recv() => (),
+            _ = hup.recv() => (),
+            _ = int.recv() => (),
         }
-    };
-    let _ = std::fs::remove_dir_all(dir);
-    code
+    })
 }
 
 /// Opens stdin, the pipe from skep, for async reads that don't need a dedicated thread.
@@ -56,22 +105,12 @@ fn parent_pipe() -> io::Result<pipe::Receiver> {
     pipe::Receiver::from_owned_fd(io::stdin().as_fd().try_clone_to_owned()?)
 }
 
-async fn supervise(mut child: tokio::process::Child) -> u8 {
+/// Waits until ssh exits, and stops it if skep exits or a signal arrives. Returns ssh's exit code.
+async fn supervise(mut child: Child, signaled: impl Future<Output = ()>) -> u8 {
     let parent_exited = async {
         let Ok(mut pipe) = parent_pipe() else { return };
         let mut buffer = [0; 16];
         while matches!(pipe.read(&mut buffer).await, Ok(n) if n > 0) {}
-    };
-    let signaled = async {
-        let signals = [SignalKind::terminate(), SignalKind::hangup(), SignalKind::interrupt()];
-        let [Ok(mut term), Ok(mut hup), Ok(mut int)] = signals.map(signal) else {
-            return std::future::pending().await;
-        };
-        tokio::select! {
-            _ = term.recv() => (),
-            _ = hup.recv() => (),
-            _ = int.recv() => (),
-        }
     };
     tokio::select! {
         status = child.wait() => {

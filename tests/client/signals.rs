@@ -1,12 +1,18 @@
 //! Signals that terminate or suspend skep. The terminal must always be restored, and set up again
 //! on resume.
 
-use std::{fs, path::PathBuf, time::Instant};
+use std::{
+    fs,
+    os::unix::{fs::PermissionsExt, process::CommandExt},
+    path::PathBuf,
+    process::{Command, Stdio},
+    time::{Duration, Instant},
+};
 
 use portable_pty::{CommandBuilder, PtySize, native_pty_system};
 use rustix::{
     fs::{Mode, OFlags},
-    process::{Pid, Signal, kill_process},
+    process::{Pid, Signal, kill_process, kill_process_group},
     termios::{LocalModes, tcgetattr},
 };
 use skep::{
@@ -39,6 +45,39 @@ fn every_terminating_signal_restores_the_terminal() {
     }
 }
 
+/// A terminal that closes sends SIGHUP to the whole process group, including an SSH helper that is
+/// still starting.
+#[test]
+fn hangup_during_an_ssh_login_leaves_no_socket_directory() {
+    // The path must be short enough for a socket.
+    let dir = tempfile::tempdir_in("/tmp").unwrap();
+    let (home, runtime) = (dir.path(), dir.path().join("run"));
+    fs::create_dir(&runtime).unwrap();
+    let stalled_login = "#!/bin/sh\ncase \" $* \" in *' -M '*) exec sleep 60 ;; esac\n";
+    fs::write(home.join("ssh"), stalled_login).unwrap();
+    fs::set_permissions(home.join("ssh"), fs::Permissions::from_mode(0o755)).unwrap();
+    let mut skep = Command::new(env!("CARGO_BIN_EXE_skep"))
+        .args(["-H", "ssh://127.0.0.1", "check"])
+        .env("PATH", format!("{}:{}", home.display(), std::env::var("PATH").unwrap()))
+        .envs(["HOME", "XDG_STATE_HOME", "XDG_CONFIG_HOME"].map(|name| (name, home)))
+        .env("XDG_RUNTIME_DIR", &runtime)
+        .stdin(Stdio::null())
+        .process_group(0)
+        .spawn()
+        .unwrap();
+    let wait_for_directories = |count: usize| {
+        let started_at = Instant::now();
+        while fs::read_dir(&runtime).unwrap().count() != count {
+            assert!(started_at.elapsed() < LONG_TIMEOUT, "expected {count} socket directories");
+            std::thread::sleep(Duration::from_micros(100));
+        }
+    };
+    wait_for_directories(1);
+    kill_process_group(Pid::from_child(&skep), Signal::HUP).unwrap();
+    skep.wait().unwrap();
+    wait_for_directories(0);
+}
+
 /// Before entering the alternate screen, skep waits in raw mode for the terminal to report its
 /// colors. This terminal never does.
 #[test]
@@ -60,7 +99,7 @@ fn signal_during_startup_restores_the_terminal() {
             let started_at = Instant::now();
             while !condition() {
                 assert!(started_at.elapsed() < LONG_TIMEOUT, "{signal:?}: {description}");
-                std::thread::sleep(std::time::Duration::from_millis(1));
+                std::thread::sleep(Duration::from_millis(1));
             }
         };
         wait("raw mode", &mut || modes() != before);
@@ -112,7 +151,7 @@ fn a_program_that_aborts() {
     let socket = format!("{trigger_file}.sock");
     std::thread::spawn(move || {
         while !fs::exists(&trigger_file).unwrap() {
-            std::thread::sleep(std::time::Duration::from_millis(10));
+            std::thread::sleep(Duration::from_millis(10));
         }
         abort(&cause);
     });
@@ -183,7 +222,7 @@ pub fn wait(description: &str, condition: impl Fn() -> bool) {
     let started_at = Instant::now();
     while !condition() {
         assert!(started_at.elapsed() < LONG_TIMEOUT, "timed out waiting until {description}");
-        std::thread::sleep(std::time::Duration::from_millis(20));
+        std::thread::sleep(Duration::from_millis(20));
     }
 }
 
@@ -279,7 +318,7 @@ fn input_typed_during_shutdown_goes_to_the_shell() {
     tui.wait_for_text(LONG_TIMEOUT, "HTTP/2");
     tui.keys(&format!(":tee {}\r", file.display()));
     wait("the file exists", || file.exists());
-    assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     fs::rename(pipe, file).unwrap();
     let last_log_line =
         |screen: &str| screen.lines().rfind(|l| l.contains("HTTP/2")).map(str::to_owned);
