@@ -28,6 +28,9 @@ pub struct Lab {
     _lock: File,
 }
 
+/// The file in a lab's directory that its test run keeps locked.
+const LOCK_FILE: &str = "owner";
+
 /// The engines of nodes 1, 2, … unless `SKEP_ENGINES` overrides them.
 const DEFAULT_ENGINES: &str = "bookworm trixie sid+containerd bookworm trixie";
 
@@ -103,13 +106,28 @@ impl Lab {
             .collect::<Vec<_>>()
             .join(" ");
         let (number, dir, lock) = lock_lab_dir();
-        if let Some(first) = parent {
-            let _ = std::os::unix::fs::symlink(first.path("engines"), dir.join("engines"));
-        }
         let (net, bridge) = (format!("10.79.{number}"), format!("swskep{number}"));
         let lab = Self { dir, net, bridge, engines: node_engines, managers, workers, _lock: lock };
+        lab.remove_leftovers();
+        if let Some(first) = parent {
+            std::os::unix::fs::symlink(first.path("engines"), lab.path("engines"))
+                .expect("failed to link the engines");
+        }
         lab.start_swarm();
         lab
+    }
+
+    /// Removes the nodes and files that a killed test run has left in this lab's directory.
+    fn remove_leftovers(&self) {
+        self.run(&["down"]);
+        let entries = std::fs::read_dir(&self.dir).expect("failed to read the lab directory");
+        for entry in entries.flatten().filter(|entry| entry.file_name() != LOCK_FILE) {
+            let removed = match entry.file_type() {
+                Ok(kind) if kind.is_dir() => std::fs::remove_dir_all(entry.path()),
+                _ => std::fs::remove_file(entry.path()),
+            };
+            removed.unwrap_or_else(|error| panic!("failed to remove {:?}: {error}", entry.path()));
+        }
     }
 
     /// Starts a new Swarm, after removing any nodes that are still running.
@@ -462,13 +480,11 @@ fn is_settled(task: &str) -> bool {
 
 /// Locks a lab directory for as long as the returned file is open. The returned number also
 /// reserves a subnet and a bridge name.
-///
-/// The directory of a killed test run is reused, and the lab script stops its leftover processes.
 fn lock_lab_dir() -> (u32, PathBuf, File) {
     for number in 0..MAX_LABS {
         let dir = std::env::temp_dir().join(format!("skep-lab-{number}"));
         std::fs::create_dir_all(&dir).expect("failed to create the lab directory");
-        let lock_file = File::create(dir.join("owner")).expect("failed to create the lock file");
+        let lock_file = File::create(dir.join(LOCK_FILE)).expect("failed to create the lock file");
         // A test run in another container can't see our processes, but it does see our locks.
         if flock(&lock_file, FlockOperation::NonBlockingLockExclusive).is_ok() {
             return (number, dir, lock_file);
