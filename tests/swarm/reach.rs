@@ -524,11 +524,16 @@ pub fn uses_docker_contexts(lab: &Lab) {
     ssh.assert_no_leftovers();
 }
 
-/// Returns the number of the connected manager, which follows `● live` in the header.
+/// Returns the number of the connected manager, which follows `● live` in the header. Waits for
+/// that label, because during a failover the new manager's data arrives just before it.
 fn connected_manager(tui: &Tui) -> u32 {
-    let screen = tui.screen();
-    let after = screen.split("● live node").nth(1).unwrap_or_else(|| panic!("not live:\n{screen}"));
-    after.chars().next().and_then(|c| c.to_digit(10)).expect("the header should name a lab node")
+    let mut manager = None;
+    wait(SHORT_TIMEOUT, "the header names the connected manager", || {
+        let screen = tui.screen();
+        manager = (1..=3).find(|node| screen.contains(&format!("● live node{node}")));
+        manager.is_some()
+    });
+    manager.unwrap()
 }
 
 fn leader(lab: &Lab) -> u32 {
@@ -613,7 +618,11 @@ pub fn fails_over_during_update(lab: &Lab) {
         tui.wait_for_text(LONG_TIMEOUT, "converged");
         tui.keys("q");
         tui.keys("8");
-        tui.wait_for_line(LONG_TIMEOUT, &[&lab.address(victim), "ready"]);
+        // A returning manager can trigger an election, during which skep may switch back to it.
+        let address = lab.address(victim);
+        tui.wait_until(LONG_TIMEOUT, "the lost manager is available again", |s| {
+            s.lines().any(|l| l.contains(&address) && (l.contains("ready") || l.contains("in use")))
+        });
         // The log continued through the other manager without gaps or duplicates.
         let text = fs::read_to_string(&file).unwrap();
         let (total, _) = assert_consecutive_lines(&text);
