@@ -65,6 +65,10 @@ pub fn reads_cgroup_v2_and_the_containerd_disk(_: &Lab) {
     tui.quit();
     lab.docker(1, &["service", "rm", "busy"]);
 
+    // `check` waits three seconds for a node, and an emulated login alone can take that long. Use
+    // the socket that the lab has already forwarded.
+    let direct = format!("[nodes.node{VM}]\nendpoint = \"{}\"\n", lab.endpoint(VM));
+    std::fs::write(&config, direct).unwrap();
     let hog = "a=$(yes | head -c 200000000); sleep 100";
     create("hog", "--limit-memory 16m --restart-delay 1h", hog);
     create("killed", "--limit-memory 16m --restart-delay 1h", "exit 137");
@@ -73,7 +77,11 @@ pub fn reads_cgroup_v2_and_the_containerd_disk(_: &Lab) {
         report.lines().any(|line| line.contains(name) && line.contains(expected))
     };
     wait(SLOW_TIMEOUT, "both exits are reported", || {
-        report = skep(&["check"]);
+        let latest = skep(&["check"]);
+        if latest != report {
+            println!("        {}", latest.lines().next().unwrap_or_default());
+        }
+        report = latest;
         has_line(&report, "hog", "out of memory") && has_line(&report, "killed", "137")
     });
     assert!(!has_line(&report, "killed", "out of memory"), "{report}");
