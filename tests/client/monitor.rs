@@ -115,7 +115,17 @@ async fn alert_is_sent_once_despite_a_busy_receiver_a_hung_receiver_and_a_restar
         let options: Vec<&str> = command.as_str().unwrap().split(' ').skip(1).take(2).collect();
         assert_eq!(options, ["-H", &hosts[0]]);
     }
-    let mut logged = monitor.log() + &monitor.get("/metrics").1;
+    // A message is sent again if the monitor stops before it has read the receiver's response.
+    let metrics = wait_for("the monitor to record the delivery", || {
+        let metrics = monitor.get("/metrics").1;
+        let is_drained = |line: &str| {
+            line.starts_with("skep_notifications_queued{")
+                && line.contains("target=\"busy\"")
+                && line.ends_with(" 0")
+        };
+        metrics.lines().any(is_drained).then_some(metrics)
+    });
+    let mut logged = monitor.log() + &metrics;
     assert_eq!(monitor.stop(), Some(0));
 
     let monitor = MonitorProcess::start(dir.path(), &hosts, &config);
@@ -125,7 +135,9 @@ async fn alert_is_sent_once_despite_a_busy_receiver_a_hung_receiver_and_a_restar
     assert!(demo.requests().iter().all(|request| request.starts_with("GET")));
     remove_stack(&demo).await;
     assert_eq!(receiver.wait_for_alert("resolved", BROKEN)["opened_at"], opened["opened_at"]);
-    assert_eq!(receiver.alerts("open").iter().filter(|alert| alert["object"] == BROKEN).count(), 1);
+    let mut alerts = receiver.alerts("open");
+    alerts.retain(|alert| alert["object"] == BROKEN);
+    assert_eq!(alerts.len(), 1, "{alerts:#?}");
     for dir in ["skep", "skep/alerts"].map(|name| dir.path().join(name)) {
         let files = fs::read_dir(dir).unwrap().flatten();
         logged.extend(files.filter_map(|file| fs::read_to_string(file.path()).ok()));
