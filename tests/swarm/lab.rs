@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeSet,
     fs::File,
+    os::unix::net::UnixStream,
     path::PathBuf,
     process::{Command, Output},
     time::{Duration, Instant},
@@ -446,6 +447,26 @@ impl Lab {
                 last.iter().rev().for_each(|line| println!("{name}: {line}"));
             }
         }
+    }
+
+    /// Returns the start of the stack trace of an engine that has crashed by itself, if any. Nodes
+    /// that a scenario has powered off leave no trace.
+    pub fn engine_crash(&self) -> Option<String> {
+        (1..=self.managers + self.workers).find_map(|node| {
+            if UnixStream::connect(self.path(&format!("n{node}/docker.sock"))).is_ok() {
+                return None;
+            }
+            let log = std::fs::read(self.path(&format!("n{node}/log"))).ok()?;
+            let trace: String = String::from_utf8_lossy(&log)
+                .lines()
+                .skip_while(|line| {
+                    !line.starts_with("panic: ") && !line.starts_with("fatal error: ")
+                })
+                .take(30)
+                .map(|line| ["node", &node.to_string(), ": ", line, "\n"].concat())
+                .collect();
+            (!trace.is_empty()).then_some(trace)
+        })
     }
 
     /// Replaces the Swarm with a new one in which `web` is the only service, so that a failed

@@ -126,19 +126,10 @@ fn main() -> ExitCode {
             // The first scenario normally creates the shared `web` service, but it was skipped.
             lab.create_web_service();
         }
-        let started_at = Instant::now();
-        match catch_unwind(AssertUnwindSafe(|| scenario(&lab))) {
-            Ok(()) => {
-                passed += 1;
-                println!("ok      {name} ({:.1} s)", started_at.elapsed().as_secs_f64());
-            }
-            Err(_) => {
-                println!("FAILED  {name} ({:.1} s)", started_at.elapsed().as_secs_f64());
-                failed.push(*name);
-                lab.print_diagnostics();
-                let _ = std::fs::remove_dir_all(state_home());
-                lab.reset();
-            }
+        if run_scenario(&lab, name, *scenario) {
+            passed += 1;
+        } else {
+            failed.push(*name);
         }
     }
     drop(lab);
@@ -146,6 +137,33 @@ fn main() -> ExitCode {
     failed.iter().for_each(|name| println!("FAILED  {name}"));
     println!("{passed} passed, {} failed", failed.len());
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Runs a scenario and returns true if it passes. Replaces the Swarm after a failure.
+///
+/// Docker itself occasionally crashes, so a scenario that loses an engine that way gets a second
+/// attempt. A crash that the scenario causes every time still fails it.
+fn run_scenario(lab: &lab::Lab, name: &str, scenario: fn(&lab::Lab)) -> bool {
+    for can_retry in [true, false] {
+        let started_at = Instant::now();
+        let passed = catch_unwind(AssertUnwindSafe(|| scenario(lab))).is_ok();
+        let seconds = started_at.elapsed().as_secs_f64();
+        if passed {
+            println!("ok      {name} ({seconds:.1} s)");
+            return true;
+        }
+        let crash = lab.engine_crash();
+        let retries = can_retry && crash.is_some();
+        println!("{:7} {name} ({seconds:.1} s)", if retries { "RETRY" } else { "FAILED" });
+        print!("{}", crash.unwrap_or_default());
+        lab.print_diagnostics();
+        let _ = std::fs::remove_dir_all(state_home());
+        lab.reset();
+        if !retries {
+            break;
+        }
+    }
+    false
 }
 
 /// Prints how long something took. The `reactions` benchmark compares these times with their targets.
