@@ -440,17 +440,16 @@ pub fn verifies_tls_connections(lab: &Lab) {
     ];
     for (dir, expected) in cases {
         // Repeat the check, because the engine's TLS alert races with the first request.
-        let attempts = (0..20).map(|_| skep_with_env(&["snapshot"], &tls_env(&dir)));
-        let mut last_output = String::new();
-        for (code, text) in attempts {
-            assert!(
-                code == 3 && text.contains("TLS:") && text.contains(expected),
-                "{}: {text}",
-                dir.display()
-            );
-            last_output = text;
-        }
-        print!("        {last_output}");
+        let (explained, unexplained): (Vec<_>, Vec<_>) = (0..20)
+            .map(|_| skep_with_env(&["snapshot"], &tls_env(&dir)))
+            .inspect(|(code, text)| assert_eq!(*code, 3, "{text}"))
+            .map(|(_, text)| text)
+            .partition(|text| text.contains("TLS:") && text.contains(expected));
+        // On rare occasions, hyper loses a request whose connection is closing, and it times out
+        // (https://github.com/hyperium/hyper/issues/4122).
+        let timed_out = matches!(&unexplained[..], [text] if text.contains("no response to"));
+        assert!(unexplained.is_empty() || timed_out, "{}: {unexplained:?}", dir.display());
+        print!("        {}{}", explained[0], unexplained.concat());
     }
     // Connect to the TLS port without TLS, then to an engine whose certificate has expired.
     let (code, text) = skep_with_env(&["-H", &format!("tcp://{address}:2376"), "snapshot"], &[]);
