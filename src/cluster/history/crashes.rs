@@ -44,6 +44,9 @@ pub struct Crash<'t> {
     pub task: &'t Task,
     /// The longest time that the task can have run.
     pub run_time: Duration,
+    /// True if a later task in the slot worked until it was stopped, as by a drain. The crash may
+    /// still repeat, but it does not explain why the slot is empty.
+    pub has_worked_since: bool,
 }
 
 /// Repeated crashes of a service's current spec.
@@ -115,7 +118,7 @@ impl<'t> ServiceHistory<'t> {
         unresolved: &mut Vec<Crash<'t>>,
     ) {
         let (mut running, mut longest_run, mut required) = (None, Duration::ZERO, Duration::MAX);
-        let mut has_failed_since = false;
+        let (mut has_failed_since, mut has_worked_since) = (false, false);
         for (index, task) in slot.tasks().enumerate().rev() {
             let run_time = slot.run_time(index);
             if !crashed.contains(&task.id) {
@@ -129,6 +132,7 @@ impl<'t> ServiceHistory<'t> {
                 }
                 let never_ran = task.state.is_terminal() && task.container.is_none();
                 has_failed_since |= never_ran && !self.has_abandoned_spec(task);
+                has_worked_since |= !never_ran && run_time >= HEALTHY_RUN_TIME;
                 continue;
             }
             if !has_failed_since && self.has_abandoned_spec(task) {
@@ -150,7 +154,7 @@ impl<'t> ServiceHistory<'t> {
             if run_time >= HEALTHY_RUN_TIME {
                 longest_run = longest_run.max(run_time);
             }
-            unresolved.push(Crash { task, run_time });
+            unresolved.push(Crash { task, run_time, has_worked_since });
         }
     }
 

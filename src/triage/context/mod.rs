@@ -176,9 +176,10 @@ impl<'a> ServiceContext<'a> {
         self.history.unresolved_crash(task).is_none()
     }
 
-    /// Returns true if the failure of `task` is unresolved and nothing runs in its slot.
+    /// Returns true if the failure of `task` is unresolved, no task has worked in its slot since,
+    /// and none runs there now.
     fn leaves_slot_vacant(&self, task: &Task) -> bool {
-        !self.is_resolved(task)
+        self.history.unresolved_crash(task).is_some_and(|crash| !crash.has_worked_since)
             && is_vacant(self.history.tasks.slot(task.slot_key()), self.cx.store)
     }
 

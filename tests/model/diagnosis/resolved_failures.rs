@@ -526,3 +526,20 @@ fn crash_loop_stays_critical_after_two_failures_since_an_update() {
     (c.last().previous, c.last().updated) = (Some(r#"{"Name":"api"}"#.into()), Some(ago(62)));
     assert_eq!(alerts(&c)[0].1, Severity::Critical, "{:?}", alerts(&c));
 }
+
+/// The task crashed after 19 minutes, so the crash is unresolved until another has run for 38.
+#[test]
+fn moving_a_task_that_worked_does_not_bring_back_the_crash_before_it() {
+    let moved_after = |uptime: i64| {
+        let mut c = new_service(2, 86_400);
+        c = task(c, 1, TaskState::Running, 86_400, 86_400);
+        c = task(c, 2, TaskState::Failed, uptime + 19 * 60, uptime + 2);
+        c = task(c, 2, TaskState::Shutdown, uptime + 2, 2);
+        task(c, 2, TaskState::Starting, 3, 1)
+    };
+    for uptime in [120, 20 * 60] {
+        assert_eq!(alerts(&moved_after(uptime)), [], "moved after {uptime} s");
+    }
+    let unproven = alerts(&moved_after(5));
+    assert!(matches!(unproven[..], [(_, Severity::Warning, _)]), "{unproven:?}");
+}
