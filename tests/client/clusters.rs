@@ -38,12 +38,13 @@ async fn endpoints_of_the_same_swarm_are_merged() {
     live.keys("8").await;
     live.wait_for("Clusters 2").await;
     live.wait_for("ready").await;
-    let text = live.text();
-    let endpoints = [&first, &second].map(|d| d.socket().display().to_string());
     // Both the active and the standby endpoint are listed.
-    assert!(endpoints.iter().all(|e| text.contains(&e[..15])), "{text}");
+    for demo in [&first, &second] {
+        live.wait_for(&demo.socket().display().to_string()[..15]).await;
+    }
     // One of the two endpoints is read-only, which makes the merged cluster read-only.
     live.wait_for("RO").await;
+    let text = live.text();
     assert_eq!(text.lines().filter(|l| l.contains(" RW ")).count(), 1, "{text}");
 }
 

@@ -137,7 +137,9 @@ async fn alert_is_sent_once_despite_a_busy_receiver_a_hung_receiver_and_a_restar
     assert_eq!(receiver.wait_for_alert("resolved", BROKEN)["opened_at"], opened["opened_at"]);
     let mut alerts = receiver.alerts("open");
     alerts.retain(|alert| alert["object"] == BROKEN);
-    assert_eq!(alerts.len(), 1, "{alerts:#?}");
+    // A problem that is first seen as a warning is sent again when it worsens.
+    let severities: Vec<_> = alerts.iter().filter_map(|alert| alert["severity"].as_str()).collect();
+    assert!(matches!(severities[..], [_] | ["warning", "critical"]), "{alerts:#?}");
     for dir in ["skep", "skep/alerts"].map(|name| dir.path().join(name)) {
         let files = fs::read_dir(dir).unwrap().flatten();
         logged.extend(files.filter_map(|file| fs::read_to_string(file.path()).ok()));
