@@ -44,7 +44,7 @@ pub struct Crash<'t> {
     pub task: &'t Task,
     /// The longest time that the task can have run.
     pub run_time: Duration,
-    /// True if a later task in the slot worked until it was stopped, as by a drain. The crash may
+    /// True if a later task in the slot worked until Swarm stopped it, as in a drain. The crash may
     /// still repeat, but it does not explain why the slot is empty.
     pub has_worked_since: bool,
 }
