@@ -192,11 +192,11 @@ pub fn engine_confirms_exit_causes(lab: &Lab) {
     let check = ["--health-cmd", "echo db unreachable; exit 1", "--health-interval", "1s"];
     let check = [&check[..], &["--health-retries", "1", "lab/app:1.0", "sleep", "1000"]].concat();
     create("sick", "node1", &check);
-    let mut tui = ssh.open(&["--config", &direct, "-H", &lab.endpoint(1)]);
+    // Skip the Overview, which logs in to every node with a running task to sample its usage.
+    let mut tui = ssh.open(&["--config", &direct, "-H", &lab.endpoint(1), "--view", "problems"]);
     tui.wait_for_text(SHORT_TIMEOUT, "● live");
     // Exact causes are available for the connected manager without a login. For other nodes, they
     // are available only after the user has viewed the node.
-    tui.keys("7");
     tui.wait_for_line(LONG_TIMEOUT, &["near", "out of memory"]);
     tui.wait_for_line(LONG_TIMEOUT, &["sick", "check output: db unreachable"]);
     tui.wait_for_line(LONG_TIMEOUT, &["far", "exit 137", "limit", "8 MiB"]);
