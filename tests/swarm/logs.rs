@@ -232,7 +232,11 @@ pub fn handles_high_volume(lab: &Lab) {
     lab.wait_for_replicas("flood", "1");
     let follower = LogFollower::start(lab, 1, &["flood".into()]);
     let started_at = Instant::now();
-    wait(LONG_TIMEOUT, "all lines are received", || follower.line_count() >= 200_000);
+    // The total time depends on the machine's load, so only a stall is a failure.
+    for lines in (10_000..=200_000).step_by(10_000) {
+        let description = format!("{lines} lines are received");
+        wait(LONG_TIMEOUT, &description, || follower.line_count() >= lines);
+    }
     println!("        200000 lines from one task in {:.1} s", started_at.elapsed().as_secs_f64());
     assert_eq!(follower.assert_consecutive(), 200_000);
     drop(follower);
