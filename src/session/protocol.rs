@@ -241,7 +241,7 @@ pub enum Command {
     Sample(Vec<SampleTarget>),
     /// Fetches the raw document of a container for display.
     ContainerDocument(Token, NodeId, ContainerId),
-    /// Reads the exit details of these tasks' containers, but only from nodes already connected.
+    /// Reads the exit details of these tasks' containers, logging in to their nodes if necessary.
     ContainerExits(Vec<(TaskId, NodeId, Arc<str>)>),
     /// Sets whether the cluster is off screen, where a failed task doesn't speed up polling.
     Background(bool),
