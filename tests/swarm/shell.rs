@@ -67,13 +67,18 @@ fn container_processes(lab: &Lab, node: u32) -> String {
     lab.docker(node, &["top", id.lines().next().expect("the task should have a container")])
 }
 
-fn assert_no_leftovers(lab: &Lab, node: u32) {
+fn wait_for_shell_processes_to_exit(lab: &Lab, node: u32) {
     wait(Duration::from_secs(20), "all shell processes have exited", || {
         let processes = container_processes(lab, node);
         !processes.contains(LONG_COMMAND) && processes.lines().count() == 2
     });
-    let record_count = std::fs::read_dir(shell_records_dir()).map_or(0, Iterator::count);
-    assert_eq!(record_count, 0, "all shell records should be removed");
+}
+
+fn assert_no_leftovers(lab: &Lab, node: u32) {
+    wait_for_shell_processes_to_exit(lab, node);
+    wait(SHORT_TIMEOUT, "all shell records are removed", || {
+        std::fs::read_dir(shell_records_dir()).map_or(0, Iterator::count) == 0
+    });
 }
 
 fn shell_records_dir() -> PathBuf {
@@ -354,6 +359,14 @@ pub fn shell_from_tui(lab: &Lab) {
     Command::new("kill").args(["-TERM", &pid]).status().expect("failed to run kill");
     tui.wait_for_exit(LONG_TIMEOUT);
     assert!(!tui.in_alternate_screen());
+    wait_for_shell_processes_to_exit(lab, 1);
+    // The TUI waits only briefly for a busy engine to confirm the cleanup. If it gives up, it must
+    // say so and keep the record for the next run.
+    let output = tui.screen().replace('\n', "");
+    if output.contains("skep will retry the next time it runs") {
+        println!("        the cleanup was left to the next run");
+        assert!(run(exec(lab, 1, &["shells.node1", "--", "true"]), b"").status.success());
+    }
     assert_no_leftovers(lab, 1);
     let audit = std::fs::read_to_string(crate::state_home().join("skep/audit.jsonl")).unwrap();
     let is_shell_exit =
