@@ -26,7 +26,8 @@ pub struct NodeObservations {
     pub state_since: Option<Timestamp>,
     /// The time when the manager's reachability last changed.
     pub reachability_since: Option<Timestamp>,
-    /// The last time that the node was the leader, or `None` if it never lost the leadership.
+    /// The last time that the node was the leader, or `None` if it has not lost the leadership
+    /// since it became a manager.
     pub leader_until: Option<Timestamp>,
     /// The times when the node was lost, oldest first.
     pub losses: VecDeque<Timestamp>,
@@ -186,6 +187,11 @@ impl Observations {
 
     pub(in crate::cluster) fn reachability_changed(&mut self, id: &NodeId, at: Timestamp) {
         self.nodes.entry(id.clone()).or_default().reachability_since = Some(at);
+    }
+
+    /// Forgets the node's earlier leadership, because it joins the managers as a new member.
+    pub(in crate::cluster) fn promoted(&mut self, id: &NodeId) {
+        self.nodes.entry(id.clone()).or_default().leader_until = None;
     }
 
     /// Records that the node is the leader at time `at`.

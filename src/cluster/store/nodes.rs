@@ -2,7 +2,7 @@
 
 use super::{DataKind, Store, counts::NodeStatus};
 use crate::cluster::{
-    EntryCategory, EntryLevel, Node, NodeState, Subject, Timestamp, journal::NewEntry,
+    EntryCategory, EntryLevel, Node, NodeState, Role, Subject, Timestamp, journal::NewEntry,
 };
 
 impl Store {
@@ -69,6 +69,9 @@ impl Store {
         self.dirty.nodes.insert(after.id.clone());
         if before.state != after.state {
             self.observations.state_changed(&after.id, at);
+        }
+        if before.role != after.role && after.role == Role::Manager {
+            self.observations.promoted(&after.id);
         }
         let reachability = |n: &Node| n.manager.as_ref().map(|m| m.reachability.clone());
         if reachability(before) != reachability(after) {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use skep::{
     cluster::{
         Availability, Delta, EngineTaskCounts, Entry, EntryCategory, EntryLevel, ListId, ListScope,
-        NodeState, ProblemOnset, Reachability, StatePart, Store, Subject, TaskState, Timestamp,
-        UpdateState,
+        NodeState, ProblemOnset, Reachability, Role, StatePart, Store, Subject, TaskState,
+        Timestamp, UpdateState,
     },
     triage::{
         Onset, Problem, Quiet, Remedy, RuleId, Severity, Thresholds, Triage, blast_radius,
@@ -434,6 +434,21 @@ fn lost_leader_puts_quorum_at_risk_immediately() {
     }
     let first = w.advance(12)[0].clone();
     assert_eq!((first.rule, first.since), (RuleId::QuorumRisk, Onset::At(lost)));
+}
+
+/// A promoted manager can be unreachable for a moment while it joins the others.
+#[test]
+fn former_leader_gets_a_grace_period_after_its_promotion() {
+    let mut w = Simulation::new(healthy_cluster());
+    w.advance(1);
+    let mut status = w.cluster.nodes[0].manager.take().expect("a manager");
+    w.cluster.nodes[0].role = Role::Worker;
+    w.cluster.nodes[1].manager.as_mut().expect("a manager").leader = true;
+    w.advance(8);
+    (status.leader, status.reachability) = (false, Reachability::Unreachable);
+    (w.cluster.nodes[0].role, w.cluster.nodes[0].manager) = (Role::Manager, Some(status));
+    assert!(w.advance(1).iter().all(|p| p.rule != RuleId::QuorumRisk));
+    assert_eq!(w.advance(60)[0].rule, RuleId::QuorumRisk);
 }
 
 #[test]
