@@ -1,7 +1,7 @@
 //! Breaks the Swarm in every way that the lab allows and checks skep's diagnosis. Also checks that
 //! routine changes to a healthy Swarm raise no alarms.
 
-use std::{collections::BTreeSet, process::Command, time::Duration};
+use std::{process::Command, time::Duration};
 
 use serde_json::Value;
 
@@ -667,32 +667,28 @@ pub fn routine_changes_raise_no_alarms(lab: &Lab) {
     tui.quit();
 
     // During a role change, an engine can lose the leader for longer than the heartbeat timeout,
-    // or stay unreachable after its promotion, especially on a busy machine. The alarm is then
-    // correct, so verify it and retry.
+    // especially on a busy machine. The alarm is then correct, so verify it and retry.
     for _ in 0..3 {
         wait_for_managers(lab);
         wait_until_healthy(lab);
         let started_at = lab.now(1);
-        let Some((alarm, mut lost)) = demote_and_promote_leader(lab) else {
+        let Some(alarm) = demote_and_promote_leader(lab) else {
             restore_leader(lab, 1);
             // Recreate `web` so that later scenarios don't see the task failures caused here.
             remove(lab, "web");
             lab.create_web_service();
             return;
         };
-        lost.extend(lab.nodes_lost_since(&started_at));
-        let is_named = |node: &String| {
-            alarm.contains(&format!("{node} is down")) || alarm.contains(&format!("(lost: {node})"))
-        };
-        assert!(lost.iter().any(is_named), "Docker lost {lost:?}: {alarm}");
-        println!("        the Swarm really lost {lost:?}; retrying");
+        let lost = lab.nodes_lost_since(&started_at);
+        assert!(lost.iter().any(|n| alarm.contains(&format!("{n} is down"))), "{alarm}");
+        println!("        the Swarm really lost {}; retrying", lost.join(", "));
     }
     panic!("a node was lost during the role change in all three attempts");
 }
 
 /// Demotes the leader and promotes it again, which should not affect its health. Returns the first
-/// alarm, if any appears, and the managers that Docker listed as unreachable.
-fn demote_and_promote_leader(lab: &Lab) -> Option<(String, BTreeSet<String>)> {
+/// alarm, if any appears.
+fn demote_and_promote_leader(lab: &Lab) -> Option<String> {
     restore_leader(lab, 1);
     let mut tui = open_tui(lab, 2);
     tui.keys("7");
@@ -700,12 +696,9 @@ fn demote_and_promote_leader(lab: &Lab) -> Option<(String, BTreeSet<String>)> {
     lab.docker(2, &["node", "demote", "node1"]);
     let changed = || !matches!(leader(lab, 2).as_deref(), None | Some("node1"));
     let mut alarm = alarm_during(&tui, "a leader change", 5, changed);
-    let mut unreachable = BTreeSet::new();
-    let mut managers = || {
-        let list = lab.docker(2, &["node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}"]);
-        let lost = list.lines().filter_map(|l| l.strip_suffix(" Unreachable"));
-        unreachable.extend(lost.map(str::to_owned));
-        list.lines().filter(|l| l.ends_with(" Leader") || l.ends_with(" Reachable")).count()
+    let managers = || {
+        let list = lab.docker(2, &["node", "ls", "--format", "{{.ManagerStatus}}"]);
+        list.lines().filter(|l| *l == "Leader" || *l == "Reachable").count()
     };
     alarm = alarm.or_else(|| alarm_during(&tui, "a demotion", 3, || managers() == 2));
     wait(LONG_TIMEOUT, "the node is promoted", || {
@@ -715,12 +708,9 @@ fn demote_and_promote_leader(lab: &Lab) -> Option<(String, BTreeSet<String>)> {
     if alarm.is_none() {
         tui.keys("5");
         tui.wait_for_line(SHORT_TIMEOUT, &["became the leader"]);
-    } else {
-        // A manager can become unreachable after it was first listed as reachable.
-        managers();
     }
     tui.quit();
-    alarm.map(|alarm| (alarm, unreachable))
+    alarm
 }
 
 fn leader(lab: &Lab, via_node: u32) -> Option<String> {
