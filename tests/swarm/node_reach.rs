@@ -133,9 +133,10 @@ pub fn describe_page_recovers_from_outages(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
     let direct = config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
     let before: Vec<usize> = (1..=5).map(|node| lab.login_count(node)).collect();
-    let mut tui = ssh.open(&["--config", &direct, "-H", &lab.endpoint(1)]);
+    // Only views that show usage, such as the Overview, log in to nodes.
+    let mut tui = ssh.open(&["--config", &direct, "-H", &lab.endpoint(1), "--view", "problems"]);
     tui.wait_for_text(SHORT_TIMEOUT, "● live");
-    for key in ["1", "2", "4", "5", "7", "8"] {
+    for key in ["5", "7", "8"] {
         tui.keys(key);
         tui.wait_for_text(SHORT_TIMEOUT, "skep");
     }
@@ -143,7 +144,7 @@ pub fn describe_page_recovers_from_outages(lab: &Lab) {
         // A task that failed in an earlier scenario may be worth a login.
         let states = ["node", "ps", &format!("node{node}"), "--format", "{{.CurrentState}}"];
         if !lab.docker(1, &states).contains("Failed") {
-            assert_eq!(lab.login_count(node), *before, "no view should log in to node{node}");
+            assert_eq!(lab.login_count(node), *before, "unexpected login to node{node}");
         }
     }
     // The Nodes view logs in to every configured node, and the describe page shows its metrics.
