@@ -133,7 +133,7 @@ pub fn describe_page_recovers_from_outages(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
     let direct = config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
     let before: Vec<usize> = (1..=5).map(|node| lab.login_count(node)).collect();
-    // Only views that show usage, such as the Overview, log in to nodes.
+    // Skip the views that show usage, because they log in to nodes to sample it.
     let mut tui = ssh.open(&["--config", &direct, "-H", &lab.endpoint(1), "--view", "problems"]);
     tui.wait_for_text(SHORT_TIMEOUT, "● live");
     for key in ["5", "7", "8"] {

@@ -361,7 +361,7 @@ pub fn shell_from_tui(lab: &Lab) {
     assert!(!tui.in_alternate_screen());
     wait_for_shell_processes_to_exit(lab, 1);
     // The TUI waits only briefly for a busy engine to confirm the cleanup. If it gives up, it must
-    // say so and keep the record for the next run.
+    // print a warning and leave the record for the next run.
     let output = tui.screen().replace('\n', "");
     if output.contains("skep will retry the next time it runs") {
         println!("        the cleanup was left to the next run");
