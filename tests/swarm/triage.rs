@@ -727,7 +727,8 @@ fn leader(lab: &Lab, via_node: u32) -> Option<String> {
 /// engine that was demoted. See the `role-pending` rule.
 fn restore_leader(lab: &Lab, node: u32) {
     let name = format!("node{node}");
-    for _ in 0..8 {
+    // Either of the two remaining managers can win, so allow for a long run of lost elections.
+    for _ in 0..20 {
         wait_for_managers(lab);
         match leader(lab, 1) {
             Some(current) if current == name => {
