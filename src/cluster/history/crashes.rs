@@ -22,6 +22,8 @@ const HEALTHY_RUN_TIME: Duration = Duration::from_secs(60);
 pub const OBSERVATION_PERIOD: Duration = Duration::from_secs(180);
 /// The maximum time between two fetches of a failing service's tasks.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(45);
+/// The number of terminated tasks that a manager retains per slot by default.
+const DEFAULT_RETAINED: usize = 4;
 
 /// The configurable limits of crash loop detection.
 #[derive(Clone, Copy, Debug)]
@@ -277,14 +279,14 @@ impl<'t> ServiceHistory<'t> {
     /// Returns true if one slot's `streak` rules out a slow start. It does if the crashes are
     /// frequent or regular, or if they fill the slot's history, so that there may have been more.
     fn is_conclusive(&self, streak: &[Crash<'_>], clock: &Clock) -> bool {
-        let retained = self.store.info().terminated_tasks_per_slot();
-        let required = self.limits.crashes.min(retained.unwrap_or(usize::MAX)).max(2);
+        let retained = self.store.info().terminated_tasks_per_slot().unwrap_or(DEFAULT_RETAINED);
+        let required = self.limits.crashes.min(retained).max(2);
         // Tasks that were stopped during the streak count too. They did not run long enough to
         // resolve it, so they would probably have crashed.
         let terminated = streak.last().map_or(0, |c| 1 + self.tasks.terminated_after(c.task));
         count_within(streak, self.limits.within, clock) >= required
             || (streak.len() >= required && regular_interval(streak).is_some())
-            || terminated >= required.max(retained.unwrap_or(0))
+            || terminated >= required.max(retained)
     }
 
     /// Returns true if a slot's `streak` looks like the start of a loop. It does after two crashes

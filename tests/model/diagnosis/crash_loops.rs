@@ -1,7 +1,7 @@
 //! Tests that triage, progress tracking and plans agree on whether a service is crash-looping.
 
 use skep::{
-    cluster::{TaskState, confirmed_crash_loop, current_spec_failure},
+    cluster::{ClusterInfo, Delta, Store, TaskState, confirmed_crash_loop, current_spec_failure},
     triage::{Thresholds, problems},
 };
 
@@ -25,11 +25,15 @@ fn crashing(replicas: u64, crashes: i64, exit_code: i64, uptime: i64) -> Cluster
 /// Returns whether triage reports the service, whether progress tracking would give up on it, and
 /// whether a plan would warn that its new tasks fail.
 fn verdicts(c: &Cluster) -> [bool; 3] {
-    let (store, service) = (c.store(), &c.services[0]);
+    verdicts_in(c, &c.store())
+}
+
+fn verdicts_in(c: &Cluster, store: &Store) -> [bool; 3] {
+    let service = &c.services[0];
     [
-        problems(&store, NOW, &Thresholds::default()).iter().any(|p| p.needs_attention()),
-        confirmed_crash_loop(service, &store, ago(3_600), NOW).is_some(),
-        current_spec_failure(service, &store).is_some(),
+        problems(store, NOW, &Thresholds::default()).iter().any(|p| p.needs_attention()),
+        confirmed_crash_loop(service, store, ago(3_600), NOW).is_some(),
+        current_spec_failure(service, store).is_some(),
     ]
 }
 
@@ -59,4 +63,28 @@ fn exit_code_255_is_a_crash_unless_the_engine_restarted() {
 fn crashes_before_the_given_time_do_not_confirm_a_loop() {
     let c = crashing(1, 3, 1, 1);
     assert!(confirmed_crash_loop(&c.services[0], &c.store(), ago(20), NOW).is_none());
+}
+
+/// The history limit comes from `/info`, which a socket proxy may deny.
+#[test]
+fn unknown_history_limit_is_assumed_to_be_the_default() {
+    // Two crashes, each after more than a minute, with `stopped` short-lived tasks between them.
+    for (stopped, is_loop) in [(1, false), (2, true)] {
+        let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", 1);
+        c.tasks.clear();
+        let ended = [(TaskState::Failed, 400, 200)]
+            .into_iter()
+            .chain((0..stopped).map(|n| (TaskState::Shutdown, 200 - 5 * n, 195 - 5 * n)))
+            .chain([(TaskState::Failed, 200 - 5 * stopped, 90)]);
+        for (state, created, ended) in ended {
+            let err = if state == TaskState::Failed { "task: non-zero exit (1)" } else { "" };
+            c = c.task(1, state, err, ended);
+            c.tasks.last_mut().unwrap().created = Some(ago(created));
+        }
+        c = c.task(1, TaskState::Running, "", 85);
+        let mut store = c.store();
+        assert_eq!(verdicts_in(&c, &store), [is_loop, is_loop, false]);
+        store.apply(Delta::Cluster(ClusterInfo { history_limit: 0, ..c.info() }), NOW);
+        assert_eq!(verdicts_in(&c, &store), [is_loop, is_loop, false], "{stopped} stopped");
+    }
 }
