@@ -100,6 +100,9 @@ impl Drop for Proxy {
 
 /// Each denied endpoint is reported by name and does not affect the others.
 pub fn denied_endpoints_are_reported(lab: &Lab) {
+    // Exit codes are compared over time, so discard failures from earlier scenarios, which expire.
+    lab.docker(1, &["service", "rm", "web"]);
+    lab.create_web_service();
     lab.service("proxied", 1, &[]);
     let permissive = Proxy::start(lab, &[], "10m");
     let (baseline_code, output) = permissive.skep(&["check"]);
