@@ -294,10 +294,8 @@ async fn screens_and_state_files_are_sanitized() {
         press("1", " Services ");
         press(":tasks shop", "shop_web");
         press("\x1b", " Services ");
-        let raw = String::from_utf8(tui.raw()).expect("UTF-8");
+        let text = strip_allowed_sequences(&tui.output_so_far());
         tui.quit();
-        // The last escape sequence may be incomplete.
-        let text = strip_allowed_sequences(&raw[..raw.rfind('\x1b').unwrap_or(raw.len())]);
         // Frames aren't separated by newlines, so the check for text at the start of a line doesn't
         // apply here.
         let text = text.replace("pwned", "");

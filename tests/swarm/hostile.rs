@@ -110,7 +110,7 @@ pub fn hostname_is_sanitized(lab: &Lab) {
     tui.wait_for_line(SHORT_TIMEOUT, &["evil␛", "worker", "ready"]);
     tui.keys("4");
     tui.wait_for_line(SHORT_TIMEOUT, &["harm.1", "evil␛"]);
-    let raw = String::from_utf8(tui.raw()).expect("UTF-8");
+    let raw = tui.output_so_far();
     assert_eq!(find_unsafe_output(&strip_allowed_sequences(&raw).replace("pwned", "")), None);
     tui.quit();
     lab.docker(1, &["service", "rm", "harm"]);

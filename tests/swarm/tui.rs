@@ -112,6 +112,14 @@ impl Tui {
         self.raw.lock().unwrap().clone()
     }
 
+    /// Returns the output before the last escape sequence. While skep is drawing, the rest may end
+    /// in the middle of that sequence or of a character.
+    pub fn output_so_far(&self) -> String {
+        let mut raw = self.raw();
+        raw.truncate(raw.iter().rposition(|&byte| byte == 0x1b).unwrap_or(0));
+        String::from_utf8(raw).expect("the output should be UTF-8")
+    }
+
     pub fn in_alternate_screen(&self) -> bool {
         self.parser.lock().unwrap().screen().alternate_screen()
     }
