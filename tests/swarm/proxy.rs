@@ -100,7 +100,7 @@ impl Drop for Proxy {
 
 /// Each denied endpoint is reported by name and does not affect the others.
 pub fn denied_endpoints_are_reported(lab: &Lab) {
-    // Exit codes are compared over time, so discard failures from earlier scenarios, which expire.
+    // Recreate `web`, because a warning about its earlier failures could expire between checks.
     lab.docker(1, &["service", "rm", "web"]);
     lab.create_web_service();
     lab.service("proxied", 1, &[]);

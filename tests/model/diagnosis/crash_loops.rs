@@ -65,7 +65,7 @@ fn crashes_before_the_given_time_do_not_confirm_a_loop() {
     assert!(confirmed_crash_loop(&c.services[0], &c.store(), ago(20), NOW).is_none());
 }
 
-/// The history limit comes from `/info`, which a socket proxy may deny.
+/// The history limit comes from `/info`. If a socket proxy denies that request, the limit is 0.
 #[test]
 fn unknown_history_limit_is_assumed_to_be_the_default() {
     // Two crashes, each after more than a minute, with `stopped` short-lived tasks between them.
