@@ -22,7 +22,7 @@ jobs:
     env:
       TARGET: ${{ matrix.target }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Check that the tag matches Cargo.toml
         run: test "$GITHUB_REF_NAME" = "v$(.ci/release version)"
       - run: rustup toolchain install stable --profile minimal --target "$TARGET"
@@ -31,7 +31,7 @@ jobs:
       - run: .ci/release build "$TARGET"
       - run: .ci/release archive "$TARGET"
       - if: runner.os == 'Linux'
-        uses: actions/setup-go@v5
+        uses: actions/setup-go@v7
         with:
           go-version: stable
           cache: false
@@ -42,12 +42,12 @@ jobs:
           .ci/release packages "$TARGET"
           IMAGE="skep:$TARGET" .ci/release image "$TARGET"
           docker save --output "target/$TARGET.tar" "skep:$TARGET"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: dist-${{ matrix.target }}
           path: target/dist
       - if: runner.os == 'Linux'
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: image-${{ matrix.target }}
           path: target/${{ matrix.target }}.tar
@@ -63,13 +63,13 @@ jobs:
         - /mnt/lab:/tmp
         - /lib/modules:/lib/modules:ro
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           name: dist-x86_64-unknown-linux-musl
           path: target/dist
       - run: chmod 1777 /tmp && apt-get update && apt-get install --yes kmod
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - run: tar -xzf target/dist/*.tar.gz -C target --strip-components 1
       - run: SKEP_BINARY=target/skep .ci/run release
   publish:
@@ -81,13 +81,13 @@ jobs:
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           pattern: dist-*
           path: target/dist
           merge-multiple: true
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: image-*
           path: target/images
