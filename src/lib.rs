@@ -27,6 +27,7 @@
 //! | [`grant`] | Typed permissions for writes, shells and disk cleanup |
 //! | `https` | TLS, credentials and proxies for requests to web servers |
 //! | [`text`] | Sanitizing untrusted text, and formatting durations and sizes |
+//! | `order` | Sorts that share one copy of the algorithm |
 //! | [`demo`] | A simulated Swarm that serves the Engine API |
 
 pub mod access;
@@ -46,6 +47,7 @@ pub mod job;
 pub mod logs;
 pub mod monitor;
 pub mod notify;
+mod order;
 pub mod recorder;
 pub mod session;
 pub mod state;

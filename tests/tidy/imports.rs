@@ -10,8 +10,9 @@ use syn::visit::Visit;
 use crate::{SOURCES, root, source_files};
 
 /// Each layer and the modules that it may import. `main`, `cli` and `commands` connect the layers
-/// and may import anything.
+/// and may import anything. Every layer may import `order`.
 const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
+    ("order", &[]),
     ("text", &[]),
     ("grant", &[]),
     ("https", &[]),
@@ -285,7 +286,9 @@ fn layers_import_only_allowed_modules() {
         for path in &source.paths.found {
             let (head, first_two) = (path[0].as_str(), path[..path.len().min(2)].join("::"));
             let inside = path.iter().map(String::as_str).zip(layer.split("/")).all(|(a, b)| a == b);
-            let allowed = inside || allowed_imports.iter().any(|m| *m == head || *m == first_two);
+            let allowed = inside
+                || head == "order"
+                || allowed_imports.iter().any(|m| *m == head || *m == first_two);
             if !allowed {
                 violations.push(format!("{name} imports {}", path.join("::")));
             }
