@@ -66,9 +66,7 @@ impl JobContext {
             };
             let is_new = |task: &&Task| start.before.iter().all(|old| old.id != task.id);
             let new = tasks.iter().filter(is_new).filter(|task| is_relevant(task));
-            // A task that has ended comes first, then one that is not running yet.
-            let rank = |task: &&Task| (!task.state.is_terminal(), task.state == TaskState::Running);
-            let Some(worst) = new.min_by_key(rank) else {
+            let Some(worst) = deciding_task(new) else {
                 // Swarm gives up on an old task and creates the new one in a single transaction.
                 let is_wanted = |old: &Task| tasks.iter().any(|t| t.id == old.id && t.is_wanted());
                 if start.replaces.is_some_and(|old| !is_wanted(old)) {
@@ -92,5 +90,82 @@ impl JobContext {
             }
         }
         Err(StartError::Slow(status))
+    }
+}
+
+/// Returns the task that decides the outcome of a start, whatever the order of `tasks`.
+fn deciding_task<'t>(tasks: impl Iterator<Item = &'t Task>) -> Option<&'t Task> {
+    tasks.min_by_key(|&task| (Progress::of(task), &task.id))
+}
+
+/// How far a new task has come. An earlier variant takes precedence over a later one.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Progress {
+    Rejected,
+    /// The task has failed or was stopped.
+    Ended,
+    /// This precedes the waiting states, because a periodic service always has a next task waiting.
+    Completed,
+    Unplaced,
+    Starting,
+    Running,
+}
+
+impl Progress {
+    fn of(task: &Task) -> Self {
+        match &task.state {
+            TaskState::Rejected => Self::Rejected,
+            TaskState::Complete => Self::Completed,
+            TaskState::Running => Self::Running,
+            state if state.is_terminal() => Self::Ended,
+            _ if task.node.is_none() => Self::Unplaced,
+            _ => Self::Starting,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn task(id: &str, state: TaskState) -> Task {
+        Task {
+            id: id.into(),
+            version: 1,
+            service: "web".into(),
+            slot: 1,
+            node: (state != TaskState::Pending).then(|| "n1".into()),
+            state,
+            desired: TaskState::Running,
+            since: None,
+            created: None,
+            updated: None,
+            message: "".into(),
+            err: "".into(),
+            container: None,
+            exit_code: None,
+            job_iteration: 0,
+            attachments: Box::default(),
+            spec: Default::default(),
+        }
+    }
+
+    #[test]
+    fn worse_task_decides_in_any_list_order() {
+        use TaskState::{Complete, Failed, Pending, Rejected, Running, Shutdown, Starting};
+        for (worse, better) in [
+            (Failed, Complete),
+            (Shutdown, Complete),
+            (Rejected, Failed),
+            (Complete, Pending),
+            (Pending, Starting),
+            (Starting, Running),
+        ] {
+            let (better, worse) = (task("a", better), task("b", worse));
+            for tasks in [[&worse, &better], [&better, &worse]] {
+                let decided = deciding_task(tasks.into_iter()).unwrap();
+                assert_eq!(decided.state, worse.state, "compared with {}", better.state);
+            }
+        }
     }
 }
