@@ -1,6 +1,6 @@
-//! Drives the jobs that follow the cluster's state: deploys, service changes, drains and rebalances.
+//! Drives the trackers of deploys, service changes, drains and rebalances.
 //!
-//! These jobs decide from a [`Store`], which a front end already keeps, so they have no task or
+//! These trackers decide from a [`Store`], which a front end already keeps, so they have no task or
 //! connection of their own. The UI and the commands call the same methods, send the commands that
 //! result, and differ only in how they render the tracker.
 
@@ -14,9 +14,10 @@ use crate::{
     state::Record,
 };
 
-/// A job that advances whenever the cluster's state changes.
+/// A tracker that advances whenever the cluster's state changes.
 pub trait Driver {
-    /// Updates the job, and returns the request that is due. `store` is `None` while disconnected.
+    /// Updates the tracker, and returns the request that is due. `store` is `None` while
+    /// disconnected.
     fn advance(&mut self, store: Option<&Store>, now: Timestamp) -> Option<Command>;
 
     /// Returns the services whose tasks the session must keep up to date.

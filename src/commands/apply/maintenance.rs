@@ -33,34 +33,35 @@ impl PlanApplier {
         let approved = self.review(&preview, |grant, answer| plan.approve(grant, answer)).await?;
         let Some(approved) = approved else { return Ok(ApplyOutcome::NoChanges) };
         let mut session = self.signals.or_exit(Session::connect(self.session_config())).await??;
-        let mut job = MaintenanceTracker::new(approved, self.runner.options.timeout, session.now());
+        let mut tracker =
+            MaintenanceTracker::new(approved, self.runner.options.timeout, session.now());
         let (mut log, mut interruption) = (ProgressLog::new(false), None);
         let outcome = loop {
-            if let Some(outcome) = JobOutcome::of_maintenance(&job) {
+            if let Some(outcome) = JobOutcome::of_maintenance(&tracker) {
                 break outcome;
             }
-            match self.signals.or_exit(advance(&mut job, &mut session, &mut log)).await {
+            match self.signals.or_exit(advance(&mut tracker, &mut session, &mut log)).await {
                 Ok(advanced) => advanced?,
                 Err(signal) => {
                     interruption = Some(signal);
-                    job.fail(Failure::Canceled, session.now());
-                    if !job.is_finished() {
+                    tracker.fail(Failure::Canceled, session.now());
+                    if !tracker.is_finished() {
                         print_notices(&["undoing. Press Ctrl-C again to exit at once.".into()]);
                     }
                 }
             }
         };
-        let (title, is_done) = (job.title(), matches!(outcome, JobOutcome::Done(_)));
+        let (title, is_done) = (tracker.title(), matches!(outcome, JobOutcome::Done(_)));
         if is_done {
             log.print_line(&format!("✓ {title}: done"));
         } else {
-            for state in job.service_states(&session.store) {
+            for state in tracker.service_states(&session.store) {
                 log.print_line(&format!("  {state}"));
             }
             print_notices(&[format!("{title} {outcome}")]);
         }
         if matches!(outcome, JobOutcome::Unknown(_)) {
-            print_notices(&[recovery_hint(job.operation(), &session.store)]);
+            print_notices(&[recovery_hint(tracker.operation(), &session.store)]);
         }
         match interruption {
             Some(signal) => Err(signal.into()),
@@ -77,17 +78,18 @@ impl PlanApplier {
         result: &str,
     ) -> Result<ApplyOutcome> {
         let (config, name, mut log) = (self.session_config(), &step.name, ProgressLog::new(false));
-        let mut job = ActionTracker::new(step, self.runner.tracker.started_at);
-        job.mark_applied(version);
+        let mut tracker = ActionTracker::new(step, self.runner.tracker.started_at);
+        tracker.mark_applied(version);
         let follow = async {
             let mut session = Session::connect(config).await?;
-            while !job.is_finished() {
-                let reported = job.unready().cloned();
-                session.next_event(&job).await?;
+            while !tracker.is_finished() {
+                let reported = tracker.unready().cloned();
+                session.next_event(&tracker).await?;
                 if session.store.tasks_known() && session.store.nodes_known() {
-                    session.advance(&mut job);
+                    session.advance(&mut tracker);
                 }
-                if let Some(state) = job.unready().filter(|state| reported.as_ref() != Some(state))
+                if let Some(state) =
+                    tracker.unready().filter(|state| reported.as_ref() != Some(state))
                 {
                     log.print_line(&format!("  waiting for {name}, which is {state}"));
                 }
@@ -97,11 +99,11 @@ impl PlanApplier {
         let timeout = self.runner.options.timeout;
         let followed = self.signals.or_exit(tokio::time::timeout(timeout, follow)).await?;
         let timeout = format_duration_exact(timeout);
-        followed.map_err(|_| match job.unready() {
+        followed.map_err(|_| match tracker.unready() {
             Some(state) => anyhow!("{name} is active, but it is {state} after {timeout}"),
             None => anyhow!("timed out after {timeout} waiting for {}", step.title()),
         })??;
-        if let Some(problem) = job.phase.failure().or(job.note()) {
+        if let Some(problem) = tracker.phase.failure().or(tracker.note()) {
             bail!("{problem}");
         }
         log.print_line(&format!("✓ {name}: {result}"));
@@ -111,21 +113,21 @@ impl PlanApplier {
 
 /// Handles one event, and prints what has changed.
 async fn advance(
-    job: &mut MaintenanceTracker,
+    tracker: &mut MaintenanceTracker,
     session: &mut Session,
     log: &mut ProgressLog,
 ) -> Result<()> {
-    let event = session.next_event(job).await?;
-    let (awaited, had_failed) = (job.awaited.clone(), job.failure.is_some());
+    let event = session.next_event(tracker).await?;
+    let (awaited, had_failed) = (tracker.awaited.clone(), tracker.failure.is_some());
     match event {
         Some(Event::Documents(_, documents)) => {
             let document = documents.ok().and_then(|mut documents| documents.pop());
-            if let Some(plan) = job.handle_document(document, &session.store, session.now()) {
+            if let Some(plan) = tracker.handle_document(document, &session.store, session.now()) {
                 session.send(Command::Apply(plan));
             }
         }
         Some(Event::Outcome(_, outcome)) => {
-            if let Some(step) = job.handle_outcome(&outcome, session.now())
+            if let Some(step) = tracker.handle_outcome(&outcome, session.now())
                 && matches!(*outcome, Outcome::Applied { .. })
             {
                 log.print_line(&format!("✓ {}", step.title()));
@@ -133,11 +135,11 @@ async fn advance(
         }
         _ => {}
     }
-    session.advance(job);
-    if let Some(failure) = job.failure.as_ref().filter(|_| !had_failed) {
+    session.advance(tracker);
+    if let Some(failure) = tracker.failure.as_ref().filter(|_| !had_failed) {
         log.print_line(&format!("✗ {failure}"));
     }
-    if let Some(text) = job.awaited.as_ref().filter(|text| Some(*text) != awaited.as_ref()) {
+    if let Some(text) = tracker.awaited.as_ref().filter(|text| Some(*text) != awaited.as_ref()) {
         log.print_line(&format!("  waiting for {text}"));
     }
     Ok(())

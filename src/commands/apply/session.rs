@@ -10,6 +10,7 @@ use crate::{
     cluster::{Delta, ServiceId, Store, Timestamp},
     commands::shared::{output::print_notices, read_swarms::now},
     grant::ClusterNo,
+    order::Order,
     session::{Command, ConnectionStatus, Driver, Event, SessionConfig, SessionEvent, Sessions},
 };
 
@@ -80,10 +81,10 @@ impl Session {
 
     /// Returns the next event, or `None` if there is none for a moment. Reports a lost connection
     /// and a failure of the audit log.
-    pub async fn next_event(&mut self, job: &impl Driver) -> Result<Option<Event>> {
+    pub async fn next_event(&mut self, driver: &impl Driver) -> Result<Option<Event>> {
         let event = tokio::time::timeout(POLL_INTERVAL, self.receive()).await.ok().transpose()?;
         match &event {
-            None if job.needs_polling(self.now()) => self.send(Command::UserActive),
+            None if driver.needs_polling(self.now()) => self.send(Command::UserActive),
             Some(Event::Connection(_, ConnectionStatus::Lost { reason, retry_in, .. })) => {
                 print_notices(&[format!("{reason}; {}", retry_message(*retry_in))]);
             }
@@ -96,14 +97,14 @@ impl Session {
         Ok(event)
     }
 
-    /// Updates `job` from the store, and sends its next request.
-    pub fn advance(&mut self, job: &mut impl Driver) {
+    /// Updates `driver` from the store, and sends its next request.
+    pub fn advance(&mut self, driver: &mut impl Driver) {
         let store = Some(&self.store).filter(|_| self.is_connected && self.has_listed_services);
-        job.advance(store, self.now()).into_iter().for_each(|command| self.send(command));
-        let mut services = job.watched(&self.store);
-        services.sort();
+        driver.advance(store, self.now()).into_iter().for_each(|command| self.send(command));
+        let mut services = driver.watched(&self.store);
+        services.order();
         services.dedup();
-        // After a failure, the job may still wait for a task's error.
+        // After a failure, the driver may still wait for a task's error.
         if services != self.watched && !services.is_empty() {
             self.watched.clone_from(&services);
             self.send(Command::Watch(services));

@@ -173,7 +173,7 @@ pub async fn read_logs(
                 is_listing = true;
                 lists.spawn(context.list());
             }
-            // The list request runs as a job so that logs keep streaming even if it hangs.
+            // The list request runs in the background so that logs keep streaming if it hangs.
             Some(result) = lists.next() => {
                 is_listing = false;
                 match result.and_then(|result| result) {
@@ -244,10 +244,11 @@ pub async fn read_logs(
                             pending.push(LogEvent::Idle(task));
                         }
                     }
-                    Event::LogError(_, LogSourceId::Task(task), Some(reason)) => {
+                    Event::LogError(_, LogSourceId::Task(task), Some(error)) => {
                         // Without `follow`, do not wait for an unreadable log.
                         silence.close(&task);
-                        let reason = context.silence_reason(&task).unwrap_or(reason);
+                        let reason = context.silence_reason(&task);
+                        let reason = reason.unwrap_or_else(|| error.to_string());
                         pending.push(LogEvent::Idle(task.clone()));
                         pending.extend(context.record_unreadable(&mut unreadable, task, reason));
                     }

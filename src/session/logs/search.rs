@@ -122,18 +122,19 @@ impl Drop for Searches {
 async fn run(access: LogAccess, out: EventSender, token: Token, search: LogSearch) {
     let nodes = search.logs.iter().filter_map(|log| Some(log.container.as_ref()?.0.clone()));
     let file_permits = nodes.map(|node| (node, Semaphore::new(MAX_SEARCHES_PER_NODE))).collect();
-    let job = Job { access, out, token, search, file_permits };
-    let logs = stream::iter(0..job.search.logs.len());
+    let searcher = Searcher { access, out, token, search, file_permits };
+    let logs = stream::iter(0..searcher.search.logs.len());
     logs.for_each_concurrent(MAX_CONCURRENT_LOGS, async |index| {
-        let log = &job.search.logs[index];
-        let result = catch_panic(&job.access.endpoint(), job.search_log(log)).await;
+        let log = &searcher.search.logs[index];
+        let result = catch_panic(&searcher.access.endpoint(), searcher.search_log(log)).await;
         let result = result.and_then(|result| result).map_err(|error| error.to_string());
-        job.send(log, SearchUpdate::Finished(result)).await;
+        searcher.send(log, SearchUpdate::Finished(result)).await;
     })
     .await;
 }
 
-struct Job {
+/// Runs one [`LogSearch`] over all of its logs.
+struct Searcher {
     access: LogAccess,
     out: EventSender,
     token: Token,
@@ -141,7 +142,7 @@ struct Job {
     file_permits: HashMap<NodeId, Semaphore>,
 }
 
-impl Job {
+impl Searcher {
     async fn send(&self, log: &SearchedLog, update: SearchUpdate) {
         // If the receiver is gone, the search is about to be stopped.
         let _ = self.out.send(Event::LogSearch(self.token, log.source.clone(), update)).await;

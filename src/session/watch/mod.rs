@@ -128,7 +128,7 @@ pub(in crate::session) struct Watch {
     /// The networks whose peers are polled.
     peer_networks: Vec<NetworkId>,
     new_specs: NewSpecs,
-    jobs: WorkSet<Finished>,
+    in_flight: WorkSet<Finished>,
     reader: Option<ServiceReader>,
     budget: Budget,
     pacers: [Pacer; RequestKind::ALL.len()],
@@ -188,7 +188,7 @@ impl Watch {
             references: References::default(),
             peer_networks: Vec::new(),
             new_specs: NewSpecs::default(),
-            jobs: WorkSet::new(endpoint),
+            in_flight: WorkSet::new(endpoint),
             reader: None,
             budget,
             pacers: SCHEDULES.map(|schedule| Pacer::new(schedule, budget, now)),
@@ -421,7 +421,7 @@ impl Watch {
         tokio::select! {
             biased;
             item = self.feed.next() => WatchEvent::Feed(item),
-            Some(finished) = self.jobs.next() => WatchEvent::Response(finished),
+            Some(finished) = self.in_flight.next() => WatchEvent::Response(finished),
             // Skip heartbeats while a list is pending: a manager can respond to pings while its
             // list requests hang.
             () = self.heartbeat.next(), if !has_pending_request => WatchEvent::Heartbeat,

@@ -30,7 +30,7 @@ impl Watch {
         }
         self.pacer(kind).in_flight_since(now);
         let (engine, networks) = (self.engine.clone(), self.peer_networks.clone());
-        self.jobs.spawn(async move {
+        self.in_flight.spawn(async move {
             let (mut deltas, mut total) = (Vec::new(), ResponseCost::default());
             for network in networks {
                 match engine.network_view(&network, false).await {

@@ -28,7 +28,7 @@ impl Watch {
         if self.pacer(RequestKind::Nodes).is_due(now) {
             self.pacer(RequestKind::Nodes).in_flight_since(now);
             let engine = self.engine.clone();
-            self.jobs.spawn(async move {
+            self.in_flight.spawn(async move {
                 let (result, cost) = match engine.nodes().await {
                     Ok((nodes, cost)) => (Ok(Payload::Nodes(nodes)), cost),
                     Err(error) => (Err(error), ResponseCost::default()),
@@ -139,7 +139,7 @@ impl Watch {
             self.pacer(Changed).skip(now);
         }
         let engine = self.engine.clone();
-        self.jobs.spawn(async move {
+        self.in_flight.spawn(async move {
             let fetched = match kind {
                 Pulse => engine.services(&mut reader, true).await,
                 _ => engine.services_by_id(&mut reader, &changed).await,
@@ -170,7 +170,7 @@ impl Watch {
         let list = ListId(self.next_list_id);
         self.next_list_id += 1;
         let (engine, at) = (self.engine.clone(), wall_clock().add_nanos(self.delta_sender.skew));
-        self.jobs.spawn(async move {
+        self.in_flight.spawn(async move {
             let fetched = async {
                 let tasks = engine.tasks(&scope).await?;
                 stream_list(tasks, list, scope, at, sender).await
@@ -190,7 +190,7 @@ impl Watch {
         self.pacer(kind).in_flight_since(now);
         let (engine, unresolved) = (self.engine.clone(), self.references.unresolved_ids(part));
         let removed = self.references.removed_ids();
-        self.jobs.spawn(async move {
+        self.in_flight.spawn(async move {
             match read_objects(&engine, part, unresolved, &removed).await {
                 Ok(fetched) => Finished {
                     kind,

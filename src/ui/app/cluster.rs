@@ -305,7 +305,7 @@ impl Cluster {
         };
         let activated = activations(self);
         self.dirty |= self.operations.running_maintenance().is_some();
-        self.advance_jobs();
+        self.advance_drivers();
         self.operations.find_unfinished(self.model.live());
         if activations(self) > activated {
             self.offer_rebalance();
@@ -332,7 +332,7 @@ impl Cluster {
             self.send_command(Command::RecordOutcome(Box::new(item)));
         }
         self.operations.follows.retain(|follow| !follow.is_obsolete());
-        if self.operations.drivers().any(|job| job.needs_polling(manager_now)) {
+        if self.operations.drivers().any(|driver| driver.needs_polling(manager_now)) {
             // Poll as if the user were active, so that new tasks show up immediately.
             self.notify_activity(now);
         }
@@ -341,8 +341,8 @@ impl Cluster {
         }
     }
 
-    /// Updates the jobs that follow the cluster's state, and sends their next requests.
-    fn advance_jobs(&mut self) {
+    /// Updates the trackers that follow the cluster's state, and sends their next requests.
+    fn advance_drivers(&mut self) {
         let (now, is_live) = (self.manager_now(), self.is_live());
         let store = Some(self.model.live()).filter(|_| self.connection().is_connected());
         let Operations { follows, stacks, maintenance, .. } = &mut self.operations;
@@ -374,7 +374,8 @@ impl Cluster {
         nodes: Vec<NodeId>,
         container_node: Option<NodeId>,
     ) {
-        services.extend(self.operations.drivers().flat_map(|job| job.watched(self.model.live())));
+        services
+            .extend(self.operations.drivers().flat_map(|driver| driver.watched(self.model.live())));
         self.model.list_containers_of(container_node.as_ref());
         let commands = [
             self.subscriptions.set_services(services),

@@ -171,11 +171,11 @@ impl Operations {
         self.stacks.iter().filter(|operation| operation.is_rotation()).any(has_steps_left)
     }
 
-    /// Returns the jobs that follow the cluster's state.
+    /// Returns the trackers that follow the cluster's state.
     pub fn drivers(&self) -> impl Iterator<Item = &dyn Driver> {
-        let follows = self.follows.iter().map(|job| job as &dyn Driver);
+        let follows = self.follows.iter().map(|tracker| tracker as &dyn Driver);
         let stacks = self.stacks.iter().map(|stack| &stack.follow as &dyn Driver);
-        follows.chain(stacks).chain(self.maintenance.iter().map(|job| job as &dyn Driver))
+        follows.chain(stacks).chain(self.maintenance.iter().map(|tracker| tracker as &dyn Driver))
     }
 
     /// Looks for the labels of unfinished drains and rebalances, if the cluster has changed.

@@ -17,6 +17,7 @@ use crate::{
     },
     cluster::{Service, ServiceId, TaskHealthCheck, TaskId, TaskState, Timestamp, same_spec},
     config::Slot,
+    order::Order,
     session::StackRequest,
     text::{bar, format_duration, format_duration_exact, pluralize},
     ui::{
@@ -123,9 +124,10 @@ fn cards(
             cards.push(Entry { is_finished, started_at, title, lines: lines() });
         }
     };
-    if let Some(job) = &operations.maintenance {
-        let card = || maintenance_card::tracker_card(job, cluster).lines(cluster, width, max_lines);
-        add(job.is_finished(), job.started_at, job.title(), &card);
+    if let Some(tracker) = &operations.maintenance {
+        let card =
+            || maintenance_card::tracker_card(tracker, cluster).lines(cluster, width, max_lines);
+        add(tracker.is_finished(), tracker.started_at, tracker.title(), &card);
     }
     for plan in operations.stacks.iter().rev().map(|stack| &stack.follow) {
         add(plan.is_finished(), plan.started_at, &plan.title, &|| stack_lines(plan));
@@ -141,7 +143,7 @@ fn cards(
     let abandoned = || maintenance_card::unfinished_lines(cluster, width, max_lines);
     add(false, cluster.manager_now(), "", &abandoned);
     cards.retain(|card| !card.lines.is_empty());
-    cards.sort_by_key(|card| (card.is_finished, Reverse(card.started_at)));
+    cards.order_by_key(|card| (card.is_finished, Reverse(card.started_at)));
     cards
 }
 
