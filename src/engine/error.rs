@@ -179,6 +179,7 @@ impl EngineError {
     ///
     /// This holds for anything but a definite rejection, because a proxy, or a manager that
     /// forwards the write to the leader, may lose the response.
+    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     pub fn is_outcome_unknown(&self) -> bool {
         match self {
             Self::ConnectionLost { .. }
@@ -199,8 +200,7 @@ impl EngineError {
                 0 | 400..500 => false,
                 _ => !is_definite_rejection(message),
             },
-            // The request was rejected or never sent. There is no wildcard, so that a new variant
-            // must be classified explicitly.
+            // The request was rejected or never sent.
             Self::NoSocket { .. }
             | Self::Permission { .. }
             | Self::ConnectionRefused { .. }
@@ -240,6 +240,17 @@ impl EngineError {
     pub fn is_container_not_found(&self) -> bool {
         let patterns = ["No such container", "No such exec instance"];
         matches!(self, Self::NotFound { message } if patterns.iter().any(|patterns| message.contains(patterns)))
+    }
+
+    /// Returns true if a log can't be read because the engine does not know its task or container.
+    /// Within a stream or a 500 response, only the engine's message shows this.
+    pub fn is_log_not_found(&self) -> bool {
+        match self {
+            Self::Api { message, .. } | Self::LogStream { message } => {
+                message.ends_with("not found")
+            }
+            other => matches!(other, Self::NotFound { .. }),
+        }
     }
 
     /// Returns true if the request timed out.

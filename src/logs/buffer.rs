@@ -8,6 +8,16 @@ use std::{
 use super::{LineRole, LogLevel, SelectedLine, TraceTracker, ansi};
 use crate::text::truncate_middle;
 
+/// The reason that a source can't be read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SourceError {
+    /// The engine does not know the task or the container.
+    #[error("{0}")]
+    NotFound(String),
+    #[error("{0}")]
+    Other(String),
+}
+
 /// The origin of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LineKind {
@@ -87,7 +97,7 @@ pub struct Buffer<S> {
     unfiltered: usize,
     sources: HashMap<S, SourceState>,
     /// The latest error for each source that could not be read.
-    errors: HashMap<S, String>,
+    errors: HashMap<S, SourceError>,
 }
 
 /// The default maximum number of lines in a buffer.
@@ -343,7 +353,7 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
     }
 
     /// Records why `source` can't be read, or clears its error if `error` is `None`.
-    pub fn set_error(&mut self, source: S, error: Option<String>) {
+    pub fn set_error(&mut self, source: S, error: Option<SourceError>) {
         match error {
             Some(error) => self.errors.insert(source, error),
             None => self.errors.remove(&source),
@@ -351,8 +361,8 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
     }
 
     /// Returns the sources that can't be read, each with its error.
-    pub fn errors(&self) -> impl Iterator<Item = (&S, &str)> {
-        self.errors.iter().map(|(source, error)| (source, error.as_str()))
+    pub fn errors(&self) -> impl Iterator<Item = (&S, &SourceError)> {
+        self.errors.iter()
     }
 
     /// Returns all buffered lines, oldest first.

@@ -9,7 +9,9 @@ mod select;
 mod severity;
 mod trace;
 
-pub use buffer::{Buffer, Line, LineKind, MAX_LINE_BYTES, MAX_LINES, RawLine, entry_count};
+pub use buffer::{
+    Buffer, Line, LineKind, MAX_LINE_BYTES, MAX_LINES, RawLine, SourceError, entry_count,
+};
 pub use format::{compact, expand, leading_timestamp_len, passes_as_shown};
 pub use histogram::{Histogram, LineCount};
 pub use select::{Criteria, MAX_CONTEXT_LINES, SelectedLine, Selector};

@@ -32,6 +32,7 @@ use crate::{
     forward::ForwardEvent,
     grant::ClusterNo,
     job::{Job, JobEvent},
+    logs::SourceError,
     session::{
         logs::search::{LogSearch, SearchUpdate},
         stacks::StackRequest,
@@ -441,5 +442,5 @@ pub enum Event {
     /// The lines between these two times are lost because the engine no longer has them.
     LogGap(Token, LogSourceId, Timestamp, Timestamp),
     /// The reason that a log cannot be read, or `None` once it is readable again.
-    LogError(Token, LogSourceId, Option<String>),
+    LogError(Token, LogSourceId, Option<SourceError>),
 }

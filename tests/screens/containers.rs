@@ -426,7 +426,7 @@ fn container_log_is_read_from_its_own_node() {
     };
     let older = driver.effects.iter().find_map(older).expect("older lines should be requested");
     assert_eq!(older, [(writer("d2d2"), NOW.add_nanos(-9_000_000_000), 2)]);
-    let reason = Some("no such container".to_owned());
+    let reason = Some(skep::logs::SourceError::NotFound("no such container".into()));
     driver.send(Event::LogError(token, writer("d2d2"), reason));
     assert!(driver.screen(80, 24).contains("cannot read exporter: no such container"));
     // Back in the list, the log of an exited container is read to its end instead of followed.

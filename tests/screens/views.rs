@@ -336,7 +336,8 @@ fn service_logs_match_snapshots() {
     }
     let is_web_task = |t: &&skep::cluster::Task| t.service.as_str() == "id-of-shop_web";
     let first = cluster.tasks.iter().find(is_web_task).unwrap().id.clone();
-    driver.send(Event::LogError(token, first.into(), Some("node node-5 is not available".into())));
+    let error = skep::logs::SourceError::Other("node node-5 is not available".into());
+    driver.send(Event::LogError(token, first.into(), Some(error)));
     assert_snapshots("logs", &driver);
 }
 

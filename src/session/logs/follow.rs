@@ -18,7 +18,7 @@ use crate::{
     access::panics::catch_panic,
     cluster::Timestamp,
     engine::{EngineError, LogFrame, LogRequest, LogStream, Output},
-    logs::{LineKind, SelectedLine},
+    logs::{LineKind, SelectedLine, SourceError},
     session::{
         logs::access::LogAccess,
         outbox::{EventSender, UiClosed},
@@ -280,11 +280,18 @@ enum StallCheck {
     /// The log has newer lines that the stream did not deliver.
     Stalled,
     /// The second request could not read the log either.
-    Unreadable(String),
+    Unreadable(SourceError),
 }
 
 /// The error shown when the engine opens a log but never sends any data.
 pub(in crate::session) const NODE_NOT_RESPONDING: &str = "the node is not responding";
+
+fn source_error(error: &EngineError) -> SourceError {
+    match error.is_log_not_found() {
+        true => SourceError::NotFound(error.to_string()),
+        false => SourceError::Other(error.to_string()),
+    }
+}
 
 impl Tail {
     async fn follow(self) {
@@ -306,7 +313,7 @@ impl Tail {
                 StreamEnd::Clean | StreamEnd::Broken(None) => {}
                 StreamEnd::Broken(Some(error)) => {
                     self.state.error_reported.store(true, Ordering::Relaxed);
-                    if self.report_error(Some(error.to_string())).await.is_err() {
+                    if self.report_error(Some(source_error(&error))).await.is_err() {
                         return;
                     }
                 }
@@ -321,7 +328,7 @@ impl Tail {
         }
     }
 
-    async fn report_error(&self, reason: Option<String>) -> Result<(), UiClosed> {
+    async fn report_error(&self, reason: Option<SourceError>) -> Result<(), UiClosed> {
         self.out.send(Event::LogError(self.view, self.source.clone(), reason)).await
     }
 
@@ -439,10 +446,12 @@ impl Tail {
         };
         match tokio::time::timeout(READ_TIMEOUT, read_newest).await {
             Ok(Ok(newest)) if last.is_some() && newest > last => StallCheck::Stalled,
-            Ok(Err(EngineError::LogStream { message })) => StallCheck::Unreadable(message),
+            Ok(Err(error @ EngineError::LogStream { .. })) => {
+                StallCheck::Unreadable(source_error(&error))
+            }
             // A lost connection is reported by the main stream.
             Ok(_) => StallCheck::Idle,
-            Err(_) => StallCheck::Unreadable(NODE_NOT_RESPONDING.into()),
+            Err(_) => StallCheck::Unreadable(SourceError::Other(NODE_NOT_RESPONDING.into())),
         }
     }
 }

@@ -13,10 +13,11 @@ use crate::{
     cluster::{Mode, Timestamp},
     config::{ColorDepth, Slot, nearest_ansi256},
     logs::{
-        Line, LineKind, LogLevel,
+        Line, LineKind, LogLevel, SourceError,
         ansi::{self, AnsiColor, TextStyle},
         compact, expand, leading_timestamp_len,
     },
+    order::Order,
     session::LogSourceId,
     text::{clean, filter::Filter},
     triage::pluralize,
@@ -159,13 +160,13 @@ fn read_errors(cluster: &Cluster, log: &LogPane) -> Vec<(String, String)> {
         }
     }
     // Stream errors are added last so that a cause reported by the Swarm takes precedence.
-    let troubles = log.followed.errors().filter(|(task, reason)| {
+    let troubles = log.followed.errors().filter(|(task, error)| {
         // "Not found" is expected for a task that the Swarm has removed.
         let is_gone = task.task().is_some_and(|id| store.task(id).is_none());
-        !(is_gone && reason.ends_with("not found"))
+        !(is_gone && matches!(error, SourceError::NotFound(_)))
     });
-    errors.extend(troubles.map(|(task, reason)| (name(log, task), reason.to_owned())));
-    errors.sort_by(|a, b| a.0.cmp(&b.0));
+    errors.extend(troubles.map(|(task, error)| (name(log, task), error.to_string())));
+    errors.order_by(|a, b| a.0.cmp(&b.0));
     errors.dedup_by(|a, b| a.0 == b.0);
     errors
 }
