@@ -13,7 +13,10 @@ use super::{
     normalize::{same_field, with_implied_fields},
     path::{child_path, field_names, items, plain_text},
 };
-use crate::cluster::{IMAGE_LABEL, SECRET_PLACEHOLDER, looks_secret};
+use crate::{
+    cluster::{IMAGE_LABEL, SECRET_PLACEHOLDER, looks_secret},
+    order::Order,
+};
 
 /// Maximum length of a displayed value. A longer value is only reported as changed.
 const MAX_VALUE_LEN: usize = 40;
@@ -43,6 +46,8 @@ pub struct Difference {
     pub text: String,
     /// True if a variable, a mount or a network is removed.
     pub is_loss: bool,
+    /// True if the text names a network attachment, which a spec refers to by ID.
+    pub is_network: bool,
 }
 
 /// Like [`differences`], but also returns the topic of each change.
@@ -58,7 +63,7 @@ pub fn describe_differences(before: &Value, after: &Value) -> Vec<Difference> {
         let (before, after) = (without_image_label(before), without_image_label(after));
         diff_section("", Field::root(), &before, &after, &mut found);
     }
-    found.sort_by_key(|difference| difference.topic);
+    found.order_by_key(|difference| difference.topic);
     found
 }
 
@@ -135,6 +140,7 @@ fn diff_section(
                         topic: field.topic,
                         text,
                         is_loss: is_removal && can_break,
+                        is_network: matches!(field.kind, Kind::List(Element::Network)),
                     }));
                     continue;
                 }
@@ -151,6 +157,7 @@ fn diff_section(
             topic: field.topic,
             text,
             is_loss: false,
+            is_network: false,
         }));
     }
 }
@@ -171,6 +178,7 @@ fn describe_image(before: &Value, after: &Value) -> Difference {
             topic: Topic::Image,
             text: format!("image {old_tag} → {tag}"),
             is_loss: false,
+            is_network: false,
         };
     }
     let [old, new] = [before, after].map(|image| match image.split_once("sha256:") {
@@ -181,6 +189,7 @@ fn describe_image(before: &Value, after: &Value) -> Difference {
         topic: Topic::ImageDigest,
         text: format!("image {tag}: digest {old} → {new}"),
         is_loss: false,
+        is_network: false,
     }
 }
 

@@ -5,7 +5,7 @@ mod change;
 mod table;
 mod verdict;
 
-pub(super) use self::table::{name_networks, sort_rows};
+pub(super) use self::table::{named_differences, sort_rows};
 pub use self::{
     table::{ServiceRow, TableLine, table_lines},
     verdict::{Level, Verdict},

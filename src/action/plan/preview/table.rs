@@ -10,8 +10,9 @@ use crate::{
     },
     cluster::{
         EvictionImpact, Store,
-        spec::{Topic, describe_differences},
+        spec::{Difference, Topic, describe_differences},
     },
+    order::Order,
     text::{clean, pluralize, truncate_end, wrap_options},
 };
 
@@ -58,17 +59,16 @@ impl ServiceRow {
         if after.is_null() {
             row.changes.push("removed".into());
         } else if before["TaskTemplate"].is_null() {
-            row.changes.extend(["new".into()].into_iter().chain(describe_new_service(after)));
+            row.changes
+                .extend(["new".into()].into_iter().chain(describe_new_service(after, networks)));
         } else {
             let (before, after) = masked(before, after);
-            for difference in describe_differences(&before, &after) {
+            for difference in named_differences(&before, &after, networks) {
                 let new_tag = (difference.topic == Topic::Image).then(|| new_tag(&before, &after));
                 let list = if difference.is_loss { &mut row.removals } else { &mut row.changes };
                 list.push(new_tag.flatten().unwrap_or(difference.text));
             }
         }
-        name_networks(&mut row.changes, networks);
-        name_networks(&mut row.removals, networks);
         row
     }
 
@@ -92,16 +92,23 @@ impl ServiceRow {
     }
 
     /// Takes a risk of this service into account.
+    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     pub(in crate::action::plan) fn add_risk(&mut self, risk: &Risk) {
-        match (risk.consequence(), self.uptime) {
-            (Some(Consequence::DataLoss), _) => self.endangers_data = true,
-            (Some(Consequence::FailingTasks), Uptime::DownBriefly) => {
-                self.uptime = Uptime::MayStayDown;
+        match risk.consequence() {
+            Some(Consequence::DataLoss) => self.endangers_data = true,
+            Some(Consequence::FailingTasks) => {
+                self.uptime = match self.uptime {
+                    Uptime::DownBriefly => Uptime::MayStayDown,
+                    Uptime::Up { .. } | Uptime::Starts => Uptime::MayFail,
+                    Uptime::Down
+                    | Uptime::MayStayDown
+                    | Uptime::DownDuringTransfer
+                    | Uptime::MayFail
+                    | Uptime::Unknown
+                    | Uptime::Unaffected => self.uptime,
+                };
             }
-            (Some(Consequence::FailingTasks), Uptime::Up { .. } | Uptime::Starts) => {
-                self.uptime = Uptime::MayFail;
-            }
-            _ => {}
+            Some(Consequence::Downtime | Consequence::BrokenRoute) | None => {}
         }
     }
 
@@ -135,7 +142,7 @@ pub(in crate::action::plan) fn sort_rows(rows: &mut [ServiceRow]) {
         let harm = row.uptime.min(Uptime::Unknown);
         (!row.endangers_data, harm, row.removals.is_empty(), row.uptime)
     };
-    rows.sort_by(|a, b| rank(a).cmp(&rank(b)).then_with(|| a.name.cmp(&b.name)));
+    rows.order_by(|a, b| rank(a).cmp(&rank(b)).then_with(|| a.name.cmp(&b.name)));
 }
 
 /// Describes a new tag of the same repository, such as `image 1.8 → 1.9`.
@@ -148,18 +155,22 @@ fn new_tag(before: &Value, after: &Value) -> Option<String> {
     (old_repository == repository).then(|| format!("image {old} → {new}"))
 }
 
-/// Replaces network IDs with network names in descriptions of changes.
-pub(in crate::action::plan) fn name_networks(
-    descriptions: &mut [String],
+/// Describes the differences between two specs, with network names in place of IDs. `networks` has
+/// the ID and the name of each network.
+pub(in crate::action::plan) fn named_differences(
+    before: &Value,
+    after: &Value,
     networks: &[(&str, &str)],
-) {
-    for text in descriptions.iter_mut().filter(|text| text.starts_with("network ")) {
+) -> Vec<Difference> {
+    let mut differences = describe_differences(before, after);
+    for Difference { text, .. } in differences.iter_mut().filter(|each| each.is_network) {
         for (id, name) in networks {
             if let Some(short_id) = id.get(..12) {
                 *text = text.replace(id, name).replace(short_id, name);
             }
         }
     }
+    differences
 }
 
 /// Lays out `rows` in at most `width` columns. Removals get lines of their own.

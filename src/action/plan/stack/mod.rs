@@ -52,7 +52,6 @@ use serde_json::Value;
 
 use super::{
     ConfirmMode, Risk, ServiceRow, Severity, Uptime, Verdict, document::missing_references,
-    preview::name_networks,
 };
 use crate::{
     action::spec::StackObject,
@@ -60,6 +59,7 @@ use crate::{
     action::spec::{Adjustment, ApiVersion, DiffLine, diff, validate::adjust},
     cluster::{FieldDiff, NodeQuery, RolledBackDeploy, Store, align_notation, changes},
     grant::ClusterNo,
+    order::Order,
 };
 
 /// What a deploy does to an object.
@@ -212,6 +212,7 @@ impl StackPlan {
             }),
             seen_warnings: HashSet::new(),
         };
+        let networks = network_names(recording, store);
         for write in &recording.writes {
             if plan.is_one_at_a_time
                 && let Some(skipped) = content::skipped_rerun(write, store)
@@ -227,7 +228,7 @@ impl StackPlan {
                 StackObject::Network => plan_network(write, recording),
                 StackObject::Secret => plan_secret(write, recording),
                 StackObject::Config => plan_config(write, recording),
-                StackObject::Service => service::plan_service(write, recording, store),
+                StackObject::Service => service::plan_service(write, recording, store, &networks),
             };
             let Some(mut change) = change else {
                 plan.blockers.push(Blocker::Vanished { kind: write.kind });
@@ -254,7 +255,7 @@ impl StackPlan {
             plan.changes.push(change);
         }
         plan.blockers.extend(order::plan_waits(&mut plan.changes, recording, store));
-        plan.changes.sort_by_cached_key(|change| {
+        plan.changes.order_by_cached_key(|change| {
             let is_removal = change.action == StackAction::Remove;
             let order =
                 if is_removal { StackObject::REMOVE_ORDER } else { StackObject::CREATE_ORDER };
@@ -271,11 +272,6 @@ impl StackPlan {
         }
         plan.blockers.extend(blocker::names_taken(&plan.changes, recording, store));
         plan.blockers.extend(ports::conflict_blockers(&plan.changes, store));
-        let networks = network_names(recording, store);
-        for change in &mut plan.changes {
-            name_networks(&mut change.descriptions, &networks);
-            name_networks(&mut change.restart_reasons, &networks);
-        }
         if !recording.is_rollback && plan.is_deploy {
             let drift = store.drift(&recording.stack);
             for change in &mut plan.changes {
@@ -289,7 +285,7 @@ impl StackPlan {
         }
         plan_risks::add_plan_warnings(&mut plan, recording, store);
         credentials::plan_refresh(&mut plan, recording, store);
-        plan.warnings.sort_by_key(|warning| Reverse(warning.severity()));
+        plan.warnings.order_by_key(|warning| Reverse(warning.severity()));
         if !recording.is_standalone {
             plan.images = images::describe_availability(&plan.changes, store);
         }

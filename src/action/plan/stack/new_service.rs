@@ -5,17 +5,21 @@ use serde_json::Value;
 use crate::text::format_bytes_exact;
 
 /// Describes the image, ports, mounts, networks, secrets, configs, placement and resources of a
-/// service. Environment variables are listed by name only.
-pub(in crate::action::plan) fn describe(spec: &Value) -> Vec<String> {
+/// service. Environment variables are listed by name only. `networks` has the ID and the name of
+/// each network.
+pub(in crate::action::plan) fn describe(spec: &Value, networks: &[(&str, &str)]) -> Vec<String> {
     let template = &spec["TaskTemplate"];
     let container = &template["ContainerSpec"];
     let image = container["Image"].as_str().unwrap_or_default();
     let mut lines = vec![format!("image {}", image.split_once('@').map_or(image, |(tag, _)| tag))];
     lines.extend(items(&spec["EndpointSpec"]["Ports"]).map(port));
     lines.extend(items(&container["Mounts"]).map(mount));
-    lines.extend(names("network", &template["Networks"], "Target"));
-    lines.extend(names("secret", &container["Secrets"], "SecretName"));
-    lines.extend(names("config", &container["Configs"], "ConfigName"));
+    let attached = texts(&template["Networks"], "Target").map(|target| {
+        networks.iter().find(|(id, _)| *id == target).map_or(target, |(_, name)| name)
+    });
+    lines.extend(names("network", attached));
+    lines.extend(names("secret", texts(&container["Secrets"], "SecretName")));
+    lines.extend(names("config", texts(&container["Configs"], "ConfigName")));
     let constraints = items(&template["Placement"]["Constraints"]).filter_map(Value::as_str);
     lines.extend(constraints.map(|constraint| format!("constraint {constraint}")));
     for (part, label) in [("Reservations", "reserves"), ("Limits", "limit")] {
@@ -41,8 +45,12 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-fn names(label: &str, list: &Value, field: &str) -> Option<String> {
-    let names: Vec<&str> = items(list).filter_map(|item| item[field].as_str()).collect();
+fn texts<'v>(list: &'v Value, field: &'static str) -> impl Iterator<Item = &'v str> {
+    items(list).filter_map(move |item| item[field].as_str())
+}
+
+fn names<'v>(label: &str, names: impl Iterator<Item = &'v str>) -> Option<String> {
+    let names: Vec<&str> = names.collect();
     (!names.is_empty()).then(|| format!("{label} {}", names.join(", ")))
 }
 

@@ -15,20 +15,22 @@ use crate::{
                 self, Prediction, assess_removal, placement::predict_new_service,
                 predict_moved_tag, reruns::count_outdated_in_unfinished_update,
             },
+            preview::named_differences,
             rollout::{policy::update_policy, with_canary_policy},
         },
         spec::StackObject,
     },
-    cluster::{IMAGE_LABEL, Store, changes, differences},
+    cluster::{IMAGE_LABEL, Store},
     text::pluralize,
 };
 
 /// Plans the change to a service. Returns `None` if an existing service is missing from the
-/// recording or can't be decoded.
+/// recording or can't be decoded. `networks` has the ID and the name of each network.
 pub(super) fn plan_service(
     write: &RecordedWrite,
     recording: &Recording,
     store: &Store,
+    networks: &[(&str, &str)],
 ) -> Option<StackChange> {
     let removed;
     let (id, version) = match &write.target {
@@ -39,7 +41,7 @@ pub(super) fn plan_service(
             change.task_summary = predict_start(&mut change, "", recording, store);
             change.restarts = Some(0);
             change.is_migration = recording.must_complete(&change.name);
-            change.descriptions = new_service::describe(&write.body);
+            change.descriptions = new_service::describe(&write.body, networks);
             return Some(change);
         }
         WriteTarget::Existing { id, version } => (id, *version),
@@ -75,15 +77,14 @@ pub(super) fn plan_service(
         false => with_canary_policy(&document, &after, recording.watch.unwrap_or_default()),
     };
     let supports_canary = canary_spec.is_ok() && !changes_mode;
-    let mut descriptions = None;
+    // Leave the canary policy out of the differences. It is the same for every service, and the
+    // task summary already describes it.
+    let descriptions = describe_changes(&before, &after, networks);
     if let (Ok(canary_spec), Some(_), false) = (&canary_spec, recording.watch, changes_mode) {
-        // Leave the canary policy out of the differences. It is the same for every service, and the
-        // task summary already describes it.
-        descriptions = Some(differences(&before, &after));
         after = canary_spec.clone();
     }
     let mut change = StackChange::new(write, name_of(existing), before, after);
-    change.descriptions = descriptions.unwrap_or(change.descriptions);
+    change.descriptions = descriptions;
     change.original_policy = supports_canary.then_some(original_policy);
     change.warnings.extend(digest_warning);
     if change.action == StackAction::Unchanged {
@@ -163,12 +164,17 @@ pub(super) fn plan_service(
     }
     if restarts > 0 {
         let task_fields = |spec: &Value| {
-            json!({ "TaskTemplate": spec["TaskTemplate"], "EndpointSpec": spec["EndpointSpec"] })
-                .to_string()
+            let (template, endpoint) = (&spec["TaskTemplate"], &spec["EndpointSpec"]);
+            json!({ "TaskTemplate": template, "EndpointSpec": endpoint })
         };
-        change.restart_reasons = changes(&task_fields(&change.before), &task_fields(&change.after));
+        change.restart_reasons =
+            describe_changes(&task_fields(&change.before), &task_fields(&change.after), networks);
     }
     Some(change)
+}
+
+fn describe_changes(before: &Value, after: &Value, networks: &[(&str, &str)]) -> Vec<String> {
+    named_differences(before, after, networks).into_iter().map(|each| each.text).collect()
 }
 
 /// Replaces the names of existing networks with their IDs, as the engine does.
