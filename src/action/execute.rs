@@ -231,7 +231,7 @@ impl Executor {
                 {
                     return Outcome::Conflict(current);
                 }
-                _ => {}
+                ReadBack::Found(_) | ReadBack::Unreadable(_) => {}
             }
         }
         let mut version = step.version;

@@ -10,7 +10,7 @@ use super::{
     spec::{STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, items},
     unmet_constraint,
 };
-use crate::text::format_bytes;
+use crate::{order::Order, text::format_bytes};
 
 /// Swarm creates the replacement of a task within this time after the task's last change.
 const REPLACEMENT_DELAY: Duration = Duration::from_secs(2);
@@ -255,7 +255,7 @@ impl<'s> VolumeUse<'s> {
         let running = running.filter(|user| user.is_running).filter_map(|u| u.service.as_ref());
         let mut users: Vec<&Service> = located.map(|(service, _)| *service).collect();
         users.extend(running.filter_map(|id| self.store.service(id)));
-        users.sort_by_key(|service| &service.name);
+        users.order_by_key(|service| &service.name);
         users.dedup_by_key(|service| service.id.clone());
         users
     }
@@ -278,7 +278,8 @@ impl<'s> VolumeUse<'s> {
         match recorded {
             Some(Staleness::Incomplete) => recorded,
             _ if self.is_current(node) => None,
-            _ => recorded.or(is_unused.then_some(Staleness::Unused)),
+            Some(Staleness::Superseded | Staleness::Unused) => recorded,
+            None => is_unused.then_some(Staleness::Unused),
         }
     }
 
@@ -338,7 +339,7 @@ impl<'s> VolumeUse<'s> {
             CopySummary { node: self.store.node_label(id), size, state }
         };
         let mut copies: Vec<CopySummary> = nodes.iter().map(describe).collect();
-        copies.sort_by(|a, b| a.node.cmp(&b.node));
+        copies.order_by(|a, b| a.node.cmp(&b.node));
         Copies(copies)
     }
 }
@@ -425,7 +426,7 @@ pub fn split_volumes<'s>(
         let plain = service.mounts.iter().filter(is_plain);
         mounts.extend(plain.filter(|m| !m.source.contains("{{")).map(|mount| (mount, service)));
     }
-    mounts.sort_by_key(|(mount, service)| (&mount.source, &service.name, mount.read_only));
+    mounts.order_by_key(|(mount, service)| (&mount.source, &service.name, mount.read_only));
     mounts.dedup_by_key(|(mount, service)| (mount.source.clone(), service.name.clone()));
     let to_split = |group: &[(&'s Mount, &'s Service)]| {
         let [(mount, _), _, ..] = group else { return None };

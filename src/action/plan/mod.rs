@@ -99,6 +99,7 @@ use crate::{
     action::spec::{Adjustment, DiffLine, StackObject, VolumeChange},
     cluster::{EvictionImpact, NodeQuery, Service, Store, same_spec},
     grant::{ClusterNo, Grant, WriteGrant},
+    order::Order,
 };
 
 /// The planned change to a single object.
@@ -230,7 +231,7 @@ impl ConfirmMode {
         let is_confirmed = match (self, confirmation) {
             (Self::Yes, Confirmation::Yes) => !grant.requires_typed_confirmation(),
             (Self::Type(expected), Confirmation::Typed(typed)) => expected == typed.trim(),
-            _ => false,
+            (Self::Yes, Confirmation::Typed(_)) | (Self::Type(_), Confirmation::Yes) => false,
         };
         if is_confirmed { Ok(()) } else { Err(ApprovalError::NotConfirmed) }
     }
@@ -420,7 +421,7 @@ impl Plan {
         if let Some(lists) = store.unavailable().essential_names() {
             plan.warnings.insert(0, Risk::IncompleteData { lists }.into());
         }
-        plan.warnings.sort_by_key(|warning| Reverse(warning.severity()));
+        plan.warnings.order_by_key(|warning| Reverse(warning.severity()));
         let verb = change.verb();
         plan.title = match (plan.steps.as_slice(), documents) {
             ([], [document]) => format!("{verb} {}", document.name),
@@ -454,7 +455,7 @@ impl Plan {
             self.confirm = ConfirmMode::Type(self.confirm_name());
         }
         self.warnings.push(risk.into());
-        self.warnings.sort_by_key(|warning| Reverse(warning.severity()));
+        self.warnings.order_by_key(|warning| Reverse(warning.severity()));
     }
 
     /// Returns true if there is nothing to apply.

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use crate::cluster::{Mode, Mount, Service, Store, Task, TaskState};
+use crate::{
+    cluster::{Mode, Mount, Service, Store, Task, TaskState},
+    order::Order,
+};
 
 /// A failed task that ran longer than this is assumed to have written data.
 const MIN_TIME_TO_WRITE: Duration = Duration::from_secs(10);
@@ -84,7 +87,7 @@ impl Service {
             let has_one_user = match self.mode {
                 Mode::Replicated(replicas) => replicas == 1 || mount.is_per_slot(),
                 Mode::Global => mount.is_local_volume() || &*mount.kind == "bind",
-                _ => false,
+                Mode::ReplicatedJob { .. } | Mode::GlobalJob | Mode::Other(_) => false,
             };
             mount.holds_data() && has_one_user && !is_per_task
         })
@@ -125,6 +128,6 @@ pub fn earlier_volume_users<'s>(
         .filter(|task| task.id != current.id && task.node.is_some())
         .filter(|task| had_volume(task) && may_have_written(task))
         .collect();
-    tasks.sort_by_key(|task| task.created);
+    tasks.order_by_key(|task| task.created);
     tasks
 }

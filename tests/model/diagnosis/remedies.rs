@@ -87,6 +87,7 @@ fn rollback_plan_reports_an_identical_or_previously_failing_spec() {
     let rollback = plan(&c, document("api:1.9"));
     let undoes = Risk::RollbackUndoesRollback { error: Some("task: non-zero exit (7)".into()) };
     assert!(risks(&rollback).contains(&undoes), "{:?}", rollback.warnings);
+    assert_eq!(undoes.consequence(), Some(skep::action::plan::Consequence::FailingTasks));
     let same = document("api:1.8");
     let no_op = plan(&c, same);
     assert!(
@@ -155,6 +156,7 @@ fn change_time_ignores_writes_that_leave_the_spec_unchanged() {
         gravity: skep::cluster::EntryLevel::Note,
         meaning: skep::cluster::EntryCategory::Change,
         who: None,
+        state: None,
     }]);
     assert_eq!(store.spec_changed_at(&c.services[0]), Some(ago(700)));
 }

@@ -39,6 +39,7 @@ pub struct Verdict {
 }
 
 impl Uptime {
+    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     pub fn level(self) -> Level {
         match self {
             Self::Down | Self::MayStayDown => Level::Dangerous,

@@ -217,6 +217,7 @@ impl StackWarning {
     }
 
     /// Returns how serious the warning is.
+    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     pub fn severity(&self) -> Severity {
         match self {
             Self::Service(warning) => warning.severity(),
@@ -227,8 +228,9 @@ impl StackWarning {
             | Self::InterruptsTransfer
             | Self::RemovedForPort { .. }
             | Self::ModeChange { .. } => Severity::Danger,
-            _ if self.is_harmless_key() => Severity::Note,
-            Self::WaitedForRemoval { .. }
+            Self::DroppedKey { .. } if self.is_harmless_key() => Severity::Note,
+            Self::HarmlessKeys(_)
+            | Self::WaitedForRemoval { .. }
             | Self::BridgeBecomesOverlay { .. }
             | Self::FailureActionReplaced { .. }
             | Self::InactiveServices(_)
@@ -244,7 +246,36 @@ impl StackWarning {
             | Self::CanaryContinues { .. }
             | Self::CanaryRollsBackAlone
             | Self::CanaryPolicyRemains => Severity::Note,
-            _ => Severity::Caution,
+            Self::Docker(_)
+            | Self::UnsetVariables(_)
+            | Self::IgnoredKey { .. }
+            | Self::DroppedKey { .. }
+            | Self::VariablesReparsed(_)
+            | Self::QuotesKept(_)
+            | Self::NetworkInUse(_)
+            | Self::NetworkDiffers(_)
+            | Self::ConfigChanged
+            | Self::UsesSeveralVersions { .. }
+            | Self::UncertainVersion { .. }
+            | Self::BreaksDockerDeploy
+            | Self::DeployRevertsRotation { .. }
+            | Self::RotationSkipsRerun { .. }
+            | Self::NoServiceToRotate
+            | Self::RevertsDrift { .. }
+            | Self::StartsStoppedService
+            | Self::NotInFiles { .. }
+            | Self::TasksMissing { .. }
+            | Self::UpdateInProgress
+            | Self::NoDigest { .. }
+            | Self::DigestKept { .. }
+            | Self::CredentialsSkipped { .. }
+            | Self::RefreshResumesUpdate { .. }
+            | Self::CredentialsLost { .. }
+            | Self::NoCanary
+            | Self::CanarySkipped(_)
+            | Self::CanaryExcludesNew(_)
+            | Self::Skipped { .. }
+            | Self::ReferencesRenewed { .. } => Severity::Caution,
         }
     }
 

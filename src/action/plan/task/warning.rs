@@ -99,6 +99,7 @@ impl TaskWarning {
         matches!(self, Self::OnlyTask | Self::Transfer(TransferWarning::Downtime(_)))
     }
 
+    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     pub fn severity(&self) -> Severity {
         match self {
             Self::Replacement(risk) => risk.severity(),

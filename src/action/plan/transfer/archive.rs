@@ -14,6 +14,7 @@ use crate::{
         IdleState, Mount, Node, Service, Staleness, Storage, Store, Task, VolumeCopy, VolumeUse,
         VolumeUser, locate_data, may_run, spec::items,
     },
+    order::Order,
     text::{name_list, pluralize, shell_quote, truncate_message},
 };
 
@@ -237,7 +238,7 @@ fn check_staleness(
         _ if recorded == Some(Staleness::Superseded) => {
             draft.warnings.push(TransferWarning::Superseded);
         }
-        _ => {}
+        Some(Staleness::Incomplete | Staleness::Superseded) | None => {}
     }
     Ok(staleness)
 }
@@ -287,14 +288,14 @@ fn active_services<'s>(
                 services.push(service);
             }
             Storage::Path(_) if is_writing => unsure.push(&*service.name),
-            _ => {}
+            Storage::Local(_) | Storage::Path(_) | Storage::Share(_) => {}
         }
     }
     unsure.sort_unstable();
     if !unsure.is_empty() {
         draft.warnings.push(TransferWarning::MayBeShared(name_list(unsure)));
     }
-    services.sort_by(|a, b| a.name.cmp(&b.name));
+    services.order_by(|a, b| a.name.cmp(&b.name));
     services
 }
 

@@ -147,6 +147,7 @@ pub enum TransferWarning {
 }
 
 impl TransferWarning {
+    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     pub fn severity(&self) -> Severity {
         match self {
             Self::Replacement(risk) => risk.severity(),

@@ -13,6 +13,9 @@ pub enum Consequence {
 }
 
 impl Risk {
+    /// Returns the harm that the verdict reports for this risk, or `None` if the risk only has its
+    /// own warning.
+    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     pub fn consequence(&self) -> Option<Consequence> {
         Some(match self {
             Self::AllReplicasStop
@@ -30,10 +33,8 @@ impl Risk {
             | Self::PinRemoved { .. }
             | Self::SecondServer { .. }
             | Self::CopiesOverlap { mount: Some(_), .. }
-            | Self::AnonymousVolumeLost { .. }
-                if self.severity() == Severity::Danger =>
-            {
-                Consequence::DataLoss
+            | Self::AnonymousVolumeLost { .. } => {
+                return (self.severity() == Severity::Danger).then_some(Consequence::DataLoss);
             }
 
             Self::ImageUnavailable { .. }
@@ -45,10 +46,84 @@ impl Risk {
             | Self::NewTasksFail { .. }
             | Self::RollbackKeepsFailingImage { .. }
             | Self::RollbackTargetNeverRan { .. }
+            | Self::RollbackUndoesRollback { error: Some(_) }
             | Self::RollbackTargetWasFailing { .. } => Consequence::FailingTasks,
 
             Self::Miswired(new) if new.is_regression => Consequence::BrokenRoute,
-            _ => return None,
+
+            // Tasks stop here too, but the warning must stay, because it gives the cause or the
+            // extent. The verdict takes the downtime from the service's `Uptime`.
+            Self::UpdateCausesOutage
+            | Self::NotRestarted { .. }
+            | Self::ConstraintsViolated { .. }
+            | Self::NoOtherNode
+            | Self::Evicted {
+                impact:
+                    Impact::Outage
+                    | Impact::ReplicasUnplaced
+                    | Impact::CannotStart
+                    | Impact::LastGlobalTask
+                    | Impact::MostReplicasMove,
+                ..
+            } => return None,
+
+            Self::Miswired(_)
+            | Self::CopiesOverlap { mount: None, .. }
+            | Self::RollbackUndoesRollback { error: None }
+            | Self::IncompleteData { .. }
+            | Self::FieldAdjusted(_)
+            | Self::VolumeOptionsIgnored(_)
+            | Self::SubnetOverlaps { .. }
+            | Self::SubnetHidesNode { .. }
+            | Self::SubnetTooSmall { .. }
+            | Self::VolumeShared { .. }
+            | Self::NextRunCanceled
+            | Self::JobScaledToZero
+            | Self::MovableWithData { .. }
+            | Self::VolumeSplit { .. }
+            | Self::UnknownLabelValue { .. }
+            | Self::DataNodeRecorded { .. }
+            | Self::StartPins { .. }
+            | Self::TagMoved { .. }
+            | Self::BindMountsStay { .. }
+            | Self::PortsNotApplied { .. }
+            | Self::Unschedulable(_)
+            | Self::NoCapacityForStartFirst(_)
+            | Self::StartFirstBlocked { .. }
+            | Self::UpdateCannotFinish { .. }
+            | Self::UpdatePaused { .. }
+            | Self::UpdateInProgress(_)
+            | Self::ResumesPausedUpdate { .. }
+            | Self::CanaryAdvances
+            | Self::CanarySchedule { .. }
+            | Self::CanaryHasOneTask { .. }
+            | Self::CanaryPolicyStays
+            | Self::RollbackTargetReplaced
+            | Self::JobRerun { .. }
+            | Self::OneShotRerun { .. }
+            | Self::ScheduledRunStartsEarly { .. }
+            | Self::EarlyExitFailsUpdate { .. }
+            | Self::OldDigestDropped { .. }
+            | Self::ImageNotPinned { .. }
+            | Self::ImageUnresolved { .. }
+            | Self::LoginUnreadable { .. }
+            | Self::LoginStored { .. }
+            | Self::ImageNotRunning { .. }
+            | Self::RollbackChangesScale { .. }
+            | Self::DeployRecreatesService { .. }
+            | Self::UndoEndsWithSession
+            | Self::VolumesRemain { .. }
+            | Self::ContentLost { .. }
+            | Self::RollbackNeedsObject { .. }
+            | Self::UpdateInterrupted { .. }
+            | Self::ManagerNeededForQuorum { .. }
+            | Self::UnreachableManager(_)
+            | Self::EvenManagerCount(_)
+            | Self::NoFaultTolerance { .. }
+            | Self::LeaderElection
+            | Self::NodeMayBeRunning(_)
+            | Self::ConnectionMoves { .. }
+            | Self::ConnectionLost { .. } => return None,
         })
     }
 

@@ -460,7 +460,9 @@ impl Warning {
 }
 
 impl Risk {
-    /// Returns the service that the message names, if it names exactly one.
+    /// Returns the service that the message names, if it names exactly one. A plan uses this to
+    /// decide which service may lose data or fail.
+    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     pub fn service(&self) -> Option<&String> {
         match self {
             Self::VolumeMayMove { service, .. }
@@ -485,7 +487,67 @@ impl Risk {
             | Self::NewTasksFail { service, .. }
             | Self::NotRestarted { service, .. }
             | Self::UpdateInterrupted { service, .. } => Some(service),
-            _ => None,
+            Self::IncompleteData { .. }
+            | Self::FieldAdjusted(_)
+            | Self::VolumeOptionsIgnored(_)
+            | Self::SubnetOverlaps { .. }
+            | Self::SubnetHidesNode { .. }
+            | Self::SubnetTooSmall { .. }
+            | Self::VolumeShared { .. }
+            | Self::Miswired(_)
+            | Self::Affects(_)
+            | Self::AllReplicasStop
+            | Self::DownUntilStarted
+            | Self::NextRunCanceled
+            | Self::JobScaledToZero
+            | Self::BindMountsStay { .. }
+            | Self::PortsNotApplied { .. }
+            | Self::Unschedulable(_)
+            | Self::UpdateCausesOutage
+            | Self::NoCapacityForStartFirst(_)
+            | Self::StartFirstBlocked { .. }
+            | Self::UpdateCannotFinish { .. }
+            | Self::UpdatePaused { .. }
+            | Self::UpdateInProgress(_)
+            | Self::ResumesPausedUpdate { .. }
+            | Self::CanaryAdvances
+            | Self::CanarySchedule { .. }
+            | Self::CanaryHasOneTask { .. }
+            | Self::CanaryPolicyStays
+            | Self::RollbackTargetReplaced
+            | Self::JobRerun { .. }
+            | Self::OneShotRerun { .. }
+            | Self::ScheduledRunStartsEarly { .. }
+            | Self::EarlyExitFailsUpdate { .. }
+            | Self::OldDigestDropped { .. }
+            | Self::ImageNotPinned { .. }
+            | Self::ImageUnresolved { .. }
+            | Self::LoginUnreadable { .. }
+            | Self::LoginStored { .. }
+            | Self::ImageNotRunning { .. }
+            | Self::ImageFailedBefore { .. }
+            | Self::RollbackKeepsFailingImage { .. }
+            | Self::RollbackTargetNeverRan { .. }
+            | Self::RollbackUndoesRollback { .. }
+            | Self::RollbackTargetWasFailing { .. }
+            | Self::RollbackChangesScale { .. }
+            | Self::ServiceRemoved
+            | Self::DeployRecreatesService { .. }
+            | Self::UndoEndsWithSession
+            | Self::VolumesRemain { .. }
+            | Self::ContentLost { .. }
+            | Self::RollbackNeedsObject { .. }
+            | Self::Evicted { .. }
+            | Self::ConstraintsViolated { .. }
+            | Self::NoOtherNode
+            | Self::ManagerNeededForQuorum { .. }
+            | Self::UnreachableManager(_)
+            | Self::EvenManagerCount(_)
+            | Self::NoFaultTolerance { .. }
+            | Self::LeaderElection
+            | Self::NodeMayBeRunning(_)
+            | Self::ConnectionMoves { .. }
+            | Self::ConnectionLost { .. } => None,
         }
     }
 }

@@ -4,6 +4,7 @@ use super::{Impact, Risk, Severity};
 use crate::action::plan::{OverlapCause, Starts};
 
 impl Risk {
+    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     pub fn severity(&self) -> Severity {
         match self {
             Self::CopiesOverlap { cause: OverlapCause::SlowStop, .. }
