@@ -57,9 +57,9 @@ pub use history::{
 };
 pub use ids::{ConfigId, ContainerId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 pub use journal::{
-    Consequence, Disruption, DisruptionKind, Entry, EntryCategory, EntryLevel, Journal,
-    NodeObservations, Observations, PastChange, Period, ProblemOnset, Subject, consequences,
-    failures, failures_after,
+    Consequence, Disruption, DisruptionKind, EnteredState, Entry, EntryCategory, EntryLevel,
+    Journal, NodeObservations, Observations, PastChange, Period, ProblemOnset, Subject,
+    consequences, failures, failures_after,
 };
 pub use leaderless::{
     Leaderless, MAX_ELECTION_TIME, MAX_LEADER_FAILOVER_TIME, ManagerReport, needed,

@@ -124,6 +124,7 @@ fn action(line: &Value) -> Option<Entry> {
         gravity: EntryLevel::Note,
         meaning: if is_cleanup(line) { EntryCategory::Other } else { EntryCategory::Action },
         who: Some(user).filter(|user| !user.is_empty()).map(Into::into),
+        state: None,
     })
 }
 
@@ -150,6 +151,7 @@ fn shell_entry(line: &Value, at: Timestamp) -> Entry {
         gravity: EntryLevel::Note,
         meaning: EntryCategory::Other,
         who: Some(user).filter(|user| !user.is_empty()).map(Into::into),
+        state: None,
     }
 }
 

@@ -104,6 +104,7 @@ impl LoadedHistory {
             gravity: EntryLevel::Bad,
             meaning: EntryCategory::Other,
             who: None,
+            state: None,
         };
         self.entries.iter().cloned().chain(self.read_errors.iter().map(gap)).collect()
     }
@@ -138,8 +139,8 @@ impl History {
                     break;
                 }
                 let lines = read_lines(&file, MAX_HOUR_FILE_SIZE);
-                let result = lines
-                    .map(|file_lines| file_lines.filter_map(|line| format::read(&line)).collect());
+                let read = |line: &str| format::read(line).map(Entry::upgraded);
+                let result = lines.map(|lines| lines.filter_map(|line| read(&line)).collect());
                 entries.append(&mut loaded.unwrap_or_record::<Vec<Entry>>(result));
             }
             loaded.muted = loaded.unwrap_or_record(self.muted(swarm));
@@ -293,15 +294,14 @@ impl History {
 /// Removes duplicate entries. Several skep processes, such as two terminals and a wall display, can
 /// share one timeline, and each records an event at a slightly different time.
 fn deduplicate(entries: Vec<Entry>) -> Vec<Entry> {
-    let mut last_seen: HashMap<(Subject, Arc<str>, EntryCategory, Arc<str>), Timestamp> =
-        HashMap::new();
+    let mut last_seen: HashMap<_, Timestamp> = HashMap::new();
     let is_new = |entry: &Entry| {
         let state = entry.task_state();
-        let text = state.map_or_else(|| entry.text.clone(), Into::into);
-        let key = (entry.subject.clone(), entry.name.clone(), entry.meaning, text);
-        let is_duplicate = last_seen
-            .get(&key)
-            .is_some_and(|at| state.is_some() || at.age(entry.at) <= DEDUP_WINDOW);
+        let is_task_state = state.is_some();
+        let text = (!is_task_state).then(|| Arc::clone(&entry.text));
+        let key = (entry.subject.clone(), entry.name.clone(), entry.meaning, state, text);
+        let is_duplicate =
+            last_seen.get(&key).is_some_and(|at| is_task_state || at.age(entry.at) <= DEDUP_WINDOW);
         let is_new = !is_duplicate || entry.meaning == EntryCategory::Action;
         if is_new {
             last_seen.insert(key, entry.at);
@@ -348,6 +348,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::cluster::TaskState;
 
     fn entry(at: Timestamp, text: &str) -> Entry {
         Entry {
@@ -361,6 +362,7 @@ mod tests {
             gravity: EntryLevel::Bad,
             meaning: EntryCategory::NodeLost,
             who: None,
+            state: None,
         }
     }
 
@@ -517,8 +519,16 @@ mod tests {
             history.append("swarm1", &entries, now).unwrap();
         }
         let entries = history.load("swarm1", now).entries;
-        let reached: Vec<&str> = entries.iter().map(Entry::outcome).collect();
-        assert_eq!(reached, ["running", "complete", "running"]);
+        let reached: Vec<_> = entries.iter().filter_map(Entry::task_state).collect();
+        assert_eq!(reached, [TaskState::Running, TaskState::Complete, TaskState::Running]);
+    }
+
+    #[test]
+    fn stored_state_takes_precedence_over_the_text() {
+        let line = r#"{"format":1,"at":1,"kind":"task","name":"web.1","text":"is up","subject":{"Task":["t1","s1"]},"gravity":"Good","meaning":"Other","state":{"Task":"running"}}"#;
+        let entry = format::read(line).map(Entry::upgraded).unwrap();
+        assert_eq!(entry.task_state(), Some(TaskState::Running));
+        assert_eq!(format::write(&entry).unwrap(), line);
     }
 
     /// Covers two concurrent writes, a write repeated within a second, and a write retried after a

@@ -9,9 +9,10 @@ use std::{
 use super::{Onset, Problem, Remedy, Severity, describe_inexact_onset};
 use crate::{
     cluster::{
-        Entry, EntryCategory, EntryLevel, NodeState, Period, ServiceId, StatePart, Store, Subject,
-        TaskId, Timestamp, describe_clock_skew,
+        EnteredState, Entry, EntryCategory, EntryLevel, NodeState, Period, ServiceId, StatePart,
+        Store, Subject, TaskId, Timestamp, describe_clock_skew,
     },
+    order::Order,
     text::{clean, format_duration, pluralize, truncate_message},
 };
 
@@ -95,7 +96,7 @@ struct TimelineRow<'e> {
 /// Merges an object's repeated events into one row. An event that may explain the incident starts
 /// new rows.
 fn rows<'e>(entries: impl Iterator<Item = &'e Entry>) -> Vec<TimelineRow<'e>> {
-    type RowKey<'e> = (&'e str, &'e str, EntryCategory, &'e str);
+    type RowKey<'e> = (&'e str, &'e str, EntryCategory, Result<&'e EnteredState, &'e str>);
     let mut rows: Vec<TimelineRow<'e>> = Vec::new();
     let mut open: HashMap<Option<&ServiceId>, HashMap<RowKey<'e>, usize>> = HashMap::new();
     for e in entries {
@@ -106,8 +107,9 @@ fn rows<'e>(entries: impl Iterator<Item = &'e Entry>) -> Vec<TimelineRow<'e>> {
                 None => open.clear(),
             }
         }
-        // The outcome is part of the key so that starts and exits get separate rows.
-        let key = (&*e.kind, &*e.name, e.meaning, e.outcome());
+        // The state is part of the key so that starts and exits get separate rows. Entries without
+        // a state are merged only if they have the same text.
+        let key = (&*e.kind, &*e.name, e.meaning, e.state.as_ref().ok_or(&*e.text));
         let existing =
             if may_explain_incident(e) { None } else { open.entry(service).or_default().get(&key) };
         if let Some(row) = existing.and_then(|at| rows.get_mut(*at)) {
@@ -380,7 +382,7 @@ impl Incident<'_> {
             self.store.outage_causes(&node.id).iter().map(move |cause| (&node.hostname, cause))
         });
         let mut causes: Vec<_> = causes.filter(|(_, cause)| cause.lost_at >= self.since).collect();
-        causes.sort_by_key(|(hostname, cause)| (cause.lost_at, *hostname));
+        causes.order_by_key(|(hostname, cause)| (cause.lost_at, *hostname));
         if !causes.is_empty() {
             let _ = writeln!(out, "\n## Node outages\n");
         }

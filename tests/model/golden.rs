@@ -282,7 +282,19 @@ fn entries() -> Vec<Entry> {
             let [kind, name, text] = [kind, name, text].map(Arc::from);
             let at = first.add_nanos(i * 100_000_000);
             let who = (meaning == EntryCategory::Action).then(|| "ann".into());
-            Entry { seq: 0, kept: true, at, kind, name, text, subject, gravity, meaning, who }
+            Entry {
+                seq: 0,
+                kept: true,
+                at,
+                kind,
+                name,
+                text,
+                subject,
+                gravity,
+                meaning,
+                who,
+                state: None,
+            }
         });
     built.collect()
 }
@@ -450,7 +462,7 @@ fn golden_files_of_every_version_are_read() {
     for version in ["0.1.0", "state"] {
         let loaded = history(&golden_path(version)).load("swarm1", NOW);
         // 0.1.0 had no field for the user, which was part of the text instead.
-        let written = entries().into_iter().map(|entry| match version {
+        let written = entries().into_iter().map(Entry::upgraded).map(|entry| match version {
             "0.1.0" => Entry { text: entry.description().into(), who: None, ..entry },
             _ => entry,
         });

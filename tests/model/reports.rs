@@ -45,7 +45,9 @@ fn entry(age: i64, (kind, name): (&str, &str), text: &str, meaning: EntryCategor
         gravity,
         meaning,
         who: None,
+        state: None,
     }
+    .upgraded()
 }
 
 /// Builds a `web` service with one crash-looping replica.

@@ -114,6 +114,7 @@ fn on_creation_of(name: &str, subject: Subject) -> Driver {
         gravity: EntryLevel::Note,
         meaning: EntryCategory::Action,
         who: None,
+        state: None,
     };
     driver.send(Event::History(vec![entry], Vec::new()));
     driver.keys("5");
@@ -180,6 +181,7 @@ fn author_and_unobserved_time_are_visible_at_80_columns() {
         gravity: EntryLevel::Note,
         meaning: EntryCategory::Action,
         who: Some("ann".into()),
+        state: None,
     };
     driver.send(Event::History(vec![action], Vec::new()));
     let watched = [(3_000, 2_000), (800, 0)];

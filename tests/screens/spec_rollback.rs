@@ -236,6 +236,7 @@ fn deploys_followed_by_task_failures_are_marked() {
         gravity: EntryLevel::Note,
         meaning,
         who: None,
+        state: None,
     };
     let changed = |secs| entry(secs, Subject::Service(service()), EntryCategory::Change);
     let failed = |secs: i64| {

@@ -221,6 +221,7 @@ fn entry(secs: i64, name: &str, text: &str, gravity: EntryLevel, meaning: EntryC
         gravity,
         meaning,
         who: None,
+        state: None,
     }
 }
 

@@ -3,10 +3,14 @@
 use serde_json::{Map, Value, json};
 
 use super::maintenance::{has_same_own_labels, is_move, is_paused_for_drain};
-use crate::cluster::{
-    Availability, EngineEvent, EntryLevel, Mode, Node, NodeId, NodeState, Reachability, Role,
-    Service, ServiceId, Store, Subject, Task, TaskState, Timestamp, changes, differences,
-    journal::{Disruption, DisruptionKind, Entry, EntryCategory, NewEntry},
+use crate::{
+    cluster::{
+        Availability, EngineEvent, EntryLevel, Mode, Node, NodeId, NodeState, Reachability, Role,
+        Service, ServiceId, Store, Subject, Task, TaskState, Timestamp, UpdateState, changes,
+        differences,
+        journal::{Disruption, DisruptionKind, EnteredState, Entry, EntryCategory, NewEntry},
+    },
+    order::Order,
 };
 
 /// The maximum number of past task failures to add to the journal. The newest are kept.
@@ -25,7 +29,16 @@ impl Store {
             let name = &*after.hostname;
             self.record_entry(
                 at,
-                NewEntry { kind: "node", name, text, subject, level, category, user: None },
+                NewEntry {
+                    kind: "node",
+                    name,
+                    text,
+                    subject,
+                    level,
+                    category,
+                    state: None,
+                    user: None,
+                },
             );
         };
         if before.state != after.state {
@@ -142,6 +155,7 @@ impl Store {
                 subject,
                 level,
                 category,
+                state: None,
                 user: None,
             },
         );
@@ -168,7 +182,16 @@ impl Store {
         let (name, text, level) = (&*service.name, text.into(), EntryLevel::Note);
         self.record_entry(
             at,
-            NewEntry { kind: "service", name, text, subject, level, category, user: None },
+            NewEntry {
+                kind: "service",
+                name,
+                text,
+                subject,
+                level,
+                category,
+                state: None,
+                user: None,
+            },
         );
     }
 
@@ -184,9 +207,12 @@ impl Store {
     /// the last update of each service.
     pub(in crate::cluster) fn backfill_journal(&mut self) {
         let mut past = Vec::new();
-        let mut entry = |at: Timestamp, kind: &str, name: &str, text: String, subject, category| {
-            let level =
-                if category == EntryCategory::Failure { EntryLevel::Bad } else { EntryLevel::Note };
+        let mut entry = |at: Timestamp, kind: &str, name: &str, text: String, subject, state| {
+            let (level, category) = match state {
+                Some(EnteredState::Task(_)) => (EntryLevel::Bad, EntryCategory::Failure),
+                Some(EnteredState::Update(_)) => (EntryLevel::Note, EntryCategory::Update),
+                None => (EntryLevel::Note, EntryCategory::Change),
+            };
             let (kind, name, text) = (kind.into(), name.into(), text.into());
             past.push(Entry {
                 seq: 0,
@@ -199,17 +225,19 @@ impl Store {
                 gravity: level,
                 meaning: category,
                 who: None,
+                state,
             });
         };
         let failed = self.tasks().filter(|t| t.failed());
         let mut failed: Vec<(Timestamp, &Task)> =
             failed.filter_map(|t| Some((t.since?, t))).collect();
-        failed.sort_by_key(|(since, _)| std::cmp::Reverse(*since));
+        failed.order_by_key(|(since, _)| std::cmp::Reverse(*since));
         failed.truncate(MAX_BACKFILLED_FAILURES);
         for (since, task) in failed {
             let (text, _) = self.task_text(None, task);
             let subject = Subject::Task(task.id.clone(), task.service.clone());
-            entry(since, "task", &self.task_name(task), text, subject, EntryCategory::Failure);
+            let state = Some(EnteredState::Task(task.state.clone()));
+            entry(since, "task", &self.task_name(task), text, subject, state);
         }
         let mut disruptions = Vec::new();
         for service in self.services() {
@@ -219,14 +247,7 @@ impl Store {
                 let (text, kind) = (description.join(", "), DisruptionKind::Stopped(from));
                 disruptions.push(Disruption::new(service, kind, &text, at));
                 if service.update.is_none() {
-                    entry(
-                        at,
-                        "service",
-                        &service.name,
-                        text,
-                        subject.clone(),
-                        EntryCategory::Change,
-                    );
+                    entry(at, "service", &service.name, text, subject.clone(), None);
                 }
             }
             let Some(update) = &service.update else { continue };
@@ -241,18 +262,12 @@ impl Store {
                     let kind = DisruptionKind::Updated;
                     disruptions.push(Disruption::new(service, kind, &text, started));
                 }
-                entry(
-                    started,
-                    "service",
-                    &service.name,
-                    text,
-                    subject.clone(),
-                    EntryCategory::Change,
-                );
+                entry(started, "service", &service.name, text, subject.clone(), None);
             }
             if let Some(completed) = update.completed {
                 let text = update_text(update.state.as_str());
-                entry(completed, "service", &service.name, text, subject, EntryCategory::Update);
+                let state = Some(EnteredState::Update(update.state.clone()));
+                entry(completed, "service", &service.name, text, subject, state);
             }
         }
         disruptions
@@ -285,6 +300,7 @@ impl Store {
                 gravity: EntryLevel::Note,
                 meaning: EntryCategory::Change,
                 who: None,
+                state: None,
             })
         };
         self.services().filter_map(missed).collect()
@@ -293,13 +309,9 @@ impl Store {
     fn task_text(&self, before: Option<&TaskState>, task: &Task) -> (String, EntryLevel) {
         let location =
             task.node.as_ref().map_or(String::new(), |n| format!(" on {}", self.hostname(n)));
-        let from = before.map_or("", |s| s.as_str());
+        let from = before.map_or(String::new(), |state| format!("{state} → "));
         let err = if task.err.is_empty() { String::new() } else { format!(": {}", task.err) };
-        let text = format!(
-            "{from}{}→ {}{location}{err}",
-            if from.is_empty() { "" } else { " " },
-            task.state
-        );
+        let text = format!("{from}{}{location}{err}", task.state);
         let level = match &task.state {
             _ if task.failed() => EntryLevel::Bad,
             TaskState::Running | TaskState::Complete => EntryLevel::Good,
@@ -319,9 +331,19 @@ impl Store {
         let name = self.task_name(task);
         let subject = Subject::Task(task.id.clone(), task.service.clone());
         let category = if task.failed() { EntryCategory::Failure } else { EntryCategory::Other };
+        let state = Some(EnteredState::Task(task.state.clone()));
         self.record_entry(
             task.since.filter(|since| *since <= at).unwrap_or(at),
-            NewEntry { kind: "task", name: &name, text, subject, level, category, user: None },
+            NewEntry {
+                kind: "task",
+                name: &name,
+                text,
+                subject,
+                level,
+                category,
+                state,
+                user: None,
+            },
         );
     }
 
@@ -351,10 +373,10 @@ impl Store {
             ("service", false) if &*event.action != "remove" => EntryCategory::Change,
             _ => EntryCategory::Other,
         };
-        let kind = &*event.kind;
+        let (kind, state) = (&*event.kind, event_state(&event));
         self.record_entry(
             event.at,
-            NewEntry { kind, name: &name, text, subject, level, category, user: None },
+            NewEntry { kind, name: &name, text, subject, level, category, state, user: None },
         );
     }
 }
@@ -371,6 +393,12 @@ pub(super) fn event_subject(event: &EngineEvent) -> Subject {
         "node" => Subject::Node(NodeId::from(event.id.clone())),
         _ => Subject::Other,
     }
+}
+
+/// Returns the state that an update has entered, if the event reports one.
+pub(super) fn event_state(event: &EngineEvent) -> Option<EnteredState> {
+    let state = event.attribute("updatestate.new");
+    (!state.is_empty()).then(|| EnteredState::Update(UpdateState::from_api(state)))
 }
 
 pub(super) fn event_level(event: &EngineEvent) -> EntryLevel {

@@ -15,7 +15,10 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{ConfigId, ContainerId, NetworkId, NodeId, SecretId, ServiceId, TaskId, Timestamp};
+use super::{
+    ConfigId, ContainerId, NetworkId, NodeId, SecretId, ServiceId, TaskId, TaskState, Timestamp,
+    UpdateState,
+};
 use crate::text::truncate_message;
 
 pub use coverage::Period;
@@ -138,6 +141,15 @@ pub enum EntryCategory {
     Other,
 }
 
+/// The state that a task or a service's update has entered.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum EnteredState {
+    #[serde(rename = "Task")]
+    Task(TaskState),
+    #[serde(rename = "Update")]
+    Update(UpdateState),
+}
+
 /// A journal entry. The serde names here and in the nested types are part of the on-disk format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
@@ -168,32 +180,55 @@ pub struct Entry {
     /// The user who made the change, if known.
     #[serde(rename = "who", default, skip_serializing_if = "Option::is_none")]
     pub who: Option<Arc<str>>,
+    /// The new state, if the entry is about the progress of a task or an update.
+    #[serde(rename = "state", default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<EnteredState>,
 }
 
 impl Entry {
     /// Returns the description, followed by the user if one is known.
     pub fn description(&self) -> Cow<'_, str> {
-        // A task's first state has no transition to show.
-        let text = self.text.strip_prefix("→ ").unwrap_or(&self.text);
         match &self.who {
-            Some(user) => format!("{text} by {user}").into(),
-            None => text.into(),
+            Some(user) => format!("{} by {user}", self.text).into(),
+            None => Cow::Borrowed(&self.text),
         }
     }
 
-    /// Returns the new state from a transition such as `running → failed`, or the first word of any
-    /// other description.
-    pub fn outcome(&self) -> &str {
-        let after = self.text.split_once("→ ").map_or(&*self.text, |(_, after)| after);
-        after.split([' ', ':']).next().unwrap_or_default()
+    /// Adds the `state` to an entry from an earlier release, which stored it only in the text. The
+    /// formats that this parses are frozen, so the text of new entries can change freely.
+    #[must_use]
+    pub fn upgraded(mut self) -> Self {
+        match (&self.subject, self.meaning) {
+            _ if self.state.is_some() => {}
+            // For example, `update started` or `update rollback_started → rollback_completed`.
+            (_, EntryCategory::Update) => {
+                let state = match self.text.rsplit_once(' ').unwrap_or(("", &self.text)) {
+                    ("rollback", state) => UpdateState::from_api(&format!("rollback_{state}")),
+                    (_, "started") => UpdateState::Updating,
+                    (_, state) => UpdateState::from_api(state),
+                };
+                self.state = Some(EnteredState::Update(state));
+            }
+            // For example, `running → failed on n1: reason`, or `→ failed` for a first state.
+            (Subject::Task(..), EntryCategory::Failure | EntryCategory::Other) => {
+                let after = self.text.split_once("→ ").map_or(&*self.text, |(_, after)| after);
+                let state = after.split([' ', ':']).next().unwrap_or_default();
+                self.state = Some(EnteredState::Task(TaskState::from_api(state)));
+                if let Some(text) = self.text.strip_prefix("→ ") {
+                    self.text = text.into();
+                }
+            }
+            _ => {}
+        }
+        self
     }
 
     /// Returns the state that a task reached, for detecting duplicates. A task reaches each state
     /// only once, but skep instances poll at different times and may see different prior states.
-    pub fn task_state(&self) -> Option<&str> {
-        match (&self.subject, self.meaning) {
-            (Subject::Task(..), EntryCategory::Failure) => Some("failed"),
-            (Subject::Task(..), EntryCategory::Other) => Some(self.outcome()),
+    pub fn task_state(&self) -> Option<TaskState> {
+        match (&self.subject, self.meaning, &self.state) {
+            (Subject::Task(..), EntryCategory::Failure, _) => Some(TaskState::Failed),
+            (_, _, Some(EnteredState::Task(state))) => Some(state.clone()),
             _ => None,
         }
     }
@@ -218,6 +253,7 @@ pub struct NewEntry<'a> {
     pub category: EntryCategory,
     /// The user who made the change, if known.
     pub user: Option<&'a str>,
+    pub state: Option<EnteredState>,
 }
 
 /// Detects duplicate entries, even if one was observed live and the other was reconstructed from
@@ -226,10 +262,10 @@ pub struct NewEntry<'a> {
 struct KnownEntries {
     exact: HashSet<(Timestamp, Arc<str>, Arc<str>)>,
     /// The states that tasks have reached. A task reaches each state only once.
-    task_states: HashSet<(Subject, Arc<str>)>,
+    task_states: HashSet<(Subject, TaskState)>,
     /// The times of spec changes and update states. These are matched approximately, because
     /// different sources give slightly different times.
-    changed: HashMap<(Subject, EntryCategory, Arc<str>), Vec<Timestamp>>,
+    changed: HashMap<(Subject, EntryCategory, Option<EnteredState>), Vec<Timestamp>>,
 }
 
 /// Changes to one service that are closer together than this are treated as the same change.
@@ -238,14 +274,13 @@ const DEDUP_WINDOW_NANOS: i64 = 3_000_000_000;
 impl KnownEntries {
     /// Returns the key for `changed`. It includes the update state, because an update can pass
     /// through several states in quick succession.
-    fn change_key(e: &Entry) -> (Subject, EntryCategory, Arc<str>) {
-        let state = e.text.rsplit(' ').next().filter(|_| e.meaning == EntryCategory::Update);
-        (e.subject.clone(), e.meaning, state.unwrap_or_default().into())
+    fn change_key(e: &Entry) -> (Subject, EntryCategory, Option<EnteredState>) {
+        (e.subject.clone(), e.meaning, e.state.clone())
     }
 
     fn add(&mut self, e: &Entry) {
         if let Some(state) = e.task_state() {
-            self.task_states.insert((e.subject.clone(), state.into()));
+            self.task_states.insert((e.subject.clone(), state));
             return;
         }
         match e.meaning {
@@ -258,7 +293,7 @@ impl KnownEntries {
 
     fn contains(&self, e: &Entry) -> bool {
         if let Some(state) = e.task_state() {
-            return self.task_states.contains(&(e.subject.clone(), state.into()));
+            return self.task_states.contains(&(e.subject.clone(), state));
         }
         match e.meaning {
             EntryCategory::Change | EntryCategory::Update => {
@@ -325,6 +360,7 @@ impl Journal {
             gravity: entry.level,
             meaning: entry.category,
             who: user,
+            state: entry.state,
         });
         self.next += 1;
     }
@@ -433,7 +469,9 @@ mod tests {
             gravity: EntryLevel::Bad,
             meaning,
             who: None,
+            state: None,
         }
+        .upgraded()
     }
 
     #[test]
@@ -452,7 +490,7 @@ mod tests {
         assert!(journal.merge_history(backfilled.clone()));
         assert!(!journal.merge_history(backfilled));
         let texts: Vec<&str> = journal.iter().map(|e| &*e.text).collect();
-        assert_eq!(texts, ["image a → b", "running → failed", "→ failed"]);
+        assert_eq!(texts, ["image a → b", "running → failed", "failed"]);
         assert!(
             journal.iter().map(Entry::key).is_sorted() && journal.take_unpersisted().is_empty()
         );
@@ -471,6 +509,30 @@ mod tests {
         );
         let texts: Vec<&str> = journal.iter().map(|e| &*e.text).collect();
         assert_eq!(texts, [started, ended]);
+    }
+
+    #[test]
+    fn rollback_that_starts_right_after_its_update_is_recorded() {
+        let mut journal = Journal::default();
+        let step = |at, text| entry(at, "x", text, EntryCategory::Update);
+        journal.merge_history(vec![step(10, "update started"), step(11, "rollback started")]);
+        assert_eq!(journal.iter().len(), 2);
+    }
+
+    #[test]
+    fn entry_from_an_earlier_release_gets_its_state_from_the_text() {
+        use EnteredState::{Task, Update};
+        use EntryCategory as Category;
+        for (text, category, state) in [
+            ("starting → running on n1", Category::Other, Some(Task(TaskState::Running))),
+            ("→ rejected: a → b", Category::Failure, Some(Task(TaskState::Rejected))),
+            ("update started", Category::Update, Some(Update(UpdateState::Updating))),
+            ("rollback paused", Category::Update, Some(Update(UpdateState::RollbackPaused))),
+            ("update updating → completed", Category::Update, Some(Update(UpdateState::Completed))),
+            ("restart → done", Category::Action, None),
+        ] {
+            assert_eq!(entry(10, "t1", text, category).state, state, "{text}");
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{
     Entry, EntryCategory, EntryLevel, Subject,
-    derive::{event_level, event_name, event_subject, event_text},
+    derive::{event_level, event_name, event_state, event_subject, event_text},
 };
 use crate::{
     cluster::{EngineEvent, Store, Timestamp},
@@ -69,6 +69,7 @@ impl Store {
             gravity: if is_node_lost { EntryLevel::Bad } else { event_level(event) },
             meaning: if is_progress { EntryCategory::Update } else { EntryCategory::Other },
             who: None,
+            state: event_state(event),
         })
     }
 }

@@ -106,7 +106,16 @@ impl Store {
         let (subject, category) = (Subject::Other, EntryCategory::Other);
         self.record_entry(
             at,
-            NewEntry { kind: "skep", name, text, subject, level, category, user: None },
+            NewEntry {
+                kind: "skep",
+                name,
+                text,
+                subject,
+                level,
+                category,
+                state: None,
+                user: None,
+            },
         );
         self.journal.sort_if_needed();
     }
@@ -122,7 +131,7 @@ impl Store {
         let (level, category, user) = (EntryLevel::Note, EntryCategory::Action, Some(user));
         self.record_entry(
             at,
-            NewEntry { kind: "action", name, text, subject, level, category, user },
+            NewEntry { kind: "action", name, text, subject, level, category, state: None, user },
         );
         self.journal.sort_if_needed();
     }

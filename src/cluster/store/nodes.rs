@@ -105,6 +105,7 @@ impl Store {
             level: EntryLevel::Note,
             category: EntryCategory::Other,
             user: None,
+            state: None,
         };
         self.record_entry(at, entry);
     }

@@ -71,6 +71,7 @@ mod tests {
             gravity: EntryLevel::Bad,
             meaning: EntryCategory::Failure,
             who: None,
+            state: None,
         };
         let mut journal = Journal::default();
         journal.merge_history(vec![entry(30), entry(3_540), entry(3_541), entry(3_605)]);

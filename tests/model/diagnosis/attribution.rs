@@ -52,7 +52,9 @@ fn entry(age: i64, subject: &Subject, text: &str, meaning: EntryCategory) -> Ent
         gravity: EntryLevel::Note,
         meaning,
         who: None,
+        state: None,
     }
+    .upgraded()
 }
 
 #[test]

@@ -88,6 +88,7 @@ fn event(age: i64, subject: Subject, meaning: EntryCategory, text: &str) -> Entr
         gravity: EntryLevel::Bad,
         meaning,
         who: None,
+        state: None,
     }
 }
 

@@ -607,6 +607,7 @@ fn stored_history_counts_toward_node_flapping() {
         gravity: EntryLevel::Bad,
         meaning: EntryCategory::NodeLost,
         who: None,
+        state: None,
     };
     let mut store = c.store();
     store.load_history(vec![lost(300), lost(200)]);

@@ -110,6 +110,7 @@ fn stored_for(dir: &Path, retention: Retention, days: &[i64]) -> (Vec<i64>, Vec<
             gravity: EntryLevel::Note,
             meaning: EntryCategory::Other,
             who: None,
+            state: None,
         };
         history.append("s", &[entry], NOW).unwrap();
     }
