@@ -1,7 +1,10 @@
 //! Describes notices in plain text that fits a receiver's size limit.
 
 use super::alert::Notice;
-use crate::text::{format_duration, truncate_middle};
+use crate::{
+    order::Order,
+    text::{format_duration, truncate_middle},
+};
 
 /// The number of alerts that the text of a message describes.
 const MAX_DESCRIBED: usize = 5;
@@ -32,7 +35,7 @@ pub(super) fn summarize(
     escape: fn(&str) -> String,
 ) -> String {
     let mut worst_first: Vec<&Notice> = notices.iter().collect();
-    worst_first.sort_by_key(|notice| std::cmp::Reverse(notice.alert.severity));
+    worst_first.order_by_key(|notice| std::cmp::Reverse(notice.alert.severity));
     let mut lines = Vec::new();
     for notice in worst_first.into_iter().take(MAX_DESCRIBED) {
         if !lines.is_empty() {

@@ -18,6 +18,7 @@ use crate::{
     cluster::{
         Delta, Drift, Service, ServiceId, SpecVersion, Stack, Store, Timestamp, UnfinishedDeploy,
     },
+    order::Order,
     state::SpecHistory,
 };
 
@@ -200,7 +201,7 @@ impl DriftDetector {
             .filter(|one| one.has_drifted())
             .cloned()
             .collect();
-        drifts.sort_by(|a, b| a.stack.cmp(&b.stack));
+        drifts.order_by(|a, b| a.stack.cmp(&b.stack));
         drifts
     }
 

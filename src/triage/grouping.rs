@@ -18,6 +18,7 @@ use super::{
 use crate::cluster::{
     Disruption, DisruptionKind, Mode, Service, ServiceId, Store, Subject, Timestamp,
 };
+use crate::order::Order;
 
 /// The findings for one object, each paired with its rule's index in `RULES`.
 pub(super) type RuleFindings = Vec<(usize, Finding)>;
@@ -74,7 +75,7 @@ impl SubjectProblems {
             })
             .collect();
         let head = |(mut problem, caused_by, consequences_offset): (Problem, _, _)| {
-            problem.related.sort_by(compare_by_impact);
+            problem.related.order_by(compare_by_impact);
             // Reuse the disruption found earlier, because the manager prunes the tasks that show
             // it.
             let last = last.into_iter().flat_map(|last| &last.heads);
@@ -177,7 +178,7 @@ fn stopped_service_problem(
     event: &Disruption,
     mut related: Vec<Arc<Problem>>,
 ) -> UngroupedProblem {
-    related.sort_by(compare_by_impact);
+    related.order_by(compare_by_impact);
     let summary = format!(" was {}{}", describe_disruption(event), consequences(&related));
     let severity = related.iter().map(|p| p.severity).max().unwrap_or(Severity::Critical);
     let since = related.iter().fold(Onset::Unknown, |since, p| since.or_earlier(p.since));
@@ -296,7 +297,7 @@ fn symptoms(
     let mut symptoms: Vec<&(usize, Finding)> =
         findings.iter().filter(|(at, _)| RULES[*at].role == Role::Symptom).collect();
     // At equal severity, prefer an update symptom, whose message also has the replica counts.
-    symptoms.sort_by_key(|(at, f)| {
+    symptoms.order_by_key(|(at, f)| {
         let rule = &RULES[*at];
         (f.is_resolved, Reverse((f.severity, rule.family == Family::Update, rule.impact)), *at)
     });
@@ -308,7 +309,7 @@ fn symptoms(
         findings.iter().filter(|(at, _)| is_cause(*at)).collect();
     // Prefer the cause with the newest evidence. A waiting task explains the least, so it goes
     // last.
-    causes.sort_by_key(|(at, f)| {
+    causes.order_by_key(|(at, f)| {
         let newest = f.evidence.iter().filter_map(|e| e.at).max();
         (RULES[*at].family == Family::Waiting, Reverse(newest), *at)
     });
@@ -434,7 +435,7 @@ fn group_by_root_cause(heads: Vec<UngroupedProblem>) -> Vec<Arc<Problem>> {
         all.iter_mut().filter(|(p, _)| has_consequences(p) && !p.related.is_empty())
     {
         let head = Arc::make_mut(head);
-        head.related.sort_by(compare_by_impact);
+        head.related.order_by(compare_by_impact);
         if NODE_FAILURE_RULES.contains(&head.rule) {
             let summary = consequences(&head.related);
             head.message.insert_str(*consequences_offset, &summary);

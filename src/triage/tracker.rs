@@ -18,7 +18,10 @@ use super::{
     stored_onsets::{OnsetWriter, stored_onset},
     tracked_problem::TrackedProblem,
 };
-use crate::cluster::{DirtySet, ProblemOnset, Store, Subject, Timestamp};
+use crate::{
+    cluster::{DirtySet, ProblemOnset, Store, Subject, Timestamp},
+    order::Order,
+};
 
 /// The number of tasks to evaluate per update. The rest is deferred to keep input responsive.
 const MAX_TASKS_PER_UPDATE: usize = 1_000;
@@ -482,7 +485,7 @@ impl Triage {
     /// Returns the acknowledged and muted problems for persisting.
     pub fn suppressed(&self) -> Vec<SuppressedProblem> {
         let mut all: Vec<SuppressedProblem> = self.suppressed.values().cloned().collect();
-        all.sort_by(|a, b| a.key.cmp(&b.key));
+        all.order_by(|a, b| a.key.cmp(&b.key));
         all
     }
 

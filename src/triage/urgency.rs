@@ -3,6 +3,7 @@
 use std::{cmp::Reverse, sync::Arc};
 
 use super::{Problem, Severity, preceding_change::may_be_caused_by_dependency};
+use crate::order::Order;
 
 /// A sort key that puts the most urgent problem first. It does not depend on observed history, so
 /// a new session sorts problems the same way as a long-running one.
@@ -46,7 +47,7 @@ impl Problem {
 
 /// Sorts problems by urgency within these groups: active, suppressed, advice, resolved.
 pub(crate) fn rank(problems: &mut [Arc<Problem>]) {
-    problems.sort_by(|a, b| {
+    problems.order_by(|a, b| {
         let is_resolved = |p: &Problem| p.resolved_at.is_some();
         let is_advice = |p: &Problem| p.severity == Severity::Advice;
         (is_resolved(a), is_advice(a), a.is_suppressed())

@@ -26,7 +26,7 @@ pub use self::{
     traefik::{EntryPoint, Protocol, Proxy, Request, Router},
 };
 use super::{Mode, Network, NetworkId, Node, Port, Service, ServiceId, Store};
-use crate::text::name_list;
+use crate::{order::Order, text::name_list};
 
 /// A network, as far as it matters for names and routes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -157,7 +157,7 @@ impl Wiring {
         services.retain(|service| !service.is_unreadable && !service.is_one_off());
         services.sort_unstable_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
         let mut routes = traefik::routes(topology, &services);
-        routes.sort_by_cached_key(Route::address);
+        routes.order_by_cached_key(Route::address);
         let first_port = routes.len();
         for service in &services {
             routes.extend(service.ports.iter().filter(|port| port.published > 0).map(|port| {
@@ -169,7 +169,7 @@ impl Wiring {
                 }
             }));
         }
-        routes[first_port..].sort_by_key(|route| match &route.entrance {
+        routes[first_port..].order_by_key(|route| match &route.entrance {
             Entrance::Port(port) => port.published,
             Entrance::Router(_) => 0,
         });
@@ -298,7 +298,7 @@ impl Store {
         let proxy = route.router().and_then(|router| self.service(router.proxy.as_ref()?));
         let mut faults = proxy.map(|proxy| self.proxy_faults(proxy)).unwrap_or_default();
         faults.extend(route.faults.iter().cloned());
-        faults.sort_by_key(|fault| std::cmp::Reverse(fault.effect));
+        faults.order_by_key(|fault| std::cmp::Reverse(fault.effect));
         faults
     }
 

@@ -6,6 +6,7 @@ use crate::{
     cluster::{NodeId, Timestamp},
     connect::ClusterTarget,
     engine::Engine,
+    order::Order,
     session::{Event, LogAccess},
     watcher::Watcher,
 };
@@ -22,7 +23,7 @@ pub async fn add_outage_causes(
     since: Timestamp,
 ) {
     let mut outages = watcher.store().unexplained_outages(since);
-    outages.sort_by_key(|outage| std::cmp::Reverse(outage.lost_at));
+    outages.order_by_key(|outage| std::cmp::Reverse(outage.lost_at));
     outages.truncate(MAX_OUTAGES);
     let manager_node = NodeId::from(&*watcher.store().info().manager_id);
     let access = &LogAccess::new(manager.clone(), manager_node, cluster.nodes.clone());

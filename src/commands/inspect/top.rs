@@ -14,6 +14,7 @@ use crate::{
         table::{format_columns, json_text},
     },
     connect::ClusterSelection,
+    order::Order,
     session::SampleSources,
     text::clean,
 };
@@ -85,7 +86,7 @@ impl Report<'_> {
             TopOrder::Memory => Metric::Memory,
             TopOrder::Cpu => Metric::Cpu,
         };
-        rows.sort_by_cached_key(|(name, subject)| {
+        rows.order_by_cached_key(|(name, subject)| {
             (store.usage_of(subject, metric, self.at).measurement.sort_key(), name.clone())
         });
         rows

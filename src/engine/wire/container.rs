@@ -14,6 +14,7 @@ use crate::{
         Timestamp,
     },
     engine::DecodeError,
+    order::Order,
     text::truncate_middle,
 };
 
@@ -83,7 +84,7 @@ impl WireContainerSummary<'_> {
         let task_name =
             task.and_then(|id| task_name.strip_suffix(id)?.strip_suffix('.')).unwrap_or(task_name);
         let mut ports: Vec<ContainerPort> = self.ports.iter().map(WireBinding::to_model).collect();
-        ports.sort();
+        ports.order();
         ports.dedup();
         Container {
             id: ContainerId::from(&*self.id),

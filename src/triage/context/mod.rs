@@ -14,9 +14,12 @@ use super::{
     rules::placement_diagnosis::PlacementDiagnosis,
 };
 pub use crate::cluster::RECENT_WINDOW;
-use crate::cluster::{
-    Clock, CrashLoop, IdleState, Node, NodeId, Service, ServiceHistory, ServiceProgress,
-    SlotHistory, SlotKey, Store, Task, TaskState, Timestamp, UpdateState, UpdateStatus,
+use crate::{
+    cluster::{
+        Clock, CrashLoop, IdleState, Node, NodeId, Service, ServiceHistory, ServiceProgress,
+        SlotHistory, SlotKey, Store, Task, TaskState, Timestamp, UpdateState, UpdateStatus,
+    },
+    order::Order,
 };
 
 /// The maximum expected delay between the creation of a service and that of its first task.
@@ -217,7 +220,7 @@ impl<'a> ServiceContext<'a> {
                 task_errors.push((task, class));
             }
         }
-        task_errors.sort_by_key(|(t, _)| (std::cmp::Reverse(t.since), &t.id));
+        task_errors.order_by_key(|(t, _)| (std::cmp::Reverse(t.since), &t.id));
         self.task_errors = task_errors;
     }
 
@@ -258,7 +261,7 @@ impl<'a> ServiceContext<'a> {
         tasks.retain(|t| {
             t.completed_unexpectedly() && t.created >= update.started && self.is_relevant(t)
         });
-        tasks.sort_by_key(|task| (std::cmp::Reverse(task.since), &task.id));
+        tasks.order_by_key(|task| (std::cmp::Reverse(task.since), &task.id));
         tasks
     }
 

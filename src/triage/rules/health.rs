@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{
     cluster::{ContainerExit, HealthCheck, Task, TaskHealthCheck},
+    order::Order,
     triage::{Remedy, ServiceContext, error_class::ErrorClass, rule::Finding},
 };
 
@@ -96,7 +97,7 @@ pub fn unhealthy(s: &ServiceContext<'_>) -> Option<Finding> {
     }
     if completed.iter().any(|task| exit(task).is_some_and(|end| ran_out_of_retries(task, end))) {
         tasks.extend(completed);
-        tasks.sort_by_key(|task| std::cmp::Reverse(task.since));
+        tasks.order_by_key(|task| std::cmp::Reverse(task.since));
     }
     if tasks.is_empty() {
         return None;

@@ -6,6 +6,7 @@ use crate::{
     cluster::{
         Availability, Node, NodeState, OutageCause, OutageVerdict, Role, Task, TaskState, Timestamp,
     },
+    order::Order,
     text::{format_duration, pluralize},
     triage::{
         Context, Evidence, Onset, Remedy,
@@ -47,7 +48,7 @@ fn is_stale_entry(cx: &Context<'_>, node: &Node) -> bool {
 fn stranded_tasks<'a>(cx: &Context<'a>, node: &Node) -> Vec<&'a Task> {
     let mut tasks: Vec<&Task> =
         cx.store.tasks_on(&node.id).filter(|t| t.state == TaskState::Running).collect();
-    tasks.sort_by_cached_key(|t| cx.store.task_name(t));
+    tasks.order_by_cached_key(|t| cx.store.task_name(t));
     tasks
 }
 
@@ -156,7 +157,7 @@ pub fn disk_full(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let is_recent_disk_error =
         |t: &&Task| has_disk_full_error(t) && cx.is_recent(t.since, RECENT_WINDOW);
     let mut failed: Vec<&Task> = cx.store.tasks_on(&node.id).filter(is_recent_disk_error).collect();
-    failed.sort_by_key(|t| (Reverse(t.since), &t.id));
+    failed.order_by_key(|t| (Reverse(t.since), &t.id));
     let since = failed.last()?.since;
     if !node.is_up() || has_space_again(cx, &node.id) {
         return None;
@@ -239,7 +240,7 @@ pub fn task_on_drained(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         };
         cx.has_elapsed(requested_at, cx.thresholds.stuck.saturating_add(grace))
     });
-    tasks.sort_by_cached_key(|t| cx.store.task_name(t));
+    tasks.order_by_cached_key(|t| cx.store.task_name(t));
     if tasks.is_empty() {
         return None;
     }

@@ -7,6 +7,7 @@ use crate::{
         Mode, Node, NodeId, NodeState, RestartCondition, Subject, Task, TaskState, Timestamp,
         is_eligible,
     },
+    order::Order,
     text::pluralize,
     triage::{
         Remedy, ServiceContext, Severity,
@@ -228,7 +229,7 @@ pub fn global_missing(s: &ServiceContext<'_>) -> Option<Finding> {
             })
             .filter(|n| !s.is_idle((0, Some(&n.id))) && is_missing_on(s, n))
             .collect();
-    lacking.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    lacking.order_by(|a, b| a.hostname.cmp(&b.hostname));
     let since = lacking.iter().map(|n| missing_since(s, n)).min()?;
     if !is_available(s) || only_exits_cleanly(s) {
         return None;

@@ -8,6 +8,7 @@ use crate::{
         Availability, Mode, Node, NodeId, NodeState, RestartCondition, Task, TaskState,
         earlier_volume_users, is_eligible, may_run, unmet_constraint, worst_node_loss,
     },
+    order::Order,
     text::{format_duration, pluralize},
     triage::{
         Context, Remedy, ServiceContext,
@@ -287,7 +288,7 @@ pub fn global_nowhere(s: &ServiceContext<'_>) -> Option<Finding> {
     if nodes.is_empty() || nodes.iter().any(|node| may_run(s.service, node)) {
         return None;
     }
-    nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    nodes.order_by(|a, b| a.hostname.cmp(&b.hostname));
     let eligible_nodes =
         || nodes.iter().filter(|node| unmet_constraint(constraints, node).is_none());
     let reason = match eligible_nodes().next() {

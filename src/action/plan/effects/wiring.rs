@@ -12,6 +12,7 @@ use crate::{
         Port, PublishMode, Route, STACK_LABEL, Service, ServiceId, Store, Topology, Wiring,
         may_run, spec::items,
     },
+    order::Order,
     text::name_list,
 };
 
@@ -218,6 +219,6 @@ fn dependency_faults(
             faults.extend(is_new.then_some(NewFault { fault, sites: Vec::new(), is_regression }));
         }
     }
-    faults.sort_by(|a, b| a.fault.service_name.cmp(&b.fault.service_name));
+    faults.order_by(|a, b| a.fault.service_name.cmp(&b.fault.service_name));
     faults
 }

@@ -12,6 +12,7 @@ use crate::{
         spec::StackObject,
     },
     cluster::field_label,
+    order::Order,
     text::{name_list, pluralize},
 };
 
@@ -63,7 +64,7 @@ impl StackPlan {
         let (mut changed, unchanged): (Vec<&StackChange>, Vec<&StackChange>) =
             self.changes.iter().partition(|change| change.action != StackAction::Unchanged);
         let row_of = |change: &StackChange| self.rows.iter().position(|r| r.name == change.name);
-        changed.sort_by_cached_key(|change| match change.kind {
+        changed.order_by_cached_key(|change| match change.kind {
             StackObject::Service => row_of(change),
             _ => Some(usize::from(!change.is_dangerous())),
         });
@@ -179,7 +180,7 @@ impl StackPlan {
         notices.extend(own.map(|warning| (warning.severity(), warning.to_string())));
         notices.extend(group_warnings(&unchanged));
         notices.extend(self.images.iter().map(|text| (Severity::Note, text.clone())));
-        notices.sort_by_key(|(severity, _)| Reverse(*severity));
+        notices.order_by_key(|(severity, _)| Reverse(*severity));
         notices
     }
 }

@@ -7,9 +7,12 @@ use super::{
     Protocol, Proxy,
     labels::{Kind, Labels, Object, PORT, URL},
 };
-use crate::cluster::{
-    PublishMode, Service,
-    wiring::{Effect, Fault, FaultKind, Topology},
+use crate::{
+    cluster::{
+        PublishMode, Service,
+        wiring::{Effect, Fault, FaultKind, Topology},
+    },
+    order::Order,
 };
 
 /// The version that renamed `traefik.docker.*` to `traefik.swarm.*`.
@@ -58,7 +61,7 @@ impl<'a> Backend<'a> {
             topology.shared_networks(service, proxy).is_none_or(|shared| !shared.is_empty())
         };
         let mut proxies = all_proxies.to_vec();
-        proxies.sort_by_cached_key(|(proxy, _)| !shares_network(proxy));
+        proxies.order_by_cached_key(|(proxy, _)| !shares_network(proxy));
         let mut backend = Self { service, labels, proxies, is_certain: true, ignored: None };
         let may_read_containers =
             |(_, proxy): &ProxyService<'_>| proxy.reads_containers() != Some(false);

@@ -6,9 +6,12 @@ use std::{cmp::Reverse, collections::BTreeSet};
 
 pub use self::response::{Exchange, RequestError, Response};
 use super::{Step, StepKind, StepState, TargetUrl};
-use crate::cluster::{
-    Effect, Entrance, EntryPoint, Fault, FaultKind, Node, NodeState, Port, Protocol, Proxy,
-    PublishMode, Request, Route, Router, Service, SocketCheck, Store, Topology,
+use crate::{
+    cluster::{
+        Effect, Entrance, EntryPoint, Fault, FaultKind, Node, NodeState, Port, Protocol, Proxy,
+        PublishMode, Request, Route, Router, Service, SocketCheck, Store, Topology,
+    },
+    order::Order,
 };
 
 /// The maximum number of hosts that are listed if none matches.
@@ -63,7 +66,7 @@ impl<'s> UrlTrace<'s> {
             (router.protocol == Protocol::Http || router.protocol == Protocol::Tcp && url.is_https)
                 && router.matches(request) != Some(false)
         });
-        routers.sort_by_key(|(_, r)| Reverse((r.matches(request).is_some(), r.priority)));
+        routers.order_by_key(|(_, r)| Reverse((r.matches(request).is_some(), r.priority)));
         if routers.first().is_some_and(|(_, router)| router.matches(request).is_some()) {
             routers.retain(|(_, router)| router.matches(request).is_some());
         }

@@ -2,6 +2,7 @@
 
 use crate::{
     cluster::{NodeId, ServiceId, Subject, Task, Timestamp},
+    order::Order,
     session::JournalKind,
     text::parse_ago,
     triage::{Family, RuleId},
@@ -128,7 +129,7 @@ impl Workspace<'_> {
                 _ => None,
             })
             .collect();
-        ids.sort();
+        ids.order();
         ids.dedup();
         if ids.is_empty() {
             return self.cluster.show_toast("No service has a problem.");
@@ -141,7 +142,7 @@ impl Workspace<'_> {
         let services = self.cluster.model.store().services();
         let mut ids: Vec<ServiceId> =
             services.filter(|s| s.stack.as_deref() == Some(stack)).map(|s| s.id.clone()).collect();
-        ids.sort();
+        ids.order();
         if ids.is_empty() {
             return Err(format!("no such stack: {stack}"));
         }

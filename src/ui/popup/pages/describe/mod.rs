@@ -23,6 +23,7 @@ use crate::{
     action::{plan::assess_node_loss, spec::mask_text},
     cluster::{NodeId, StatePart, Subject, Task, Timestamp},
     config::Slot,
+    order::Order,
     text::format_duration_exact,
     ui::{
         app::cluster::Cluster,
@@ -242,7 +243,7 @@ impl PageBuilder<'_> {
     fn problems_of(&mut self, subjects: &[Subject]) {
         let mut problems = self.cluster.problems().to_vec();
         problems.retain(|p| subjects.contains(&p.subject) && p.resolved_at.is_none());
-        problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
+        problems.order_by_key(|problem| std::cmp::Reverse(problem.severity));
         for problem in problems {
             let slot = crate::ui::screen::problems::format::slot(problem.severity);
             let is_advice = problem.severity == crate::triage::Severity::Advice;
