@@ -9,10 +9,9 @@ use std::{
 
 use super::{
     forward_process::{ForwardProcess, exchange},
-    median,
-    monitor_process::wait_for,
-    print_row, ratio,
+    median, print_row, ratio,
 };
+use crate::support::wait_for;
 
 const MIB: u64 = 256;
 const ROUNDS: usize = 5;

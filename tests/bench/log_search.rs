@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::{print_row, process::scratch_dir, ratio};
+use crate::support::skep_command;
 
 const SERVICE: &str = "skep-bench-logs";
 const LINES: usize = 1_000_000;
@@ -42,7 +43,7 @@ pub fn routes() {
     }
     let (baseline, expected) = docker(&format!("service logs {SERVICE} | grep '{NEEDLE}'"));
     for (route, target) in [("files", 20.0), ("engine", 2.0), ("manager", 0.9)] {
-        let mut skep = Command::new(env!("CARGO_BIN_EXE_skep"));
+        let mut skep = skep_command();
         skep.env("XDG_STATE_HOME", scratch_dir()).args(["-H", &endpoint, "logs", SERVICE]);
         let (time, found) = run(skep.args(["--tail", "all", "--grep", NEEDLE, "--route", route]));
         assert_eq!(found, expected, "{route}");

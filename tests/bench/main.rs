@@ -3,24 +3,8 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "benchmarks print their results")]
 
-#[path = "../fixtures/cluster.rs"]
-mod cluster_fixture;
-
-#[path = "../screens/driver.rs"]
-#[allow(dead_code, reason = "shared with the screen tests")]
-mod driver;
-
-#[path = "../client/live.rs"]
-#[allow(dead_code, reason = "shared with the client tests")]
-mod live;
-
-#[path = "../swarm/monitor_process.rs"]
-#[allow(dead_code, reason = "shared with the client tests")]
-mod monitor_process;
-
-#[path = "../swarm/forward_process.rs"]
-#[allow(dead_code, reason = "shared with the client tests")]
-mod forward_process;
+#[path = "../support/mod.rs"]
+mod support;
 
 mod clusters;
 mod cost;
@@ -36,6 +20,8 @@ mod soak;
 mod tables;
 mod usage;
 mod volumes;
+
+use support::{cluster_fixture, driver, forward_process, live, monitor_process};
 
 use std::{
     cell::Cell,

@@ -10,6 +10,7 @@ use super::{
     process::{DemoServer, Skep, scratch_dir},
     ratio,
 };
+use crate::support::skep_command;
 
 fn serve(socket: &str, faults: &[&str]) -> (DemoServer, String) {
     let mut args = vec!["--scenario", "calm"];
@@ -29,7 +30,7 @@ fn report(label: &str, elapsed: Duration, target_secs: u64) {
 
 fn time_command(args: &[&str]) -> Duration {
     let started_at = Instant::now();
-    Command::new(env!("CARGO_BIN_EXE_skep"))
+    skep_command()
         .args(args)
         .env("XDG_STATE_HOME", scratch_dir().join("state"))
         .env("XDG_CONFIG_HOME", scratch_dir().join("config"))

@@ -15,6 +15,8 @@ use std::{
 
 use portable_pty::{CommandBuilder, PtySize, native_pty_system};
 
+use crate::support::{binary, skep_command};
+
 /// Returns this run's temporary directory, creating it if necessary.
 pub fn scratch_dir() -> PathBuf {
     let dir = std::env::temp_dir().join(format!("skep-bench-{}", std::process::id()));
@@ -67,7 +69,7 @@ impl DemoServer {
         let _ = std::fs::remove_file(&socket);
         // skep would load the timeline of an earlier Swarm, which inflates its memory.
         let _ = std::fs::remove_dir_all(scratch_dir().join("state"));
-        let child = Command::new(env!("CARGO_BIN_EXE_skep"))
+        let child = skep_command()
             .args(["demo-serve", "--socket"])
             .arg(&socket)
             .args(args)
@@ -221,7 +223,7 @@ impl Skep {
 
     /// Starts skep with exactly these arguments.
     pub fn with_args(args: &[&str]) -> Self {
-        Self::with_binary(Path::new(env!("CARGO_BIN_EXE_skep")), args)
+        Self::with_binary(Path::new(binary()), args)
     }
 
     /// Like [`Self::with_args`], for any build of skep.

@@ -31,6 +31,8 @@ const TARGETS: [(&str, u64); 7] = [
 pub fn real() {
     let mut tests = Command::new(env!("CARGO"));
     tests.args(["test", "--test", "swarm", "--"]).args(SCENARIOS).env("SKEP_SWARM", "1");
+    // Scenarios that run side by side would slow each other down.
+    tests.env("SKEP_JOBS", "1");
     let output = tests.output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));

@@ -11,6 +11,7 @@ use super::{
     process::{memory, scratch_dir},
     ratio,
 };
+use crate::support::skep_command;
 
 const VOLUME: &str = "skep-bench";
 const MIB: f64 = 1_048_576.0;
@@ -28,7 +29,7 @@ fn ssh(host: &str, script: &str) -> Command {
 }
 
 fn back_up(host: &str) -> Backup {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_skep"));
+    let mut command = skep_command();
     command.env("XDG_STATE_HOME", scratch_dir()).args(["-H", &format!("ssh://{host}")]);
     let node = ssh(host, "docker info -f {{.Swarm.NodeID}}").output().unwrap().stdout;
     command.args([

@@ -6,8 +6,7 @@ use crossterm::event::{KeyCode, KeyModifiers};
 use serde_json::{Value, json};
 
 use super::{docker_cli::have_docker, host, live::HeadlessUi, run, serve, skep};
-
-const SKEP: &str = env!("CARGO_BIN_EXE_skep");
+use crate::support::binary;
 
 /// Like [`have_docker`], for the Compose plugin.
 async fn have_compose() -> bool {
@@ -134,7 +133,7 @@ async fn docker_cli_with_compose_deploys_in_order_from_the_ui() {
 async fn export_to_a_dash_prints_the_file() {
     let (demo, dir) = serve("calm", &[]);
     let args = ["-H", &host(&demo), "stack", "export", "shop"];
-    let in_dir = ["-c", r#"cd "$0" && exec "$@" -o -"#, dir.path().to_str().unwrap(), SKEP];
+    let in_dir = ["-c", r#"cd "$0" && exec "$@" -o -"#, dir.path().to_str().unwrap(), binary()];
     let (code, out, _) = run("sh", &[&in_dir[..], &args].concat()).await;
     assert_eq!((code, out), (0, skep(&args).await.1));
     assert!(!dir.path().join("-").exists());
@@ -211,7 +210,8 @@ esac"
     // A file that this process has open for writing could be busy when it is executed.
     let install =
         r#"printf %s "$1" >"$0/docker"; chmod +x "$0/docker"; shift; PATH=$0:$PATH exec "$@""#;
-    run("sh", &[&["-c", install, bin.path().to_str().unwrap(), &script, SKEP], args].concat()).await
+    run("sh", &[&["-c", install, bin.path().to_str().unwrap(), &script, binary()], args].concat())
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread")]

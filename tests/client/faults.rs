@@ -14,6 +14,7 @@ use super::{
     serve, serve_seed, skep,
     tui::LONG_TIMEOUT,
 };
+use crate::support::binary;
 
 async fn assert_check_unknown(faults: &[&str], expected_text: &str) {
     assert_check_exits(3, faults, expected_text).await;
@@ -266,10 +267,10 @@ fn sigterm_exits_even_when_terminal_output_is_blocked() {
     let pair = native_pty_system()
         .openpty(PtySize { cols: 200, rows: 60, pixel_width: 0, pixel_height: 0 })
         .unwrap();
-    let mut command = CommandBuilder::new(env!("CARGO_BIN_EXE_skep"));
+    let mut command = CommandBuilder::new(binary());
     command.args(["--demo"]);
     command.env("TERM", "xterm-256color");
-    command.env("XDG_STATE_HOME", std::env::temp_dir().join("skep-client-tests"));
+    command.env("XDG_STATE_HOME", crate::support::state_home());
     // Nothing reads the output, so the first frames fill the terminal's buffer.
     let mut child = pair.slave.spawn_command(command).unwrap();
     std::thread::sleep(Duration::from_secs(4));

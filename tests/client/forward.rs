@@ -9,8 +9,8 @@ use crate::{
     forward_process::{ForwardProcess, exchange},
     host,
     mock_proxy::MockProxy,
-    monitor_process::wait_for,
     serve, skep,
+    support::{binary, wait_for},
 };
 
 /// Returns the name of a service with a task on the manager, and a port that the task exposes.
@@ -75,7 +75,7 @@ fn soft_limit_on_open_files_is_raised_for_skep_and_ssh() {
     fs::set_permissions(&ssh, fs::Permissions::from_mode(0o755)).unwrap();
     let script = "ulimit -Sn 256; ulimit -Hn 1000; PATH=$HOME:$PATH; exec \"$0\" \"$@\"";
     Command::new("sh")
-        .args(["-c", script, env!("CARGO_BIN_EXE_skep")])
+        .args(["-c", script, binary()])
         .args(["-H", "ssh://127.0.0.1", "port-forward", "web", ":80"])
         .envs(["HOME", "XDG_STATE_HOME", "XDG_CONFIG_HOME"].map(|name| (name, dir.path())))
         .output()

@@ -103,7 +103,7 @@ async fn forward_waits_for_a_confirmation_before_it_starts_a_helper() {
         // A plan ignores a confirmation that comes too soon.
         while setup.tui.screen().contains("helper container for the forward") {
             setup.tui.keys("y");
-            std::thread::sleep(std::time::Duration::from_secs(1));
+            setup.tui.allow_time_for(|screen| !screen.contains("helper container for the forward"));
         }
         setup.tui.wait_until(LONG_TIMEOUT, "a helper starts", |_| connect() && helpers(&setup) > 0);
     });

@@ -9,6 +9,7 @@ use skep::demo::{Demo, hostile::NAME};
 use crate::{
     harm::{find_unsafe_output, strip_allowed_sequences},
     host, serve,
+    support::skep_command,
     tui::{LONG_TIMEOUT, Tui},
 };
 
@@ -77,20 +78,20 @@ async fn engine_errors_are_sanitized() {
     let engines = faults.map(|fault| (fault, serve_hostile(&[fault])));
     let commands: [&[&str]; 5] =
         [&["check"], &["check", "--json"], &["snapshot"], &["report"], &["logs", "shop_web"]];
-    // Run the commands in parallel, because they spend most of their time waiting.
+    // Test the faults in parallel, because the commands spend most of their time waiting.
     tokio::task::block_in_place(|| {
         std::thread::scope(|scope| {
             for (fault, (_, _, host)) in &engines {
-                for command in commands {
-                    scope.spawn(move || {
+                scope.spawn(move || {
+                    for command in commands {
                         let args = [&["-H", host], command].concat();
                         assert_eq!(
                             find_unsafe_output(&run_on_terminal(&args, &[])),
                             None,
                             "{fault} {args:?}"
                         );
-                    });
-                }
+                    }
+                });
             }
         });
     });
@@ -165,11 +166,8 @@ async fn piped_logs_have_raw_messages_and_sanitized_names() {
     let (_demo, _dir, host) = serve_hostile(&[]);
     let service = format!("shop_web{NAME}");
     let run = async |args: &[&str]| {
-        let out = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"))
-            .args(["-H", &host])
-            .args(args)
-            .env("XDG_STATE_HOME", crate::state_home())
-            .output();
+        let out =
+            tokio::process::Command::from(skep_command()).args(["-H", &host]).args(args).output();
         out.await.unwrap().stdout
     };
     let raw = run(&["logs", &service, "--tail", "5"]).await;

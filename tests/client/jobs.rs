@@ -20,6 +20,7 @@ use crate::{
     host,
     mock_proxy::{MockProxy, ProxyAction},
     serve,
+    support::{binary, isolated, output, with_bounded_load},
     tui::{LONG_TIMEOUT, Tui},
 };
 
@@ -49,9 +50,10 @@ impl Swarm {
         Self { demo, dir, proxies }
     }
 
-    fn command(&self, program: &[&str], line: &str) -> Command {
-        let mut words = program.iter().copied().chain([env!("CARGO_BIN_EXE_skep")]);
-        let mut command = Command::new(words.next().unwrap());
+    /// Returns a command that runs skep on this Swarm, under `wrapper` if that is not empty.
+    fn command(&self, wrapper: &[&str], line: &str) -> Command {
+        let mut words = wrapper.iter().copied().chain([binary()]);
+        let mut command = Command::from(isolated(words.next().unwrap()));
         command.args(words).args(["--config", "config.toml", "-H"]);
         command.arg(self.proxies[0].0.endpoint().to_string()).args(line.split(' '));
         command.current_dir(self.dir.path()).env("XDG_STATE_HOME", self.dir.path());
@@ -59,10 +61,16 @@ impl Swarm {
         command
     }
 
-    async fn skep(&self, line: &str) -> (i32, String) {
-        let output = self.command(&[], line).output().await.unwrap();
-        let text = [output.stdout, output.stderr].concat();
-        (output.status.code().unwrap(), String::from_utf8_lossy(&text).into_owned())
+    /// Runs skep and returns its exit code, and its stdout followed by its stderr.
+    async fn run(&self, line: &str) -> (i32, String) {
+        let (code, out, err) = output(self.command(&[], line).into_std()).await;
+        (code, out + &err)
+    }
+
+    /// Runs a command that must succeed.
+    async fn expect_success(&self, line: &str) {
+        let (code, text) = self.run(line).await;
+        assert_eq!(code, 0, "{line}: {text}");
     }
 
     /// Rejects the write with the given index, on whichever engine. Returns the count of writes.
@@ -98,9 +106,9 @@ impl Swarm {
 /// number of writes.
 async fn run_with_failure(action: &str, line: &str, index: usize) -> (AuditResult, usize) {
     let swarm = Swarm::new();
-    assert_eq!(swarm.skep("volume backup shop_db_data --live -o in.tgz --yes").await.0, 0);
+    swarm.expect_success("volume backup shop_db_data --live -o in.tgz --yes").await;
     let (before, writes) = (swarm.database().await, swarm.reject_write(index));
-    let (code, text) = swarm.skep(&format!("{line} --yes")).await;
+    let (code, text) = swarm.run(&format!("{line} --yes")).await;
     let (after, result) = (swarm.database().await, swarm.result_of(action).unwrap());
     let context = format!("{line}, write {index}: {result}: {text}");
     let is_running = after["Mode"]["Replicated"]["Replicas"] == 1;
@@ -132,11 +140,9 @@ async fn audit_and_exit_code_match_the_final_state_whichever_write_of_a_job_fail
     ] {
         let (result, writes) = run_with_failure(action, line, usize::MAX).await;
         assert_eq!(result, AuditResult::Applied);
-        let mut results = Vec::new();
-        for indexes in Vec::from_iter(0..writes).chunks(8) {
-            let runs = indexes.iter().map(|index| run_with_failure(action, line, *index));
-            results.extend(join_all(runs).await.into_iter().map(|(result, _)| result));
-        }
+        let runs =
+            (0..writes).map(|index| with_bounded_load(run_with_failure(action, line, index)));
+        let results = Vec::from_iter(join_all(runs).await.into_iter().map(|(result, _)| result));
         for expected in [AuditResult::Rejected, AuditResult::Partial] {
             assert!(results.contains(&expected), "{line}: {results:?}");
         }
@@ -163,7 +169,7 @@ async fn fail_each_write(line: &str, check: impl AsyncFn(&Swarm, usize)) {
     let run = async |index: usize| {
         let swarm = Swarm::new();
         let writes = swarm.reject_write(index);
-        let (code, text) = swarm.skep(&format!("{line} --yes")).await;
+        let (code, text) = swarm.run(&format!("{line} --yes")).await;
         let (results, writes) = (swarm.results(), writes.load(Ordering::SeqCst));
         let count = |wanted| results.iter().filter(|result| **result == wanted).count();
         let (applied, rejected) = (
@@ -178,9 +184,7 @@ async fn fail_each_write(line: &str, check: impl AsyncFn(&Swarm, usize)) {
     };
     let writes = run(usize::MAX).await;
     assert!(writes > 1, "{line}");
-    for indexes in Vec::from_iter(0..writes).chunks(8) {
-        join_all(indexes.iter().map(|index| run(*index))).await;
-    }
+    join_all((0..writes).map(|index| with_bounded_load(run(index)))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -195,7 +199,7 @@ async fn failed_drain_is_undone_or_can_be_finished_whichever_write_fails() {
             (spec["Availability"].as_str().unwrap().to_owned(), is_marked)
         };
         if rejected > 0 && state().await.1 {
-            assert_eq!(swarm.skep("node drain --graceful node-4 --yes").await.0, 0);
+            swarm.expect_success("node drain --graceful node-4 --yes").await;
         } else if rejected > 0 {
             return assert_eq!(state().await, ("active".into(), false));
         }
@@ -223,7 +227,7 @@ async fn stack_removal_stops_at_whichever_write_fails() {
 #[tokio::test(flavor = "multi_thread")]
 async fn prune_continues_after_whichever_removal_fails() {
     fail_each_write("prune --older-than 0s", async |swarm, rejected| {
-        let (_, plan) = swarm.skep("prune --older-than 0s --dry-run --json").await;
+        let (_, plan) = swarm.run("prune --older-than 0s --dry-run --json").await;
         let mut values = serde_json::Deserializer::from_str(&plan).into_iter::<Value>();
         let left = values.next().unwrap().unwrap()["remove"].as_array().unwrap().len();
         assert_eq!(left, rejected);
@@ -264,14 +268,14 @@ async fn transfer_fails_if_the_engine_cannot_look_into_an_empty_directory() {
     let (backup, file) =
         ("volume backup shop_db_data --live -o in.tgz", swarm.dir.path().join("in.tgz"));
     respond_to_lookups("404 Not Found");
-    assert_eq!(swarm.skep(&format!("{backup} --yes")).await.0, 0);
+    swarm.expect_success(&format!("{backup} --yes")).await;
     let inode = || std::os::unix::fs::MetadataExt::ino(&fs::metadata(&file).unwrap());
     let good = inode();
     respond_to_lookups("500 Internal Server Error");
     for line in
         [backup, "service move shop_db --to node-4", "volume restore shop_db_data --replace in.tgz"]
     {
-        let (code, text) = swarm.skep(&format!("{line} --yes")).await;
+        let (code, text) = swarm.run(&format!("{line} --yes")).await;
         assert_eq!((code, inode()), (1, good), "{line}: {text}");
     }
 }

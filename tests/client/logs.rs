@@ -7,6 +7,7 @@ use skep::{
 };
 
 use super::{host, mock_proxy::MockProxy, serve, skep, tui::LONG_TIMEOUT};
+use crate::support::skep_command;
 
 /// Returns the nodes that appear in the logs of `service`.
 async fn nodes(host: &str, service: &str) -> Vec<String> {
@@ -98,10 +99,8 @@ async fn unresponsive_node_does_not_delay_other_logs() {
     let (healthy, _dir) = serve("calm", &[]);
     let faulty_node = nodes(&host(&healthy), "shop_web").await.remove(0);
     let (demo, _dir) = serve("calm", &[&format!("silent-logs={faulty_node}")]);
-    let mut child = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"))
+    let mut child = tokio::process::Command::from(skep_command())
         .args(["-H", &host(&demo), "logs", "shop_web", "--tail", "3"])
-        .env("XDG_STATE_HOME", crate::state_home())
-        .env("XDG_CONFIG_HOME", crate::state_home())
         .env_remove("DOCKER_HOST")
         .stdout(std::process::Stdio::piped())
         .stderr(std::process::Stdio::null())
@@ -124,10 +123,8 @@ async fn follow_reports_an_unresponsive_node_and_continues() {
     let (healthy, _dir) = serve("calm", &[]);
     let faulty_node = nodes(&host(&healthy), "shop_web").await.remove(0);
     let (demo, _dir) = serve("calm", &[&format!("silent-logs={faulty_node}")]);
-    let mut child = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"))
+    let mut child = tokio::process::Command::from(skep_command())
         .args(["-H", &host(&demo), "logs", "shop_web", "--follow", "--tail", "1"])
-        .env("XDG_STATE_HOME", crate::state_home())
-        .env("XDG_CONFIG_HOME", crate::state_home())
         .env_remove("DOCKER_HOST")
         .stdout(std::process::Stdio::null())
         .stderr(std::process::Stdio::piped())

@@ -7,6 +7,9 @@
     reason = "tests may panic, and they report when they are skipped"
 )]
 
+#[path = "../support/mod.rs"]
+mod support;
+
 mod api_version;
 mod budget;
 mod cleanup;
@@ -22,26 +25,16 @@ mod fail_on;
 mod failover;
 mod faults;
 mod forward;
-#[path = "../swarm/forward_process.rs"]
-#[allow(dead_code, reason = "the tests against a real Swarm use the other helpers")]
-mod forward_process;
 mod habits;
-#[path = "../swarm/harm.rs"]
-mod harm;
 mod hostile;
 mod installer;
 mod jobs;
 mod keyboard;
-#[allow(dead_code, reason = "the soak test uses the other helpers")]
-mod live;
 mod log_driver;
 mod logs;
 mod maintenance;
 mod mock_proxy;
 mod monitor;
-#[path = "../swarm/monitor_process.rs"]
-#[allow(dead_code, reason = "the benchmarks use the other helpers")]
-mod monitor_process;
 mod monitor_setup;
 mod network_check;
 mod output;
@@ -60,23 +53,14 @@ mod stacks;
 mod swapped_swarm;
 mod swarm;
 mod tasks;
-#[path = "../swarm/tui.rs"]
-#[allow(dead_code, reason = "the tests against a real Swarm use the other helpers")]
-mod tui;
 mod usage;
 mod volumes;
 mod wall;
 mod wall_reconnect;
 mod writes;
 
-use std::path::PathBuf;
-
 use skep::demo::{Demo, Faults, Options};
-
-/// Returns the state directory for these tests.
-pub fn state_home() -> PathBuf {
-    std::env::temp_dir().join(format!("skep-client-{}", std::process::id()))
-}
+use support::{forward_process, harm, live, monitor_process, run, tui};
 
 /// Starts a simulated Swarm on its own socket.
 pub fn serve(scenario: &str, faults: &[&str]) -> (Demo, tempfile::TempDir) {
@@ -101,25 +85,14 @@ pub fn host(demo: &Demo) -> String {
     format!("unix://{}", demo.socket().display())
 }
 
-/// Runs a program to completion and returns its exit code, stdout and stderr.
-pub async fn run(program: &str, args: &[&str]) -> (i32, String, String) {
-    let state: PathBuf = std::env::temp_dir().join("skep-client-tests");
-    let out = tokio::process::Command::new(program)
-        .args(args)
-        .env("XDG_STATE_HOME", &state)
-        .env("XDG_CONFIG_HOME", &state)
-        .env("DOCKER_CONFIG", state.join("docker"))
-        .env_remove("DOCKER_AUTH_CONFIG")
-        .env_remove("DOCKER_HOST")
-        .output()
-        .await
-        .unwrap_or_else(|e| panic!("{program}: {e}"));
-    let text = |b: &[u8]| String::from_utf8_lossy(b).into_owned();
-    (out.status.code().unwrap_or(-1), text(&out.stdout), text(&out.stderr))
+/// Runs skep, and returns its exit code, stdout and stderr.
+pub async fn skep(args: &[&str]) -> (i32, String, String) {
+    run(support::binary(), args).await
 }
 
-pub async fn skep(args: &[&str]) -> (i32, String, String) {
-    run(env!("CARGO_BIN_EXE_skep"), args).await
+/// Runs skep against `host`, with the arguments in `line` separated by spaces.
+pub async fn skep_at(host: &str, line: &str) -> (i32, String, String) {
+    skep(&Vec::from_iter(["-H", host].into_iter().chain(line.split(' ')))).await
 }
 
 /// Reports that the current test is skipped. Unlike `eprintln!`, this is not captured.

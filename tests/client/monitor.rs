@@ -13,8 +13,9 @@ use skep::demo::Demo;
 
 use crate::{
     host,
-    monitor_process::{MonitorProcess, Receiver, http_get, wait_for},
+    monitor_process::{MonitorProcess, Receiver, http_get},
     serve, skep,
+    support::wait_for,
 };
 
 const NO_DELAYS: &str = "[monitor]\nopen_after = '0s'\nresolve_after = '2s'\n";

@@ -6,8 +6,9 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 
 use crate::{
     host,
-    monitor_process::{MonitorProcess, Receiver, wait_for},
+    monitor_process::{MonitorProcess, Receiver},
     serve,
+    support::wait_for,
 };
 
 fn test_command(dir: &Path, config: &str) -> Command {

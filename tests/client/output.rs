@@ -7,7 +7,10 @@ use std::{
 
 use skep::help::{TOPICS, look_up};
 
-use crate::{host, serve, skep};
+use crate::{
+    host, serve, skep,
+    support::{binary, skep_command},
+};
 
 /// Returns the arguments of each command that prints output, whether or not it needs an engine.
 fn commands(host: &str) -> Vec<Vec<&str>> {
@@ -36,10 +39,8 @@ fn commands(host: &str) -> Vec<Vec<&str>> {
 
 /// Runs skep with the given stdout and returns its exit code and stderr.
 fn run_with_stdout(args: &[&str], stdout: impl Into<Stdio>) -> (Option<i32>, String) {
-    let out = Command::new(env!("CARGO_BIN_EXE_skep"))
+    let out = skep_command()
         .args(args)
-        .env("XDG_STATE_HOME", crate::state_home())
-        .env("XDG_CONFIG_HOME", crate::state_home())
         .env_remove("DOCKER_HOST")
         .stdin(Stdio::null())
         .stdout(stdout)
@@ -116,7 +117,7 @@ fn unusual_umask_file_size_limit_and_tmpdir_are_handled() {
     std::fs::create_dir(&long).unwrap();
     let out = Command::new("sh")
         .args(["-c", "umask 777; ulimit -f 0; exec $0 --demo calm report -o report.md"])
-        .arg(env!("CARGO_BIN_EXE_skep"))
+        .arg(binary())
         .current_dir(home.path())
         .envs([
             ("XDG_STATE_HOME", home.path().join("state")),

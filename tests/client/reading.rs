@@ -24,6 +24,7 @@ use super::{
     serve, skep,
     tui::LONG_TIMEOUT,
 };
+use crate::support::skep_command;
 
 /// The stream goes silent while its task keeps logging. No line may be shown twice afterward.
 #[tokio::test(flavor = "multi_thread")]
@@ -442,7 +443,7 @@ async fn report_skips_and_names_unreadable_history_files() {
     std::os::unix::fs::symlink("/dev/zero", &endless).unwrap();
     let large = timeline.join("2026-11-21T15.jsonl");
     std::fs::File::create(&large).unwrap().set_len(3 << 30).unwrap();
-    let report = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"))
+    let report = tokio::process::Command::from(skep_command())
         .args(["-H", &host(&demo), "report"])
         .env("XDG_STATE_HOME", dir.path())
         .env("XDG_CONFIG_HOME", dir.path())

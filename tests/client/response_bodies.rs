@@ -29,6 +29,7 @@ use super::{
     serve, skep,
     tui::LONG_TIMEOUT,
 };
+use crate::support::skep_command;
 
 #[derive(Clone, Copy, Debug)]
 enum Body {
@@ -380,7 +381,7 @@ async fn huge_engine_errors_are_truncated_in_output_and_log_file() {
         let host = format!("unix://{}", socket.display());
         for command in [&["check"], other] {
             let state = tempfile::tempdir().unwrap();
-            let out = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"))
+            let out = tokio::process::Command::from(skep_command())
                 .args(["-H", &host])
                 .args(command)
                 .env("XDG_STATE_HOME", state.path())

@@ -11,14 +11,14 @@ use skep::{
 };
 use tokio::io::AsyncWriteExt;
 
-use crate::{host, live::HeadlessUi, serve};
+use crate::{host, live::HeadlessUi, serve, support::skep_command};
 
 /// The value of the test secret, as text and in base64.
 const VALUE: [&str; 2] = ["tangerine-dream", "dGFuZ2VyaW5lLWRyZWFt"];
 
 /// Runs skep with `input` on stdin and its state in `dir`. Returns the exit code and all output.
 async fn run(demo: &Demo, dir: &Path, line: &str, input: &[u8]) -> (i32, String) {
-    let mut child = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"))
+    let mut child = tokio::process::Command::from(skep_command())
         .args(["-H", &host(demo), "--log-level", "trace"])
         .args(line.split(' '))
         .env("XDG_STATE_HOME", dir.join("state"))

@@ -5,14 +5,10 @@ use std::os::unix::net::UnixListener;
 use serde_json::{Value, json};
 use skep::demo::Demo;
 
-use crate::{host, run, serve, skep};
-
-async fn skep_at(demo: &Demo, line: &str) -> (i32, String, String) {
-    skep(&Vec::from_iter(["-H", &host(demo)].into_iter().chain(line.split(' ')))).await
-}
+use crate::{host, run, serve, skep, skep_at, support::binary};
 
 async fn json(demo: &Demo, line: &str) -> Value {
-    let (code, out, err) = skep_at(demo, &format!("{line} --json")).await;
+    let (code, out, err) = skep_at(&host(demo), &format!("{line} --json")).await;
     assert_eq!(code, 0, "{line}: {err}");
     serde_json::from_str(&out).unwrap()
 }
@@ -22,7 +18,7 @@ async fn spec(demo: &Demo, name: &str) -> Value {
 }
 
 async fn succeed(demo: &Demo, line: &str) {
-    let (code, out, err) = skep_at(demo, line).await;
+    let (code, out, err) = skep_at(&host(demo), line).await;
     assert_eq!(code, 0, "{line}: {out}{err}");
 }
 
@@ -37,12 +33,16 @@ async fn listings_apply_filters() {
         json(&demo, "service ls -f name=shop_web -f name=shop_api -f mode=replicated").await;
     let names: Vec<_> = listed["services"].as_array().unwrap().iter().map(|s| &s["name"]).collect();
     assert_eq!(names, ["shop_api", "shop_web"]);
-    let (_, ids, _) =
-        skep_at(&demo, "service ls -q -f name=shop_api -f label=com.docker.stack.namespace=shop")
-            .await;
+    let (_, ids, _) = skep_at(
+        &host(&demo),
+        "service ls -q -f name=shop_api -f label=com.docker.stack.namespace=shop",
+    )
+    .await;
     assert_eq!(ids.trim(), listed["services"][0]["id"]);
     assert_eq!(
-        skep_at(&demo, "service ls -q -f label=com.docker.stack.namespace -f label=x").await.1,
+        skep_at(&host(&demo), "service ls -q -f label=com.docker.stack.namespace -f label=x")
+            .await
+            .1,
         ""
     );
     let tasks = json(&demo, &format!("service ps {} -f desired-state=running", &ids[..12])).await;
@@ -67,12 +67,12 @@ async fn update_masks_secrets_and_rollback_undoes_it() {
     let (demo, _dir) = serve("calm", &[]);
     let before = spec(&demo, "shop_api").await;
     let update = "service update -yd --env-add DB_PASSWORD=hunter22 --limit-memory 1G shop_api";
-    let (code, out, err) = skep_at(&demo, update).await;
+    let (code, out, err) = skep_at(&host(&demo), update).await;
     assert!(code == 0 && !format!("{out}{err}").contains("hunter22"), "{out}{err}");
     let after = spec(&demo, "shop_api").await;
     assert_eq!(after["TaskTemplate"]["Resources"]["Limits"]["MemoryBytes"], 1 << 30);
     assert!(after.to_string().contains("hunter22"));
-    assert!(!skep_at(&demo, "service inspect shop_api").await.1.contains("hunter22"));
+    assert!(!skep_at(&host(&demo), "service inspect shop_api").await.1.contains("hunter22"));
     succeed(&demo, update).await;
     assert_eq!(count_writes(&demo), 1, "a repeated update must keep the previous spec");
     succeed(&demo, "service rollback -yd shop_api").await;
@@ -108,7 +108,7 @@ async fn invalid_or_unconfirmed_commands_write_nothing() {
         ("network create -y --driver bridge new", 64),
         ("network rm -y shop_net", 1),
     ] {
-        let (code, out, err) = skep_at(&demo, line).await;
+        let (code, out, err) = skep_at(&host(&demo), line).await;
         assert_eq!((code, count_writes(&demo)), (expected, 0), "{line}: {out}{err}");
     }
 }
@@ -126,7 +126,7 @@ async fn network_is_created_attached_and_removed() {
     assert_eq!((&new["encrypted"], &new["services"][0]), (&true.into(), &"shop_api".into()));
     succeed(&demo, "network create -y spare").await;
     succeed(&demo, "network rm -y spare").await;
-    assert_eq!(skep_at(&demo, "network rm -y spare").await.0, 1);
+    assert_eq!(skep_at(&host(&demo), "network rm -y spare").await.0, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -154,10 +154,7 @@ async fn completions_offer_the_names_that_fit_the_argument() {
 
     let script = r#"source <("$0" completions bash); COMP_LINE=$1; COMP_POINT=${#1}; _skep "$0"; echo $COMPREPLY"#;
     let line = format!("skep -H {host} logs shop_a");
-    assert_eq!(
-        run("bash", &["-c", script, env!("CARGO_BIN_EXE_skep"), &line]).await.1,
-        "shop_api\n"
-    );
+    assert_eq!(run("bash", &["-c", script, binary(), &line]).await.1, "shop_api\n");
 
     let silent = dir.path().join("silent.sock");
     let _listener = UnixListener::bind(&silent).unwrap();
@@ -170,7 +167,7 @@ async fn retry_of_a_failed_update_fails_without_a_write() {
     let (demo, _dir) = serve("calm", &[]);
     let update = "service update -y --no-resolve-image --image shop/api:missing shop_api";
     for _ in 0..2 {
-        let (code, out, err) = skep_at(&demo, update).await;
+        let (code, out, err) = skep_at(&host(&demo), update).await;
         assert_eq!((code, count_writes(&demo)), (1, 1), "{out}{err}");
     }
 }
@@ -200,7 +197,7 @@ async fn current_tag_that_cannot_be_resolved_counts_as_a_warning() {
     succeed(&demo, update).await;
     let writes = count_writes(&demo);
     succeed(&demo, update).await;
-    let code = skep_at(&demo, &format!("{update} --fail-on warning")).await.0;
+    let code = skep_at(&host(&demo), &format!("{update} --fail-on warning")).await.0;
     assert_eq!((code, count_writes(&demo)), (1, writes));
 }
 
@@ -216,13 +213,13 @@ async fn login_is_renewed_without_changing_the_spec() {
     ] {
         let config = json!({ "auths": { "https://index.docker.io/v1/": { "auth": auth } } });
         let config = format!("DOCKER_AUTH_CONFIG={config}");
-        let mut args = vec![config.as_str(), env!("CARGO_BIN_EXE_skep"), "-H", &host];
+        let mut args = vec![config.as_str(), binary(), "-H", &host];
         args.extend("service update -yd --with-registry-auth shop_api".split(' ').chain(flags));
         let (code, out, err) = run("env", &args).await;
         assert_eq!((code, count_writes(&demo)), expected, "{out}{err}");
     }
     assert_eq!(spec(&demo, "shop_api").await, before);
-    assert_eq!(skep_at(&demo, "service rollback -yd shop_api").await.0, 1);
+    assert_eq!(skep_at(&host, "service rollback -yd shop_api").await.0, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -230,7 +227,7 @@ async fn registry_error_does_not_unpin_the_current_tag() {
     let (demo, _dir) = serve("calm", &[]);
     let update = "service update -yd shop_api --image unreachable/api:latest";
     succeed(&demo, &format!("{update}@sha256:{}", "a".repeat(64))).await;
-    assert_eq!((skep_at(&demo, update).await.0, count_writes(&demo)), (1, 1));
+    assert_eq!((skep_at(&host(&demo), update).await.0, count_writes(&demo)), (1, 1));
     succeed(&demo, &format!("{update} --no-resolve-image")).await;
     assert_eq!(count_writes(&demo), 2);
 }
@@ -259,7 +256,7 @@ async fn format_json_has_the_field_names_of_docker() {
         ("service inspect shop_api", "/0/Spec/Name", "shop_api"),
         ("network ls -f name=op_net -f driver=overlay", "/Name", "shop_net"),
     ] {
-        let (_, out, err) = skep_at(&demo, &format!("{line} --format json")).await;
+        let (_, out, err) = skep_at(&host(&demo), &format!("{line} --format json")).await;
         let mut values = serde_json::Deserializer::from_str(&out).into_iter::<Value>();
         assert_eq!(values.next().expect(&err).unwrap().pointer(path).unwrap(), expected);
     }

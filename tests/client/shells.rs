@@ -14,6 +14,7 @@ use super::{
     signals::{child_of, stat, wait},
     tui::{LONG_TIMEOUT, Tui},
 };
+use crate::support::{binary, skep_command};
 
 /// The delay between keystrokes that simulates a person typing.
 const TYPING_DELAY: Duration = Duration::from_millis(300);
@@ -41,7 +42,7 @@ fn is_gone(pid: u32) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn exec_exits_with_141_when_stdout_is_closed() {
     let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
-    let mut exec = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"))
+    let mut exec = tokio::process::Command::from(skep_command())
         .args(["-H", &engine.host(), "exec", "-y", TASK, "--", "yes"])
         .env("XDG_STATE_HOME", state.path())
         .stdin(Stdio::null())
@@ -136,7 +137,7 @@ async fn exiting_the_ui_during_startup_terminates_the_shell() {
 /// the terminal and skep's process ID.
 fn start_in_shell(engine: &ExecEngine) -> (Tui, u32) {
     let mut tui = Tui::shell(80, 24);
-    let (skep, host) = (env!("CARGO_BIN_EXE_skep"), engine.host());
+    let (skep, host) = (binary(), engine.host());
     tui.keys(&format!("PS1='shell''> '; {skep} -H {host} exec {TASK} -- sh\r"));
     // Wait for the container's prompt, not the outer shell's.
     tui.wait_until(LONG_TIMEOUT, "a prompt", |screen| {
@@ -195,7 +196,7 @@ async fn suspending_exec_restores_the_terminal_until_resumed() {
 async fn ui_suspended_during_a_shell_resumes_in_that_shell() {
     let engine = ExecEngine::start();
     let mut tui = Tui::shell(100, 30);
-    let (skep, host) = (env!("CARGO_BIN_EXE_skep"), engine.host());
+    let (skep, host) = (binary(), engine.host());
     tui.keys(&format!("PS1='shell''> '; {skep} -H {host}\r"));
     tui.wait_for_text(LONG_TIMEOUT, "● live");
     let skep =
@@ -358,7 +359,7 @@ async fn stale_shell_records_are_reported_and_eventually_dropped() {
     let unreachable_config = "[nodes.node-4]\nendpoint = \"tcp://127.0.0.1:1\"\n";
     fs::write(state.path().join("skep/config.toml"), unreachable_config).unwrap();
     let exec = || {
-        let out = std::process::Command::new(env!("CARGO_BIN_EXE_skep"))
+        let out = skep_command()
             .args(["-H", &host, "exec", TASK, "--", "true"])
             .env("XDG_STATE_HOME", state.path())
             .env("XDG_CONFIG_HOME", state.path())

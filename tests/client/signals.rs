@@ -25,6 +25,7 @@ use skep::{
 };
 
 use super::tui::{LONG_TIMEOUT, Tui};
+use crate::support::{binary, skep_command, state_home};
 
 const RESTORED_MODES: [bool; 5] = [false; 5];
 
@@ -56,7 +57,7 @@ fn hangup_during_an_ssh_login_leaves_no_socket_directory() {
     let stalled_login = "#!/bin/sh\ncase \" $* \" in *' -M '*) exec sleep 60 ;; esac\n";
     fs::write(home.join("ssh"), stalled_login).unwrap();
     fs::set_permissions(home.join("ssh"), fs::Permissions::from_mode(0o755)).unwrap();
-    let mut skep = Command::new(env!("CARGO_BIN_EXE_skep"))
+    let mut skep = skep_command()
         .args(["-H", "ssh://127.0.0.1", "check"])
         .env("PATH", format!("{}:{}", home.display(), std::env::var("PATH").unwrap()))
         .envs(["HOME", "XDG_STATE_HOME", "XDG_CONFIG_HOME"].map(|name| (name, home)))
@@ -89,11 +90,11 @@ fn signal_during_startup_restores_the_terminal() {
         let modes = || tcgetattr(&tty).unwrap().local_modes;
         let before = modes();
         assert!(before.contains(LocalModes::ECHO | LocalModes::ICANON));
-        let mut command = CommandBuilder::new(env!("CARGO_BIN_EXE_skep"));
+        let mut command = CommandBuilder::new(binary());
         command.arg("--demo");
         command.env("TERM", "xterm-256color");
-        command.env("XDG_STATE_HOME", crate::state_home());
-        command.env("XDG_CONFIG_HOME", crate::state_home());
+        command.env("XDG_STATE_HOME", state_home());
+        command.env("XDG_CONFIG_HOME", state_home());
         let mut child = pair.slave.spawn_command(command).unwrap();
         let wait = |description: &str, condition: &mut dyn FnMut() -> bool| {
             let started_at = Instant::now();
@@ -229,7 +230,7 @@ pub fn wait(description: &str, condition: impl Fn() -> bool) {
 /// Starts skep from a shell with job control. Returns the terminal and skep's process ID.
 fn start_in_shell() -> (Tui, i32) {
     let mut tui = Tui::shell(100, 30);
-    tui.keys(&format!("PS1='shell''> '; {} --demo\r", env!("CARGO_BIN_EXE_skep")));
+    tui.keys(&format!("PS1='shell''> '; {} --demo\r", binary()));
     tui.wait_for_text(LONG_TIMEOUT, "● live");
     let skep =
         child_of(i32::try_from(tui.pid()).unwrap()).expect("skep should be a child of the shell");

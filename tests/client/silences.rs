@@ -5,11 +5,16 @@ use std::path::Path;
 use serde_json::{Value, json};
 use skep::demo::Demo;
 
-use crate::{host, live::HeadlessUi, monitor_process::wait_for, serve};
+use crate::{
+    host,
+    live::HeadlessUi,
+    serve,
+    support::{skep_command, wait_for},
+};
 
 /// Runs skep with its state in `dir`. Returns the exit code and standard output.
 fn run(demo: &Demo, dir: &Path, line: &str) -> (i32, String) {
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_skep"));
+    let mut command = skep_command();
     command.args(["-H", &host(demo)]).args(line.split(' '));
     let out = command.env("XDG_STATE_HOME", dir).env("XDG_CONFIG_HOME", dir).output().unwrap();
     (out.status.code().unwrap(), String::from_utf8(out.stdout).unwrap())

@@ -3,6 +3,8 @@
 
 use std::{fs, os::unix::fs::PermissionsExt};
 
+use crate::support::skep_command;
+
 const STAND_IN: &str = r#"#!/bin/sh
 PATH=${PATH#*:}
 case " $* " in
@@ -29,7 +31,7 @@ fn effective_options(config: &str) -> Option<[String; 3]> {
     fs::write(home.join("config"), config).unwrap();
     fs::write(home.join("ssh"), STAND_IN).unwrap();
     fs::set_permissions(home.join("ssh"), fs::Permissions::from_mode(0o755)).unwrap();
-    std::process::Command::new(env!("CARGO_BIN_EXE_skep"))
+    skep_command()
         .args(["-H", "ssh://127.0.0.1", "check"])
         .env("PATH", format!("{}:{}", home.display(), std::env::var("PATH").unwrap()))
         .envs(["HOME", "XDG_STATE_HOME", "XDG_CONFIG_HOME"].map(|name| (name, home)))

@@ -6,6 +6,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::{docker_cli::have_docker, host, run, serve};
+use crate::support::binary;
 
 const COMPOSE: &str = r#"version: "3.9"
 services:
@@ -22,7 +23,7 @@ configs: { cfg: { file: ./cfg.txt } }
 async fn shell(host: &str, dir: &Path, script: &str) -> (i32, String, String) {
     std::fs::write(dir.join("s.yml"), COMPOSE).unwrap();
     std::fs::write(dir.join("cfg.txt"), "a = 1").unwrap();
-    let (skep, dir) = (env!("CARGO_BIN_EXE_skep"), dir.display());
+    let (skep, dir) = (binary(), dir.display());
     let setup = format!(
         "cd {dir}; export XDG_STATE_HOME={dir}/state; stack() {{ {skep} -H {host} stack \"$@\"; }}"
     );

@@ -10,6 +10,7 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{docker_cli::have_docker, host, run, serve, skep};
+use crate::support::skep_command;
 
 const FILE: &str = r#"
 version: "3.8"
@@ -224,7 +225,7 @@ async fn there_is_no_drift_right_after_a_deploy() {
     let (demo, dir) = serve("calm", &[]);
     let host = host(&demo);
     let skep = async |args: &[&str]| {
-        let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"));
+        let mut command = tokio::process::Command::from(skep_command());
         command.args(["-H", &host, "stack"]).args(args);
         // Use a separate deploy history.
         command.env("XDG_STATE_HOME", dir.path()).env("XDG_CONFIG_HOME", dir.path());
@@ -304,7 +305,7 @@ async fn interrupted_deploy_is_reported_until_it_is_repeated() {
     let (demo, dir) = serve("calm", &[]);
     let host = host(&demo);
     let skep = |host: &str, args: &[&str]| {
-        let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"));
+        let mut command = tokio::process::Command::from(skep_command());
         command.args(["-H", host, "stack"]).args(args);
         command.env("XDG_STATE_HOME", dir.path()).env("XDG_CONFIG_HOME", dir.path());
         command
@@ -378,7 +379,7 @@ async fn nothing_is_written_without_a_confirmed_plan() {
             "{args:?}: {actual_code} {out}{err}"
         );
     }
-    let out = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"))
+    let out = tokio::process::Command::from(skep_command())
         .args(["-H", &host, "stack", "plan", "new", "-c", &good])
         .env("PATH", dir.path())
         .env("XDG_STATE_HOME", dir.path())
@@ -399,6 +400,8 @@ async fn misbehaving_docker_cli_is_reported() {
     std::fs::create_dir(&bin).unwrap();
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
     let version = "case $1 in --version) echo 'Docker version 28.0.0, build x'; exit;; esac";
+    // macOS has no `setsid` program.
+    let in_new_group = "perl -e 'setpgrp; exec @ARGV'";
     let no_detach = "echo 'unknown flag: --detach' >&2; exit 125";
     for (script, expected) in [
         (format!("{}; {no_detach}", version.replace("28.0.0", "19.03.8")), "too old"),
@@ -416,7 +419,7 @@ async fn misbehaving_docker_cli_is_reported() {
         ),
         (
             format!(
-                "{version}; s=${{DOCKER_HOST#unix://}}; setsid curl -s --unix-socket $s http://x/_ping; exit 1"
+                "{version}; s=${{DOCKER_HOST#unix://}}; {in_new_group} curl -s --unix-socket $s http://x/_ping; exit 1"
             ),
             "unexpected connection from process",
         ),
@@ -424,7 +427,7 @@ async fn misbehaving_docker_cli_is_reported() {
         let cli = bin.join("docker");
         std::fs::write(&cli, format!("#!/bin/sh\n{script}\n")).unwrap();
         std::fs::set_permissions(&cli, std::fs::Permissions::from_mode(0o755)).unwrap();
-        let out = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"))
+        let out = tokio::process::Command::from(skep_command())
             .args(["-H", &host, "stack", "plan", "new", "-c", &file])
             .env("PATH", &path)
             .env("XDG_STATE_HOME", dir.path())
@@ -469,7 +472,7 @@ async fn next_run_cleans_up_after_a_killed_recording() {
     std::fs::set_permissions(&cli, std::fs::Permissions::from_mode(0o755)).unwrap();
     let path = format!("{}:{}", runtime.path().display(), std::env::var("PATH").unwrap());
     let skep = |args: &[&str]| {
-        let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"));
+        let mut command = tokio::process::Command::from(skep_command());
         command.args(["-H", &host]).args(args).env("PATH", &path);
         command.env("XDG_RUNTIME_DIR", runtime.path()).env("XDG_STATE_HOME", dir.path());
         command.stdout(std::process::Stdio::null()).stderr(std::process::Stdio::null());

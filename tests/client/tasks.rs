@@ -8,13 +8,10 @@ use skep::demo::Demo;
 use crate::{
     host,
     mock_proxy::{MockProxy, ProxyAction},
-    serve, skep,
+    serve, skep_at,
+    support::skep_command,
     tui::{LONG_TIMEOUT, Tui},
 };
-
-async fn skep_at(host: &str, line: &str) -> (i32, String, String) {
-    skep(&["-H", host].into_iter().chain(line.split(' ')).collect::<Vec<_>>()).await
-}
 
 /// Returns the last path segment of each write, or `delete`.
 fn writes(demo: &Demo) -> Vec<String> {
@@ -49,7 +46,7 @@ async fn run_warns_only_if_input_is_waiting() {
     for (input, warns) in [("ALTER TABLE", true), ("", false)] {
         let file = dir.path().join("input");
         fs::write(&file, input).unwrap();
-        let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"));
+        let mut command = tokio::process::Command::from(skep_command());
         command.args(["-H", &host(&demo), "run", "shop_api", "--yes", "--", "true"]);
         command.env("XDG_STATE_HOME", dir.path()).env("XDG_CONFIG_HOME", dir.path());
         let child = command.stdin(fs::File::open(file).unwrap()).stderr(Stdio::piped());

@@ -12,7 +12,7 @@ use serde_json::Value;
 use skep::demo::Demo;
 use tokio::net::TcpListener;
 
-use crate::{host, live::HeadlessUi, serve, skep};
+use crate::{host, live::HeadlessUi, serve, skep, support::skep_command};
 
 fn stats_requests(demo: &Demo) -> usize {
     demo.requests().iter().filter(|request| request.ends_with("/stats")).count()
@@ -151,7 +151,7 @@ async fn prometheus_replaces_the_stats_requests() {
 async fn prometheus_queries_stay_below_the_limit_of_victoria_metrics() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("demo.sock");
-    let _demo = tokio::process::Command::new(env!("CARGO_BIN_EXE_skep"))
+    let _demo = tokio::process::Command::from(skep_command())
         .args(["demo-serve", "--nodes", "3", "--services", "10", "--tasks", "450", "--socket"])
         .arg(&socket)
         .stdout(Stdio::null())

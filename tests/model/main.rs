@@ -2,10 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-#[path = "../fixtures/cluster.rs"]
-mod cluster_fixture;
-#[path = "../fixtures/overlay.rs"]
-mod overlay_fixture;
+#[path = "../support/mod.rs"]
+mod support;
 
 pub mod compose;
 pub mod diagnosis;
@@ -16,3 +14,5 @@ pub mod planning;
 mod reports;
 pub mod specs;
 pub mod state;
+
+use support::{cluster_fixture, overlay_fixture};

@@ -2,10 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-#[path = "../fixtures/cluster.rs"]
-mod cluster_fixture;
-#[path = "../fixtures/overlay.rs"]
-mod overlay_fixture;
+#[path = "../support/mod.rs"]
+mod support;
 
 mod appearance;
 mod chrome;
@@ -15,7 +13,6 @@ mod contexts;
 mod demo;
 mod demotions;
 mod diffs;
-mod driver;
 mod events;
 mod extremes;
 mod filters;
@@ -54,3 +51,5 @@ mod triage;
 mod usage;
 mod views;
 mod wall;
+
+use support::{cluster_fixture, driver, overlay_fixture};

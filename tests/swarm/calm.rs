@@ -1,11 +1,9 @@
 //! Checks that one-shot services, scheduled work and slow starts do not raise false alarms.
 
 use super::{
-    lab::{Lab, wait},
-    scenarios::open_tui,
-    triage::{
-        above_advice, create, problems, remove, skep, wait_for_top_problem, wait_until_healthy,
-    },
+    lab::{Lab, open_tui},
+    support::wait,
+    triage::{above_advice, create, problems, wait_for_top_problem, wait_until_healthy},
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT},
 };
 
@@ -45,7 +43,7 @@ pub fn completed_services_are_not_reported(lab: &Lab) {
         assert_no_problems(lab, service);
     }
     wait_until_healthy(lab);
-    assert_eq!(skep(lab, 1, &["check"]).0, 0);
+    assert_eq!(lab.skep(1, &["check"]).0, 0);
     let mut tui = open_tui(lab, 1);
     tui.keys("2");
     tui.wait_for_line(SHORT_TIMEOUT, &["·", "backup", "0/1 1 done"]);
@@ -60,10 +58,6 @@ pub fn completed_services_are_not_reported(lab: &Lab) {
         &["service", "update", "-d", "--no-resolve-image", "--args", "sh -c 'exit 4'", "backup"],
     );
     wait_for_top_problem(lab, "backup", &["service-down", "update-paused"], "", "exit 4");
-    for service in ["backup", "migrate", "everywhere", "cron"] {
-        remove(lab, service);
-    }
-    wait_until_healthy(lab);
 }
 
 /// No problem is reported while a slow health check is pending, even when the task is replaced.
@@ -80,6 +74,4 @@ pub fn slow_starts_are_not_reported(lab: &Lab) {
     assert_quiet_until_running("the task has started");
     lab.docker(1, &["service", "update", "-d", "--no-resolve-image", "--force", "slow"]);
     assert_quiet_until_running("the task has been replaced");
-    remove(lab, "slow");
-    wait_until_healthy(lab);
 }

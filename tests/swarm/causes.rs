@@ -5,10 +5,11 @@
 use std::{fs, path::Path};
 
 use super::{
-    lab::{Lab, MONITOR_UNTIL_FAILURE, wait},
+    lab::{Lab, MONITOR_UNTIL_FAILURE},
     node_reach::config,
     reach::Ssh,
     stacks::write_compose_file,
+    support::{poll, wait},
     triage::{create, problems, remove, wait_until_healthy},
     tui::LONG_TIMEOUT,
 };
@@ -20,27 +21,21 @@ fn wait_for_problem(
     cause: &str,
     expected_message: &str,
 ) -> serde_json::Value {
-    let started_at = std::time::Instant::now();
-    loop {
-        let all = problems(lab, 1);
-        let is_match = |p: &&serde_json::Value| {
-            p["object"] == object
-                && p["cause"] == cause
-                && p["message"].as_str().is_some_and(|message| message.contains(expected_message))
+    poll(LONG_TIMEOUT, || {
+        let mut reported = problems(lab, 1);
+        reported.retain(|problem| problem["object"] == object);
+        let is_match = |problem: &&serde_json::Value| {
+            problem["cause"] == cause
+                && problem["message"].as_str().is_some_and(|text| text.contains(expected_message))
         };
-        if let Some(found) = all.iter().find(is_match) {
-            return found.clone();
-        }
-        let reported: Vec<_> = all.iter().filter(|p| p["object"] == object).collect();
-        let tasks = || lab.docker(1, &["service", "ps", "--no-trunc", object]);
-        let timed_out = started_at.elapsed() >= LONG_TIMEOUT;
-        assert!(
-            !timed_out,
-            "expected {cause} ({expected_message}) on {object}, got {reported:#?}\n{}",
-            tasks()
-        );
-        std::thread::sleep(std::time::Duration::from_millis(50));
-    }
+        reported.iter().find(is_match).cloned().ok_or_else(|| {
+            let tasks = lab.docker(1, &["service", "ps", "--no-trunc", object]);
+            format!(
+                "for {cause} ({expected_message}) on {object}: {reported:#?}
+{tasks}"
+            )
+        })
+    })
 }
 
 /// Breaks several services at once. Each has either two plausible causes or an unrecognized one.
@@ -96,7 +91,6 @@ pub fn reports_correct_cause(lab: &Lab) {
         remove(lab, name);
     }
     predicted_failures_come_true(lab);
-    wait_until_healthy(lab);
 }
 
 /// A stack in which each service but `fine` has one fault. `fine` has the harmless counterparts.
@@ -200,13 +194,5 @@ fn predicted_failures_come_true(lab: &Lab) {
     let output =
         skep(&[&update[..], &check, &["--health-start-period", "1s", "faulty_fine"]].concat());
     assert!(output.contains("curl: not found"), "{output}");
-
-    lab.docker(1, &["stack", "rm", "faulty"]);
-    wait(LONG_TIMEOUT, "the foreign image is removed", || {
-        lab.try_docker(2, &["image", "rm", "lab/foreign:1"]).status.success()
-    });
-    wait(LONG_TIMEOUT, "the stack's network is removed", || {
-        !lab.try_docker(1, &["network", "inspect", "faulty_default"]).status.success()
-    });
     ssh.assert_no_leftovers();
 }

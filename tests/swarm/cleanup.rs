@@ -5,10 +5,11 @@ use std::{fs, process::Command};
 use serde_json::Value;
 
 use super::{
-    lab::{Lab, wait},
+    lab::Lab,
     node_reach::config,
     reach::Ssh,
     registry::Registry,
+    support::{leading_json, wait},
     tui::LONG_TIMEOUT,
 };
 
@@ -48,9 +49,7 @@ fn run_json(ssh: &Ssh, config: &str, lab: &Lab, args: &[&str]) -> (i32, Value) {
     let endpoint = lab.endpoint(1);
     let (code, text) =
         ssh.skep(&[&["--config", config, "-H", &endpoint], args, &["--json"]].concat());
-    // Messages on stderr follow the JSON.
-    let json = serde_json::Deserializer::from_str(&text).into_iter::<Value>().next();
-    (code, json.and_then(Result::ok).unwrap_or_else(|| panic!("{text}")))
+    (code, leading_json(&text))
 }
 
 pub fn prune_preserves_rollbacks_and_logs(lab: &Lab) {
@@ -65,14 +64,13 @@ pub fn prune_preserves_rollbacks_and_logs(lab: &Lab) {
         "--name pruned --replicas 0 --stop-grace-period 1s prune/app:previous sleep 100000",
     );
     service(lab, "update", "--image prune/app:current --replicas 1 pruned");
-    // The manager may get no logs from a worker whose network an earlier scenario has cut.
     service(
         lab,
         "create",
         "--name crashed --restart-condition none --constraint node.hostname==node1 \
          prune/app:crash cat /last-words",
     );
-    // Stopped services protect the images that the other scenarios use.
+    // Stopped services protect the lab's own images.
     service(lab, "create", "--name stopped0 --replicas 0 lab/app:1.0");
     service(lab, "create", "--name stopped1 --replicas 0 lab/app:1.1");
     service(lab, "create", "--name stopped2 --replicas 0 lab/app:1.2");
@@ -109,13 +107,6 @@ pub fn prune_preserves_rollbacks_and_logs(lab: &Lab) {
     lab.wait_for_replicas("pruned", "5");
     let image = lab.inspect("pruned", "{{.Spec.TaskTemplate.ContainerSpec.Image}}");
     assert_eq!(image, "prune/app:previous");
-
-    lab.docker(1, &["service", "rm", "pruned", "crashed", "stopped0", "stopped1", "stopped2"]);
-    for node in NODES {
-        for tag in TAGS {
-            lab.try_docker(node, &["image", "rm", "--force", &format!("prune/app:{tag}")]);
-        }
-    }
     ssh.assert_no_leftovers();
 }
 

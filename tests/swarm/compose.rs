@@ -4,11 +4,10 @@ use fastrand::Rng;
 use serde_json::{Value, json};
 
 use super::{
-    differential::setting,
     is_full,
     lab::Lab,
-    scenarios::skep,
     stacks::{corpus, file_args, is_old_cli, skep_stack},
+    support::{leading_json, skep},
 };
 
 /// Strings that YAML or Docker's interpolation could mangle. `$$` is a dollar sign.
@@ -83,15 +82,14 @@ fn export_and_plan(lab: &Lab, stack: &str) -> (String, Vec<Value>) {
     assert_eq!(code, 0, "{messages}");
     let file = dir.join("compose.yml").to_str().unwrap().to_owned();
     let (_, output) = skep_stack(lab, "plan", stack, &[file], &["--json", "--resolve-image=never"]);
-    let plan = serde_json::Deserializer::from_str(&output).into_iter::<Value>().next();
-    let plan = plan.and_then(Result::ok).unwrap_or_else(|| panic!("{stack}: {output}"));
+    let plan = leading_json(&output);
     let changes = plan["changes"].as_array().unwrap().iter().filter(|c| c["action"] != "unchanged");
     (messages, changes.cloned().collect())
 }
 
 /// The plan of an export is empty, except for the settings that the export lists.
 pub fn exports_match_their_stacks(lab: &Lab) {
-    let seed = setting("SKEP_SEED").unwrap_or(1);
+    let seed = crate::seed();
     let mut rng = Rng::with_seed(seed);
     std::fs::write(lab.path("content.bin"), b"\xff\x00$x\n").unwrap();
     for case in 0..if is_full() { 30 } else { 3 } {

@@ -1,9 +1,10 @@
 //! Tests the list of a node's containers, including those that Swarm does not manage.
 
 use super::{
-    lab::{Lab, wait},
+    lab::Lab,
     node_reach::config,
     reach::Ssh,
+    support::wait,
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
@@ -60,7 +61,6 @@ pub fn lists_containers_and_logs(lab: &Lab) {
     lab.docker(1, &[&create[..], &options].concat());
     // Use the connected manager and two workers with different engine versions.
     [1, 4, 5].into_iter().for_each(|node| create_standalone_containers(lab, node));
-    // The other nodes get a login only if an earlier scenario has left a problem to explain there.
     let logins = || [1, 4, 5].map(|node| lab.login_count(node));
     let [manager, first, second] = logins();
     let mut tui = ssh.open(&["--config", &direct_config, "-H", &lab.endpoint(1)]);
@@ -107,13 +107,5 @@ pub fn lists_containers_and_logs(lab: &Lab) {
     }
     tui.keys("\x1b");
     tui.quit();
-    lab.docker(1, &["service", "rm", "talker"]);
-    for node in [1, 4, 5] {
-        lab.try_docker(node, &["rm", "--force", "plain", "onatty", "failed"]);
-    }
     ssh.assert_no_leftovers();
-    wait(LONG_TIMEOUT, "node5 is ready", || {
-        let args = ["node", "inspect", "node5", "--format", "{{.Status.State}}"];
-        lab.try_docker(1, &args).stdout.trim_ascii() == b"ready"
-    });
 }

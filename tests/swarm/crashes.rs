@@ -7,7 +7,6 @@ use super::{
     lab::Lab,
     node_reach::config,
     reach::Ssh,
-    triage::{remove, wait_until_healthy},
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT},
 };
 
@@ -50,8 +49,4 @@ pub fn appear_on_connected_nodes(lab: &Lab) {
     }
     tui.quit();
     ssh.assert_no_leftovers();
-    for node in NODES {
-        remove(lab, &service_name(node));
-    }
-    wait_until_healthy(lab);
 }

@@ -6,10 +6,7 @@ use skep::{
     session::load_once,
 };
 
-use super::{
-    lab::{Lab, wait},
-    tui::LONG_TIMEOUT,
-};
+use super::{lab::Lab, support::wait, tui::LONG_TIMEOUT};
 
 /// Each service's name, its restart policy, and the reason why a drain does not replace its task.
 /// The services with a limit use one attempt before the drain.
@@ -50,12 +47,6 @@ pub fn restart_policy_decides_replacement(lab: &Lab) {
         assert_eq!(predicted.no_restart, reason, "{name}");
     }
     lab.wait_for_replicas("attempt-left", "1");
-
-    set_availability("node4", "active");
-    for (name, ..) in SERVICES {
-        lab.docker(1, &["service", "rm", name]);
-    }
-    lab.wait_for_replicas("web", "3");
 }
 
 /// Lists the ID, node and state of the service's tasks that the Swarm has not shut down.

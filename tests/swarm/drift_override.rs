@@ -3,6 +3,7 @@
 use crate::{
     lab::Lab,
     stacks::{skep_stack, write_compose_file},
+    support::skep_command,
 };
 
 const STACK: &str = r#"version: "3.8"
@@ -36,7 +37,7 @@ pub fn override_makes_the_plan_empty(lab: &Lab) {
 
     let endpoint = lab.endpoint(1);
     let skep = |args: &str| {
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_skep"));
+        let mut command = skep_command();
         let output =
             command.args(["-H", &endpoint]).args(args.split(' ')).current_dir(&dir).output();
         let output = output.unwrap();

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{
-    lab::{Lab, wait},
+    lab::Lab,
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
@@ -17,6 +17,7 @@ fn apply(tui: &mut Tui, title: &str) {
 }
 
 pub fn creates_and_updates(lab: &Lab) {
+    lab.create_web_service();
     let network = lab.docker(1, &["network", "create", "--driver", "overlay", "form-net"]);
     let file = lab.path("form-key");
     std::fs::write(&file, "hush").unwrap();
@@ -61,9 +62,4 @@ pub fn creates_and_updates(lab: &Lab) {
     apply(&mut tui, "create service formed-copy");
     assert_eq!(spec("formed-copy")["TaskTemplate"], expected["TaskTemplate"]);
     tui.quit();
-    lab.docker(1, &["service", "rm", "formed", "formed-copy"]);
-    lab.docker(1, &["secret", "rm", "form-key"]);
-    wait(LONG_TIMEOUT, "the network is removed", || {
-        lab.try_docker(1, &["network", "rm", "form-net"]).status.success()
-    });
 }

@@ -8,9 +8,10 @@ use std::{
 
 use super::{
     forward_process::{ForwardProcess, exchange},
-    lab::{Lab, wait},
+    lab::Lab,
     node_reach::config,
     reach::Ssh,
+    support::wait,
     tui::LONG_TIMEOUT,
 };
 
@@ -126,11 +127,5 @@ pub fn forward_follows_its_service_and_no_other(lab: &Lab) {
     lab.docker(1, &update.split_whitespace().collect::<Vec<_>>());
     wait_for_response(direct.ports[0], b"moved", "5 store@node5\n");
     assert_eq!(direct.interrupt(), Some(130));
-    lab.docker(1, &["service", "rm", "store", "vault", "other"]);
-    for network in ["open", "closed"] {
-        wait(LONG_TIMEOUT, network, || {
-            lab.try_docker(1, &["network", "rm", network]).status.success()
-        });
-    }
     ssh.assert_no_leftovers();
 }

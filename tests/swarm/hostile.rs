@@ -5,8 +5,8 @@ use std::{process::Command, time::Duration};
 
 use super::{
     harm::{find_unsafe_output, strip_allowed_sequences},
-    lab::{Lab, wait},
-    scenarios::open_tui,
+    lab::{Lab, open_tui},
+    support::wait,
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
@@ -16,48 +16,33 @@ const NAME: &str =
     "evil\u{1b}]0;pwned\u{7}\u{1b}]52;c;cHduZWQ=\u{7}\u{1b}[7777m\u{9b}7777m\u{7f}\u{202e}\u{200b}";
 const NODE: u32 = 5;
 
-/// Restores the node's hostname on drop, even if the scenario panics.
-struct HostnameGuard<'a>(&'a Lab);
-
-impl HostnameGuard<'_> {
-    /// Sets the hostname inside the node's UTS namespace.
-    fn set_hostname(&self, name: &str) {
-        let dockerd_pattern =
-            format!("^dockerd --data-root {}/n{NODE}/data", self.0.path("").display());
-        let dockerd_pattern = dockerd_pattern.replace("//", "/");
-        let found = Command::new("pgrep")
-            .args(["-f", &dockerd_pattern])
-            .output()
-            .expect("failed to run pgrep");
-        let pid = String::from_utf8_lossy(&found.stdout).lines().next().map(str::to_owned);
-        let write = "printf %s \"$0\" > /proc/sys/kernel/hostname";
-        let status = Command::new("nsenter")
-            .args([
-                "--target",
-                &pid.expect("dockerd should be running"),
-                "--uts",
-                "sh",
-                "-c",
-                write,
-                name,
-            ])
-            .status();
-        assert!(status.expect("failed to run nsenter").success());
-    }
-}
-
-impl Drop for HostnameGuard<'_> {
-    fn drop(&mut self) {
-        self.set_hostname(&format!("node{NODE}"));
-    }
+/// Sets the hostname inside the node's UTS namespace.
+fn set_hostname(lab: &Lab, name: &str) {
+    let dockerd_pattern = format!("^dockerd --data-root {}/n{NODE}/data", lab.path("").display());
+    let dockerd_pattern = dockerd_pattern.replace("//", "/");
+    let found =
+        Command::new("pgrep").args(["-f", &dockerd_pattern]).output().expect("failed to run pgrep");
+    let pid = String::from_utf8_lossy(&found.stdout).lines().next().map(str::to_owned);
+    let write = "printf %s \"$0\" > /proc/sys/kernel/hostname";
+    let status = Command::new("nsenter")
+        .args([
+            "--target",
+            &pid.expect("dockerd should be running"),
+            "--uts",
+            "sh",
+            "-c",
+            write,
+            name,
+        ])
+        .status();
+    assert!(status.expect("failed to run nsenter").success());
 }
 
 pub fn hostname_is_sanitized(lab: &Lab) {
     let id = lab.docker(1, &["node", "ls", "--quiet", "--filter", &format!("name=node{NODE}")]);
     let reported_hostname =
         || lab.docker(1, &["node", "inspect", id.trim(), "--format", "{{.Description.Hostname}}"]);
-    let guard = HostnameGuard(lab);
-    guard.set_hostname(NAME);
+    set_hostname(lab, NAME);
     // A node reports its description every 20 seconds.
     wait(Duration::from_secs(60), "the Swarm reports the new hostname", || {
         reported_hostname().contains("pwned")
@@ -113,9 +98,4 @@ pub fn hostname_is_sanitized(lab: &Lab) {
     let raw = tui.output_so_far();
     assert_eq!(find_unsafe_output(&strip_allowed_sequences(&raw).replace("pwned", "")), None);
     tui.quit();
-    lab.docker(1, &["service", "rm", "harm"]);
-    drop(guard);
-    wait(Duration::from_secs(60), "the hostname is restored", || {
-        reported_hostname().trim() == "node5"
-    });
 }

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeSet,
     fs::File,
+    io::{Read, Write},
     os::unix::net::UnixStream,
     path::PathBuf,
     process::{Command, Output},
@@ -10,6 +11,12 @@ use std::{
 };
 
 use rustix::fs::{FlockOperation, flock};
+use serde_json::Value;
+
+use crate::{
+    support::{skep, wait},
+    tui::{SHORT_TIMEOUT, Tui},
+};
 
 /// A Go template for a service's update state. It is empty until the manager starts the update.
 pub const UPDATE_STATE: &str = "{{with .UpdateStatus}}{{.State}}{{end}}";
@@ -27,6 +34,7 @@ pub struct Lab {
     managers: u32,
     workers: u32,
     _lock: File,
+    vm_lock: Option<File>,
 }
 
 /// The file in a lab's directory that its test run keeps locked.
@@ -42,6 +50,8 @@ const TASK: &str =
 /// The maximum number of labs that can run on one machine at the same time.
 const MAX_LABS: u32 = 100;
 
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
 impl Lab {
     /// Starts the lab, and panics if that is not possible.
     pub fn up() -> Self {
@@ -50,7 +60,7 @@ impl Lab {
 
     /// Like [`Self::up`], with `[managers, workers]` nodes.
     pub fn with_size(size: [u32; 2]) -> Self {
-        Self::launch(&configured_engines(), None, size)
+        Self::launch(&configured_engines(), size)
     }
 
     /// Like [`Self::with_size`], with one more worker that is a virtual machine. It has the next
@@ -63,18 +73,17 @@ impl Lab {
         let configured = configured_engines();
         let engines = configured.split_whitespace().cycle().take((managers + workers) as usize);
         let engines = engines.chain(["vm"]).collect::<Vec<_>>().join(" ");
-        Self::launch(&engines, None, [managers, workers + 1])
+        // Two emulated nodes would starve each other.
+        let vm_lock = File::create(concat!(env!("CARGO_TARGET_TMPDIR"), "/vm.lock")).unwrap();
+        flock(&vm_lock, FlockOperation::LockExclusive).expect("failed to wait for the other VM");
+        let mut lab = Self::launch(&engines, [managers, workers + 1]);
+        lab.vm_lock = Some(vm_lock);
+        lab
     }
 
-    /// Starts a separate lab with one manager and one worker.
-    pub fn start_small_lab(&self) -> Self {
-        self.start_separate_lab([1, 1])
-    }
-
-    /// Starts a separate lab of `[managers, workers]` nodes that all run this lab's first engine.
-    pub fn start_separate_lab(&self, size: [u32; 2]) -> Self {
-        let first = self.engines.split(' ').next().unwrap_or_default();
-        Self::launch(first, Some(self), size)
+    /// Like [`Self::with_size`], but all nodes run the first of the configured engines.
+    pub fn with_one_engine(size: [u32; 2]) -> Self {
+        Self::launch(configured_engines().split_whitespace().next().unwrap_or_default(), size)
     }
 
     /// Makes the node's join attempts stall. It can fetch the root certificate and its own
@@ -98,9 +107,8 @@ impl Lab {
         status.is_ok_and(|status| status.success())
     }
 
-    /// Starts a lab and assigns `engines` to its nodes round-robin. Unpacked engines are shared
-    /// with `parent`.
-    fn launch(engines: &str, parent: Option<&Self>, [managers, workers]: [u32; 2]) -> Self {
+    /// Starts a lab and assigns `engines` to its nodes round-robin.
+    fn launch(engines: &str, [managers, workers]: [u32; 2]) -> Self {
         let mut engine_cycle = engines.split_whitespace().cycle();
         let node_engines = (0..managers + workers)
             .map_while(|_| engine_cycle.next())
@@ -108,12 +116,17 @@ impl Lab {
             .join(" ");
         let (number, dir, lock) = lock_lab_dir();
         let (net, bridge) = (format!("10.79.{number}"), format!("swskep{number}"));
-        let lab = Self { dir, net, bridge, engines: node_engines, managers, workers, _lock: lock };
+        let lab = Self {
+            dir,
+            net,
+            bridge,
+            engines: node_engines,
+            managers,
+            workers,
+            _lock: lock,
+            vm_lock: None,
+        };
         lab.remove_leftovers();
-        if let Some(first) = parent {
-            std::os::unix::fs::symlink(first.path("engines"), lab.path("engines"))
-                .expect("failed to link the engines");
-        }
         lab.start_swarm();
         lab
     }
@@ -131,20 +144,14 @@ impl Lab {
         }
     }
 
-    /// Starts a new Swarm, after removing any nodes that are still running.
+    /// Starts the nodes, and returns once all of them are ready.
     fn start_swarm(&self) {
-        let started_at = Instant::now();
         let out = self.run(&["up", &self.managers.to_string(), &self.workers.to_string()]);
         assert!(
             out.status.success(),
             "failed to start the Swarm:\n{}{}",
             String::from_utf8_lossy(&out.stdout),
             String::from_utf8_lossy(&out.stderr)
-        );
-        println!(
-            "swarm up in {:.1} s\n{}",
-            started_at.elapsed().as_secs_f64(),
-            String::from_utf8_lossy(&out.stdout)
         );
     }
 
@@ -182,6 +189,7 @@ impl Lab {
             .env("NET", &self.net)
             .env("BR", &self.bridge)
             .env("ENGINES", &self.engines)
+            .env("ENGINE_CACHE", concat!(env!("CARGO_TARGET_TMPDIR"), "/engines"))
             .env("SSH", "1")
             .env_remove("DOCKER_HOST");
         command
@@ -206,6 +214,37 @@ impl Lab {
             .args(args)
             .output()
             .expect("failed to run docker")
+    }
+
+    /// Runs skep against a node and returns its exit code, and its stdout followed by its stderr.
+    pub fn skep(&self, node: u32, args: &[&str]) -> (i32, String) {
+        skep(&[&["-H", &self.endpoint(node)], args].concat())
+    }
+
+    /// Sends a request to a node's engine, and returns the status code and the body of the response.
+    /// The status is 0 if the engine doesn't respond.
+    pub fn request(&self, node: u32, method: &str, path: &str, body: &Value) -> (u16, Value) {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let head = format!("Content-Type: application/json\r\nContent-Length: {}", body.len());
+        let exchange = || -> std::io::Result<String> {
+            let mut socket = UnixStream::connect(self.path(&format!("n{node}/docker.sock")))?;
+            socket.set_read_timeout(Some(REQUEST_TIMEOUT))?;
+            socket.write_all(
+                format!("{method} {path} HTTP/1.0\r\n{head}\r\n\r\n{body}").as_bytes(),
+            )?;
+            let mut response = String::new();
+            socket.read_to_string(&mut response)?;
+            Ok(response)
+        };
+        let response = exchange().unwrap_or_default();
+        let status = response.split(' ').nth(1).and_then(|word| word.parse().ok()).unwrap_or(0);
+        let body = response.split_once("\r\n\r\n").map_or("", |(_, body)| body);
+        (status, serde_json::from_str(body).unwrap_or_default())
+    }
+
+    /// Returns the numbers of all nodes.
+    pub fn nodes(&self) -> std::ops::RangeInclusive<u32> {
+        1..=self.managers + self.workers
     }
 
     pub fn endpoint(&self, node: u32) -> String {
@@ -403,7 +442,7 @@ impl Lab {
         self.wait_for_replicas(name, &replicas);
     }
 
-    /// Creates the `web` service, which most scenarios share and which exists for the whole run.
+    /// Creates the service `web`, with three replicas, a label and a password in its environment.
     pub fn create_web_service(&self) {
         self.service("web", 3, &["--label", "team=hive", "--env", "DB_PASSWORD=hunter2"]);
     }
@@ -432,7 +471,7 @@ impl Lab {
             return println!("no manager is responding");
         };
         println!("{nodes}");
-        for node in 1..=self.managers + self.workers {
+        for node in self.nodes() {
             let name = format!("node{node}");
             let tasks =
                 output(manager, &["node", "ps", "--format", TASK, &name]).unwrap_or_default();
@@ -452,7 +491,7 @@ impl Lab {
     /// Returns the start of the stack trace of an engine that has crashed by itself, if any. Nodes
     /// that a scenario has powered off leave no trace.
     pub fn engine_crash(&self) -> Option<String> {
-        (1..=self.managers + self.workers).find_map(|node| {
+        self.nodes().find_map(|node| {
             if UnixStream::connect(self.path(&format!("n{node}/docker.sock"))).is_ok() {
                 return None;
             }
@@ -469,13 +508,6 @@ impl Lab {
         })
     }
 
-    /// Replaces the Swarm with a new one in which `web` is the only service, so that a failed
-    /// scenario does not affect later ones.
-    pub fn reset(&self) {
-        self.start_swarm();
-        self.create_web_service();
-    }
-
     pub fn inspect(&self, service: &str, format: &str) -> String {
         self.docker(1, &["service", "inspect", service, "--format", format])
     }
@@ -486,6 +518,13 @@ impl Drop for Lab {
         self.run(&["down"]);
         let _ = std::fs::remove_dir_all(&self.dir);
     }
+}
+
+/// Starts the TUI against `node` and waits until it is connected.
+pub fn open_tui(lab: &Lab, node: u32) -> Tui {
+    let tui = Tui::start(120, 40, &["-H", &lab.endpoint(node)]);
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
+    tui
 }
 
 fn configured_engines() -> String {
@@ -512,27 +551,4 @@ fn lock_lab_dir() -> (u32, PathBuf, File) {
         }
     }
     panic!("{MAX_LABS} labs are already running");
-}
-
-/// Polls until `condition` returns true. Panics after `timeout`.
-pub fn wait(timeout: Duration, description: &str, condition: impl FnMut() -> bool) {
-    poll(timeout, Duration::from_millis(50), description, condition);
-}
-
-/// Like [`wait`], with `interval` between the checks.
-pub fn poll(
-    timeout: Duration,
-    interval: Duration,
-    description: &str,
-    mut condition: impl FnMut() -> bool,
-) {
-    let started_at = Instant::now();
-    while !condition() {
-        assert!(
-            started_at.elapsed() < timeout,
-            "timed out after {} s waiting until {description}",
-            timeout.as_secs()
-        );
-        std::thread::sleep(interval);
-    }
 }

@@ -8,10 +8,7 @@ use std::{
 use serde_json::Value;
 
 use super::{
-    lab::{Lab, wait},
-    logs::create_logging_service,
-    node_reach::config,
-    reach::Ssh,
+    lab::Lab, logs::create_logging_service, node_reach::config, reach::Ssh, support::wait,
     tui::LONG_TIMEOUT,
 };
 
@@ -29,8 +26,8 @@ echo 'ERROR needle last'; echo '  at frame()'; echo done; sleep 100000"#;
 /// Each pattern with the number of lines that it matches.
 const PATTERNS: [(&str, usize); 6] = [
     ("needle", 7),
-    ("Needle", 1),
     (r#""quoted" back\\slash <a&b>"#, 1),
+    ("Needle", 1),
     (r"café \$\(id\) `id`", 1),
     ("hay 1499", 5),
     ("u003c", 0),
@@ -77,7 +74,9 @@ pub fn all_routes_find_the_same_lines(lab: &Lab) {
     }
 
     let json_files = &names[..3];
-    for (pattern, count) in PATTERNS {
+    // Each pattern takes four searches, so only a full run tries all.
+    let patterns = if crate::is_full() { &PATTERNS[..] } else { &PATTERNS[..2] };
+    for &(pattern, count) in patterns {
         let by = |services: &[&str], route: &[&str]| {
             search(&[services, &["--grep", pattern], route].concat())
         };
@@ -210,6 +209,4 @@ pub fn journal_explains_an_outage(lab: &Lab) {
     config(&ssh, lab, direct, &[(5, "socket = \"/nowhere/docker.sock\"")]);
     assert_eq!(skep(&kernel), (0, text));
     ssh.assert_no_leftovers();
-    lab.run_on_node(5, "umount -l /var/log /run/log/journal 2>/dev/null");
-    lab.wait_for_replicas("web", "3");
 }

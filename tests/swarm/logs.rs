@@ -4,20 +4,23 @@
 use std::{
     collections::BTreeMap,
     io::{BufRead, BufReader},
-    process::{Child, Command, Stdio},
+    process::{Child, Stdio},
     sync::{Arc, Mutex},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use super::{
-    lab::{Lab, wait},
-    scenarios::open_tui,
+    lab::{Lab, open_tui},
+    support::{binary, isolated, skep_command, state_home, wait},
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT},
 };
 
 /// A shell script that prints `n=0`, `n=1`, … at about 100 lines per second.
 pub const COUNTER_SCRIPT: &str =
     "i=0; while true; do echo n=$i; i=$((i+1)); [ $((i % 10)) = 0 ] && sleep 0.1; done";
+
+/// The lines of about two seconds of [`COUNTER_SCRIPT`].
+const FRESH_LINES: usize = 200;
 
 pub fn create_logging_service(
     lab: &Lab,
@@ -78,9 +81,7 @@ struct LogFollower {
 
 impl LogFollower {
     fn start(lab: &Lab, node: u32, services: &[String]) -> Self {
-        let mut child = Command::new(env!("CARGO_BIN_EXE_skep"))
-            .env("XDG_STATE_HOME", crate::state_home())
-            .env("XDG_CONFIG_HOME", crate::state_home())
+        let mut child = skep_command()
             .args(["-H", &lab.endpoint(node), "logs", "--follow", "--json", "--tail", "all"])
             .args(services)
             .stdout(Stdio::piped())
@@ -112,6 +113,24 @@ impl LogFollower {
         self.lines.lock().unwrap().len()
     }
 
+    /// Waits until each of `count` tasks has delivered another
+    /// [`FRESH_LINES`], which shows that its log is streaming. Returns the total line count, after
+    /// asserting that no line is lost or duplicated.
+    fn wait_for_fresh_lines(&self, count: usize) -> usize {
+        let line_counts = || -> BTreeMap<String, usize> {
+            let lines = self.lines.lock().unwrap();
+            lines.iter().map(|(task, numbers)| (task.clone(), numbers.len())).collect()
+        };
+        let before = line_counts();
+        wait(LONG_TIMEOUT * 2, &format!("{count} tasks deliver new lines"), || {
+            let has_grown = |(task, now): &(String, usize)| {
+                *now >= before.get(task).unwrap_or(&0) + FRESH_LINES
+            };
+            line_counts().into_iter().filter(has_grown).count() >= count
+        });
+        self.assert_consecutive()
+    }
+
     /// Asserts that each task's lines are numbered 0, 1, 2, … and returns the total line count.
     fn assert_consecutive(&self) -> usize {
         let lines = self.lines.lock().unwrap();
@@ -135,47 +154,23 @@ pub fn no_lines_lost_or_duplicated(lab: &Lab) {
     create_logging_service(lab, "talk", 6, COUNTER_SCRIPT, &[]);
     lab.wait_for_replicas("talk", "6");
     let follower = LogFollower::start(lab, 1, &["talk".into()]);
-    wait(LONG_TIMEOUT, "all tasks have logged", || follower.task_count() == 6);
-    std::thread::sleep(Duration::from_secs(5));
-    println!(
-        "        {} lines from 6 tasks, none lost or duplicated",
-        follower.assert_consecutive()
-    );
+    follower.wait_for_fresh_lines(6);
     // Replace the tasks while following their logs.
     lab.docker(1, &["service", "update", "--detach", "--force", "talk"]);
-    wait(LONG_TIMEOUT, "the new tasks have logged", || follower.task_count() == 12);
-    std::thread::sleep(Duration::from_secs(3));
-    println!("        {} lines after an update", follower.assert_consecutive());
+    wait(LONG_TIMEOUT, "the new tasks have logged", || follower.task_count() >= 12);
+    follower.wait_for_fresh_lines(6);
     // Power-cycle a worker. Logs from the other nodes must continue.
-    let before = follower.line_count();
     lab.crash(5);
-    std::thread::sleep(Duration::from_secs(4));
-    assert!(follower.line_count() > before, "logs from the other nodes should continue");
+    follower.wait_for_fresh_lines(4);
     lab.start(5);
-    lab.wait_for_replicas("talk", "6");
-    std::thread::sleep(Duration::from_secs(3));
-    println!("        {} lines after a worker power cycle", follower.assert_consecutive());
+    follower.wait_for_fresh_lines(6);
     // Restart an engine while its logs are streaming.
     lab.restart_engine(4);
-    lab.wait_for_replicas("talk", "6");
-    std::thread::sleep(Duration::from_secs(3));
-    println!("        {} lines after an engine restart", follower.assert_consecutive());
+    follower.wait_for_fresh_lines(6);
     // Power-cycle the connected manager.
-    let before = follower.line_count();
     lab.crash(1);
     lab.start(1);
-    let restarted_at = Instant::now();
-    wait(LONG_TIMEOUT, "logs resume after the manager restarts", || {
-        follower.line_count() > before + 500
-    });
-    println!(
-        "        logs resumed {:.1} s after the manager restarted",
-        restarted_at.elapsed().as_secs_f64()
-    );
-    std::thread::sleep(Duration::from_secs(8));
-    println!("        {} lines after a manager power cycle", follower.assert_consecutive());
-    drop(follower);
-    lab.docker(2, &["service", "rm", "talk"]);
+    println!("        {} lines, none lost or duplicated", follower.wait_for_fresh_lines(6));
 }
 
 pub fn handles_high_volume(lab: &Lab) {
@@ -187,13 +182,11 @@ pub fn handles_high_volume(lab: &Lab) {
         lab.wait_for_replicas(name, "3");
     }
     let follower = LogFollower::start(lab, 1, &names);
-    wait(LONG_TIMEOUT, "all 60 tasks have logged", || follower.task_count() == 60);
-    std::thread::sleep(Duration::from_secs(5));
-    let lines = follower.assert_consecutive();
+    let lines = follower.wait_for_fresh_lines(60);
     println!("        {lines} lines from 60 tasks, none lost or duplicated");
     drop(follower);
     // Repeat in the TUI by marking all services and using :tee to save their logs.
-    let file = std::env::temp_dir().join(format!("skep-tee-{}.log", std::process::id()));
+    let file = state_home().join("tee.log");
     let mut tui = open_tui(lab, 2);
     tui.select_service("many");
     for _ in &names {
@@ -204,7 +197,12 @@ pub fn handles_high_volume(lab: &Lab) {
     tui.wait_for_text(LONG_TIMEOUT, "60 tasks");
     tui.keys(&format!(":tee {}\r", file.display()));
     tui.wait_for_text(SHORT_TIMEOUT, "writing to a file");
-    std::thread::sleep(Duration::from_secs(8));
+    wait(LONG_TIMEOUT, "the file has lines of all tasks", || {
+        let text = std::fs::read_to_string(&file).unwrap_or_default();
+        let complete_lines = text.rsplit_once('\n').map_or("", |(lines, _)| lines);
+        let (lines, tasks) = assert_consecutive_lines(complete_lines);
+        tasks == 60 && lines >= 60 * FRESH_LINES
+    });
     let started_at = Instant::now();
     tui.keys("?");
     tui.wait_for_text(SHORT_TIMEOUT, "any other key closes");
@@ -212,7 +210,6 @@ pub fn handles_high_volume(lab: &Lab) {
     tui.keys("?");
     tui.quit();
     let text = std::fs::read_to_string(&file).expect("failed to read the saved log");
-    let _ = std::fs::remove_file(&file);
     assert_eq!(assert_consecutive_lines(&text).1, 60);
     println!(
         "        {} lines from 60 tasks in the TUI, none lost or duplicated",
@@ -243,9 +240,8 @@ pub fn handles_high_volume(lab: &Lab) {
     // Compare the speed with Docker's, then check that skep exits quietly on a closed pipe.
     let time = |program: &str, args: &[&str]| {
         let started_at = Instant::now();
-        let status = Command::new(program)
+        let status = isolated(program)
             .env("DOCKER_HOST", lab.endpoint(1))
-            .env("XDG_STATE_HOME", crate::state_home())
             .args(args)
             .stdout(Stdio::null())
             .status()
@@ -254,16 +250,16 @@ pub fn handles_high_volume(lab: &Lab) {
         started_at.elapsed()
     };
     let docker = time("docker", &["service", "logs", "flood"]);
-    let skep = time(env!("CARGO_BIN_EXE_skep"), &["logs", "--tail", "all", "flood"]);
+    let skep = time(binary(), &["logs", "--tail", "all", "flood"]);
     println!(
         "        200000 lines: skep logs {} ms, docker service logs {} ms: {:.2}x",
         skep.as_millis(),
         docker.as_millis(),
         skep.as_secs_f64() / docker.as_secs_f64()
     );
-    let out = Command::new("sh")
+    let out = isolated("sh")
         .env("DOCKER_HOST", lab.endpoint(1))
-        .args(["-c", &format!("{} logs --tail all flood | head -n 3", env!("CARGO_BIN_EXE_skep"))])
+        .args(["-c", &format!("{} logs --tail all flood | head -n 3", binary())])
         .output()
         .expect("failed to run sh");
     let text = String::from_utf8_lossy(&out.stdout).into_owned();
@@ -311,10 +307,7 @@ pub fn shows_failed_tasks_and_lost_nodes(lab: &Lab) {
     let last = || tui.screen().lines().rfind(|l| l.contains("n=")).map(str::to_owned);
     let before = last();
     wait(LONG_TIMEOUT, "logs from the other node continue", || last() != before);
-    lab.start(4);
     tui.quit();
-    lab.docker(1, &["service", "rm", "spread"]);
-    lab.wait_for_replicas("web", "3");
 }
 
 pub fn handles_edge_cases(lab: &Lab) {
@@ -339,13 +332,10 @@ pub fn handles_edge_cases(lab: &Lab) {
     tui.wait_for_text(SHORT_TIMEOUT, "n=2999");
     tui.keys("g");
     tui.wait_for_line(SHORT_TIMEOUT, &["›", "n=2500"]);
-    for _ in 0..6 {
-        tui.keys("gk");
-        std::thread::sleep(Duration::from_millis(700));
-    }
-    tui.keys("g");
-    tui.wait_until(SHORT_TIMEOUT, "the cursor is on the first line", |s| {
-        s.lines().any(|l| l.contains('›') && l.trim_end_matches(['│', ' ']).ends_with("n=0"))
+    wait(LONG_TIMEOUT, "the cursor is on the first line", || {
+        tui.keys("gkg");
+        let is_first = |l: &str| l.contains('›') && l.trim_end_matches(['│', ' ']).ends_with("n=0");
+        tui.screen().lines().any(is_first)
     });
     // Container output must not change the terminal's state.
     let malicious_script = concat!(
@@ -360,7 +350,7 @@ pub fn handles_edge_cases(lab: &Lab) {
     tui.keys("l");
     tui.wait_for_text(SHORT_TIMEOUT, "the end");
     tui.keys("WWgG");
-    std::thread::sleep(Duration::from_millis(500));
+    tui.wait_until_idle();
     assert_eq!(tui.modes(), before.0);
     let raw = tui.raw()[before.1..].to_vec();
     for sequence in [

@@ -9,21 +9,22 @@ use std::{
 };
 
 use super::{
-    lab::{Lab, wait},
+    lab::Lab,
+    support::{binary, skep_command, wait},
     tui::LONG_TIMEOUT,
 };
 
 const SERVICE: &str = "moving";
 const REPLICAS: usize = 2;
 
-fn skep(lab: &Lab, args: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_skep"));
+fn confirmed_command(lab: &Lab, args: &str) -> Command {
+    let mut command = skep_command();
     command.args(["-H", &lab.endpoint(1)]).args(args.split(' ')).arg("--yes");
     // The image check reads the nodes through their sockets.
     let config = lab.path("maintenance.toml");
     let socket = |node| format!("[nodes.node{node}]\nendpoint = \"{}\"\n", lab.endpoint(node));
     fs::write(&config, (1..=5).map(socket).collect::<String>()).unwrap();
-    command.arg("--config").arg(config).env("XDG_STATE_HOME", crate::state_home());
+    command.arg("--config").arg(config);
     command.stdout(Stdio::null());
     command
 }
@@ -45,7 +46,7 @@ fn count_on(lab: &Lab, node: &str) -> usize {
 
 /// Runs skep, and returns its exit code and the lowest number of running tasks.
 fn run_and_poll(lab: &Lab, args: &str) -> (Option<i32>, usize) {
-    let (mut child, mut lowest) = (skep(lab, args).spawn().unwrap(), usize::MAX);
+    let (mut child, mut lowest) = (confirmed_command(lab, args).spawn().unwrap(), usize::MAX);
     loop {
         lowest = lowest.min(running(lab).len());
         if let Some(status) = child.try_wait().unwrap() {
@@ -87,7 +88,7 @@ fn availability(lab: &Lab, node: &str) -> String {
 
 pub fn only_a_plain_drain_loses_replicas(lab: &Lab) {
     let original = create_service(lab, "true");
-    let mut killed = skep(lab, "node drain --graceful node4").spawn().unwrap();
+    let mut killed = confirmed_command(lab, "node drain --graceful node4").spawn().unwrap();
     wait(LONG_TIMEOUT, "the spec is temporary", || spec(lab) != original);
     killed.kill().unwrap();
     killed.wait().unwrap();
@@ -100,8 +101,6 @@ pub fn only_a_plain_drain_loses_replicas(lab: &Lab) {
     assert_eq!((count_on(lab, "node4"), spec(lab)), (1, original));
 
     assert_eq!(run_and_poll(lab, "node drain node4"), (Some(0), REPLICAS - 1));
-    lab.docker(1, &["node", "update", "--availability=active", "node4"]);
-    lab.docker(1, &["service", "rm", SERVICE]);
 }
 
 pub fn unhealthy_replacement_is_undone(lab: &Lab) {
@@ -126,7 +125,7 @@ pub fn unhealthy_replacement_is_undone(lab: &Lab) {
 
 /// Runs skep, and kills it once it has made `writes` writes to the node or to [`SERVICE`].
 fn kill_after(lab: &Lab, args: &str, writes: usize) {
-    let mut child = skep(lab, args).stdout(Stdio::piped()).spawn().unwrap();
+    let mut child = confirmed_command(lab, args).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
     let is_write = |line: &String| {
         line.starts_with('✓') && (line.ends_with(SERVICE) || line.ends_with("node4"))
@@ -164,14 +163,14 @@ case "${*:2}" in
 esac
 "#;
 
-pub fn documented_loop_reboots_every_node(main_lab: &Lab) {
-    let lab = &main_lab.start_separate_lab([3, 1]);
+pub fn documented_loop_reboots_every_node() {
+    let lab = &Lab::with_one_engine([3, 1]);
     lab.service(SERVICE, REPLICAS as u32, &[]);
     let bin = lab.path("bin");
     fs::create_dir_all(&bin).unwrap();
     fs::write(bin.join("ssh"), SSH).unwrap();
     fs::set_permissions(bin.join("ssh"), fs::Permissions::from_mode(0o755)).unwrap();
-    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_skep"), bin.join("skep")).unwrap();
+    std::os::unix::fs::symlink(binary(), bin.join("skep")).unwrap();
     let config = lab.path("docker").display().to_string();
     for node in 1..=3 {
         let (name, host) = (format!("node{node}"), format!("host={}", lab.endpoint(node)));
@@ -206,7 +205,8 @@ pub fn documented_loop_reboots_every_node(main_lab: &Lab) {
     let state = || lab.docker(1, &["node", "inspect", "--format", "{{.Status.State}}", "node4"]);
     wait(LONG_TIMEOUT, "node4 is down", || state() == "down");
     for (flag, code) in [("--timeout=3s", 1), ("--timeout=3s", 1), ("--detach", 0)] {
-        let status = skep(lab, &format!("node activate node4 {flag}")).status().unwrap();
+        let status =
+            confirmed_command(lab, &format!("node activate node4 {flag}")).status().unwrap();
         assert_eq!((status.code(), &*availability(lab, "node4")), (Some(code), "active"), "{flag}");
     }
 }

@@ -10,9 +10,10 @@ use serde_json::Value;
 
 use super::{
     lab::Lab,
-    monitor_process::{MonitorProcess, Receiver, http_get, wait_for},
+    monitor_process::{MonitorProcess, Receiver, http_get},
     nodes::wait_for_managers,
-    triage::{create, problems, remove, skep, wait_until_healthy},
+    support::wait_for,
+    triage::{create, problems, remove, wait_until_healthy},
 };
 
 /// The nodes share the disk and memory of the machine that runs the tests, which may be nearly full.
@@ -202,7 +203,7 @@ pub fn targets_follow_an_outage(lab: &Lab) {
 pub fn silenced_reboot_sends_nothing(lab: &Lab) {
     let setup = Setup::start(lab, "open_after = '2s'\nresolve_after = '3s'");
     let (code, output) =
-        skep(lab, 1, &["silence", "add", "--node", "node5", "--for", "1h", "--yes"]);
+        lab.skep(1, &["silence", "add", "--node", "node5", "--for", "1h", "--yes"]);
     assert_eq!(code, 0, "{output}");
     let wait_for_metric = |text: &str| {
         wait_for(text, || setup.monitor.get("/metrics").1.contains(text).then_some(()));
@@ -225,6 +226,6 @@ pub fn silenced_reboot_sends_nothing(lab: &Lab) {
     setup.finish(&opened);
     let list =
         || lab.docker(1, &["config", "ls", "-f", "label=skep.silence", "--format", "{{.Name}}"]);
-    let (code, output) = skep(lab, 1, &["silence", "rm", &list(), "--yes"]);
+    let (code, output) = lab.skep(1, &["silence", "rm", &list(), "--yes"]);
     assert_eq!((code, list().as_str()), (0, ""), "{output}");
 }

@@ -5,16 +5,17 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::{
-    lab::{Lab, wait},
+    lab::Lab,
     node_reach::config,
     reach::Ssh,
+    support::{leading_json, wait},
 };
 
 /// Long enough for a node to rejoin, which it attempts once a minute.
 const TIMEOUT: Duration = Duration::from_secs(150);
 const NETWORK: &str = "probed";
 
-/// A service with one task on each node of its own network. Dropping it removes both.
+/// A service with one task on each node of its own network.
 struct Overlay<'l> {
     lab: &'l Lab,
     ssh: Ssh,
@@ -37,18 +38,16 @@ impl<'l> Overlay<'l> {
     }
 
     /// Runs skep with `--json`, and returns its exit code and output.
-    fn skep(&self, args: &[&str]) -> (i32, Value) {
+    fn run_json(&self, args: &[&str]) -> (i32, Value) {
         let endpoint = self.lab.endpoint(1);
         let global = ["--config", self.config.as_str(), "-H", endpoint.as_str()];
         let (code, text) = self.ssh.skep(&[&global, args, &["--json"]].concat());
-        // Messages on stderr follow the JSON.
-        let json = serde_json::Deserializer::from_str(&text).into_iter::<Value>().next();
-        (code, json.and_then(Result::ok).unwrap_or_else(|| panic!("{text}")))
+        (code, leading_json(&text))
     }
 
     /// Returns the exit code of a network check, followed by each issue's kind and node.
     fn diagnosis(&self, flags: &[&str]) -> String {
-        let (code, json) = self.skep(&[&["network", "check", NETWORK], flags].concat());
+        let (code, json) = self.run_json(&[&["network", "check", NETWORK], flags].concat());
         let issues = json["networks"][0]["issues"].as_array().unwrap().iter();
         let issues = issues.map(|issue| format!(" {} {}", issue["kind"], issue["node"]));
         format!("{code}{}", issues.collect::<String>().replace('"', ""))
@@ -59,24 +58,8 @@ impl<'l> Overlay<'l> {
     }
 
     fn cut_off_nodes(&self) -> Vec<Value> {
-        let (_, json) = self.skep(&["check", "--only", "peer-missing"]);
+        let (_, json) = self.run_json(&["check", "--only", "peer-missing"]);
         json["problems"].as_array().unwrap().iter().map(|p| p["object"].clone()).collect()
-    }
-}
-
-impl Drop for Overlay<'_> {
-    fn drop(&mut self) {
-        self.lab.try_docker(1, &["service", "rm", "spread"]);
-        // A manager keeps listing a removed network until its own task on that network has stopped.
-        for _ in 0..120 {
-            self.lab.try_docker(1, &["network", "rm", NETWORK]);
-            let is_listed =
-                |node| self.lab.try_docker(node, &["network", "inspect", NETWORK]).status.success();
-            if !(1..=5).any(is_listed) {
-                return;
-            }
-            std::thread::sleep(Duration::from_millis(500));
-        }
     }
 }
 
@@ -139,7 +122,7 @@ pub fn blocked_gossip_port_is_reported_but_a_lost_node_is_not(lab: &Lab) {
     wait_quietly_for("down");
     lab.run(&["heal", "5"]);
     wait_quietly_for("ready");
-    wait(TIMEOUT, "node5 has rejoined", || overlay.skep(&["network", "check"]).0 == 0);
+    wait(TIMEOUT, "node5 has rejoined", || overlay.run_json(&["network", "check"]).0 == 0);
 }
 
 pub fn probe_explains_why_a_published_port_is_dead(lab: &Lab) {
@@ -164,20 +147,19 @@ pub fn probe_explains_why_a_published_port_is_dead(lab: &Lab) {
     let (code, text) =
         ssh.skep(&[&["--config", &config, "-H", &lab.endpoint(1)], &check[..]].concat());
     lab.docker(1, &[&["service", "rm"], &services.map(|(name, ..)| name)[..]].concat());
-    let json = serde_json::Deserializer::from_str(&text).into_iter::<Value>().next();
-    let json = json.and_then(Result::ok).unwrap_or_else(|| panic!("{text}"));
+    let json = leading_json(&text);
     let fields = |list: &str, field: &str| -> Vec<Value> {
         json["networks"][0][list].as_array().unwrap().iter().map(|v| v[field].clone()).collect()
     };
     assert_eq!(fields("ports", "state"), ["ok", "failed", "failed", "failed"], "{text}");
     assert_eq!(fields("ports", "node"), ["node4"; 4]);
-    // A node that an earlier scenario restarted may still be missing from the peers.
+    // On a Swarm that has just started, a node may also still be missing from the peers.
     let causes = ["not-listening", "bound-address", "wrong-target-port"].map(Value::from);
     assert!(code == 2 && fields("issues", "kind").ends_with(&causes), "{text}");
 }
 
 /// Only the virtual machine, node2, has IPVS.
-pub fn probe_finds_a_broken_mesh_and_a_broken_virtual_ip(_: &Lab) {
+pub fn probe_finds_a_broken_mesh_and_a_broken_virtual_ip() {
     let lab = &Lab::with_vm([1, 0]);
     let ssh = Ssh::new(&[lab]);
     let config =
@@ -199,9 +181,7 @@ pub fn probe_finds_a_broken_mesh_and_a_broken_virtual_ip(_: &Lab) {
         let check = ["network", "check", network, "--probe", "--yes", "--json"];
         let (_, text) =
             ssh.skep(&[&["--config", &config, "-H", &lab.endpoint(1)], &check[..]].concat());
-        let json = serde_json::Deserializer::from_str(&text).into_iter::<Value>().next();
-        let result =
-            json.and_then(Result::ok).unwrap_or_else(|| panic!("{text}"))["networks"][0].take();
+        let result = leading_json(&text)["networks"][0].take();
         let issues = result["issues"].as_array().unwrap().iter().filter(|i| i["node"] == "node2");
         (issues.map(|issue| issue["kind"].clone()).collect::<Vec<_>>(), result)
     };

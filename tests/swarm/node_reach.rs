@@ -5,8 +5,9 @@ use std::{fs, process::Command, time::Instant};
 use serde_json::Value;
 
 use super::{
-    lab::{Lab, wait},
+    lab::Lab,
     reach::{Ssh, keygen},
+    support::{poll, wait},
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT},
 };
 
@@ -141,11 +142,7 @@ pub fn describe_page_recovers_from_outages(lab: &Lab) {
         tui.wait_for_text(SHORT_TIMEOUT, "skep");
     }
     for (node, before) in (1..).zip(&before) {
-        // A task that failed in an earlier scenario may be worth a login.
-        let states = ["node", "ps", &format!("node{node}"), "--format", "{{.CurrentState}}"];
-        if !lab.docker(1, &states).contains("Failed") {
-            assert_eq!(lab.login_count(node), *before, "unexpected login to node{node}");
-        }
+        assert_eq!(lab.login_count(node), *before, "unexpected login to node{node}");
     }
     // The Nodes view logs in to every configured node, and the describe page shows its metrics.
     tui.keys("3");
@@ -211,20 +208,26 @@ pub fn engine_confirms_exit_causes(lab: &Lab) {
     // One-shot commands query the connected manager's engine, and other nodes only if configured.
     let endpoint = lab.endpoint(1);
     for command in ["check", "report"] {
-        let run_command =
-            |config_args: &[&str]| ssh.skep(&[config_args, &["-H", &endpoint, command]].concat()).1;
-        let has_line = |text: &str, name: &str, expected: &str| {
-            text.lines().any(|line| line.contains(name) && line.contains(expected))
+        // A command leaves out a node that is slow to respond, so the first output may lack a cause.
+        let wait_for_causes = |config_args: &[&str], far_cause: &str| {
+            let causes = [
+                ("near", "out of memory"),
+                ("sick", "check output: db unreachable"),
+                ("far", far_cause),
+            ];
+            poll(LONG_TIMEOUT, || {
+                let (_, text) = ssh.skep(&[config_args, &["-H", &endpoint, command]].concat());
+                let is_named = |(name, cause): &(&str, &str)| {
+                    text.lines().any(|line| line.contains(name) && line.contains(cause))
+                };
+                causes.iter().all(is_named).then_some(()).ok_or(format!(
+                    "for {causes:?}:
+{text}"
+                ))
+            });
         };
-        let manager_only = run_command(&[]);
-        assert!(has_line(&manager_only, "near", "out of memory"), "{manager_only}");
-        assert!(has_line(&manager_only, "sick", "check output: db unreachable"), "{manager_only}");
-        assert!(has_line(&manager_only, "far", "possibly at its memory limit"), "{manager_only}");
-        let all = run_command(&["--config", &direct]);
-        assert!(
-            has_line(&all, "far", "out of memory") && has_line(&all, "near", "out of memory"),
-            "{all}"
-        );
+        wait_for_causes(&[], "possibly at its memory limit");
+        wait_for_causes(&["--config", &direct], "out of memory");
     }
     lab.docker(1, &["service", "rm", "near", "far", "sick"]);
     ssh.assert_no_leftovers();

@@ -1,14 +1,15 @@
 //! Tests node actions and the loss of a worker or the connected manager.
 
 use super::{
-    lab::{Lab, wait},
-    scenarios::{open_tui, skep},
+    lab::{Lab, open_tui},
+    support::{skep, state_home, wait},
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
     writes::scale_to,
 };
 
 /// Applies each node action and verifies it with Docker. Unsafe actions must be rejected.
 pub fn actions_apply_as_planned(lab: &Lab) {
+    lab.create_web_service();
     let inspect_node = |node: &str, format: &str| {
         lab.docker(1, &["node", "inspect", node, "--format", format]).trim().to_owned()
     };
@@ -92,10 +93,10 @@ pub fn actions_apply_as_planned(lab: &Lab) {
     tui.wait_for_text(SHORT_TIMEOUT, "One more manager failure would lose quorum");
     tui.keys("\x1b");
     tui.quit();
-    wait_for_managers(lab);
 }
 
 pub fn lost_node_is_reported(lab: &Lab) {
+    lab.create_web_service();
     let tui = open_tui(lab, 1);
     tui.wait_for_text(SHORT_TIMEOUT, "nodes 5/5");
     lab.crash(5);
@@ -114,6 +115,7 @@ pub fn lost_node_is_reported(lab: &Lab) {
 }
 
 pub fn reconnects_after_manager_restart(lab: &Lab) {
+    lab.create_web_service();
     let mut wall = Tui::start(160, 50, &["--wall", "-H", &lab.endpoint(3)]);
     wall.wait_for_text(SHORT_TIMEOUT, "nodes 5/5");
     let mut tui = open_tui(lab, 3);
@@ -143,7 +145,6 @@ pub fn reconnects_after_manager_restart(lab: &Lab) {
         s.lines().any(|l| l.contains('›') && l.contains("web"))
     });
     tui.quit();
-    wait_for_managers(lab);
 }
 
 pub fn wait_for_managers(lab: &Lab) {
@@ -156,6 +157,7 @@ pub fn wait_for_managers(lab: &Lab) {
 }
 
 pub fn interrupted_write_is_not_resent(lab: &Lab) {
+    lab.create_web_service();
     let replicas = || {
         lab.docker(
             1,
@@ -169,7 +171,7 @@ pub fn interrupted_write_is_not_resent(lab: &Lab) {
     lab.freeze(3);
     tui.keys("y");
     tui.wait_for_text(SHORT_TIMEOUT, "sending");
-    let audit = crate::state_home().join("skep/audit.jsonl");
+    let audit = state_home().join("skep/audit.jsonl");
     wait(SHORT_TIMEOUT, "the request has been sent", || {
         let entries = std::fs::read_to_string(&audit).unwrap_or_default();
         entries.lines().last().is_some_and(|line| line.contains(r#""result":"sent""#))
@@ -180,5 +182,4 @@ pub fn interrupted_write_is_not_resent(lab: &Lab) {
     tui.wait_for_text(LONG_TIMEOUT, "not applied yet");
     assert_eq!(replicas(), before);
     tui.quit();
-    wait_for_managers(lab);
 }

@@ -1,30 +1,10 @@
 //! Checks that the fixtures match how each engine version normalizes the fields of a spec.
 
-use std::{
-    io::{Read, Write},
-    os::unix::net::UnixStream,
-    path::Path,
-};
+use std::path::Path;
 
 use serde_json::{Value, json};
 
 use super::lab::Lab;
-
-/// Sends a request to the manager on node 1 and returns the status code and response body.
-fn request(lab: &Lab, method: &str, path: &str, body: &Value) -> (u16, Value) {
-    let mut socket = UnixStream::connect(lab.endpoint(1).replace("unix://", "")).unwrap();
-    let body = if body.is_null() { String::new() } else { body.to_string() };
-    let head = format!(
-        "{method} {path} HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n",
-        body.len()
-    );
-    socket.write_all(format!("{head}{body}").as_bytes()).unwrap();
-    let mut response = String::new();
-    socket.read_to_string(&mut response).unwrap();
-    let status = response.split(' ').nth(1).and_then(|word| word.parse().ok()).unwrap_or(0);
-    let body = response.split_once("\r\n\r\n").map_or("", |(_, body)| body);
-    (status, serde_json::from_str(body).unwrap_or_default())
-}
 
 /// Creates the networks, secrets and configs that the fixtures refer to. Returns the placeholder
 /// and real ID of each.
@@ -36,7 +16,7 @@ fn create_objects(lab: &Lab) -> Vec<(String, String)> {
             "network" => json!({ "Name": name, "Driver": "overlay" }),
             _ => json!({ "Name": name, "Data": "eA==" }),
         };
-        let (status, response) = request(lab, "POST", &format!("/{kind}s/create"), &body);
+        let (status, response) = lab.request(1, "POST", &format!("/{kind}s/create"), &body);
         assert_eq!(status, 201, "{name}: {response}");
         let id = response["ID"].as_str().or(response["Id"].as_str()).unwrap();
         (format!("id-of-{name}"), id.to_owned())
@@ -73,11 +53,11 @@ pub fn stored_specs_match_fixtures(lab: &Lab) {
             if !case[0].is_null() {
                 parent.insert(field.to_owned(), replace_all(&case[0], ids.iter().cloned()));
             }
-            let (status, response) = request(lab, "POST", "/services/create", &spec);
+            let (status, response) = lab.request(1, "POST", "/services/create", &spec);
             assert_eq!(status, 201, "{path} {}: {response}", case[0]);
             let service = format!("/services/{}", response["ID"].as_str().unwrap());
-            let (_, stored) = request(lab, "GET", &service, &Value::Null);
-            request(lab, "DELETE", &service, &Value::Null);
+            let (_, stored) = lab.request(1, "GET", &service, &Value::Null);
+            lab.request(1, "DELETE", &service, &Value::Null);
             let names = ids.iter().map(|(name, id)| (id.clone(), name.clone()));
             let stored = stored["Spec"].pointer(&path).cloned().unwrap_or_default();
             let stored = replace_all(&stored, names);
@@ -90,7 +70,7 @@ pub fn stored_specs_match_fixtures(lab: &Lab) {
     }
     for (name, id) in &ids {
         let kind = name.split('-').nth(2).unwrap();
-        request(lab, "DELETE", &format!("/{kind}s/{id}"), &Value::Null);
+        lab.request(1, "DELETE", &format!("/{kind}s/{id}"), &Value::Null);
     }
     println!("        {field_count} fields on engine {version}");
     if std::env::var_os("SKEP_GOLDEN").is_some() {

@@ -14,8 +14,8 @@ use skep::{
 use tokio::runtime::Runtime;
 
 use super::{
-    lab::{Lab, wait},
-    scenarios::skep,
+    lab::Lab,
+    support::{skep, state_home, wait},
 };
 
 /// A stack of two services that share a network, a secret, a config and a volume.
@@ -115,13 +115,18 @@ fn assert_network_matches(network: &Network, docker: &Value) {
     assert_eq!(subnets, expected, "{}", network.name);
 }
 
-/// Every kind of object matches `docker inspect` on each of the three managers' engines.
-pub fn match_docker_inspect(lab: &Lab) {
+/// Deploys [`STACK`] as `shop`.
+fn deploy_stack(lab: &Lab) {
     for (name, content) in [("stack.yml", STACK), ("key.txt", "honey"), ("conf.txt", "hive=1\n")] {
         std::fs::write(lab.path(name), content).unwrap();
     }
     let file = lab.path("stack.yml").display().to_string();
     lab.docker(1, &["stack", "deploy", "--resolve-image", "never", "-c", &file, "shop"]);
+}
+
+/// Every kind of object matches `docker inspect` on each of the three managers' engines.
+pub fn match_docker_inspect(lab: &Lab) {
+    deploy_stack(lab);
     lab.service("onhost", 1, &["--network", "host"]);
     let key = lab.path("key.txt").display().to_string();
     lab.docker(1, &["secret", "create", "--label", "team=hive", "loose", &key]);
@@ -162,10 +167,7 @@ pub fn match_docker_inspect(lab: &Lab) {
             assert_eq!(owned(&config.labels), pairs(&docker["Spec"]["Labels"]));
             assert_eq!(config.created, Timestamp::parse(text(&docker["CreatedAt"])));
             assert_eq!(config.updated, Timestamp::parse(text(&docker["UpdatedAt"])));
-            // Earlier scenarios may have left other configs behind.
-            if &*config.name == "shop_conf" {
-                assert_eq!(config.size, "hive=1\n".len() as u64);
-            }
+            assert_eq!(config.size, "hive=1\n".len() as u64);
         }
 
         // Predefined networks are not listed, but they must not be reported as missing.
@@ -227,6 +229,7 @@ pub fn match_docker_inspect(lab: &Lab) {
 
 /// The engine refuses to remove an object that is in use.
 pub fn cannot_be_removed_while_in_use(lab: &Lab) {
+    deploy_stack(lab);
     for (kind, name, expected) in [
         ("network", "shop_back", "in use"),
         ("secret", "shop_key", "is in use by the following service"),
@@ -270,7 +273,7 @@ struct HeadlessSession {
 impl HeadlessSession {
     fn start(lab: &Lab, node: u32) -> Self {
         let grant = write_grant(ClusterNo(0), true, false);
-        let audit = crate::state_home().join("objects.jsonl");
+        let audit = state_home().join("objects.jsonl");
         let config = SessionConfig {
             credentials: Default::default(),
             budget: Budget::default(),
@@ -307,7 +310,7 @@ impl HeadlessSession {
 
 /// Objects created or removed through another manager show up in the model within a second.
 pub fn changes_appear(lab: &Lab) {
-    let file = lab.path("key.txt").display().to_string();
+    let file = lab.path("key.pub").display().to_string();
     let runtime = runtime();
     runtime.block_on(async {
         let mut skep = HeadlessSession::start(lab, 3);
@@ -362,12 +365,4 @@ pub fn changes_appear(lab: &Lab) {
         skep.wait_until("the network is gone", |store| !exists("network")(store)).await;
         crate::report_time("object change", started_at.elapsed());
     });
-    lab.docker(1, &["stack", "rm", "shop"]);
-    lab.docker(1, &["service", "rm", "onhost"]);
-    lab.docker(1, &["secret", "rm", "loose"]);
-    wait(Duration::from_secs(60), "the stack's networks are removed", || {
-        let remaining = lab.docker(1, &["network", "ls", "--filter", "name=shop_", "--quiet"]);
-        remaining.is_empty()
-    });
-    lab.docker(1, &["network", "rm", "vault"]);
 }

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::{
-    lab::{Lab, UPDATE_STATE, wait},
-    scenarios::open_tui,
+    lab::{Lab, UPDATE_STATE, open_tui},
+    support::wait,
     triage::{create, remove, wait_for_top_problem},
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT},
 };

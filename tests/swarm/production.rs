@@ -7,8 +7,7 @@ use std::{
 
 use super::{
     lab::{Lab, UPDATE_STATE},
-    nodes::wait_for_managers,
-    scenarios::skep,
+    support::skep,
 };
 
 /// How long an operation may take. Some services deliberately stop or become healthy slowly.
@@ -265,15 +264,6 @@ fn set_up(lab: &Lab, samples: &mut Samples) {
     samples.sample_until(lab, "startup", || finished() && started_at.elapsed().as_secs() >= 5);
 }
 
-fn clean_up(lab: &Lab) {
-    for service in SERVICES {
-        lab.docker(1, &["service", "rm", service.name]);
-    }
-    lab.docker(1, &["node", "update", "--availability", "active", "node3"]);
-    wait_for_managers(lab);
-    lab.wait_for_replicas("web", "3");
-}
-
 /// Performs each routine operation once.
 pub fn routine_operations_raise_no_alarms(lab: &Lab) {
     let mut samples = Samples::default();
@@ -282,7 +272,6 @@ pub fn routine_operations_raise_no_alarms(lab: &Lab) {
     drain(lab, &mut samples);
     engine_restart(lab, &mut samples);
     samples.sample_for(lab, 5);
-    clean_up(lab);
     samples.assert_no_false_alarms();
 }
 
@@ -310,6 +299,5 @@ pub fn no_alarms_for_ten_minutes(lab: &Lab) {
             break;
         }
     }
-    clean_up(lab);
     samples.assert_no_false_alarms();
 }

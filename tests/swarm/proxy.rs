@@ -8,7 +8,8 @@ use std::{
 };
 
 use super::{
-    lab::{Lab, wait},
+    lab::Lab,
+    support::{skep_with_env, wait},
     tui::{SHORT_TIMEOUT, Tui},
 };
 
@@ -74,19 +75,11 @@ impl Proxy {
         log.lines().filter(|line| line.contains("/events?since=")).count()
     }
 
-    fn skep(&self, args: &[&str]) -> (i32, String) {
-        let out = Command::new(env!("CARGO_BIN_EXE_skep"))
-            .env("XDG_STATE_HOME", crate::state_home())
-            .env("XDG_CONFIG_HOME", crate::state_home())
-            .env("DOCKER_HOST", &self.endpoint)
-            .args(args)
-            .stdin(Stdio::null())
-            .output()
-            .expect("failed to run skep");
-        let text = [out.stdout, out.stderr].concat();
-        let text = String::from_utf8_lossy(&text).into_owned();
+    /// Runs skep through the proxy, and asserts that the proxy's error page is not printed.
+    fn run(&self, args: &[&str]) -> (i32, String) {
+        let (code, text) = skep_with_env(args, &[("DOCKER_HOST".into(), self.endpoint.clone())]);
         assert!(!text.contains("<html") && !text.contains("administrative"), "{args:?}: {text}");
-        (out.status.code().unwrap_or(-1), text)
+        (code, text)
     }
 }
 
@@ -100,24 +93,21 @@ impl Drop for Proxy {
 
 /// Each denied endpoint is reported by name and does not affect the others.
 pub fn denied_endpoints_are_reported(lab: &Lab) {
-    // Recreate `web`, because a warning about its earlier failures could expire between checks.
-    lab.docker(1, &["service", "rm", "web"]);
-    lab.create_web_service();
     lab.service("proxied", 1, &[]);
     let permissive = Proxy::start(lab, &[], "10m");
-    let (baseline_code, output) = permissive.skep(&["check"]);
+    let (baseline_code, output) = permissive.run(&["check"]);
     assert!(baseline_code < 3 && !output.contains("unknown"), "{output}");
     drop(permissive);
     for resource in ["info", "nodes", "tasks", "networks", "secrets", "configs", "ping"] {
         let proxy = Proxy::start(lab, &[resource], "10m");
-        let (code, output) = proxy.skep(&["check"]);
+        let (code, output) = proxy.run(&["check"]);
         let affects_health = matches!(resource, "nodes" | "tasks");
         let expected_code = if affects_health { 3 } else { baseline_code };
         assert_eq!(code, expected_code, "{resource}: {output}");
         let expected_message =
             format!("{resource} unknown: GET /{resource} is denied (403 Forbidden)");
         assert_eq!(output.contains(&expected_message), resource != "ping", "{resource}: {output}");
-        let (code, text) = proxy.skep(&["snapshot", "--json"]);
+        let (code, text) = proxy.run(&["snapshot", "--json"]);
         // The snapshot exits with 3 if any of the Swarm's lists is unavailable.
         let expected_code = if matches!(resource, "info" | "ping") { 0 } else { 3 };
         assert!(
@@ -129,7 +119,7 @@ pub fn denied_endpoints_are_reported(lab: &Lab) {
         }
     }
     let proxy = Proxy::start(lab, &["services"], "10m");
-    let (code, output) = proxy.skep(&["check"]);
+    let (code, output) = proxy.run(&["check"]);
     assert!(code == 3 && output.contains("denied GET /services (403 Forbidden)"), "{output}");
     lab.docker(1, &["service", "rm", "proxied"]);
 }

@@ -5,9 +5,8 @@ use std::time::Instant;
 use serde_json::Value;
 
 use super::{
-    lab::{Lab, wait},
-    nodes::wait_for_managers,
-    scenarios::{open_tui, skep},
+    lab::{Lab, open_tui},
+    support::{skep, wait},
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
@@ -29,6 +28,7 @@ fn find_problem(hosts: &[String], rule: &str) -> Option<Value> {
 }
 
 pub fn loss_is_reported(lab: &Lab) {
+    lab.create_web_service();
     let mut tui = open_tui(lab, 1);
     lab.crash(2);
     tui.wait_for_text(LONG_TIMEOUT, "quorum at risk");
@@ -73,11 +73,11 @@ pub fn loss_is_reported(lab: &Lab) {
     tui.wait_for_text(LONG_TIMEOUT, "● live");
     tui.wait_for_text(LONG_TIMEOUT, "managers 3/3");
     tui.quit();
-    wait_for_managers(lab);
 }
 
 /// An unusable endpoint must not delay the connection to a working one.
 pub fn dead_endpoints_are_skipped(lab: &Lab) {
+    lab.create_web_service();
     let missing_socket = format!("unix://{}", lab.path("gone.sock").display());
     // A worker can't see the Swarm.
     for dead in [missing_socket, "tcp://127.0.0.1:1".into(), lab.endpoint(4)] {
@@ -99,7 +99,7 @@ pub fn dead_endpoints_are_skipped(lab: &Lab) {
 
 /// A manager that is forced to leave and then rejoins has a stale entry that counts toward quorum.
 ///
-/// This must run before any promotion. A 20.10 or 26.1 manager that has renewed its certificate
+/// No node may have been promoted before. A 20.10 or 26.1 manager that has renewed its certificate
 /// since its engine started rejects joins from 28.5 (`missing selected ALPN property`).
 pub fn stale_entries_are_reported(lab: &Lab) {
     let id = |node: u32| lab.docker(node, &["info", "--format", "{{.Swarm.NodeID}}"]);
@@ -154,12 +154,11 @@ pub fn stale_entries_are_reported(lab: &Lab) {
     tui.wait_for_line(LONG_TIMEOUT, &["✓", "node5"]);
     tui.quit();
     assert!(!lab.docker(1, &["node", "ls", "-q"]).contains(&old_id));
-    wait_for_managers(lab);
 }
 
 /// One of two managers is lost permanently, and the other recovers with `--force-new-cluster`.
-pub fn recovers_after_force_new_cluster(main_lab: &Lab) {
-    let lab = &main_lab.start_separate_lab([2, 1]);
+pub fn recovers_after_force_new_cluster() {
+    let lab = &Lab::with_one_engine([2, 1]);
     let node1_args = hosts(lab, &[1]);
     lab.service("web", 4, &[]);
     let agent = ["--mode", "global", "--stop-grace-period", "1s", "--no-resolve-image"];

@@ -3,31 +3,29 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Command,
     time::{Duration, Instant},
 };
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SanType};
 
 use super::{
-    lab::{Lab, wait},
+    lab::Lab,
     logs::{COUNTER_SCRIPT, assert_consecutive_lines, create_logging_service},
     nodes::wait_for_managers,
+    support::{skep_with_env, wait},
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
 /// Wraps the system's `ssh` with a temporary config that stands in for `~/.ssh`.
 pub struct Ssh {
-    dir: PathBuf,
+    dir: tempfile::TempDir,
 }
 
 impl Ssh {
     pub fn new(labs: &[&Lab]) -> Self {
         use std::os::unix::fs::PermissionsExt;
-        let dir = std::env::temp_dir().join(format!("skep-ssh-{}", std::process::id()));
-        let _ = fs::remove_dir_all(&dir);
-        fs::create_dir_all(&dir).unwrap();
-        let ssh = Self { dir };
+        let ssh = Self { dir: tempfile::TempDir::with_prefix("skep-ssh-").unwrap() };
         let program = ssh.path("ssh");
         let config = ssh.path("config");
         fs::write(
@@ -69,14 +67,14 @@ impl Ssh {
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
-        self.dir.join(name)
+        self.dir.path().join(name)
     }
 
     pub fn env(&self) -> Vec<(String, String)> {
         let path = std::env::var("PATH").unwrap_or_default();
         vec![
-            ("PATH".into(), format!("{}:{path}", self.dir.display())),
-            ("XDG_RUNTIME_DIR".into(), self.dir.display().to_string()),
+            ("PATH".into(), format!("{}:{path}", self.dir.path().display())),
+            ("XDG_RUNTIME_DIR".into(), self.dir.path().display().to_string()),
         ]
     }
 
@@ -91,10 +89,10 @@ impl Ssh {
     /// Asserts that skep left no SSH process or runtime directory behind.
     pub fn assert_no_leftovers(&self) {
         let leftovers = || {
-            let pattern = format!("{}/skep-", self.dir.display());
+            let pattern = format!("{}/skep-", self.dir.path().display());
             let running = Command::new("pgrep").args(["-a", "-f", &pattern]).output().unwrap();
             let mut leftovers = String::from_utf8_lossy(&running.stdout).into_owned();
-            for entry in fs::read_dir(&self.dir).unwrap().flatten() {
+            for entry in fs::read_dir(self.dir.path()).unwrap().flatten() {
                 let name = entry.file_name().to_string_lossy().into_owned();
                 if name.starts_with("skep-") {
                     leftovers += &name;
@@ -111,34 +109,13 @@ impl Ssh {
     }
 }
 
-impl Drop for Ssh {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.dir);
-    }
-}
-
-pub fn skep_with_env(args: &[&str], env: &[(String, String)]) -> (i32, String) {
-    let out = Command::new(env!("CARGO_BIN_EXE_skep"))
-        .env("XDG_STATE_HOME", crate::state_home())
-        .env("XDG_CONFIG_HOME", crate::state_home())
-        .env("DOCKER_CONFIG", crate::state_home().join("docker"))
-        .env_remove("DOCKER_AUTH_CONFIG")
-        .envs(env.iter().cloned())
-        .args(args)
-        .stdin(Stdio::null())
-        .output()
-        .expect("failed to run skep");
-    let text =
-        String::from_utf8_lossy(&out.stdout).into_owned() + &String::from_utf8_lossy(&out.stderr);
-    (out.status.code().unwrap_or(-1), text)
-}
-
 pub fn keygen(args: &[&str]) {
     let status = Command::new("ssh-keygen").arg("-q").args(args).status();
     assert!(status.expect("failed to run ssh-keygen").success());
 }
 
 pub fn connects_over_ssh(lab: &Lab) {
+    lab.create_web_service();
     let ssh = Ssh::new(&[lab]);
     let socket = |n: u32| lab.path(&format!("n{n}/docker.sock")).display().to_string();
     let (code, text) = ssh.skep(&["-H", &lab.ssh_endpoint(1), "snapshot"]);
@@ -241,13 +218,14 @@ pub fn ssh_prompts_before_tui_starts(lab: &Lab) {
 }
 
 pub fn reconnects_after_network_loss(lab: &Lab) {
+    lab.create_web_service();
     let ssh = Ssh::new(&[lab]);
     let logins_before = lab.login_count(2);
     let mut tui = ssh.open(&["-H", &lab.ssh_endpoint(2)]);
     tui.wait_for_text(SHORT_TIMEOUT, "● live");
     for key in ["1", "2", "3", "4", "5", "6", "7", "8"] {
         tui.keys(key);
-        std::thread::sleep(Duration::from_millis(300));
+        tui.wait_until_idle();
     }
     tui.keys("2");
     assert_eq!(lab.login_count(2), logins_before + 1, "all requests should share one login");
@@ -274,7 +252,6 @@ pub fn reconnects_after_network_loss(lab: &Lab) {
     );
     tui.quit();
     ssh.assert_no_leftovers();
-    wait_for_managers(lab);
 }
 
 pub fn reports_invalid_endpoints(lab: &Lab) {
@@ -440,7 +417,7 @@ pub fn verifies_tls_connections(lab: &Lab) {
     ];
     for (dir, expected) in cases {
         // Repeat the check, because the engine's TLS alert races with the first request.
-        let (explained, unexplained): (Vec<_>, Vec<_>) = (0..20)
+        let (explained, unexplained): (Vec<_>, Vec<_>) = (0..if crate::is_full() { 20 } else { 3 })
             .map(|_| skep_with_env(&["snapshot"], &tls_env(&dir)))
             .inspect(|(code, text)| assert_eq!(*code, 3, "{text}"))
             .map(|(_, text)| text)
@@ -467,9 +444,6 @@ pub fn verifies_tls_connections(lab: &Lab) {
     tui.keys("8");
     tui.wait_for_text(SHORT_TIMEOUT, "in use");
     tui.quit();
-    lab.crash(3);
-    lab.start(3);
-    wait_for_managers(lab);
 }
 
 pub fn uses_docker_contexts(lab: &Lab) {
@@ -629,9 +603,7 @@ pub fn fails_over_during_update(lab: &Lab) {
         assert!(total > 500, "{total}");
         tui.quit();
         wait_for_managers(lab);
-        lab.wait_for_replicas("web", "3");
     }
-    lab.docker(1, &["service", "rm", "numbers", "front"]);
     ssh.assert_no_leftovers();
 }
 
@@ -657,10 +629,10 @@ pub fn ignores_partitioned_leader(lab: &Lab) {
     lab.run(&["heal", &leader.to_string()]);
     tui.wait_for_text(LONG_TIMEOUT, "managers 3/3");
     tui.quit();
-    wait_for_managers(lab);
 }
 
 pub fn reports_interrupted_writes(lab: &Lab) {
+    lab.create_web_service();
     // Twenty attempts take three minutes.
     let attempts = if crate::is_full() { 20 } else { 3 };
     let ssh = Ssh::new(&[lab]);
@@ -726,7 +698,8 @@ pub fn reports_interrupted_writes(lab: &Lab) {
 }
 
 pub fn clusters_fail_independently(lab: &Lab) {
-    let second = lab.start_small_lab();
+    lab.create_web_service();
+    let second = Lab::with_one_engine([1, 1]);
     second.service("shop", 2, &[]);
     let ssh = Ssh::new(&[lab, &second]);
     let config = ssh.path("skep.toml");
@@ -777,6 +750,7 @@ pub fn clusters_fail_independently(lab: &Lab) {
 }
 
 pub fn measures_ssh_overhead(lab: &Lab) {
+    lab.create_web_service();
     let ssh = Ssh::new(&[lab]);
     let host = lab.ssh_endpoint(2);
     let median = |mut run: Box<dyn FnMut() -> Duration + '_>| {

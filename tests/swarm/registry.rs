@@ -8,12 +8,13 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{
-    lab::{Lab, wait},
+    lab::Lab,
     node_reach::config,
-    reach::{Ssh, skep_with_env},
+    reach::Ssh,
+    support::{leading_json, skep_with_env, state_home, wait},
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
@@ -131,11 +132,12 @@ fn wait_for_tasks(lab: &Lab, image: &str) {
 }
 
 pub fn updates_private_image(lab: &Lab) {
+    lab.create_web_service();
     let registry = Registry::start(lab);
     let image = format!("{}/team/app:1", registry.address);
     let first = registry.push(&image, "first");
     create(lab, "private", "--mode global --constraint node.role==manager", "lab/app:1.0");
-    let old_build = import(lab, "rebuilt/app:1", "old");
+    import(lab, "rebuilt/app:1", "old");
     create(lab, "rebuilt", "--constraint node.hostname==node1", "rebuilt/app:1");
     lab.wait_for_replicas("private", "3");
     lab.wait_for_replicas("rebuilt", "1");
@@ -168,9 +170,7 @@ pub fn updates_private_image(lab: &Lab) {
     let (code, text) =
         skep_with_env(&[&args[..], &["images", "--outdated", "--json"]].concat(), &env);
     assert_eq!(code, 0, "{text}");
-    // Messages on stderr follow the JSON.
-    let json: Value =
-        serde_json::Deserializer::from_str(&text).into_iter().next().unwrap().unwrap();
+    let json = leading_json(&text);
     let service =
         |name: &str| json["services"].as_array().unwrap().iter().find(|s| s["name"] == name);
     assert_eq!(service("private").unwrap()["status"], "outdated", "{text}");
@@ -187,21 +187,7 @@ pub fn updates_private_image(lab: &Lab) {
     tui.keys("y");
     wait_for_tasks(lab, &format!("{image}@{second}"));
     tui.quit();
-    let audit = fs::read_to_string(crate::state_home().join("skep/audit.jsonl")).unwrap();
+    let audit = fs::read_to_string(state_home().join("skep/audit.jsonl")).unwrap();
     assert!(audit.contains(&second) && !audit.contains("lab-password"));
-
-    lab.docker(1, &["service", "rm", "private", "rebuilt"]);
-    let remove = |node: u32, name: &str| {
-        wait(LONG_TIMEOUT, "the image is removed", || {
-            lab.try_docker(node, &["image", "rm", name]);
-            !lab.try_docker(node, &["image", "inspect", name]).status.success()
-        });
-    };
-    for node in NODES {
-        remove(node, &format!("{image}@{first}"));
-        remove(node, &format!("{image}@{second}"));
-    }
-    remove(1, &old_build);
-    remove(1, "rebuilt/app:1");
     ssh.assert_no_leftovers();
 }

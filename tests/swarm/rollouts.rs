@@ -3,6 +3,7 @@
 use super::{
     lab::Lab,
     stacks::write_compose_file,
+    support::state_home,
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
@@ -11,8 +12,7 @@ const NODES: u32 = 5;
 
 /// Starts skep with a monitoring period that is short enough for a test.
 fn open(lab: &Lab) -> Tui {
-    std::fs::create_dir_all(crate::state_home()).expect("failed to create the state directory");
-    let config = crate::state_home().join("rollout.toml");
+    let config = state_home().join("rollout.toml");
     std::fs::write(&config, "[rollout]\nwatch = \"30s\"\n").expect("failed to write the config");
     let config = config.to_str().expect("the path should be UTF-8");
     let tui = Tui::start(120, 40, &["-H", &lab.endpoint(1), "--config", config]);

@@ -1,8 +1,8 @@
 //! Rotates a secret under running services, and stops and starts a stack.
 
 use super::{
-    lab::{Lab, MONITOR_UNTIL_FAILURE, wait},
-    scenarios::skep,
+    lab::{Lab, MONITOR_UNTIL_FAILURE},
+    support::{skep, wait},
     tui::LONG_TIMEOUT,
 };
 
@@ -73,11 +73,6 @@ pub fn rotates_secret_under_three_services(lab: &Lab) {
     let (code, text) = rotate_and_break("rot_a");
     assert_eq!(code, 1, "{text}");
     assert_eq!(names()[1..], [third, second], "no service is updated after a failure: {text}");
-
-    lab.docker(1, &["service", "rm", "rot_a", "rot_b", "rot_c"]);
-    for id in lab.docker(1, &["secret", "ls", "--quiet", "--filter", "name=rot_key"]).lines() {
-        lab.docker(1, &["secret", "rm", id]);
-    }
 }
 
 pub fn stops_and_starts_stack(lab: &Lab) {

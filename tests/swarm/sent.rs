@@ -13,8 +13,8 @@ use serde_json::Value;
 
 use super::{
     lab::Lab,
-    scenarios::skep,
     stacks::{corpus, file_args, is_old_cli, skep_stack, write_compose_file},
+    support::skep,
 };
 
 /// A proxy for a manager's socket that records the path and body of each write.
@@ -135,7 +135,7 @@ pub fn sends_same_requests_as_docker(lab: &Lab) {
         let docker = proxy.take_objects(lab, &docker_stack);
         lab.try_docker(1, &["stack", "rm", &docker_stack]);
 
-        // Use a name that no other scenario uses, because a removed network can linger.
+        // Use another name, because a removed network can linger.
         let skep_stack_name = format!("w-{name}");
         let mut args = vec!["-H", &proxy.endpoint, "stack", "deploy", &skep_stack_name, "--yes"];
         args.extend(["--resolve-image", "never", "--timeout", "0s"]);
@@ -187,7 +187,6 @@ pub fn moves_ports_between_services(lab: &Lab) {
         code == 1 && output.contains("nothing was applied. Deploy blocked: service"),
         "{code} {output}"
     );
-    skep_stack(lab, "rm", "hands", &[], &["--yes"]);
 }
 
 /// A network or service name that is already taken blocks the deploy before any write. A removed
@@ -219,5 +218,4 @@ pub fn name_conflicts_block_deploy(lab: &Lab) {
     lab.docker(1, &["stack", "rm", "first"]);
     let (code, output) = deploy();
     assert!(code == 0 && output.contains("✓ create network foreign-net"), "{code} {output}");
-    skep_stack(lab, "rm", "second", &[], &["--yes"]);
 }

@@ -5,10 +5,9 @@ use serde_json::Value;
 use skep::{action::plan::UpdateFlag, cluster::differences};
 
 use super::{
-    lab::{Lab, MONITOR_UNTIL_FAILURE, wait},
-    reach::skep_with_env,
+    lab::{Lab, MONITOR_UNTIL_FAILURE},
     registry::Registry,
-    tui::LONG_TIMEOUT,
+    support::skep_with_env,
 };
 
 /// The manager with the newest engine, which supports the most flags.
@@ -89,12 +88,6 @@ fn specs(lab: &Lab) -> [Value; 2] {
     })
 }
 
-fn skep(lab: &Lab, args: &[&str]) -> (i32, String) {
-    let endpoint = lab.endpoint(MANAGER);
-    let env = [("INHERITED".to_owned(), "yes".to_owned())];
-    skep_with_env(&[&["-H", endpoint.as_str()], args].concat(), &env)
-}
-
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
@@ -124,7 +117,7 @@ pub fn update_flags_match_docker(lab: &Lab) {
             updates.iter().flat_map(|flags| flags.chunk_by(|_, b| flag_name(b) == "log-opt"));
         updates = one_by_one.map(<[String]>::to_vec).collect();
     }
-    let seed = std::env::var("SKEP_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let seed = crate::seed();
     let mut rng = Rng::with_seed(seed);
     updates.extend((0..if crate::is_full() { 100 } else { 12 }).map(|_| random_update(&mut rng)));
 
@@ -132,13 +125,15 @@ pub fn update_flags_match_docker(lab: &Lab) {
     lab.docker(1, &["secret", "create", "flag_secret", &file]);
     lab.docker(1, &["config", "create", "flag_config", &file]);
     assert_eq!(
-        skep(lab, &words("network create -y -d overlay --subnet 10.201.0.0/24 flag_net")).0,
+        lab.skep(MANAGER, &words("network create -y -d overlay --subnet 10.201.0.0/24 flag_net")).0,
         0
     );
     for name in ["by_docker", "by_skep"] {
         let create = "service create --detach --no-resolve-image --replicas 0 --name";
         lab.docker(MANAGER, &[words(create), vec![name, "lab/app:1.0"]].concat());
     }
+    let endpoint = lab.endpoint(MANAGER);
+    let inherited = [("INHERITED".to_owned(), "yes".to_owned())];
     for flags in updates {
         let update = |name| ["service", "update", "--detach", "--no-resolve-image", name];
         let for_docker = flags.iter().map(|flag| flag.replace("INHERITED", "INHERITED=yes"));
@@ -151,15 +146,16 @@ pub fn update_flags_match_docker(lab: &Lab) {
             flags.iter().map(|f| f.replace("read-only", "read-only-rootfs")).collect();
         let args =
             update("by_skep").into_iter().chain(["--yes"]).chain(for_skep.iter().map(|f| &**f));
-        let (code, text) = skep(lab, &Vec::from_iter(args));
+        let (code, text) =
+            skep_with_env(&[vec!["-H", &endpoint], args.collect()].concat(), &inherited);
         let [docker, skep] = specs(lab);
         assert!(
             differences(&docker, &skep).is_empty(),
             "seed {seed}, {flags:?}: {code} {text}\n{docker}\n{skep}"
         );
     }
-    assert_eq!(skep(lab, &words("service rm -y by_docker by_skep")).0, 0);
-    assert_eq!(skep(lab, &words("network rm -y flag_net")).0, 0);
+    assert_eq!(lab.skep(MANAGER, &words("service rm -y by_docker by_skep")).0, 0);
+    assert_eq!(lab.skep(MANAGER, &words("network rm -y flag_net")).0, 0);
     lab.docker(1, &words("secret rm flag_secret"));
     lab.docker(1, &words("config rm flag_config"));
 }
@@ -202,19 +198,15 @@ pub fn moved_tag_and_renewed_login_match_docker(lab: &Lab) {
     let (code, text) = skep_with_env(&args.concat(), &env);
     assert_eq!(code, 1, "{text}");
     skep("scale renewed=1");
-    lab.docker(1, &words("service rm by_docker by_skep renewed"));
-    wait(LONG_TIMEOUT, "the image is removed", || {
-        lab.try_docker(2, &["image", "rm", &image]).status.success()
-    });
 }
 
 pub fn failed_update_shows_the_log_and_exits_with_one(lab: &Lab) {
     lab.service("script", 1, &["--update-failure-action", "rollback"]);
     let crash = "sh -c 'echo last-$((6*7)); exit 3'";
     let update = ["service", "update", "--yes", MONITOR_UNTIL_FAILURE, "--args", crash, "script"];
-    let (code, text) = skep(lab, &update);
+    let (code, text) = lab.skep(MANAGER, &update);
     assert!(code == 1 && text.contains("last-42"), "{code}: {text}");
-    let (code, text) = skep(lab, &words("service scale --yes script=2"));
+    let (code, text) = lab.skep(MANAGER, &words("service scale --yes script=2"));
     assert_eq!(code, 0, "{text}");
     let running = lab.docker(1, &words("service ps script --format {{.CurrentState}}"));
     assert_eq!(running.matches("Running").count(), 2, "{text}");

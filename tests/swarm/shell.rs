@@ -8,9 +8,10 @@ use std::{
 };
 
 use super::{
-    lab::{Lab, wait},
+    lab::Lab,
     node_reach,
     reach::Ssh,
+    support::{skep_command, state_home, wait},
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
@@ -26,24 +27,9 @@ fn create_global_service(lab: &Lab) {
     lab.wait_for_replicas("shells", "5");
 }
 
-fn remove_global_service(lab: &Lab) {
-    lab.docker(1, &["service", "rm", "shells"]);
-    for node in 1..=3 {
-        let filter = "name=shells";
-        wait(LONG_TIMEOUT, "the service's containers are removed", || {
-            lab.docker(node, &["ps", "--quiet", "--filter", filter]).is_empty()
-        });
-    }
-}
-
 fn exec(lab: &Lab, node: u32, args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_skep"));
-    command
-        .env("XDG_STATE_HOME", crate::state_home())
-        .env("XDG_CONFIG_HOME", crate::state_home())
-        .env_remove("DOCKER_HOST")
-        .args(["-H", &lab.endpoint(node), "exec"])
-        .args(args);
+    let mut command = skep_command();
+    command.args(["-H", &lab.endpoint(node), "exec"]).args(args);
     command
 }
 
@@ -82,7 +68,7 @@ fn assert_no_leftovers(lab: &Lab, node: u32) {
 }
 
 fn shell_records_dir() -> PathBuf {
-    crate::state_home().join("skep/shells")
+    state_home().join("skep/shells")
 }
 
 /// Runs `skep exec` on a terminal and waits for a shell in the task on `node`.
@@ -136,6 +122,7 @@ pub fn interactive_shell_on_each_engine(lab: &Lab) {
 }
 
 pub fn exec_with_pipes(lab: &Lab) {
+    create_global_service(lab);
     for node in 1..=3 {
         let task = format!("shells.node{node}");
         let input: Vec<u8> = (0..3_000_000_u32).map(|n| (n % 251) as u8).collect();
@@ -193,6 +180,7 @@ pub fn exec_with_pipes(lab: &Lab) {
 }
 
 pub fn cleans_up_shell_processes(lab: &Lab) {
+    create_global_service(lab);
     for node in 1..=3 {
         // The user disconnects with `~.`.
         let mut tui = open_shell(lab, node, 80, 24);
@@ -276,13 +264,8 @@ pub fn cleans_up_shell_processes(lab: &Lab) {
     }
 }
 
-/// Returns true if `LONG_COMMAND` is running on any node.
-fn is_long_command_running() -> bool {
-    let found = Command::new("pgrep").args(["-f", &format!("^{LONG_COMMAND}")]).output();
-    found.expect("failed to run pgrep").status.success()
-}
-
 pub fn shell_on_remote_node(lab: &Lab) {
+    create_global_service(lab);
     let ssh = Ssh::new(&[lab]);
     let config = node_reach::config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
     let manager = lab.endpoint(1);
@@ -291,6 +274,12 @@ pub fn shell_on_remote_node(lab: &Lab) {
         let command = ["--", "sh", "-c", "echo $((40+2)); exit 7"];
         assert_eq!(ssh.skep(&[&args(task)[..], &command].concat()), (7, "42\n".into()), "{task}");
     }
+    // Swarm stops this container if the node stays disconnected for long, and `top` then fails.
+    let container = lab.docker(5, &["ps", "--quiet", "--filter", "name=shells"]);
+    let is_long_command_running = || {
+        String::from_utf8_lossy(&lab.try_docker(5, &["top", &container]).stdout)
+            .contains(LONG_COMMAND)
+    };
     let mut tui = ssh.open(&args("shells.node5"));
     tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
     tui.keys("stty size\r");
@@ -308,10 +297,10 @@ pub fn shell_on_remote_node(lab: &Lab) {
             && std::fs::read_dir(shell_records_dir())
                 .is_ok_and(|mut entries| entries.next().is_none())
     });
-    lab.wait_for_replicas("shells", "5");
 }
 
 pub fn shell_from_tui(lab: &Lab) {
+    create_global_service(lab);
     let mut tui = Tui::start(100, 30, &["-H", &lab.endpoint(1)]);
     tui.wait_for_text(SHORT_TIMEOUT, "● live");
     let modes = tui.modes();
@@ -368,7 +357,7 @@ pub fn shell_from_tui(lab: &Lab) {
         assert!(run(exec(lab, 1, &["shells.node1", "--", "true"]), b"").status.success());
     }
     assert_no_leftovers(lab, 1);
-    let audit = std::fs::read_to_string(crate::state_home().join("skep/audit.jsonl")).unwrap();
+    let audit = std::fs::read_to_string(state_home().join("skep/audit.jsonl")).unwrap();
     let is_shell_exit =
         |line: &&str| line.contains(r#""action":"shell""#) && line.contains(r#""exit":5"#);
     assert_eq!(audit.lines().filter(is_shell_exit).count(), 1);
@@ -380,7 +369,6 @@ pub fn shell_from_tui(lab: &Lab) {
     tui.keys("!");
     tui.wait_for_text(SHORT_TIMEOUT, "Read-only: changes are disabled");
     tui.quit();
-    remove_global_service(lab);
 }
 
 /// Imports an image that contains only `/busybox`, and therefore has no `sh`.
@@ -435,7 +423,7 @@ pub fn starts_debug_container(lab: &Lab) {
         Command::new("kill").args(["-KILL", &pid]).status().expect("failed to run kill");
         drop(tui);
         assert_eq!(debug_containers().lines().count(), 1);
-        run(exec(lab, node, &["web", "--", "true"]), b"");
+        run(exec(lab, node, &[&name, "--", "/busybox", "true"]), b"");
         wait(SHORT_TIMEOUT, "the next skep process removes the container", || {
             debug_containers().is_empty()
         });

@@ -4,16 +4,15 @@ use std::{
     collections::BTreeMap,
     io::{BufRead, BufReader, Read},
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Stdio,
 };
 
 use serde_json::Value;
 
 use super::{
     is_full,
-    lab::{Lab, wait},
-    nodes::wait_for_managers,
-    scenarios::{open_tui, skep},
+    lab::{Lab, open_tui},
+    support::{skep, skep_command, state_home, wait},
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT},
 };
 
@@ -287,7 +286,6 @@ pub fn deploy_applies_only_changes(lab: &Lab) {
     lab.docker(1, &["stack", "rm", "twice"]);
     let (code, output) = skep_stack(lab, "deploy", "twice", &first, &["--yes"]);
     assert!(code == 0 && output.contains("✓ create network twice_default"), "{code} {output}");
-    skep_stack(lab, "rm", "twice", &[], &["--yes"]);
 }
 
 /// Powers off the leader during a deploy. skep must report each step correctly and send nothing
@@ -311,10 +309,8 @@ pub fn survives_leader_loss(lab: &Lab) {
     let witness = leader % 3 + 1;
     let hosts: Vec<String> = (1..=3).flat_map(|n| ["-H".into(), lab.endpoint(n)]).collect();
     let deploy = || {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_skep"));
+        let mut command = skep_command();
         command
-            .env("XDG_STATE_HOME", crate::state_home())
-            .env("XDG_CONFIG_HOME", crate::state_home())
             .args(&hosts)
             .args(["stack", "deploy", "many", "-c", &files[0], "--yes"])
             .stdin(Stdio::null())
@@ -372,16 +368,12 @@ pub fn survives_leader_loss(lab: &Lab) {
     assert!(retry.status.success(), "{text}");
     assert!(created.iter().all(|name| !text.contains(&format!("create service {name}"))), "{text}");
     assert_eq!(list_services().len(), 20);
-    let audit = std::fs::read_to_string(crate::state_home().join("skep/audit.jsonl")).unwrap();
+    let audit = std::fs::read_to_string(state_home().join("skep/audit.jsonl")).unwrap();
     let sent = |name: &str| {
         let lines = audit.lines().filter(|line| line.contains(&format!("\"service\":\"{name}\"")));
         lines.filter(|line| line.contains("\"result\":\"sent\"")).count()
     };
     assert!(created.iter().all(|name| sent(name) == 1), "{audit}");
-    lab.start(leader);
-    wait_for_managers(lab);
-    let (code, output) = skep_stack(lab, "rm", "many", &[], &["--yes"]);
-    assert_eq!(code, 0, "{output}");
 }
 
 /// Deploys a stack from the TUI, undoes a failed deploy, and removes the stack.

@@ -1,7 +1,8 @@
 //! Rotates a join token and unlocks a manager of an autolocked Swarm.
 
 use super::{
-    lab::{Lab, wait},
+    lab::Lab,
+    support::{state_home, wait},
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
@@ -15,8 +16,8 @@ fn open_page(lab: &Lab, status: &str) -> Tui {
     tui
 }
 
-pub fn rotates_token_and_unlocks(parent: &Lab) {
-    let lab = parent.start_separate_lab([1, 0]);
+pub fn rotates_token_and_unlocks() {
+    let lab = Lab::with_one_engine([1, 0]);
     lab.docker(1, &["swarm", "update", "--autolock", "--task-history-limit", "7"]);
     let token = |role: &str| lab.docker(1, &["swarm", "join-token", "--quiet", role]);
     let spec = || lab.docker(1, &["info", "--format", "{{json .Swarm.Cluster.Spec}}"]);
@@ -44,7 +45,7 @@ pub fn rotates_token_and_unlocks(parent: &Lab) {
     wait(LONG_TIMEOUT, "the manager is active", || {
         lab.docker(1, &["info", "--format", "{{.Swarm.LocalNodeState}}"]) == "active"
     });
-    let audit = std::fs::read_to_string(crate::state_home().join("skep/audit.jsonl")).unwrap();
+    let audit = std::fs::read_to_string(state_home().join("skep/audit.jsonl")).unwrap();
     let output = String::from_utf8_lossy(&tui.raw()).into_owned();
     assert!(!audit.contains("SWM") && !output.contains("SWM"), "a key or token was exposed");
     tui.quit();

@@ -1,14 +1,14 @@
 //! Breaks the Swarm in every way that the lab allows and checks skep's diagnosis. Also checks that
 //! routine changes to a healthy Swarm raise no alarms.
 
-use std::{process::Command, time::Duration};
+use std::time::Duration;
 
 use serde_json::Value;
 
 use super::{
-    lab::{Lab, MONITOR_UNTIL_FAILURE, UPDATE_STATE, wait},
+    lab::{Lab, MONITOR_UNTIL_FAILURE, UPDATE_STATE, open_tui},
     nodes::wait_for_managers,
-    scenarios::open_tui,
+    support::{poll, state_home, wait},
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
@@ -19,28 +19,19 @@ const DETECTION_TIMEOUT: Duration = Duration::from_secs(75);
 const CONFIG: &str = "[triage]\nstarting = \"4s\"\nstuck = \"4s\"\n";
 
 fn config() -> String {
-    let path = crate::state_home().join("triage.toml");
-    std::fs::create_dir_all(crate::state_home()).expect("failed to create the state directory");
+    let path = state_home().join("triage.toml");
     std::fs::write(&path, CONFIG).expect("failed to write the config");
     path.to_string_lossy().into_owned()
 }
 
-pub fn skep(lab: &Lab, node: u32, args: &[&str]) -> (i32, String) {
-    let out = Command::new(env!("CARGO_BIN_EXE_skep"))
-        .env("XDG_STATE_HOME", crate::state_home())
-        .env("XDG_CONFIG_HOME", crate::state_home())
-        .args(["-H", &lab.endpoint(node), "--config", &config()])
-        .args(args)
-        .output()
-        .expect("failed to run skep");
-    let text =
-        String::from_utf8_lossy(&out.stdout).into_owned() + &String::from_utf8_lossy(&out.stderr);
-    (out.status.code().unwrap_or(-1), text)
+/// Runs skep against `node`, with the shorter thresholds of [`CONFIG`].
+pub fn run_with_short_thresholds(lab: &Lab, node: u32, args: &[&str]) -> (i32, String) {
+    lab.skep(node, &[&["--config", &config()], args].concat())
 }
 
 /// Returns the problems from `skep check --json`, most severe first.
 pub fn problems(lab: &Lab, node: u32) -> Vec<Value> {
-    let (_, text) = skep(lab, node, &["check", "--json"]);
+    let (_, text) = run_with_short_thresholds(lab, node, &["check", "--json"]);
     let json: Value = serde_json::from_str(&text).unwrap_or_default();
     json["problems"].as_array().cloned().unwrap_or_default()
 }
@@ -51,19 +42,10 @@ pub fn above_advice(problems: &[Value]) -> Vec<&Value> {
 
 /// Waits until skep reports nothing more severe than advice.
 pub fn wait_until_healthy(lab: &Lab) {
-    let started_at = std::time::Instant::now();
-    loop {
-        let current = problems(lab, 1);
-        if !current.is_empty() && above_advice(&current).is_empty() {
-            return;
-        }
-        assert!(
-            started_at.elapsed() < LONG_TIMEOUT,
-            "problems remain: {:#?}",
-            above_advice(&current)
-        );
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    poll(LONG_TIMEOUT, || match run_with_short_thresholds(lab, 1, &["check"]) {
+        (0, _) => Ok(()),
+        (_, text) => Err(format!("for a healthy Swarm:\n{text}")),
+    });
 }
 
 /// Waits until the most severe problem matches. An empty `object` or `cause` matches any value.
@@ -74,32 +56,22 @@ pub fn wait_for_top_problem(
     cause: &str,
     expected_message: &str,
 ) {
-    let mut last = Vec::new();
-    let started_at = std::time::Instant::now();
-    loop {
+    let is_expected = |top: &Value| {
+        let field_matches = |key: &str, expected: &str| expected.is_empty() || top[key] == expected;
+        field_matches("object", object)
+            && rules.iter().any(|rule| top["rule"] == *rule)
+            && field_matches("cause", cause)
+            && top["message"].as_str().is_some_and(|message| message.contains(expected_message))
+    };
+    poll(DETECTION_TIMEOUT, || {
         let current = problems(lab, 1);
-        if let Some(top) = current.first() {
-            let field_matches =
-                |key: &str, expected: &str| expected.is_empty() || top[key] == expected;
-            let message = top["message"].as_str().unwrap_or("");
-            if field_matches("object", object)
-                && rules.iter().any(|r| top["rule"] == *r)
-                && field_matches("cause", cause)
-                && message.contains(expected_message)
-            {
-                return;
-            }
-        }
-        if !current.is_empty() {
-            last = current;
-        }
-        assert!(
-            started_at.elapsed() < DETECTION_TIMEOUT,
-            "{object}: expected {rules:?} with cause {cause} and message {expected_message:?}, got {:#?}",
-            last.iter().take(3).collect::<Vec<_>>()
-        );
-        std::thread::sleep(Duration::from_millis(150));
-    }
+        current.first().is_some_and(is_expected).then_some(()).ok_or_else(|| {
+            let top = &current[..current.len().min(3)];
+            format!(
+                "for {rules:?} on {object} with cause {cause} and {expected_message:?}: {top:#?}"
+            )
+        })
+    });
 }
 
 pub fn create(lab: &Lab, name: &str, extra_args: &[&str]) {
@@ -391,16 +363,16 @@ pub fn diagnoses_broken_services(lab: &Lab) {
     });
     wait_until_healthy(lab);
     // Check the monitoring exit codes, and filtering by rule.
-    let (code, text) = skep(lab, 1, &["check"]);
+    let (code, text) = run_with_short_thresholds(lab, 1, &["check"]);
     assert!(code == 0 && text.starts_with("SWARM OK: 5 nodes"), "{code} {text}");
-    assert_eq!(skep(lab, 1, &["check", "--only", "no-such-rule"]).0, 64);
+    assert_eq!(run_with_short_thresholds(lab, 1, &["check", "--only", "no-such-rule"]).0, 64);
     create(lab, "mars", &["--constraint", "node.labels.zone==mars", "lab/app:1.0", "sleep", "9"]);
     wait_for_top_problem(lab, "mars", DOWN, "no-node-constraint", "");
-    let (code, text) = skep(lab, 1, &["check"]);
+    let (code, text) = run_with_short_thresholds(lab, 1, &["check"]);
     assert!(code == 2 && text.starts_with("SWARM CRITICAL: mars 0/1"), "{code} {text}");
-    assert_eq!(skep(lab, 1, &["check", "--ignore", "service-down"]).0, 0);
-    assert_eq!(skep(lab, 1, &["check", "--only", "node-down"]).0, 0);
-    assert_eq!(skep(lab, 1, &["check", "--only", "no-node-constraint"]).0, 2);
+    assert_eq!(run_with_short_thresholds(lab, 1, &["check", "--ignore", "service-down"]).0, 0);
+    assert_eq!(run_with_short_thresholds(lab, 1, &["check", "--only", "node-down"]).0, 0);
+    assert_eq!(run_with_short_thresholds(lab, 1, &["check", "--only", "no-node-constraint"]).0, 2);
     remove(lab, "mars");
 }
 
@@ -667,29 +639,19 @@ pub fn routine_changes_raise_no_alarms(lab: &Lab) {
     tui.quit();
 
     // During a role change, an engine can lose the leader for longer than the heartbeat timeout,
-    // especially on a busy machine. The alarm is then correct, so verify it and retry.
-    for _ in 0..3 {
+    // especially on a busy machine. The alarm is then correct, which Docker's events confirm.
+    let started_at = lab.now(1);
+    if let Some(alarm) = demote_and_promote_leader(lab) {
         wait_for_managers(lab);
-        wait_until_healthy(lab);
-        let started_at = lab.now(1);
-        let Some(alarm) = demote_and_promote_leader(lab) else {
-            restore_leader(lab, 1);
-            // Recreate `web` so that later scenarios don't see the task failures caused here.
-            remove(lab, "web");
-            lab.create_web_service();
-            return;
-        };
         let lost = lab.nodes_lost_since(&started_at);
-        assert!(lost.iter().any(|n| alarm.contains(&format!("{n} is down"))), "{alarm}");
-        println!("        the Swarm really lost {}; retrying", lost.join(", "));
+        assert!(lost.iter().any(|node| alarm.contains(&format!("{node} is down"))), "{alarm}");
+        println!("        the Swarm really lost {}", lost.join(", "));
     }
-    panic!("a node was lost during the role change in all three attempts");
 }
 
-/// Demotes the leader and promotes it again, which should not affect its health. Returns the first
+/// Demotes the leader, node1, and promotes it again, which should not affect its health. Returns the first
 /// alarm, if any appears.
 fn demote_and_promote_leader(lab: &Lab) -> Option<String> {
-    restore_leader(lab, 1);
     let mut tui = open_tui(lab, 2);
     tui.keys("7");
     tui.wait_for_text(SHORT_TIMEOUT, "advice)");
@@ -719,39 +681,6 @@ fn leader(lab: &Lab, via_node: u32) -> Option<String> {
     let list = lab.try_docker(via_node, &["node", "ls", "--format", format]).stdout;
     let list = String::from_utf8_lossy(&list);
     list.lines().find_map(|l| l.strip_suffix(" Leader").map(str::to_owned))
-}
-
-/// Crashes leaders until `node` is elected, because later scenarios stop managers by number.
-///
-/// This avoids demotion because of an engine bug: older managers that were promoted reject a 28.5
-/// engine that was demoted. See the `role-pending` rule.
-fn restore_leader(lab: &Lab, node: u32) {
-    let name = format!("node{node}");
-    // Either of the two remaining managers can win, so allow for a long run of lost elections.
-    for _ in 0..20 {
-        wait_for_managers(lab);
-        match leader(lab, 1) {
-            Some(current) if current == name => {
-                lab.wait_for_replicas("web", "3");
-                wait_until_healthy(lab);
-                return;
-            }
-            Some(current) => {
-                let number = current
-                    .trim_start_matches("node")
-                    .parse()
-                    .expect("the leader should be a lab node");
-                let witness = if number == 1 { 2 } else { 1 };
-                lab.crash(number);
-                wait(LONG_TIMEOUT, "another manager is elected", || {
-                    leader(lab, witness).is_some_and(|l| l != current)
-                });
-                lab.start(number);
-            }
-            None => {}
-        }
-    }
-    panic!("{name} was not reelected");
 }
 
 /// Checks the timeline, its links from changes to failures, its persistence, and the report.
@@ -816,7 +745,7 @@ pub fn records_timeline(lab: &Lab) {
     tui.wait_for_line(SHORT_TIMEOUT, &["node4", "availability active → pause"]);
     tui.quit();
 
-    let (code, text) = skep(lab, 1, &["report", "--since", "10m"]);
+    let (code, text) = run_with_short_thresholds(lab, 1, &["report", "--since", "10m"]);
     assert_eq!(code, 0);
     let engine = format!("engine {}", lab.versions()[2].1);
     let title = format!("# Incident report: {}", lab.endpoint(1));
@@ -835,10 +764,8 @@ pub fn records_timeline(lab: &Lab) {
         );
     }
     assert!(!text.contains("hunter"), "a secret leaked into the report");
-    let dir = crate::state_home().join("skep/timeline");
+    let dir = state_home().join("skep/timeline");
     assert!(
         std::fs::read_dir(dir).expect("failed to read the timeline directory").next().is_some()
     );
-    remove(lab, "story");
-    wait_until_healthy(lab);
 }

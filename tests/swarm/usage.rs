@@ -2,13 +2,11 @@
 
 use std::time::Instant;
 
-use serde_json::Value;
-
 use super::{
-    lab::{Lab, wait},
+    lab::Lab,
     node_reach::config,
     reach::Ssh,
-    triage::{remove, wait_until_healthy},
+    support::{leading_json, wait},
     tui::LONG_TIMEOUT,
 };
 
@@ -67,9 +65,7 @@ pub fn cpu_matches_the_cgroups(lab: &Lab, nodes: &[u32], top: impl Fn() -> Strin
     wait(LONG_TIMEOUT, "CPU to be within 10% of the cgroup counters", || {
         let before = read_all();
         let text = top();
-        // Messages on stderr follow the JSON.
-        let json = serde_json::Deserializer::from_str(&text).into_iter::<Value>().next();
-        let json = json.and_then(Result::ok).unwrap_or_else(|| panic!("{text}"));
+        let json = leading_json(&text);
         before.iter().zip(read_all()).zip(nodes).all(|((before, after), node)| {
             let name = format!("busy.node{node}");
             let task =
@@ -93,8 +89,5 @@ pub fn lost_node_turns_stale(lab: &Lab) {
     lab.run(&["cut", "5"]);
     // Stale values are in parentheses.
     tui.wait_for_line(LONG_TIMEOUT, &["pinned", "%)"]);
-    lab.run(&["heal", "5"]);
     tui.quit();
-    remove(lab, "pinned");
-    wait_until_healthy(lab);
 }

@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use super::{
-    lab::{Lab, wait},
-    scenarios::{open_tui, skep},
+    lab::{Lab, open_tui},
+    support::{skep, wait},
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT},
 };
 
@@ -61,7 +61,6 @@ pub fn rolls_back_to_older_spec(lab: &Lab) {
 
 /// Manual changes since a deploy are reported as drift, but a later deploy is not.
 pub fn detects_drift(lab: &Lab) {
-    // Use a new stack name, because a 20.10 manager lists a removed stack's network for a while.
     let endpoint = lab.endpoint(1);
     let drift = |extra_args: &[&str]| {
         let args = [&["-H", &endpoint, "stack", "drift", "later"][..], extra_args].concat();

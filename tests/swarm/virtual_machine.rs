@@ -6,8 +6,9 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::{
-    lab::{Lab, wait},
+    lab::Lab,
     reach::Ssh,
+    support::wait,
     tui::LONG_TIMEOUT,
     usage::{BUSY_LOOP, cpu_matches_the_cgroups},
 };
@@ -16,7 +17,7 @@ const VM: u32 = 2;
 const SLOW_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Runs all checks on one virtual machine, because it is slow to boot.
-pub fn reads_cgroup_v2_and_the_containerd_disk(_: &Lab) {
+pub fn reads_cgroup_v2_and_the_containerd_disk() {
     let lab = &Lab::with_vm([1, 0]);
     assert_eq!(lab.docker(VM, &["info", "--format", "{{.CgroupVersion}}"]), "2");
     let ssh = Ssh::new(&[lab]);

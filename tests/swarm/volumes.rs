@@ -3,13 +3,14 @@
 use std::{
     fs,
     io::{BufRead, BufReader},
-    process::{Child, Command, Stdio},
+    process::{Child, Stdio},
 };
 
 use super::{
-    lab::{Lab, wait},
+    lab::Lab,
     node_reach::config,
     reach::Ssh,
+    support::{skep_command, wait},
     tui::LONG_TIMEOUT,
 };
 
@@ -45,8 +46,8 @@ impl<'l> Session<'l> {
 
     /// Starts skep, and returns once it has reported `step`.
     fn start_until(&self, line: &str, step: &str) -> Child {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_skep"));
-        command.envs(self.ssh.env()).env("XDG_STATE_HOME", crate::state_home());
+        let mut command = skep_command();
+        command.envs(self.ssh.env());
         let mut child = command.args(self.args(line)).stderr(Stdio::piped()).spawn().unwrap();
         let (mut errors, mut text) =
             (BufReader::new(child.stderr.as_mut().unwrap()), String::new());
@@ -233,7 +234,9 @@ pub fn image_reaches_other_engines(lab: &Lab) {
 /// Uses two workers, because cutting off a manager can cause an election.
 pub fn failed_transfers_lose_nothing(lab: &Lab) {
     let session = Session::new(lab);
-    let original = session.service("safe", 4, "busybox truncate -s 400M large");
+    // The file makes each copy last long enough to be interrupted.
+    let size = if crate::is_full() { "400M" } else { "32M" };
+    let original = session.service("safe", 4, &format!("busybox truncate -s {size} large"));
     let (to_node5, file) = ("service move safe --to node5", session.ssh.path("safe.tar.gz"));
 
     // The check of the free space does not see this small file system.

@@ -1,8 +1,8 @@
 //! Changes to services: scaling, image updates, spec edits, conflicts, bulk actions and removal.
 
 use super::{
-    lab::{Lab, UPDATE_STATE},
-    scenarios::open_tui,
+    lab::{Lab, UPDATE_STATE, open_tui},
+    support::state_home,
     tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
@@ -15,6 +15,7 @@ pub fn scale_to(tui: &mut Tui, replicas: &str) {
 }
 
 pub fn scales_service(lab: &Lab) {
+    lab.create_web_service();
     let before = lab.inspect("web", "{{json .Spec}}");
     let mut tui = open_tui(lab, 1);
     tui.select_service("web");
@@ -52,7 +53,7 @@ pub fn scales_service(lab: &Lab) {
     // Only the replica count has changed.
     let after = lab.inspect("web", "{{json .Spec}}");
     assert_eq!(after, before.replace("\"Replicas\":3", "\"Replicas\":2"));
-    let audit = std::fs::read_to_string(crate::state_home().join("skep/audit.jsonl"))
+    let audit = std::fs::read_to_string(state_home().join("skep/audit.jsonl"))
         .expect("failed to read the audit file");
     let is_applied_scale =
         |l: &&str| l.contains(r#""action":"scale""#) && l.contains(r#""result":"taken""#);
@@ -69,6 +70,7 @@ fn set_image(tui: &mut Tui, image: &str) {
 }
 
 pub fn updates_image(lab: &Lab) {
+    lab.create_web_service();
     let mut tui = open_tui(lab, 2);
     tui.select_service("web");
     set_image(&mut tui, "lab/app:1.1");
@@ -88,6 +90,7 @@ pub fn updates_image(lab: &Lab) {
 }
 
 pub fn rolls_back_missing_image(lab: &Lab) {
+    lab.create_web_service();
     let image = || lab.inspect("web", "{{.Spec.TaskTemplate.ContainerSpec.Image}}");
     let before = image();
     let mut tui = open_tui(lab, 1);
@@ -128,6 +131,7 @@ pub fn rolls_back_missing_image(lab: &Lab) {
 }
 
 pub fn forces_update(lab: &Lab) {
+    lab.create_web_service();
     let mut tui = open_tui(lab, 3);
     tui.select_service("web");
     let before = lab.inspect("web", "{{.Spec.TaskTemplate.ForceUpdate}}");
@@ -146,6 +150,7 @@ pub fn forces_update(lab: &Lab) {
 }
 
 pub fn edits_spec(lab: &Lab) {
+    lab.create_web_service();
     let mut tui = open_tui(lab, 1);
     tui.select_service("web");
     let version = lab.inspect("web", "{{.Version.Index}}");
@@ -183,8 +188,7 @@ pub fn edits_every_field(lab: &Lab) {
     lab.service("all", 2, &["--env", "API_TOKEN=keep-me"]);
     let network = lab.docker(1, &["network", "create", "--driver", "overlay", "skep-net"]);
     let create_object = |kind: &str| {
-        std::fs::create_dir_all(crate::state_home()).expect("failed to create the state directory");
-        let file = crate::state_home().join("value");
+        let file = state_home().join("value");
         std::fs::write(&file, "hush").expect("failed to write the value");
         lab.docker(
             1,
@@ -257,6 +261,7 @@ pub fn edits_every_field(lab: &Lab) {
 }
 
 pub fn replans_after_conflict(lab: &Lab) {
+    lab.create_web_service();
     lab.docker(1, &["service", "scale", "--detach", "web=2"]);
     lab.wait_for_replicas("web", "2");
     let mut tui = open_tui(lab, 1);
@@ -365,8 +370,8 @@ pub fn scales_marked_services(lab: &Lab) {
 }
 
 pub fn removes_service_and_secret(lab: &Lab) {
-    std::fs::create_dir_all(crate::state_home()).expect("failed to create the state directory");
-    let file = crate::state_home().join("spare");
+    lab.create_web_service();
+    let file = state_home().join("spare");
     std::fs::write(&file, "hush").expect("failed to write the secret");
     lab.docker(
         1,

@@ -7,8 +7,7 @@ mod observe;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    process::{Command, Output},
-    str::FromStr,
+    process::Output,
 };
 
 use serde_json::Value;
@@ -17,9 +16,10 @@ use self::{
     cases::{BATCH_SIZE, BUSY_HOST_PORT, Capacity, Case, NETWORK, TAKEN_PORT},
     observe::{Stack, TIMEOUT, Task},
 };
-use crate::lab::{Lab, wait};
-
-const DEFAULT_SEED: u64 = 1;
+use crate::{
+    lab::Lab,
+    support::{skep_command, wait},
+};
 
 /// A plan, and the result of applying the change.
 struct Attempt {
@@ -43,11 +43,11 @@ struct Outcome {
     is_stalled: bool,
 }
 
-pub fn plans_match_the_engine(main_lab: &Lab) {
-    let seed = setting("SKEP_SEED").unwrap_or(DEFAULT_SEED);
-    let count = setting("SKEP_CASES").unwrap_or(if crate::is_full() { 300 } else { 30 });
-    // A separate Swarm has no leftovers from other scenarios, and global services need fewer tasks.
-    let lab = main_lab.start_separate_lab([1, 2]);
+pub fn plans_match_the_engine() {
+    let seed = crate::seed();
+    let count = crate::setting("SKEP_CASES").unwrap_or(if crate::is_full() { 300 } else { 30 });
+    // On a small Swarm, global services need fewer tasks.
+    let lab = Lab::with_one_engine([1, 2]);
     let capacity = prepare(&lab);
     let cases: Vec<Case> = (0..count).map(|index| Case::generate(seed, index, capacity)).collect();
 
@@ -61,11 +61,6 @@ pub fn plans_match_the_engine(main_lab: &Lab) {
     }
     println!("        seed {seed}: {count} cases, {mismatches} mismatches, {coverage:?}");
     assert_eq!(mismatches, 0, "reproduce with SKEP_SEED={seed} SKEP_CASES={count}");
-}
-
-pub fn setting<T: FromStr>(name: &str) -> Option<T> {
-    let value = std::env::var(name).ok()?;
-    Some(value.parse().unwrap_or_else(|_| panic!("{name} must be a number, not {value}")))
 }
 
 /// Creates the labels, the network and the services that the cases refer to.
@@ -201,9 +196,7 @@ fn plan(lab: &Lab, case: &Case) -> (Option<i32>, Value) {
 }
 
 fn skep_stack(lab: &Lab, case: &Case, args: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_skep"))
-        .env("XDG_STATE_HOME", crate::state_home())
-        .env("XDG_CONFIG_HOME", crate::state_home())
+    skep_command()
         .args(["-H", &lab.endpoint(1), "stack"])
         .args(args)
         .args(["--resolve-image=never", "-c", &write_file(lab, case, &case.after), &case.stack])

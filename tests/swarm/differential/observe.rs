@@ -2,13 +2,12 @@
 
 use std::{
     collections::BTreeMap,
-    process::Command,
     time::{Duration, Instant},
 };
 
 use serde_json::Value;
 
-use crate::lab::{Lab, wait};
+use crate::{lab::Lab, support::wait};
 
 /// Limits every wait. Only a failing test reaches it.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
@@ -71,16 +70,12 @@ impl Stack {
     }
 }
 
-/// Sends a GET request to the manager. curl needs far less CPU time than the Docker CLI.
+/// Returns a list from the manager.
 pub fn get(lab: &Lab, path: &str) -> Vec<Value> {
-    let output = Command::new("curl")
-        .args(["--silent", "--show-error", "--fail", "--unix-socket"])
-        .arg(lab.path("n1/docker.sock"))
-        .arg(format!("http://localhost{path}"))
-        .output()
-        .expect("curl runs");
-    assert!(output.status.success(), "GET {path}: {}", String::from_utf8_lossy(&output.stderr));
-    serde_json::from_slice(&output.stdout).expect("a JSON array")
+    match lab.request(1, "GET", path, &Value::Null) {
+        (200, Value::Array(items)) => items,
+        (status, body) => panic!("GET {path}: {status} {body}"),
+    }
 }
 
 /// Returns all tasks, each with its ID and the labels of its container.

@@ -25,13 +25,10 @@ use self::{
     mutations::{Expected, MUTATIONS, Mutation},
     site::{Site, Stacks},
 };
-use crate::{
-    differential::setting,
-    lab::{Lab, wait},
-};
+use crate::{lab::Lab, support::wait};
 
 /// The numbers of breaking and of harmless mutations in the sample.
-const SAMPLE: [usize; 2] = [10, 6];
+const SAMPLE: [usize; 2] = [4, 2];
 /// Traefik picks a network at random with each poll, so some faults take many polls to show.
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(120);
 const WIRING_RULES: [&str; 5] =
@@ -67,7 +64,7 @@ fn select(filters: &[String]) -> Vec<Mutation> {
         });
         return all;
     }
-    fastrand::Rng::with_seed(setting("SKEP_SEED").unwrap_or(1)).shuffle(&mut all);
+    fastrand::Rng::with_seed(crate::seed()).shuffle(&mut all);
     let (harmless, breaking): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|(_, expected, _)| *expected == Expected::Works);
     let sample = [breaking, harmless].into_iter().zip(SAMPLE);

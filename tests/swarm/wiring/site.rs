@@ -5,9 +5,10 @@ use std::{fs, process::Command, time::Duration};
 use serde_json::{Value, json};
 
 use crate::{
-    lab::{Lab, wait},
+    lab::Lab,
     node_reach,
     reach::Ssh,
+    support::{leading_json, wait},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -153,7 +154,7 @@ impl<'l> Site<'l> {
             fs::write(&file, new.to_string()).unwrap();
             let options = [name, "--resolve-image=never", "--prune", "-c", &file];
             let (code, output) = if new.is_null() {
-                self.skep(&["stack", "rm", "--yes", name])
+                self.run(&["stack", "rm", "--yes", name])
             } else {
                 let (_, plan) = self.skep_json(&[&["stack", "plan"], &options[..]].concat());
                 let texts = plan["warnings"].as_array().unwrap().iter().filter_map(Value::as_str);
@@ -161,7 +162,7 @@ impl<'l> Site<'l> {
                     ["No digest", "Networks that"].iter().any(|t| text.starts_with(t))
                 };
                 warnings.extend(texts.filter(|text| !is_routine(text)).map(str::to_owned));
-                self.skep(&[&["stack", "deploy", "--yes"], &options[..]].concat())
+                self.run(&[&["stack", "deploy", "--yes"], &options[..]].concat())
             };
             assert_eq!(code, 0, "{output}");
         }
@@ -213,15 +214,14 @@ impl<'l> Site<'l> {
         String::from_utf8_lossy(&curl.output().unwrap().stdout).into_owned()
     }
 
-    fn skep(&self, args: &[&str]) -> (i32, String) {
+    fn run(&self, args: &[&str]) -> (i32, String) {
         let config = node_reach::config(&self.ssh, self.lab, "", &[]);
         self.ssh.skep(&[&["--config", &config, "-H", &self.lab.ssh_endpoint(1)], args].concat())
     }
 
     pub fn skep_json(&self, args: &[&str]) -> (i32, Value) {
-        let (code, text) = self.skep(&[args, &["--json"]].concat());
-        let json = serde_json::Deserializer::from_str(&text).into_iter().next();
-        (code, json.and_then(Result::ok).unwrap_or_else(|| panic!("{args:?}: {text}")))
+        let (code, text) = self.run(&[args, &["--json"]].concat());
+        (code, leading_json(&text))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Runs an operation as a user would: with a command if there is one, and otherwise in the TUI.
 
 use std::{
-    process::{Command, Stdio},
+    process::Stdio,
     time::{Duration, Instant},
 };
 
@@ -13,6 +13,7 @@ use super::{
     stack::Stack,
     table::{Mobility, Operation},
 };
+use crate::support::skep_command;
 use crate::tui::{LONG_TIMEOUT, Tui};
 
 const TUI_TIMEOUT: Duration = Duration::from_secs(180);
@@ -76,7 +77,7 @@ fn settings(stack: &Stack<'_>) -> ([String; 2], [(String, String); 3]) {
 
 fn command(stack: &Stack<'_>, args: &[&str]) -> Run {
     let (global, env) = settings(stack);
-    let mut skep = Command::new(env!("CARGO_BIN_EXE_skep"));
+    let mut skep = skep_command();
     skep.args(global).args(args).arg("--yes").envs(env).env_remove("DOCKER_AUTH_CONFIG");
     let output = skep.stdin(Stdio::null()).output().unwrap();
     let [out, errors] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
@@ -107,7 +108,7 @@ fn in_tui(stack: &Stack<'_>, key: &str, prompt: Option<(&str, String)>) -> Run {
     tui.show_plan_details();
     // A plan that has just changed ignores a confirmation. The last one shown is the one applied.
     let mut shown = String::new();
-    crate::lab::poll(LONG_TIMEOUT, Duration::from_secs(1), "the plan is confirmed", || {
+    crate::support::wait(LONG_TIMEOUT, "the plan is confirmed", || {
         let screen = tui.screen();
         if !is_open(&screen) {
             return !shown.is_empty();
@@ -116,6 +117,7 @@ fn in_tui(stack: &Stack<'_>, key: &str, prompt: Option<(&str, String)>) -> Run {
             Some(name) => tui.keys(&format!("\x15{}\r", &name[1])),
             None => tui.keys("y"),
         }
+        tui.allow_time_for(|screen| !is_open(screen));
         shown = screen;
         false
     });

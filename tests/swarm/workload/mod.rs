@@ -43,7 +43,7 @@ use self::{
     table::{Cell, Mobility, OPERATIONS, Operation},
     verdict::{Snapshot, judge},
 };
-use crate::{differential::setting, lab::Lab};
+use crate::lab::Lab;
 
 /// The number of cells that run side by side.
 const PARALLEL_CELLS: usize = 8;
@@ -133,7 +133,7 @@ fn select(filters: &[String]) -> Vec<Cell> {
         cells.retain(|c| filters.is_empty() || filters.iter().any(|part| c.name.contains(part)));
         return cells;
     }
-    fastrand::Rng::with_seed(setting("SKEP_SEED").unwrap_or(1)).shuffle(&mut cells);
+    fastrand::Rng::with_seed(crate::seed()).shuffle(&mut cells);
     let sample = |operation: Operation| {
         // One run of a node-wide operation takes as long as a whole round of the other cells.
         let cells = cells.iter().filter(move |cell| cell.operation == operation);

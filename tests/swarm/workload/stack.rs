@@ -9,12 +9,11 @@ use super::{
     site::{HOME, MESH_NODE, NODES, Site},
     table::{Cell, Image, Operation, Storage},
 };
-use crate::lab::poll;
+use crate::support::wait;
 
 const FIRST_HOST_PORT: usize = 20_000;
 const FIRST_MESH_PORT: usize = 21_000;
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(300);
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// A task that is running and is meant to.
 #[derive(Clone, Debug)]
@@ -177,7 +176,7 @@ impl<'s> Stack<'s> {
     pub fn deploy(&self, edit: impl FnOnce(&mut Value)) {
         assert!(self.try_deploy(edit));
         let description = format!("{} has converged", self.cell.name);
-        poll(SETTLE_TIMEOUT, POLL_INTERVAL, &description, || self.has_converged());
+        wait(SETTLE_TIMEOUT, &description, || self.has_converged());
     }
 
     /// Makes the changes that the shape requires once the tasks are running.

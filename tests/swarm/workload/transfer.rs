@@ -16,7 +16,11 @@ use super::{
     stack::Stack,
     table::{self, Cell},
 };
-use crate::{forward_process::ForwardProcess, lab::wait, tui::LONG_TIMEOUT};
+use crate::{
+    forward_process::ForwardProcess,
+    support::{skep_command, wait},
+    tui::LONG_TIMEOUT,
+};
 
 type Test = fn(&Stack<'_>);
 
@@ -29,7 +33,7 @@ pub const TESTS: [(&str, Test); 3] = [
 
 #[track_caller]
 fn expect(stack: &Stack<'_>, expected: i32, line: &str) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_skep"));
+    let mut command = skep_command();
     command.env("XDG_STATE_HOME", stack.dir()).env("DOCKER_CONFIG", stack.dir());
     command.arg("--config").arg(stack.site.config_file()).args(["-H", &stack.site.lab.endpoint(1)]);
     let output = command.args(line.split(' ')).arg("--yes").output().unwrap();

@@ -46,7 +46,7 @@ impl Tui {
 
     /// Starts skep with additional environment variables.
     pub fn start_with_env(cols: u16, rows: u16, args: &[&str], env: &[(String, String)]) -> Self {
-        Self::spawn(cols, rows, env!("CARGO_BIN_EXE_skep"), args, env)
+        Self::spawn(cols, rows, super::binary(), args, env)
     }
 
     /// Starts an interactive shell with job control.
@@ -67,11 +67,12 @@ impl Tui {
         let mut command = CommandBuilder::new(program);
         command.args(args);
         command.env("TERM", "xterm-256color");
-        command.env("XDG_STATE_HOME", crate::state_home());
-        command.env("XDG_CONFIG_HOME", crate::state_home());
-        command.env("DOCKER_CONFIG", crate::state_home().join("docker"));
-        command.env_remove("DOCKER_AUTH_CONFIG");
-        command.env_remove("DOCKER_HOST");
+        for (name, value) in super::environment() {
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            }
+        }
         command.env_remove("NO_COLOR");
         for (name, value) in env {
             command.env(name, value);
@@ -165,7 +166,6 @@ impl Tui {
     }
 
     /// Presses `y` until the plan closes. A plan that has just changed ignores a confirmation.
-    #[allow(dead_code, reason = "this file is shared with tests/client")]
     pub fn confirm_plan(&mut self) {
         // The plan's title can arrive before the rest of its frame.
         self.wait_for_text(LONG_TIMEOUT, "y apply");
@@ -173,8 +173,25 @@ impl Tui {
         while self.screen().contains("y apply") {
             assert!(started_at.elapsed() < LONG_TIMEOUT, "still open:\n{}", self.screen());
             self.keys("y");
-            std::thread::sleep(Duration::from_secs(1));
+            self.allow_time_for(|screen| !screen.contains("y apply"));
         }
+    }
+
+    /// Waits for the `effect` of a key, but only briefly, because skep may have ignored the key.
+    pub fn allow_time_for(&self, effect: impl Fn(&str) -> bool) {
+        let pressed_at = Instant::now();
+        while !effect(&self.screen()) && pressed_at.elapsed() < Duration::from_secs(1) {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    /// Waits until skep has handled all keys so far, by opening and closing the list of keys.
+    pub fn wait_until_idle(&mut self) {
+        const HINT: &str = "any other key closes";
+        self.keys("?");
+        self.wait_for_text(LONG_TIMEOUT, HINT);
+        self.keys("?");
+        self.wait_until(LONG_TIMEOUT, "the list of keys is closed", |s| !s.contains(HINT));
     }
 
     /// Returns the number of input bytes that the program has not read yet.

@@ -5,7 +5,7 @@ use std::{
     io::{self, BufRead, BufReader, Read, Write},
     net::{Shutdown, TcpStream},
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::{Child, Stdio},
     time::Duration,
 };
 
@@ -30,10 +30,10 @@ impl ForwardProcess {
         ports: &[u16],
     ) -> Self {
         let stderr = dir.join(format!("forward-{target}.log"));
-        let mut command = Command::new(env!("CARGO_BIN_EXE_skep"));
+        let mut command = super::skep_command();
         command.args(options).args(["port-forward", target]);
         command.args(ports.iter().map(|port| format!(":{port}"))).envs(env.iter().cloned());
-        command.env("XDG_STATE_HOME", dir).env("XDG_CONFIG_HOME", dir).env_remove("DOCKER_HOST");
+        command.env("XDG_STATE_HOME", dir).env("XDG_CONFIG_HOME", dir);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(File::create(&stderr).unwrap());
         let mut forward = Self { child: command.spawn().unwrap(), stderr, ports: Vec::new() };
         let lines = BufReader::new(forward.child.stdout.take().unwrap()).lines();

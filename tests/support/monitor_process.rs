@@ -7,25 +7,15 @@ use std::{
     path::{Path, PathBuf},
     process::{Child, Command},
     sync::{Arc, Mutex},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-const TIMEOUT: Duration = Duration::from_secs(180);
+use super::{skep_command, wait_for};
 
-/// Polls until `check` returns a value.
-pub fn wait_for<T>(description: &str, mut check: impl FnMut() -> Option<T>) -> T {
-    let started_at = Instant::now();
-    loop {
-        if let Some(value) = check() {
-            return value;
-        }
-        assert!(started_at.elapsed() < TIMEOUT, "timed out waiting for {description}");
-        std::thread::sleep(Duration::from_millis(200));
-    }
-}
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Returns the status and body of a response, or `None` if the server is unreachable.
 pub fn http_get(url: &str) -> Option<(u16, String)> {
@@ -47,7 +37,7 @@ impl MonitorProcess {
     pub fn command(dir: &Path, hosts: &[String], config: &str) -> Command {
         let path = dir.join("monitor.toml");
         fs::write(&path, config).unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_skep"));
+        let mut command = skep_command();
         command.args(hosts.iter().flat_map(|host| ["-H", host.as_str()])).arg("--config").arg(path);
         command.args(["--log-level", "debug", "monitor"]);
         command.env("XDG_STATE_HOME", dir).env("XDG_CONFIG_HOME", dir);

@@ -19,7 +19,7 @@ use skep::{
     ui::{App, Effect, Msg, OpenCluster, StartupOptions, draw},
 };
 
-use crate::cluster_fixture::{Cluster, NOW};
+use super::cluster_fixture::{Cluster, NOW};
 
 /// Returns true if `effect` applies a plan.
 pub fn is_write(effect: &Effect) -> bool {

@@ -1,0 +1,22 @@
+//! The fixtures and helpers that the test suites and the benchmarks share.
+
+#![allow(dead_code, unused_imports, reason = "each suite uses only some of the helpers")]
+
+pub mod cluster_fixture;
+pub mod driver;
+pub mod forward_process;
+pub mod harm;
+pub mod live;
+pub mod monitor_process;
+pub mod overlay_fixture;
+mod polling;
+mod process;
+pub mod tui;
+
+pub use self::{
+    polling::{poll, wait, wait_for},
+    process::{
+        binary, combined_output, environment, isolated, leading_json, output, run, skep,
+        skep_command, skep_with_env, state_home, with_bounded_load,
+    },
+};
