@@ -3,8 +3,12 @@
 use std::{borrow::Cow, sync::LazyLock};
 
 use regex::Regex;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
+use super::{
+    Request,
+    request::{METHOD_KEYS, PATH_KEYS},
+};
 use crate::text::filter::Filter;
 
 static LEADING_TIMESTAMP: LazyLock<Option<Regex>> = LazyLock::new(|| {
@@ -20,12 +24,9 @@ pub fn leading_timestamp_len(line: &str) -> usize {
     LEADING_TIMESTAMP.as_ref().and_then(|regex| regex.find(line)).map_or(0, |found| found.end())
 }
 
-/// The keys for the level, message, and error, which are shown first and in that order.
-const LEADING_KEYS: [&[&str]; 3] = [
-    &["level", "severity", "lvl", "levelname", "loglevel"],
-    &["msg", "message", "@message", "event", "text"],
-    &["error", "err", "exception", "error.message"],
-];
+const LEVEL_KEYS: &[&str] = &["level", "severity", "lvl", "levelname", "loglevel"];
+pub(super) const MESSAGE_KEYS: &[&str] = &["msg", "message", "@message", "event", "text"];
+pub(super) const ERROR_KEYS: &[&str] = &["error", "err", "exception", "error.message"];
 /// Keys that are hidden by default because the log view already shows the time and source.
 const HIDDEN_KEYS: [&str; 8] =
     ["time", "ts", "timestamp", "@timestamp", "t", "pid", "hostname", "v"];
@@ -39,47 +40,45 @@ pub fn passes_as_shown(filter: &Filter, plain: &str) -> bool {
     filter.passes(std::iter::once(Cow::from(plain)).chain(compacted.map(Cow::from)))
 }
 
-/// Formats a JSON object on one line: level, message, error, and then other fields as `key=value`.
-///
-/// If `keys` is not empty, only those fields follow the message. Returns `None` if `line` is not a
-/// JSON object of a moderate size.
-pub fn compact(line: &str, keys: &[String]) -> Option<String> {
+/// Parses a line that is a JSON object of a moderate size.
+pub(super) fn parse_object(line: &str) -> Option<Map<String, Value>> {
     let trimmed = line.trim();
     if !(line.starts_with('{') && trimmed.ends_with('}')) || line.len() >= MAX_COMPACTED_BYTES {
         return None;
     }
-    let Value::Object(fields) = serde_json::from_str(trimmed).ok()? else { return None };
-    let mut out = String::new();
-    let mut used = Vec::new();
-    let mut add = |text: &str| {
-        if !out.is_empty() {
-            out.push(' ');
-        }
-        out.push_str(text);
+    serde_json::from_str(trimmed).ok()
+}
+
+/// Formats a JSON object on one line: the level, the status of a request, the message, the error,
+/// and then other fields as `key=value`.
+///
+/// If `keys` is not empty, only those fields accompany the message. Returns `None` if `line` is not
+/// a JSON object of a moderate size.
+pub fn compact(line: &str, keys: &[String]) -> Option<String> {
+    let mut fields = parse_object(line)?;
+    let mut take = |names: &[&str]| names.iter().find_map(|name| fields.shift_remove_entry(*name));
+    let is_shown = |name: &str| match keys {
+        [] => !HIDDEN_KEYS.contains(&name),
+        keys => keys.iter().any(|key| key == name),
     };
-    for (index, names) in LEADING_KEYS.iter().enumerate() {
-        let Some((name, value)) = names.iter().find_map(|n| fields.get_key_value(*n)) else {
-            continue;
-        };
-        used.push(name.as_str());
-        let text = value_to_string(value);
-        match index {
-            0 => add(&text.to_uppercase()),
-            1 => add(&text),
-            _ if keys.is_empty() || keys.contains(name) => add(&format!("{name}={text}")),
-            _ => {}
-        }
+    let mut parts = Vec::new();
+    parts.extend(take(LEVEL_KEYS).map(|(_, level)| value_to_string(&level).to_uppercase()));
+    // Access logs have so many fields that the status would be off the screen.
+    let status =
+        Request::parse(line).and_then(|request| Some((request.status_key?, request.status)));
+    if let Some((name, status)) = status.filter(|(name, _)| is_shown(name)) {
+        take(&[name]);
+        parts.push(format!("{name}={status}"));
     }
-    for (name, value) in &fields {
-        let is_shown = match keys {
-            [] => !HIDDEN_KEYS.contains(&name.as_str()),
-            keys => keys.contains(name),
-        };
-        if is_shown && !used.contains(&name.as_str()) {
-            add(&format!("{name}={}", value_to_string(value)));
-        }
+    parts.extend(take(MESSAGE_KEYS).map(|(_, message)| value_to_string(&message)));
+    let mut leading = Vec::from_iter(take(ERROR_KEYS));
+    if status.is_some() {
+        leading.extend([take(&PATH_KEYS), take(&METHOD_KEYS)].into_iter().flatten());
     }
-    Some(out)
+    let others = leading.into_iter().chain(fields).filter(|(name, _)| is_shown(name));
+    parts.extend(others.map(|(name, value)| format!("{name}={}", value_to_string(&value))));
+    parts.retain(|part| !part.is_empty());
+    Some(parts.join(" "))
 }
 
 fn value_to_string(value: &Value) -> String {
@@ -139,6 +138,11 @@ mod tests {
             r#"ERROR no such user err=EOF caller=a.go:1 user={"id":7} n=3"#
         );
         assert_eq!(compact(line, &["n".into()]).unwrap(), "ERROR no such user n=3");
+        let request = r#"{"Host":"a","DownstreamStatus":502,"RequestMethod":"GET","RequestPath":"/","level":"info","msg":""}"#;
+        assert_eq!(
+            compact(request, &[]).unwrap(),
+            "INFO DownstreamStatus=502 RequestPath=/ RequestMethod=GET Host=a"
+        );
         assert_eq!(compact("{broken}", &[]), None);
         assert_eq!(compact("plain", &[]), None);
         assert_eq!(expand(r#"{"a":1}"#).unwrap(), ["{", "  \"a\": 1", "}"]);

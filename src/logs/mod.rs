@@ -1,10 +1,15 @@
 //! Log processing, free of I/O: a bounded buffer that merges sources by time, the selection of
-//! matching lines, and detection of log levels, stack traces, JSON, and ANSI colors.
+//! matching lines, the grouping of errors, and detection of log levels, requests, stack traces,
+//! JSON, and ANSI colors.
 
 pub mod ansi;
 mod buffer;
+mod fields;
 mod format;
+mod groups;
 mod histogram;
+mod pattern;
+mod request;
 mod select;
 mod severity;
 mod trace;
@@ -13,7 +18,10 @@ pub use buffer::{
     Buffer, Line, LineKind, MAX_LINE_BYTES, MAX_LINES, RawLine, SourceError, entry_count,
 };
 pub use format::{compact, expand, leading_timestamp_len, passes_as_shown};
+pub use groups::{ErrorGroup, ErrorGrouper, ErrorGroups, MAX_GROUPS, TREND_CELLS};
 pub use histogram::{Histogram, LineCount};
+pub use pattern::error_pattern;
+pub use request::Request;
 pub use select::{Criteria, MAX_CONTEXT_LINES, SelectedLine, Selector};
 pub use severity::LogLevel;
-pub use trace::{LineRole, TraceTracker};
+pub use trace::{LineRole, TraceTracker, stated_exception};

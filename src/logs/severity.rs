@@ -1,5 +1,10 @@
-//! Detects the level of a log line in common formats: JSON, logfmt, klog, syslog, nginx, log4j, and
-//! plain text.
+//! Detects the level of a log line in common formats: JSON, logfmt, klog, syslog, nginx, log4j, access
+//! logs, and plain text.
+
+use super::Request;
+
+/// The number of words, not counting numbers and times, in which a level keyword is looked for.
+const MAX_PREFIX_WORDS: usize = 6;
 
 /// The severity of a log line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -65,21 +70,47 @@ impl LogLevel {
         })
     }
 
-    /// Detects the level of `line` from its first 400 characters.
+    /// Detects the level of `line` from its first 400 characters. A request with a 5xx status is an
+    /// error, whatever its level.
     pub fn detect(line: &str) -> Self {
+        let line = match Request::parse(line) {
+            Some(request) if request.is_server_error() => return Self::Error,
+            // The client chooses the path and the headers, so they can't state a level.
+            Some(request) if request.status_key.is_none() => &line[..request.start],
+            _ => line,
+        };
         let head = match line.char_indices().nth(400) {
             Some((end, _)) => &line[..end],
             None => line,
         };
         let trimmed = head.trim_start();
         if trimmed.starts_with('{') {
-            return level_from_field(trimmed).unwrap_or_default();
+            return level_from_field(trimmed)
+                .or_else(|| level_from_mongodb(trimmed))
+                .unwrap_or_default();
         }
         level_from_klog(trimmed)
             .or_else(|| level_from_syslog(trimmed))
+            .or_else(|| level_from_dotnet(trimmed))
             .or_else(|| level_from_field(trimmed))
-            .or_else(|| level_from_keyword(trimmed))
+            .or_else(|| is_crash(trimmed).then_some(Self::Error))
+            .or_else(|| find_keyword(trimmed).map(|keyword| keyword.level))
             .unwrap_or_default()
+    }
+}
+
+/// Parses MongoDB's `{"t":{"$date":…},"s":"E",…`.
+fn level_from_mongodb(text: &str) -> Option<LogLevel> {
+    let (_, severity) = text.strip_prefix(r#"{"t":{"$date":"#)?.split_once(r#""s":""#)?;
+    level_from_initial(severity.bytes().next()?)
+}
+
+/// Parses the prefixes of ASP.NET Core that are no ordinary level names.
+fn level_from_dotnet(text: &str) -> Option<LogLevel> {
+    match text.get(..6)? {
+        "fail: " => Some(LogLevel::Error),
+        "dbug: " | "trce: " => Some(LogLevel::Debug),
+        _ => None,
     }
 }
 
@@ -113,7 +144,11 @@ fn level_from_klog(text: &str) -> Option<LogLevel> {
     if !digits || bytes.get(5) != Some(&b' ') {
         return None;
     }
-    match bytes[0] {
+    level_from_initial(bytes[0])
+}
+
+fn level_from_initial(letter: u8) -> Option<LogLevel> {
+    match letter {
         b'E' | b'F' => Some(LogLevel::Error),
         b'W' => Some(LogLevel::Warning),
         b'I' => Some(LogLevel::Info),
@@ -133,47 +168,75 @@ fn level_from_syslog(text: &str) -> Option<LogLevel> {
     })
 }
 
-/// Finds a level keyword near the start of the line, such as `[error]`, `ERROR`, or `warn:`.
-///
-/// A keyword in the middle of a sentence counts only if it is uppercase. Exceptions and panics are
-/// always errors.
-fn level_from_keyword(text: &str) -> Option<LogLevel> {
-    const CRASH_PREFIXES: [&str; 4] =
+/// Returns true for the first line of an exception or a panic.
+fn is_crash(text: &str) -> bool {
+    const PREFIXES: [&str; 4] =
         ["Traceback (most recent call last)", "panic: ", "Exception in thread", "Unhandled"];
-    if CRASH_PREFIXES.iter().any(|prefix| text.starts_with(prefix))
-        || text.contains("thread '") && text.contains(" panicked at ")
-    {
-        return Some(LogLevel::Error);
-    }
+    let is_rust_panic = text.contains("thread '") && text.contains(" panicked at ");
+    // Ruby prints `app.rb:3:in 'pay': undefined method (NoMethodError)`.
+    let is_ruby_exception = text.ends_with("Error)") && text.contains(":in ");
     // Match `java.lang.NullPointerException`, `TypeError: ...` or `Error [ERR_X]: ...`.
     let first = text.split([' ', ':']).next().unwrap_or_default();
     let rest = &text[first.len()..];
-    let is_exception = first.ends_with("Exception") || first.ends_with("Error");
     let is_qualified_name = rest.is_empty() && first.contains('.');
-    if is_exception && (rest.starts_with(": ") || rest.starts_with(" [ERR_") || is_qualified_name) {
-        return Some(LogLevel::Error);
+    let is_exception = (first.ends_with("Exception") || first.ends_with("Error"))
+        && (rest.starts_with(": ") || rest.starts_with(" [ERR_") || is_qualified_name);
+    PREFIXES.iter().any(|prefix| text.starts_with(prefix))
+        || is_rust_panic
+        || is_ruby_exception
+        || is_exception
+        || text.contains("http: panic serving ")
+}
+
+/// A word that states the level of a line.
+struct Keyword<'l> {
+    level: LogLevel,
+    /// The text after the word, if the word is a logger's label rather than part of the message.
+    message: Option<&'l str>,
+}
+
+/// Finds a level keyword near the start of the line, such as `[error]`, `ERROR`, or `warn:`.
+///
+/// A keyword in the middle of a sentence counts only if it is uppercase.
+fn find_keyword(text: &str) -> Option<Keyword<'_>> {
+    let parts = text.split([' ', '\t', '[', ']', '(', ')', '|', ',', ':', '/']);
+    let words = parts.filter(|part| part.starts_with(char::is_alphabetic));
+    words.take(MAX_PREFIX_WORDS).enumerate().find_map(|(index, word)| {
+        let offset = word.as_ptr() as usize - text.as_ptr() as usize;
+        let (before, after) = (&text[..offset], &text[offset + word.len()..]);
+        // Monolog puts its channel first: `production.ERROR:`.
+        let channel_level = word.rsplit_once('.').filter(|_| after.starts_with(':'));
+        let name = channel_level.map_or(word, |(_, name)| name);
+        // PostgreSQL and NestJS use `LOG` for their ordinary lines.
+        let level = LogLevel::from_name(name).or((name == "LOG").then_some(LogLevel::Info))?;
+        let is_label = name.bytes().all(|byte| byte.is_ascii_uppercase())
+            || before.ends_with(['[', '(', '|'])
+            // Apache httpd puts its module first: `[core:error]`.
+            || before.ends_with(':') && after.starts_with(']');
+        let introduces_message = channel_level.is_none()
+            && (index < 4 && after.starts_with(':') && !is_absent(&after[1..])
+                || offset == 0 && !after.starts_with([' ', ':']));
+        (is_label || introduces_message)
+            .then(|| Keyword { level, message: is_label.then_some(after) })
+    })
+}
+
+/// Returns true if the text after `error:` says that there is no error.
+fn is_absent(value: &str) -> bool {
+    let value = value.split([',', '}']).next().unwrap_or(value).trim();
+    ["null", "nil", "<nil>", "none", "false", "0"]
+        .iter()
+        .any(|word| value.eq_ignore_ascii_case(word))
+}
+
+/// Returns what follows the label that states a line's level, if it has such a label.
+pub(super) fn text_after_level(line: &str) -> Option<&str> {
+    if level_from_klog(line).is_some() {
+        return line.split_once("] ").map(|(_, message)| message);
     }
-    let mut word_count = 0;
-    for part in text.split([' ', '\t', '[', ']', '(', ')', '|', ',', ':', '/']) {
-        if part.is_empty() {
-            continue;
-        }
-        word_count += 1;
-        if word_count > 8 {
-            break;
-        }
-        let Some(severity) = LogLevel::from_name(part) else { continue };
-        let is_uppercase = part.bytes().all(|b| b.is_ascii_uppercase());
-        let offset = part.as_ptr() as usize - text.as_ptr() as usize;
-        let before = text[..offset].bytes().last();
-        let after = text.as_bytes().get(offset + part.len());
-        let is_delimited =
-            matches!(before, Some(b'[' | b'(' | b'|')) || (after == Some(&b':') && word_count <= 4);
-        if is_uppercase || is_delimited || word_count == 1 && after != Some(&b' ') {
-            return Some(severity);
-        }
-    }
-    None
+    find_keyword(line)
+        .filter(|keyword| keyword.level == LogLevel::Error && !is_crash(line))?
+        .message
 }
 
 #[cfg(test)]
@@ -206,6 +269,48 @@ mod tests {
             ("Traceback (most recent call last):", Error),
             ("java.lang.IllegalStateException: boom", Error),
             ("TypeError: x is not a function", Error),
+            ("2026-12-30 00:34:19,272 - app - ERROR - ujson is not available", Error),
+            ("2026-12-30 00:34:19,272 - app - INFO - ERROR pages are cached", Info),
+            ("2026-12-30 00:34:23.559 UTC [99] ERROR:  relation does not exist", Error),
+            ("2026-12-30 00:34:23.559 UTC [99] LOG:  statement: SET x = ERROR", Info),
+            ("[2026-12-30 00:34:30 +0000] [66] [ERROR] Worker (pid:67) exited", Error),
+            ("[2026-12-30 00:34:19] production.ERROR: no cart", Error),
+            ("[2026-12-30 00:34:19] production.INFO: no cart", Info),
+            ("[Wed Dec 30 00:34:19.1 2026] [core:error] [pid 7] AH00037", Error),
+            ("[Wed Dec 30 00:34:19.1 2026] [php:notice] [pid 7] ERROR", Info),
+            ("[30-Dec-2026 00:34:19] ERROR: failed to open", Error),
+            ("[Nest] 1  - 12/30/2026, 12:34:19 AM   ERROR [Cart] empty", Error),
+            ("PHP Fatal error:  Allowed memory size exhausted", Error),
+            ("fail: Microsoft.AspNetCore.Server.Kestrel[13]", Error),
+            ("crit: Microsoft.AspNetCore.Hosting[6]", Error),
+            (r#"{"t":{"$date":"2026-12-30T00:34:19"},"s":"E",  "c":"NETWORK"}"#, Error),
+            (r#"{"t":{"$date":"2026-12-30T00:34:19"},"s":"I",  "c":"NETWORK"}"#, Info),
+            ("2026/12/30 00:34:51 http: panic serving 10.0.0.2:5: nil map", Error),
+            ("app.rb:3:in 'pay': undefined method 'x' (NoMethodError)", Error),
+            (r#"10.0.0.9 - - [30/Dec/2026:10:00:00 +0000] "GET /cart HTTP/1.1" 502 5"#, Error),
+            (r#"10.0.0.9 - - [30/Dec/2026:10:00:00 +0000] "GET /cart HTTP/1.1" 200 502"#, None),
+            (r#"::1 - - [30/Dec/2026:10:00:00 +0000] "GET /error.png HTTP/1.1" 404 1"#, None),
+            (r#"::1 - - [30/Dec/2026:10:00:00 +0000] "GET /?level=error HTTP/1.1" 200 1"#, None),
+            (r#"INFO:     10.0.0.9:5 - "GET / HTTP/1.1" 500 Internal Server Error"#, Error),
+            ("GET /cart 503 31ms", Error),
+            (
+                r#"{"DownstreamStatus":502,"OriginStatus":0,"RequestMethod":"GET","level":"info"}"#,
+                Error,
+            ),
+            (
+                r#"{"DownstreamStatus":200,"OriginStatus":502,"RequestMethod":"GET","level":"info"}"#,
+                Info,
+            ),
+            (r#"{"level":"info","request":{"method":"GET","uri":"/"},"status":504}"#, Error),
+            (r#"{"level":"info","msg":"order moved","status":500}"#, Info),
+            ("level=info method=GET path=/cart status=500", Error),
+            ("level=info method=GET path=/orders?status=500 status=200", Info),
+            (r#"{"level":30,"error":null,"failed":0,"msg":"batch done"}"#, Info),
+            ("sync done errors=0 err=<nil>", None),
+            ("2026/12/30 00:34:51 sync done, error: <nil>", None),
+            ("Checking config: 0 errors", None),
+            ("calling console.error: twice", None),
+            ("  -error-log string", None),
             ("no error at all, everything fine", None),
             ("GET /errors/info 200", None),
             ("info about the weather", None),

@@ -98,18 +98,55 @@ fn is_frame(line: &str) -> bool {
         || line == ")"
 }
 
+/// Returns true if `line` starts a trace that a logger may have printed below its message.
+pub(super) fn is_stack_trace_start(line: &str) -> bool {
+    let is_java_exception = || {
+        let name = line.split(':').next().unwrap_or(line);
+        name.contains('.') && stated_exception(name) == Some(name)
+    };
+    trace_started_by(line) == Trace::Python || is_java_exception()
+}
+
+/// Returns true for the line that Python prints between the tracebacks of chained exceptions.
+pub(super) fn announces_chained_trace(line: &str) -> bool {
+    line.starts_with("During handling of the above exception")
+        || line.starts_with("The above exception was the")
+}
+
+/// Returns the exception that a line of a trace states, such as `KeyError: 'id'`. A frame has none.
+pub fn stated_exception(line: &str) -> Option<&str> {
+    let text = line.trim_start();
+    let cause = ["Caused by: ", "[cause]: ", "---> "].iter().find_map(|p| text.strip_prefix(p));
+    let text = cause.unwrap_or(text);
+    let name = text.split(": ").next()?;
+    let class = name.rsplit(['.', '\\']).next()?;
+    let is_class = name.chars().all(|c| c.is_ascii_alphanumeric() || "._$\\".contains(c))
+        && class.starts_with(|c: char| c.is_ascii_uppercase())
+        && class.contains(|c: char| c.is_ascii_lowercase());
+    // Any indented detail can start with a capital and a colon.
+    let is_indented = cause.is_none() && text.len() < line.len();
+    let has_suffix = class.ends_with("Error") || class.ends_with("Exception");
+    (is_class && (has_suffix || !is_indented)).then_some(text)
+}
+
 /// Returns true if `line` belongs to a trace, provided that an error precedes it.
 fn follows_error(line: &str) -> bool {
-    let prefixes =
-        ["During handling of the above exception", "The above exception was the", "Node.js v"];
-    line.is_empty() || is_goroutine(line) || prefixes.iter().any(|p| line.starts_with(p))
+    let prefixes = ["Node.js v", "Require stack:", "- /", "Stack trace:", "[stacktrace]"];
+    let is_php_frame =
+        line.strip_prefix('#').is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
+    line.is_empty()
+        || is_goroutine(line)
+        || is_php_frame
+        || announces_chained_trace(line)
+        || prefixes.iter().any(|p| line.starts_with(p))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const TRACES: [&str; 7] = [
+    const TRACES: [&str; 8] = [
+        "PHP Fatal error:  Uncaught PDOException: refused\nStack trace:\n#0 /a.php(1): f()\n#1 {main}",
         "panic: runtime error: invalid memory address\n[signal SIGSEGV: code=0x1]\n\n\
          goroutine 1 [running]:\nmain.(*Shop).Pay(0x0, {0x4b, 0x2})\n\t/app/main.go:12 +0x1d\n\
          created by main.main in goroutine 1\n\t/app/main.go:5 +0x25\nexit status 2",

@@ -439,7 +439,7 @@ fn check_text(input: &[u8]) {
     let plain = ansi::strip_escapes(&line);
     assert!(text::clean(&plain).chars().all(is_printable));
     let _ = (skep::logs::compact(&plain, &[]), skep::logs::expand(&plain));
-    let _ = skep::logs::LogLevel::detect(&plain);
+    let _ = (skep::logs::LogLevel::detect(&plain), skep::logs::error_pattern(&plain));
 }
 
 fn check_config(input: &[u8]) {
