@@ -4,11 +4,11 @@ mod logs;
 mod service;
 mod transfer;
 
-use std::{ffi::OsString, net::SocketAddr, path::PathBuf};
+use std::{ffi::OsString, net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{Arg, ArgAction, CommandFactory, Parser, Subcommand, builder::BoolishValueParser};
 
-pub use self::logs::{LogsArgs, MinLevel, NodeLogsArgs, SelectArgs};
+pub use self::logs::{ErrorsArgs, LogsArgs, MinLevel, NodeLogsArgs, SelectArgs};
 pub use self::service::{Format, ListArgs, NetworkCreateArgs, RolloutArgs, UpdateArgs};
 pub use self::transfer::{BackupArgs, ImageCommand, MoveArgs, RestoreArgs, VolumeCommand};
 use crate::{
@@ -229,6 +229,8 @@ pub enum CliCommand {
     },
     /// Print service logs in chronological order, including those of stopped tasks
     Logs(LogsArgs),
+    /// List the distinct errors in the logs of services, new ones first
+    Errors(ErrorsArgs),
     /// Run a shell or a command in a task's container (exits with the command's code, 125 if
     /// unreachable, 126 if it can't start)
     Exec {
@@ -910,6 +912,9 @@ pub struct DeployArgs {
     /// Roll back the whole deploy, without asking, if it fails or does not converge
     #[arg(long, alias = "go-back")]
     pub rollback_on_failure: bool,
+    /// After convergence, watch this long for failing tasks, closed ports and new errors
+    #[arg(long, value_name = "DURATION", value_parser = parse_verify_duration)]
+    pub verify: Option<Duration>,
     /// Compare existing secrets with their files even if nothing else has changed
     #[arg(long)]
     pub check_secrets: bool,
@@ -930,6 +935,13 @@ pub struct DockerListArgs {
     /// Print only IDs
     #[arg(long, short, conflicts_with = "json")]
     pub quiet: bool,
+}
+
+/// Parses the value of `--verify`. An hour is the most of a log that a verification reads.
+fn parse_verify_duration(text: &str) -> Result<Duration, &'static str> {
+    let range = Duration::from_secs(1)..=Duration::from_secs(3_600);
+    let duration = crate::text::parse_duration(text).filter(|duration| range.contains(duration));
+    duration.ok_or("expected a duration from 1s to 1h, such as 30s or 5m")
 }
 
 /// Lets a flag take an optional value, as in `--detach=false`, like every flag of the Docker CLI.

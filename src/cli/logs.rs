@@ -1,4 +1,4 @@
-//! The arguments of `skep logs` and `skep node logs`.
+//! The arguments of `skep logs`, `skep errors` and `skep node logs`.
 
 use clap::{Args, ValueEnum, builder::RangedU64ValueParser};
 
@@ -26,6 +26,20 @@ pub struct LogsArgs {
     /// Search by one route only, to compare the routes
     #[arg(long, hide = true, conflicts_with = "follow")]
     pub route: Option<LogRoute>,
+}
+
+/// The options of `skep errors`.
+#[derive(Debug, Args)]
+pub struct ErrorsArgs {
+    /// Service names, stack names or service ID prefixes [default: all services]
+    #[arg(value_name = "SERVICE|STACK")]
+    pub names: Vec<String>,
+    /// Search since an RFC 3339 timestamp or a duration (90s, 15m, 2h)
+    #[arg(long, value_name = "TIME", default_value = "15m", allow_hyphen_values = true)]
+    pub since: String,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// The options of `skep node logs`.

@@ -94,6 +94,12 @@ pub struct UpdateArgs {
     /// Update one task at a time, and monitor it before continuing
     #[arg(long)]
     pub canary: bool,
+    /// After convergence, watch this long for failing tasks, closed ports and new errors
+    #[arg(long, value_name = "DURATION", value_parser = super::parse_verify_duration)]
+    pub verify: Option<std::time::Duration>,
+    /// Roll back, without asking, if the update does not converge or fails --verify
+    #[arg(long)]
+    pub rollback_on_failure: bool,
     /// Don't query the registry for the image's digest
     #[arg(long)]
     pub no_resolve_image: bool,

@@ -37,8 +37,8 @@ use self::{
     change::{content, maintenance, network_objects, prune, service, silence, volume},
     containers::{exec, port_forward, task},
     inspect::{
-        check, df, images, logs, network, node_logs, nodes, outdated, reach, report, routes,
-        snapshot, top,
+        check, df, errors, images, logs, network, node_logs, nodes, outdated, reach, report,
+        routes, snapshot, top,
     },
     setup::{completions, contexts, demo_serve, doctor},
     shared::{
@@ -191,6 +191,7 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
             monitor::run(choice, &file, history(&file, demo.as_ref()), settings.budget, args).await
         }
         Some(CliCommand::Logs(args)) => logs::run(choice, args).await,
+        Some(CliCommand::Errors(args)) => errors::run(choice, args).await,
         Some(CliCommand::Report { since, out }) => {
             let since = parse_time("--since", since)?;
             report::run(choice, &thresholds, history(&file, demo.as_ref()), since, out.as_deref())

@@ -8,10 +8,11 @@ use super::{
 };
 
 /// The tags of each repository.
-const REPOSITORIES: [(&str, &[&str]); 7] = [
+const REPOSITORIES: [(&str, &[&str]); 8] = [
     ("shop/web", &["2.0", "2.2", "2.3", "2.4"]),
     ("shop/api", &["1.8", "1.9", "1.10"]),
     ("shop/worker", &["3.1"]),
+    ("shop/blog", &["1.4", "1.5"]),
     ("postgres", &["15", "16"]),
     ("edge/proxy", &["1.25", "1.27"]),
     ("mon/agent", &["0.9"]),

@@ -410,8 +410,9 @@ fn add_routes(sim: &mut Sim) {
     sim.add_service(blog, DAY / 24);
 }
 
-/// Schedules the story: a successful deploy, a bad image that pauses an update, a crash loop, a node
-/// that goes down and comes back, and a memory leak. Everything then recovers and the story repeats.
+/// Schedules the story: a successful deploy, a bad image that pauses an update, a crash loop, a
+/// release that stays up but logs errors, a node that goes down and comes back, and a memory leak.
+/// Everything then recovers and the story repeats.
 fn schedule_story(sim: &mut Sim) {
     for image in ["shop/api:1.9", "shop/api:1.10"] {
         sim.image_behaviors.insert(image.into(), ImageBehavior::NeedsEnv("PAYMENT_URL"));
@@ -440,6 +441,11 @@ fn schedule_story(sim: &mut Sim) {
                 sim.fail(number, SimState::Failed, 1, "task: non-zero exit (1)");
             }
         }),
+        (30 * SECOND, |sim| {
+            if image_of(sim, "shop_blog") == "shop/blog:1.4" {
+                sim.set_image("shop_blog", "shop/blog:1.5", false);
+            }
+        }),
         (40 * SECOND, |sim| sim.set_node_up("node-5", false)),
         (80 * SECOND, |sim| sim.set_node_up("node-5", true)),
         (100 * SECOND, |sim| {
@@ -461,6 +467,9 @@ fn wait_for_fix(sim: &mut Sim) {
             return;
         }
         sim.set_image("shop_api", "shop/api:1.8", true);
+    }
+    if image_of(sim, "shop_blog") == "shop/blog:1.5" {
+        sim.set_image("shop_blog", "shop/blog:1.4", false);
     }
     sim.story_length = at + CALM_PERIOD;
 }

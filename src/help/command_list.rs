@@ -11,7 +11,10 @@ const WIDTH: usize = 80;
 const GROUPS: [(&str, &[&str]); 5] = [
     (
         "Inspect",
-        &["check", "logs", "routes", "reach", "top", "nodes", "images", "df", "snapshot", "report"],
+        &[
+            "check", "logs", "errors", "routes", "reach", "top", "nodes", "images", "df",
+            "snapshot", "report",
+        ],
     ),
     ("Deploy and change", &["stack", "service", "task", "secret", "config", "network"]),
     ("Work in containers", &["exec", "run", "cp", "port-forward"]),

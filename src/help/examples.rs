@@ -43,6 +43,8 @@ pub const EXAMPLES: &[&str] = &[
     "demo-serve --socket /tmp/demo.sock --scenario calm",
     "logs shop_api --follow",
     "logs shop_api --since 2h --grep timeout -C 3",
+    "errors",
+    "errors shop --since 2h",
     "exec shop_api.1",
     "exec shop_db -- psql -U postgres",
     "run shop_api -- ./migrate",

@@ -45,8 +45,9 @@ pub use logs::ends::read_log_tails;
 pub use logs::{
     LogEvent, LogLine, LogQuery, LogSelection, ReadLogsError,
     access::LogAccess,
+    errors::read_errors,
     follow::INITIAL_TAIL,
-    read_logs,
+    read_logs, resolve_log_services,
     search::{LogRoute, LogSearch, SearchUpdate, SearchedLog},
 };
 pub use network::{

@@ -42,6 +42,7 @@ use crate::{
     state::Record,
     triage::{
         SuppressedProblem,
+        errors::{ErrorQuery, ServiceErrors},
         network_check::NetworkReport,
         reach::{ReachQuery, ReachReport},
     },
@@ -226,6 +227,10 @@ pub enum Command {
     OlderLogs(Token, Vec<(LogSourceId, Timestamp, usize)>),
     /// Replaces the set of log searches. A search whose token is already known is not started again.
     SearchLogs(Vec<(Token, LogSearch)>),
+    /// Groups the errors in the logs of services. Each query gets its own [`Event::Errors`].
+    ReadErrors(Token, Vec<ErrorQuery>),
+    /// Abandons the remaining queries of a [`Self::ReadErrors`].
+    StopReadingErrors(Token),
     /// Reads the nodes' own logs to find the causes of these outages.
     ExplainOutages(Vec<Outage>),
     /// Adds to the history on disk.
@@ -435,6 +440,8 @@ pub enum Event {
     OlderLines(Token, LogSourceId, Vec<LogFrame>),
     /// An update on the search of one log.
     LogSearch(Token, LogSourceId, SearchUpdate),
+    /// One of the responses to [`Command::ReadErrors`].
+    Errors(Token, Box<ServiceErrors>),
     /// One of the responses to [`Command::ExplainOutages`].
     OutageExplained(NodeId, OutageCause),
     /// The log of a stopped task or container was read to the end.

@@ -10,6 +10,7 @@ mod duration;
 pub mod filter;
 mod sanitize;
 mod shell;
+mod sparkline;
 mod truncate;
 mod wrap;
 
@@ -21,5 +22,6 @@ pub use duration::{
 };
 pub use sanitize::{clean, sanitize_json, sanitize_multiline};
 pub use shell::{is_valid_host, is_valid_user, shell_quote};
+pub use sparkline::{SPARKLINE_STEPS, sparkline};
 pub use truncate::{truncate_end, truncate_message, truncate_middle};
 pub use wrap::wrap_options;

@@ -11,6 +11,7 @@ mod blast_radius;
 mod context;
 mod detection;
 mod error_class;
+pub mod errors;
 mod grouping;
 pub mod incident;
 pub mod network_check;

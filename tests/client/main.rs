@@ -19,6 +19,7 @@ mod crashes;
 mod docker_cli;
 mod docker_flags;
 mod doctor;
+mod errors;
 mod exec_engine;
 mod external_editor;
 mod fail_on;

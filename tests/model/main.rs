@@ -15,4 +15,4 @@ mod reports;
 pub mod specs;
 pub mod state;
 
-use support::{cluster_fixture, overlay_fixture};
+use support::{cluster_fixture, errors_fixture, overlay_fixture};

@@ -13,6 +13,7 @@ mod contexts;
 mod demo;
 mod demotions;
 mod diffs;
+mod errors;
 mod events;
 mod extremes;
 mod filters;
@@ -52,4 +53,4 @@ mod usage;
 mod views;
 mod wall;
 
-use support::{cluster_fixture, driver, overlay_fixture};
+use support::{cluster_fixture, driver, errors_fixture, overlay_fixture};

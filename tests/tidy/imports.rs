@@ -21,7 +21,7 @@ const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
     ("demo", &[]),
     ("config", &["triage", "text"]),
     ("connect", &["config", "text"]),
-    ("triage", &["cluster", "text"]),
+    ("triage", &["cluster", "logs", "text"]),
     ("state", &["cluster", "triage", "text"]),
     ("help", &["text"]),
     ("action/spec", &["cluster", "text"]),

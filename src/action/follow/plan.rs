@@ -110,6 +110,8 @@ pub struct PlanTracker {
     pub started_at: Timestamp,
     /// The error that prevented recording the writes in the audit log.
     pub audit_error: Option<String>,
+    /// True if a written service logs new errors, which is a reason to offer an undo.
+    pub has_new_errors: bool,
     /// A tracker for each written service whose new version has reached the store.
     pub services: Vec<ActionTracker>,
     steps: Vec<Step>,
@@ -134,6 +136,7 @@ impl PlanTracker {
             title,
             started_at: now,
             audit_error: None,
+            has_new_errors: false,
             services: Vec::new(),
             is_canary: steps.iter().any(|step| step.change.is_canary()),
             steps,
@@ -451,6 +454,10 @@ impl PlanTracker {
         (tracked - self.unconverged().count(), tracked + self.awaited.len())
     }
 
+    pub fn steps(&self) -> &[Step] {
+        &self.steps
+    }
+
     /// Returns the next step to finish. Steps finish in order.
     pub fn next_step(&self) -> Option<&Step> {
         self.steps.get(self.finished_steps)
@@ -503,11 +510,11 @@ impl PlanTracker {
         &self.written
     }
 
-    /// Returns the objects to revert if undo is available. It is available for failing plans and
-    /// canary rollouts, once no more writes are pending.
+    /// Returns the objects to revert if undo is available. It is available for failing plans, new
+    /// errors and canary rollouts, once no more writes are pending.
     pub fn undoable_objects(&self) -> Option<&WrittenObjects> {
-        let is_undoable =
-            self.all_steps_finished() && (self.is_canary || self.has_failures_or_failing_tasks());
+        let is_undoable = self.all_steps_finished()
+            && (self.is_canary || self.has_new_errors || self.has_failures_or_failing_tasks());
         (is_undoable && !self.written.is_empty()).then_some(&self.written)
     }
 

@@ -183,6 +183,23 @@ impl Step {
         !self.after.is_null() && parts.iter().any(|part| self.before[part] != self.after[part])
     }
 
+    /// Returns true if the step updates the template of a service's tasks.
+    pub fn changes_task_template(&self) -> bool {
+        !self.after.is_null() && self.before["TaskTemplate"] != self.after["TaskTemplate"]
+    }
+
+    /// Returns the change that reverts this step, for a service whose previous spec is `previous`.
+    /// That is the engine's rollback, unless it would revert a later update instead.
+    pub fn reverting_change(&self, previous: Option<&Value>) -> Change {
+        let is_last_update =
+            previous.is_some_and(|spec| crate::cluster::same_spec(spec, &self.before));
+        if is_last_update || self.after.is_null() || self.before.is_null() {
+            Change::Rollback
+        } else {
+            Change::Undo(Box::new(self.after.clone()), Box::new(self.before.clone()))
+        }
+    }
+
     /// Returns a short description of the step, such as `scale web 3 → 5`.
     pub fn title(&self) -> String {
         self.change.title(self)

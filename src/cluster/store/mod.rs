@@ -240,6 +240,15 @@ impl Store {
         self.service_by_name(query).or(unique_match)
     }
 
+    /// Returns the service that `name` resolves to, or else the services of the stack of that name.
+    pub fn services_named(&self, name: &str) -> Vec<ServiceId> {
+        let stack = self.services().filter(|service| service.stack.as_deref() == Some(name));
+        match self.resolve_service(name) {
+            Some(service) => vec![service.id.clone()],
+            None => stack.map(|service| service.id.clone()).collect(),
+        }
+    }
+
     pub fn task(&self, id: &TaskId) -> Option<&Task> {
         self.tasks.row(self.tasks.find(id)?).map(|row| &row.task)
     }
@@ -517,7 +526,7 @@ impl Store {
         }
     }
 
-    pub(super) fn is_up(&self, node: Option<&NodeId>) -> bool {
+    pub fn is_up(&self, node: Option<&NodeId>) -> bool {
         node.and_then(|id| self.nodes.get(id)).is_none_or(Node::is_up)
     }
 }

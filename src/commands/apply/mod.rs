@@ -8,6 +8,7 @@ mod progress;
 mod runner;
 mod session;
 mod text;
+mod verify;
 
 use anyhow::{Context, Error, Result, bail};
 
@@ -17,6 +18,7 @@ pub(super) use self::{
     input::{PlanInput, RegistryOptions},
     maintenance::recovery_hint,
     runner::{ApplyOutcome, Runner, WaitOptions},
+    verify::Verifier,
 };
 use super::write_grant;
 use crate::{
@@ -29,7 +31,7 @@ use crate::{
         },
     },
     cli::{ApplyArgs, ConfirmArgs},
-    cluster::{Delta, NodeId, NodeQuery, Store},
+    cluster::{Delta, NodeId, NodeQuery, Service, Store, TaskId},
     commands::shared::{
         container_exits::read_container_exits,
         error::{READ_ONLY, USAGE, WithExitCode},
@@ -38,6 +40,7 @@ use crate::{
         target,
         user::whoami,
     },
+    config::FailOn,
     connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore},
     engine::Engine,
     grant::{ClusterNo, Grant, WriteGrant},
@@ -68,6 +71,8 @@ pub(super) struct PlanApplier {
     /// Whether a change fails if it can't be applied to one of its objects, or if a service that
     /// needs no write does not converge.
     pub is_all_or_nothing: bool,
+    /// Set by `--verify`, until [`Self::verify`] has run.
+    pub verifier: Option<Verifier>,
 }
 
 impl PlanApplier {
@@ -105,7 +110,16 @@ impl PlanApplier {
         let (grant, reviewer) =
             (grant_for(&cluster, args, write_grant)?, Reviewer::new(&cluster, args));
         let (runner, signals) = (Runner::new(wait), ExitSignals::new()?);
-        Ok(Self { cluster, runner, signals, grant, history, reviewer, is_all_or_nothing: false })
+        Ok(Self {
+            cluster,
+            runner,
+            signals,
+            grant,
+            history,
+            reviewer,
+            is_all_or_nothing: false,
+            verifier: None,
+        })
     }
 
     pub fn is_dry_run(&self) -> bool {
@@ -215,6 +229,47 @@ impl PlanApplier {
         self.signals.or_exit(self.reviewer.review(preview, self.grant.as_ref(), approve)).await?
     }
 
+    /// Reads what `--verify` compares a release with. Call this before `steps` are sent.
+    pub async fn read_baselines(&mut self, steps: &[Step]) -> Result<()> {
+        let config = self.session_config();
+        let Some(verifier) = &mut self.verifier else { return Ok(()) };
+        self.signals.or_exit(verifier.read_baselines(config, steps)).await?
+    }
+
+    /// Runs the verification, if one was requested and the plan has succeeded with `outcome`.
+    /// `in_scope` selects the services that the command is about. Later plans are not verified.
+    pub async fn verify(
+        &mut self,
+        outcome: ApplyOutcome,
+        in_scope: impl Fn(&Service) -> bool,
+    ) -> Result<ApplyOutcome> {
+        let is_due = outcome.code() == 0 && !self.is_dry_run();
+        let Some(mut verifier) = self.verifier.take().filter(|_| is_due) else {
+            return Ok(outcome);
+        };
+        let written = Vec::from_iter(self.runner.tracker.services.iter().map(|s| s.name.clone()));
+        let rollout = (&written[..], self.runner.converged_store.as_ref());
+        let verification = verifier.run(self.session_config(), rollout, in_scope);
+        let outcome = self.signals.or_exit(verification).await.inspect_err(|_| {
+            print_notices(&["interrupted. The release stays in place, but is not verified".into()]);
+        })?;
+        // A lost connection says nothing about the release, so it must not cause a rollback.
+        let outcome = outcome.unwrap_or_else(|error| verify::unverified(&format!("{error:#}")));
+        self.print_log_tails(verifier.failed_tasks).await;
+        if outcome == ApplyOutcome::Failed {
+            // The verification has reported the closed ports.
+            self.runner.converged_store = None;
+        }
+        Ok(outcome)
+    }
+
+    /// Prepares to roll back the last plan. The rollback is confirmed in advance if `yes` is set.
+    pub fn prepare_rollback(&mut self, yes: bool) {
+        (self.runner, self.verifier) = (Runner::new(self.runner.options.for_rollback()), None);
+        // A warning must not leave a failed change in place.
+        (self.reviewer.yes, self.reviewer.fail_on) = (yes, FailOn::Never);
+    }
+
     /// Warns about routes that lead to a closed port of a service that the last plan has rolled out.
     pub async fn warn_about_closed_ports(&mut self) {
         let changed = self.runner.tracker.services.iter().filter(|s| s.step().may_change_ports());
@@ -265,8 +320,12 @@ impl PlanApplier {
     pub async fn print_failed_logs(&self) {
         self.print_failed_checks().await;
         let services = self.runner.tracker.unconverged();
-        let failed: Vec<_> =
-            services.filter_map(|s| Some((&s.name, s.failing()?.0.clone()))).collect();
+        let failed = services.filter_map(|s| Some((s.name.clone(), s.failing()?.0.clone())));
+        self.print_log_tails(failed.collect()).await;
+    }
+
+    /// Prints the last log lines of tasks, each of which is given with its service's name.
+    async fn print_log_tails(&self, failed: Vec<(String, TaskId)>) {
         if !failed.is_empty()
             && let Ok((engine, _)) = first_manager(&self.cluster).await
         {
@@ -310,6 +369,7 @@ impl PlanApplier {
         steps: (Vec<Step>, Vec<Step>),
         command: Command,
     ) -> Result<ApplyOutcome> {
+        self.read_baselines(&steps.0).await?;
         let config = self.session_config();
         self.runner = Runner::new(self.runner.options);
         let outcome = self.runner.run(config, steps, vec![command], &mut self.signals).await?;

@@ -20,6 +20,8 @@ use crate::{
     text::format_duration_exact,
 };
 
+/// How long a rollback after a failure has to converge, regardless of `--timeout`.
+const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// How long to wait for the session's remaining events before exiting.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -34,15 +36,17 @@ pub(in crate::commands) enum ApplyOutcome {
     Detached,
     /// A concurrent change invalidated the plan. The remaining steps were not sent.
     Outdated,
-    /// A write failed, or a service did not converge.
+    /// A write failed, or a service did not converge or failed its verification.
     Failed,
+    /// All services converged, but `--verify` could not tell whether they work.
+    Unverified,
 }
 
 impl ApplyOutcome {
     pub fn code(self) -> u8 {
         match self {
             Self::NoChanges | Self::Converged | Self::Detached => 0,
-            Self::Outdated | Self::Failed => FAILED,
+            Self::Outdated | Self::Failed | Self::Unverified => FAILED,
         }
     }
 }
@@ -59,6 +63,13 @@ pub(in crate::commands) struct WaitOptions {
     pub detach: bool,
     /// Print only the result of each service.
     pub quiet: bool,
+}
+
+impl WaitOptions {
+    /// Returns the options for rolling back a change that was applied with these options.
+    pub fn for_rollback(self) -> Self {
+        Self { timeout: ROLLBACK_TIMEOUT, quiet: self.quiet, ..Self::default() }
+    }
 }
 
 /// Runs the plans of one operation. There are several if conflicts force replanning.
@@ -126,7 +137,7 @@ impl Runner {
             }
             ApplyOutcome::Converged => self.converged_store = Some(session.store),
             ApplyOutcome::Detached => self.shut_down(session, false).await,
-            ApplyOutcome::NoChanges | ApplyOutcome::Outdated => {}
+            ApplyOutcome::NoChanges | ApplyOutcome::Outdated | ApplyOutcome::Unverified => {}
         }
         Ok(outcome)
     }

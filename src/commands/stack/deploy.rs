@@ -8,8 +8,9 @@ use super::{ROTATE_HINT, plan, plan_without_files, removal::wait_for_tasks, requ
 use crate::{
     action::plan::{OriginalPolicy, StackPlan},
     cli::{ConfirmArgs, DeployArgs, StackFiles},
+    cluster::Service,
     commands::{
-        apply::{ApplyOutcome, PlanApplier, Runner, WaitOptions},
+        apply::{ApplyOutcome, PlanApplier, Runner, Verifier, WaitOptions},
         shared::{
             error::{USAGE, WithExitCode},
             output::{print_error, print_notices},
@@ -39,7 +40,8 @@ pub(super) async fn run(
     let wait = wait_options(options, canary_duration).exit_code(USAGE)?;
     let request = request(files).await?;
     let versions = history.versions.clone();
-    let applier = PlanApplier::with_wait(cluster.clone(), history, options.confirm, wait)?;
+    let mut applier = PlanApplier::with_wait(cluster.clone(), history, options.confirm, wait)?;
+    applier.verifier = options.verify.map(Verifier::new);
     let mut deployer = Deployer::new(applier, DeployKind::Deploy);
     deployer.files = request.deployed_files(files.canary);
     let make_plan = async || {
@@ -53,7 +55,11 @@ pub(super) async fn run(
         }
         Ok(plan)
     };
-    let result = deployer.apply(&request, make_plan).await;
+    let mut result = deployer.apply(&request, make_plan).await;
+    if let Ok(outcome) = result {
+        let is_in_stack = |service: &Service| service.stack.as_deref() == Some(&files.name);
+        result = deployer.applier.verify(outcome, is_in_stack).await;
+    }
     if result.as_ref().is_err_and(anyhow::Error::is::<Interrupted>) {
         return result.map(ApplyOutcome::code);
     }
@@ -78,6 +84,7 @@ fn wait_options(options: &DeployArgs, canary_duration: Option<Duration>) -> Resu
     // clap's own conflicts would also reject `--detach=false`.
     let needs_waiting = [
         ("--rollback-on-failure", options.rollback_on_failure),
+        ("--verify", options.verify.is_some()),
         ("--canary", canary_duration.is_some()),
     ];
     if let Some((flag, _)) = needs_waiting.iter().find(|(_, is_set)| *is_set && options.detach) {
@@ -156,13 +163,9 @@ impl Deployer {
         Self { applier, kind, files: None, original_policies: Vec::new() }
     }
 
-    /// Prepares to roll back the deploy. The rollback has `timeout` to converge, and is confirmed
-    /// in advance if `yes` is set.
-    pub fn into_rollback(mut self, timeout: Duration, yes: bool) -> Self {
-        let quiet = self.applier.runner.options.quiet;
-        self.applier.runner = Runner::new(WaitOptions { timeout, quiet, ..WaitOptions::default() });
-        // A warning must not leave a failed deploy in place.
-        (self.applier.reviewer.yes, self.applier.reviewer.fail_on) = (yes, FailOn::Never);
+    /// Prepares to roll back the deploy. The rollback is confirmed in advance if `yes` is set.
+    pub fn into_rollback(mut self, yes: bool) -> Self {
+        self.applier.prepare_rollback(yes);
         Self { kind: DeployKind::Rollback, files: None, ..self }
     }
 
@@ -237,6 +240,7 @@ impl Deployer {
         if let Some(approved) = approved {
             self.original_policies.extend(plan.original_policies());
             steps = plan.steps();
+            self.applier.read_baselines(&steps).await?;
             commands.push(Command::Deploy(Box::new(approved)));
             commands.extend(self.files.take().map(Record::DeployedFiles).map(Command::Store));
         } else if self.applier.is_dry_run() {

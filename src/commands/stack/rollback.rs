@@ -29,8 +29,6 @@ use crate::{
     text::{clean, shell_quote},
 };
 
-/// How long the rollback has to converge, regardless of the deploy's `--timeout`.
-const CONVERGE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// How long a manager may keep listing a network after its removal.
 const STALE_LISTING_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to retry planning. A Swarm that has lost its leader needs time to elect a new one.
@@ -53,7 +51,7 @@ pub(super) async fn offer_rollback(
     let healthy = healthy_new_services(&applier.runner.tracker);
     let is_all_new = written.is_all_new() && !is_automatic;
     print_notices(&[rollback_heading(is_all_new, &healthy, stack)?]);
-    let mut rollback = deployer.into_rollback(CONVERGE_TIMEOUT, is_automatic);
+    let mut rollback = deployer.into_rollback(is_automatic);
     let request = StackRequest::Undo(stack.into(), written.clone());
     let outcome = rollback.apply(&request, async || plan(cluster, &request).await).await;
     let rolled_back = rollback.applier.runner.tracker.written_objects();

@@ -23,6 +23,16 @@ struct LogScript {
     exit_lines: &'static [&'static str],
 }
 
+/// An entry with several lines is logged at once. `{n}` is replaced with a number that varies.
+const BLOG_LINES: &[&str] = &[
+    "GET /posts/{n} 200 14ms",
+    "ERROR no thumbnail for post {n}",
+    "GET /feed.xml 200 6ms",
+    "TypeError: Cannot read properties of undefined (reading 'author')\n    \
+     at renderComment (/app/comments.js:88:31)\n    at renderPost (/app/posts.js:41:12)",
+    "GET /posts/{n}/comments 500 9ms",
+];
+
 fn log_script(image: &str) -> LogScript {
     let name = image.split(['@', ':']).next().unwrap_or(image);
     let name = name.rsplit('/').next().unwrap_or(name);
@@ -50,6 +60,12 @@ fn log_script(image: &str) -> LogScript {
                 "level=error msg=\"config: PAYMENT_URL is not set\"",
                 "panic: no payment provider",
             ],
+        },
+        // Version 1.5 is a bad release that stays up. It adds an exception to the usual error.
+        "blog" => LogScript {
+            interval: SECOND,
+            lines: &BLOG_LINES[..if image.contains(":1.5") { 5 } else { 3 }],
+            exit_lines: &["INFO shutting down"],
         },
         "worker" => LogScript {
             interval: SECOND,
@@ -193,7 +209,10 @@ pub(in crate::demo) fn lines(
         for k in first..last {
             let at = started + k * script.interval;
             let text = script.lines[usize::try_from(k).unwrap_or(0) % script.lines.len()];
-            out.push(ContainerLine { at, stderr: text.contains("warn"), text: text.to_owned() });
+            for (line, at) in text.lines().zip(at..) {
+                let text = line.replace("{n}", &(100 + k * 37 % 900).to_string());
+                out.push(ContainerLine { at, stderr: text.contains("warn"), text });
+            }
         }
     }
     for (i, text) in exit_lines.iter().enumerate() {

@@ -44,6 +44,8 @@ impl Actor {
                 follow::load_older_lines(&self.log_reader(engine), &self.out, view, tasks);
             }
             Command::SearchLogs(searches) => self.search_logs(searches),
+            Command::ReadErrors(token, queries) => self.read_errors(token, queries),
+            Command::StopReadingErrors(token) => self.stop_reading_errors(token),
             Command::ExplainOutages(outages) => self.explain_outages(outages),
             Command::Store(record) => self.persist(record),
             Command::LastLines(task) => ends::fetch_last_lines(engine, &self.out, task),
@@ -200,6 +202,8 @@ impl Actor {
                     Command::Background(is_background) => self.is_background = is_background,
                     Command::Logs(view, tasks) => self.logs = (view, tasks),
                     Command::SearchLogs(searches) => self.search_logs(searches),
+                    Command::ReadErrors(token, queries) => self.read_errors(token, queries),
+                    Command::StopReadingErrors(token) => self.stop_reading_errors(token),
                     Command::ExplainOutages(outages) => self.explain_outages(outages),
                     Command::Store(record) => self.persist(record),
                     Command::WatchNodes(nodes) => self.nodes.watch(nodes),

@@ -110,6 +110,7 @@ pub(super) struct Actor {
     logs: (Token, Vec<FollowedLog>),
     tails: Tails,
     searches: Searches,
+    error_readers: HashMap<Token, AbortHandle>,
     /// Log access through the manager that was last in use.
     last_log_access: Option<LogAccess>,
     nodes: NodeEngines,
@@ -216,6 +217,7 @@ impl Actor {
             logs: (Token(0), Vec::new()),
             tails: Tails::default(),
             searches: Searches::default(),
+            error_readers: HashMap::new(),
             last_log_access: None,
             nodes,
             node_settings,

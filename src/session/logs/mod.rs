@@ -2,6 +2,7 @@
 
 pub(super) mod access;
 pub(super) mod ends;
+pub(super) mod errors;
 pub(super) mod follow;
 mod outage;
 #[cfg(test)]
@@ -295,6 +296,26 @@ pub async fn read_logs(
     }
 }
 
+/// Returns the services that `names` refer to. Each is a service, a stack or the start of an ID.
+///
+/// # Errors
+/// Fails if a name matches nothing.
+pub fn resolve_log_services(
+    names: &[String],
+    store: &Store,
+) -> Result<Vec<ServiceId>, ReadLogsError> {
+    let mut ids = Vec::new();
+    for name in names {
+        let found = store.services_named(name);
+        if found.is_empty() {
+            let hint = store.full_name_hint(name);
+            return Err(ReadLogsError::NoSuchService { name: name.clone(), hint });
+        }
+        ids.extend(found);
+    }
+    Ok(ids)
+}
+
 /// How much of a task's log has been read.
 struct TaskRead {
     selector: Selector,
@@ -397,20 +418,7 @@ impl LogContext {
             self.store.apply(Delta::Nodes(nodes.items), wall_clock());
         }
         self.store.apply(Delta::Services(services.items), wall_clock());
-        for name in names {
-            let found = self.store.resolve_service(name).into_iter();
-            let mut found: Vec<ServiceId> = found.map(|s| s.id.clone()).collect();
-            if found.is_empty() {
-                let stack_services =
-                    self.store.services().filter(|s| s.stack.as_deref() == Some(name));
-                found = stack_services.map(|s| s.id.clone()).collect();
-            }
-            if found.is_empty() {
-                let hint = self.store.full_name_hint(name);
-                return Err(ReadLogsError::NoSuchService { name: name.clone(), hint });
-            }
-            self.ids.append(&mut found);
-        }
+        self.ids = resolve_log_services(names, &self.store)?;
         Ok(())
     }
 

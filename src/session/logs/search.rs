@@ -25,6 +25,7 @@ use crate::{
         outbox::EventSender,
         protocol::{Event, LogSourceId, Token},
     },
+    triage::errors::TaskLog,
 };
 
 const MAX_CONCURRENT_LOGS: usize = 64;
@@ -87,6 +88,13 @@ impl SearchedLog {
     }
 }
 
+impl From<&TaskLog> for SearchedLog {
+    fn from(log: &TaskLog) -> Self {
+        let container = log.container.clone().map(|(node, id)| (node, id.into()));
+        Self { source: log.task.clone().into(), container, is_node_down: log.is_node_down }
+    }
+}
+
 /// An update on the search of one log.
 #[derive(Debug)]
 pub enum SearchUpdate {
@@ -119,7 +127,8 @@ impl Drop for Searches {
     }
 }
 
-async fn run(access: LogAccess, out: EventSender, token: Token, search: LogSearch) {
+/// Searches the logs, and sends the updates to `out`.
+pub(super) async fn run(access: LogAccess, out: EventSender, token: Token, search: LogSearch) {
     let nodes = search.logs.iter().filter_map(|log| Some(log.container.as_ref()?.0.clone()));
     let file_permits = nodes.map(|node| (node, Semaphore::new(MAX_SEARCHES_PER_NODE))).collect();
     let searcher = Searcher { access, out, token, search, file_permits };

@@ -157,6 +157,10 @@ impl Workspace<'_> {
                     log.push_search_update(token, &source, update);
                 }
             }
+            Event::Errors(token, result) if self.screens.errors.expects(token) => {
+                self.screens.errors.record(*result, self.cluster.manager_now());
+            }
+            Event::Errors(token, result) => self.cluster.record_release_errors(token, *result),
             Event::LogEnd(..) => {}
             Event::LogGap(token, task, from, to) => {
                 if let Some(log) = self.screens.logs.log.as_mut().filter(|l| l.token == token) {
@@ -179,6 +183,7 @@ impl Workspace<'_> {
         self.cluster.operations = Operations::default();
         self.cluster.stop_forwards(|_| true);
         self.cluster.model.storage = Storage::default();
+        self.screens.errors.set_scope(Vec::new());
         self.screens.invalidate();
         let id: String = self.cluster.model.live().info().id.chars().take(12).collect();
         let plan_note = if had_plan { " The plan was discarded and nothing was sent." } else { "" };

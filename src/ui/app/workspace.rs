@@ -218,6 +218,9 @@ impl Workspace<'_> {
         self.refresh_plans();
         self.refresh_evidence(is_shown);
         self.refresh_logs();
+        self.cluster.update_releases(is_shown);
+        let shows_errors = is_shown && self.screens.view == View::Errors;
+        self.screens.errors.update_requests(self.cluster, shows_errors);
         if is_shown {
             self.refresh_storage();
         }

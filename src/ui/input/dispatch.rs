@@ -177,6 +177,12 @@ impl Workspace<'_> {
                 Ok(query) => self.open_reach(query),
                 Err(error) => self.cluster.show_toast(error.to_string()),
             },
+            Handled::FollowUp(FollowUp::OpenLogAt(service, task, at)) => {
+                self.act_on_service(ActionKind::OpenLogs, service);
+                if let Some(log) = &mut self.screens.logs.log {
+                    log.open_excerpt(at, Some(task.into()));
+                }
+            }
             Handled::FollowUp(FollowUp::Go(view)) => self.act(ActionKind::GoTo(view)),
             Handled::FollowUp(FollowUp::PromptHighlight(text)) => {
                 self.popups.push(Popup::Line(LinePrompt::highlight(&text)));
@@ -196,6 +202,7 @@ impl Workspace<'_> {
                 match view {
                     View::Tasks => self.screens.tasks.scope = TaskScope::All,
                     View::Services => self.screens.services.clear_scope(),
+                    View::Errors => self.screens.errors.set_scope(Vec::new()),
                     // If no log is open yet, open the log of the selected object.
                     View::Logs
                         if self.screens.logs.log.is_none()
@@ -333,6 +340,7 @@ impl Workspace<'_> {
             }
             ActionKind::OpenLogs => self.open_logs(true),
             ActionKind::NodeLogs => self.open_selected_node_logs(),
+            ActionKind::GroupErrors => self.open_errors_of_log(),
             ActionKind::PreviousLog => self.open_previous_log(),
             ActionKind::OpenMoreLogs => self.open_stack_logs_for_selection(),
             ActionKind::Containers => match self.selected_node_and_container() {

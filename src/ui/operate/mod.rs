@@ -35,6 +35,7 @@ pub(in crate::ui) mod operations;
 pub(in crate::ui) mod outcome;
 pub(in crate::ui) mod progress;
 pub(in crate::ui) mod registry;
+mod releases;
 pub(in crate::ui) mod report;
 pub(in crate::ui) mod rollback;
 pub(in crate::ui) mod shell;
@@ -350,6 +351,7 @@ impl Operator<'_> {
             self.cluster.follow(follow);
         }
         self.popups.clear();
+        self.cluster.watch_releases(&approved.plan().steps, false);
         self.cluster.send_command(Command::Apply(approved));
         true
     }
@@ -384,6 +386,7 @@ impl Cluster {
         let found =
             store.services().filter_map(ActionTracker::adopt_canary).filter(|f| !is_followed(f));
         for follow in found.collect::<Vec<_>>() {
+            follow.services().for_each(|service| self.adopt_release(service, follow.started_at));
             self.follow(follow);
         }
     }

@@ -16,7 +16,9 @@ use crate::{
     session::{Driver, StackRequest, Token},
     ui::{
         app::settings::{FormPurpose, StackPlanOptions},
-        operate::{job::BackgroundJob, report::PendingReport, successes::Successes},
+        operate::{
+            job::BackgroundJob, releases::Release, report::PendingReport, successes::Successes,
+        },
         popup::review::Review,
     },
 };
@@ -110,6 +112,8 @@ pub(in crate::ui) struct Operations {
     pub searched_revision: u64,
     /// The tracked actions on stacks.
     pub stacks: Vec<StackOperation>,
+    /// The rollouts among those actions, whose logs are watched for new errors.
+    pub releases: Vec<Release>,
     /// The jobs that run in the background, or have finished there.
     pub jobs: Vec<BackgroundJob>,
     /// The latest graceful drain or rebalance. Only one runs at a time.

@@ -15,7 +15,7 @@ use crate::{
         follow::{ActionTracker, CanaryStatus, NextStep, Phase, PlanTracker, Rollout},
         plan::Change,
     },
-    cluster::{Service, ServiceId, TaskHealthCheck, TaskId, TaskState, Timestamp, same_spec},
+    cluster::{ServiceId, TaskHealthCheck, TaskId, TaskState, Timestamp},
     config::Slot,
     order::Order,
     session::StackRequest,
@@ -280,6 +280,9 @@ fn action_card(
             Slot::Busy,
             format!("verifying, {} left", format_duration(*remaining + Duration::from_secs(1))),
         ),
+        Phase::Done if cluster.operations.has_new_errors(follow) => {
+            ("!", Slot::Critical, "converged, new errors".into())
+        }
         Phase::Done => ("✓", Slot::Ok, done_label(follow).into()),
         Phase::Superseded(_) => ("!", Slot::Warn, "superseded".into()),
         Phase::Failed(_) => ("✗", Slot::Critical, "failed".into()),
@@ -334,6 +337,7 @@ fn action_card(
     if let Some(reason) = &follow.audit_error {
         push_detail(reason, Slot::Warn);
     }
+    details.extend(cluster.operations.new_error_details(follow));
     let card = Card { glyph, slot, title: follow.title.clone(), status: status_text, details };
     let mut lines = card.lines(cluster, width, max_lines);
     if !matches!(follow.phase, Phase::Done | Phase::Sending) && follow.total() > 0 {
@@ -436,19 +440,6 @@ fn progress_line(cluster: &Cluster, follow: &ActionTracker, width: usize) -> Lin
     Line::from(spans)
 }
 
-/// Returns the change that reverts a failed action. This is the engine's rollback unless the
-/// service has been updated again, in which case that rollback would revert the later update
-/// instead.
-fn revert_change(follow: &ActionTracker, service: &Service) -> Change {
-    let step = follow.step();
-    let previous = service.previous.as_deref().map(serde_json::from_str::<Value>);
-    match previous {
-        Some(Ok(previous)) if same_spec(&previous, &step.before) => Change::Rollback,
-        _ if step.after.is_null() || step.before.is_null() => Change::Rollback,
-        _ => Change::Undo(Box::new(step.after.clone()), Box::new(step.before.clone())),
-    }
-}
-
 impl Cluster {
     /// Returns the task whose log best explains the most recent action, with its service.
     pub(in crate::ui) fn most_relevant_task(&self) -> Option<(ServiceId, TaskId)> {
@@ -462,7 +453,9 @@ impl Cluster {
     pub(in crate::ui) fn rollback_change(&self) -> Option<(ServiceId, Change)> {
         self.operations.follows.iter().rev().filter(|f| f.can_be_undone()).find_map(|f| {
             let service = self.model.live().service(f.target.service()?)?;
-            let failed = f.failing().is_some().then(|| revert_change(f, service));
+            let has_failed = f.failing().is_some() || self.operations.has_new_errors(f);
+            let previous = || serde_json::from_str::<Value>(service.previous.as_ref()?).ok();
+            let failed = has_failed.then(|| f.step().reverting_change(previous().as_ref()));
             let change = f.undo_change().or(failed).filter(|_| !service.was_auto_rolled_back())?;
             Some((service.id.clone(), change))
         })

@@ -49,6 +49,9 @@ pub(super) fn lines_with_limit(
         PlanStatus::Writing => ("◌", Slot::Busy, format!("{written} of {total} applied")),
         PlanStatus::Converging if !plan.has_failed() => ("◐", Slot::Busy, progress),
         PlanStatus::Converging | PlanStatus::Failed => ("✗", Slot::Critical, progress),
+        PlanStatus::Converged if plan.has_new_errors => {
+            ("!", Slot::Critical, format!("{progress}, new errors"))
+        }
         PlanStatus::Converged if services == 0 => ("✓", Slot::Ok, "done".into()),
         PlanStatus::Converged => ("✓", Slot::Ok, progress),
     };
@@ -105,6 +108,11 @@ pub(super) fn lines_with_limit(
     for tracked in unconverged {
         let (message, slot) = service_line(cluster, tracked);
         push_detail(&message, slot, max_lines);
+    }
+    for service in &plan.services {
+        for (error, slot) in cluster.operations.new_error_details(service) {
+            push_detail(&format!("{}: {error}", service.name), slot, max_lines);
+        }
     }
     if let Some(reason) = &plan.audit_error {
         push_detail(reason, Slot::Warn, max_lines);

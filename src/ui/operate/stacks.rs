@@ -340,6 +340,9 @@ impl Operator<'_> {
             last_deploys.insert(0, deployed.clone());
             self.cluster.send_command(Command::Store(Record::DeployedFiles(deployed)));
         }
+        if !matches!(request, StackRequest::RestorePolicies { .. }) {
+            self.cluster.watch_releases(&steps, matches!(request, StackRequest::Undo(..)));
+        }
         let title = request.title(approved.plan().monitor().is_some());
         let mut follow =
             PlanTracker::new(title, steps, started_at).waiting_for(approved.plan().unconverged());

@@ -55,6 +55,7 @@ impl Cluster {
         let demoted = || self.lost_to_demotion();
         follow.phase == Phase::Done
             && follow.note().is_none()
+            && !self.operations.has_new_errors(follow)
             && follow.audit_error.is_none()
             && follow.undo_change().is_none()
             && !follow.has_removed_service()
@@ -66,5 +67,6 @@ impl Cluster {
 fn is_plain_plan(plan: &PlanTracker) -> bool {
     matches!(plan.status(), PlanStatus::Converged)
         && plan.audit_error.is_none()
+        && !plan.has_new_errors
         && !plan.is_canary()
 }

@@ -18,6 +18,7 @@ macro_rules! kinds {
             Stacks: stacks, "Stacks", ["stk", "stack"], ["9"];
             Networks: networks, "Networks", ["net", "network"], [];
             Routes: routes, "Routes", ["route", "ing", "ingress"], [];
+            Errors: errors, "Errors", ["err", "error"], [];
             Secrets: secrets, "Secrets", ["sec", "secret"], [];
             Configs: configs, "Configs", ["cfg", "cm", "config"], [];
             Images: images, "Images", ["img", "image"], [];

@@ -5,6 +5,7 @@ pub(in crate::ui) mod all;
 pub(in crate::ui) mod clusters;
 pub(in crate::ui) mod configs;
 pub(in crate::ui) mod containers;
+pub(in crate::ui) mod errors;
 pub(in crate::ui) mod events;
 #[cfg(test)]
 pub(in crate::ui) mod fixture;
@@ -37,7 +38,7 @@ use ratatui::{
 };
 
 use crate::{
-    cluster::{ServiceId, Subject},
+    cluster::{ServiceId, Subject, TaskId, Timestamp},
     grant::ClusterNo,
     ui::{
         app::{Effect, cluster::Cluster},
@@ -119,6 +120,8 @@ pub(in crate::ui) enum FollowUp {
     Silence(Box<crate::triage::Problem>),
     /// Scales a service other than the one under the cursor.
     Scale(ServiceId),
+    /// Opens the log of a service at the line that one of its tasks logged at this time.
+    OpenLogAt(ServiceId, TaskId, Timestamp),
     /// Traces a request to this URL.
     Reach(String),
     /// Switches to another screen.

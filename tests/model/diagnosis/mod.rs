@@ -6,6 +6,7 @@ pub mod causes;
 pub mod crash_loops;
 pub mod false_alarms;
 pub mod hosts;
+pub mod logged_errors;
 pub mod new_problems;
 pub mod object_rules;
 pub mod overlay;

@@ -10,6 +10,7 @@ use super::{find_service, find_services};
 use crate::{
     action::{
         execute::read,
+        follow::ActionTracker,
         plan::{
             Change, Document, FlagError, ScaleTo, ServiceHistory, Target, has_canary_policy,
             update_policy,
@@ -22,7 +23,7 @@ use crate::{
         without_temporary_changes,
     },
     commands::{
-        apply::{ApplyOutcome, NOT_APPLIED, PlanApplier, PlanInput, RegistryOptions},
+        apply::{ApplyOutcome, NOT_APPLIED, PlanApplier, PlanInput, RegistryOptions, Verifier},
         shared::{
             error::{FAILED, USAGE, WithExitCode},
             output::print_notices,
@@ -79,15 +80,21 @@ pub(super) async fn update(
 ) -> Result<u8> {
     let has_changes = !args.flags.0.is_empty() || args.with_registry_auth;
     if args.rollback {
-        if has_changes || args.canary {
-            let error = anyhow!("--rollback can't be used with flags that change the service");
+        if has_changes || args.canary || args.verify.is_some() || args.rollback_on_failure {
+            let error =
+                anyhow!("--rollback can't be used with flags that change the service or verify it");
             return Err(error).exit_code(USAGE);
         }
         return rollback(cluster, history, &args.service, &args.rollout).await;
     }
-    if args.canary && args.rollout.detach {
-        let error =
-            anyhow!("--detach can't be used with --canary, which has to wait for the result");
+    let needs_waiting = [
+        ("--canary", args.canary),
+        ("--verify", args.verify.is_some()),
+        ("--rollback-on-failure", args.rollback_on_failure),
+    ];
+    if let Some((flag, _)) = needs_waiting.iter().find(|(_, is_set)| *is_set && args.rollout.detach)
+    {
+        let error = anyhow!("--detach can't be used with {flag}, which has to wait for the result");
         return Err(error).exit_code(USAGE);
     }
     if !has_changes {
@@ -97,6 +104,7 @@ pub(super) async fn update(
     let canary = args.canary.then_some(canary_watch);
     let mut applier = applier(cluster, history, &args.rollout)?;
     applier.runner.options.per_task = canary.unwrap_or_default();
+    applier.verifier = args.verify.map(Verifier::new);
     let resolves_tag = args.flags.has("image") && !args.no_resolve_image;
     let registry = (resolves_tag || args.with_registry_auth).then_some(RegistryOptions {
         credentials,
@@ -120,13 +128,20 @@ pub(super) async fn update(
         Ok(PlanInput { registry, canary, ..PlanInput::new(document, change) })
     };
     let mut outcome = applier.plan_and_apply(input).await;
+    if let (Ok(applied), Some((target, _))) = (&outcome, &original_policy) {
+        outcome = applier.verify(*applied, |service| target.service() == Some(&service.id)).await;
+    }
+    if args.rollback_on_failure && matches!(outcome, Ok(ApplyOutcome::Failed)) {
+        applier.print_failed_logs().await;
+        return roll_back_failed_update(&mut applier).await;
+    }
     if let Some((target, restore)) = original_policy.filter(|_| applier.runner.tracker.is_canary())
     {
         if matches!(outcome, Ok(ApplyOutcome::Converged)) {
             print_notices(&["The canary rollout succeeded. Restoring the update policy.".into()]);
             applier.reviewer.fail_on = FailOn::Never;
             outcome = applier.apply_change(|_| Ok(vec![target]), &restore).await;
-        } else if outcome.is_err() {
+        } else if matches!(outcome, Err(_) | Ok(ApplyOutcome::Unverified)) {
             print_notices(&[format!(
                 "{} keeps the canary update policy. To restore its own after the rollout, use the \
                  --update-* flags, or press e on it in the UI.",
@@ -135,6 +150,30 @@ pub(super) async fn update(
         }
     }
     Ok(finish(&mut applier, outcome?).await)
+}
+
+/// Undoes the update that `applier` has just written. The exit code reports a failure either way.
+async fn roll_back_failed_update(applier: &mut PlanApplier) -> Result<u8> {
+    let tracker = &applier.runner.tracker;
+    // The write may have been rejected, and Swarm or another user may have replaced it since.
+    let can_be_undone = tracker.services.iter().any(ActionTracker::can_be_undone);
+    let Some(step) = tracker.steps().first().filter(|_| can_be_undone).cloned() else {
+        print_notices(&["not rolling back, because this command has no change in place".into()]);
+        return Ok(FAILED);
+    };
+    print_notices(&["rollback plan:".into()]);
+    applier.prepare_rollback(true);
+    let input = async |loaded: &LoadedCluster| {
+        let document = read(&loaded.engine, &step.target).await?;
+        let change = step.reverting_change(document.previous.as_ref());
+        Ok(PlanInput::new(document, change))
+    };
+    let outcome = applier.plan_and_apply(input).await.context("the rollback failed")?;
+    print_notices(&[match outcome.code() {
+        0 => "the rollback is complete".into(),
+        _ => "the rollback did not converge. See the output above.".into(),
+    }]);
+    Ok(FAILED)
 }
 
 /// Rolls a service back to its previous spec.

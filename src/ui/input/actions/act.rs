@@ -59,6 +59,7 @@ pub enum ActionKind {
     OpenMoreLogs,
     PreviousLog,
     NodeLogs,
+    GroupErrors,
     Containers,
     Versions,
     Outdated,

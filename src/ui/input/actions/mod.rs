@@ -437,6 +437,14 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
         row(ActionKind::PreviousMatch, "previous-hit", &["N"], "previous match", &[Log], Rows),
         row(ActionKind::NextError, "next-error", &["e"], "next error", &[Log], Rows),
         row(ActionKind::PreviousError, "previous-error", &["E"], "previous error", &[Log], Rows),
+        overridable(row(
+            ActionKind::GroupErrors,
+            "group-errors",
+            &["#"],
+            "list the distinct errors",
+            &[Log],
+            Rows,
+        )),
         row(
             ActionKind::OnlyTask,
             "only-task",

@@ -379,7 +379,7 @@ fn trend_spans(cluster: &Cluster, width: u16) -> Vec<Span<'static>> {
     if running.len() > 1 && width >= 100 {
         spans.push(Span::styled("running ", dim));
         spans.push(Span::styled(
-            format!("{} ", sparkline::sparkline(running, SPARKLINE_MINUTES)),
+            format!("{} ", crate::text::sparkline(running, SPARKLINE_MINUTES)),
             dim,
         ));
     }

@@ -1,7 +1,9 @@
 //! Palette commands for logs, and actions that open the logs of several services.
 
+use std::collections::BTreeSet;
+
 use crate::{
-    cluster::{NodeId, ServiceId, Subject, Task, Timestamp},
+    cluster::{NodeId, ServiceId, Since, Subject, Task, Timestamp},
     order::Order,
     session::JournalKind,
     text::parse_ago,
@@ -119,6 +121,48 @@ impl Workspace<'_> {
         self.go_to(View::Logs);
     }
 
+    /// Opens the Errors screen for the services of the open log, and for its period if it has one.
+    pub(in crate::ui) fn open_errors_of_log(&mut self) {
+        let Some(log) = &self.screens.logs.log else { return };
+        let store = self.cluster.model.store();
+        let tasks = log.tasks.iter().filter_map(|log| store.task(log.source.task()?));
+        let services = match &log.source {
+            LogSource::Services(ids) => ids.clone(),
+            _ => Vec::from_iter(BTreeSet::from_iter(tasks.map(|task| task.service.clone()))),
+        };
+        if services.is_empty() {
+            return self.cluster.show_toast("Errors are grouped only for the logs of services.");
+        }
+        self.screens
+            .errors
+            .set_period(log.filter.span.map(Since::Ago).or(log.filter.since.map(Since::At)));
+        self.screens.errors.set_scope(services);
+        self.go_to(View::Errors);
+    }
+
+    /// Opens the Errors screen for a service or a stack.
+    fn open_errors_of(&mut self, name: &str) -> Result<(), String> {
+        let services = self.cluster.model.store().services_named(name);
+        if services.is_empty() {
+            return Err(format!("No such service or stack: {name}"));
+        }
+        self.screens.errors.set_scope(services);
+        self.go_to(View::Errors);
+        Ok(())
+    }
+
+    /// Sets the start of the Errors screen's period. Without a time, the default applies.
+    fn set_errors_period(&mut self, when: Option<&str>) -> Result<(), String> {
+        let now = self.cluster.manager_now();
+        let parse = |when: &str| {
+            let at = || parse_time(when, now, false).filter(|at| *at <= now).map(Since::At);
+            let since = parse_ago(when).map(Since::Ago).or_else(at);
+            since.ok_or_else(|| format!("invalid time '{when}'; use 2h or 14:32"))
+        };
+        self.screens.errors.set_period(when.map(parse).transpose()?);
+        Ok(())
+    }
+
     pub(in crate::ui) fn open_problem_logs(&mut self) {
         let mut ids: Vec<ServiceId> = self
             .cluster
@@ -151,8 +195,8 @@ impl Workspace<'_> {
         Ok(())
     }
 
-    /// Runs `logs problems`, `stack NAME`, `goto TIME`, `since TIME`, `until TIME`, `keys a,b`,
-    /// `save FILE`, or `tee FILE`. Returns `None` for any other command.
+    /// Runs `logs problems`, `stack NAME`, `errors NAME`, `goto TIME`, `since TIME`, `until TIME`,
+    /// `keys a,b`, `save FILE`, or `tee FILE`. Returns `None` for any other command.
     pub(in crate::ui) fn log_command(
         &mut self,
         verb: &str,
@@ -178,6 +222,8 @@ impl Workspace<'_> {
                 Ok(())
             }
             ("goto", Some(when)) => self.go_to_time(when),
+            ("errors", Some(name)) => self.open_errors_of(name),
+            ("since", when) if self.screens.view == View::Errors => self.set_errors_period(when),
             ("since" | "until", when) => self.set_period(verb == "since", when),
             ("save", Some(file)) => self.save(file, false),
             ("tee", Some(file)) => self.save(file, true),

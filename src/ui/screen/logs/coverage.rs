@@ -13,8 +13,8 @@ use crate::{
     config::Slot,
     logs::Histogram,
     session::LogSourceId,
-    text::{clean, format_age, name_list, pluralize},
-    ui::{app::cluster::Cluster, widget::sparkline::sparkline},
+    text::{clean, format_age, name_list, pluralize, sparkline},
+    ui::app::cluster::Cluster,
 };
 
 /// The age in seconds from which a time of day alone is ambiguous.

@@ -13,9 +13,9 @@ use crate::{
     cluster::{Mode, Timestamp},
     config::{ColorDepth, Slot, nearest_ansi256},
     logs::{
-        Line, LineKind, LogLevel, SourceError,
+        Line, LineKind, LogLevel, Request, SourceError,
         ansi::{self, AnsiColor, TextStyle},
-        compact, expand, leading_timestamp_len,
+        compact, expand, leading_timestamp_len, stated_exception,
     },
     order::Order,
     session::LogSourceId,
@@ -369,6 +369,7 @@ fn render_line<'a>(
         prefix.push(Span::raw(" ".repeat(pad)));
     }
     let base = match (line.severity, line.kind) {
+        (LogLevel::Error, _) if is_stack_frame(line) => dim,
         (LogLevel::Error, _) => cluster.style(Slot::Critical),
         (LogLevel::Warning, _) => cluster.style(Slot::Warn),
         (LogLevel::Debug, _) => dim,
@@ -396,6 +397,7 @@ fn render_line<'a>(
             vec![(TextStyle::default(), &*plain)]
         };
         let mut hidden = hidden_len(log, line, &plain);
+        let shown = &plain[hidden..];
         for (_, segment) in &mut segments {
             let skipped = hidden.min(segment.len());
             *segment = segment.get(skipped..).unwrap_or(segment);
@@ -405,7 +407,8 @@ fn render_line<'a>(
         if log.wrap {
             wrap_spans(&line_spans, width)
         } else {
-            vec![slice(&line_spans, log.scroll_x, width)]
+            let request = (log.scroll_x == 0).then(|| fit_request(log, &line_spans, shown, width));
+            vec![request.flatten().unwrap_or_else(|| cut(&line_spans, log.scroll_x, width))]
         }
     };
     let indent: usize = prefix.iter().map(Span::width).sum();
@@ -422,6 +425,55 @@ fn render_line<'a>(
             Row::from(spans)
         })
         .collect()
+}
+
+/// Returns true for a line of a stack trace that doesn't state the error.
+fn is_stack_frame(line: &Line<LogSourceId>) -> bool {
+    line.is_continuation && stated_exception(&ansi::strip_escapes(clip(&line.text, 0))).is_none()
+}
+
+/// Shortens the line of an access log whose status would be off the screen. The client's address
+/// and the time go first, and then the end of the path. `spans` are the styled form of `plain`.
+fn fit_request<'a>(
+    log: &LogPane,
+    spans: &[Span<'a>],
+    plain: &str,
+    width: usize,
+) -> Option<Vec<Span<'a>>> {
+    let request = Request::parse(plain)?;
+    let column = |offset: usize| text::width(&clean(&plain[..offset]));
+    let (status_start, status_end) =
+        (column(request.status_span.start), column(request.status_span.end));
+    // The last column may be needed for an ellipsis.
+    if status_end < width {
+        return None;
+    }
+    // A match must stay visible.
+    let matches_prefix = |filter: &Filter| !filter.match_ranges(&plain[..request.start]).is_empty();
+    let start = match [&log.highlight, &log.filter.text].into_iter().any(matches_prefix) {
+        true => 0,
+        false => column(request.start),
+    };
+    let mut row = Vec::from_iter((start > 0).then(|| Span::styled("…", spans[0].style)));
+    // Everything from the space before the status is kept together.
+    let tail_start = status_start.saturating_sub(1).max(start);
+    let head_width = width.checked_sub(row.len() + status_end - tail_start + 1)?;
+    let head = slice(spans, start, tail_start - start);
+    row.extend(cut(&head, 0, head_width));
+    let used: usize = row.iter().map(Span::width).sum();
+    row.extend(cut(spans, tail_start, width.saturating_sub(used)));
+    Some(row)
+}
+
+/// Like [`slice()`], but ends with an ellipsis if the line continues.
+fn cut<'a>(spans: &[Span<'a>], skip: usize, width: usize) -> Vec<Span<'a>> {
+    if width == 0 || spans.iter().map(Span::width).sum::<usize>() <= skip + width {
+        return slice(spans, skip, width);
+    }
+    let mut row = slice(spans, skip, width - 1);
+    let style = row.last().map_or_else(Style::new, |span| span.style);
+    row.push(Span::styled("…", style.remove_modifier(Modifier::REVERSED)));
+    row
 }
 
 /// Returns the part of `spans` that starts at column `skip` and is `width` columns wide.

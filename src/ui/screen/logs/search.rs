@@ -258,7 +258,7 @@ impl LogPane {
     }
 
     /// Shows the lines around `at`, from one log or from all.
-    pub(super) fn open_excerpt(&mut self, at: Timestamp, only: Option<LogSourceId>) {
+    pub fn open_excerpt(&mut self, at: Timestamp, only: Option<LogSourceId>) {
         self.close_excerpt();
         let (buffer, period) = (Buffer::numbered_after(2 * FETCHED_SEQ), (i64::MIN, i64::MAX));
         let previous_cursor = self.cursor;

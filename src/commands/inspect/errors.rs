@@ -1,0 +1,137 @@
+//! `skep errors`: lists the distinct errors in the logs of services.
+
+use std::{collections::BTreeSet, io::IsTerminal};
+
+use anyhow::{Error, Result, anyhow, bail};
+use futures_util::StreamExt;
+use serde_json::{Value, json};
+
+use crate::{
+    cli::ErrorsArgs,
+    cluster::{NodeId, Service, Store, Timestamp},
+    commands::{
+        parse_time,
+        shared::{
+            error::{FAILED, USAGE, WithExitCode},
+            output::{print, print_notices, print_wrapped},
+            read_swarms::{LoadedCluster, first_manager, load_cluster, single_cluster},
+            table::{format_columns, json_text},
+        },
+    },
+    connect::ClusterSelection,
+    engine::Engine,
+    session::{LogAccess, read_errors, resolve_log_services},
+    text::{clean, format_age, pluralize, truncate_end},
+    triage::errors::{Coverage, ErrorQuery, LoggedError, Novelty, ServiceErrors, ranked_errors},
+};
+
+pub async fn run(choice: ClusterSelection, args: &ErrorsArgs) -> Result<u8> {
+    let since = parse_time("--since", &args.since)?;
+    print_notices(&choice.notices);
+    let cluster = single_cluster(choice.clusters, "errors")?;
+    let (LoadedCluster { store, at: now, .. }, ()) =
+        load_cluster(&cluster, async |_: &Engine| ()).await.map_err(Error::msg)?;
+    let since = since.resolve(now);
+    if since > now {
+        return Err(anyhow!("--since is in the future")).exit_code(USAGE);
+    }
+    let services = select_services(&args.names, &store)?;
+    let queries = services.iter().map(|service| ErrorQuery::recent(service, &store, since, now));
+    // The engine that loaded the cluster has an overall timeout, which long logs would exceed.
+    let (manager, probe) = first_manager(&cluster).await?;
+    let access = LogAccess::new(manager, NodeId::from(&*probe.info.manager_id), cluster.nodes);
+    let results: Vec<ServiceErrors> = read_errors(access, queries.collect()).collect().await;
+
+    let coverage = Coverage::of(&results, &store);
+    if args.json {
+        print(&json_text(&to_json(&results, &coverage, now)))?;
+    } else {
+        print(&table(&results, now))?;
+        print_wrapped(&footer(&results, &coverage, now))?;
+    }
+    Ok(if coverage.is_complete { 0 } else { FAILED })
+}
+
+fn select_services<'s>(names: &[String], store: &'s Store) -> Result<Vec<&'s Service>> {
+    if !store.services_known() {
+        let reason = store.unavailable().essential_summary();
+        bail!(
+            "can't list the services: {}",
+            reason.as_deref().unwrap_or("the Swarm has no leader")
+        );
+    }
+    let ids = BTreeSet::from_iter(resolve_log_services(names, store)?);
+    Ok(store.services().filter(|service| names.is_empty() || ids.contains(&service.id)).collect())
+}
+
+fn table(results: &[ServiceErrors], now: Timestamp) -> String {
+    let errors = ranked_errors(results);
+    if errors.is_empty() {
+        return String::new();
+    }
+    let notes: Vec<String> = errors.iter().map(|(service, error)| service.note(error)).collect();
+    let note_width = notes.iter().map(|note| note.chars().count()).max().unwrap_or(0);
+    let mut rows = vec![["SERVICE", "COUNT", "LAST", "TREND", "ERROR"].map(str::to_owned).to_vec()];
+    for ((service, error), note) in errors.into_iter().zip(notes) {
+        let message = match note_width {
+            0 => error.pattern.clone(),
+            _ => format!("{note:note_width$}  {}", error.pattern),
+        };
+        rows.push(vec![
+            clean(&service.name).into_owned(),
+            format!("{:>5}", error.count),
+            format!("{:>4}", format_age(error.last.age(now))),
+            service.trend(error),
+            clean(&message).into_owned(),
+        ]);
+    }
+    // In a pipe, the messages stay whole.
+    let size = crossterm::terminal::size().ok().filter(|_| std::io::stdout().is_terminal());
+    let columns = size.map(|(columns, _)| usize::from(columns)).filter(|columns| *columns > 0);
+    let fit = |line| truncate_end(line, columns.unwrap_or(usize::MAX)) + "\n";
+    format_columns(rows).lines().map(fit).collect::<String>() + "\n"
+}
+
+fn footer(results: &[ServiceErrors], coverage: &Coverage, now: Timestamp) -> String {
+    let is_empty = results.iter().all(|service| service.errors.is_empty());
+    let mut text = format!(
+        "{}Searched {} to now, {} of {}.\n",
+        if is_empty && coverage.read > 0 { "No errors found. " } else { "" },
+        coverage.since.unwrap_or(now).format_date_time(),
+        coverage.task_count(),
+        pluralize(results.len(), "service", "services"),
+    );
+    coverage.gaps.iter().for_each(|gap| text += &format!("{}\n", clean(gap)));
+    text
+}
+
+/// Returns the errors as JSON. Fields may be added but never renamed.
+fn to_json(results: &[ServiceErrors], coverage: &Coverage, now: Timestamp) -> Value {
+    let error = |(service, error): (&ServiceErrors, &LoggedError)| {
+        json!({
+            "service": &*service.name,
+            "pattern": error.pattern,
+            "example": error.example,
+            "task_id": error.example_task.as_str(),
+            "count": error.count,
+            "first": error.first.to_string(),
+            "last": error.last.to_string(),
+            "nodes": error.hosts,
+            "new": (error.novelty != Novelty::Unknown).then(|| error.is_new()),
+            "only_on": error.only_on,
+        })
+    };
+    json!({
+        "errors": ranked_errors(results).into_iter().map(error).collect::<Vec<_>>(),
+        "coverage": {
+            "complete": coverage.is_complete,
+            "since": coverage.since.map(|at| at.to_string()),
+            "until": now.to_string(),
+            "services": results.len(),
+            "tasks": coverage.tasks,
+            "tasks_read": coverage.read,
+            "ungrouped": results.iter().map(|service| service.ungrouped).sum::<u64>(),
+            "gaps": coverage.gaps,
+        },
+    })
+}

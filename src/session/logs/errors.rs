@@ -1,0 +1,109 @@
+//! Reads the logs that an [`ErrorQuery`] names, and groups their errors as the lines arrive.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::{
+    Stream, StreamExt,
+    stream::{self, FuturesUnordered},
+};
+use tokio::{sync::Semaphore, time::timeout};
+
+use super::{
+    access::LogAccess,
+    search::{self, LogSearch, SearchUpdate, SearchedLog},
+};
+use crate::{
+    cluster::Timestamp,
+    logs::{Criteria, ErrorGrouper, LogLevel},
+    session::{
+        outbox::EventSender,
+        protocol::{Event, SessionEvent, Token},
+    },
+    triage::errors::{ErrorQuery, ErrorTally, LogScan, ServiceErrors, TaskLog},
+};
+
+const MAX_CONCURRENT_LOGS: usize = 32;
+/// The time allowed for one log of a baseline. A rollout may be waiting for it.
+const BASELINE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Returns the result of each query as soon as it is complete.
+pub fn read_errors(
+    access: LogAccess,
+    queries: Vec<ErrorQuery>,
+) -> impl Stream<Item = ServiceErrors> + Send {
+    let reader = Arc::new(ErrorReader { access, permits: Semaphore::new(MAX_CONCURRENT_LOGS) });
+    let read = move |query: ErrorQuery| {
+        let reader = Arc::clone(&reader);
+        async move { reader.read_service(&query).await }
+    };
+    stream::iter(queries).map(read).buffer_unordered(MAX_CONCURRENT_LOGS)
+}
+
+struct ErrorReader {
+    access: LogAccess,
+    permits: Semaphore,
+}
+
+impl ErrorReader {
+    async fn read_service(&self, query: &ErrorQuery) -> ServiceErrors {
+        let mut tally = ErrorTally::new(query);
+        let mut scans = FuturesUnordered::new();
+        for log in &query.logs {
+            scans.push(self.scan(query, log, Duration::MAX));
+        }
+        while let Some((log, scan)) = scans.next().await {
+            tally.add(log, scan);
+        }
+        if tally.needs_baseline() {
+            for log in &query.baseline_logs {
+                scans.push(self.scan(query, log, BASELINE_TIMEOUT));
+            }
+            while let Some((log, scan)) = scans.next().await {
+                tally.add_to_baseline(log, scan);
+            }
+        }
+        tally.finish()
+    }
+
+    async fn scan<'q>(
+        &self,
+        query: &ErrorQuery,
+        log: &'q TaskLog,
+        time_limit: Duration,
+    ) -> (&'q TaskLog, LogScan) {
+        if log.is_discarded {
+            let failure = Some("the log driver 'none' stores no logs".to_owned());
+            return (log, LogScan { failure, ..LogScan::default() });
+        }
+        let _permit = self.permits.acquire().await;
+        let [since, until] = [log.since, log.until].map(|at| at.map(Timestamp::nanos));
+        let criteria =
+            Criteria { level: LogLevel::Error, is_raw: true, since, until, ..Criteria::default() };
+        let request =
+            LogSearch { logs: vec![SearchedLog::from(log)], criteria, ..LogSearch::default() };
+
+        let (out, mut events) = EventSender::standalone(4);
+        let mut grouper =
+            ErrorGrouper::new(query.period.start().nanos()..=query.period.end().nanos());
+        let (mut first_line, mut failure) = (None, Some("reading it took too long".to_owned()));
+        let group = async {
+            while let Some(SessionEvent::Cluster(_, Event::LogSearch(_, _, update))) =
+                events.recv().await
+            {
+                match update {
+                    SearchUpdate::Progress { lines, oldest, .. } => {
+                        first_line = (oldest != 0).then(|| Timestamp::from_nanos(oldest));
+                        lines.iter().for_each(|line| grouper.push(line));
+                    }
+                    SearchUpdate::Finished(result) => failure = result.err(),
+                }
+            }
+        };
+        // The events end when the search drops its sender, whether it finishes or times out.
+        let search = search::run(self.access.clone(), out, Token::default(), request);
+        let _ = tokio::join!(async { timeout(time_limit, search).await }, group);
+        let failure =
+            failure.map(|reason| if log.is_node_down { "the node is down".into() } else { reason });
+        (log, LogScan { groups: grouper.finish(), oldest: first_line, failure })
+    }
+}

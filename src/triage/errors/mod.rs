@@ -1,0 +1,21 @@
+//! Interprets the errors in a service's logs: which are new, which occur on only one node, and
+//! whether a release is bad.
+//!
+//! An [`ErrorQuery`] names the logs to read. The session reads them into an [`ErrorTally`], which
+//! produces the [`ServiceErrors`]. Nothing here performs I/O.
+
+mod baseline;
+mod coverage;
+mod query;
+mod report;
+mod tally;
+mod verification;
+mod watch;
+
+pub use baseline::{Baseline, BaselineGap, Novelty};
+pub use coverage::Coverage;
+pub use query::{ErrorQuery, LogScan, TaskLog};
+pub use report::{LoggedError, ServiceErrors, UnreadLog, ranked_errors};
+pub use tally::ErrorTally;
+pub use verification::{ReleaseCheck, ReleaseFault};
+pub use watch::ReleaseWatch;

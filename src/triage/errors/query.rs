@@ -1,0 +1,230 @@
+//! Decides which parts of which logs to read for a service's errors and for their baseline.
+
+use std::{collections::HashMap, ops::RangeInclusive, sync::Arc, time::Duration};
+
+use serde_json::Value;
+
+use super::{Baseline, BaselineGap, baseline::Requirement};
+use crate::{
+    cluster::{NodeId, Service, ServiceId, Since, Store, Task, TaskId, Timestamp, running_since},
+    logs::ErrorGroups,
+};
+
+/// How long after its start a task may log errors that it never logs again.
+const STARTUP: Duration = Duration::from_secs(60);
+/// The part at the end of an old task's log that the baseline covers.
+pub(super) const LAST_HOUR: Duration = Duration::from_secs(3_600);
+/// How long an old task must have run for its log to show what is normal.
+const MIN_BASELINE_UPTIME: Duration = Duration::from_secs(5);
+/// The time that a task is assumed to take from its creation to its start.
+const START_DELAY: Duration = Duration::from_secs(15);
+/// A log whose first line is this much later than its task's start is assumed to be rotated.
+const MAX_INITIAL_SILENCE: Duration = Duration::from_secs(60);
+/// Replaces [`MAX_INITIAL_SILENCE`] if the spec limits the log's size, which may be tiny.
+const MAX_INITIAL_SILENCE_IF_LIMITED: Duration = Duration::from_secs(3);
+
+/// A period of one task's log, and the facts about the task that its errors are judged by.
+#[derive(Clone, Debug)]
+pub struct TaskLog {
+    pub task: TaskId,
+    pub container: Option<(NodeId, Arc<str>)>,
+    pub is_node_down: bool,
+    /// True for the log driver `none`.
+    pub is_discarded: bool,
+    pub since: Option<Timestamp>,
+    pub until: Option<Timestamp>,
+    pub(super) name: String,
+    pub(super) host: String,
+    pub(super) template: u64,
+    pub(super) is_running: bool,
+    pub(super) started_at: Timestamp,
+    /// How far the node's clock is known to be ahead of the leader's, in nanoseconds.
+    pub(super) clock_lead: i64,
+    /// What a baseline needs from this log, or `None` if it can do without the log.
+    pub(super) requirement: Option<Requirement>,
+}
+
+/// The result of reading a [`TaskLog`].
+#[derive(Clone, Debug, Default)]
+pub struct LogScan {
+    pub groups: ErrorGroups,
+    /// The time of the first line that was read, at any level.
+    pub oldest: Option<Timestamp>,
+    /// The reason that the period was not read to its end.
+    pub failure: Option<String>,
+}
+
+/// The logs to read for the errors of one service.
+#[derive(Clone, Debug)]
+pub struct ErrorQuery {
+    pub service: ServiceId,
+    pub period: RangeInclusive<Timestamp>,
+    /// The logs whose errors are reported.
+    pub logs: Vec<TaskLog>,
+    /// The logs that complete the baseline. See [`super::ErrorTally::needs_baseline`].
+    pub baseline_logs: Vec<TaskLog>,
+    pub(super) baseline: Baseline,
+    /// True if the baseline is the purpose of the query.
+    pub(super) is_for_baseline: bool,
+    pub(super) name: Arc<str>,
+    pub(super) template: u64,
+    pub(super) release: String,
+    pub(super) released_at: Option<Timestamp>,
+}
+
+impl ErrorQuery {
+    /// Asks for the errors that `service` has logged from `since` until `now`.
+    pub fn recent(service: &Service, store: &Store, since: Timestamp, now: Timestamp) -> Self {
+        let tasks = store.tasks_of(&service.id);
+        let tasks = tasks.filter(|task| has_log(task) && end_of(task, now) >= since);
+        let log = |task| TaskLog { since: Some(since), ..TaskLog::new(task, store) };
+        let mut query = Self::new(service, store, since..=now);
+        query.logs = tasks.map(log).collect();
+        query.compare_with(previous_tasks(service, store), service, store);
+        query
+    }
+
+    /// Creates a query without logs.
+    pub(super) fn new(service: &Service, store: &Store, period: RangeInclusive<Timestamp>) -> Self {
+        let old_tasks = previous_tasks(service, store);
+        let replaced_at = old_tasks.iter().filter_map(|task| task.created).max();
+        let new_tasks = store.tasks_of(&service.id).filter(|task| task.created > replaced_at);
+        let released_at = replaced_at.and(new_tasks.filter_map(|task| task.created).min());
+        // The tag identifies a release only if the release changed it.
+        let tag = service.image.split('@').next();
+        let release = match released_at {
+            Some(at) if old_tasks.iter().any(|task| Some(task.image_tag()) == tag) => {
+                at.format_time()
+            }
+            _ => service.image_parts().1.to_owned(),
+        };
+        Self {
+            service: service.id.clone(),
+            period,
+            logs: Vec::new(),
+            baseline_logs: Vec::new(),
+            baseline: Baseline::default(),
+            is_for_baseline: false,
+            name: service.name.clone(),
+            template: service.template,
+            release,
+            released_at,
+        }
+    }
+
+    /// Makes the startup and the last hour of `old_tasks` the baseline.
+    pub(super) fn compare_with(
+        &mut self,
+        mut old_tasks: Vec<&Task>,
+        service: &Service,
+        store: &Store,
+    ) {
+        let now = *self.period.end();
+        // Swarm has replaced the tasks of a node that is down, so their successors are enough.
+        old_tasks
+            .retain(|task| has_log(task) && (task.is_wanted() || store.is_up(task.node.as_ref())));
+        let last_end = old_tasks.iter().map(|task| end_of(task, now)).max().unwrap_or(now);
+        old_tasks.retain(|task| end_of(task, now).age(last_end) <= LAST_HOUR);
+
+        // The last task of each slot is required. Its predecessors add what they can.
+        let mut newest = HashMap::new();
+        for task in &old_tasks {
+            let created = newest.entry(task.slot_key()).or_insert(task.created);
+            *created = task.created.max(*created);
+        }
+        let is_required = |task: &Task| !task.failed() && newest[&task.slot_key()] == task.created;
+
+        // After a crash loop, even the usual errors of a working release would look new.
+        let has_worked = |task: &&Task| {
+            let start = if task.state.is_terminal() { task.created } else { task.since };
+            is_required(task)
+                && start.is_some_and(|at| at.age(end_of(task, now)) >= MIN_BASELINE_UPTIME)
+        };
+        if !old_tasks.iter().any(has_worked) {
+            self.baseline = Baseline::missing(match old_tasks.is_empty() {
+                true if service.previous.is_none() && !self.is_for_baseline => {
+                    BaselineGap::NewService
+                }
+                true => BaselineGap::Gone,
+                false => BaselineGap::NeverRan,
+            });
+            return;
+        }
+
+        let silence = max_initial_silence(service);
+        for task in old_tasks {
+            let log = TaskLog::new(task, store);
+            let last_hour = Since::Ago(LAST_HOUR).resolve(end_of(task, now));
+            let first_line_by = log.started_at.saturating_add(silence);
+            let has_stopped = task.state.is_terminal();
+            let requirement =
+                is_required(task).then_some(Requirement { first_line_by, last_hour, has_stopped });
+            let log = TaskLog { requirement, ..log };
+            let startup_end = first_line_by.saturating_add(STARTUP);
+            if startup_end < last_hour {
+                self.baseline_logs.push(TaskLog { until: Some(startup_end), ..log.clone() });
+                self.baseline_logs.push(TaskLog { since: Some(last_hour), ..log });
+            } else {
+                self.baseline_logs.push(log);
+            }
+        }
+    }
+}
+
+impl TaskLog {
+    /// Returns the whole log of `task`.
+    pub(super) fn new(task: &Task, store: &Store) -> Self {
+        let is_running = store.is_running(task);
+        let started_at = match is_running {
+            true => running_since(task, LAST_HOUR),
+            false => task.created.map(|at| at.saturating_add(START_DELAY)),
+        };
+        // The node stamps a change of state before the leader records it.
+        let clock_lead =
+            task.updated.zip(task.since).map_or(0, |(leader, node)| leader.nanos_until(node));
+        Self {
+            task: task.id.clone(),
+            container: task.node.clone().zip(task.container.clone()),
+            is_node_down: !store.is_up(task.node.as_ref()),
+            is_discarded: task.spec.log_driver.as_deref() == Some("none"),
+            since: None,
+            until: None,
+            name: store.task_name(task),
+            host: task.node.as_ref().map_or_else(String::new, |node| store.node_label(node)),
+            template: task.spec.template,
+            is_running,
+            started_at: started_at.unwrap_or(Timestamp::from_nanos(0)),
+            clock_lead: clock_lead.max(0),
+            requirement: None,
+        }
+    }
+
+    /// Returns true if a line with the time `at` was logged after the task's startup.
+    pub(super) fn is_after_startup(&self, at: Timestamp) -> bool {
+        self.started_at.age(at) > STARTUP
+    }
+}
+
+pub(super) fn has_log(task: &Task) -> bool {
+    task.container.is_some() && !task.never_started()
+}
+
+fn end_of(task: &Task, now: Timestamp) -> Timestamp {
+    task.since.filter(|_| task.state.is_terminal()).unwrap_or(now)
+}
+
+/// Returns the tasks of the template that preceded the current one. The service's previous spec
+/// can't tell, because scaling replaces that too.
+pub(super) fn previous_tasks<'s>(service: &Service, store: &'s Store) -> Vec<&'s Task> {
+    let tasks = || store.tasks_of(&service.id).filter(|task| has_log(task));
+    let others = tasks().filter(|task| task.spec.template != service.template);
+    let template = others.max_by_key(|task| task.created).map(|task| task.spec.template);
+    tasks().filter(|task| Some(task.spec.template) == template).collect()
+}
+
+fn max_initial_silence(service: &Service) -> Duration {
+    let is_limited = service.log_driver.is_some()
+        && serde_json::from_str::<Value>(&service.spec)
+            .is_ok_and(|spec| spec.pointer("/TaskTemplate/LogDriver/Options/max-size").is_some());
+    if is_limited { MAX_INITIAL_SILENCE_IF_LIMITED } else { MAX_INITIAL_SILENCE }
+}

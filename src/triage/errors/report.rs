@@ -1,0 +1,125 @@
+//! The distinct errors of a service.
+
+use std::{cmp::Reverse, collections::BTreeSet, ops::RangeInclusive, sync::Arc};
+
+use super::{Baseline, BaselineGap, Novelty};
+use crate::{
+    cluster::{ServiceId, TaskId, Timestamp},
+    logs::{Histogram, TREND_CELLS},
+    order::Order,
+    text::sparkline,
+};
+
+/// The number of occurrences from which an error can count as recurring.
+const MIN_RECURRENCES: u64 = 3;
+
+/// One distinct error. All of its text is untrusted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LoggedError {
+    /// The message, with `…` for the parts that vary.
+    pub pattern: String,
+    /// The line that states the last occurrence.
+    pub example: String,
+    pub example_task: TaskId,
+    /// The time of the example in its log.
+    pub example_at: Timestamp,
+    pub count: u64,
+    pub first: Timestamp,
+    pub last: Timestamp,
+    /// The occurrences in equal spans of the period.
+    pub trend: [u64; TREND_CELLS],
+    /// The nodes whose tasks log the error.
+    pub hosts: BTreeSet<String>,
+    pub novelty: Novelty,
+    /// The only node that logs the error, although replicas on other nodes were read.
+    pub only_on: Option<String>,
+}
+
+impl LoggedError {
+    pub fn is_new(&self) -> bool {
+        self.novelty == Novelty::New
+    }
+
+    /// Returns true if the error occurred at least three times, and still in the second half of
+    /// `period`. A burst while a dependency restarts doesn't meet that.
+    pub fn keeps_occurring(&self, period: &RangeInclusive<Timestamp>) -> bool {
+        let middle = period.start().saturating_add(period.start().age(*period.end()) / 2);
+        self.count >= MIN_RECURRENCES && self.last >= middle
+    }
+
+    /// Returns the key that sorts new errors first, then those of one node, then frequent ones.
+    pub(super) fn rank(&self) -> (bool, bool, Reverse<u64>, &str) {
+        (!self.is_new(), self.only_on.is_none(), Reverse(self.count), &self.pattern)
+    }
+}
+
+/// A log that was not read in full.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnreadLog {
+    pub task: TaskId,
+    pub name: String,
+    pub host: String,
+    pub reason: String,
+}
+
+/// The result of an [`super::ErrorQuery`].
+#[derive(Clone, Debug)]
+pub struct ServiceErrors {
+    pub service: ServiceId,
+    pub name: Arc<str>,
+    pub period: RangeInclusive<Timestamp>,
+    /// The image tag of the current spec, or the time of its rollout if that kept the tag.
+    pub release: String,
+    pub released_at: Option<Timestamp>,
+    /// The errors, most important first.
+    pub errors: Vec<LoggedError>,
+    /// The number of occurrences that are in no group, because there were too many groups.
+    pub ungrouped: u64,
+    /// The number of logs, including the unread ones.
+    pub logs: usize,
+    pub unread: Vec<UnreadLog>,
+    /// The time of the oldest line that was read.
+    pub oldest: Option<Timestamp>,
+    pub baseline: Baseline,
+}
+
+impl ServiceErrors {
+    pub fn new_errors(&self) -> impl Iterator<Item = &LoggedError> {
+        self.errors.iter().filter(|error| error.is_new())
+    }
+
+    /// Returns the reason that some errors are neither new nor old, if there are such errors.
+    pub fn novelty_gap(&self) -> Option<&BaselineGap> {
+        self.baseline.gap().filter(|_| self.errors.iter().any(|e| e.novelty == Novelty::Unknown))
+    }
+
+    /// Describes what sets `error` apart, such as `new since 1.9`. The text may be empty.
+    pub fn note(&self, error: &LoggedError) -> String {
+        match (error.is_new(), &error.only_on) {
+            (true, Some(host)) => format!("new, only on {host}"),
+            (true, None) => format!("new since {}", self.release),
+            (false, Some(host)) => format!("only on {host}"),
+            (false, None) => String::new(),
+        }
+    }
+
+    /// Draws the occurrences of `error` over the period. `▲` marks the rollout of the current spec.
+    pub fn trend(&self, error: &LoggedError) -> String {
+        let mut cells: Vec<char> = sparkline(&error.trend, TREND_CELLS).chars().collect();
+        if let Some(at) = self.released_at.filter(|at| self.period.contains(at)) {
+            let period = self.period.start().nanos()..=self.period.end().nanos();
+            cells.insert(Histogram::cell_of(at.nanos(), &period, TREND_CELLS), '▲');
+        }
+        cells.into_iter().collect()
+    }
+}
+
+/// Returns the errors of all `services`, most important first.
+pub fn ranked_errors(services: &[ServiceErrors]) -> Vec<(&ServiceErrors, &LoggedError)> {
+    let mut errors = Vec::new();
+    for service in services {
+        errors.extend(service.errors.iter().map(|error| (service, error)));
+    }
+    errors.order_by(|a, b| (a.1.rank(), &a.0.name).cmp(&(b.1.rank(), &b.0.name)));
+    errors
+}

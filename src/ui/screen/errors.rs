@@ -1,0 +1,306 @@
+//! The Errors screen, which has one row for each distinct error in the logs of services.
+
+use std::time::Duration;
+
+use ratatui::{Frame, layout::Rect, text::Span};
+
+use crate::{
+    cluster::{ServiceId, Since, Subject, Timestamp},
+    config::Slot,
+    session::{Command, Token},
+    text::{format_age, format_duration_exact, name_list},
+    triage::errors::{Coverage, ErrorQuery, LoggedError, ServiceErrors, ranked_errors},
+    ui::{
+        app::cluster::Cluster,
+        chrome::{draw_border, draw_empty, draw_notes, draw_rows, title},
+        input::actions::ActionKind,
+        screen::{Cx, FollowUp, Handled, Screen, list::column},
+        table::{
+            Row, Sorting, Table,
+            columns::{Cell, Column, Key},
+            order::sort,
+            rows::Rows,
+        },
+        widget::text,
+    },
+};
+
+const DEFAULT_PERIOD: Since = Since::Ago(Duration::from_secs(15 * 60));
+/// The shortest pause between two searches while the screen is shown.
+const MIN_PAUSE: Duration = Duration::from_secs(15);
+/// A pause lasts this many times as long as the last search, which limits the load on the cluster.
+const PAUSE_FACTOR: u32 = 10;
+/// The maximum number of lines for the example below the table.
+const MAX_EXAMPLE_LINES: usize = 3;
+
+#[derive(Clone, Debug)]
+pub(in crate::ui) struct ErrorRow {
+    service: ServiceId,
+    name: String,
+    note: String,
+    trend: String,
+    error: LoggedError,
+}
+
+impl Row for ErrorRow {
+    type Id = (ServiceId, String);
+    fn id(&self) -> Self::Id {
+        (self.service.clone(), self.error.pattern.clone())
+    }
+}
+
+impl ErrorRow {
+    fn message(&self) -> Cell<'_> {
+        let slot = if self.error.is_new() { Slot::Critical } else { Slot::Warn };
+        match self.note.as_str() {
+            "" => Cell::text(&*self.error.pattern),
+            note => Cell::new(format!("{note}: {}", self.error.pattern), slot),
+        }
+    }
+}
+
+#[rustfmt::skip]
+const COLUMNS: &[Column<ErrorRow>] = &[
+    column("SERVICE", (10, 30), 0, false, |r, _| Cell::name(&*r.name, Slot::Text), |r, _| Key::text(&*r.name)),
+    column("COUNT", (5, 8), 0, true, |r, _| Cell::text(r.error.count.to_string()), |r, _| Key::Number(-(r.error.count as i64))),
+    column("LAST", (4, 5), 1, true, |r, m| Cell::dim(format_age(r.error.last.age(m.now))), |r, _| Key::newest_first(Some(r.error.last))),
+    column("TREND", (9, 9), 2, false, |r, _| Cell::new(&*r.trend, Slot::Info), |r, _| Key::newest_first(Some(r.error.first))),
+    column("ERROR", (38, 300), 0, false, |r, _| r.message(), |_, _| Key::Position),
+];
+
+/// A search that the session is running.
+struct Search {
+    token: Token,
+    started_at: Timestamp,
+    services: usize,
+    results: Vec<ServiceErrors>,
+}
+
+/// The state of the Errors screen.
+pub(in crate::ui) struct Errors {
+    table: Table<ErrorRow>,
+    /// The services to search. If there are none, all are searched.
+    scope: Vec<ServiceId>,
+    period: Since,
+    /// The results of the last complete search, and when it started.
+    results: Option<(Vec<ServiceErrors>, Timestamp)>,
+    search: Option<Search>,
+    /// When the next search is due. `None` also abandons the current search.
+    next_search_at: Option<Timestamp>,
+    coverage: Coverage,
+}
+
+impl Default for Errors {
+    fn default() -> Self {
+        let titles = || COLUMNS.iter().map(|column| column.title).collect();
+        let mut table = Table::with_sorting(Sorting::By(titles));
+        table.sort = COLUMNS.len() - 1;
+        Self {
+            table,
+            scope: Vec::new(),
+            period: DEFAULT_PERIOD,
+            results: None,
+            search: None,
+            next_search_at: None,
+            coverage: Coverage::default(),
+        }
+    }
+}
+
+impl Errors {
+    /// Starts over with these services, or with all if there are none.
+    pub fn set_scope(&mut self, scope: Vec<ServiceId>) {
+        (self.scope, self.results, self.next_search_at) = (scope, None, None);
+        self.table.reset();
+        self.table.invalidate();
+    }
+
+    /// Starts over with another period, or with the default one.
+    pub fn set_period(&mut self, since: Option<Since>) {
+        self.period = since.unwrap_or(DEFAULT_PERIOD);
+        let scope = std::mem::take(&mut self.scope);
+        self.set_scope(scope);
+    }
+
+    /// Starts the search that is due, and stops one that is no longer needed.
+    pub fn update_requests(&mut self, cluster: &mut Cluster, is_shown: bool) {
+        if let Some(search) = self.search.take_if(|_| !is_shown || self.next_search_at.is_none()) {
+            cluster.send_command(Command::StopReadingErrors(search.token));
+        }
+        let (store, now) = (cluster.model.live(), cluster.manager_now());
+        let is_due = self.next_search_at.is_none_or(|at| at <= now && !cluster.model.is_paused());
+        if !is_shown || !is_due || self.search.is_some() || !cluster.is_live() || !store.is_loaded()
+        {
+            return;
+        }
+        let services =
+            store.services().filter(|s| self.scope.is_empty() || self.scope.contains(&s.id));
+        let since = self.period.resolve(now);
+        let queries = Vec::from_iter(services.map(|s| ErrorQuery::recent(s, store, since, now)));
+        let token = cluster.new_token();
+        self.search =
+            Some(Search { token, started_at: now, services: queries.len(), results: Vec::new() });
+        self.next_search_at = Some(now);
+        self.finish_if_complete(now);
+        cluster.send_command(Command::ReadErrors(token, queries));
+    }
+
+    pub fn expects(&self, token: Token) -> bool {
+        self.search.as_ref().is_some_and(|search| search.token == token)
+    }
+
+    /// Adds the result for one service to the current search.
+    pub fn record(&mut self, result: ServiceErrors, now: Timestamp) {
+        if let Some(search) = self.search.as_mut().filter(|_| self.next_search_at.is_some()) {
+            search.results.push(result);
+            self.finish_if_complete(now);
+        }
+    }
+
+    fn finish_if_complete(&mut self, now: Timestamp) {
+        self.table.invalidate();
+        if let Some(search) = self.search.take_if(|search| search.results.len() == search.services)
+        {
+            let pause = search.started_at.age(now).saturating_mul(PAUSE_FACTOR).max(MIN_PAUSE);
+            self.next_search_at = Some(now.saturating_add(pause));
+            self.results = Some((search.results, search.started_at));
+        }
+    }
+
+    /// Returns the results to show. The first search fills the table as its results arrive.
+    fn shown_results(&self) -> &[ServiceErrors] {
+        match (&self.results, &self.search) {
+            (Some((results, _)), _) => results,
+            (None, Some(search)) if self.next_search_at.is_some() => &search.results,
+            (None, _) => &[],
+        }
+    }
+
+    fn heading(&self, cluster: &Cluster) -> String {
+        let names = Vec::from_iter(self.scope.iter().map(|id| cluster.service_name(id)));
+        let scope = name_list(names.iter().map(String::as_str));
+        let scope = if scope.is_empty() { scope } else { format!(" of {}", text::clean(&scope)) };
+        match self.period {
+            Since::Ago(span) => format!("Errors{scope}, last {}", format_duration_exact(span)),
+            Since::At(at) => format!("Errors{scope} since {}", at.format_time()),
+        }
+    }
+
+    /// Describes what the rows cover.
+    fn status(&self) -> (String, Slot) {
+        let Some((_, at)) = &self.results else {
+            let progress = self
+                .search
+                .as_ref()
+                .map(|s| format!(" {} of {} services", s.results.len(), s.services));
+            return (format!("searching…{}", progress.unwrap_or_default()), Slot::Busy);
+        };
+        let (from, tasks) = (self.coverage.since.unwrap_or(*at), self.coverage.task_count());
+        let is_long_ago = from.age(*at) > Duration::from_secs(20 * 3_600);
+        let from = if is_long_ago { from.format_date_time() } else { from.format_time() };
+        let slot = if self.coverage.is_complete { Slot::Dim } else { Slot::Warn };
+        (format!("searched {from} to {}, {tasks}; :since 1h searches more", at.format_time()), slot)
+    }
+
+    /// Returns the lines below the table: the selected error's example, and the search's gaps.
+    fn notes(&self, width: usize) -> Vec<(String, Slot)> {
+        let mut notes =
+            Vec::from_iter(self.coverage.gaps.iter().map(|gap| (gap.clone(), Slot::Warn)));
+        if let Some(ErrorRow { error, .. }) = self.table.current() {
+            let hosts = name_list(error.hosts.iter().map(String::as_str));
+            let example = format!("On {hosts}: {}", error.example);
+            let example = text::clean(&example);
+            let lines = text::wrap_words(&example, width).take(MAX_EXAMPLE_LINES);
+            notes.extend(lines.map(|line| (line.to_owned(), Slot::Dim)));
+        }
+        notes
+    }
+}
+
+impl Screen for Errors {
+    fn refresh(&mut self, cx: Cx<'_>) {
+        if self.table.is_built() {
+            return;
+        }
+        let (model, results) = (&cx.cluster.model, self.shown_results());
+        let row = |(service, error): (&ServiceErrors, &LoggedError)| ErrorRow {
+            service: service.service.clone(),
+            name: service.name.to_string(),
+            note: service.note(error),
+            trend: service.trend(error),
+            error: error.clone(),
+        };
+        let mut rows = Vec::from_iter(ranked_errors(results).into_iter().map(row));
+        self.coverage = Coverage::of(results, model.store());
+        let (total, table) = (rows.len(), &mut self.table);
+        rows.retain(|ErrorRow { name, note, error, .. }| {
+            table.filter.passes(
+                [name, note, &error.pattern, &error.example].into_iter().chain(&error.hosts),
+            )
+        });
+        let key = COLUMNS[table.sort].key;
+        let rows = sort(&rows, table.reverse, |_| false, |row| key(row, model));
+        table.set_rows(rows, total, 0, cx.cluster.now());
+    }
+
+    fn invalidate(&mut self) {
+        self.table.invalidate();
+    }
+
+    fn footer(&self) -> Option<&'static [(ActionKind, &'static str)]> {
+        Some(&[
+            (ActionKind::Enter, "example"),
+            (ActionKind::OpenLogs, "logs"),
+            (ActionKind::Rollback, "roll back"),
+            (ActionKind::Filter, "filter"),
+            (ActionKind::Back, "back"),
+            (ActionKind::Help, "help"),
+        ])
+    }
+
+    fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
+        let (cluster, table) = (cx.cluster, &self.table);
+        let heading =
+            title(cluster, &self.heading(cluster), table.rows().len(), table.total, &table.filter);
+        let inner = draw_border(cluster, frame, area, heading, cx.focused);
+        let width = usize::from(inner.width).saturating_sub(2);
+        if area.height > 1 {
+            let (status, slot) = self.status();
+            let status =
+                Span::styled(format!(" {} ", text::truncate(&status, width)), cluster.style(slot));
+            frame.render_widget(status, Rect { y: area.bottom() - 1, height: 1, ..inner });
+        }
+        let inner = draw_notes(cluster, frame, inner, &self.notes(width.max(1)));
+        if table.rows().is_empty() {
+            let message = match self.results {
+                None => "searching…",
+                Some(_) if self.coverage.is_complete => "no errors in this period",
+                Some(_) => "no errors in the logs that could be read",
+            };
+            let hidden = table.hidden_rows("errors", "service, node, message");
+            return draw_empty(cluster, frame, inner, hidden, message);
+        }
+        draw_rows(cluster, frame, inner, (table, COLUMNS, cx.focused), Some);
+    }
+
+    fn rows(&self) -> Option<&dyn Rows> {
+        Some(&self.table)
+    }
+
+    fn rows_mut(&mut self) -> Option<&mut dyn Rows> {
+        Some(&mut self.table)
+    }
+
+    fn subject(&self, _: &Cluster) -> Option<Subject> {
+        self.table.current().map(|row| Subject::Service(row.service.clone()))
+    }
+
+    fn handle_action(&mut self, act: ActionKind, _: &mut Cluster) -> Handled {
+        match (act, self.table.current()) {
+            (ActionKind::Enter, Some(ErrorRow { service, error, .. })) => Handled::FollowUp(
+                FollowUp::OpenLogAt(service.clone(), error.example_task.clone(), error.example_at),
+            ),
+            _ => Handled::No,
+        }
+    }
+}
