@@ -1,11 +1,16 @@
-//! Compares a log search by each route with `docker service logs | grep`.
+//! Compares a log search by each route with `docker service logs | grep`, and the grouping of errors
+//! with a search for them.
 
 use std::{
-    process::Command,
+    process::{Command, Stdio},
     time::{Duration, Instant},
 };
 
-use super::{print_row, process::scratch_dir, ratio};
+use super::{
+    print_row,
+    process::{memory, scratch_dir},
+    ratio,
+};
 use crate::support::skep_command;
 
 const SERVICE: &str = "skep-bench-logs";
@@ -21,26 +26,75 @@ fn run(command: &mut Command) -> (Duration, usize) {
     (started_at.elapsed(), str::from_utf8(&output.stdout).unwrap().lines().count())
 }
 
+const REQUEST: &str = "level=info msg=\\\"request completed\\\" method=GET path=/api/v1/orders \
+                       status=200 agent=Mozilla/5.0 client=10.0.12.34 duration=12ms";
+
+fn docker(endpoint: &str, args: &str) -> (Duration, usize) {
+    run(Command::new("sh").args(["-c", &format!("docker -H {endpoint} {args}")]))
+}
+
+/// Creates a global service whose tasks log `lines` lines in total, and returns the number of nodes.
+/// The `sed` script `edit` may change the lines.
+fn create_service(endpoint: &str, lines: usize, edit: &str) -> usize {
+    let nodes = docker(endpoint, "node ls -q").1;
+    let last = lines / nodes;
+    let script = format!("seq {last} | busybox sed \"s|.*|id=& {REQUEST}|; {edit}\"; sleep 100000");
+    let create = format!(
+        "service create -dq --name {SERVICE} --mode global --no-resolve-image --log-driver json-file \
+         --stop-grace-period 1s lab/app:1.0 sh -c '{script}'"
+    );
+    docker(endpoint, &create);
+    let last_lines = format!("service logs --tail 1 {SERVICE} | grep 'id={last} ' | cat");
+    while docker(endpoint, &last_lines).1 < nodes {
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    nodes
+}
+
+/// Runs skep without its output, and returns its duration and its peak memory in bytes.
+fn measure(endpoint: &str, args: &[&str]) -> (Duration, u64) {
+    let mut skep = skep_command();
+    skep.env("XDG_STATE_HOME", scratch_dir()).args(["-H", endpoint]).args(args);
+    let (started_at, mut peak) = (Instant::now(), 0);
+    let mut child = skep.stdout(Stdio::null()).spawn().unwrap();
+    while child.try_wait().unwrap().is_none() {
+        peak = memory(child.id(), "VmHWM").max(peak);
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    assert!(child.wait().unwrap().success(), "{args:?}");
+    (started_at.elapsed(), peak)
+}
+
+/// Groups a million lines, of which every tenth is an error.
+pub fn error_groups() {
+    let Ok(host) = std::env::var("SKEP_BENCH_SSH") else {
+        return println!("| error groups | | skipped: set SKEP_BENCH_SSH to root@MANAGER |");
+    };
+    let endpoint = format!("ssh://{host}");
+    let tenth_fails = "/^id=[0-9]*0 /s|info msg=.request completed|error msg=\\\"no order 17|";
+    let group = || measure(&endpoint, &["errors", SERVICE, "--since", "1h"]);
+    create_service(&endpoint, LINES / 10, tenth_fails);
+    let (_, small_peak) = group();
+    docker(&endpoint, &format!("service rm {SERVICE}"));
+    create_service(&endpoint, LINES, tenth_fails);
+    let (search, _) = measure(&endpoint, &["logs", SERVICE, "--since", "1h", "--level", "error"]);
+    let (grouping, peak) = group();
+    docker(&endpoint, &format!("service rm {SERVICE}"));
+    let detail = format!("{grouping:.1?} / {search:.1?}; target 1.2 or less");
+    print_row("`skep errors` / `skep logs --level error`", ratio(grouping, search), &detail);
+    let detail = format!("{peak} / {small_peak} bytes; target 1.2 or less");
+    let growth = format!("{:.2}", peak as f64 / small_peak as f64);
+    print_row("Peak memory of `skep errors`, 1,000,000 / 100,000 lines", growth, &detail);
+}
+
 /// Searches a million lines, which are spread over all nodes.
 pub fn routes() {
     let Ok(host) = std::env::var("SKEP_BENCH_SSH") else {
         return println!("| log search | | skipped: set SKEP_BENCH_SSH to root@MANAGER |");
     };
     let endpoint = format!("ssh://{host}");
-    let docker =
-        |args: &str| run(Command::new("sh").args(["-c", &format!("docker -H {endpoint} {args}")]));
-    let nodes = docker("node ls -q").1;
-    let last = LINES / nodes;
-    let line = "level=info msg=\\\"request completed\\\" method=GET path=/api/v1/orders status=200 \
-                agent=Mozilla/5.0 client=10.0.12.34 duration=12ms";
-    let script = format!("seq {last} | busybox sed \"s|.*|id=& {line}|\"; sleep 100000");
-    docker(&format!(
-        "service create -dq --name {SERVICE} --mode global --no-resolve-image --log-driver json-file \
-         --stop-grace-period 1s lab/app:1.0 sh -c '{script}'"
-    ));
-    while docker(&format!("service logs --tail 1 {SERVICE} | grep 'id={last} ' | cat")).1 < nodes {
-        std::thread::sleep(Duration::from_secs(1));
-    }
+    let docker = |args: &str| docker(&endpoint, args);
+    let nodes = create_service(&endpoint, LINES, "");
     let (baseline, expected) = docker(&format!("service logs {SERVICE} | grep '{NEEDLE}'"));
     for (route, target) in [("files", 20.0), ("engine", 2.0), ("manager", 0.9)] {
         let mut skep = skep_command();

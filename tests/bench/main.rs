@@ -424,6 +424,7 @@ fn main() {
         ("usage-real", usage::engine_cpu),
         ("backup-real", volumes::backup),
         ("log-search-real", log_search::routes),
+        ("errors-real", log_search::error_groups),
         ("forward-real", forward::against_ssh),
         ("largest-builds", scale::compare_builds),
         ("outages", outages::outages),

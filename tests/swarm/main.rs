@@ -58,6 +58,7 @@ mod proxy;
 mod quorum;
 mod reach;
 mod registry;
+mod releases;
 mod rollouts;
 mod rotation;
 mod runner;

@@ -4,8 +4,8 @@ use super::{
     basics, calm, causes, cleanup, compose, containers, crashes, differential, drain_restarts,
     drift_override, form, forward, hostile, lab::Lab, log_search, logs, maintenance, monitor,
     networks, node_reach, nodes, notation, objects, plans, production, proxy, quorum, reach,
-    registry, rollouts, rotation, sent, service_commands, shell, stacks, swarm_page, tasks, triage,
-    usage, versions, virtual_machine, volumes, writes,
+    registry, releases, rollouts, rotation, sent, service_commands, shell, stacks, swarm_page,
+    tasks, triage, usage, versions, virtual_machine, volumes, writes,
 };
 
 pub struct Scenario {
@@ -133,6 +133,10 @@ pub const REGULAR: &[Scenario] = &[
     ),
     shared("read-only mode rejects all changes", basics::read_only_rejects_changes),
     shared("registry: pins and updates a private image", registry::updates_private_image),
+    shared(
+        "releases: --verify rolls back a deploy that logs new errors",
+        releases::bad_deploy_is_rolled_back,
+    ),
     shared(
         "rollouts: a canary is promoted, or rolled back manually or automatically",
         rollouts::service_canary,
@@ -328,6 +332,10 @@ pub const FULL_ONLY: &[Scenario] = &[
         quorum::stale_entries_are_reported,
     ),
     custom("quorum: recovers after --force-new-cluster", quorum::recovers_after_force_new_cluster),
+    custom(
+        "releases: --verify fails five bad releases and passes ten harmless ones",
+        releases::bad_releases_fail_and_harmless_ones_pass,
+    ),
     shared("rollouts: a stack canary handles one failing service", rollouts::stack_canary),
     shared("service: updates an image and follows the rollout", writes::updates_image),
     shared("service: forces an update", writes::forces_update),
