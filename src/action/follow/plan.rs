@@ -375,10 +375,12 @@ impl PlanTracker {
     fn extend_stall(&self, store: &Store, now: Timestamp) -> Stall {
         let services = self.unfinished().count();
         let previous = self.stall.filter(|stall| stall.services == services);
-        let since = previous.map_or(now, |stall| stall.since);
+        let since = match self.unfinished().any(|tracker| waits_for_old_task(tracker, store)) {
+            true => now,
+            false => previous.map_or(now, |stall| stall.since),
+        };
         let is_hopeless = self.unfinished().all(|tracker| {
-            let task = tracker.failing().and_then(|(task, _)| store.task(task));
-            let is_pending = task.is_some_and(|task| task.state == TaskState::Pending);
+            let is_pending = has_pending_task(tracker, store);
             let is_crash_looping = || {
                 let service = find_service(tracker.step(), store);
                 service.is_some_and(|service| {
@@ -565,4 +567,19 @@ fn is_secret_check(step: &Step) -> bool {
 
 fn step_title(step: &Step) -> String {
     if is_secret_check(step) { format!("check secret {}", step.name) } else { step.title() }
+}
+
+fn has_pending_task(tracker: &ActionTracker, store: &Store) -> bool {
+    let task = tracker.failing().and_then(|(task, _)| store.task(task));
+    task.is_some_and(|task| task.state == TaskState::Pending)
+}
+
+/// Returns true if a task is pending while an old task of its service is still shutting down. The
+/// old task holds its host ports and reservations until its stop grace period ends.
+fn waits_for_old_task(tracker: &ActionTracker, store: &Store) -> bool {
+    let has_stopping_task = |service: &Service| {
+        store.tasks_of(&service.id).any(|task| task.is_stopping() && store.is_running(task))
+    };
+    has_pending_task(tracker, store)
+        && find_service(tracker.step(), store).is_some_and(has_stopping_task)
 }

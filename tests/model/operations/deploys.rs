@@ -248,3 +248,28 @@ fn unschedulable_task_fails_the_plan_until_it_is_scheduled() {
         assert_eq!(deploy.status(), status, "after {second} s");
     }
 }
+
+#[test]
+fn pending_task_does_not_fail_the_plan_while_an_old_task_is_stopping() {
+    let mut deploy = track_deploy();
+    (0..3).for_each(|_| apply_next(&mut deploy, 100));
+    let mut stopped = deployed_cluster();
+    let task = stopped.tasks.last_mut().unwrap();
+    let mut old_task = task.clone();
+    (task.state, task.node, task.err) = (TaskState::Pending, None, "no suitable node".into());
+    (old_task.id, old_task.desired) = ("old".into(), TaskState::Shutdown);
+    old_task.created = Some(later(-600));
+    let mut stopping = stopped.clone();
+    stopping.tasks.push(old_task);
+    for (cluster, second, status) in [
+        (&stopping, 1, PlanStatus::Converging),
+        (&stopping, 20, PlanStatus::Converging),
+        (&stopping, 21, PlanStatus::Converging),
+        (&stopping, 60, PlanStatus::Converging),
+        (&stopped, 89, PlanStatus::Converging),
+        (&stopped, 90, PlanStatus::Failed),
+    ] {
+        deploy.update(&cluster.store_at(later(second)), later(second));
+        assert_eq!(deploy.status(), status, "after {second} s");
+    }
+}
