@@ -1,6 +1,11 @@
 //! Decides which parts of which logs to read for a service's errors and for their baseline.
 
-use std::{collections::HashMap, ops::RangeInclusive, sync::Arc, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    ops::RangeInclusive,
+    sync::Arc,
+    time::Duration,
+};
 
 use serde_json::Value;
 
@@ -80,7 +85,9 @@ impl ErrorQuery {
         let log = |task| TaskLog { since: Some(since), ..TaskLog::new(task, store) };
         let mut query = Self::new(service, store, since..=now);
         query.logs = tasks.map(log).collect();
-        query.compare_with(previous_tasks(service, store), service, store);
+        let mut old_tasks = previous_tasks(service, store);
+        old_tasks.extend(tasks_before_undone_rollout(service, &old_tasks, store));
+        query.compare_with(old_tasks, service, store);
         query
     }
 
@@ -220,6 +227,23 @@ pub(super) fn previous_tasks<'s>(service: &Service, store: &'s Store) -> Vec<&'s
     let others = tasks().filter(|task| task.spec.template != service.template);
     let template = others.max_by_key(|task| task.created).map(|task| task.spec.template);
     tasks().filter(|task| Some(task.spec.template) == template).collect()
+}
+
+/// Returns the tasks that ran the current spec before a rollout that was undone, in the slots that
+/// the rollout never reached. The `previous` tasks can't show what was normal in those slots.
+fn tasks_before_undone_rollout<'s>(
+    service: &Service,
+    previous: &[&Task],
+    store: &'s Store,
+) -> Vec<&'s Task> {
+    let rollout_started_at = previous.iter().filter_map(|task| task.created).min();
+    let reached_slots: HashSet<_> = previous.iter().map(|task| task.slot_key()).collect();
+    let current = store.tasks_of(&service.id).filter(|task| task.spec.template == service.template);
+    current
+        .filter(|task| {
+            task.created < rollout_started_at && !reached_slots.contains(&task.slot_key())
+        })
+        .collect()
 }
 
 fn max_initial_silence(service: &Service) -> Duration {

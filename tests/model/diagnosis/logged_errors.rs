@@ -191,6 +191,25 @@ fn baseline_without_its_startup_judges_only_errors_after_the_startup() {
 }
 
 #[test]
+fn error_in_a_slot_that_an_undone_rollout_never_reached_is_not_new() {
+    let novelty_with = |first_task_age| {
+        // Only slots 2 and 3 have run the other spec.
+        let mut c = released(api(), 600);
+        let other_spec_started_at = c.tasks[0].created.unwrap().age(NOW).as_secs() as i64;
+        c.tasks[3].created = Some(ago(other_spec_started_at + first_task_age));
+        let logging_task = c.tasks[3].id.clone();
+        c.tasks.remove(0);
+        let logs = |log: &TaskLog| match log.task == logging_task {
+            true => Some(repeated(EXCEPTION, 5, 1)),
+            false => Some(startup()),
+        };
+        recent(&c, logs).errors[0].novelty
+    };
+    assert_eq!(novelty_with(100), Novelty::Old);
+    assert_eq!(novelty_with(-100), Novelty::New, "the slot was added after the release");
+}
+
+#[test]
 fn known_error_about_another_user_is_not_new() {
     let c = released(api(), 600);
     let login = |user: &str, age| (age, format!("ERROR login failed for {user}"));
