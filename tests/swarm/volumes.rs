@@ -250,6 +250,9 @@ pub fn failed_transfers_lose_nothing(lab: &Lab) {
     lab.run(&["cut", "5"]);
     assert_eq!(child.wait().unwrap().code(), Some(1));
     lab.run(&["heal", "5"]);
+    // The interrupted upload locks its helper until the node's SSH session ends. If the node has
+    // missed the client's last packets, that can take until TCP's keepalive expires.
+    lab.run_on_node(5, "pkill -f '^sshd(-session)?: root'");
     session.assert_runs_with("safe", 4, &original);
     wait(LONG_TIMEOUT, "the node is back", || {
         lab.docker(1, &["node", "inspect", "-f", "{{.Status.State}}", "node5"]) == "ready"
