@@ -83,7 +83,7 @@ pub fn error_groups() {
     let detail = format!("{grouping:.1?} / {search:.1?}; target 1.2 or less");
     print_row("`skep errors` / `skep logs --level error`", ratio(grouping, search), &detail);
     let detail = format!("{peak} / {small_peak} bytes; target 1.2 or less");
-    let growth = format!("{:.2}", peak as f64 / small_peak as f64);
+    let growth = peak as f64 / small_peak as f64;
     print_row("Peak memory of `skep errors`, 1,000,000 / 100,000 lines", growth, &detail);
 }
 

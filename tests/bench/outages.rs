@@ -1,7 +1,7 @@
 //! Measures how long a dead manager, a silent list or a silent node delays skep.
 
 use std::{
-    process::{Command, Stdio},
+    process::Stdio,
     time::{Duration, Instant},
 };
 
