@@ -163,7 +163,9 @@ pub fn updates_private_image(lab: &Lab) {
     tui.wait_for_line(LONG_TIMEOUT, &["✓", "private"]);
     wait_for_tasks(lab, &format!("{image}@{first}"));
     let platforms = lab.inspect("private", "{{json .Spec.TaskTemplate.Placement.Platforms}}");
-    assert!(platforms.contains("linux"), "{platforms}");
+    // The containerd image store pushes an OCI manifest, for which Docker reports no platform.
+    let store = lab.docker(1, &["info", "--format", "{{json .DriverStatus}}"]);
+    assert!(platforms.contains("linux") || store.contains("containerd"), "{platforms}");
 
     let second = registry.push(&image, "second");
     import(lab, "rebuilt/app:1", "new");

@@ -80,15 +80,15 @@ pub fn service_canary(lab: &Lab) {
     tui.keys("x");
 
     start_canary(&mut tui);
-    for node in 1..=NODES {
-        let name_filter = format!("name={NAME}.");
-        let format = "{{.Image}} {{.ID}}";
-        let containers = lab.docker(node, &["ps", "--filter", &name_filter, "--format", format]);
-        for container_id in containers.lines().filter_map(|line| line.strip_prefix("lab/app:1.1 "))
-        {
-            lab.docker(node, &["kill", container_id]);
-        }
-    }
+    // Kill only the canary. Killing its replacement as well would pause the rollback.
+    let canary = (1..=NODES).find_map(|node| {
+        let (filter, format) = (format!("name={NAME}."), "{{.Image}} {{.ID}}");
+        let containers = lab.docker(node, &["ps", "--filter", &filter, "--format", format]);
+        let id = containers.lines().find_map(|line| line.strip_prefix("lab/app:1.1 "))?;
+        Some((node, id.to_owned()))
+    });
+    let (node, container) = canary.expect("the canary should be running");
+    lab.docker(node, &["kill", &container]);
     tui.wait_for_line(LONG_TIMEOUT, &["✗", "update image of slow (canary)", "failed"]);
     tui.wait_for_text(SHORT_TIMEOUT, "rolled back");
     tui.wait_for_text(SHORT_TIMEOUT, "4/4 on the old spec");
