@@ -7,11 +7,13 @@ use std::{
 
 use super::{
     lab::{Lab, UPDATE_STATE},
-    support::skep,
+    support::{skep, wait},
 };
 
 /// How long an operation may take. Some services deliberately stop or become healthy slowly.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(150);
+
+const MIN_CONVERGED_SAMPLES: u32 = 10;
 
 /// The replica count that Docker should report for a healthy service.
 #[derive(Clone, Copy)]
@@ -202,7 +204,10 @@ impl Samples {
         for alarm in false_alarms.iter().filter(|alarm| printed.insert(alarm.as_str())) {
             println!("        false alarm during {alarm}");
         }
-        assert!(converged >= 10 && in_progress >= 5, "too few samples: {converged}, {in_progress}");
+        assert!(
+            converged >= MIN_CONVERGED_SAMPLES && in_progress >= 5,
+            "too few samples: {converged}, {in_progress}"
+        );
         assert!(false_alarms.is_empty(), "{} false alarms", false_alarms.len());
     }
 }
@@ -271,7 +276,11 @@ pub fn routine_operations_raise_no_alarms(lab: &Lab) {
     rolling_update(lab, &mut samples, "lab/app:1.1");
     drain(lab, &mut samples);
     engine_restart(lab, &mut samples);
-    samples.sample_for(lab, 5);
+    // On a slow machine, the operations yield fewer samples.
+    wait(OPERATION_TIMEOUT, "there are enough samples of the converged Swarm", || {
+        samples.sample(lab, "an idle period");
+        samples.converged >= MIN_CONVERGED_SAMPLES
+    });
     samples.assert_no_false_alarms();
 }
 
