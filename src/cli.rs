@@ -8,9 +8,11 @@ use std::{ffi::OsString, net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{Arg, ArgAction, CommandFactory, Parser, Subcommand, builder::BoolishValueParser};
 
-pub use self::logs::{ErrorsArgs, LogsArgs, MinLevel, NodeLogsArgs, SelectArgs};
-pub use self::service::{Format, ListArgs, NetworkCreateArgs, RolloutArgs, UpdateArgs};
-pub use self::transfer::{BackupArgs, ImageCommand, MoveArgs, RestoreArgs, VolumeCommand};
+pub use self::{
+    logs::{ErrorsArgs, LogsArgs, MinLevel, NodeLogsArgs, SelectArgs, WhyArgs},
+    service::{Format, ListArgs, NetworkCreateArgs, RolloutArgs, UpdateArgs},
+    transfer::{BackupArgs, ImageCommand, MoveArgs, RestoreArgs, VolumeCommand},
+};
 use crate::{
     action::plan::PortMapping,
     config::FailOn,
@@ -77,6 +79,8 @@ pub struct Cli {
 /// The subcommands that run without the UI.
 #[derive(Debug, Subcommand)]
 pub enum CliCommand {
+    /// Find what is wrong, and follow it to its cause
+    Why(WhyArgs),
     /// Check cluster health (exit 0 OK, 1 warning, 2 critical, 3 unknown)
     Check {
         /// Print JSON

@@ -28,6 +28,20 @@ pub struct LogsArgs {
     pub route: Option<LogRoute>,
 }
 
+/// The options of `skep why`.
+#[derive(Debug, Args)]
+pub struct WhyArgs {
+    /// A service, stack, node, host name or URL [default: the whole cluster]
+    #[arg(value_name = "NAME|URL")]
+    pub name: Option<String>,
+    /// Search the logs since an RFC 3339 timestamp or a duration (90s, 15m, 2h)
+    #[arg(long, value_name = "TIME", default_value = "15m", allow_hyphen_values = true)]
+    pub since: String,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
+
 /// The options of `skep errors`.
 #[derive(Debug, Args)]
 pub struct ErrorsArgs {

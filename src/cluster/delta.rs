@@ -4,7 +4,8 @@ use std::{net::IpAddr, sync::Arc};
 
 use super::{
     Config, ContainerExit, Drift, Leaderless, Machine, Network, NetworkId, Node, NodeFacts, NodeId,
-    OutageCause, SampleBatch, Secret, Service, ServiceId, StatePart, Task, TaskId, Timestamp,
+    OutageCause, RecentErrors, SampleBatch, Secret, Service, ServiceId, SocketCheck, StatePart,
+    Task, TaskId, TaskOutput, Timestamp,
 };
 
 /// Identifies one task list request. Later requests have larger IDs.
@@ -124,6 +125,12 @@ pub enum Delta {
     ContainerExited(TaskId, ContainerExit),
     /// What a node's own logs show about one of its outages.
     OutageExplained(NodeId, OutageCause),
+    /// The end of a task's log.
+    TaskOutput(Box<TaskOutput>),
+    /// The listening sockets of a service.
+    Sockets(Box<SocketCheck>),
+    /// The errors that a service has logged recently.
+    RecentErrors(RecentErrors),
     /// Usage samples from one source, or the reason that it has none.
     Samples(SampleBatch),
     /// The host metrics of a node, read from the node itself.

@@ -11,6 +11,7 @@ mod clock;
 mod data_location;
 mod delta;
 mod disk_usage;
+mod evidence;
 mod history;
 mod ids;
 mod journal;
@@ -50,6 +51,7 @@ pub use disk_usage::{
     CacheRecord, DiskScope, DiskUsage, LARGE_LOG_BYTES, LogOwner, LogUsage, NodeDiskUsage,
     sum_bytes,
 };
+pub use evidence::{EVIDENCE_VALIDITY, LogTail, RecentErrors, RunningError, TaskOutput};
 pub use history::{
     Crash, CrashLimits, CrashLoop, IdleSlots, IdleState, OBSERVATION_PERIOD, RECENT_WINDOW,
     ServiceHistory, SlotHistory, TaskHistory, are_all_tasks_crashing, classify_idle_slots,
@@ -86,12 +88,10 @@ pub use quorum::{Quorum, VoteLoss, Voter};
 pub use registry::{Manifest, RegistryError};
 pub use relations::{Publisher, Relations};
 pub use scheduling::{
-    Balancer, Hindrance, Rebalancing, Slots, is_safe_to_scale_down, occupied_slots,
-};
-pub use scheduling::{
-    CapacityLimit, Constraint, EvictionImpact, NoRestart, NodeLossImpact, OldTasks, Overlap,
-    PlacementCapacity, Stall, StartFirstConflict, blocked_replacement, constraint_key_and_value,
-    earlier_volume_users, is_eligible, may_run, no_restart_after_exit, placement_capacity,
+    Balancer, CapacityLimit, Constraint, EvictionImpact, Hindrance, NoRestart, NodeLossImpact,
+    OldTasks, Overlap, PlacementCapacity, Rebalancing, Slots, Stall, StartFirstConflict,
+    blocked_replacement, constraint_key_and_value, earlier_volume_users, is_eligible,
+    is_safe_to_scale_down, may_run, no_restart_after_exit, occupied_slots, placement_capacity,
     running_elsewhere, services_at_risk, services_at_risk_on, simulate_eviction, stalled_update,
     start_first_conflict, stopped_by_scaling, supports_platform, task_predating_previous_spec,
     unmet_constraint, unschedulable_task, violates_constraints, worst_node_loss,

@@ -38,7 +38,7 @@ use self::{
     containers::{exec, port_forward, task},
     inspect::{
         check, df, errors, images, logs, network, node_logs, nodes, outdated, reach, report,
-        routes, snapshot, top,
+        routes, snapshot, top, why,
     },
     setup::{completions, contexts, demo_serve, doctor},
     shared::{
@@ -189,6 +189,9 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
                 cluster.name = Some("demo".to_owned());
             }
             monitor::run(choice, &file, history(&file, demo.as_ref()), settings.budget, args).await
+        }
+        Some(CliCommand::Why(args)) => {
+            why::run(choice, &file, &history(&file, demo.as_ref()), args).await
         }
         Some(CliCommand::Logs(args)) => logs::run(choice, args).await,
         Some(CliCommand::Errors(args)) => errors::run(choice, args).await,

@@ -77,7 +77,7 @@ fn cluster_name(cluster: &ClusterTarget) -> String {
 }
 
 /// Returns the options with which skep and the Docker CLI reach `cluster`.
-fn command_target(cluster: &ClusterTarget, file: &ConfigFile) -> CommandTarget {
+pub(super) fn command_target(cluster: &ClusterTarget, file: &ConfigFile) -> CommandTarget {
     if cluster.endpoints == [Endpoint::default_socket()] {
         return CommandTarget::default();
     }

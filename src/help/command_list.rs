@@ -12,7 +12,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
     (
         "Inspect",
         &[
-            "check", "logs", "errors", "routes", "reach", "top", "nodes", "images", "df",
+            "why", "check", "logs", "errors", "routes", "reach", "top", "nodes", "images", "df",
             "snapshot", "report",
         ],
     ),

@@ -4,6 +4,8 @@
 
 pub mod ansi;
 mod buffer;
+mod crash_reason;
+mod credentials;
 mod fields;
 mod format;
 mod groups;
@@ -12,11 +14,14 @@ mod pattern;
 mod request;
 mod select;
 mod severity;
+mod stated_error;
 mod trace;
 
 pub use buffer::{
     Buffer, Line, LineKind, MAX_LINE_BYTES, MAX_LINES, RawLine, SourceError, entry_count,
 };
+pub use crash_reason::{CRASH_LOG_LINES, crash_reason};
+pub use credentials::mask_credentials;
 pub use format::{compact, expand, leading_timestamp_len, passes_as_shown};
 pub use groups::{ErrorGroup, ErrorGrouper, ErrorGroups, MAX_GROUPS, TREND_CELLS};
 pub use histogram::{Histogram, LineCount};
@@ -24,4 +29,5 @@ pub use pattern::error_pattern;
 pub use request::Request;
 pub use select::{Criteria, MAX_CONTEXT_LINES, SelectedLine, Selector};
 pub use severity::LogLevel;
+pub use stated_error::{ErrorKind, StatedError};
 pub use trace::{LineRole, TraceTracker, stated_exception};

@@ -36,7 +36,7 @@ pub fn error_pattern(line: &str) -> String {
 }
 
 /// Returns the part of a line that describes the error, without the time and the level.
-fn message(line: &str) -> Option<Cow<'_, str>> {
+pub(super) fn message(line: &str) -> Option<Cow<'_, str>> {
     match structured_fields(line) {
         [Some(message), Some(error)] if message != error => {
             Some(format!("{message}: {error}").into())

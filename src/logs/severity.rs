@@ -1,7 +1,7 @@
 //! Detects the level of a log line in common formats: JSON, logfmt, klog, syslog, nginx, log4j, access
 //! logs, and plain text.
 
-use super::Request;
+use super::{ErrorKind, Request};
 
 /// The number of words, not counting numbers and times, in which a level keyword is looked for.
 const MAX_PREFIX_WORDS: usize = 6;
@@ -95,6 +95,7 @@ impl LogLevel {
             .or_else(|| level_from_field(trimmed))
             .or_else(|| is_crash(trimmed).then_some(Self::Error))
             .or_else(|| find_keyword(trimmed).map(|keyword| keyword.level))
+            .or_else(|| is_system_error(trimmed).then_some(Self::Error))
             .unwrap_or_default()
     }
 }
@@ -186,6 +187,12 @@ fn is_crash(text: &str) -> bool {
         || is_ruby_exception
         || is_exception
         || text.contains("http: panic serving ")
+}
+
+/// Returns true for a line such as `wget: bad address 'db'`. Command-line tools and Go's standard
+/// logger print errors without a level.
+fn is_system_error(text: &str) -> bool {
+    text.contains(": ") && ErrorKind::of(text).is_some()
 }
 
 /// A word that states the level of a line.

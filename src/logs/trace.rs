@@ -141,6 +141,18 @@ fn follows_error(line: &str) -> bool {
         || prefixes.iter().any(|p| line.starts_with(p))
 }
 
+/// Returns true for a line that surrounds an error without stating it, such as a stack frame.
+pub(super) fn is_trace_detail(line: &str) -> bool {
+    let is_numbered_frame =
+        line.split_once(": 0x").is_some_and(|(n, _)| n.trim().parse::<u32>().is_ok());
+    let is_detail = is_frame(line)
+        || is_numbered_frame
+        || is_go_trace_line(line)
+        || follows_error(line)
+        || trace_started_by(line) == Trace::Python;
+    line.trim().is_empty() || is_detail && stated_exception(line).is_none()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -10,10 +10,9 @@ use super::{
 use crate::{
     cluster::{MAX_SAMPLED_TASKS, SampleTarget, Timestamp},
     config::MonitorConfig,
-    notify::{CommandTarget, LogExcerpts, Observation},
+    notify::{CommandTarget, Observation},
     session::{Command, Event},
-    state::Record,
-    state::{DISK, History},
+    state::{DISK, History, Record},
     triage::SuppressedProblem,
     watcher::{Notification, Watcher},
 };
@@ -28,7 +27,6 @@ pub(super) struct MonitoredCluster {
     pub command_target: CommandTarget,
     watcher: Watcher,
     metrics: ClusterMetrics,
-    logs: LogExcerpts,
     hosts: HostPoller,
     /// The limitations that have been logged and still apply.
     blind_spots: Vec<String>,
@@ -47,7 +45,6 @@ impl MonitoredCluster {
             is_duplicate: false,
             command_target: CommandTarget::default(),
             watcher,
-            logs: LogExcerpts::default(),
             hosts: HostPoller::new(config.host_interval),
             blind_spots: Vec::new(),
             mutes: Vec::new(),
@@ -70,9 +67,6 @@ impl MonitoredCluster {
             Some(Notification::Connected { endpoint, .. }) => format!("connected to {endpoint}"),
             Some(Notification::SwarmChanged) => "the endpoint serves a different Swarm".to_owned(),
             Some(Notification::Unhandled(Event::SaveFailed(message))) => message,
-            Some(Notification::Unhandled(Event::LastLines(task, frames))) => {
-                return self.logs.record(&task, &frames.unwrap_or_default());
-            }
             Some(Notification::Unhandled(_)) | None => match self.watcher.disconnect_reason() {
                 Some(reason) if !was_lost => format!("not connected: {reason}"),
                 _ => return,
@@ -151,8 +145,7 @@ impl MonitoredCluster {
             observation.require_host_metrics(self.watcher.store(), self.watcher.manager_now());
         }
         if with_logs {
-            let tasks = self.logs.attach(&mut observation, self.watcher.now());
-            self.commands.extend(tasks.into_iter().map(Command::LastLines));
+            observation.attach_logs(&self.watcher);
         }
         observation
     }

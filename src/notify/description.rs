@@ -2,6 +2,7 @@
 
 use super::alert::Notice;
 use crate::{
+    logs::crash_reason,
     order::Order,
     text::{format_duration, truncate_middle},
 };
@@ -101,9 +102,10 @@ fn parts(notice: &Notice) -> Vec<(Priority, String)> {
         let text = "This problem keeps returning. It stays open until it is stable.";
         parts.push((Detail, text.to_owned()));
     }
-    // The last line of a log is the most likely to show the error.
+    let reason = crash_reason(&Vec::from_iter(alert.logs.iter().map(String::as_str)));
+    let most_telling = reason.map_or(alert.logs.len().saturating_sub(1), |(index, _)| index);
     for (index, line) in alert.logs.iter().enumerate() {
-        let priority = if index + 1 == alert.logs.len() { Cause } else { Background };
+        let priority = if index == most_telling { Cause } else { Background };
         parts.push((priority, format!("Log: {line}")));
     }
     parts

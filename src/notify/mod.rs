@@ -5,10 +5,9 @@
 //! resulting notices and schedules retries. Only [`Target`] and [`hook`] perform I/O.
 
 mod alert;
+mod command_target;
 mod description;
 pub mod hook;
-mod log_excerpts;
-mod next_steps;
 mod observation;
 mod open_alert;
 mod outbox;
@@ -18,8 +17,7 @@ mod target;
 mod tracker;
 
 pub use alert::{Alert, Notice};
-pub use log_excerpts::LogExcerpts;
-pub use next_steps::CommandTarget;
+pub use command_target::CommandTarget;
 pub use observation::{Condition, Observation, is_muted, stack_of};
 pub use outbox::{DeliveryError, DeliveryOutcome, MAX_QUEUED_NOTICES, Outbox};
 pub use payload::Message;

@@ -5,16 +5,16 @@ use std::{
     time::Duration,
 };
 
-use super::{
-    alert::Alert,
-    next_steps::{CommandTarget, next_steps},
-    policy::Policy,
-};
+use super::{alert::Alert, command_target::CommandTarget, policy::Policy};
 use crate::{
     cluster::{Store, Subject, TaskId, Timestamp},
     config::{AlertFilter, AlertSeverity, CONNECTION_RULE},
     text::{clean, format_age, truncate_middle},
-    triage::{Problem, Quiet, Role, RuleId, Severity, SuppressedProblem, incident::evidence_task},
+    triage::{
+        Problem, Quiet, Role, RuleId, Severity, SuppressedProblem,
+        evidence::{EvidenceKey, evidence_task},
+        next_steps,
+    },
     watcher::Watcher,
 };
 
@@ -148,6 +148,21 @@ impl Observation {
         }
     }
 
+    /// Adds the last log lines of the failed tasks, for the targets that have asked for them.
+    pub fn attach_logs(&mut self, watcher: &Watcher) {
+        let store = watcher.store();
+        for condition in &mut self.conditions {
+            let Some(task) = condition.log_task.as_ref().and_then(|id| store.task(id)) else {
+                continue;
+            };
+            let output = store.task_output(task);
+            condition.awaits_logs =
+                output.is_none() && watcher.is_collecting(&EvidenceKey::task_output(task));
+            let lines = output.iter().flat_map(|output| &output.tail).flat_map(|tail| &tail.lines);
+            condition.alert.logs = lines.map(|(_, line)| bounded(line)).collect();
+        }
+    }
+
     /// Directs the suggested commands to `target`. `connected` is the endpoint of the manager in use.
     pub fn direct_commands(&mut self, target: &CommandTarget, connected: Option<&str>) {
         for Condition { alert, grouped, .. } in &mut self.conditions {
@@ -252,7 +267,8 @@ fn problem_condition(
             grouped.push(condition);
         }
     }
-    let (log_task, extra_delay) = (evidence_task(store, problem).cloned(), Duration::ZERO);
+    let (log_task, extra_delay) =
+        (evidence_task(store, problem).map(|task| task.id.clone()), Duration::ZERO);
     Some(Condition { alert, members, grouped, is_muted, extra_delay, log_task, awaits_logs: false })
 }
 

@@ -6,15 +6,16 @@
 
 mod actor;
 mod connection;
-pub(crate) mod container_exits;
 pub(crate) mod containers;
 mod content;
 mod drift;
 mod driver;
+mod evidence;
 mod export;
 mod load;
 mod logs;
 mod network;
+mod node_permits;
 mod operations;
 mod outbox;
 mod plugins;
@@ -40,8 +41,8 @@ pub use connection::{
 };
 pub use content::read_content;
 pub use driver::{Driver, start_deploy, unchanged_records};
+pub use evidence::{Collected, Collector};
 pub use export::read_stack;
-pub use logs::ends::read_log_tails;
 pub use logs::{
     LogEvent, LogLine, LogQuery, LogSelection, ReadLogsError,
     access::LogAccess,
@@ -65,8 +66,10 @@ pub use registry::{read_image_facts, read_login, resolve_image};
 pub use sampler::SampleSources;
 pub use sessions::Sessions;
 pub use stacks::{StackRequest, with_sent_credentials};
-pub use watch::budget::Budget;
-pub use watch::usage::{RequestStats, Usage};
+pub use watch::{
+    budget::Budget,
+    usage::{RequestStats, Usage},
+};
 
 /// One-off snapshots of a Swarm, for non-interactive commands.
 pub use load::{connect_and_probe, load_once};

@@ -22,10 +22,10 @@ use crate::{
         },
     },
     cluster::{
-        Container, ContainerExit, ContainerId, Delta, DiskScope, DiskUsage, Drift, EngineEvent,
-        Entry, Leaderless, NetworkId, NodeFacts, NodeId, NodeQuery, Outage, OutageCause, Period,
-        ProblemOnset, SampleBatch, SampleTarget, Service, ServiceId, SocketCheck, SocketQuery,
-        StoredImage, StoredVolume, SwarmSettings, TaskId, Timestamp,
+        Container, ContainerId, Delta, DiskScope, DiskUsage, Drift, EngineEvent, Entry, Leaderless,
+        NetworkId, NodeFacts, NodeId, NodeQuery, Period, ProblemOnset, SampleBatch, SampleTarget,
+        Service, ServiceId, SocketCheck, SocketQuery, StoredImage, StoredVolume, SwarmSettings,
+        TaskId, Timestamp,
     },
     connect::Transport,
     engine::{DecodedList, JournalKind, LogFrame},
@@ -34,15 +34,16 @@ use crate::{
     job::{Job, JobEvent},
     logs::SourceError,
     session::{
+        Collected,
         logs::search::{LogSearch, SearchUpdate},
         stacks::StackRequest,
         watch::usage::Usage,
     },
-    state::DeployedFiles,
-    state::Record,
+    state::{DeployedFiles, Record},
     triage::{
         SuppressedProblem,
         errors::{ErrorQuery, ServiceErrors},
+        evidence::EvidenceRequest,
         network_check::NetworkReport,
         reach::{ReachQuery, ReachReport},
     },
@@ -231,12 +232,10 @@ pub enum Command {
     ReadErrors(Token, Vec<ErrorQuery>),
     /// Abandons the remaining queries of a [`Self::ReadErrors`].
     StopReadingErrors(Token),
-    /// Reads the nodes' own logs to find the causes of these outages.
-    ExplainOutages(Vec<Outage>),
+    /// Collects evidence for the rules within a time limit. Each request gets an [`Event::Evidence`].
+    Collect(Vec<EvidenceRequest>, Duration),
     /// Adds to the history on disk.
     Store(Record),
-    /// Reads the last lines of a task's log to show as evidence.
-    LastLines(TaskId),
     /// Replaces the set of nodes whose engines stay connected and whose metrics are refreshed.
     WatchNodes(Vec<NodeId>),
     /// Reads a node's host metrics once, connecting if necessary. The result is an [`Event::Node`].
@@ -247,8 +246,6 @@ pub enum Command {
     Sample(Vec<SampleTarget>),
     /// Fetches the raw document of a container for display.
     ContainerDocument(Token, NodeId, ContainerId),
-    /// Reads the exit details of these tasks' containers, logging in to their nodes if necessary.
-    ContainerExits(Vec<(TaskId, NodeId, Arc<str>)>),
     /// Sets whether the cluster is off screen, where a failed task doesn't speed up polling.
     Background(bool),
     /// Signals that the user is active.
@@ -366,14 +363,10 @@ pub enum Event {
     Watched(Vec<Period>),
     /// The events that the engine has stored from before this session.
     PastEvents(Vec<EngineEvent>),
-    /// The requested last lines of a task's log, or the reason that they are unavailable.
-    LastLines(TaskId, Result<Vec<LogFrame>, String>),
     /// The access status and host metrics of a node.
     Node(NodeId, Box<NodeAccessStatus>),
     /// The containers of a node, or the reason that they cannot be listed.
     Containers(NodeId, Box<Result<DecodedList<Container>, NodeAccessError>>),
-    /// The exit details of a task's container, as reported by its node.
-    ContainerExited(TaskId, ContainerExit),
     /// Usage samples from one source, or the reason that it has none.
     Samples(SampleBatch),
     /// The requested report of the load that watching causes.
@@ -442,8 +435,10 @@ pub enum Event {
     LogSearch(Token, LogSourceId, SearchUpdate),
     /// One of the responses to [`Command::ReadErrors`].
     Errors(Token, Box<ServiceErrors>),
-    /// One of the responses to [`Command::ExplainOutages`].
-    OutageExplained(NodeId, OutageCause),
+    /// One of the responses to [`Command::Collect`].
+    Evidence(Box<Collected>),
+    /// The time that the budget needs to cover the logs that were just searched for evidence.
+    EvidenceCost(Duration),
     /// The log of a stopped task or container was read to the end.
     LogEnd(Token, LogSourceId),
     /// The lines between these two times are lost because the engine no longer has them.

@@ -15,10 +15,10 @@ use super::{
     rule::Finding,
     rules::{RULES, service::REPLACEMENT_STARTING},
 };
-use crate::cluster::{
-    Disruption, DisruptionKind, Mode, Service, ServiceId, Store, Subject, Timestamp,
+use crate::{
+    cluster::{Disruption, DisruptionKind, Mode, Service, ServiceId, Store, Subject, Timestamp},
+    order::Order,
 };
-use crate::order::Order;
 
 /// The findings for one object, each paired with its rule's index in `RULES`.
 pub(super) type RuleFindings = Vec<(usize, Finding)>;
@@ -30,8 +30,6 @@ const RECOVERY_WINDOW: Duration = Duration::from_secs(120);
 #[derive(Clone)]
 struct UngroupedProblem {
     problem: Arc<Problem>,
-    /// The object that caused the problem.
-    caused_by: Option<Subject>,
     /// The byte offset in the message where consequences are inserted.
     consequences_offset: usize,
     /// The stop or removal of another service that preceded the problem.
@@ -60,21 +58,18 @@ impl SubjectProblems {
         let with_role = |role: Role| {
             findings.iter().filter(move |(rule_index, _)| RULES[*rule_index].role == role)
         };
-        let mut heads: Vec<(Problem, Option<Subject>, usize)> = Vec::new();
-        heads.extend(symptoms(store, subject, findings).map(|(p, caused_by)| (p, caused_by, 0)));
+        let mut heads: Vec<(Problem, usize)> = Vec::new();
+        heads.extend(symptoms(store, subject, findings).map(|problem| (problem, 0)));
         for (rule_index, finding) in with_role(Role::Standalone) {
-            heads.push((
-                problem(store, subject, *rule_index, finding),
-                finding.caused_by.clone(),
-                finding.consequences_offset,
-            ));
+            heads
+                .push((problem(store, subject, *rule_index, finding), finding.consequences_offset));
         }
         let advice = with_role(Role::Advice)
             .map(|(rule_index, finding)| {
                 (*rule_index, Arc::new(problem(store, subject, *rule_index, finding)))
             })
             .collect();
-        let head = |(mut problem, caused_by, consequences_offset): (Problem, _, _)| {
+        let head = |(mut problem, consequences_offset): (Problem, _)| {
             problem.related.order_by(compare_by_impact);
             // Reuse the disruption found earlier, because the manager prunes the tasks that show
             // it.
@@ -84,12 +79,7 @@ impl SubjectProblems {
             let (since, previous_resolved_at) = onset_of(&problem);
             let disruption =
                 annotate_with_changes(store, &mut problem, (since, previous_resolved_at), last);
-            UngroupedProblem {
-                problem: Arc::new(problem),
-                caused_by,
-                consequences_offset,
-                disruption,
-            }
+            UngroupedProblem { problem: Arc::new(problem), consequences_offset, disruption }
         };
         let heads = heads.into_iter().map(head).collect();
         Self { heads, advice, disruption_count: store.observations().disruption_revision() }
@@ -97,7 +87,7 @@ impl SubjectProblems {
 
     /// Returns true if `subject` caused any of these problems.
     pub fn is_caused_by(&self, subject: &Subject) -> bool {
-        self.heads.iter().any(|head| head.caused_by.as_ref() == Some(subject))
+        self.heads.iter().any(|head| head.problem.caused_by.as_ref() == Some(subject))
     }
 
     /// Returns true if a service has been stopped, removed or updated since these problems were
@@ -203,12 +193,8 @@ fn stopped_service_problem(
     let text = format!("{}{}", event.text, attribution(store, subject, event.at));
     problem.preceding_change = Some(PrecedingChange { at: event.at, text });
     problem.related = related;
-    UngroupedProblem {
-        problem: Arc::new(problem),
-        caused_by: None,
-        consequences_offset: 0,
-        disruption: None,
-    }
+    problem.summary = format!("{} was {}", event.name, describe_disruption(event));
+    UngroupedProblem { problem: Arc::new(problem), consequences_offset: 0, disruption: None }
 }
 
 /// Groups all findings into an unsorted list of problems.
@@ -253,9 +239,13 @@ fn problem(store: &Store, subject: &Subject, at: usize, finding: &Finding) -> Pr
         subject: subject.clone(),
         object,
         message: finding.message.clone(),
+        summary: finding.message.clone(),
         brief,
         since: finding.since,
         cause: None,
+        cause_summary: String::new(),
+        caused_by: finding.caused_by.clone(),
+        logged_error: finding.logged_error.clone(),
         explanation: finding.explanation.clone(),
         evidence: finding.evidence.clone(),
         preceding_change: None,
@@ -289,11 +279,7 @@ fn retain_applicable_remedies(store: &Store, problem: &mut Problem) {
 }
 
 /// Builds a problem from a service's worst symptom and its most likely cause.
-fn symptoms(
-    store: &Store,
-    subject: &Subject,
-    findings: &RuleFindings,
-) -> Option<(Problem, Option<Subject>)> {
+fn symptoms(store: &Store, subject: &Subject, findings: &RuleFindings) -> Option<Problem> {
     let mut symptoms: Vec<&(usize, Finding)> =
         findings.iter().filter(|(at, _)| RULES[*at].role == Role::Symptom).collect();
     // At equal severity, prefer an update symptom, whose message also has the replica counts.
@@ -315,7 +301,6 @@ fn symptoms(
     });
     let mut main = problem(store, subject, *at, head);
     main.impact = symptoms.iter().map(|(at, f)| impact(*at, f)).max().unwrap_or(main.impact);
-    let mut caused_by = head.caused_by.clone();
     if let Some((at, cause)) = causes.first() {
         main.cause = Some(RULES[*at].id);
         main.message = format!("{}: {}", main.message, cause.message);
@@ -340,8 +325,10 @@ fn symptoms(
             }
         }
         main.remedies = remedies;
-        caused_by = cause.caused_by.clone().or(caused_by);
-    } else if caused_by.is_none()
+        main.cause_summary.clone_from(&cause.message);
+        main.logged_error.clone_from(&cause.logged_error);
+        main.caused_by = cause.caused_by.clone().or(main.caused_by);
+    } else if main.caused_by.is_none()
         && !store.tasks_unavailable()
         && matches!(main.rule, RuleId::ServiceDown | RuleId::ServiceBelow)
         && !main.message.ends_with(REPLACEMENT_STARTING)
@@ -355,10 +342,10 @@ fn symptoms(
         .chain(causes.iter().skip(1))
         .map(|(at, f)| Arc::new(problem(store, subject, *at, f)))
         .collect();
-    Some((main, caused_by))
+    Some(main)
 }
 
-/// Groups problems under the node, quorum or network problem that explains them.
+/// Groups problems under the node, quorum, network or server problem that explains them.
 fn group_by_root_cause(heads: Vec<UngroupedProblem>) -> Vec<Arc<Problem>> {
     const NODE_FAILURE_RULES: [RuleId; 3] =
         [RuleId::NodeDown, RuleId::NodeDisconnected, RuleId::DiskFull];
@@ -374,11 +361,11 @@ fn group_by_root_cause(heads: Vec<UngroupedProblem>) -> Vec<Arc<Problem>> {
     let quorum = heads.iter().position(|h| h.problem.family() == Family::Quorum);
     let leaderless = heads.iter().position(|h| h.problem.rule == RuleId::QuorumLost);
     let mut parent_of: Vec<Option<usize>> = vec![None; heads.len()];
-    for (at, UngroupedProblem { problem, caused_by, .. }) in heads.iter().enumerate() {
+    for (at, UngroupedProblem { problem, .. }) in heads.iter().enumerate() {
         if NODE_FAILURE_RULES.contains(&problem.rule) {
             continue;
         }
-        let blamed = caused_by.as_ref().and_then(|subject| lost.get(subject));
+        let blamed = problem.caused_by.as_ref().and_then(|subject| lost.get(subject));
         let same = NODE_SIDE_EFFECT_RULES
             .contains(&problem.rule)
             .then(|| lost.get(&problem.subject))
@@ -396,12 +383,13 @@ fn group_by_root_cause(heads: Vec<UngroupedProblem>) -> Vec<Arc<Problem>> {
         heads.iter().enumerate().filter(|(_, h)| h.problem.rule == RuleId::NetworkFull)
     {
         let lacks = |(_, head): &(usize, &UngroupedProblem)| {
-            head.caused_by.as_ref() == Some(&full.problem.subject)
+            head.problem.caused_by.as_ref() == Some(&full.problem.subject)
         };
         let lacking = heads.iter().enumerate().filter(lacks);
         parent_of[at] =
             lacking.min_by(|a, b| compare_by_impact(&a.1.problem, &b.1.problem)).map(|(to, _)| to);
     }
+    group_clients(&heads, &mut parent_of);
     let consequences_offset: Vec<usize> =
         heads.iter().map(|head| head.consequences_offset).collect();
     let mut remaining: Vec<Option<Arc<Problem>>> =
@@ -426,8 +414,11 @@ fn group_by_root_cause(heads: Vec<UngroupedProblem>) -> Vec<Arc<Problem>> {
             head.related.push(problem);
         }
     }
-    let has_consequences =
-        |p: &Problem| NODE_FAILURE_RULES.contains(&p.rule) || p.family() == Family::Quorum;
+    let has_consequences = |p: &Problem| {
+        NODE_FAILURE_RULES.contains(&p.rule)
+            || p.family() == Family::Quorum
+            || has_failing_clients(p)
+    };
     let all =
         remaining.into_iter().zip(consequences_offset).filter_map(|(head, at)| Some((head?, at)));
     let mut all: Vec<(Arc<Problem>, usize)> = all.collect();
@@ -449,9 +440,41 @@ fn group_by_root_cause(heads: Vec<UngroupedProblem>) -> Vec<Arc<Problem>> {
             }
         } else if head.rule == RuleId::QuorumLost {
             head.message += &consequences(&head.related);
+        } else if head.cause.is_some() {
+            let clients = head.related.iter().filter(|related| related.subject != head.subject);
+            head.message += &consequences(&Vec::from_iter(clients.cloned()));
         }
     }
     all.into_iter().map(|(head, _)| head).collect()
+}
+
+/// Puts the clients of a server that is down into the same group as that server.
+fn group_clients(heads: &[UngroupedProblem], parent_of: &mut [Option<usize>]) {
+    let problems = || heads.iter().map(|head| &head.problem).enumerate();
+    let down: HashMap<&Subject, usize> = problems()
+        .filter(|(_, p)| p.is_service_down())
+        .map(|(index, p)| (&p.subject, index))
+        .collect();
+    let mut clients: Vec<(usize, usize)> = problems()
+        .filter_map(|(index, p)| Some((index, *down.get(p.caused_by.as_ref()?)?)))
+        .collect();
+    // Services can wait for each other. A fixed order keeps the same one at the top of their group.
+    clients.order_by_key(|(client, _)| &heads[*client].problem.object);
+    for (client, server) in clients {
+        let root = parent_of[server].unwrap_or(server);
+        if root != client {
+            // Groups have one level, so the client's own clients move along with it.
+            parent_of
+                .iter_mut()
+                .filter(|parent| **parent == Some(client))
+                .for_each(|parent| *parent = Some(root));
+            parent_of[client] = Some(root);
+        }
+    }
+}
+
+fn has_failing_clients(problem: &Problem) -> bool {
+    problem.related.iter().any(|related| related.caused_by.as_ref() == Some(&problem.subject))
 }
 
 /// Returns true if a service is missing tasks or updating slowly, with no known cause other than

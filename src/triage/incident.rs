@@ -1,16 +1,20 @@
 //! Generates a Markdown incident report that can be pasted into a ticket.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     fmt::Write,
     sync::Arc,
 };
 
-use super::{Onset, Problem, Remedy, Severity, describe_inexact_onset};
+use super::{
+    Context, Family, Onset, Problem, Remedy, Severity, Thresholds, describe_inexact_onset,
+    evidence::evidence_task,
+    why::{Chain, Target},
+};
 use crate::{
     cluster::{
         EnteredState, Entry, EntryCategory, EntryLevel, NodeState, Period, ServiceId, StatePart,
-        Store, Subject, TaskId, Timestamp, describe_clock_skew,
+        Store, Subject, Timestamp, describe_clock_skew,
     },
     order::Order,
     text::{clean, format_duration, pluralize, truncate_message},
@@ -34,44 +38,13 @@ pub struct Incident<'a> {
     pub since: Timestamp,
     /// A description of the connection state, if the connection is unhealthy.
     pub connection_status: Option<&'a str>,
-    /// The log tails that were fetched for the report.
-    pub logs: &'a LogTails,
+    pub thresholds: &'a Thresholds,
 }
-
-/// The last log lines of each task cited as evidence, or the error from reading them.
-pub type LogTails = HashMap<TaskId, Result<Vec<(Timestamp, String)>, String>>;
 
 /// The maximum number of timeline rows. The oldest rows are dropped first.
 const MAX_TIMELINE_ROWS: usize = 500;
 /// The maximum number of unobserved periods to list. The oldest are dropped first.
 const MAX_GAPS: usize = 20;
-/// The maximum number of task logs to fetch. The worst problems take priority.
-const MAX_LOGS: usize = 20;
-
-/// Returns the tasks whose logs to include in a report, at most one per open problem.
-pub fn evidence_tasks(store: &Store, problems: &[Arc<Problem>]) -> Vec<TaskId> {
-    let mut tasks: Vec<TaskId> = Vec::new();
-    for problem in problems.iter().filter(|p| is_open(p)) {
-        let task = evidence_task(store, problem);
-        tasks.extend(task.filter(|task| !tasks.contains(task)).cloned());
-    }
-    tasks.truncate(MAX_LOGS);
-    tasks
-}
-
-/// Returns the first task whose logs are evidence for `problem`. Skips pruned tasks, whose logs are
-/// gone, and node problems, whose tasks were healthy until the node was lost.
-pub fn evidence_task<'p>(store: &Store, problem: &'p Problem) -> Option<&'p TaskId> {
-    let mut tasks = problem.evidence.iter().filter_map(|e| e.task.as_ref());
-    let is_node_problem = matches!(problem.subject, Subject::Node(_));
-    tasks.find(|id| store.task(id).is_some()).filter(|_| !is_node_problem)
-}
-
-/// Returns the reason why a task's logs cannot be fetched, if its node is not up.
-pub fn logs_unavailable_reason(store: &Store, task: &TaskId) -> Option<String> {
-    let node = store.node(store.task(task)?.node.as_ref()?)?;
-    (!node.is_up()).then(|| format!("node {} is {}", node.hostname, node.state))
-}
 
 fn is_open(p: &Problem) -> bool {
     p.severity > Severity::Advice && p.resolved_at.is_none()
@@ -169,6 +142,7 @@ impl Incident<'_> {
         self.outages(&mut out);
         self.actions(&mut out);
         self.timeline(&mut out);
+        self.advice(&mut out);
         self.versions(&mut out);
         out
     }
@@ -267,7 +241,7 @@ impl Incident<'_> {
                 out,
                 "- **{}**: {}{since}",
                 problem.severity.as_str(),
-                escape_markdown(&problem.message)
+                escape_markdown(&problem.message_with_log_line())
             );
         }
     }
@@ -277,10 +251,10 @@ impl Incident<'_> {
     }
 
     fn findings(&self, out: &mut String) {
-        let resolved = self.problems.iter().map(|p| &**p).filter(|p| p.resolved_at.is_some());
+        let resolved = self.problems.iter().filter(|p| p.resolved_at.is_some());
         let _ = writeln!(out, "\n## Problems");
         let mut any = false;
-        for problem in self.open().chain(resolved) {
+        for problem in self.problems.iter().filter(|p| is_open(p)).chain(resolved) {
             any = true;
             let _ = writeln!(
                 out,
@@ -288,6 +262,7 @@ impl Incident<'_> {
                 problem.severity.as_str(),
                 escape_markdown(&problem.message)
             );
+            self.chain(out, problem);
             let cause = problem.cause.map_or(String::new(), |c| format!(", cause `{c}`"));
             let _ = writeln!(out, "- rule `{}`{cause}", problem.rule);
             let since = match problem.since {
@@ -304,8 +279,10 @@ impl Incident<'_> {
                 let _ = writeln!(out, "- resolved at {}", resolved.format_date_time());
             }
             if !problem.explanation.is_empty() {
-                let _ =
-                    writeln!(out, "- probable cause: {}", escape_markdown(&problem.explanation));
+                // The message of a broken route has its cause, which leaves the fix to explain.
+                let label =
+                    if problem.family() == Family::Wiring { "fix" } else { "probable cause" };
+                let _ = writeln!(out, "- {label}: {}", escape_markdown(&problem.explanation));
             }
             if let Some(before) = &problem.preceding_change {
                 let _ = writeln!(
@@ -324,15 +301,21 @@ impl Incident<'_> {
                 );
             }
             self.log_tail(out, problem);
-            for evidence in &problem.evidence {
+            let mut listed = HashSet::new();
+            for evidence in problem.evidence.iter().filter(|e| listed.insert(&e.text)) {
                 let at = evidence.at.map_or(String::new(), |at| format!("{} ", at.format_time()));
-                let _ = writeln!(out, "- evidence: {at}{}", inline_code(&evidence.text));
+                let repeats =
+                    match problem.evidence.iter().filter(|e| e.text == evidence.text).count() {
+                        1 => String::new(),
+                        count => format!(" ({count} times)"),
+                    };
+                let _ = writeln!(out, "- evidence: {at}{}{repeats}", inline_code(&evidence.text));
             }
             for folded in &problem.related {
                 let _ = writeln!(
                     out,
                     "- related: {} (`{}`)",
-                    escape_markdown(&folded.message),
+                    escape_markdown(&folded.message_with_log_line()),
                     folded.rule
                 );
             }
@@ -342,14 +325,37 @@ impl Incident<'_> {
         }
     }
 
-    /// Writes the log tail of the first evidence task whose logs were requested.
-    fn log_tail(&self, out: &mut String, problem: &Problem) {
-        let mut tasks = problem.evidence.iter().filter_map(|e| e.task.as_ref());
-        let Some((task, read)) = tasks.find_map(|task| self.logs.get_key_value(task)) else {
+    /// Writes the chain from the effect of an open problem to its cause, if it spans several objects.
+    fn chain(&self, out: &mut String, problem: &Arc<Problem>) {
+        let chain = Chain::new(
+            &Context::new(self.store, self.now, self.thresholds),
+            problem,
+            &Target::Cluster,
+        );
+        if chain.links.len() == 1 || !is_open(problem) {
             return;
+        }
+        let _ = writeln!(out, "{}\n", escape_markdown(&chain.headline));
+        for (link, number) in chain.links.iter().zip(1..) {
+            let quote =
+                link.logged_error.as_ref().map(|error| format!(": {}", inline_code(&error.line)));
+            let (object, text) = (escape_markdown(&link.object), escape_markdown(&link.text));
+            let _ = writeln!(out, "{number}. **{object}**: {text}{}", quote.unwrap_or_default());
+        }
+        out.push('\n');
+    }
+
+    /// Writes the end of the log of the task that is evidence for an open problem.
+    fn log_tail(&self, out: &mut String, problem: &Problem) {
+        let store = self.store;
+        let Some(task) = evidence_task(store, problem).filter(|_| is_open(problem)) else { return };
+        let output = store.task_output(task);
+        let name = store.task_name(output.map_or(task, |output| &output.task));
+        let read = match output {
+            Some(output) => output.tail.as_ref().map(|tail| &tail.lines).map_err(String::as_str),
+            None if !store.is_up(task.node.as_ref()) => Err("its node is down"),
+            None => Err("they were not read within the limits of a report"),
         };
-        let existing = self.store.task(task);
-        let name = existing.map_or_else(|| task.short().to_owned(), |t| self.store.task_name(t));
         match read {
             Err(reason) => {
                 let _ = writeln!(
@@ -490,6 +496,15 @@ impl Incident<'_> {
         }
     }
 
+    fn advice(&self, out: &mut String) {
+        let advice = self.problems.iter().filter(|p| p.severity == Severity::Advice);
+        let rows: Vec<String> =
+            advice.map(|p| escape_markdown(&p.message_with_log_line())).collect();
+        if !rows.is_empty() {
+            let _ = writeln!(out, "\n## Advice\n\n- {}", rows.join("\n- "));
+        }
+    }
+
     fn versions(&self, out: &mut String) {
         let mut engines: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for node in self.store.nodes() {
@@ -508,8 +523,6 @@ impl Incident<'_> {
         if !api.is_empty() {
             rows.push(format!("API {}", escape_markdown(api)));
         }
-        let advice = self.problems.iter().filter(|p| p.severity == Severity::Advice);
-        rows.extend(advice.map(|p| format!("advice: {}", escape_markdown(&p.message))));
         if !rows.is_empty() {
             let _ = writeln!(out, "\n## Versions\n\n- {}", rows.join("\n- "));
         }

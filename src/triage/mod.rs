@@ -12,9 +12,11 @@ mod context;
 mod detection;
 mod error_class;
 pub mod errors;
+pub mod evidence;
 mod grouping;
 pub mod incident;
 pub mod network_check;
+mod next_steps;
 mod onset;
 mod preceding_change;
 pub mod reach;
@@ -25,11 +27,14 @@ mod stored_onsets;
 mod thresholds;
 mod tracked_problem;
 mod tracker;
+mod upstream;
 mod urgency;
+pub mod why;
 
 pub use crate::text::pluralize;
 pub use blast_radius::{BlastRadius, ServiceImpact, blast_radius};
 pub use context::{Context, ServiceContext};
+pub use next_steps::{NextStep, next_steps};
 pub use onset::Onset;
 pub use rule::{Evidence, Family, Role, Rule};
 pub use rules::{RULES, RuleId, health::HealthFailure, rule};
@@ -42,7 +47,10 @@ pub(crate) use urgency::rank;
 
 use std::sync::Arc;
 
-use crate::cluster::{ServiceId, Silence, Store, Subject, Timestamp};
+use crate::{
+    cluster::{ServiceId, Silence, Store, Subject, Timestamp},
+    logs::StatedError,
+};
 
 /// The severity of a finding or problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -122,6 +130,8 @@ pub struct Problem {
     pub object: String,
     /// A one-line summary that includes the relevant numbers.
     pub message: String,
+    /// The start of the message, without its cause and the consequences for other objects.
+    pub summary: String,
     /// A short summary to append to the object's name, such as ` is crash-looping: exit 3`.
     /// Empty if the message does not start with that name.
     pub brief: String,
@@ -129,6 +139,13 @@ pub struct Problem {
     pub since: Onset,
     /// The ID of the rule that identified the cause.
     pub cause: Option<RuleId>,
+    /// The cause as a clause, such as `exit 3, 8 failures`. Empty if there is no separate cause.
+    pub cause_summary: String,
+    /// Another object that caused the problem, such as a drained node or a server that is down.
+    pub caused_by: Option<Subject>,
+    /// The error from a log that explains the problem. No other field contains log text, so a front
+    /// end shows such text only by choice.
+    pub logged_error: Option<Arc<StatedError>>,
     /// An explanation of the probable cause, in full sentences.
     pub explanation: String,
     /// Supporting facts, such as tasks with their exact errors and exit codes.
@@ -158,6 +175,19 @@ pub struct Problem {
 }
 
 impl Problem {
+    /// Returns this problem, followed by those that are grouped under it.
+    pub fn with_related(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.related.iter().map(|related| &**related))
+    }
+
+    /// Returns the message, followed by the log line that explains the problem.
+    pub fn message_with_log_line(&self) -> String {
+        match &self.logged_error {
+            Some(error) => format!("{}: \"{}\"", self.message, error.line),
+            None => self.message.clone(),
+        }
+    }
+
     pub fn family(&self) -> Family {
         self.rule.rule().family
     }

@@ -148,7 +148,10 @@ fn own_change(
 
 /// Returns true if the problem may be caused by another service.
 pub(super) fn may_be_caused_by_dependency(problem: &Problem) -> bool {
-    problem.cause.is_some_and(|cause| DEPENDENCY_CAUSES.contains(&cause))
+    let kind = problem.logged_error.as_ref().and_then(|error| error.kind);
+    let is_local = kind.is_some_and(|kind| !kind.involves_server());
+    problem.rule == RuleId::DependencyFailing
+        || !is_local && problem.cause.is_some_and(|cause| DEPENDENCY_CAUSES.contains(&cause))
 }
 
 /// Returns true if `service` was still failing well after the stopped service was scaled back up,
@@ -189,7 +192,14 @@ fn disruption<'s>(store: &'s Store, problem: &Problem, since: Onset) -> Option<&
             }
             Onset::Unknown => false,
         };
-        event.may_affect(service)
+        // A log that names one server clears the others.
+        let is_named = problem
+            .caused_by
+            .as_ref()
+            .and_then(Subject::service)
+            .is_none_or(|id| *id == event.service);
+        is_named
+            && event.may_affect(service)
             && !failed_after_recovery(store, event, id)
             && (is_stop_or_removal(event)
                 || !was_rolled_back_before(store, &event.service, event.at, since))
@@ -387,6 +397,7 @@ pub(super) fn annotate_with_changes(
         Subject::Service(id) => !failed_after_recovery(store, event, id),
         _ => true,
     });
+    let previous_disruption = stop_of_server(store, problem).or(previous_disruption);
     let (before, other) =
         preceding_change(store, problem, (since, previous_resolved_at), previous_disruption)
             .unzip();
@@ -429,6 +440,13 @@ pub(super) fn annotate_with_changes(
         }
     }
     after
+}
+
+/// Returns the stop of the server that the problem's log names, while that server is stopped.
+fn stop_of_server<'s>(store: &'s Store, problem: &Problem) -> Option<&'s Disruption> {
+    let server = problem.caused_by.as_ref()?.service()?;
+    let mut events = store.observations().disruptions().filter(|event| event.service == *server);
+    events.rfind(|event| matches!(event.kind, DisruptionKind::Stopped(_)) && event.until.is_none())
 }
 
 /// Describes a disruption, such as `scaled 1 → 0` or `removed`.

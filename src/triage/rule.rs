@@ -1,7 +1,12 @@
 //! Types for rules and their findings. The rules are listed in [`super::rules::RULES`].
 
+use std::sync::Arc;
+
 use super::{Context, Onset, Remedy, RuleId, ServiceContext, Severity};
-use crate::cluster::{Node, Subject, Task, TaskId, Timestamp};
+use crate::{
+    cluster::{Node, Subject, Task, TaskId, Timestamp},
+    logs::StatedError,
+};
 
 /// Determines how a rule's findings are grouped into problems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +59,8 @@ pub enum Family {
     Spread,
     /// Routes and the names by which services connect to each other.
     Wiring,
+    /// Errors that running tasks log. Only a full investigation finds them.
+    Log,
     /// A setting that is missing from a spec.
     Spec,
 }
@@ -87,8 +94,11 @@ pub struct Rule {
 impl Rule {
     /// Returns true if the rule's findings depend on the tasks or specs of other services.
     pub fn depends_on_other_services(&self) -> bool {
-        matches!(self.family, Family::Placement | Family::Address)
-            || matches!(self.id, RuleId::DependencyUnreachable | RuleId::ServiceDown)
+        matches!(self.family, Family::Placement | Family::Address | Family::Log)
+            || matches!(
+                self.id,
+                RuleId::DependencyUnreachable | RuleId::ExitCode | RuleId::ServiceDown
+            )
     }
 }
 
@@ -122,6 +132,8 @@ pub struct Finding {
     pub is_resolved: bool,
     /// True for a symptom whose message already has its cause, so that none is appended.
     pub names_cause: bool,
+    /// The error from a log that supports the finding.
+    pub logged_error: Option<Arc<StatedError>>,
 }
 
 /// A fact that supports a finding.
@@ -152,6 +164,7 @@ impl Finding {
             impact: None,
             is_resolved: false,
             names_cause: false,
+            logged_error: None,
         }
     }
 

@@ -9,7 +9,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Context, Onset, Problem, RuleId, ServiceContext, Severity, Thresholds,
+    Context, Family, Onset, Problem, RuleId, ServiceContext, Severity, Thresholds,
     detection::rank_new_first,
     grouping::{RuleFindings, SubjectProblems, group_findings},
     rule::Check,
@@ -441,8 +441,12 @@ impl Triage {
             if heads.contains(key) || grouped_keys.contains(key) {
                 return true;
             }
-            // Grouped problems and advice disappear without being listed as resolved.
-            if entry.is_grouped || entry.problem.severity == Severity::Advice {
+            // Grouped problems and advice disappear without being listed as resolved. So do logged
+            // errors, which may only have stopped being read.
+            if entry.is_grouped
+                || entry.problem.family() == Family::Log
+                || entry.problem.severity == Severity::Advice
+            {
                 return false;
             }
             if entry.resolved_since.is_none() {

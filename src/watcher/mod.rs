@@ -11,17 +11,13 @@
 //! A one-shot command instead starts from a loaded store and calls [`Watcher::evaluate_all`].
 
 mod connection;
-mod exit_requests;
+mod investigation;
+mod request_limits;
 
-use std::{
-    borrow::Cow,
-    collections::{HashMap, HashSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{borrow::Cow, collections::HashMap, sync::Arc, time::Duration};
 
 pub use self::connection::{Connection, ConnectionState};
-use self::{connection::ConnectionHistory, exit_requests::ExitRequests};
+use self::{connection::ConnectionHistory, investigation::Investigation};
 use crate::{
     access::NodeAccessStatus,
     cluster::{
@@ -38,9 +34,6 @@ const STALE_AFTER: Duration = Duration::from_secs(6);
 
 /// How often the period in which skep has been watching is stored.
 const STORE_WATCHED_INTERVAL: Duration = Duration::from_secs(30);
-
-/// The age up to which the cause of an outage is looked up, in nanoseconds.
-const MAX_OUTAGE_AGE: i64 = 3_600_000_000_000;
 
 /// The overall health of a cluster, ordered from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,11 +75,7 @@ pub struct Watcher {
     /// Reachability and host details of the nodes that have been probed.
     node_status: HashMap<NodeId, NodeAccessStatus>,
     node_status_revision: u64,
-    exit_requests: ExitRequests,
-    /// True if problems or nodes have changed since exit details were last requested.
-    needs_exit_details: bool,
-    /// The node and the start of each recent outage whose cause has been requested.
-    requested_outages: HashSet<(NodeId, Timestamp)>,
+    investigation: Investigation,
     /// The engine's stored events, until the lists have loaded and show which of them are new.
     past_events: Vec<EngineEvent>,
     /// The end of the last watched period that was stored.
@@ -106,9 +95,7 @@ impl Watcher {
             history: ConnectionHistory::default(),
             node_status: HashMap::new(),
             node_status_revision: 0,
-            exit_requests: ExitRequests::default(),
-            needs_exit_details: false,
-            requested_outages: HashSet::new(),
+            investigation: Investigation::default(),
             past_events: Vec::new(),
             watched_until: None,
             commands: Vec::new(),
@@ -169,12 +156,7 @@ impl Watcher {
             Event::Watched(periods) => self.store.add_watched(&periods),
             Event::PastEvents(events) => self.past_events = events,
             Event::Node(node, status) => self.set_node_status(node, *status),
-            Event::ContainerExited(task, exit) => {
-                self.store.apply(Delta::ContainerExited(task, exit), manager_now);
-            }
-            Event::OutageExplained(node, cause) => {
-                self.store.apply(Delta::OutageExplained(node, cause), manager_now);
-            }
+            Event::Evidence(collected) => self.record_evidence(*collected),
             Event::Samples(batch) => self.store.apply(Delta::Samples(batch), manager_now),
             Event::Drifts(drifts) => self.store.apply(Delta::Drifts(drifts), manager_now),
             other => return Some(Notification::Unhandled(other)),
@@ -247,7 +229,7 @@ impl Watcher {
         if let Some(machine) = status.machine.clone() {
             self.store.apply(Delta::Machine(node.clone(), machine), self.manager_now());
         }
-        self.needs_exit_details = true;
+        self.investigation.is_outdated = true;
         if self.node_status.get(&node) != Some(&status) {
             self.node_status.insert(node, status);
             self.node_status_revision += 1;
@@ -263,15 +245,13 @@ impl Watcher {
         if !self.is_live() {
             let lacks_quorum = self.leaderless().is_some() || self.is_connected_without_quorum();
             let changed = lacks_quorum && self.triage.evaluate_swarm(&self.store, now);
-            self.needs_exit_details |= changed;
+            self.investigation.is_outdated |= changed;
             return changed;
         }
         self.record_watching(now);
         let changed = self.triage.update(&mut self.store, now);
-        if std::mem::take(&mut self.needs_exit_details) || changed {
-            self.request_exit_details();
-            self.request_outage_causes(now);
-        }
+        self.investigation.is_outdated |= changed;
+        self.request_evidence();
         if !self.store.info().id.is_empty() {
             let onsets = self.triage.take_onsets(&self.store, now);
             self.commands.extend(onsets.map(Record::Onsets).map(Command::Store));
@@ -316,29 +296,6 @@ impl Watcher {
             && self.store.quorum().fault_tolerance().is_none()
     }
 
-    /// Requests container exit details for the failed tasks that problems refer to.
-    fn request_exit_details(&mut self) {
-        let manager = NodeId::from(&*self.store.info().manager_id);
-        let connected = self.node_status.iter().filter(|(_, status)| status.access.is_connected());
-        let others = connected.map(|(node, _)| node).filter(|node| **node != manager);
-        let nodes = std::iter::once(&manager).chain(others);
-        let now = self.now;
-        let command = self.exit_requests.next(&self.store, self.triage.problems(), nodes, now);
-        self.commands.extend(command);
-    }
-
-    /// Requests the cause of each recent outage once its node is back.
-    fn request_outage_causes(&mut self, now: Timestamp) {
-        let since = now.add_nanos(-MAX_OUTAGE_AGE);
-        self.requested_outages.retain(|(_, lost_at)| *lost_at >= since);
-        let mut outages = self.store.unexplained_outages(since);
-        outages
-            .retain(|outage| self.requested_outages.insert((outage.node.clone(), outage.lost_at)));
-        if !outages.is_empty() {
-            self.commands.push(Command::ExplainOutages(outages));
-        }
-    }
-
     /// Acknowledges or mutes a problem, and has the session store that. `None` clears either state.
     pub fn suppress(&mut self, problem: &Problem, suppression: Option<Quiet>) {
         self.triage.suppress(problem, suppression, self.manager_now());
@@ -377,6 +334,10 @@ impl Watcher {
         let mut problems = self.triage.into_problems();
         rank(&mut problems);
         (self.store, problems)
+    }
+
+    pub fn thresholds(&self) -> &Thresholds {
+        &self.thresholds
     }
 
     pub fn connection(&self) -> &Connection {

@@ -108,3 +108,36 @@ pub fn routes() {
     }
     docker(&format!("service rm {SERVICE}"));
 }
+
+/// Investigates 200 services, each of which has logged 200 lines.
+pub fn investigation() {
+    const SERVICES: usize = 200;
+    let Ok(host) = std::env::var("SKEP_BENCH_SSH") else {
+        return println!("| investigation | | skipped: set SKEP_BENCH_SSH to root@MANAGER |");
+    };
+    let endpoint = format!("ssh://{host}");
+    let for_each_service = |args: &str| {
+        let script = format!(
+            "seq -f {SERVICE}-%g {SERVICES} | xargs -P 8 -I NAME docker -H {endpoint} {args}"
+        );
+        run(Command::new("sh").args(["-c", &script])).0
+    };
+    for_each_service(&format!(
+        "service create -dq --name NAME --no-resolve-image --stop-grace-period 1s lab/app:1.0 \
+         sh -c 'yes {REQUEST} | head -n 200; exec sleep 100000'"
+    ));
+    while docker(&endpoint, &format!("service ls -f name={SERVICE} | grep ' 1/1 ' | cat")).1
+        < SERVICES
+    {
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    let baseline = for_each_service("service logs --tail 200 NAME");
+    let (time, _) = measure(&endpoint, &["why"]);
+    for_each_service("service rm NAME");
+    let detail = format!("{time:.1?} / {baseline:.1?}; target 3 or less");
+    print_row(
+        "`skep why` / `docker service logs` for each service",
+        ratio(time, baseline),
+        &detail,
+    );
+}

@@ -425,6 +425,7 @@ fn main() {
         ("backup-real", volumes::backup),
         ("log-search-real", log_search::routes),
         ("errors-real", log_search::error_groups),
+        ("why-real", log_search::investigation),
         ("forward-real", forward::against_ssh),
         ("largest-builds", scale::compare_builds),
         ("outages", outages::outages),

@@ -1,9 +1,11 @@
 //! `skep logs`, especially when a node that runs tasks doesn't respond.
 
+use futures_util::StreamExt;
 use skep::{
-    cluster::TaskId,
+    cluster::Delta,
     connect::{Connector, Endpoint},
-    session::read_log_tails,
+    session::{Collector, LogAccess, connect_and_probe, load_once},
+    triage::evidence::EvidenceRequest,
 };
 
 use super::{host, mock_proxy::MockProxy, serve, skep, tui::LONG_TIMEOUT};
@@ -145,27 +147,27 @@ async fn log_tails_are_read_although_a_node_does_not_respond() {
     let (healthy, _dir) = serve("calm", &[]);
     let faulty_node = nodes(&host(&healthy), "shop_web").await.remove(0);
     let (demo, _dir) = serve("calm", &[&format!("silent-logs={faulty_node}")]);
-    let (_, json, _) = skep(&["-H", &host(&demo), "snapshot", "--json"]).await;
-    let json: serde_json::Value = serde_json::from_str(&json).unwrap();
-    let tasks = json["clusters"][0]["tasks"].as_array().unwrap();
-    let tasks: Vec<(TaskId, bool)> = tasks
-        .iter()
-        .filter(|task| task["state"] == "running")
-        .map(|task| (task["id"].as_str().unwrap().into(), task["node"] == faulty_node.as_str()))
-        .collect();
-    let (hanging, responsive): (Vec<_>, Vec<_>) = tasks.iter().partition(|(_, hangs)| *hangs);
-    assert!(!hanging.is_empty() && !responsive.is_empty(), "{tasks:?}");
-    let task_ids = tasks.iter().map(|(task, _)| task.clone()).collect();
-    let endpoint = Endpoint::parse(&host(&demo), None).unwrap();
-    let tails = read_log_tails(Connector::new(endpoint), task_ids);
-    let tails = tokio::time::timeout(LONG_TIMEOUT, tails).await.expect("the read should end");
-    assert_eq!(tails.len(), tasks.len());
-    for (task, hangs) in &tasks {
-        match &tails[task] {
-            Ok(lines) => assert!(!hangs && !lines.is_empty() && lines.len() <= 10, "{lines:?}"),
-            Err(reason) => assert!(*hangs && reason == "the node is not responding", "{reason}"),
+    let connector = Connector::new(Endpoint::parse(&host(&demo), None).unwrap());
+    let (store, ..) = load_once(connector.clone()).await.unwrap();
+    let (engine, probe) = connect_and_probe(connector).await.unwrap();
+    let access = LogAccess::new(engine, (&*probe.info.manager_id).into(), Default::default());
+    let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(8);
+    let running = store.tasks().filter(|task| store.is_running(task)).cloned();
+    let requests: Vec<_> = running.map(EvidenceRequest::TaskOutput).collect();
+    let responses = Collector::new(access, Default::default(), deadline).collect(requests.clone());
+    let responses: Vec<_> = tokio::time::timeout(LONG_TIMEOUT, responses.collect()).await.unwrap();
+    assert_eq!(responses.len(), requests.len());
+    let mut hanging = 0;
+    for (_, delta) in responses {
+        let Some(Delta::TaskOutput(output)) = delta else { panic!("{delta:?}") };
+        let hangs = store.hostname(output.task.node.as_ref().unwrap()) == faulty_node;
+        hanging += usize::from(hangs);
+        match output.tail {
+            Ok(tail) => assert!(!hangs && (1..=10).contains(&tail.lines.len()), "{tail:?}"),
+            Err(reason) => assert!(hangs && reason == "the node is not responding", "{reason}"),
         }
     }
+    assert!((1..requests.len()).contains(&hanging));
 }
 
 #[tokio::test(flavor = "multi_thread")]

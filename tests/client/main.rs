@@ -58,6 +58,7 @@ mod usage;
 mod volumes;
 mod wall;
 mod wall_reconnect;
+mod why;
 mod writes;
 
 use skep::demo::{Demo, Faults, Options};

@@ -4,13 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use skep::{
     cluster::{
-        Delta, Entry, EntryCategory, EntryLevel, Since, StatePart, Store, Subject, TaskState,
-        Timestamp, failures_after,
+        Delta, Entry, EntryCategory, EntryLevel, LogTail, Since, StatePart, Store, Subject, Task,
+        TaskOutput, TaskState, Timestamp, failures_after,
     },
     commands::{ClusterSnapshot, check},
     triage::{
         Thresholds,
-        incident::{evidence_tasks, logs_unavailable_reason},
+        evidence::{Depth, EvidenceRequest, Scope, needed_evidence},
     },
 };
 
@@ -102,7 +102,7 @@ fn many_minor_events_do_not_push_a_change_out_of_the_report() {
 fn finding_includes_its_remedy_and_last_log_lines() {
     let store = looping().store();
     let mut snapshot = snapshot_of(store);
-    let tasks = evidence_tasks(&snapshot.store, &snapshot.problems);
+    let tasks = quoted_tasks(&snapshot);
     assert_eq!(tasks.len(), 1, "expected one task per problem");
     let render = |snapshot: &ClusterSnapshot| snapshot.incident(Since::At(ago(3_600))).markdown();
     assert!(
@@ -111,7 +111,8 @@ fn finding_includes_its_remedy_and_last_log_lines() {
         render(&snapshot)
     );
     let lines = vec![(ago(11), "no \u{1b}[31mdatabase`".to_owned()), (ago(10), "bye".to_owned())];
-    snapshot.logs.insert(tasks[0].clone(), Ok(lines));
+    let read = |tail| Delta::TaskOutput(TaskOutput { task: tasks[0].clone(), tail }.into());
+    snapshot.store.apply(read(Ok(LogTail::new(&lines))), NOW);
     let output = render(&snapshot);
     assert!(
         output.contains(
@@ -119,7 +120,7 @@ fn finding_includes_its_remedy_and_last_log_lines() {
         ),
         "{output}"
     );
-    snapshot.logs.insert(tasks[0].clone(), Err("its node is not responding".into()));
+    snapshot.store.apply(read(Err("its node is not responding".into())), NOW);
     let output = render(&snapshot);
     assert!(
         output.contains("- logs of web.1 are unavailable: its node is not responding"),
@@ -218,23 +219,24 @@ fn report_omits_old_and_transient_events_and_escapes_markdown() {
     assert!(report.contains("0 critical, 1 warning."), "advice should not be counted: {report}");
 }
 
+/// Returns the tasks whose last lines a report asks for.
+fn quoted_tasks(snapshot: &ClusterSnapshot) -> Vec<Task> {
+    let depth = Depth::Full(Scope::default());
+    let requests = needed_evidence(&snapshot.store, &snapshot.problems, &depth, NOW, &|_| false);
+    let task = |request| match request {
+        EvidenceRequest::TaskOutput(task) => Some(task),
+        _ => None,
+    };
+    requests.into_iter().filter_map(task).collect()
+}
+
 #[test]
 fn logs_are_not_requested_from_a_down_node() {
-    let skip_reason = |node: &str, state: skep::cluster::NodeState| {
-        let mut c = looping();
-        c.nodes.iter_mut().find(|n| &*n.hostname == node).unwrap().state = state;
-        let n2 = c.nodes[1].id.clone();
-        let task = c.tasks.last_mut().unwrap();
-        task.node = Some(n2);
-        let id = task.id.clone();
-        logs_unavailable_reason(&c.store(), &id)
-    };
-    assert_eq!(
-        skip_reason("n2", skep::cluster::NodeState::Down).as_deref(),
-        Some("node n2 is down")
-    );
-    assert_eq!(skip_reason("n2", skep::cluster::NodeState::Ready), None);
-    assert_eq!(skip_reason("m1", skep::cluster::NodeState::Down), None);
+    let mut c = looping();
+    let n2 = c.nodes[1].id.clone();
+    c.tasks.iter_mut().for_each(|task| task.node = Some(n2.clone()));
+    assert_eq!(quoted_tasks(&snapshot_of(c.store())).len(), 1);
+    assert_eq!(quoted_tasks(&snapshot_of(c.down("n2", "heartbeat failure").store())).len(), 0);
 }
 
 #[test]

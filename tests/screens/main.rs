@@ -52,5 +52,6 @@ mod triage;
 mod usage;
 mod views;
 mod wall;
+mod why;
 
 use support::{cluster_fixture, driver, errors_fixture, overlay_fixture};

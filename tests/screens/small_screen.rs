@@ -3,7 +3,7 @@
 use ratatui::style::Modifier;
 use skep::{
     cluster::{NodeState, TaskState},
-    session::{Command, Event, LogFrame, Outcome, Output},
+    session::{Command, Event, Outcome},
     ui::{Effect, View},
 };
 
@@ -26,16 +26,7 @@ fn selected_row(driver: &Driver) -> String {
 fn error_in_the_log_of_a_crash_is_visible_and_bold() {
     let mut driver = driver_after("7");
     driver.advance_secs(1);
-    let task = driver.effects.iter().find_map(|effect| match effect {
-        Effect::Session(_, Command::LastLines(task)) => Some(task.clone()),
-        _ => None,
-    });
-    let frames = ["starting", "FATAL no database", "at a", "at b", "at c"].map(|text| LogFrame {
-        at: Some(ago(13)),
-        output: Output::Stderr,
-        text: text.into(),
-    });
-    driver.send(Event::LastLines(task.unwrap(), Ok(frames.into())));
+    driver.respond_with_log(&["starting", "FATAL no database", "at a", "at b", "at c"]);
     let (screen, buffer) = (driver.screen(80, 24), driver.buffer(80, 24));
     let is_bold = |text: &str| {
         let row = screen.lines().position(|line| line.contains(text)).expect(&screen);

@@ -5,7 +5,7 @@ use skep::{
         Delta, Entry, EntryCategory, EntryLevel, NodeState, Reachability, ServiceId, Subject,
         TaskState, UpdateState,
     },
-    session::{Command, ConnectionStatus, Event, Generation, LogFrame, Outcome, Output},
+    session::{Command, ConnectionStatus, Event, Generation, Outcome},
     triage::Quiet,
     ui::{Effect, Msg, OpenCluster, StartupOptions, user_files::FileEvent},
 };
@@ -132,20 +132,8 @@ fn problem_shows_the_last_log_lines_of_the_failed_task() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("7");
     driver.advance_secs(1);
-    let requested: Vec<_> = session_commands(&driver)
-        .into_iter()
-        .filter_map(|c| match c {
-            Command::LastLines(task) => Some(task.clone()),
-            _ => None,
-        })
-        .collect();
-    assert_eq!(requested.len(), 1, "the log should be requested only once");
-    let frame = LogFrame {
-        at: Some(ago(13)),
-        output: Output::Stderr,
-        text: b"java.lang.OutOfMemoryError\x1b[2J".to_vec(),
-    };
-    driver.send(Event::LastLines(requested[0].clone(), Ok(vec![frame])));
+    let reads = driver.respond_with_log(&["java.lang.OutOfMemoryError\x1b[2J"]);
+    assert_eq!(reads, 1, "the log should be requested only once");
     let screen = driver.screen(120, 40);
     assert!(line(&screen, "OutOfMemoryError").contains(" log "));
 }
@@ -317,14 +305,8 @@ fn incident_report_is_written_to_a_new_file() {
     let mut driver = with_working_dir(true);
     driver.keys("R");
     assert!(written(&driver).is_none(), "the report should wait for the log");
-    assert!(driver.screen(80, 24).contains("Reading 1 log for the report…"));
-    let requested = session_commands(&driver).into_iter().find_map(|c| match c {
-        Command::LastLines(task) => Some(task.clone()),
-        _ => None,
-    });
-    let line =
-        LogFrame { at: Some(ago(12)), output: Output::Stderr, text: b"out of memory".to_vec() };
-    driver.send(Event::LastLines(requested.unwrap(), Ok(vec![line])));
+    assert!(driver.screen(80, 24).contains("Reading logs and nodes for the report…"));
+    driver.respond_with_log(&["out of memory"]);
     let (path, text, fresh) = written(&driver).unwrap();
     let name = "incident-test_sock-20261121T140312Z.md";
     let dir = std::path::Path::new("/home/ann/incidents/2026-11-21 checkout down");
@@ -369,9 +351,9 @@ fn slow_log_does_not_block_the_report() {
     driver.advance_secs(4);
     assert!(written(&driver).is_none());
     driver.keys("R");
-    driver.advance_secs(1);
+    driver.advance_secs(12);
     let (_, text, _) = written(&driver).unwrap();
-    assert!(text.contains("- logs of shop\\_api.1 are unavailable: timed out after 5s"), "{text}");
+    assert!(text.contains("- logs of shop\\_api.1 are unavailable"), "{text}");
     let reports = driver.effects.iter().filter(|e| matches!(e, Effect::Write { .. })).count();
     assert_eq!(reports, 1);
 }

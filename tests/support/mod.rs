@@ -5,6 +5,7 @@
 pub mod cluster_fixture;
 pub mod driver;
 pub mod errors_fixture;
+pub mod evidence_fixture;
 pub mod forward_process;
 pub mod harm;
 pub mod live;

@@ -16,7 +16,7 @@ const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
     ("text", &[]),
     ("grant", &[]),
     ("https", &[]),
-    ("cluster", &["text"]),
+    ("cluster", &["logs", "text"]),
     ("logs", &["text"]),
     ("demo", &[]),
     ("config", &["triage", "text"]),

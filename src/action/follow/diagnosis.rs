@@ -65,7 +65,9 @@ pub(super) fn describe_failure(task: &Task, service: &Service, store: &Store) ->
     let output = store.container_exit(&task.id).map(|exit| &*exit.health_output);
     let output = output.filter(|output| !output.is_empty());
     let output = output.map_or(String::new(), |output| format!("; check output: {output}"));
-    (task.id.clone(), format!("{name} {}{location}: {reason}{output}", task.state))
+    let quote =
+        store.crash_reason(task).map_or(String::new(), |error| format!(": \"{}\"", error.line));
+    (task.id.clone(), format!("{name} {}{location}: {reason}{quote}{output}", task.state))
 }
 
 /// Returns the task that the engine's update message names as the cause of a failure.

@@ -56,6 +56,9 @@ impl Store {
             }
             Delta::ContainerExited(task, exit) => self.set_container_exit(task, exit),
             Delta::OutageExplained(node, cause) => self.record_outage_cause(node, cause),
+            Delta::TaskOutput(output) => self.record_task_output(*output),
+            Delta::Sockets(check) => self.record_sockets(*check, at),
+            Delta::RecentErrors(errors) => self.record_recent_errors(errors),
             Delta::Samples(batch) => self.record_samples(batch, at),
             Delta::Machine(node, machine) => self.record_machine(node, machine, at),
             Delta::Drifts(drifts) => self.replace_drifts(drifts),

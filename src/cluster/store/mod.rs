@@ -77,6 +77,7 @@ pub struct Store {
     pub(super) container_exits: HashMap<TaskId, ContainerExit>,
     /// What the nodes' own logs show about their outages.
     pub(super) outage_causes: HashMap<NodeId, Vec<super::OutageCause>>,
+    pub(super) evidence: super::evidence::EvidenceByService,
     usage: UsageSamples,
     pub(super) dirty: DirtySet,
     pub(super) observations: Observations,

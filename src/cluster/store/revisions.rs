@@ -69,7 +69,7 @@ impl Store {
     }
 
     /// Records a change to one kind of data.
-    pub(super) fn bump_revision(&mut self, kind: DataKind) {
+    pub(in crate::cluster) fn bump_revision(&mut self, kind: DataKind) {
         self.revision += 1;
         self.revisions.0[kind as usize] = self.revision;
     }

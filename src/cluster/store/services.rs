@@ -66,6 +66,7 @@ impl Store {
         }
         for (id, removed) in old {
             self.journal_listing(&removed, false, at);
+            self.evidence.remove(&id);
             self.observations.record_disruption(Disruption::new(
                 &removed,
                 DisruptionKind::Removed,

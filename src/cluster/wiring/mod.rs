@@ -121,6 +121,11 @@ impl Route {
         }
     }
 
+    /// Returns true if the service's labels turn the router off.
+    pub fn is_disabled(&self) -> bool {
+        self.faults.iter().any(|fault| fault.kind == FaultKind::Disabled)
+    }
+
     /// Returns the container port if it must accept TCP connections.
     pub fn tcp_port(&self) -> Option<u32> {
         self.target_port.filter(|_| match &self.entrance {

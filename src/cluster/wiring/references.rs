@@ -25,6 +25,8 @@ pub enum Origin {
     /// The value of the environment variable with this name.
     Variable(Arc<str>),
     Argument,
+    /// The service named the host in an error.
+    Log,
     /// The user asked about the name.
     Query,
 }
@@ -35,7 +37,7 @@ impl fmt::Display for HostReference {
         match &self.origin {
             Origin::Variable(name) => write!(f, "{} ({name})", self.host),
             Origin::Argument => write!(f, "{} (an argument)", self.host),
-            Origin::Query => f.write_str(&self.host),
+            Origin::Log | Origin::Query => f.write_str(&self.host),
         }
     }
 }

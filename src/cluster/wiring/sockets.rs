@@ -155,6 +155,13 @@ impl Store {
 }
 
 impl SocketCheck {
+    pub fn unreadable(query: SocketQuery, reason: &str) -> Self {
+        Self {
+            listeners: Err(format!("can't read the sockets on {}: {reason}", query.host)),
+            query,
+        }
+    }
+
     /// Returns the reason that the task can't accept connections to `port` from its networks.
     pub fn fault_on(&self, port: u32) -> Option<ListenFault> {
         listen_fault((port, &self.query.addresses), &[], self.listeners.as_ref().ok()?)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hashbrown::HashMap;
 
-use super::{Effect, Entrance, FaultKind, Route, SocketCheck};
+use super::{Effect, Entrance, Route, SocketCheck};
 use crate::cluster::{PublishMode, Service, ServiceId, Store};
 
 /// The states of a route, worst first.
@@ -110,8 +110,7 @@ impl Store {
             faults: Vec::new(),
             not_checked: None,
         };
-        let is_disabled = route.faults.iter().any(|fault| fault.kind == FaultKind::Disabled);
-        if !service.wants_tasks() || service.mode.is_job() || is_disabled {
+        if !service.wants_tasks() || service.mode.is_job() || route.is_disabled() {
             return status;
         }
         let (mut state, mut faults) = (RouteState::Ok, Vec::new());

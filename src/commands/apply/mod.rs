@@ -2,6 +2,7 @@
 //! writable, print the plan, confirm it, apply it and follow it to the end.
 
 mod confirm;
+mod failures;
 mod input;
 mod maintenance;
 mod progress;
@@ -12,6 +13,7 @@ mod verify;
 
 use anyhow::{Context, Error, Result, bail};
 
+use self::failures::print_failures;
 pub use self::text::{plan_text, print_plan};
 pub(super) use self::{
     confirm::{PlanOutput, Reviewer},
@@ -31,9 +33,8 @@ use crate::{
         },
     },
     cli::{ApplyArgs, ConfirmArgs},
-    cluster::{Delta, NodeId, NodeQuery, Service, Store, TaskId},
+    cluster::{Delta, NodeId, NodeQuery, Service, Store},
     commands::shared::{
-        container_exits::read_container_exits,
         error::{READ_ONLY, USAGE, WithExitCode},
         output::print_notices,
         read_swarms::{LoadedCluster, first_manager, load_cluster, now, single_cluster},
@@ -44,11 +45,10 @@ use crate::{
     connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore},
     engine::Engine,
     grant::{ClusterNo, Grant, WriteGrant},
-    session::{Budget, Command, SessionConfig, StackRequest, read_log_tails, read_sockets},
+    session::{Budget, Command, SessionConfig, StackRequest, read_sockets},
     state::History,
     terminal::ExitSignals,
     text::parse_ago,
-    triage::HealthFailure,
 };
 
 /// The start of the error message for a plan that is not applied.
@@ -255,7 +255,7 @@ impl PlanApplier {
         })?;
         // A lost connection says nothing about the release, so it must not cause a rollback.
         let outcome = outcome.unwrap_or_else(|error| verify::unverified(&format!("{error:#}")));
-        self.print_log_tails(verifier.failed_tasks).await;
+        print_failures(&self.cluster, &verifier.failed_tasks).await;
         if outcome == ApplyOutcome::Failed {
             // The verification has reported the closed ports.
             self.runner.converged_store = None;
@@ -289,62 +289,10 @@ impl PlanApplier {
         }
     }
 
-    /// Prints the output of the health checks that made the last rollout fail.
-    async fn print_failed_checks(&self) {
-        let unhealthy = &self.runner.unhealthy_tasks;
-        if unhealthy.is_empty() {
-            return;
-        }
-        let Ok((engine, probe)) = first_manager(&self.cluster).await else { return };
-        let manager = (&engine, &NodeId::from(&*probe.info.manager_id));
-        let tasks: Vec<_> = unhealthy.iter().map(|(_, task)| task).collect();
-        let exits = read_container_exits(&tasks, manager, |_| false, &self.cluster).await;
-        for (service, task) in unhealthy {
-            let exit = exits.iter().find(|(id, _)| *id == task.id);
-            let output = exit.map_or("", |(_, exit)| &exit.health_output);
-            if !output.is_empty() {
-                print_notices(&[
-                    format!("health check output of {service} (task {}):", task.id.short()),
-                    format!("  {output}"),
-                ]);
-                let failure = HealthFailure::from_output(output);
-                if failure != HealthFailure::Other {
-                    print_notices(&[failure.explanation().to_owned()]);
-                }
-            }
-        }
-    }
-
     /// Prints the health check output and the last log lines of the tasks that made the last
     /// rollout fail.
     pub async fn print_failed_logs(&self) {
-        self.print_failed_checks().await;
-        let services = self.runner.tracker.unconverged();
-        let failed = services.filter_map(|s| Some((s.name.clone(), s.failing()?.0.clone())));
-        self.print_log_tails(failed.collect()).await;
-    }
-
-    /// Prints the last log lines of tasks, each of which is given with its service's name.
-    async fn print_log_tails(&self, failed: Vec<(String, TaskId)>) {
-        if !failed.is_empty()
-            && let Ok((engine, _)) = first_manager(&self.cluster).await
-        {
-            let tasks = failed.iter().map(|(_, task)| task.clone()).collect();
-            let mut tails = read_log_tails(engine.connector().clone(), tasks).await;
-            for (service, task) in failed {
-                // A task that never started has no log.
-                let lines = tails.remove(&task).and_then(Result::ok).unwrap_or_default();
-                if !lines.is_empty() {
-                    print_notices(&[format!(
-                        "last log lines of {service} (task {}):",
-                        task.short()
-                    )]);
-                    print_notices(&Vec::from_iter(
-                        lines.iter().map(|(_, line)| format!("  {line}")),
-                    ));
-                }
-            }
-        }
+        print_failures(&self.cluster, &self.runner.failed_tasks).await;
     }
 
     /// Returns the settings of a session that writes with this command's grant.

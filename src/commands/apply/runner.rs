@@ -79,9 +79,9 @@ pub(in crate::commands) struct Runner {
     pub tracker: PlanTracker,
     /// The state of the cluster when the latest plan had converged.
     pub(super) converged_store: Option<Store>,
-    /// After a failure, the latest task of each unconverged service that may have failed its health
-    /// check, with the service's name.
-    pub unhealthy_tasks: Vec<(String, Task)>,
+    /// After a failure, the latest failed or starting task of each unconverged service,
+    /// with the service's name.
+    pub failed_tasks: Vec<(String, Task)>,
     log: ProgressLog,
 }
 
@@ -92,7 +92,7 @@ impl Runner {
             options,
             tracker,
             converged_store: None,
-            unhealthy_tasks: Vec::new(),
+            failed_tasks: Vec::new(),
             log: ProgressLog::new(options.quiet),
         }
     }
@@ -132,9 +132,7 @@ impl Runner {
             }
         };
         match outcome {
-            ApplyOutcome::Failed => {
-                self.unhealthy_tasks = self.find_unhealthy_tasks(&session.store)
-            }
+            ApplyOutcome::Failed => self.failed_tasks = self.find_failed_tasks(&session.store),
             ApplyOutcome::Converged => self.converged_store = Some(session.store),
             ApplyOutcome::Detached => self.shut_down(session, false).await,
             ApplyOutcome::NoChanges | ApplyOutcome::Outdated | ApplyOutcome::Unverified => {}
@@ -142,14 +140,14 @@ impl Runner {
         Ok(outcome)
     }
 
-    fn find_unhealthy_tasks(&self, store: &Store) -> Vec<(String, Task)> {
+    fn find_failed_tasks(&self, store: &Store) -> Vec<(String, Task)> {
         let latest = |service: &ActionTracker| {
             // If the wait timed out during the start period, no task has failed yet.
             let tasks = service.services().flat_map(|id| store.tasks_of(id));
             let starting = tasks.filter(|task| task.state == TaskState::Starting);
             let failed = service.failing().and_then(|(id, _)| store.task(id));
             let task = failed.or_else(|| starting.min_by_key(|task| task.created))?;
-            task.needs_exit_details().then(|| (service.name.clone(), task.clone()))
+            Some((service.name.clone(), task.clone()))
         };
         self.tracker.unconverged().filter_map(latest).collect()
     }

@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use super::{ApplyOutcome, NOT_APPLIED, progress::ProgressLog, session::Session};
 use crate::{
     action::plan::Step,
-    cluster::{Service, ServiceId, Store, TaskId, Timestamp},
+    cluster::{Service, ServiceId, Store, Task, Timestamp},
     commands::shared::output::print_notices,
     session::{Command, Driver, Event, SessionConfig, Token},
     text::{format_duration_exact, name_list, pluralize},
@@ -28,7 +28,7 @@ pub(in crate::commands) struct Verifier {
     /// The period of the verification, once it has started.
     period: Option<RangeInclusive<Timestamp>>,
     /// The new tasks that failed, with the names of their services.
-    pub(super) failed_tasks: Vec<(String, TaskId)>,
+    pub(super) failed_tasks: Vec<(String, Task)>,
     log: ProgressLog,
 }
 
@@ -198,7 +198,9 @@ impl Verifier {
                 has_faults = true;
                 self.log.print_line(&format!("✗ {}: {fault}", check.name));
                 if let ReleaseFault::TaskFailed { task, .. } = fault {
-                    self.failed_tasks.push((check.name.to_string(), task));
+                    self.failed_tasks.extend(
+                        store.task(&task).map(|task| (check.name.to_string(), task.clone())),
+                    );
                 }
             }
         }

@@ -1,5 +1,7 @@
 //! `skep check`: a one-shot health check that follows the monitoring plugin conventions.
 
+use std::io::IsTerminal;
+
 use anyhow::{Context, Result};
 use serde_json::json;
 
@@ -16,7 +18,7 @@ use crate::{
     connect::ClusterSelection,
     session::NoUsableManager,
     text::{clean, pluralize},
-    triage::{Problem, Severity, Thresholds, rule},
+    triage::{Problem, Severity, Thresholds, evidence::Depth, rule},
 };
 
 /// Checks every Swarm, prints the verdict and returns it as the exit code.
@@ -31,7 +33,7 @@ pub async fn run(
         rule(id).with_context(|| format!("unknown rule '{id}'")).exit_code(USAGE)?;
     }
     thresholds.ignore.extend(ignore.iter().cloned());
-    let result = read_swarms(choice.clusters, &thresholds, None).await;
+    let result = read_swarms(choice.clusters, &thresholds, None, &|_| Depth::Light).await;
     print_notices(&result.notices);
     let mut snapshots = result.results;
     for snapshot in snapshots.iter_mut().flatten().filter(|_| !only.is_empty()) {
@@ -40,7 +42,10 @@ pub async fn run(
     let snapshots = snapshots.into_iter().map(|result| result.map_err(CheckError::Unreachable));
     let invalid = choice.notices.into_iter().map(|notice| Err(CheckError::Configuration(notice)));
     let snapshots: Vec<_> = snapshots.chain(invalid).collect();
-    let (verdict, text) = check(&snapshots, json);
+    let (verdict, mut text) = check(&snapshots, json);
+    if !json && verdict != Verdict::Unknown && std::io::stdout().is_terminal() {
+        text += "Run skep why to also examine the logs, the ports and the nodes.\n";
+    }
     // If the verdict can't be printed, the status is UNKNOWN.
     print(&text).exit_code(UNKNOWN)?;
     Ok(verdict.code())
@@ -88,7 +93,7 @@ impl Verdict {
         }
     }
 
-    fn label(self) -> &'static str {
+    pub(super) fn label(self) -> &'static str {
         match self {
             Self::Ok => "OK",
             Self::Warning => "WARNING",
@@ -121,10 +126,15 @@ pub fn check(snapshots: &[CheckInput], as_json: bool) -> (Verdict, String) {
         let name =
             if has_multiple { format!("{}: ", clean(&snapshot.name)) } else { String::new() };
         for p in reportable_problems(snapshot) {
-            out += &format!("{name}{} {}\n", p.severity.as_str(), clean(&p.message));
+            out += &format!("{name}{} {}\n", p.severity.as_str(), describe(p));
         }
     }
     (verdict, out)
+}
+
+/// Describes a problem without any `|`, after which monitoring systems expect metrics.
+fn describe(problem: &Problem) -> String {
+    clean(&problem.message_with_log_line()).replace('|', "¦")
 }
 
 /// Returns the problems to report to monitoring, which excludes advice.
@@ -161,8 +171,8 @@ fn summary(snapshot: &CheckInput, has_multiple: bool) -> String {
                 store.running().map(|running| pluralize(running, "task running", "tasks running"));
             [nodes, services, tasks].into_iter().flatten().collect::<Vec<_>>().join(", ")
         }
-        [problem] => clean(&problem.message).into_owned(),
-        problems => format!("{} problems, worst: {}", problems.len(), clean(&problems[0].message)),
+        [problem] => describe(problem),
+        problems => format!("{} problems, worst: {}", problems.len(), describe(problems[0])),
     };
     let status = Some(status).filter(|status| !status.is_empty());
     let unavailable = store.unavailable().summary().map(|summary| clean(&summary).into_owned());

@@ -14,7 +14,7 @@ use crate::{
             table::json_text,
         },
     },
-    connect::ClusterSelection,
+    connect::{ClusterSelection, ClusterTarget},
     grant::ClusterNo,
     session::Tracer,
     state::History,
@@ -35,9 +35,24 @@ pub async fn run(
     let query = ReachQuery::parse(arguments).exit_code(USAGE)?;
     print_notices(&choice.notices);
     let cluster = single_cluster(choice.clusters, "reach")?;
-    let session = NodeSession::open(&cluster).await?;
+    let report = trace(&cluster, history, &query).await?;
+    print(&if as_json { json_text(&to_json(&report)) } else { to_text(&report) })
+        .exit_code(UNKNOWN)?;
+    Ok(match report.verdict {
+        Verdict::Yes => 0,
+        Verdict::No => UNREACHABLE,
+        Verdict::NotFullyTested => UNKNOWN,
+    })
+}
+
+pub(super) async fn trace(
+    cluster: &ClusterTarget,
+    history: &History,
+    query: &ReachQuery,
+) -> Result<ReachReport> {
+    let session = NodeSession::open(cluster).await?;
     let grant = shell_grant(ClusterNo(0), cluster.read_only, cluster.production);
-    let shells = grant.map(|grant| session.shells(grant, &cluster, history));
+    let shells = grant.map(|grant| session.shells(grant, cluster, history));
     let tracer = Tracer {
         store: &session.loaded.store,
         at: session.loaded.at,
@@ -46,18 +61,11 @@ pub async fn run(
         starter: shells.as_ref().map(|shells| &shells.starter),
     };
     let mut signals = ExitSignals::new()?;
-    let finished = signals.or_exit(tracer.trace(&query)).await;
+    let finished = signals.or_exit(tracer.trace(query)).await;
     if let Some(shells) = shells {
         shells.close().await;
     }
-    let report = finished?.map_err(Error::msg).exit_code(USAGE)?;
-    print(&if as_json { json_text(&to_json(&report)) } else { to_text(&report) })
-        .exit_code(UNKNOWN)?;
-    Ok(match report.verdict {
-        Verdict::Yes => 0,
-        Verdict::No => UNREACHABLE,
-        Verdict::NotFullyTested => UNKNOWN,
-    })
+    finished?.map_err(Error::msg).exit_code(USAGE)
 }
 
 fn to_text(report: &ReachReport) -> String {
@@ -72,7 +80,7 @@ fn to_text(report: &ReachReport) -> String {
 }
 
 /// Returns the report as JSON. Fields may be added but never renamed.
-fn to_json(report: &ReachReport) -> Value {
+pub(super) fn to_json(report: &ReachReport) -> Value {
     let step = |step: &Step| {
         json!({
             "step": step.kind.id(),

@@ -11,12 +11,11 @@ use crate::{
         output::{print, print_notices, write_new_file},
         read_swarms::read_swarms,
     },
-    connect::{ClusterSelection, Connector},
-    session::read_log_tails,
+    connect::ClusterSelection,
     state::History,
     triage::{
         Thresholds,
-        incident::{evidence_tasks, logs_unavailable_reason},
+        evidence::{Depth, Scope},
     },
 };
 
@@ -30,22 +29,12 @@ pub async fn run(
 ) -> Result<u8> {
     let mut text = String::new();
     let mut missing = choice.notices;
-    let result = read_swarms(choice.clusters, thresholds, Some((history, since))).await;
+    let depth = Depth::Full(Scope { services: None, since });
+    let result = read_swarms(choice.clusters, thresholds, Some(&history), &|_| depth.clone()).await;
     print_notices(&result.notices);
     for entry in result.results {
         match entry {
-            Ok(mut snapshot) => {
-                let mut tasks = evidence_tasks(&snapshot.store, &snapshot.problems);
-                tasks.retain(|task| match logs_unavailable_reason(&snapshot.store, task) {
-                    Some(reason) => {
-                        snapshot.logs.insert(task.clone(), Err(reason));
-                        false
-                    }
-                    None => true,
-                });
-                if let Some(endpoint) = snapshot.manager.clone().filter(|_| !tasks.is_empty()) {
-                    snapshot.logs.extend(read_log_tails(Connector::new(endpoint), tasks).await);
-                }
+            Ok(snapshot) => {
                 missing.extend(snapshot.incomplete_reason());
                 text += &snapshot.incident(since).markdown();
             }

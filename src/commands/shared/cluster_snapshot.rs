@@ -4,12 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use crate::{
     cluster::{Since, StatePart, Store, Timestamp},
-    connect::Endpoint,
-    triage::{
-        Problem, RuleId, Thresholds,
-        incident::{Incident, LogTails},
-        rank,
-    },
+    triage::{Problem, RuleId, Thresholds, incident::Incident, rank},
     watcher::Watcher,
 };
 
@@ -31,10 +26,7 @@ pub struct ClusterSnapshot {
     pub age: Duration,
     /// The problems found by triage.
     pub problems: Vec<Arc<Problem>>,
-    /// A manager that can be used for further requests, if any responded.
-    pub manager: Option<Endpoint>,
-    /// The last log lines of the tasks whose logs were fetched.
-    pub logs: LogTails,
+    pub thresholds: Thresholds,
 }
 
 impl ClusterSnapshot {
@@ -57,6 +49,7 @@ impl ClusterSnapshot {
         let (at, connection) = (watcher.manager_now(), watcher.connection());
         let (skew, endpoint) =
             (connection.skew, connection.last_endpoint.clone().unwrap_or_default());
+        let thresholds = watcher.thresholds().clone();
         let (store, problems) = watcher.into_parts();
         let mut snapshot = Self {
             store,
@@ -67,8 +60,7 @@ impl ClusterSnapshot {
             endpoint,
             age,
             problems,
-            manager: None,
-            logs: LogTails::new(),
+            thresholds,
         };
         snapshot.set_title(name);
         snapshot
@@ -120,7 +112,7 @@ impl ClusterSnapshot {
             skew: self.skew,
             since: since.resolve(self.at),
             connection_status: None,
-            logs: &self.logs,
+            thresholds: &self.thresholds,
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Errors, exit codes, output and one-shot reads of a Swarm, for all commands.
 
 pub(crate) mod cluster_snapshot;
-pub(crate) mod container_exits;
 pub(crate) mod error;
+pub(crate) mod investigate;
 pub(crate) mod log_in;
 pub(crate) mod node_session;
 pub(crate) mod output;

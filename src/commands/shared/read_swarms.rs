@@ -8,13 +8,12 @@ use std::{
 use anyhow::{Result, anyhow};
 
 use crate::{
-    cluster::{Delta, Leaderless, MAX_ELECTION_TIME, Period, Since, Store, Timestamp},
+    cluster::{Delta, Leaderless, MAX_ELECTION_TIME, Period, Store, Timestamp},
     commands::{
         ClusterSnapshot,
-        inspect::outage_causes::add_outage_causes,
         shared::{
-            container_exits::add_container_exits,
             error::{USAGE, WithExitCode},
+            investigate::investigate,
         },
     },
     connect::{ClusterTarget, Connector},
@@ -24,7 +23,7 @@ use crate::{
         add_peer_lists, leaderless, select_manager, select_managers,
     },
     state::History,
-    triage::Thresholds,
+    triage::{Thresholds, evidence::Depth},
     watcher::Watcher,
 };
 
@@ -84,13 +83,14 @@ pub async fn load_cluster<T>(
 }
 
 /// Takes a snapshot of every cluster. If `history` is given, each snapshot includes the stored
-/// history of its Swarm, and the causes of the node outages since the given time.
+/// history of its Swarm. `depth` chooses how much evidence to collect for a loaded Swarm.
 pub async fn read_swarms(
     clusters: Vec<ClusterTarget>,
     thresholds: &Thresholds,
-    history: Option<(History, Since)>,
+    history: Option<&History>,
+    depth: &dyn Fn(&Store) -> Depth,
 ) -> Snapshots {
-    let reads = clusters.iter().map(|cluster| read_cluster(cluster, thresholds, history.as_ref()));
+    let reads = clusters.iter().map(|cluster| read_cluster(cluster, thresholds, history, depth));
     let mut combined = Snapshots::default();
     for snapshots in futures_util::future::join_all(reads).await {
         combined.results.extend(snapshots.results);
@@ -146,7 +146,8 @@ async fn load_after_election(cluster: &ClusterTarget) -> LoadedSwarms {
 async fn read_cluster(
     cluster: &ClusterTarget,
     thresholds: &Thresholds,
-    history: Option<&(History, Since)>,
+    history: Option<&History>,
+    depth: &dyn Fn(&Store) -> Depth,
 ) -> Snapshots {
     let started_at = Instant::now();
     let name = cluster.name.as_deref();
@@ -180,7 +181,7 @@ async fn read_cluster(
         let (endpoint, skew) = (manager.engine.endpoint().clone(), manager.probe.skew);
         let mut watcher =
             Watcher::with_store(store, endpoint.to_string(), thresholds.clone(), at, skew);
-        if let Some((history, since)) = history.cloned() {
+        if let Some(history) = history.cloned() {
             let swarm = watcher.store().info().id.to_string();
             let retained = Period { from: history.retention.start(at), to: at };
             let load = tokio::task::spawn_blocking(move || history.load(&swarm, at));
@@ -192,13 +193,12 @@ async fn read_cluster(
             watcher.handle_event(Event::Watched(past.watched));
             watcher.store_mut().replay_events(&events);
             snapshots.notices.extend(past.read_errors);
-            add_outage_causes(&mut watcher, &manager.engine, cluster, since.resolve(at)).await;
         }
         let age = started_at.elapsed();
-        watcher.evaluate_all();
-        add_container_exits(&mut watcher, &manager.engine, cluster).await;
+        let depth = depth(watcher.store());
+        investigate(&mut watcher, &manager.engine, cluster, &depth).await;
         let snapshot = ClusterSnapshot::from_watcher(watcher, name, age);
-        snapshots.results.push(Ok(ClusterSnapshot { manager: Some(endpoint), ..snapshot }));
+        snapshots.results.push(Ok(snapshot));
     }
     // If only one Swarm responded, assume that the failed endpoints are its managers. With several
     // Swarms, a failed endpoint could belong to any of them or to yet another.

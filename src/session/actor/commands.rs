@@ -7,13 +7,11 @@ use crate::{
     cluster::NodeId,
     engine::Engine,
     forward::{ForwardError, ForwardEvent},
-    job::JobEvent,
-    job::JobOutcome,
+    job::{JobEvent, JobOutcome},
     session::{
-        container_exits::fetch_container_exits,
         containers,
         export::fetch_stacks,
-        logs::{ends, follow},
+        logs::follow,
         operations::{self, PlanRunner},
         outbox::UiClosed,
         protocol::{Command, Event},
@@ -46,9 +44,8 @@ impl Actor {
             Command::SearchLogs(searches) => self.search_logs(searches),
             Command::ReadErrors(token, queries) => self.read_errors(token, queries),
             Command::StopReadingErrors(token) => self.stop_reading_errors(token),
-            Command::ExplainOutages(outages) => self.explain_outages(outages),
+            Command::Collect(requests, time_limit) => self.collect(requests, time_limit),
             Command::Store(record) => self.persist(record),
-            Command::LastLines(task) => ends::fetch_last_lines(engine, &self.out, task),
             Command::WatchNodes(nodes) => self.nodes.watch(nodes),
             Command::PollNode(node) => self.nodes.poll(node),
             Command::Sample(targets) => self.sampler.set_targets(targets),
@@ -56,7 +53,6 @@ impl Actor {
             Command::ContainerDocument(token, node, id) => {
                 containers::inspect_container(&self.nodes, &self.out, token, (node, id));
             }
-            Command::ContainerExits(tasks) => fetch_container_exits(&self.nodes, &self.out, tasks),
             Command::Background(is_background) => {
                 self.is_background = is_background;
                 watch.set_background(is_background);
@@ -204,7 +200,7 @@ impl Actor {
                     Command::SearchLogs(searches) => self.search_logs(searches),
                     Command::ReadErrors(token, queries) => self.read_errors(token, queries),
                     Command::StopReadingErrors(token) => self.stop_reading_errors(token),
-                    Command::ExplainOutages(outages) => self.explain_outages(outages),
+                    Command::Collect(requests, time_limit) => self.collect(requests, time_limit),
                     Command::Store(record) => self.persist(record),
                     Command::WatchNodes(nodes) => self.nodes.watch(nodes),
                     Command::PollNode(node) => self.nodes.poll(node),
@@ -213,7 +209,6 @@ impl Actor {
                     Command::ContainerDocument(token, node, id) => {
                         containers::inspect_container(&self.nodes, &self.out, token, (node, id));
                     }
-                    Command::ContainerExits(tasks) => fetch_container_exits(&self.nodes, &self.out, tasks),
                     Command::Usage | Command::UserActive => {}
                     Command::RecordStack(token, _) => {
                         self.out.send(Event::StackRecorded(token, Err(reason.to_owned()))).await?;
@@ -221,9 +216,6 @@ impl Actor {
                     Command::StopRecording => self.recorder.stop(),
                     Command::DeployedFiles => self.read_deployed_files(),
                     Command::ListDirectory(token, folder) => list_dir(&self.out, token, folder),
-                    Command::LastLines(task) => {
-                        self.out.send(Event::LastLines(task, Err(reason.to_owned()))).await?;
-                    }
                     Command::OlderLogs(view, tasks) => {
                         for (task, _, _) in tasks {
                             self.out.send(Event::OlderLines(view, task, Vec::new())).await?;

@@ -1,16 +1,19 @@
 //! Handles the log commands that don't depend on a working manager, because nodes can serve them.
 
-use futures_util::StreamExt;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use tokio::time::Instant;
 
 use super::Actor;
 use crate::{
-    cluster::Outage,
     engine::Engine,
     session::{
+        Collector,
         logs::{access::LogAccess, errors::read_errors, search::LogSearch},
         protocol::{Event, Token},
     },
-    triage::errors::ErrorQuery,
+    triage::{errors::ErrorQuery, evidence::EvidenceRequest},
 };
 
 impl Actor {
@@ -43,14 +46,25 @@ impl Actor {
         self.error_readers.remove(&token).into_iter().for_each(|reader| reader.abort());
     }
 
-    pub(super) fn explain_outages(&self, outages: Vec<Outage>) {
+    pub(super) fn collect(&self, mut requests: Vec<EvidenceRequest>, time_limit: Duration) {
         let (Some(access), out) = (self.last_log_access.clone(), self.out.clone()) else { return };
+        let (budget, started_at) = (self.config.budget, Instant::now());
+        let is_search =
+            |request: &EvidenceRequest| matches!(request, EvidenceRequest::RecentErrors(_));
+        // Whole logs would saturate a slow link.
+        let skipped =
+            requests.extract_if(.., |request| budget.is_low_bandwidth() && is_search(request));
+        let skipped = Vec::from_iter(skipped.map(|request| (request.key(), None)));
+        let searches_logs = requests.iter().any(is_search);
+        let collector = Collector::new(access, Default::default(), started_at + time_limit);
         tokio::spawn(async move {
-            for outage in outages {
-                let cause = access.explain_outage(&outage).await;
-                let Ok(()) = out.send(Event::OutageExplained(outage.node, cause)).await else {
-                    return;
-                };
+            let mut responses = stream::iter(skipped).chain(collector.collect(requests));
+            while let Some(response) = responses.next().await {
+                let Ok(()) = out.send(Event::Evidence(response.into())).await else { return };
+            }
+            if searches_logs {
+                let _ =
+                    out.send(Event::EvidenceCost(budget.time_to_cover(started_at.elapsed()))).await;
             }
         });
     }

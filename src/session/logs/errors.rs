@@ -6,7 +6,7 @@ use futures_util::{
     Stream, StreamExt,
     stream::{self, FuturesUnordered},
 };
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::time::{Instant, timeout};
 
 use super::{
     access::LogAccess,
@@ -16,6 +16,7 @@ use crate::{
     cluster::Timestamp,
     logs::{Criteria, ErrorGrouper, LogLevel},
     session::{
+        node_permits::NodePermits,
         outbox::EventSender,
         protocol::{Event, SessionEvent, Token},
     },
@@ -23,6 +24,8 @@ use crate::{
 };
 
 const MAX_CONCURRENT_LOGS: usize = 32;
+const MAX_LOGS_PER_NODE: usize = 8;
+const TOO_SLOW: &str = "reading it took too long";
 /// The time allowed for one log of a baseline. A rollout may be waiting for it.
 const BASELINE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -31,7 +34,7 @@ pub fn read_errors(
     access: LogAccess,
     queries: Vec<ErrorQuery>,
 ) -> impl Stream<Item = ServiceErrors> + Send {
-    let reader = Arc::new(ErrorReader { access, permits: Semaphore::new(MAX_CONCURRENT_LOGS) });
+    let reader = Arc::new(ErrorReader::new(access, None));
     let read = move |query: ErrorQuery| {
         let reader = Arc::clone(&reader);
         async move { reader.read_service(&query).await }
@@ -39,13 +42,19 @@ pub fn read_errors(
     stream::iter(queries).map(read).buffer_unordered(MAX_CONCURRENT_LOGS)
 }
 
-struct ErrorReader {
+pub(in crate::session) struct ErrorReader {
     access: LogAccess,
-    permits: Semaphore,
+    permits: NodePermits,
+    /// The time after which the remaining logs count as unread.
+    deadline: Option<Instant>,
 }
 
 impl ErrorReader {
-    async fn read_service(&self, query: &ErrorQuery) -> ServiceErrors {
+    pub fn new(access: LogAccess, deadline: Option<Instant>) -> Self {
+        Self { access, permits: NodePermits::new(MAX_LOGS_PER_NODE, MAX_CONCURRENT_LOGS), deadline }
+    }
+
+    pub async fn read_service(&self, query: &ErrorQuery) -> ServiceErrors {
         let mut tally = ErrorTally::new(query);
         let mut scans = FuturesUnordered::new();
         for log in &query.logs {
@@ -75,7 +84,11 @@ impl ErrorReader {
             let failure = Some("the log driver 'none' stores no logs".to_owned());
             return (log, LogScan { failure, ..LogScan::default() });
         }
-        let _permit = self.permits.acquire().await;
+        let _permit = self.permits.acquire(log.container.as_ref().map(|(node, _)| node)).await;
+        let time_limit = self.deadline.map_or(time_limit, |at| time_limit.min(at - Instant::now()));
+        if time_limit.is_zero() {
+            return (log, LogScan { failure: Some(TOO_SLOW.to_owned()), ..LogScan::default() });
+        }
         let [since, until] = [log.since, log.until].map(|at| at.map(Timestamp::nanos));
         let criteria =
             Criteria { level: LogLevel::Error, is_raw: true, since, until, ..Criteria::default() };
@@ -85,7 +98,7 @@ impl ErrorReader {
         let (out, mut events) = EventSender::standalone(4);
         let mut grouper =
             ErrorGrouper::new(query.period.start().nanos()..=query.period.end().nanos());
-        let (mut first_line, mut failure) = (None, Some("reading it took too long".to_owned()));
+        let (mut first_line, mut failure) = (None, Some(TOO_SLOW.to_owned()));
         let group = async {
             while let Some(SessionEvent::Cluster(_, Event::LogSearch(_, _, update))) =
                 events.recv().await

@@ -23,7 +23,6 @@ use crate::{
     session::{
         outbox::EventSender,
         protocol::{Event, FollowedLog, LogSourceId, SessionEvent, Token},
-        read_log_tails,
     },
 };
 
@@ -119,7 +118,6 @@ impl ScriptedEngine {
         match event {
             Event::Lines(Token(view), _, frames) => format!("{view}: {}", texts(frames)),
             Event::OlderLines(_, _, frames) => format!("older {}", texts(frames)),
-            Event::LastLines(_, Ok(frames)) => format!("last {}", texts(frames)),
             Event::LogGap(_, _, from, to) => {
                 format!("gap {}", from.nanos_until(to) / 1_000_000_000)
             }
@@ -191,15 +189,7 @@ async fn last_lines_are_limited_to_ten_with_timestamps() {
     let mut lines: Vec<_> = (1..=12).map(|n| (n, "l")).collect();
     lines.push((0, "no time"));
     let mut engine = ScriptedEngine::new(vec![(lines, ResponseEnd::Clean)]);
-    ends::fetch_last_lines(&engine.engine, &engine.out, TaskId::from("t1"));
-    assert_eq!(engine.events().await, format!("last {}", ["l"; 10].join(" ")));
-    assert!(engine.requests(0).contains("tail=10"));
-}
-
-#[tokio::test]
-async fn last_lines_report_an_unreachable_engine() {
-    let connector = Connector::new(Endpoint::Unix("/nowhere/d.sock".into()));
-    let tails = read_log_tails(connector, vec![TaskId::from("t1")]).await;
-    let reason = tails[&TaskId::from("t1")].as_ref().expect_err("the read should fail");
-    assert!(reason.contains("/nowhere/d.sock"), "{reason}");
+    let tail = ends::read_log_tail(&engine.engine, &TaskId::from("t1")).await.unwrap();
+    assert_eq!(Vec::from_iter(tail.lines.iter().map(|(_, line)| line)), ["l"; 10]);
+    assert!(engine.requests(0).contains("tail=200"));
 }

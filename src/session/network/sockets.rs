@@ -35,9 +35,10 @@ pub async fn read_sockets(
             while started_at.elapsed() < TOTAL_TIMEOUT {
                 let read = timeout(TIMEOUT, listeners(&engines, &check.query)).await;
                 let result = read.unwrap_or_else(|_| Err("the node did not respond".into()));
-                let host = &check.query.host;
-                check.listeners =
-                    result.map_err(|reason| format!("can't read the sockets on {host}: {reason}"));
+                check = match result {
+                    Ok(listeners) => SocketCheck { listeners: Ok(listeners), ..check },
+                    Err(reason) => SocketCheck::unreadable(check.query, &reason),
+                };
                 let may_open = waits && check.query.is_starting && check.has_closed_port();
                 if !may_open || started_at.elapsed() >= STARTUP_WAIT {
                     break;

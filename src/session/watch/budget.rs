@@ -37,8 +37,17 @@ impl Budget {
     /// Adjusts the budget for `endpoint`. A Unix socket has no bandwidth limit, except in
     /// low-bandwidth mode.
     pub(in crate::session) fn for_endpoint(self, endpoint: &Endpoint) -> Self {
-        let is_limited = self.rate < Self::DEFAULT_RATE || !matches!(endpoint, Endpoint::Unix(_));
+        let is_limited = self.is_low_bandwidth() || !matches!(endpoint, Endpoint::Unix(_));
         Self { rate: if is_limited { self.rate } else { f64::INFINITY }, ..self }
+    }
+
+    pub(in crate::session) fn is_low_bandwidth(self) -> bool {
+        self.rate < Self::DEFAULT_RATE
+    }
+
+    /// Returns the period within which `work` takes no more than the budget's share of the time.
+    pub(in crate::session) fn time_to_cover(self, work: Duration) -> Duration {
+        Duration::try_from_secs_f64(work.as_secs_f64() / self.share).unwrap_or(Duration::MAX)
     }
 
     /// The default fraction of the manager's time.

@@ -1,17 +1,21 @@
 //! The distinct errors of a service.
 
-use std::{cmp::Reverse, collections::BTreeSet, ops::RangeInclusive, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeSet, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use super::{Baseline, BaselineGap, Novelty};
 use crate::{
-    cluster::{ServiceId, TaskId, Timestamp},
-    logs::{Histogram, TREND_CELLS},
+    cluster::{RecentErrors, RunningError, ServiceId, TaskId, Timestamp},
+    logs::{Histogram, Request, StatedError, TREND_CELLS},
     order::Order,
     text::sparkline,
 };
 
 /// The number of occurrences from which an error can count as recurring.
 const MIN_RECURRENCES: u64 = 3;
+/// An error has ceased once it is this many intervals overdue, but not before [`MIN_ABSENCE`].
+const MISSED_OCCURRENCES: u32 = 8;
+const MIN_ABSENCE: Duration = Duration::from_secs(60);
+const MAX_ERRORS_AS_EVIDENCE: usize = 20;
 
 /// One distinct error. All of its text is untrusted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +49,12 @@ impl LoggedError {
     pub fn keeps_occurring(&self, period: &RangeInclusive<Timestamp>) -> bool {
         let middle = period.start().saturating_add(period.start().age(*period.end()) / 2);
         self.count >= MIN_RECURRENCES && self.last >= middle
+    }
+
+    /// Returns true if the error has been absent for much longer than its usual interval.
+    fn has_ceased(&self, now: Timestamp) -> bool {
+        let interval = self.first.age(self.last).div_f64(self.count.max(1) as f64);
+        self.last.age(now) > interval.saturating_mul(MISSED_OCCURRENCES).max(MIN_ABSENCE)
     }
 
     /// Returns the key that sorts new errors first, then those of one node, then frequent ones.
@@ -84,6 +94,35 @@ pub struct ServiceErrors {
 }
 
 impl ServiceErrors {
+    /// Returns the most important errors, in the form in which the rules use them.
+    pub fn to_evidence(&self) -> RecentErrors {
+        let (start, end) = (*self.period.start(), *self.period.end());
+        let period = self.released_at.map_or(start, |at| at.max(start))..=end;
+        let keeps_occurring =
+            |error: &LoggedError| error.keeps_occurring(&period) && !error.has_ceased(end);
+        let mut errors: Vec<&LoggedError> = self.errors.iter().collect();
+        // An access log only shows that a request failed, whereas another line may show why.
+        errors.order_by_cached_key(|error| {
+            (!keeps_occurring(error), Request::parse(&error.example).is_some())
+        });
+        let errors = errors.into_iter().take(MAX_ERRORS_AS_EVIDENCE).map(|error| RunningError {
+            error: StatedError::parse(&error.example).into(),
+            task: error.example_task.clone(),
+            count: error.count,
+            first: error.first,
+            last: error.last,
+            keeps_occurring: keeps_occurring(error),
+            new_since: self.released_at.filter(|_| error.is_new()),
+            only_on: error.only_on.clone(),
+        });
+        RecentErrors {
+            service: self.service.clone(),
+            read_at: end,
+            errors: errors.collect(),
+            unread: self.unread.iter().map(|log| (log.task.clone(), log.reason.clone())).collect(),
+        }
+    }
+
     pub fn new_errors(&self) -> impl Iterator<Item = &LoggedError> {
         self.errors.iter().filter(|error| error.is_new())
     }

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use super::{
     service::only_exits_cleanly,
     spec_faults::{Stage, with_spec_faults},
+    stated_errors::with_crash_reason,
 };
 use crate::{
     cluster::{Crash, OBSERVATION_PERIOD, Task, TaskHealthCheck},
@@ -296,8 +297,10 @@ pub fn command_failed(s: &ServiceContext<'_>) -> Option<Finding> {
     let program = newest.err.split("exec: \"").nth(1).and_then(|rest| rest.split('"').next());
     let command = program.map_or("command".to_owned(), |p| p.to_owned());
     let failure = if newest.exit_code == Some(126) { "can't be executed" } else { "not found" };
+    let logged_error = s.cx.store.crash_reason(newest).cloned();
+    let finding = Finding::cause(format!("{command} {failure}{code}{}", times(s, &tasks)));
     Some(
-        Finding::cause(format!("{command} {failure}{code}{}", times(s, &tasks)))
+        Finding { logged_error, ..finding }
             .explanation("The command is missing from the image, is not executable, or was built for another platform.")
             .remedy(Remedy::Update, "fix the command or the image")
             .remedy(Remedy::Rollback, "restore the previous spec")
@@ -368,7 +371,7 @@ pub fn exit_code(s: &ServiceContext<'_>) -> Option<Finding> {
         .remedy(Remedy::Logs, "read the task's last output")
         .remedy(Remedy::Rollback, "restore the previous spec")
         .tasks(s.cx, tasks);
-    Some(with_spec_faults(finding, s, newest, Stage::Process))
+    Some(with_spec_faults(with_crash_reason(finding, s, newest), s, newest, Stage::Process))
 }
 
 /// Quotes engine errors that no other rule recognizes.

@@ -416,8 +416,9 @@ pub fn unavailable(s: &ServiceContext<'_>) -> Option<Finding> {
         )
     };
     let all_down = candidates.iter().all(|node| !node.is_up());
-    let mut options = vec!["bring the node back"];
-    options.extend((!all_down).then_some("make it active again (activate)"));
+    let any_down = candidates.iter().any(|node| node.state != NodeState::Ready);
+    let mut options = Vec::from_iter((any_down || all_down).then_some("bring the node back"));
+    options.extend((!all_down).then_some("make the node active again (activate)"));
     options.extend(uses_node_label(&failing).then_some("add the label to another node"));
     let mut found = finding(s, diagnosis, message)
         .explanation("A node only accepts new tasks when it is ready and active.")
@@ -425,9 +426,7 @@ pub fn unavailable(s: &ServiceContext<'_>) -> Option<Finding> {
     if !failing.is_empty() {
         found = found.remedy(Remedy::Update, "change the constraint");
     }
-    if let [only] = candidates.as_slice()
-        && !only.is_up()
-    {
+    if let [only] = candidates.as_slice() {
         found.caused_by = Some(Subject::Node(only.id.clone()));
     }
     Some(found)

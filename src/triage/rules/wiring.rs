@@ -4,14 +4,58 @@ use std::collections::BTreeMap;
 
 use super::exits::exit_code;
 use crate::{
-    cluster::{Effect, Fault, FaultStage, Route, Service, ServiceId, Subject},
+    cluster::{
+        EVIDENCE_VALIDITY, Effect, Entrance, Fault, FaultStage, Route, Service, ServiceId, Subject,
+    },
     text::name_list,
-    triage::{Context, Onset, Remedy, ServiceContext, Severity, rule::Finding},
+    triage::{
+        Context, Onset, Remedy, ServiceContext, Severity,
+        rule::Finding,
+        upstream::{Obstacle, obstacle},
+    },
 };
 
-/// Reports the services with a router that serves no request.
+/// Reports the services with a route that serves no request.
 pub fn route_broken(cx: &Context<'_>) -> Vec<Finding> {
-    route_findings(cx, Effect::Down, Severity::Critical, ("is down", "are down"))
+    let mut findings =
+        route_findings(cx, Effect::Down, Severity::Critical, ("is down", "are down"));
+    for closed in closed_ports(cx).filter(|finding| finding.severity == Severity::Critical) {
+        if findings.iter().all(|finding| finding.about != closed.about) {
+            findings.push(closed);
+        }
+    }
+    findings
+}
+
+/// Reports the services that serve requests, but not on every port that they publish.
+pub fn port_closed(cx: &Context<'_>) -> Vec<Finding> {
+    closed_ports(cx).filter(|finding| finding.severity == Severity::Advice).collect()
+}
+
+fn closed_ports(cx: &Context<'_>) -> impl Iterator<Item = Finding> {
+    cx.store.services().filter_map(|service| closed_port(cx, service))
+}
+
+/// Compares the routes to `service` with its sockets, if those have been read.
+fn closed_port(cx: &Context<'_>, service: &Service) -> Option<Finding> {
+    let (check, read_at) = cx.store.sockets(service).filter(|_| !service.mode.is_job())?;
+    let routes = || cx.store.wiring().routes_to(&service.id).filter(|route| !route.is_disabled());
+    // Routers are listed before published ports.
+    let (route, fault) = routes().find_map(|route| Some((route, check.route_fault(route)?)))?;
+    if check.may_be_starting(&fault) || !cx.is_recent(read_at, EVIDENCE_VALIDITY) {
+        return None;
+    }
+    // Compose files often publish a port for a feature that is turned off.
+    let is_spare =
+        route.router().is_none() && routes().any(|route| check.route_fault(route).is_none());
+    let summary = match &route.entrance {
+        Entrance::Router(router) => format!("{} is down", router.address()),
+        Entrance::Port(port) => format!("port {} is closed", port.published),
+    };
+    let severity = if is_spare { Severity::Advice } else { Severity::Critical };
+    let finding =
+        route_finding(severity, &summary, &format!("{} {fault}", service.name), fault.fix());
+    Some(finding.about(Subject::Service(service.id.clone())))
 }
 
 /// Reports the services with a router that fails or misdirects some requests.
@@ -87,10 +131,15 @@ pub fn name_ambiguous(cx: &Context<'_>) -> Vec<Finding> {
 
 /// Explains the failures of a client with a host name that it can't resolve.
 pub fn dependency_unreachable(s: &ServiceContext<'_>) -> Option<Finding> {
-    if s.service.wiring.references.is_empty() {
-        return None;
-    }
     let exit = exit_code(s)?;
+    // An error of a known kind is better evidence than a name in the spec, which may be unused.
+    if let Some(error) = exit.logged_error.as_ref().filter(|error| error.kind.is_some()) {
+        match obstacle(s.cx, s.service, error) {
+            Some(Obstacle::Unresolvable(_)) => return Some(exit),
+            None if error.is_connection_failure() && error.host.is_none() => {}
+            _ => return None,
+        }
+    }
     let fault = unresolvable(s.cx, s.service)?;
     let explanation =
         format!("The process can't resolve that name, if it needs it. {}", fault.fix());
@@ -121,9 +170,13 @@ fn unresolvable<'a>(cx: &Context<'a>, client: &'a Service) -> Option<&'a Fault> 
 }
 
 fn fault_finding(severity: Severity, summary: &str, fault: &Fault) -> Finding {
-    Finding::new(severity, format!("{summary}: {}", fault.cause()), Onset::Unknown)
-        .brief(format!(": {summary}"))
+    route_finding(severity, summary, &fault.cause(), &fault.fix())
         .about(Subject::Service(fault.service.clone()))
-        .explanation(fault.fix())
+}
+
+fn route_finding(severity: Severity, summary: &str, cause: &str, fix: &str) -> Finding {
+    Finding::new(severity, format!("{summary}: {cause}"), Onset::Unknown)
+        .brief(format!(": {summary}"))
+        .explanation(fix)
         .remedy(Remedy::Edit, "change the spec")
 }

@@ -89,6 +89,7 @@ pub struct Cluster {
     subscriptions: Subscriptions,
     pub(in crate::ui) sampling: Sampling,
     pub(in crate::ui) sockets: super::sockets::Sockets,
+    pub(super) follow_ups: super::investigations::FollowUps,
     pub(in crate::ui) operations: Operations,
     pub(in crate::ui) forwards: Vec<OpenForward>,
     pub(in crate::ui) popup_memory: PopupMemory,
@@ -125,6 +126,7 @@ impl Cluster {
             subscriptions: Subscriptions::default(),
             sampling,
             sockets: super::sockets::Sockets::default(),
+            follow_ups: super::investigations::FollowUps::default(),
             operations: Operations::default(),
             forwards: Vec::new(),
             popup_memory: PopupMemory::default(),
@@ -212,6 +214,11 @@ impl Cluster {
         commands.into_iter().for_each(|command| self.send_command(command));
     }
 
+    pub(in crate::ui) fn send_watcher_commands(&mut self) {
+        let commands = self.model.watcher.take_commands();
+        self.send_commands(commands);
+    }
+
     /// Queues a command for the session.
     pub(in crate::ui) fn send_command(&mut self, command: Command) {
         self.effects.push(Effect::Session(self.no, command));
@@ -284,8 +291,7 @@ impl Cluster {
         self.check_rolled_out_ports();
         self.record_successes();
         self.write_report();
-        let commands = self.model.watcher.take_commands();
-        self.send_commands(commands);
+        self.send_watcher_commands();
         let current = (self.model.live().revision(), self.is_live());
         self.dirty |= std::mem::replace(&mut self.last_derived, current) != current;
     }

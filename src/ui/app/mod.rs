@@ -5,6 +5,7 @@ pub(in crate::ui) mod cluster;
 pub(in crate::ui) mod containers;
 mod demo_history;
 pub(in crate::ui) mod draw;
+mod investigations;
 pub(in crate::ui) mod message;
 pub(in crate::ui) mod model;
 mod plugins;
@@ -51,9 +52,9 @@ use crate::{
     watcher::ClusterHealth,
 };
 
-pub use crate::ui::app::message::{Effect, Msg};
-pub use crate::ui::app::startup_options::{
-    Appearance, AvailableCluster, OpenCluster, StartupOptions,
+pub use crate::ui::app::{
+    message::{Effect, Msg},
+    startup_options::{Appearance, AvailableCluster, OpenCluster, StartupOptions},
 };
 
 /// The complete state of the UI.
@@ -342,8 +343,14 @@ impl App {
     fn derive_cluster(&mut self, index: usize, now: Timestamp) {
         // Rows are refreshed only for the visible cluster.
         let is_shown = self.visible_cluster() == Some(index);
+        let is_on_wall = self.multi_cluster.active == Some(MultiClusterView::Wall);
+        if is_on_wall {
+            // The errors of running tasks need a person's judgment, so they never reach the wall.
+            self.clusters[index].model.live_mut().forget_recent_errors();
+        }
         self.clusters[index].derive(now);
         if is_shown {
+            self.clusters[index].follow_up();
             let screens = &mut self.layers[index].screens;
             let model = &mut self.clusters[index].model;
             model.refresh_order();
@@ -382,7 +389,6 @@ impl App {
             model.sparkline_scales = SparklineScales::new(&sampled, model);
         }
         self.clusters[index].sample(sampled);
-        let is_on_wall = self.multi_cluster.active == Some(MultiClusterView::Wall);
         self.clusters[index].set_visible(is_shown || is_on_wall);
         if is_shown && self.layers[index].screens.view == View::Routes {
             self.clusters[index].refresh_route_sockets();

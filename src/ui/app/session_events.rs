@@ -62,17 +62,10 @@ impl Workspace<'_> {
             | Event::Watched(_)
             | Event::PastEvents(_)
             | Event::Node(..)
-            | Event::ContainerExited(..)
-            | Event::OutageExplained(..)
+            | Event::Evidence(_)
             | Event::Samples(_)
             | Event::Drifts(_) => {}
-            Event::LastLines(task, lines) => {
-                self.cluster.handle_log_tail(&task, &lines);
-                // Ignore a late response, which would appear under the wrong problem.
-                if self.screens.problems.detail.requested_task.as_ref() == Some(&task) {
-                    self.screens.problems.detail.last_lines = Some((task, lines));
-                }
-            }
+            Event::EvidenceCost(pause) => self.cluster.pause_follow_ups(pause),
             Event::Containers(node, containers) => {
                 let containers =
                     containers.map(|containers| (containers.items, containers.gaps.count));
@@ -106,7 +99,8 @@ impl Workspace<'_> {
             Event::Reached(token, report) => {
                 if let Some(Popup::Page(page)) =
                     self.popups.iter_mut().rfind(|p| matches!(p, Popup::Page(_)))
-                    && let PageKind::Reach { token: pending, result } = &mut page.kind
+                    && let PageKind::Reach { token: pending, result }
+                    | PageKind::Why { token: pending, request: result, .. } = &mut page.kind
                     && *pending == token
                 {
                     *result = Some(report);

@@ -4,7 +4,7 @@ use std::{collections::HashSet, time::Duration};
 
 use crate::{
     action::follow::{ActionTracker, Phase},
-    cluster::{ServiceId, SocketCheck, Timestamp},
+    cluster::{Delta, ServiceId, SocketCheck, Timestamp},
     session::{Command, Token},
     ui::app::cluster::Cluster,
 };
@@ -61,6 +61,12 @@ impl Cluster {
     }
 
     pub(super) fn handle_sockets(&mut self, token: Token, checks: Vec<SocketCheck>) {
+        // The rules must not contradict what the Routes screen shows.
+        let now = self.manager_now();
+        for check in &checks {
+            self.model.live_mut().apply(Delta::Sockets(check.clone().into()), now);
+        }
+
         if self.sockets.pending.take_if(|pending| *pending == token).is_some() {
             (self.sockets.checks, self.sockets.read_at) = (checks, Some(self.now()));
         } else {

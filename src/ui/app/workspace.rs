@@ -259,14 +259,15 @@ impl Workspace<'_> {
     /// Requests the last log lines of the selected problem's evidence task when that task changes.
     fn refresh_evidence(&mut self, is_shown: bool) {
         let shown = is_shown && self.screens.view == View::Problems;
+        self.cluster.set_problems_shown(shown);
         let evidence_task =
             if shown { self.screens.problems.evidence_task(self.cluster) } else { None };
         let detail = &mut self.screens.problems.detail;
         if evidence_task != detail.requested_task {
-            detail.last_lines = None;
             detail.requested_task.clone_from(&evidence_task);
             if let Some(task) = evidence_task {
-                self.cluster.send_command(Command::LastLines(task));
+                self.cluster.model.watcher.request_task_output(&task);
+                self.cluster.send_watcher_commands();
             }
         }
     }

@@ -5,7 +5,10 @@ use crate::{
     cluster::{ConfigId, NodeId, ServiceId, Store, Subject},
     order::Order,
     session::JournalKind,
-    triage::reach::{QueryError, ReachQuery},
+    triage::{
+        reach::{QueryError, ReachQuery},
+        why,
+    },
     ui::{
         app::{settings::Request, workspace::Workspace},
         input::{
@@ -129,6 +132,13 @@ impl Workspace<'_> {
             let configs = configs?;
             self.popups.pop();
             self.compare_configs(&configs);
+            return Ok(());
+        }
+        if verb == "why" {
+            let target = why::Target::find(self.cluster.model.live(), name)
+                .map_err(|error| error.to_string())?;
+            self.popups.pop();
+            self.open_why(target);
             return Ok(());
         }
         if verb == "reach" {

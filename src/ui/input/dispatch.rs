@@ -7,7 +7,7 @@ use crate::{
     action::plan::{Change, ContentKind, NodeChange},
     cluster::{Availability, ContainerId, NodeId, Role, Subject, Timestamp},
     session::Command,
-    triage::reach::ReachQuery,
+    triage::{reach::ReachQuery, why},
     ui::{
         app::{
             Effect,
@@ -392,6 +392,7 @@ impl Workspace<'_> {
             }
             ActionKind::Wall => self.multi_cluster.toggle(MultiClusterView::Wall, self.cluster),
             ActionKind::Versions => self.open_versions(),
+            ActionKind::Why => self.open_why(why::Target::Cluster),
             ActionKind::Outdated => self.operator().after_tasks_load(Deferred::CheckTags),
             ActionKind::Swarm => self.operator().open_swarm(),
             ActionKind::Stats => self.open_stats(),

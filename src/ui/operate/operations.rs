@@ -5,10 +5,10 @@ use std::sync::Arc;
 use crate::{
     action::{
         follow::{ActionTracker, MaintenanceTracker, PlanTracker},
-        plan::maintenance::Maintenance,
         plan::{
             Change, OriginalPolicy, Plan, ShellPlan,
             cleanup::{CleanupProgress, PruneOptions},
+            maintenance::Maintenance,
             overrides_original,
         },
     },
@@ -16,9 +16,7 @@ use crate::{
     session::{Driver, StackRequest, Token},
     ui::{
         app::settings::{FormPurpose, StackPlanOptions},
-        operate::{
-            job::BackgroundJob, releases::Release, report::PendingReport, successes::Successes,
-        },
+        operate::{job::BackgroundJob, releases::Release, successes::Successes},
         popup::review::Review,
     },
 };
@@ -134,7 +132,7 @@ pub(in crate::ui) struct Operations {
     pub reading_back: Option<Token>,
     pub read_back_at: Option<Timestamp>,
     /// The incident report that is waiting for logs.
-    pub report: Option<PendingReport>,
+    pub is_report_pending: bool,
 }
 
 impl Operations {

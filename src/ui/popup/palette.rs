@@ -131,7 +131,7 @@ pub struct Suggestion {
 }
 
 /// Commands that take a service name, with their descriptions.
-const SERVICE_COMMANDS: [(&str, &str); 14] = [
+const SERVICE_COMMANDS: [(&str, &str); 15] = [
     ("tasks", "list a service's tasks"),
     ("logs", "view a service's logs"),
     ("describe", "describe a service"),
@@ -146,6 +146,7 @@ const SERVICE_COMMANDS: [(&str, &str); 14] = [
     ("exec-all", "run a command in all tasks"),
     ("yaml", "view a service as YAML"),
     ("reach", "test FROM TO[:PORT], or a URL"),
+    ("why", "investigate a service, stack, node or site"),
 ];
 
 /// Commands that take a node name, with their descriptions.
@@ -269,7 +270,19 @@ impl Palette {
             } else if let Some((verb, description)) =
                 SERVICE_COMMANDS.iter().find(|(v, _)| *v == verb)
             {
-                let names = store.services().map(|service| &*service.name);
+                let mut names: Vec<&str> = store.services().map(|service| &*service.name).collect();
+                if *verb == "why" {
+                    names.extend(store.nodes().map(|node| &*node.hostname));
+                    names.extend(
+                        store
+                            .relations()
+                            .stacks()
+                            .iter()
+                            .map(|stack| &*stack.name)
+                            .filter(|name| !name.is_empty()),
+                    );
+                }
+                let names = names.into_iter();
                 let arity = if *verb == "reach" { Arity::Two } else { Arity::One };
                 results.extend(complete_names((verb, description), typed, names, arity));
             } else if let Some(name) = rest.strip_prefix("rm ").filter(|_| verb == "stack") {

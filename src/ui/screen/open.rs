@@ -6,7 +6,7 @@ use crate::{
     order::Order,
     session::{Command, RawKind, Token},
     text::clean,
-    triage::reach::ReachQuery,
+    triage::{evidence::Scope, reach::ReachQuery, why},
     ui::{
         app::workspace::Workspace,
         input::actions::ActionKind,
@@ -433,6 +433,17 @@ impl Workspace<'_> {
         }
         let kind = PageKind::Compare(Box::new(Comparison::new(sides)));
         self.popups.push(Popup::Page(Page::new(title, kind)));
+    }
+
+    /// Starts an investigation, and opens the page that shows its result.
+    pub(in crate::ui) fn open_why(&mut self, target: why::Target) {
+        let (token, store) = (self.cluster.new_token(), self.cluster.model.live());
+        let title = target.name(store).map_or("Why".to_owned(), |name| format!("Why: {name}"));
+        self.cluster.investigate(target.scope(store, Scope::default().since));
+        self.cluster
+            .send_commands(target.request().map(|query| Command::Reach(token, query.into())));
+        self.popups
+            .push(Popup::Page(Page::new(title, PageKind::Why { target, token, request: None })));
     }
 
     /// Starts a trace, and opens the page that shows its result.

@@ -1,7 +1,6 @@
 //! Tests every rule against a cluster built to trigger it, and against a healthy cluster.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use skep::{
     cluster::{
@@ -15,7 +14,7 @@ use skep::{
 
 use crate::{
     cluster_fixture::{Cluster, NOW, ago, cluster, drift, unfinished},
-    diagnosis::{overlay, usage},
+    diagnosis::{overlay, usage, why},
     overlay_fixture::overlay_cluster,
 };
 
@@ -110,6 +109,9 @@ impl Scenario {
 
     /// Returns the samples and other readings that `rule` needs in order to fire.
     pub fn readings(&self, rule: RuleId) -> Vec<(Delta, Timestamp)> {
+        if let Some(world) = why::rule_scenario(rule) {
+            return world.evidence();
+        }
         match rule {
             RuleId::PeerMissing => overlay::lost_peer().into(),
             RuleId::AddressExhaustion => {
@@ -187,6 +189,10 @@ pub fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
         (RuleId::NameAmbiguous, crate::diagnosis::wiring::rule_scenario(RuleId::NameAmbiguous).into(), "shop_db, staging_db"),
         (RuleId::DependencyUnreachable, crate::diagnosis::wiring::rule_scenario(RuleId::DependencyUnreachable).into(), "db (DB_HOST)"),
         (RuleId::DependencyUnattached, crate::diagnosis::wiring::rule_scenario(RuleId::DependencyUnattached).into(), "db (DB_HOST)"),
+        (RuleId::DependencyFailing, why::rule_scenario(RuleId::DependencyFailing).unwrap().cluster.into(), "shares no network with shop_db"),
+        (RuleId::ErrorsNew, why::rule_scenario(RuleId::ErrorsNew).unwrap().cluster.into(), "new error"),
+        (RuleId::ErrorsOnOneNode, why::rule_scenario(RuleId::ErrorsOnOneNode).unwrap().cluster.into(), "only on n2"),
+        (RuleId::PortClosed, why::rule_scenario(RuleId::PortClosed).unwrap().cluster.into(), "port 443"),
         (RuleId::MemoryNearLimit, usage::rule_scenario().into(), "95% of its 100 MiB memory limit"),
         (RuleId::NodeDiskFilling, usage::rule_scenario().into(), "runs out of disk space in about 3h"),
         (RuleId::OomRepeated, crate::diagnosis::hosts::killed_at(&[250, 170, 100]).into(), "3 times in 2h"),

@@ -34,7 +34,7 @@ use crate::{
 
 const SOCKET: &str = "/var/run/docker.sock";
 
-fn spec(name: &str, networks: &[&str]) -> Value {
+pub fn spec(name: &str, networks: &[&str]) -> Value {
     let (stack, alias) = name.split_once('_').unwrap();
     let attach =
         |network: &&str| json!({ "Target": format!("id-of-{network}"), "Aliases": [alias] });
@@ -46,12 +46,12 @@ fn spec(name: &str, networks: &[&str]) -> Value {
     })
 }
 
-fn with_container(mut spec: Value, field: &str, value: Value) -> Value {
+pub fn with_container(mut spec: Value, field: &str, value: Value) -> Value {
     spec["TaskTemplate"]["ContainerSpec"][field] = value;
     spec
 }
 
-fn client(name: &str, networks: &[&str], variable: &str) -> Value {
+pub fn client(name: &str, networks: &[&str], variable: &str) -> Value {
     with_container(spec(name, networks), "Env", json!([variable]))
 }
 
@@ -63,7 +63,7 @@ fn with_labels(mut spec: Value, labels: &[(&str, &str)]) -> Value {
 }
 
 /// Returns a service for the host `STACK.example`, whose router and Traefik service are `router`.
-fn site(name: &str, networks: &[&str], router: &str) -> Value {
+pub fn site(name: &str, networks: &[&str], router: &str) -> Value {
     let rule = format!("Host(`{}.example`)", name.split('_').next().unwrap());
     let port = format!("http.services.{router}.loadbalancer.server.port");
     let labels =
@@ -82,7 +82,7 @@ fn traefik(tag: &str, flags: &[&str]) -> Value {
     spec
 }
 
-fn traefik_3() -> Value {
+pub fn traefik_3() -> Value {
     traefik("v3.7", &["--providers.swarm.exposedbydefault=false"])
 }
 
@@ -91,7 +91,7 @@ fn document(spec: &Value) -> Value {
 }
 
 /// Returns a Swarm in which each service runs one task on the only manager.
-fn swarm(specs: &[Value]) -> Cluster {
+pub fn swarm(specs: &[Value]) -> Cluster {
     let mut c = cluster().manager("m1");
     for name in ["proxy", "shop_back", "staging_back"] {
         c = c.network(name, "10.0.1.0/24");

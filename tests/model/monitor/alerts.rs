@@ -6,18 +6,22 @@ use serde_json::Value;
 use skep::{
     cluster::{Delta, Leaderless, Reachability, StatePart, TaskState, Timestamp, UpdateState},
     config::{AlertSeverity, CONNECTION_RULE, ConfigFile, TargetKind},
+    logs::ErrorKind,
     monitor::RouteState,
     notify::{
-        Alert, AlertTracker, DeliveryError, DeliveryOutcome, LogExcerpts, MAX_QUEUED_NOTICES,
-        Message, Notice, Observation, Outbox, Policy,
+        Alert, AlertTracker, DeliveryError, DeliveryOutcome, MAX_QUEUED_NOTICES, Message, Notice,
+        Observation, Outbox, Policy,
     },
-    session::{ConnectionStatus, Event, Generation, LogFrame, Output},
+    session::{ConnectionStatus, Event, Generation},
     state::{History, SpecHistory},
-    triage::{Quiet, SuppressedProblem, Thresholds},
+    triage::{Quiet, SuppressedProblem, Thresholds, evidence::EvidenceRequest},
     watcher::Watcher,
 };
 
-use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
+use crate::{
+    cluster_fixture::{Cluster, NOW, ago, cluster},
+    support::evidence_fixture::{requests_in, response},
+};
 
 pub const OPEN: bool = true;
 pub const RESOLVED: bool = false;
@@ -456,21 +460,23 @@ fn alerts_stored_by_the_release_load_whole_and_resolve() {
 
 #[test]
 fn log_lines_are_read_once_and_sent_only_on_request() {
-    for (logs, expected) in [(true, vec!["boom"]), (false, vec![])] {
+    for (logs, expected) in [(true, vec!["boom: Permission denied"]), (false, vec![])] {
         let mut sim = Simulation::new("webhook", &format!("logs = {logs}"));
         sim.load(&with_failing(healthy(), "web", 1, 1));
-        let (mut excerpts, mut requests, mut notices) = (LogExcerpts::default(), 0, Vec::new());
+        let (mut requests, mut notices) = (0, Vec::new());
         for _ in 0..20 {
             let mut observation = sim.observe();
-            for task in excerpts.attach(&mut observation, sim.watcher.now()) {
-                let text = b"\x1b[31mboom".to_vec();
-                excerpts.record(&task, &[LogFrame { at: None, output: Output::Stderr, text }]);
-                requests += 1;
+            observation.attach_logs(&sim.watcher);
+            for request in sim.watcher.take_commands().iter().flat_map(requests_in) {
+                sim.watcher.handle_event(response(&request, &["boom: Permission denied"]));
+                requests += usize::from(matches!(request, EvidenceRequest::TaskOutput(_)));
             }
             notices.extend(sim.tracker.update(&observation, &sim.policy, sim.watcher.now()));
         }
         assert_eq!((requests, notices.len()), (1, 1));
         assert_eq!(notices[0].alert.logs, expected);
+        assert!(notices[0].alert.message.contains(ErrorKind::PermissionDenied.label()));
+        assert_eq!(serde_json::to_string(&notices[0]).unwrap().contains("boom"), logs);
     }
 }
 

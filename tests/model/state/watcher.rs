@@ -5,11 +5,14 @@ use std::time::Duration;
 use skep::{
     cluster::{ClusterInfo, Delta, OutageCause, OutageVerdict},
     session::{Command, ConnectionStatus, Event, Generation},
-    triage::{Quiet, RuleId, Thresholds},
+    triage::{Quiet, RuleId, Thresholds, evidence::EvidenceRequest},
     watcher::{ClusterHealth, Notification, Watcher},
 };
 
-use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
+use crate::{
+    cluster_fixture::{Cluster, NOW, ago, cluster},
+    support::evidence_fixture::requests_in,
+};
 
 fn healthy_cluster() -> Cluster {
     cluster().manager("m1").manager("m2").manager("m3").node("w1").node("w2")
@@ -57,11 +60,11 @@ fn problem_opens_and_resolves_as_updates_arrive() {
 #[test]
 fn outage_is_looked_up_once_after_the_node_is_back_and_explains_its_problem() {
     let requested = |watcher: &mut Watcher| -> Vec<_> {
-        let outages = |command| match command {
-            Command::ExplainOutages(outages) => outages,
-            _ => Vec::new(),
+        let outage = |request| match request {
+            EvidenceRequest::OutageCause(outage) => Some(outage),
+            _ => None,
         };
-        watcher.take_commands().into_iter().flat_map(outages).collect()
+        watcher.take_commands().iter().flat_map(requests_in).filter_map(outage).collect()
     };
     let mut watcher = watcher_of(&healthy_cluster());
     watcher.set_now(ago(-2));
@@ -79,7 +82,10 @@ fn outage_is_looked_up_once_after_the_node_is_back_and_explains_its_problem() {
         verdict: verdict.clone(),
         quotes: vec![quote.clone()],
     };
-    watcher.handle_event(Event::OutageExplained(outage.node, cause));
+    let key = EvidenceRequest::OutageCause(outage.clone()).key();
+    watcher.handle_event(Event::Evidence(
+        (key, Some(Delta::OutageExplained(outage.node, cause))).into(),
+    ));
     for (generation, secs) in [(4, -6), (5, -8)] {
         watcher.set_now(ago(secs));
         send_state(&mut watcher, generation, &healthy_cluster());

@@ -4,12 +4,16 @@
 //!
 //! 1. if a request fails, `skep reach` names the broken step;
 //! 2. if the specs prove the fault, the plan has warned of it and `skep check` reports it;
-//! 3. if all requests succeed, nothing claims otherwise.
+//! 3. `skep why` without an argument names the faulty service first;
+//! 4. if all requests succeed, nothing claims otherwise.
+//!
+//! It then does the same for the [`faults`] of programs, which only their logs reveal.
 //!
 //! The arguments after `wiring` select the mutations whose names contain any of them. Without any,
 //! `SKEP_SWARM=full` runs all, and `SKEP_SWARM=1` runs the sample that `SKEP_SEED` selects. The
 //! `traefik` program must be on the `PATH`.
 
+mod faults;
 mod mutations;
 mod site;
 
@@ -25,53 +29,101 @@ use self::{
     mutations::{Expected, MUTATIONS, Mutation},
     site::{Site, Stacks},
 };
-use crate::{lab::Lab, support::wait};
+use crate::{
+    lab::Lab,
+    support::{poll, wait},
+};
 
-/// The numbers of breaking and of harmless mutations in the sample.
-const SAMPLE: [usize; 2] = [4, 2];
+/// The numbers of breaking mutations, harmless mutations and program faults in the sample.
+const SAMPLE: [usize; 3] = [4, 2, 3];
 /// Traefik picks a network at random with each poll, so some faults take many polls to show.
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(120);
 const WIRING_RULES: [&str; 5] =
     ["route-broken", "route-degraded", "proxy-broken", "name-ambiguous", "dependency-unreachable"];
 
 pub fn run(filters: &[String]) -> ExitCode {
-    let selected = select(filters);
-    assert!(!selected.is_empty(), "no mutation matches {filters:?}");
+    let (harmless, breaking) =
+        MUTATIONS.iter().partition(|(_, expected, _)| *expected == Expected::Works);
+    let mutations: Vec<Mutation> = [
+        select(breaking, |m: &Mutation| m.0, filters, SAMPLE[0]),
+        select(harmless, |m| m.0, filters, SAMPLE[1]),
+    ]
+    .concat();
+    let faults = select(faults::FAULTS.to_vec(), |fault| fault.0, filters, SAMPLE[2]);
+    let count = mutations.len() + faults.len();
+    assert!(count > 0, "no mutation matches {filters:?}");
     let started_at = Instant::now();
     let lab = Lab::with_size([1, 1]);
     let mut site = Site::start(&lab);
     let mut failed = 0;
-    for (name, expected, mutate) in &selected {
-        let mutation_started_at = Instant::now();
+    for (name, expected, mutate) in mutations {
         site.restore();
         let mut stacks = site.stacks.clone();
         mutate(&mut stacks);
-        let passed = catch_unwind(AssertUnwindSafe(|| judge(&mut site, stacks, *expected))).is_ok();
-        failed += usize::from(!passed);
-        let (result, time) = (if passed { "ok" } else { "FAILED" }, mutation_started_at.elapsed());
-        println!("{result:8}{name} ({:.1} s)", time.as_secs_f64());
+        failed += usize::from(!passes(name, || judge(&mut site, stacks, expected)));
     }
-    let (passed, seconds) = (selected.len() - failed, started_at.elapsed().as_secs());
+    site.restore();
+    for fault in faults {
+        failed += usize::from(!passes(fault.0, || faults::judge(&site, fault)));
+        lab.try_docker(1, &["service", "rm", "worker"]);
+    }
+    let (passed, seconds) = (count - failed, started_at.elapsed().as_secs());
     println!("{passed} mutations passed, {failed} failed ({seconds} s)");
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn select(filters: &[String]) -> Vec<Mutation> {
-    let mut all = MUTATIONS.to_vec();
-    if !filters.is_empty() || crate::is_full() {
-        all.retain(|(name, ..)| {
-            filters.is_empty() || filters.iter().any(|part| name.contains(part))
-        });
-        return all;
+fn passes(name: &str, test: impl FnOnce()) -> bool {
+    let started_at = Instant::now();
+    let passed = catch_unwind(AssertUnwindSafe(test)).is_ok();
+    let result = if passed { "ok" } else { "FAILED" };
+    println!("{result:8}{name} ({:.1} s)", started_at.elapsed().as_secs_f64());
+    passed
+}
+
+fn select<T>(mut cases: Vec<T>, name: fn(&T) -> &str, filters: &[String], sample: usize) -> Vec<T> {
+    if !filters.is_empty() {
+        cases.retain(|case| filters.iter().any(|part| name(case).contains(part)));
+    } else if !crate::is_full() {
+        fastrand::Rng::with_seed(crate::seed()).shuffle(&mut cases);
+        cases.truncate(sample);
     }
-    fastrand::Rng::with_seed(crate::seed()).shuffle(&mut all);
-    let (harmless, breaking): (Vec<_>, Vec<_>) =
-        all.into_iter().partition(|(_, expected, _)| *expected == Expected::Works);
-    let sample = [breaking, harmless].into_iter().zip(SAMPLE);
-    sample.flat_map(|(mutations, count)| mutations.into_iter().take(count)).collect()
+    cases
+}
+
+/// Waits until `why` reports no problem. The errors that an earlier mutation has caused count for a
+/// minute after they end.
+fn wait_until_quiet(site: &Site<'_>) {
+    poll(FAILURE_TIMEOUT, || {
+        let (_, why) = site.skep_json(&["why"]);
+        why["problems"][0].is_null().then_some(()).ok_or_else(|| format!("for quiet: {why:#}"))
+    });
+}
+
+/// Waits until `why` names the application or one of the `changed` services first.
+fn wait_for_culprit(site: &Site<'_>, changed: &[String], expected: Expected) {
+    // Nothing shows that a valid rule or a replica count is unintended. `why` can only list the change.
+    let may_be_intended =
+        matches!(expected, Expected::Observed("router" | "entry" | "tasks" | "request", _));
+    let first = poll(FAILURE_TIMEOUT, || {
+        site.request_succeeds();
+        let (_, why) = site.skep_json(&["why"]);
+        // The suite itself keeps changing the marker.
+        let change =
+            why["changes"].as_array().unwrap().iter().find(|change| change["service"] != "marker");
+        let (object, text) = match (&why["problems"][0], change) {
+            (Value::Null, Some(change)) if may_be_intended => {
+                (&change["service"], format!("only the change {change}"))
+            }
+            (problem, _) => (&problem["object"], problem["message"].to_string()),
+        };
+        let is_faulty = object == "shop_app" || changed.iter().any(|name| object == name);
+        is_faulty.then_some(text).ok_or_else(|| format!("for the culprit: {why:#}"))
+    });
+    println!("        why: {first}");
 }
 
 fn judge(site: &mut Site<'_>, stacks: Stacks, expected: Expected) {
+    let changed = site.stacks.services_that_differ(&stacks);
     let warnings = site.deploy(stacks);
     if expected == Expected::Works {
         // A Traefik that has just been replaced needs a moment to read the labels.
@@ -79,6 +131,7 @@ fn judge(site: &mut Site<'_>, stacks: Stacks, expected: Expected) {
         assert!((0..6).all(|_| site.request_succeeds()), "the mutation is not harmless");
     } else {
         wait(FAILURE_TIMEOUT, "a request fails", || !site.request_succeeds());
+        wait_for_culprit(site, &changed, expected);
     }
     let (url_code, url) = site.skep_json(&["reach", &site.stacks.url]);
     let (routes_code, routes) = site.skep_json(&["routes"]);
@@ -96,7 +149,7 @@ fn judge(site: &mut Site<'_>, stacks: Stacks, expected: Expected) {
             assert_eq!(code, 0, "{database:#}");
             assert_eq!(routes_code, 0, "{routes:#}");
             assert_eq!((problems, warnings), (Vec::new(), Vec::new()));
-            return;
+            return wait_until_quiet(site);
         }
         Expected::Proven(fault) | Expected::Observed(_, Some(fault)) => (
             if let Expected::Observed(step, _) = expected { Some(step) } else { None },

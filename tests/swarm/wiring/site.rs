@@ -40,7 +40,7 @@ pub fn service(image: &str, networks: &[&str]) -> Value {
 /// Returns an application whose router and Traefik service are both called `name`.
 pub fn app(stack: &str, name: &str) -> Value {
     let mut app = service("app", &["edge", "back"]);
-    app["command"] = json!("httpd -f -p 8080 -h /www");
+    app["command"] = json!(["sh", "-c", "echo starting; exec httpd -f -p 8080 -h /www"]);
     app["environment"] = json!({ "STACK": stack, "DB_HOST": "db" });
     app["deploy"]["labels"] = json!({
         "traefik.enable": "true",
@@ -92,6 +92,21 @@ impl Stacks {
         }
     }
 
+    /// Returns the full names of the services that are new or different in `new`.
+    pub fn services_that_differ(&self, new: &Self) -> Vec<String> {
+        let mut names = Vec::new();
+        for (stack, old, new) in [
+            ("edge", &self.edge, &new.edge),
+            ("shop", &self.shop, &new.shop),
+            ("other", &self.other, &new.other),
+        ] {
+            let services = new["services"].as_object().into_iter().flatten();
+            let changed = services.filter(|(name, service)| old["services"][name] != **service);
+            names.extend(changed.map(|(name, _)| format!("{stack}_{name}")));
+        }
+        names
+    }
+
     /// Returns the host and the port that the application connects to.
     pub fn database(&self) -> String {
         let env = &self.shop["services"]["app"]["environment"];
@@ -103,11 +118,11 @@ impl Stacks {
     }
 }
 
-/// Inserts the shop's row into a new database.
-const SEED: &str = "echo 'INSERT INTO rows VALUES (42)' | /usr/lib/postgresql/*/bin/postgres --single -D /seed postgres";
+/// Inserts the shop's row into a new database, and adds a user that may not connect.
+const SEED: &str = "echo 'INSERT INTO rows VALUES (42); CREATE ROLE batch LOGIN CONNECTION LIMIT 0' | /usr/lib/postgresql/*/bin/postgres --single -D /seed postgres";
 
 pub struct Site<'l> {
-    lab: &'l Lab,
+    pub lab: &'l Lab,
     ssh: Ssh,
     original: Stacks,
     pub stacks: Stacks,
@@ -225,7 +240,7 @@ impl<'l> Site<'l> {
     }
 }
 
-/// Imports the images `db`, `app` and `traefik` on both nodes. Traefik's program is mounted.
+/// Imports the images `db`, `app`, `web` and `traefik` on both nodes. Traefik's program is mounted.
 fn build_images(lab: &Lab) {
     let dir = lab.path("images");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/swarm");
@@ -239,6 +254,7 @@ fn build_images(lab: &Lab) {
         for (archive, change, image) in [
             ("db.tar", "USER app", "db"),
             ("app.tar", "USER 0", "app"),
+            ("web.tar", "USER 0", "web"),
             // Traefik needs the dynamic loader, which this archive has.
             ("db.tar", r#"ENTRYPOINT ["/traefik"]"#, "traefik:v3.7.1"),
         ] {

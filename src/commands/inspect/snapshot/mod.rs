@@ -23,7 +23,7 @@ use crate::{
     connect::ClusterSelection,
     order::Order,
     text::clean,
-    triage::{Problem, Thresholds},
+    triage::{NextStep, Problem, Thresholds, evidence::Depth, next_steps},
 };
 
 /// Prints every readable Swarm. Exits with [`UNKNOWN`] if any data is missing.
@@ -34,7 +34,7 @@ pub(in crate::commands) async fn run(
 ) -> Result<u8> {
     let mut snapshots = Vec::new();
     let mut missing = choice.notices;
-    let result = read_swarms(choice.clusters, thresholds, None).await;
+    let result = read_swarms(choice.clusters, thresholds, None, &|_| Depth::Light).await;
     print_notices(&result.notices);
     for snapshot in result.results {
         match snapshot {
@@ -69,6 +69,9 @@ pub(in crate::commands) fn problems_json(snapshot: &ClusterSnapshot) -> Vec<Valu
             "since_at_latest": time_json(p.since.at_latest().filter(|_| p.since.exact().is_none())),
             "cause": p.cause,
             "why": p.explanation,
+            "log_line": p.logged_error.as_ref().map(|error| &error.line),
+            "error_kind": p.logged_error.as_ref().and_then(|error| Some(error.kind?.id())),
+            "next_steps": next_steps_json(&next_steps(&snapshot.store, p)),
             "before": p.preceding_change.as_ref().map(|b| json!({ "at": time_json(b.at), "change": b.text })),
             "evidence": p.evidence.iter().map(|e| &e.text).collect::<Vec<_>>(),
             // The parent problem that explains this one, if it is grouped under another.
@@ -80,6 +83,11 @@ pub(in crate::commands) fn problems_json(snapshot: &ClusterSnapshot) -> Vec<Valu
         std::iter::once(to_json(p, None)).chain(folded).collect::<Vec<_>>()
     };
     snapshot.problems.iter().flat_map(with_children).collect()
+}
+
+pub(super) fn next_steps_json(steps: &[NextStep]) -> Vec<Value> {
+    let to_json = |(description, command): &NextStep| json!({ "description": description, "command": (!command.is_empty()).then_some(command) });
+    steps.iter().map(to_json).collect()
 }
 
 /// Returns a service's published ports in the docker CLI's format, such as `*:8080->80/tcp`.

@@ -330,6 +330,11 @@ impl<'s> UrlTrace<'s> {
         self.store.service(&self.route?.service)
     }
 
+    /// Returns the services that the request passes through.
+    pub fn services(&self) -> impl Iterator<Item = &'s Service> + use<'s> {
+        self.backend().into_iter().chain(self.front)
+    }
+
     /// Adds the sockets of the [`Self::backend`].
     pub fn add_sockets(&mut self, check: &SocketCheck) {
         if let (Some(route), Some(service)) = (self.route, self.backend())

@@ -63,6 +63,7 @@ pub enum ActionKind {
     Containers,
     Versions,
     Outdated,
+    Why,
     Swarm,
     Describe,
     Yaml,

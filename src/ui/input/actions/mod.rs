@@ -649,6 +649,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             LIST_VIEWS,
             Nothing,
         )),
+        row(ActionKind::Why, "why", &[], "find what is wrong, and its cause", LIST_VIEWS, Nothing),
         row(
             ActionKind::Swarm,
             "swarm",

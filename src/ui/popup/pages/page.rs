@@ -8,16 +8,16 @@ use ratatui::{
 };
 
 use crate::{
-    action::compose::DriftOverride,
-    action::spec::{mask_document, to_yaml},
-    cluster::Drift,
-    cluster::{NodeId, Subject},
+    action::{
+        compose::DriftOverride,
+        spec::{mask_document, to_yaml},
+    },
+    cluster::{Drift, NodeId, Subject},
     config::Slot,
     session::Token,
-    triage::reach::ReachReport,
-    ui::app::Effect,
+    triage::{reach::ReachReport, why::Target},
     ui::{
-        app::cluster::Cluster,
+        app::{Effect, cluster::Cluster},
         chrome::{clear, draw_border},
         input::{
             actions::{ACTIONS, Action, ActionKind, KeyContext, Requirement},
@@ -33,7 +33,7 @@ use crate::{
                 },
                 export::ExportPage,
                 plugin_output::PluginOutput,
-                stats,
+                stats, why,
             },
             scroll::{Scroll, draw_scrolled, scroll_keys},
         },
@@ -55,6 +55,8 @@ pub enum PageKind {
     BlastRadius(NodeId),
     /// The trace of a connection or a request. The result is `None` while the trace runs.
     Reach { token: Token, result: Option<Result<ReachReport, String>> },
+    /// The causes of what is wrong with `target`. For a URL, `request` is the result of its trace.
+    Why { target: Target, token: Token, request: Option<Result<ReachReport, String>> },
     /// A diff of two configs.
     Compare(Box<Comparison>),
     /// A stack as a Compose file, or a diff of two stacks.
@@ -107,6 +109,7 @@ impl Page {
             | PageKind::Live(_)
             | PageKind::Versions
             | PageKind::Reach { .. }
+            | PageKind::Why { .. }
             | PageKind::Compare(_) => None,
         }
     }
@@ -313,6 +316,9 @@ impl PopupBehavior for Page {
             }
             PageKind::Reach { result, .. } => {
                 describe::connectivity::reach_lines(cluster, result.as_ref(), body.width as usize)
+            }
+            PageKind::Why { target, request, .. } => {
+                why::lines(cluster, target, request.as_ref(), body.width as usize)
             }
             PageKind::Compare(comparison) => {
                 keys.push(reveal);

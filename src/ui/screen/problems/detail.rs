@@ -1,12 +1,13 @@
 //! The detail pane, which shows everything known about the selected problem.
 
 use crate::{
-    cluster::{TaskId, Timestamp},
+    cluster::{LogTail, TaskId, Timestamp},
     config::Slot,
-    logs::{LogLevel, ansi},
-    session::LogFrame,
     text::truncate_middle,
-    triage::{Evidence, Family, Onset, Problem, Quiet, Remedy, Severity, describe_inexact_onset},
+    triage::{
+        Evidence, Family, Onset, Problem, Quiet, Remedy, Severity, describe_inexact_onset,
+        evidence::evidence_task,
+    },
     ui::{
         app::cluster::Cluster,
         input::actions::{ActionKind, KeyContext, action},
@@ -21,14 +22,9 @@ use ratatui::{
     text::{Line, Span},
 };
 
-/// A task and the result of fetching its last log lines.
-pub(in crate::ui) type LastLines = (TaskId, Result<Vec<LogFrame>, String>);
-
 /// The state of the detail pane. Tab focuses the pane, and `z` zooms it.
 #[derive(Debug, Default)]
 pub(in crate::ui) struct Detail {
-    /// The last log lines of the task cited as evidence, once they have loaded.
-    pub last_lines: Option<LastLines>,
     /// The task whose last log lines were requested.
     pub requested_task: Option<TaskId>,
     pub focused: bool,
@@ -94,7 +90,6 @@ const LABEL_WIDTH: usize = 7;
 
 struct DetailBuilder<'b> {
     cluster: &'b Cluster,
-    last_lines: Option<&'b LastLines>,
     width: usize,
     lines: Vec<Line<'static>>,
 }
@@ -121,16 +116,24 @@ impl DetailBuilder<'_> {
 pub(in crate::ui) fn detail_lines(
     cluster: &Cluster,
     problem: &Problem,
-    last_lines: Option<&LastLines>,
     width: usize,
 ) -> Vec<Line<'static>> {
-    let mut builder = DetailBuilder { cluster, last_lines, width, lines: Vec::new() };
+    let mut builder = DetailBuilder { cluster, width, lines: Vec::new() };
+    let store = cluster.model.live();
+    let output = evidence_task(store, problem).and_then(|task| store.task_output(task));
+    let tail = output.map(|output| &output.tail);
     // With a log line to show, that line gets the accent. The list above already has the message.
-    let has_log = matches!(last_lines, Some((_, Ok(lines))) if !lines.is_empty());
+    let has_log = matches!(tail, Some(Ok(tail)) if !tail.lines.is_empty());
     let accent =
         if problem.needs_attention() { format::slot(problem.severity) } else { Slot::Text };
     builder.push_field("problem", &problem.message, if has_log { Slot::Text } else { accent });
-    push_log_lines(&mut builder, accent);
+    match &problem.logged_error {
+        // A running task has logged other lines since its error.
+        Some(error) if problem.family() == Family::Log || !has_log => {
+            builder.push_field("log", &error.line, accent)
+        }
+        _ => push_log_lines(&mut builder, tail, accent),
+    }
     let since = match (problem.since, problem.occurrences) {
         (Onset::At(at), 1) => format!("{}, {}", at.format_time(), builder.ago(at)),
         (Onset::At(at), n) => {
@@ -206,7 +209,8 @@ pub(in crate::ui) fn detail_lines(
     let related: Vec<&Problem> =
         problem.related.iter().map(|f| &**f).filter(|f| !is_own_shortage(f)).collect();
     for (i, related) in related.iter().enumerate().take(30) {
-        let content = format!("{} {}", format::glyph(related.severity), related.message);
+        let content =
+            format!("{} {}", format::glyph(related.severity), related.message_with_log_line());
         builder.push_field(
             if i == 0 { "related" } else { "" },
             &content,
@@ -288,32 +292,34 @@ const LOG_LINES: usize = 3;
 const CAUSE_ROWS: usize = 3;
 
 /// Adds the failed task's last log lines, highlighting the most likely cause of the failure.
-fn push_log_lines(builder: &mut DetailBuilder<'_>, accent: Slot) {
-    let frames = match builder.last_lines {
+fn push_log_lines(
+    builder: &mut DetailBuilder<'_>,
+    tail: Option<&Result<LogTail, String>>,
+    accent: Slot,
+) {
+    let tail = match tail {
         None => return,
         // Truncate long engine errors to leave room for the other details.
-        Some((_, Err(reason))) => {
+        Some(Err(reason)) => {
             return builder.push_field(
                 "log",
                 &format!("unavailable: {}", truncate_middle(reason, 160)),
                 Slot::Dim,
             );
         }
-        Some((_, Ok(frames))) => frames,
+        Some(Ok(tail)) => tail,
     };
-    let lines = frames.iter().map(|frame| (frame.at, ansi::plain_text(&frame.text)));
-    let lines: Vec<_> = lines.filter(|(_, line)| !line.is_empty()).collect();
-    let Some(last) = lines.len().checked_sub(1) else {
+    let lines = &tail.lines;
+    let Some(last) = lines.iter().rposition(|(_, line)| !line.is_empty()) else {
         return builder.push_field("log", "no output", Slot::Dim);
     };
     // A stack trace or a shutdown message often follows the error itself.
-    let is_error = |(_, line): &(_, String)| LogLevel::detect(line) == LogLevel::Error;
-    let cause = lines.iter().rposition(is_error).unwrap_or(last);
+    let cause = tail.reason.as_ref().map_or(last, |(index, _)| *index);
     let first = cause.min(lines.len().saturating_sub(LOG_LINES));
     let width = builder.width.saturating_sub(LABEL_WIDTH + 4);
     for (index, (at, line)) in lines.iter().enumerate().skip(first).take(LOG_LINES) {
         let label = if index == first { "log" } else { "" };
-        let line = format!("{}  {line}", at.map_or(String::new(), Timestamp::format_time));
+        let line = format!("{}  {line}", at.format_time());
         let line = text::clean(&line);
         if index == cause {
             let start = builder.lines.len();

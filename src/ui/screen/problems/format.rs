@@ -85,6 +85,7 @@ pub fn search_texts(problem: &Problem, now: Timestamp) -> Vec<&str> {
         texts.extend(["silenced", &silence.author, &silence.comment]);
     }
     texts.extend(problem.evidence.iter().map(|evidence| &*evidence.text));
+    texts.extend(problem.logged_error.iter().map(|error| &*error.line));
     texts.extend(problem.preceding_change.iter().map(|change| &*change.text));
     texts.extend(problem.remedies.iter().map(|(_, description)| &**description));
     texts

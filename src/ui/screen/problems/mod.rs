@@ -12,7 +12,7 @@ use ratatui::{
 use crate::{
     cluster::{Subject, TaskId, Timestamp},
     config::Slot,
-    triage::{Onset, Problem, Quiet, Severity, incident::evidence_task},
+    triage::{Onset, Problem, Quiet, Severity, evidence::evidence_task},
     ui::{
         app::cluster::Cluster,
         chrome::{draw_border, draw_empty, draw_rows, title},
@@ -81,7 +81,7 @@ const COLUMNS: &[Column<Problem>] = &[
                 if p.occurrences > 1 { format!("({}×) ", p.occurrences) } else { String::new() };
             let quiet =
                 p.resolved_at.is_some() || p.is_suppressed() || p.severity == Severity::Advice;
-            let message = format!("{times}{}", p.message);
+            let message = format!("{times}{}", p.message_with_log_line());
             let cell = if quiet { Cell::dim(message) } else { Cell::text(message) };
             cell.with_short_form(|available| format::short_message(p, available))
         },
@@ -132,7 +132,11 @@ impl Problems {
         self.table.set_rows(rows, problems.len(), 0, cluster.now());
         self.deselect_if_resolved(cluster);
         // The next key must act on the problem being read, even if a worse one arrives above it.
-        if self.problem(cluster).is_some_and(|problem| problem.resolved_at.is_none()) {
+        // Advice at the top gives way to what the investigation finds.
+        if self
+            .problem(cluster)
+            .is_some_and(|p| p.resolved_at.is_none() && p.severity > Severity::Advice)
+        {
             self.pin_cursor();
         }
         self.detail.show(self.table.current().map(|row| row.1.as_str()));
@@ -169,7 +173,7 @@ impl Problems {
 
     /// Returns the task whose last log lines are the evidence for the selected problem.
     pub(in crate::ui) fn evidence_task(&self, cluster: &Cluster) -> Option<TaskId> {
-        evidence_task(cluster.model.store(), self.problem(cluster)?).cloned()
+        evidence_task(cluster.model.store(), self.problem(cluster)?).map(|task| task.id.clone())
     }
 
     fn acknowledge(&mut self, cluster: &mut Cluster) {
@@ -324,12 +328,7 @@ impl Problems {
         else {
             return self.draw_list(cluster, frame, area);
         };
-        let lines = detail::detail_lines(
-            cluster,
-            problem,
-            self.detail.last_lines.as_ref(),
-            area.width.saturating_sub(2) as usize,
-        );
+        let lines = detail::detail_lines(cluster, problem, area.width.saturating_sub(2) as usize);
         // The height of the list depends on neither the selected problem nor the Actions panel.
         let full_height = frame.area().bottom().saturating_sub(area.y + 1);
         let max_height = (full_height / 3).max(full_height.saturating_sub(DETAIL_HEIGHT));
@@ -409,6 +408,12 @@ impl Problems {
         }
         if let Some(parts) = cluster.model.store().unavailable().essential_names() {
             heading.push_span(Span::styled(format!("{parts} unknown "), cluster.style(Slot::Warn)));
+        }
+        if let Some((finished, all)) = cluster.watcher().investigation_progress() {
+            heading.push_span(Span::styled(
+                format!("examining {finished}/{all} "),
+                cluster.style(Slot::Busy),
+            ));
         }
         let inner = draw_border(cluster, frame, area, heading, !self.detail.has_focus());
         if table.rows().is_empty() {

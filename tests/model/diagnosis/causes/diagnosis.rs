@@ -8,13 +8,18 @@ use skep::{
         ContainerExit, Delta, HealthCheck, Platform, TaskHealthCheck, TaskState, UpdateState,
         spec::SpecFault,
     },
-    session::{Command, ConnectionStatus, Event, Generation},
-    triage::{HealthFailure, Problem, Remedy, RuleId, Thresholds, problems},
+    session::{ConnectionStatus, Event, Generation},
+    triage::{
+        HealthFailure, Problem, Remedy, RuleId, Thresholds, evidence::EvidenceRequest, problems,
+    },
     watcher::Watcher,
 };
 
 use super::all_problems;
-use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
+use crate::{
+    cluster_fixture::{Cluster, NOW, ago, cluster},
+    support::evidence_fixture::requests_in,
+};
 
 const UNHEALTHY: &str = "task: non-zero exit (137): dockerexec: unhealthy container";
 
@@ -116,9 +121,12 @@ fn inspections(watcher: &mut Watcher, c: &Cluster, list: u64) -> usize {
     let deltas = [Delta::Cluster(c.info())].into_iter().chain(c.deltas(list)).collect();
     watcher.handle_event(Event::Update(Generation(1), deltas, NOW));
     watcher.update_problems();
-    let count =
-        |command| if let Command::ContainerExits(tasks) = command { tasks.len() } else { 0 };
-    watcher.take_commands().into_iter().map(count).sum()
+    let commands = watcher.take_commands();
+    commands
+        .iter()
+        .flat_map(requests_in)
+        .filter(|r| matches!(r, EvidenceRequest::ContainerExit(_)))
+        .count()
 }
 
 fn connected() -> Watcher {

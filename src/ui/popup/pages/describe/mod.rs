@@ -241,13 +241,25 @@ impl PageBuilder<'_> {
 
     /// Adds the unresolved problems of all `subjects`, worst first.
     fn problems_of(&mut self, subjects: &[Subject]) {
-        let mut problems = self.cluster.problems().to_vec();
-        problems.retain(|p| subjects.contains(&p.subject) && p.resolved_at.is_none());
+        let mut problems = Vec::new();
+        for root in self.cluster.problems().iter().filter(|root| root.resolved_at.is_none()) {
+            // The crashes of a client are grouped under the problem of its server.
+            let clients = root
+                .related
+                .iter()
+                .filter(|p| p.subject != root.subject && p.logged_error.is_some());
+            problems.extend(std::iter::once(root).chain(clients));
+        }
+        problems.retain(|p| subjects.contains(&p.subject));
         problems.order_by_key(|problem| std::cmp::Reverse(problem.severity));
         for problem in problems {
             let slot = crate::ui::screen::problems::format::slot(problem.severity);
             let is_advice = problem.severity == crate::triage::Severity::Advice;
-            self.styled_field(if is_advice { "advice" } else { "problem" }, &problem.message, slot);
+            self.styled_field(
+                if is_advice { "advice" } else { "problem" },
+                problem.message_with_log_line(),
+                slot,
+            );
             self.styled_field("", &problem.explanation, Slot::Dim);
         }
     }

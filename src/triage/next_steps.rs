@@ -12,33 +12,10 @@ const MAX_NAME_BYTES: usize = 100;
 
 /// A suggestion, and the command that applies it. The command is empty if the user has to decide
 /// on a value, work on another machine, or review a plan first.
-pub(super) type NextStep = (String, String);
-
-/// The options that direct suggested commands to a cluster. Empty options select the local socket.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CommandTarget {
-    /// The options for skep, which tries all managers.
-    pub skep: String,
-    /// Each manager's endpoint, with the options for the Docker CLI.
-    pub docker: Vec<(String, String)>,
-}
-
-impl CommandTarget {
-    /// Adds the options to `command`. The Docker CLI uses the `connected` manager, because another
-    /// one may be the subject of the alert.
-    pub(super) fn add_options(&self, command: &mut String, connected: Option<&str>) {
-        let manager = self.docker.iter().find(|(endpoint, _)| Some(endpoint.as_str()) == connected);
-        let docker = manager.or(self.docker.first()).map_or("", |(_, options)| options);
-        let Some((program, arguments)) = command.split_once(' ') else { return };
-        let options = if program == "docker" { docker } else { &self.skep };
-        if !options.is_empty() {
-            *command = format!("{program} {options} {arguments}");
-        }
-    }
-}
+pub type NextStep = (String, String);
 
 /// Returns the first steps for a problem. At least one of them has a command.
-pub(super) fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {
+pub fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {
     let mut steps: Vec<NextStep> = Vec::new();
     for (remedy, text) in problem.remedies.iter().take(MAX_NEXT_STEPS) {
         let command = command(store, problem, *remedy);
@@ -61,11 +38,33 @@ fn command(store: &Store, problem: &Problem, remedy: Remedy) -> Option<String> {
     match (&problem.subject, remedy) {
         // The managers can't list nodes without quorum.
         (_, Remedy::Node) if problem.rule == RuleId::QuorumLost => Some("docker info".to_owned()),
+        (_, Remedy::Scale) => restart_command(store, problem),
         (_, Remedy::Events) => Some("skep report".to_owned()),
         (Subject::Node(id), _) => node_command(store, problem, id, remedy),
-        (_, Remedy::Node) => Some("docker node ls".to_owned()),
+        (_, Remedy::Node) => match inactive_node(store, problem) {
+            Some(id) => node_command(store, problem, id, Remedy::Activate),
+            None => Some("docker node ls".to_owned()),
+        },
         (other, _) => service_command(store.service(other.service()?)?, problem, remedy),
     }
+}
+
+/// Returns the node that causes `problem` only because it is drained or paused.
+fn inactive_node<'p>(store: &Store, problem: &'p Problem) -> Option<&'p NodeId> {
+    let Some(Subject::Node(id)) = &problem.caused_by else { return None };
+    (problem.cause == Some(RuleId::NoNodeAvailable) && store.node(id)?.is_up()).then_some(id)
+}
+
+/// Returns the command that starts the stopped service behind `problem` again.
+fn restart_command(store: &Store, problem: &Problem) -> Option<String> {
+    let service = store.service(problem.scale_target.as_ref().or(problem.subject.service())?)?;
+    let name = plain_name([&*service.name, service.id.as_str()])?;
+    if service.is_stopped() {
+        return Some(format!("skep service start {name}"));
+    }
+    let replicas =
+        service.previous_replicas().filter(|replicas| *replicas > 0 && !service.wants_tasks())?;
+    Some(format!("skep service scale {name}={replicas}"))
 }
 
 /// Returns the first name that needs no quoting. A node chooses its own hostname, so a name could

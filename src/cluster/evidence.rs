@@ -1,0 +1,177 @@
+//! The evidence that is collected on demand from logs and nodes, and how long it stays valid.
+
+use std::{sync::Arc, time::Duration};
+
+use hashbrown::HashMap;
+
+use super::{DataKind, Service, ServiceId, SocketCheck, Store, Task, TaskId, Timestamp};
+use crate::logs::{StatedError, crash_reason, mask_credentials};
+
+/// How long evidence about something that runs is used if it is not read again.
+pub const EVIDENCE_VALIDITY: Duration = Duration::from_secs(10 * 60);
+const QUOTED_LINES: usize = 10;
+const MAX_TAILS_PER_SERVICE: usize = 4;
+
+/// The end of a task's log, with its credentials masked.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LogTail {
+    /// The last lines, preceded by the line that states the reason if that is further back.
+    pub lines: Vec<(Timestamp, String)>,
+    /// The error that would explain an exit, and its index in `lines`.
+    pub reason: Option<(usize, Arc<StatedError>)>,
+}
+
+impl LogTail {
+    /// Finds the reason for an exit in the last lines of a log, and keeps the lines to quote.
+    pub fn new(log: &[(Timestamp, String)]) -> Self {
+        let reason = crash_reason(&Vec::from_iter(log.iter().map(|(_, line)| line.as_str())));
+        let mut quoted = Vec::from_iter(log.len().saturating_sub(QUOTED_LINES)..log.len());
+        let reason = reason.map(|(index, error)| {
+            let position = index.saturating_sub(quoted[0]);
+            quoted[position] = index;
+            (position, Arc::new(error))
+        });
+        let lines = quoted.into_iter().map(|index| (log[index].0, mask_credentials(&log[index].1)));
+        Self { lines: lines.collect(), reason }
+    }
+}
+
+/// The result of reading the end of a task's log. It outlives the task, because the manager prunes
+/// the tasks of a crash loop within seconds.
+#[derive(Clone, Debug)]
+pub struct TaskOutput {
+    /// The task at the time when its log was read.
+    pub task: Task,
+    pub tail: Result<LogTail, String>,
+}
+
+/// One distinct error in the logs of a service's running tasks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RunningError {
+    pub error: Arc<StatedError>,
+    /// The task that logged the last occurrence.
+    pub task: TaskId,
+    pub count: u64,
+    pub first: Timestamp,
+    pub last: Timestamp,
+    pub keeps_occurring: bool,
+    /// The time of the release that introduced the error, if one did.
+    pub new_since: Option<Timestamp>,
+    /// The only node that logs the error, although replicas on other nodes were read.
+    pub only_on: Option<String>,
+}
+
+/// The errors that a service has logged recently.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecentErrors {
+    pub service: ServiceId,
+    pub read_at: Timestamp,
+    /// The errors, most important first.
+    pub errors: Vec<RunningError>,
+    /// The tasks whose logs could not be read, each with the reason.
+    pub unread: Vec<(TaskId, String)>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct ServiceEvidence {
+    /// The results in the order of their arrival.
+    outputs: Vec<TaskOutput>,
+    sockets: Option<(SocketCheck, Timestamp)>,
+    errors: Option<RecentErrors>,
+}
+
+pub(super) type EvidenceByService = HashMap<ServiceId, ServiceEvidence>;
+
+impl Task {
+    /// Returns true if the process chose to exit with an error. The log of a process that was
+    /// killed from outside may end with an old, harmless error.
+    pub fn exited_with_error(&self) -> bool {
+        self.err.starts_with("task: non-zero exit")
+            && !self.err.ends_with("unhealthy container")
+            && !matches!(self.exit_code, Some(137 | 143))
+    }
+}
+
+impl Store {
+    /// Returns the end of the log of `task`, or else that of a task that recently failed in the same
+    /// way. A log that could be read takes precedence.
+    pub fn task_output(&self, task: &Task) -> Option<&TaskOutput> {
+        let is_alike = |output: &&TaskOutput| {
+            let other = &output.task;
+            let ends = other.since.zip(task.since).filter(|_| task.state.is_terminal());
+            let is_near = ends.is_some_and(|(earlier, end)| earlier.age(end) < EVIDENCE_VALIDITY);
+            (other.id == task.id || is_near)
+                && (&other.state, &other.err, other.spec.template)
+                    == (&task.state, &task.err, task.spec.template)
+        };
+        let outputs = self.evidence.get(&task.service)?.outputs.iter().filter(is_alike);
+        outputs.max_by_key(|output| {
+            (output.tail.is_ok(), output.task.id == task.id, output.task.since)
+        })
+    }
+
+    /// Returns the logged error that explains the exit of `task`.
+    pub fn crash_reason(&self, task: &Task) -> Option<&Arc<StatedError>> {
+        let tail =
+            self.task_output(task).filter(|_| task.exited_with_error())?.tail.as_ref().ok()?;
+        tail.reason.as_ref().map(|(_, error)| error)
+    }
+
+    /// Returns the sockets of `service` and when they were read, unless their task has been replaced.
+    pub fn sockets(&self, service: &Service) -> Option<(&SocketCheck, Timestamp)> {
+        let (check, read_at) = self.evidence.get(&service.id)?.sockets.as_ref()?;
+        let container = self.representative_task(service)?.container.as_ref()?;
+        (check.query.container == *container).then_some((check, *read_at))
+    }
+
+    pub fn recent_errors(&self, service: &ServiceId) -> Option<&RecentErrors> {
+        self.evidence.get(service)?.errors.as_ref()
+    }
+
+    /// Returns the recent errors of `service` whose tasks are still running.
+    pub fn running_errors(&self, service: &ServiceId) -> impl Iterator<Item = &RunningError> {
+        let errors = self.recent_errors(service).into_iter().flat_map(|recent| &recent.errors);
+        errors.filter(|error| self.task(&error.task).is_some_and(|task| self.is_serving(task)))
+    }
+
+    /// Discards the errors of running tasks, which ends the problems that rest on them.
+    pub fn forget_recent_errors(&mut self) {
+        for (service, evidence) in &mut self.evidence {
+            self.dirty.services.extend(evidence.errors.take().map(|_| service.clone()));
+        }
+    }
+
+    pub(super) fn record_task_output(&mut self, output: TaskOutput) {
+        let Some(evidence) = self.evidence_to_update(&output.task.service) else { return };
+        let outputs = &mut evidence.outputs;
+        outputs.retain(|known| known.task.id != output.task.id);
+        outputs.push(output);
+        outputs.drain(..outputs.len().saturating_sub(MAX_TAILS_PER_SERVICE));
+    }
+
+    pub(super) fn record_sockets(&mut self, check: SocketCheck, at: Timestamp) {
+        // Sockets also decide about the routes to the service, and about its clients.
+        self.dirty.swarm = true;
+        let with_errors = self.evidence.iter().filter(|(_, evidence)| {
+            evidence.errors.as_ref().is_some_and(|recent| !recent.errors.is_empty())
+        });
+        self.dirty.services.extend(with_errors.map(|(id, _)| id.clone()));
+        if let Some(evidence) = self.evidence_to_update(&check.query.service) {
+            evidence.sockets = Some((check, at));
+        }
+    }
+
+    pub(super) fn record_recent_errors(&mut self, errors: RecentErrors) {
+        if let Some(evidence) = self.evidence_to_update(&errors.service) {
+            evidence.errors = Some(errors);
+        }
+    }
+
+    /// Returns the evidence of a service that still exists, and has its rules run again.
+    fn evidence_to_update(&mut self, service: &ServiceId) -> Option<&mut ServiceEvidence> {
+        self.service(service)?;
+        self.bump_revision(DataKind::Tasks);
+        self.dirty.services.insert(service.clone());
+        Some(self.evidence.entry(service.clone()).or_default())
+    }
+}

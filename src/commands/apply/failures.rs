@@ -1,0 +1,71 @@
+//! Prints what the tasks that made a rollout fail have left behind.
+
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use tokio::time::Instant;
+
+use crate::{
+    cluster::{Delta, LogTail, NodeId, Task},
+    commands::shared::{output::print_notices, read_swarms::first_manager},
+    connect::ClusterTarget,
+    session::{Collector, LogAccess},
+    triage::{HealthFailure, evidence::EvidenceRequest},
+};
+
+const TIME_LIMIT: Duration = Duration::from_secs(8);
+
+/// Prints the last log lines, the reason and the health check output of tasks, each of which is
+/// given with its service's name.
+pub(super) async fn print_failures(cluster: &ClusterTarget, failed: &[(String, Task)]) {
+    if failed.is_empty() {
+        return;
+    }
+    let Ok((engine, probe)) = first_manager(cluster).await else { return };
+    let access =
+        LogAccess::new(engine, NodeId::from(&*probe.info.manager_id), cluster.nodes.clone());
+    let mut requests = Vec::new();
+    for (_, task) in failed.iter().filter(|(_, task)| task.container.is_some()) {
+        requests.push(EvidenceRequest::TaskOutput(task.clone()));
+        let may_be_unhealthy = task.needs_exit_details() && !task.exited_with_error();
+        requests.extend(may_be_unhealthy.then(|| EvidenceRequest::ContainerExit(task.clone())));
+    }
+    let collector = Collector::new(access, Default::default(), Instant::now() + TIME_LIMIT);
+    let evidence: Vec<_> = collector.collect(requests).collect().await;
+    for (service, task) in failed {
+        let name = format!("{service} (task {})", task.id.short());
+        for (_, delta) in &evidence {
+            match delta {
+                Some(Delta::ContainerExited(id, exit)) if *id == task.id => {
+                    print_health_output(&name, &exit.health_output)
+                }
+                Some(Delta::TaskOutput(output)) if output.task.id == task.id => {
+                    output.tail.iter().for_each(|tail| print_log_tail(&name, task, tail));
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+fn print_health_output(name: &str, output: &str) {
+    if output.is_empty() {
+        return;
+    }
+    print_notices(&[format!("health check output of {name}:"), format!("  {output}")]);
+    let failure = HealthFailure::from_output(output);
+    if failure != HealthFailure::Other {
+        print_notices(&[failure.explanation().to_owned()]);
+    }
+}
+
+fn print_log_tail(name: &str, task: &Task, tail: &LogTail) {
+    if tail.lines.is_empty() {
+        return;
+    }
+    print_notices(&[format!("last log lines of {name}:")]);
+    print_notices(&Vec::from_iter(tail.lines.iter().map(|(_, line)| format!("  {line}"))));
+    if let Some((_, error)) = tail.reason.as_ref().filter(|_| task.exited_with_error()) {
+        print_notices(&[format!("likely reason: {}", error.line)]);
+    }
+}

@@ -1,0 +1,168 @@
+//! `skep why`: investigates a service, a site, a node or the cluster, and prints the causes.
+
+use std::io::IsTerminal;
+
+use anyhow::{Context as _, Result, anyhow};
+use serde_json::{Value, json};
+
+use super::{check::Verdict, reach, snapshot::next_steps_json};
+use crate::{
+    cli::WhyArgs,
+    cluster::Store,
+    commands::{
+        monitor::command_target,
+        parse_time,
+        shared::{
+            error::{UNKNOWN, USAGE, WithExitCode},
+            output::{print, print_notices},
+            read_swarms::{now, read_swarms, single_cluster},
+            table::json_text,
+        },
+    },
+    config::ConfigFile,
+    connect::ClusterSelection,
+    session::missing_lists,
+    state::History,
+    triage::{
+        Context, Severity,
+        evidence::Depth,
+        why::{Chain, Explanation, Link, Target, TargetError},
+    },
+};
+
+pub async fn run(
+    choice: ClusterSelection,
+    file: &ConfigFile,
+    history: &History,
+    args: &WhyArgs,
+) -> Result<u8> {
+    let since = parse_time("--since", &args.since)?;
+    if since.resolve(now()) > now() {
+        return Err(anyhow!("--since is in the future")).exit_code(USAGE);
+    }
+    print_notices(&choice.notices);
+    let (cluster, thresholds) = (single_cluster(choice.clusters, "why")?, file.triage.thresholds());
+    let depth = |store: &Store| {
+        find_target(store, args)
+            .map_or(Depth::Light, |target| Depth::Full(target.scope(store, since)))
+    };
+    let read = read_swarms(vec![cluster.clone()], &thresholds, Some(history), &depth).await;
+    print_notices(&read.notices);
+    let [snapshot] = <[_; 1]>::try_from(read.results)
+        .ok()
+        .context("why needs a single Swarm, but the endpoints belong to several")
+        .exit_code(USAGE)?;
+    let snapshot = snapshot.exit_code(UNKNOWN)?;
+    let store = &snapshot.store;
+    let target =
+        find_target(store, args).exit_code(if store.services_known() { USAGE } else { UNKNOWN })?;
+
+    let request = match target.request().filter(|_| missing_lists(store).is_none()) {
+        Some(query) => Some(reach::trace(&cluster, history, &query).await?),
+        None => None,
+    };
+    let cx = Context::new(store, snapshot.at, &thresholds);
+    let mut explanation = Explanation::new(&cx, &snapshot.problems, &target, since, request);
+    // A pasted command must reach the same cluster. The demo's socket is gone by then.
+    if !store.nodes().any(|node| node.is_embedded()) {
+        let options = command_target(&cluster, file);
+        for (_, command) in explanation.chains.iter_mut().flat_map(|chain| &mut chain.next_steps) {
+            options.add_options(command, Some(&snapshot.endpoint));
+        }
+    }
+    let text = if args.json { json_text(&to_json(&explanation)) } else { to_text(&explanation) };
+    print(&text).exit_code(UNKNOWN)?;
+    Ok(verdict(&explanation).code())
+}
+
+fn find_target(store: &Store, args: &WhyArgs) -> Result<Target, TargetError> {
+    match &args.name {
+        // Without a leader, nothing can be listed, and that is the answer for any name.
+        Some(name) if store.leaderless().is_none() => Target::find(store, name),
+        _ => Ok(Target::Cluster),
+    }
+}
+
+fn verdict(explanation: &Explanation) -> Verdict {
+    match explanation.severity() {
+        Some(Severity::Critical) => Verdict::Critical,
+        Some(Severity::Warning) => Verdict::Warning,
+        Some(Severity::Advice) | None if explanation.is_complete() => Verdict::Ok,
+        Some(Severity::Advice) | None => Verdict::Unknown,
+    }
+}
+
+fn to_text(explanation: &Explanation) -> String {
+    // In a pipe, the lines stay whole.
+    let size = crossterm::terminal::size().ok().filter(|_| std::io::stdout().is_terminal());
+    let columns =
+        size.map(|(columns, _)| columns).filter(|columns| *columns > 0).unwrap_or(u16::MAX);
+    explanation.lines(columns.into()).into_iter().map(|(_, line)| line + "\n").collect()
+}
+
+/// Returns the explanation as JSON. Fields may be added but never renamed.
+fn to_json(explanation: &Explanation) -> Value {
+    let errors = explanation.errors.iter().map(|(service, logged)| {
+        json!({
+            "service": &**service,
+            "log_line": logged.error.line,
+            "error_kind": logged.error.kind.map(|kind| kind.id()),
+            "count": logged.count,
+            "last": logged.last.to_string(),
+        })
+    });
+    let changes = explanation.changes.iter().map(|change| {
+        json!({
+            "service": &*change.service,
+            "at": change.at.to_string(),
+            "change": change.description,
+        })
+    });
+    let (verdict, coverage) = (verdict(explanation), &explanation.coverage);
+    json!({
+        "status": verdict.label(),
+        "code": verdict.code(),
+        "target": explanation.target,
+        "problems": Vec::from_iter(explanation.chains.iter().map(chain_json)),
+        "request": explanation.request.as_ref().map(reach::to_json),
+        "notes": explanation.notes,
+        "errors": Vec::from_iter(errors),
+        "changes": Vec::from_iter(changes),
+        "coverage": {
+            "complete": explanation.is_complete(),
+            "since": coverage.since.to_string(),
+            "nodes": coverage.nodes,
+            "nodes_examined": coverage.examined_nodes,
+            "services": coverage.services,
+            "gaps": coverage.gaps,
+        },
+    })
+}
+
+fn chain_json(chain: &Chain) -> Value {
+    let link = |link: &Link| {
+        json!({
+            "object": link.object,
+            "message": link.text,
+            "log_line": link.logged_error.as_ref().map(|error| &error.line),
+            "error_kind": link.logged_error.as_ref().and_then(|error| Some(error.kind?.id())),
+        })
+    };
+    let root = &chain.root;
+    let error = chain.links.iter().rev().find_map(|link| link.logged_error.as_ref());
+    let before = root.preceding_change.as_ref();
+    json!({
+        "rule": root.rule,
+        "cause": root.cause,
+        "severity": root.severity.as_str(),
+        "object": chain.cause(),
+        "message": chain.headline,
+        "why": root.explanation,
+        "log_line": error.map(|error| &error.line),
+        "error_kind": error.and_then(|error| Some(error.kind?.id())),
+        "before": before.map(|change| json!({ "at": change.at.to_string(), "change": change.text })),
+        "chain": Vec::from_iter(chain.links.iter().map(link)),
+        "also_affected": chain.also_affected,
+        "next_steps": next_steps_json(&chain.next_steps),
+    })
+}

@@ -1,0 +1,74 @@
+//! Masks the credentials in a log line that skep quotes outside the log view.
+
+use std::sync::LazyLock;
+
+use regex::Regex;
+
+/// The forms of a credential. The two groups match the text to keep before and after it.
+static FORMS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
+    const NAME: &str = "(?i-u:pass(?:word|wd|phrase)?|pwd|secret|token|(?:api|access|account|private|secret)[_-]?key)";
+    const VALUE: &str = r#"(?:\\?"[^"]*"|'[^']*'|[^ &;,"']+)"#;
+    [
+        // A password in a URL or in a Go data source name can contain any character.
+        r"(://[^ :/@]*:)[^ ]+(@)".to_owned(),
+        r"([A-Za-z0-9_]:)[^ ]+(@(?:tcp|unix)\()".to_owned(),
+        format!(r#"({NAME}[A-Z_]*(?:\\?["'] ?(?::|=>) ?| ?= ?)){VALUE}()"#),
+        // A sentence can follow a colon, as in `DB_PASSWORD: must be set`.
+        format!(r#"({NAME}: ?)(?:"[^"]*"|'[^']*'|[^ ,]*[0-9][^ ,]*|[^ ,()]+$)()"#),
+        format!("(--[a-z-]*{NAME} ){VALUE}()"),
+        format!(
+            "((?:mysql|mariadb)[a-z]* (?:.* )?-p|redis-cli (?:.* )?-a |curl (?:.* )?-u ){VALUE}()"
+        ),
+        "((?i-u:bearer|authorization: basic) )[A-Za-z0-9._~+/=-]{6,}()".to_owned(),
+        "()(?:eyJ|[sr]k_live_|gh[po]_|glpat-|xox[bp]-|AKIA)[A-Za-z0-9._-]{8,}()".to_owned(),
+    ]
+    .iter()
+    .filter_map(|form| Regex::new(form).ok())
+    .collect()
+});
+
+/// Replaces the passwords, tokens and keys in `line` with `<hidden>`. A credential that has neither
+/// a name nor a known prefix can't be recognized.
+pub fn mask_credentials(line: &str) -> String {
+    FORMS.iter().fold(line.to_owned(), |line, form| {
+        form.replace_all(&line, "${1}<hidden>${2}").into_owned()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_are_masked() {
+        for line in [
+            "can't open postgres://app:hunter2/x@y@db/shop",
+            "redis://:hunter2@cache",
+            "dsn app:hunter2@tcp(db:3306)/shop",
+            "host=db password=hunter2 user=app",
+            "SECRET_KEY_BASE='a hunter2'",
+            r#"{"api_key": "hunter2"}"#,
+            r#"{"msg":"bad {\"password\":\"hunter2\"}"}"#,
+            "login with password: hunter2 failed",
+            "+ mysql -h db -phunter2 shop",
+            "app --db-password hunter2",
+            "Authorization: Bearer hunter2",
+            "rejected ghp_hunter2hunter2",
+        ] {
+            let masked = mask_credentials(line);
+            assert!(!masked.contains("hunter2") && masked.contains("<hidden>"), "{masked}");
+        }
+    }
+
+    #[test]
+    fn messages_about_credentials_stay_readable() {
+        for line in [
+            "password authentication failed for user \"shop\"",
+            "DB_PASSWORD: must be set",
+            "Access denied for user 'app'@'10.0.1.4' (using password: YES)",
+            "GET http://api:8080/users failed",
+        ] {
+            assert_eq!(mask_credentials(line), line);
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! Recognizes what kind of error a log line states, and the host or path that it names.
+
+use std::sync::LazyLock;
+
+use regex::{Regex, RegexSet, RegexSetBuilder};
+
+use super::{credentials::mask_credentials, pattern::message};
+use crate::text::truncate_middle;
+
+/// The maximum length of a quoted line, in bytes.
+const MAX_QUOTE_BYTES: usize = 240;
+
+/// A class of errors that have the same remedy in any program.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorKind {
+    NameNotResolved,
+    LoginRejected,
+    TooManyConnections,
+    AddressInUse,
+    ConnectionRefused,
+    /// A host did not respond, or there is no route to it.
+    Timeout,
+    DiskFull,
+    ReadOnly,
+    OutOfMemory,
+    PermissionDenied,
+    FileMissing,
+    Certificate,
+}
+
+/// The wording of each kind, most specific first. Most runtimes use the C library's message or the
+/// name of the errno value.
+const WORDINGS: [(ErrorKind, &str); 12] = [
+    (
+        ErrorKind::NameNotResolved,
+        "name or service not known|name does not resolve|failure in name resolution|no such host\
+         |\\bENOTFOUND|EAI_AGAIN|UnknownHost|unknown (mysql )?(server )?host|host not found\
+         |bad address '|(not|n't|to) (resolve|translate) (host|address)|no address associated\
+         |getaddrinfo.* failed|failed to lookup address|lookup .* server misbehaving|nxdomain",
+    ),
+    (
+        ErrorKind::LoginRejected,
+        "authentication (failed|required)|access denied for user|login failed for user\
+         |\\bWRONGPASS|\\bNOAUTH\\b|ACCESS_REFUSED|(invalid|incorrect|wrong|bad) (password|credentials)\
+         |no password supplied|no pg_hba.conf entry|401:? (client error: )?unauthorized",
+    ),
+    (
+        ErrorKind::TooManyConnections,
+        "too many (connections|clients)|connection slots are reserved|max number of clients",
+    ),
+    (ErrorKind::AddressInUse, "address (already )?in use|EADDRINUSE|port .* already in use"),
+    (ErrorKind::ConnectionRefused, "connection (to \\S+ )?refused|ECONNREFUSED"),
+    (
+        ErrorKind::Timeout,
+        "i/o timeout|(connect|connection|operation|download) timed out|ETIMEDOUT|timeout expired\
+         |no route to host|(host|network) is unreachable|E(HOST|NET)UNREACH",
+    ),
+    (ErrorKind::DiskFull, "no space left|\\bENOSPC|disk quota exceeded|disk (is )?full"),
+    (ErrorKind::ReadOnly, "read-only file ?system|\\bEROFS|readonly database"),
+    (
+        ErrorKind::OutOfMemory,
+        "out of memory|MemoryError|cannot allocate memory|allowed memory size|bad_alloc",
+    ),
+    (
+        ErrorKind::PermissionDenied,
+        "permission denied|operation not permitted|\\bEACCES|\\bEPERM\\b|invalid permissions\
+         |wrong ownership",
+    ),
+    (
+        ErrorKind::FileMissing,
+        "no such file|\\bENOENT|FileNotFound|NoSuchFile|: (command )?not found$|failed opening required",
+    ),
+    (
+        ErrorKind::Certificate,
+        "certificate (verify failed|problem|has expired)|x509: |self.signed certificate\
+         |valid certification path|unable to verify the first certificate",
+    ),
+];
+
+static KINDS: LazyLock<Option<RegexSet>> = LazyLock::new(|| {
+    RegexSetBuilder::new(WORDINGS.map(|(_, wording)| wording.replace("\\b", "(?-u:\\b)")))
+        .case_insensitive(true)
+        .build()
+        .ok()
+});
+
+/// The ways in which programs name a host, most reliable first.
+static HOSTS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
+    [
+        r#"(?:server at|server on|host name|host|upstream|address)[ =]['"‘]HOST"#,
+        r"(?:ENOTFOUND|EAI_AGAIN|UnknownHostException:|resolve host:|getaddrinfo for) HOST",
+        r"(?:tcp|udp)[46]?: lookup HOST",
+        r"remote host \(HOST",
+        r"(?:ECONNREFUSED|ETIMEDOUT|EHOSTUNREACH|tcp[46]?| to| at) \(?HOST(?::| port )[0-9]",
+        r"://(?:[^@ /]*@)?HOST",
+        r"(?:^|[ (\[])HOST:[0-9]{2,5}(?:$|[ :,)\]])",
+    ]
+    .iter()
+    .filter_map(|form| Regex::new(&form.replace("HOST", "([A-Za-z0-9][A-Za-z0-9_.-]*)")).ok())
+    .collect()
+});
+
+/// Matches the port in the text that follows a host.
+static PORT: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new(r"^(?::|.{0,30}?port[ =])([0-9]{1,5})").ok());
+
+/// A source location such as `client.rb:1214` looks like a host and a port.
+const SOURCE_SUFFIXES: [&str; 9] =
+    [".rb", ".py", ".js", ".ts", ".go", ".rs", ".php", ".java", ".c"];
+
+impl ErrorKind {
+    /// Returns the kind of error that `line` states.
+    pub fn of(line: &str) -> Option<Self> {
+        KINDS.as_ref()?.matches(line).iter().next().map(|index| WORDINGS[index].0)
+    }
+
+    /// Returns the value in JSON output.
+    pub fn id(self) -> &'static str {
+        self.names().0
+    }
+
+    pub fn label(self) -> &'static str {
+        self.names().1
+    }
+
+    fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Self::NameNotResolved => ("name-not-resolved", "name not resolved"),
+            Self::LoginRejected => ("login-rejected", "login rejected"),
+            Self::TooManyConnections => ("too-many-connections", "too many connections"),
+            Self::AddressInUse => ("address-in-use", "address in use"),
+            Self::ConnectionRefused => ("connection-refused", "connection refused"),
+            Self::Timeout => ("timeout", "host not responding"),
+            Self::DiskFull => ("disk-full", "disk full"),
+            Self::ReadOnly => ("read-only", "read-only file system"),
+            Self::OutOfMemory => ("out-of-memory", "out of memory"),
+            Self::PermissionDenied => ("permission-denied", "permission denied"),
+            Self::FileMissing => ("file-missing", "file missing"),
+            Self::Certificate => ("certificate", "certificate rejected"),
+        }
+    }
+
+    /// Returns true if the program could not connect to a server.
+    pub fn is_connection_failure(self) -> bool {
+        matches!(self, Self::NameNotResolved | Self::ConnectionRefused | Self::Timeout)
+    }
+
+    /// Returns true if a server takes part in the error.
+    pub fn involves_server(self) -> bool {
+        self.is_connection_failure()
+            || matches!(self, Self::LoginRejected | Self::TooManyConnections | Self::Certificate)
+    }
+}
+
+/// An error that a program has logged. All of its text is untrusted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StatedError {
+    /// The line without its time, its level and any credentials.
+    pub line: String,
+    pub kind: Option<ErrorKind>,
+    /// The lowercase name or the address of the server that the error is about.
+    pub host: Option<String>,
+    pub port: Option<u16>,
+    /// The absolute path that the error is about.
+    pub path: Option<String>,
+}
+
+impl StatedError {
+    /// Returns true if the program could not connect to a server.
+    pub fn is_connection_failure(&self) -> bool {
+        self.kind.is_some_and(ErrorKind::is_connection_failure)
+    }
+
+    pub fn parse(line: &str) -> Self {
+        let line = mask_credentials(line.trim());
+        let kind = ErrorKind::of(&line);
+        let (host, port) = kind.filter(|k| k.involves_server()).and_then(|_| server(&line)).unzip();
+        let path = kind.filter(|kind| !kind.involves_server()).and_then(|_| path(&line));
+        // The short form is used only if it still states the error.
+        let short = message(&line).filter(|message| ErrorKind::of(message) == kind);
+        let line = truncate_middle(short.as_deref().unwrap_or(&line).trim(), MAX_QUOTE_BYTES);
+        Self { line: line.into_owned(), kind, host, port: port.flatten(), path }
+    }
+}
+
+/// Returns the host in `line`, and its port.
+fn server(line: &str) -> Option<(String, Option<u16>)> {
+    let is_host = |name: &str| {
+        let is_time = name.chars().all(|c| c.is_ascii_digit() || "-T".contains(c));
+        !is_time && !SOURCE_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
+    };
+    // JSON and logfmt escape the quotes around a name.
+    let line = line.replace("\\\"", "\"");
+    let candidates = HOSTS.iter().flat_map(|form| form.captures_iter(&line));
+    let host = candidates.filter_map(|found| found.get(1)).find(|host| is_host(host.as_str()))?;
+    let port = PORT.as_ref().and_then(|port| port.captures(&line[host.end()..])?[1].parse().ok());
+    Some((host.as_str().trim_end_matches('.').to_ascii_lowercase(), port))
+}
+
+/// Returns the first absolute path in `line`. The first word is skipped, because it names the program.
+fn path(line: &str) -> Option<String> {
+    let mut words = line.split([' ', '\'', '"', '(', ')', ',', ':']).skip(1);
+    words.find(|word| word.len() > 1 && word.starts_with('/')).map(str::to_owned)
+}

@@ -1,0 +1,186 @@
+//! Collects the evidence that the rules ask for. The UI, the monitor and the commands all use it.
+
+use std::sync::Arc;
+
+use futures_util::{
+    FutureExt, StreamExt,
+    stream::{BoxStream, FuturesUnordered},
+};
+use tokio::{
+    sync::{OnceCell, Semaphore},
+    time::{Instant, timeout_at},
+};
+
+use super::{
+    LogAccess, connect_and_probe,
+    logs::{ends::read_log_tail, errors::ErrorReader, follow::NODE_NOT_RESPONDING},
+    network::read_sockets,
+    node_permits::NodePermits,
+};
+use crate::{
+    access::panics::catch_panic,
+    cluster::{Delta, NodeId, SocketCheck, SocketQuery, Task, TaskOutput},
+    connect::{Connector, Endpoint},
+    engine::Engine,
+    triage::evidence::{EvidenceKey, EvidenceRequest},
+};
+
+/// The number of requests that run at once on one node. sshd allows ten sessions per connection.
+const MAX_READS_PER_NODE: usize = 4;
+const MAX_CONCURRENT_READS: usize = 32;
+/// The number of journals that are read at once.
+const MAX_CONCURRENT_JOURNALS: usize = 4;
+
+/// The response to one request. It has no delta if nothing was learned.
+pub type Collected = (EvidenceKey, Option<Delta>);
+
+/// Reads evidence from one cluster until a deadline. It never prompts and never writes.
+pub struct Collector {
+    access: LogAccess,
+    /// The endpoints of the cluster's other managers, each with its node once it has responded.
+    managers: Vec<(Endpoint, OnceCell<Option<EngineOfNode>>)>,
+    /// The nodes that may be behind those endpoints.
+    manager_nodes: Vec<NodeId>,
+    deadline: Instant,
+    permits: NodePermits,
+    journal_permits: Semaphore,
+    errors: ErrorReader,
+}
+
+type EngineOfNode = (NodeId, Engine);
+
+impl Collector {
+    /// Creates a collector. It also reads through the endpoints `managers` of the `manager_nodes`, so
+    /// that the result doesn't depend on which of them has responded first.
+    pub fn new(
+        access: LogAccess,
+        (managers, manager_nodes): (&[Endpoint], Vec<NodeId>),
+        deadline: Instant,
+    ) -> Arc<Self> {
+        let others = managers.iter().filter(|endpoint| *endpoint != access.manager.endpoint());
+        Arc::new(Self {
+            managers: others.map(|endpoint| (endpoint.clone(), OnceCell::new())).collect(),
+            manager_nodes,
+            deadline,
+            permits: NodePermits::new(MAX_READS_PER_NODE, MAX_CONCURRENT_READS),
+            journal_permits: Semaphore::new(MAX_CONCURRENT_JOURNALS),
+            errors: ErrorReader::new(access.clone(), Some(deadline)),
+            access,
+        })
+    }
+
+    /// Starts `requests` in their order. Each gets exactly one response, by the deadline.
+    pub fn collect(
+        self: &Arc<Self>,
+        requests: Vec<EvidenceRequest>,
+    ) -> BoxStream<'static, Collected> {
+        let responses = FuturesUnordered::new();
+        for request in requests {
+            let collector = Arc::clone(self);
+            responses.push(async move {
+                let (key, endpoint) = (request.key(), collector.access.endpoint());
+                (key, catch_panic(&endpoint, collector.read(request).boxed()).await.ok().flatten())
+            });
+        }
+        responses.boxed()
+    }
+
+    async fn read(&self, request: EvidenceRequest) -> Option<Delta> {
+        match request {
+            EvidenceRequest::ContainerExit(task) => {
+                self.on_node(task.node.as_ref(), self.container_exit(&task)).await.ok()?
+            }
+            EvidenceRequest::TaskOutput(task) => {
+                let read = read_log_tail(&self.access.manager, &task.id);
+                let tail = self.on_node(task.node.as_ref(), read).await.and_then(|tail| tail);
+                Some(Delta::TaskOutput(TaskOutput { task, tail }.into()))
+            }
+            EvidenceRequest::OutageCause(outage) => {
+                let _permit = self.journal_permits.acquire().await;
+                let cause =
+                    timeout_at(self.deadline, self.access.explain_outage(&outage)).await.ok()?;
+                Some(Delta::OutageExplained(outage.node, cause))
+            }
+            EvidenceRequest::Sockets(query) => {
+                Some(Delta::Sockets(self.sockets(query).await?.into()))
+            }
+            EvidenceRequest::RecentErrors(query) => {
+                Some(Delta::RecentErrors(self.errors.read_service(&query).await.to_evidence()))
+            }
+        }
+    }
+
+    /// Runs `read` when it is the node's turn, unless the deadline passes first.
+    async fn on_node<T>(
+        &self,
+        node: Option<&NodeId>,
+        read: impl Future<Output = T>,
+    ) -> Result<T, String> {
+        let read_in_turn = async {
+            let _permit = self.permits.acquire(node).await;
+            read.await
+        };
+        timeout_at(self.deadline, read_in_turn).await.map_err(|_| NODE_NOT_RESPONDING.to_owned())
+    }
+
+    async fn container_exit(&self, task: &Task) -> Option<Delta> {
+        let (node, container) = task.node.as_ref().zip(task.container.as_ref())?;
+        let engine = self.engine(node, task.needs_exit_details()).await.ok()?;
+        let exit = engine.container_exit_details(container).await.ok()?;
+        Some(Delta::ContainerExited(task.id.clone(), exit))
+    }
+
+    async fn sockets(&self, query: SocketQuery) -> Option<SocketCheck> {
+        let read = read_sockets(self.access.nodes.clone(), vec![query.clone()], false);
+        match self.on_node(Some(&query.node), read).await {
+            Ok(mut checks) => checks.pop(),
+            Err(reason) => Some(SocketCheck::unreadable(query, &reason)),
+        }
+    }
+
+    /// Returns the engine of `node`. Without configured node access, a login is tried only if the
+    /// evidence `is_worth_a_login`, because hosts ban clients that fail often.
+    async fn engine(&self, node: &NodeId, is_worth_a_login: bool) -> Result<Engine, String> {
+        let LogAccess { nodes, settings, .. } = &self.access;
+        let manager = nodes.manager().await.filter(|(_, id)| id == node).map(|(engine, _)| engine);
+        if let Some(engine) = manager.or(nodes.connected_engine(node).await) {
+            return Ok(engine);
+        }
+        let login = async {
+            match is_worth_a_login || settings.config.is_set() {
+                true => nodes.engine(node).await.map_err(|error| error.reason),
+                false => Err("node access is not configured".to_owned()),
+            }
+        };
+        let through_endpoint = self.manager_engine(node).shared();
+        tokio::select! {
+            Some(engine) = through_endpoint.clone() => Ok(engine),
+            result = login => match result {
+                Ok(engine) => Ok(engine),
+                Err(reason) => through_endpoint.await.ok_or(reason),
+            },
+        }
+    }
+
+    /// Returns the engine of `node`, if it is behind one of the other managers' endpoints.
+    async fn manager_engine(&self, node: &NodeId) -> Option<Engine> {
+        if !self.manager_nodes.contains(node) {
+            return None;
+        }
+        let mut probes = FuturesUnordered::new();
+        for (endpoint, identity) in &self.managers {
+            probes.push(identity.get_or_init(|| identify(endpoint.clone())));
+        }
+        while let Some(identity) = probes.next().await {
+            if let Some((_, engine)) = identity.as_ref().filter(|(id, _)| id == node) {
+                return Some(engine.clone());
+            }
+        }
+        None
+    }
+}
+
+async fn identify(endpoint: Endpoint) -> Option<EngineOfNode> {
+    let (engine, probe) = connect_and_probe(Connector::new(endpoint)).await.ok()?;
+    Some((NodeId::from(&*probe.info.manager_id), engine))
+}

@@ -1,0 +1,128 @@
+//! Rules for the errors that running tasks log. Most healthy applications log some errors, so an
+//! error is reported only if it keeps occurring and something else sets it apart.
+
+use std::time::Duration;
+
+use super::stated_errors::with_stated_error;
+use crate::{
+    cluster::{EVIDENCE_VALIDITY, RunningError},
+    logs::ErrorKind,
+    triage::{
+        Evidence, Onset, Remedy, ServiceContext, Severity,
+        rule::Finding,
+        upstream::{obstacle, servers_of},
+    },
+};
+
+/// How long after a deploy its new errors are reported.
+const NEW_ERROR_PERIOD: Duration = Duration::from_secs(24 * 3_600);
+
+/// What sets an error apart, most specific first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Distinction {
+    UnreachableServer,
+    /// The error is about the disk or the network of the only node that logs it.
+    NodeFault,
+    New,
+    OneNode,
+}
+
+/// Reports a running service that keeps failing to connect to a service that is unreachable.
+pub fn dependency_failing(s: &ServiceContext<'_>) -> Option<Finding> {
+    let logged = leading_error(s, Distinction::UnreachableServer)?;
+    Some(finding(s, logged, Severity::Warning, "keeps failing to connect", ""))
+}
+
+/// Reports an error that came with a recent deploy.
+pub fn errors_new(s: &ServiceContext<'_>) -> Option<Finding> {
+    let logged = leading_error(s, Distinction::New)?;
+    let explanation = "The tasks of the previous spec did not log this error.";
+    let finding = finding(
+        s,
+        logged,
+        Severity::Warning,
+        "logs a new error since its last deploy",
+        explanation,
+    );
+    Some(match s.service.can_roll_back() && !s.service.was_rolled_back() {
+        true => finding.remedy(Remedy::Rollback, "restore the previous spec"),
+        false => finding,
+    })
+}
+
+/// Reports an error that only one node logs. It is advice, unless it is about a disk or the network.
+pub fn errors_on_one_node(s: &ServiceContext<'_>) -> Option<Finding> {
+    let (logged, severity) = match leading_error(s, Distinction::NodeFault) {
+        Some(logged) => (logged, Severity::Warning),
+        None => (leading_error(s, Distinction::OneNode)?, Severity::Advice),
+    };
+    let predicate = format!("logs an error only on {}", logged.only_on.as_ref()?);
+    Some(finding(
+        s,
+        logged,
+        severity,
+        &predicate,
+        "The replicas on other nodes don't log this error.",
+    ))
+}
+
+/// Returns the service's most telling error, if it has the distinction `expected`. One fault often
+/// causes several errors, which would otherwise become several problems.
+fn leading_error<'a>(s: &ServiceContext<'a>, expected: Distinction) -> Option<&'a RunningError> {
+    let (store, id) = (s.cx.store, &s.service.id);
+    let is_current = s.cx.is_recent(store.recent_errors(id)?.read_at, EVIDENCE_VALIDITY);
+    // The rules for exits explain a service that crashes.
+    if !is_current || s.has_own_failures || !s.looping.is_empty() {
+        return None;
+    }
+    let errors = store.running_errors(id).filter(|logged| logged.keeps_occurring);
+    let errors = errors.filter_map(|logged| Some((distinction(s, logged)?, logged)));
+    let (distinction, logged) = errors.min_by_key(|(distinction, _)| *distinction)?;
+    (distinction == expected).then_some(logged)
+}
+
+fn distinction(s: &ServiceContext<'_>, logged: &RunningError) -> Option<Distinction> {
+    let error = &logged.error;
+    if obstacle(s.cx, s.service, error).is_some() {
+        return Some(Distinction::UnreachableServer);
+    }
+    if error.is_connection_failure() && has_server_returned(s, logged) {
+        return None;
+    }
+    let is_about_node = error.is_connection_failure()
+        || matches!(error.kind, Some(ErrorKind::DiskFull | ErrorKind::ReadOnly));
+    match (&logged.only_on, s.cx.is_recent(logged.new_since, NEW_ERROR_PERIOD)) {
+        (Some(_), _) if is_about_node => Some(Distinction::NodeFault),
+        (_, true) => Some(Distinction::New),
+        (Some(_), false) => Some(Distinction::OneNode),
+        (None, false) => None,
+    }
+}
+
+/// Returns true if the errors ended when their server started, so they only record its absence.
+fn has_server_returned(s: &ServiceContext<'_>, logged: &RunningError) -> bool {
+    let store = s.cx.store;
+    let servers = servers_of(store, s.service, &logged.error).into_iter();
+    let mut starts = servers.filter_map(|server| store.representative_task(server.service)?.since);
+    starts.any(|started_at| started_at.age(logged.last) < s.cx.thresholds.grace)
+}
+
+fn finding(
+    s: &ServiceContext<'_>,
+    logged: &RunningError,
+    severity: Severity,
+    predicate: &str,
+    explanation: &str,
+) -> Finding {
+    let mut finding =
+        Finding::new(severity, format!("{} {predicate}", s.service.name), Onset::By(logged.first))
+            .explanation(explanation)
+            .remedy(Remedy::Logs, "read the error in its context");
+    let text = format!("logged {} times since {}", logged.count, logged.first.format_time());
+    finding.evidence.push(Evidence {
+        at: Some(logged.last),
+        text,
+        task: Some(logged.task.clone()),
+    });
+    with_stated_error(finding, s, &logged.error)
+}

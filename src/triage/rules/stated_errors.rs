@@ -1,0 +1,150 @@
+//! Adds an error from a task's log to a finding, together with what the cluster shows about it.
+//!
+//! Messages and explanations reach the wall and notifications, so they never contain log text.
+
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
+
+use serde_json::Value;
+
+use super::spec_faults::with_suffix;
+use crate::{
+    cluster::{Service, Subject, Task, Timestamp},
+    logs::{ErrorKind, StatedError},
+    text::name_list,
+    triage::{
+        Remedy, ServiceContext,
+        rule::Finding,
+        upstream::{Obstacle, obstacle, servers_of},
+    },
+};
+
+/// Explains the exit of `task` by its log, once that has been read.
+pub(super) fn with_crash_reason(finding: Finding, s: &ServiceContext<'_>, task: &Task) -> Finding {
+    let store = s.cx.store;
+    match (store.crash_reason(task), store.task_output(task).map(|output| &output.tail)) {
+        (Some(error), _) => with_stated_error(
+            finding.explanation("The process logged an error and exited."),
+            s,
+            error,
+        ),
+        (None, Some(Ok(_))) => finding.explanation(
+            "The process exited with an error. No line at the end of its log states a reason.",
+        ),
+        (None, Some(Err(_))) => {
+            finding.explanation("The process exited with an error. Its log can't be read.")
+        }
+        (None, None) => finding,
+    }
+}
+
+pub(super) fn with_stated_error(
+    mut finding: Finding,
+    s: &ServiceContext<'_>,
+    error: &Arc<StatedError>,
+) -> Finding {
+    finding.logged_error = Some(Arc::clone(error));
+    let Some(kind) = error.kind else { return finding };
+    let finding = with_suffix(finding, &format!(" ({})", kind.label()));
+    match obstacle(s.cx, s.service, error) {
+        Some(obstacle) => with_obstacle(finding, &obstacle),
+        None => finding.explanation(explain(s, error, kind)),
+    }
+}
+
+fn with_obstacle(mut finding: Finding, obstacle: &Obstacle<'_>) -> Finding {
+    finding.caused_by = obstacle.server().map(|server| Subject::Service(server.id.clone()));
+    let suffix = format!("; {}", obstacle.cause());
+    let explanation = format!("The process can't connect, because {}.", obstacle.cause());
+    let (fix, remedy) = match obstacle {
+        Obstacle::Unresolvable(fault) => (fault.fix(), "change the networks"),
+        Obstacle::NotListening(_, fault) => {
+            (fault.fix().to_owned(), "correct the port or the address")
+        }
+        Obstacle::Stopped(_) | Obstacle::Down(_) => {
+            // The client's own spec is not at fault, and grouping names the server.
+            finding.remedies.retain(|(remedy, _)| *remedy != Remedy::Rollback);
+            return finding.explanation(explanation);
+        }
+    };
+    finding.remedies.insert(0, (Remedy::Update, remedy.to_owned()));
+    finding.details(&suffix).explanation(format!("{explanation} {fix}"))
+}
+
+fn explain(s: &ServiceContext<'_>, error: &StatedError, kind: ErrorKind) -> String {
+    let servers =
+        if kind.involves_server() { servers_of(s.cx.store, s.service, error) } else { Vec::new() };
+    let server = servers.first().map(|server| server.service);
+    // Without a host in the error, the server is only a guess from the spec.
+    let name = server.filter(|_| error.host.is_some()).map_or("a server", |server| &server.name);
+    let location = storage_of(s.service, error);
+    match kind {
+        _ if kind.is_connection_failure() && error.host.as_deref().is_some_and(is_loopback) => {
+            "The process connects to localhost, which is its own container. Another service is reached by its name.".into()
+        }
+        ErrorKind::NameNotResolved if error.host.is_some() && server.is_none() => {
+            "The process can't resolve a host name, and no other service on its networks has that name.".into()
+        }
+        ErrorKind::NameNotResolved => format!("The process could not resolve the name of {name}."),
+        ErrorKind::ConnectionRefused => format!("The connection to {name} was refused."),
+        ErrorKind::Timeout => format!("The process got no response from {name}."),
+        ErrorKind::LoginRejected => {
+            let changes = server.into_iter().chain([s.service]).filter_map(credential_change);
+            let change = changes.max().map(|(_, sentence)| sentence).unwrap_or_default();
+            format!("The login to {name} was rejected.{change}")
+        }
+        ErrorKind::TooManyConnections => {
+            format!("The connection limit of {name} is reached. Each replica opens its own connections.")
+        }
+        ErrorKind::Certificate => format!("The process does not trust the certificate of {name}."),
+        ErrorKind::AddressInUse => "The process can't listen on a port that is already in use.".into(),
+        ErrorKind::DiskFull => format!("The process has run out of disk space{location}."),
+        ErrorKind::ReadOnly => format!("The process writes to a read-only file system{location}."),
+        ErrorKind::OutOfMemory => "The process has run out of memory. Its runtime may have a limit of its own.".into(),
+        ErrorKind::PermissionDenied => format!("The process lacks a permission{location}."),
+        ErrorKind::FileMissing => format!("The process needs a file that does not exist{location}."),
+    }
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+/// Returns a phrase such as ` in the volume mount at /data`, if a mount holds the path in `error`.
+fn storage_of(service: &Service, error: &StatedError) -> String {
+    let path = std::path::Path::new(error.path.as_deref().unwrap_or_default());
+    let mounts = service.mounts.iter().filter(|mount| path.starts_with(&*mount.target));
+    let mount = mounts.max_by_key(|mount| mount.target.len());
+    mount
+        .map(|mount| format!(" in the {} mount at {}", mount.kind, mount.target))
+        .unwrap_or_default()
+}
+
+/// Names the variables and secrets that the last update of `service` has changed.
+fn credential_change(service: &Service) -> Option<(Timestamp, String)> {
+    let (before, after) =
+        (variables_and_secrets(service.previous.as_ref()?), variables_and_secrets(&service.spec));
+    let changed = before.symmetric_difference(&after).filter_map(|entry| entry.split('=').next());
+    let (names, at) = (BTreeSet::from_iter(changed), service.spec_changed_at()?);
+    (!names.is_empty()).then(|| {
+        (
+            at,
+            format!(
+                " The last update of {} changed {} ({}).",
+                service.name,
+                name_list(names),
+                at.format_date_time()
+            ),
+        )
+    })
+}
+
+fn variables_and_secrets(spec: &str) -> BTreeSet<String> {
+    let spec: Value = serde_json::from_str(spec).unwrap_or_default();
+    let list = |field: &str| {
+        let list = spec.pointer(&format!("/TaskTemplate/ContainerSpec/{field}"));
+        list.and_then(Value::as_array).into_iter().flatten()
+    };
+    let secrets = list("Secrets").filter_map(|secret| secret.get("SecretName")?.as_str());
+    let variables = list("Env").filter_map(Value::as_str).map(str::to_owned);
+    variables.chain(secrets.map(|name| format!("the secret {name}"))).collect()
+}

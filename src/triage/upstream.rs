@@ -1,0 +1,142 @@
+//! Follows an error in a client's log to the server that it is about.
+
+use std::net::IpAddr;
+
+use super::{Context, ServiceContext};
+use crate::{
+    cluster::{
+        EVIDENCE_VALIDITY, Fault, FaultStage, HostReference, ListenFault, Origin, Service, Store,
+        Topology,
+    },
+    logs::{ErrorKind, StatedError},
+};
+
+/// A service that a client has tried to use.
+pub(super) struct Server<'s> {
+    pub service: &'s Service,
+    port: Option<u16>,
+    /// The reason that the client can't resolve the server's name.
+    fault: Option<Fault>,
+}
+
+/// The confirmed reason that a client can't connect to a server.
+pub(super) enum Obstacle<'s> {
+    Unresolvable(Fault),
+    /// The server is stopped or scaled to 0.
+    Stopped(&'s Service),
+    Down(&'s Service),
+    NotListening(&'s Service, ListenFault),
+}
+
+/// Returns the services that `error` may be about. A host in the error is better evidence than the
+/// client's spec, because it also covers the names in config files.
+pub(super) fn servers_of<'s>(
+    store: &'s Store,
+    client: &Service,
+    error: &StatedError,
+) -> Vec<Server<'s>> {
+    let mut servers = match error.host.as_deref().map(|host| (host, host.parse::<IpAddr>())) {
+        Some((host, Err(_))) => servers_named(store, client, host),
+        Some((_, Ok(address))) => Vec::from_iter(server_at(store, client, address)),
+        None => servers_in_spec(store, client),
+    };
+    for server in &mut servers {
+        let wiring = store.wiring();
+        let mut dependencies = wiring.dependencies_of(&client.id);
+        let in_spec =
+            dependencies.find(|dependency| dependency.servers.contains(&server.service.id));
+        server.port = error.port.or(in_spec.and_then(|dependency| dependency.reference.port));
+    }
+    servers
+}
+
+fn servers_named<'s>(store: &'s Store, client: &Service, host: &str) -> Vec<Server<'s>> {
+    // A reference from the spec also names its variable.
+    let in_spec = client.wiring.references.iter().find(|reference| *reference.host == *host);
+    let in_log = HostReference { origin: Origin::Log, host: host.into(), port: None };
+    let topology = Topology::of(store);
+    let Some(resolution) = topology.resolve(client, in_spec.unwrap_or(&in_log)) else {
+        return Vec::new();
+    };
+    let fault = resolution.fault.filter(|fault| fault.stage() == FaultStage::Network);
+    let services = resolution.servers.iter().filter_map(|server| store.service(&server.id));
+    services.map(|service| Server { service, port: None, fault: fault.clone() }).collect()
+}
+
+/// Finds the service that has `address` as a virtual IP, or whose task has used it last.
+fn server_at<'s>(store: &'s Store, client: &Service, address: IpAddr) -> Option<Server<'s>> {
+    let neighbors =
+        || store.services().filter(|s| s.networks.iter().any(|n| client.networks.contains(n)));
+    let is_address =
+        |cidr: &str| cidr.split('/').next().and_then(|ip| ip.parse().ok()) == Some(address);
+    let by_vip = neighbors().find(|service| service.vips.iter().any(|(_, vip)| is_address(vip)));
+    let service = by_vip.or_else(|| {
+        let tasks = neighbors().flat_map(|service| store.tasks_of(&service.id));
+        let holders = tasks.filter(|task| task.attachments.iter().any(|a| a.address == address));
+        store.service(&holders.max_by_key(|task| task.created)?.service)
+    })?;
+    (service.id != client.id).then_some(Server { service, port: None, fault: None })
+}
+
+/// Returns the server of a client whose spec names only one host.
+fn servers_in_spec<'s>(store: &'s Store, client: &Service) -> Vec<Server<'s>> {
+    match client.wiring.references.as_slice() {
+        [only] => servers_named(store, client, &only.host),
+        _ => Vec::new(),
+    }
+}
+
+/// Returns what keeps `client` from connecting now, if `error` is such a failure.
+pub(super) fn obstacle<'s>(
+    cx: &Context<'s>,
+    client: &Service,
+    error: &StatedError,
+) -> Option<Obstacle<'s>> {
+    let kind = error.kind.filter(|kind| kind.is_connection_failure())?;
+    let servers = servers_of(cx.store, client, error).into_iter();
+    // Several services can share a name, and one that works is enough.
+    let obstacles: Option<Vec<_>> = servers.map(|server| server.obstacle(cx, kind)).collect();
+    obstacles?.into_iter().next()
+}
+
+impl<'s> Server<'s> {
+    fn obstacle(self, cx: &Context<'s>, kind: ErrorKind) -> Option<Obstacle<'s>> {
+        let service = self.service;
+        if let Some(fault) = self.fault {
+            return Some(Obstacle::Unresolvable(fault));
+        }
+        if !service.wants_tasks() {
+            return Some(Obstacle::Stopped(service));
+        }
+        if ServiceContext::new(cx, service).stable_count() == 0 {
+            return Some(Obstacle::Down(service));
+        }
+        let (check, read_at) =
+            cx.store.sockets(service).filter(|_| kind != ErrorKind::NameNotResolved)?;
+        let fault = check.fault_on(self.port?.into())?;
+        cx.is_recent(read_at, EVIDENCE_VALIDITY).then_some(Obstacle::NotListening(service, fault))
+    }
+}
+
+impl<'s> Obstacle<'s> {
+    /// Returns the server, if the obstacle lies there.
+    pub fn server(&self) -> Option<&'s Service> {
+        match self {
+            Self::Unresolvable(_) => None,
+            Self::Stopped(server) | Self::Down(server) | Self::NotListening(server, _) => {
+                Some(server)
+            }
+        }
+    }
+
+    /// Describes the obstacle in a clause without a final period.
+    pub fn cause(&self) -> String {
+        match self {
+            Self::Unresolvable(fault) => fault.cause(),
+            Self::Stopped(server) if server.is_stopped() => format!("{} is stopped", server.name),
+            Self::Stopped(server) => format!("{} is scaled to 0", server.name),
+            Self::Down(server) => format!("{} is down", server.name),
+            Self::NotListening(server, fault) => format!("{} {fault}", server.name),
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Summarizes what an investigation has examined, and what it could not.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{
+    cluster::{EVIDENCE_VALIDITY, NodeId, Service, Timestamp},
+    text::name_list,
+    triage::{
+        Context,
+        evidence::{Scope, has_tcp_route},
+    },
+};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Coverage {
+    /// The start of the period in which the logs were searched.
+    pub since: Timestamp,
+    pub nodes: usize,
+    /// The number of nodes that are up and have delivered all that was requested.
+    pub examined_nodes: usize,
+    /// The number of services whose logs were searched.
+    pub services: usize,
+    /// Sentences about what is missing. They contain untrusted text.
+    pub gaps: Vec<String>,
+}
+
+#[derive(Default)]
+struct Gaps<'s> {
+    /// The names that each gap applies to, by the text before and after them.
+    names: BTreeMap<(&'static str, &'s str), BTreeSet<&'s str>>,
+    nodes: BTreeSet<&'s NodeId>,
+}
+
+impl Coverage {
+    pub(super) fn new(cx: &Context<'_>, scope: &Scope) -> Self {
+        let (store, mut gaps, mut services) = (cx.store, Gaps::default(), 0);
+        for service in scope.running_services(store) {
+            services += usize::from(gaps.check_logs(cx, service));
+            gaps.check_sockets(cx, service);
+        }
+        let is_examined = |id: &&NodeId| store.is_up(Some(id)) && !gaps.nodes.contains(id);
+        let examined_nodes = store.nodes().map(|node| &node.id).filter(is_examined).count();
+        let describe = |((part, reason), names)| format!("{part} {}: {reason}", name_list(names));
+        Self {
+            since: scope.since.resolve(cx.now),
+            nodes: store.nodes().len(),
+            examined_nodes,
+            services,
+            gaps: store
+                .unavailable()
+                .summary()
+                .into_iter()
+                .chain(gaps.names.into_iter().map(describe))
+                .collect(),
+        }
+    }
+}
+
+impl<'s> Gaps<'s> {
+    fn add(&mut self, part: &'static str, name: &'s str, reason: &'s str) {
+        self.names.entry((part, reason)).or_default().insert(name);
+    }
+
+    /// Records the unread logs of running tasks. Returns true if any log was searched.
+    fn check_logs(&mut self, cx: &Context<'s>, service: &'s Service) -> bool {
+        let store = cx.store;
+        let recent = store.recent_errors(&service.id);
+        let Some(recent) = recent.filter(|recent| cx.is_recent(recent.read_at, EVIDENCE_VALIDITY))
+        else {
+            self.add("the logs of", &service.name, "they were not searched (see skep errors)");
+            return false;
+        };
+        let mut unread = 0;
+        for (task, reason) in &recent.unread {
+            let task = store.task(task).filter(|task| store.is_running(task));
+            if let Some(node) = task.and_then(|task| task.node.as_ref()) {
+                self.add("logs on", store.hostname(node), reason);
+                self.nodes.insert(node);
+                unread += 1;
+            }
+        }
+        unread < store.tally(&service.id).running
+    }
+
+    fn check_sockets(&mut self, cx: &Context<'s>, service: &'s Service) {
+        if !has_tcp_route(cx.store, service) {
+            return;
+        }
+        let reason = match cx.store.sockets(service) {
+            None => "its tasks are changing",
+            Some((check, _)) if check.query.is_simulated => return,
+            Some((check, _)) => match &check.listeners {
+                Err(reason) => {
+                    self.nodes.insert(&check.query.node);
+                    reason
+                }
+                Ok(_) if check.query.is_starting && check.has_closed_port() => {
+                    "a port is closed, but the task has run for less than a minute"
+                }
+                Ok(_) => return,
+            },
+        };
+        self.add("the ports of", &service.name, reason);
+    }
+}

@@ -1,0 +1,146 @@
+//! Presents the problems of a service, a site, a node or the cluster as chains that end at their
+//! causes. The rules have already made the diagnosis, so nothing here judges the cluster.
+
+mod chain;
+mod coverage;
+mod target;
+mod text;
+
+use std::{cmp::Reverse, sync::Arc};
+
+pub use self::{
+    chain::{Chain, Link},
+    coverage::Coverage,
+    target::{Target, TargetError},
+    text::LineStyle,
+};
+use super::{
+    Context, Problem, Severity,
+    preceding_change::attribution,
+    rank,
+    reach::{ReachReport, Verdict},
+};
+use crate::{
+    cluster::{RunningError, Service, Since, Store, Subject, Timestamp},
+    order::Order,
+};
+
+const MAX_LEADS: usize = 3;
+
+/// The result of an investigation.
+#[derive(Clone, Debug)]
+pub struct Explanation {
+    /// The name of the target, or `None` for the cluster.
+    pub target: Option<String>,
+    /// The problems, most relevant first.
+    pub chains: Vec<Chain>,
+    /// The trace of a request, if the target is a URL.
+    pub request: Option<ReachReport>,
+    /// Facts that are not problems, but may be what the user is looking for.
+    pub notes: Vec<String>,
+    /// Without a problem, the most frequent errors, each with the name of its service.
+    pub errors: Vec<(Arc<str>, RunningError)>,
+    /// Without a problem, the last changes, newest first.
+    pub changes: Vec<LastChange>,
+    pub coverage: Coverage,
+    now: Timestamp,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LastChange {
+    pub service: Arc<str>,
+    pub at: Timestamp,
+    pub description: String,
+}
+
+impl Explanation {
+    /// Explains `target` by the `problems` that an investigation back to `since` has found.
+    pub fn new(
+        cx: &Context<'_>,
+        problems: &[Arc<Problem>],
+        target: &Target,
+        since: Since,
+        request: Option<ReachReport>,
+    ) -> Self {
+        let (store, scope) = (cx.store, target.scope(cx.store, since));
+        let mut open = problems.to_vec();
+        open.retain(|problem| problem.resolved_at.is_none());
+        rank(&mut open);
+
+        let (mut own, mut nearby) = (Vec::new(), Vec::new());
+        for root in open.iter().filter(|problem| problem.severity > Severity::Advice) {
+            if root.with_related().any(|problem| target.has(store, problem)) {
+                own.push(Chain::new(cx, root, target));
+            } else if root.with_related().any(|problem| target.depends_on(store, &scope, problem)) {
+                nearby.push(Chain::new(cx, root, &Target::Cluster));
+            }
+        }
+        let mut explanation = Self {
+            target: target.name(store),
+            chains: Vec::new(),
+            request,
+            notes: target.notes(store, &open),
+            errors: Vec::new(),
+            changes: Vec::new(),
+            coverage: Coverage::new(cx, &scope),
+            now: cx.now,
+        };
+        if own.is_empty() {
+            explanation.find_leads(store, target);
+        }
+        explanation.chains = [own, nearby].concat();
+        explanation
+    }
+
+    /// Adds the last changes and the errors of the target's services. A change such as a typo in a
+    /// host name breaks a site without leaving anything that a rule could call wrong.
+    fn find_leads(&mut self, store: &Store, target: &Target) {
+        let is_lead = |service: &&Service| match target.services() {
+            Some(services) => services.contains(&service.id),
+            None => {
+                *target == Target::Cluster
+                    && store.spec_changed_at(service) >= Some(self.coverage.since)
+            }
+        };
+        let mut services: Vec<&Service> = store.services().filter(is_lead).collect();
+        services.order_by_key(|service| (Reverse(store.spec_changed_at(service)), &service.name));
+        self.changes =
+            services.iter().filter_map(|s| last_change(store, s)).take(MAX_LEADS).collect();
+        for service in services {
+            let errors = store.running_errors(&service.id).take(MAX_LEADS);
+            self.errors.extend(errors.map(|error| (service.name.clone(), error.clone())));
+        }
+        self.errors.order_by_key(|(_, error)| (!error.keeps_occurring, Reverse(error.count)));
+        self.errors.truncate(MAX_LEADS);
+    }
+
+    /// Returns the severity of the worst problem or of a failed request, if there is one.
+    pub fn severity(&self) -> Option<Severity> {
+        let has_failed = self.request.as_ref().is_some_and(|report| report.verdict == Verdict::No);
+        let severities = self.chains.iter().map(|chain| chain.root.severity);
+        severities.chain(has_failed.then_some(Severity::Critical)).max()
+    }
+
+    /// Returns true if everything in scope was examined.
+    pub fn is_complete(&self) -> bool {
+        self.coverage.gaps.is_empty()
+            && self.request.as_ref().is_none_or(|report| report.verdict != Verdict::NotFullyTested)
+    }
+}
+
+fn last_change(store: &Store, service: &Service) -> Option<LastChange> {
+    let (at, changes) = (store.spec_changed_at(service)?, service.last_changes());
+    let description = match service.previous {
+        None if service.update.is_none() => "created".to_owned(),
+        _ if service.was_rolled_back() => "rolled back".to_owned(),
+        _ if changes.is_empty() => return None,
+        _ => changes.join(", "),
+    };
+    let author = attribution(store, &Subject::Service(service.id.clone()), at);
+    Some(LastChange { service: service.name.clone(), at, description: description + &author })
+}
+
+/// Formats a time, with its date unless it lies within the last twelve hours.
+fn format_moment(at: Timestamp, now: Timestamp) -> String {
+    if at.age(now).as_secs() < 12 * 3_600 { at.format_time() } else { at.format_date_time() }
+}

@@ -1,0 +1,187 @@
+//! Lays out an explanation as lines of text, for the command and the UI alike.
+
+use unicode_width::UnicodeWidthStr;
+
+use super::{Chain, Explanation, format_moment};
+use crate::{
+    text::{clean, name_list, pluralize, truncate_end, wrap_options},
+    triage::{
+        Severity,
+        reach::{ReachReport, Verdict},
+    },
+};
+
+/// The maximum number of problems that are described. The JSON output has all of them.
+const MAX_CHAINS: usize = 20;
+const MAX_NOTES: usize = 5;
+const MAX_LABEL_WIDTH: usize = 24;
+const MAX_CHANGE_CHARS: usize = 200;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LineStyle {
+    /// A result, with its severity unless all is well.
+    Headline(Option<Severity>),
+    Text,
+    Footnote,
+}
+
+struct Page {
+    width: usize,
+    lines: Vec<(LineStyle, String)>,
+}
+
+impl Page {
+    /// Adds untrusted `text` after `prefix`, with a hanging indent.
+    fn add(&mut self, style: LineStyle, prefix: &str, text: &str) {
+        let indent = " ".repeat(prefix.width());
+        let options = wrap_options(self.width).initial_indent(prefix).subsequent_indent(&indent);
+        self.lines.extend(
+            textwrap::wrap(&clean(text), options).into_iter().map(|line| (style, line.into())),
+        );
+    }
+
+    fn add_rows(&mut self, rows: &[(&str, String)]) {
+        let width =
+            rows.iter().map(|(label, _)| label.width()).max().unwrap_or(0).min(MAX_LABEL_WIDTH);
+        for (label, text) in rows {
+            match label.width() > width {
+                true => self.add(LineStyle::Text, "  ", &format!("{label}  {text}")),
+                false => self.add(LineStyle::Text, &format!("  {:width$}  ", clean(label)), text),
+            }
+        }
+        self.end_paragraph();
+    }
+
+    fn end_paragraph(&mut self) {
+        if self.lines.last().is_some_and(|(_, line)| !line.is_empty()) {
+            self.lines.push((LineStyle::Text, String::new()));
+        }
+    }
+}
+
+impl Explanation {
+    /// Returns sanitized lines of at most `width` columns.
+    pub fn lines(&self, width: usize) -> Vec<(LineStyle, String)> {
+        let mut page = Page { width, lines: Vec::new() };
+        if self.severity().is_none() {
+            let target =
+                self.target.as_ref().map(|name| format!(" with {name}")).unwrap_or_default();
+            let (caveat, severity) = match self.is_complete() {
+                true => ("", None),
+                false => (", but not everything was examined", Some(Severity::Warning)),
+            };
+            page.add(
+                LineStyle::Headline(severity),
+                "",
+                &format!("No problem found{target}{caveat}."),
+            );
+            page.end_paragraph();
+        }
+        self.chains.iter().take(MAX_CHAINS).for_each(|chain| self.add_chain(&mut page, chain));
+        if self.chains.len() > MAX_CHAINS {
+            let rest = pluralize(self.chains.len() - MAX_CHAINS, "more problem", "more problems");
+            page.add(LineStyle::Text, "", &format!("And {rest}. skep check lists all of them."));
+        }
+        self.request.iter().for_each(|report| add_request(&mut page, report));
+        self.add_leads(&mut page);
+        self.add_coverage(&mut page);
+        page.lines
+    }
+
+    fn add_chain(&self, page: &mut Page, chain: &Chain) {
+        let root = &chain.root;
+        page.add(LineStyle::Headline(Some(root.severity)), "", &chain.headline);
+        let mut rows = Vec::new();
+        for link in chain.links.iter().filter(|link| format!("{}.", link.text) != chain.headline) {
+            rows.push((link.object.as_str(), link.text.clone()));
+            rows.extend(
+                link.logged_error.as_ref().map(|error| ("", format!("\"{}\"", error.line))),
+            );
+        }
+        if !rows.is_empty() {
+            page.end_paragraph();
+            page.add_rows(&rows);
+        }
+        // If the chain goes on to another object, the last row is the explanation.
+        if chain.cause() == root.object && !root.explanation.is_empty() {
+            page.add(LineStyle::Text, "", &root.explanation);
+        }
+        if let Some(change) = &root.preceding_change {
+            let text = truncate_end(&change.text, MAX_CHANGE_CHARS);
+            page.add(
+                LineStyle::Text,
+                "",
+                &format!("Changed at {}: {text}", format_moment(change.at, self.now)),
+            );
+        }
+        if !chain.also_affected.is_empty() {
+            page.add(
+                LineStyle::Text,
+                "Also affected: ",
+                &name_list(chain.also_affected.iter().map(String::as_str)),
+            );
+        }
+        for (index, (description, command)) in chain.next_steps.iter().take(2).enumerate() {
+            let step = if command.is_empty() { description } else { command };
+            page.add(LineStyle::Text, if index == 0 { "Next: " } else { "  or: " }, step);
+        }
+        page.end_paragraph();
+    }
+
+    fn add_leads(&self, page: &mut Page) {
+        self.notes
+            .iter()
+            .take(MAX_NOTES)
+            .for_each(|note| page.add(LineStyle::Text, "Note: ", note));
+        page.end_paragraph();
+        let errors = self.errors.iter().map(|(service, logged)| {
+            let (times, last) =
+                (pluralize(logged.count, "time", "times"), format_moment(logged.last, self.now));
+            (&**service, format!("\"{}\" ({times}, last at {last})", logged.error.line))
+        });
+        let changes = self.changes.iter().map(|change| {
+            let text = truncate_end(&change.description, MAX_CHANGE_CHARS);
+            (&*change.service, format!("{}: {text}", format_moment(change.at, self.now)))
+        });
+        let sections = [
+            ("Most frequent errors:", Vec::from_iter(errors)),
+            ("Last changes:", Vec::from_iter(changes)),
+        ];
+        for (heading, rows) in sections.iter().filter(|(_, rows)| !rows.is_empty()) {
+            page.add(LineStyle::Text, "", heading);
+            page.add_rows(rows);
+        }
+    }
+
+    fn add_coverage(&self, page: &mut Page) {
+        let coverage = &self.coverage;
+        let text = format!(
+            "Examined {} of {}, and the logs of {} since {} (UTC).",
+            coverage.examined_nodes,
+            pluralize(coverage.nodes, "node", "nodes"),
+            pluralize(coverage.services, "service", "services"),
+            format_moment(coverage.since, self.now),
+        );
+        page.add(LineStyle::Footnote, "", &text);
+        coverage.gaps.iter().for_each(|gap| page.add(LineStyle::Footnote, "Not examined: ", gap));
+    }
+}
+
+fn add_request(page: &mut Page, report: &ReachReport) {
+    let severity = match report.verdict {
+        Verdict::Yes => None,
+        Verdict::No => Some(Severity::Critical),
+        Verdict::NotFullyTested => Some(Severity::Warning),
+    };
+    page.add(
+        LineStyle::Headline(severity),
+        "",
+        &format!("Does the URL respond? {}", report.headline()),
+    );
+    page.end_paragraph();
+    let steps = report
+        .steps
+        .iter()
+        .map(|step| (step.kind.id(), format!("{} {}", step.state.symbol(), step.text)));
+    page.add_rows(&Vec::from_iter(steps));
+}

@@ -1,0 +1,23 @@
+//! Tests `skep why` against the simulated Swarm.
+
+use crate::{host, serve, skep, support::leading_json};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn healthy_swarm_is_fully_examined_in_read_only_mode() {
+    let (demo, _dir) = serve("calm", &[]);
+    let (code, out, err) =
+        skep(&["-H", &host(&demo), "--read-only", "why", "shop_web", "--json"]).await;
+    assert_eq!(code, 0, "{out}{err}");
+    assert!(leading_json(&out)["coverage"]["services"].as_u64() > Some(0), "{out}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bad_input_and_an_unreachable_manager_have_their_own_exit_codes() {
+    let (demo, _dir) = serve("calm", &[]);
+    for argument in
+        ["nothing", "ftp://shop.example", "--since=soon", "--since=2999-01-01T00:00:00Z"]
+    {
+        assert_eq!(skep(&["-H", &host(&demo), "why", argument]).await.0, 64, "{argument}");
+    }
+    assert_eq!(skep(&["-H", "unix:///nowhere/docker.sock", "why"]).await.0, 3);
+}

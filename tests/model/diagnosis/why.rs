@@ -1,0 +1,364 @@
+//! Tests investigations: the evidence that the rules ask for, and the chains that result from it.
+
+use std::{collections::HashSet, time::Duration};
+
+use serde_json::json;
+use skep::{
+    cluster::{Availability, Delta, Mode, SocketCheck, Store, TaskState, Timestamp},
+    commands::{ClusterSnapshot, check},
+    logs::ErrorKind,
+    triage::{
+        Context, RuleId, Severity, Thresholds,
+        evidence::{Depth, EvidenceRequest, Scope, needed_evidence},
+        problems,
+        why::{Explanation, Target, TargetError},
+    },
+};
+
+use super::wiring::{client, site, spec, swarm, traefik_3};
+use crate::support::{
+    cluster_fixture::{Cluster, NOW, ago, cluster},
+    errors_fixture::{Log, answer, is_new_task, released, repeated, startup},
+    evidence_fixture::output_of,
+};
+
+const NO_DB: &str = "Error: getaddrinfo ENOTFOUND db";
+
+/// A cluster, together with what its logs and sockets would show.
+#[derive(Default)]
+pub struct World {
+    pub cluster: Cluster,
+    /// The last line of each service's failed tasks.
+    crashes: Vec<(&'static str, &'static str)>,
+    /// The errors that the running tasks of the last service log.
+    errors: Log,
+    /// If set, the tasks on other nodes log no errors.
+    errors_on: Option<&'static str>,
+    is_unreadable: bool,
+}
+
+impl World {
+    fn of(cluster: Cluster) -> Self {
+        Self { cluster, ..Self::default() }
+    }
+
+    fn respond(&self, store: &Store, request: EvidenceRequest) -> Option<Delta> {
+        Some(match request {
+            EvidenceRequest::TaskOutput(task) => {
+                let name = &store.service(&task.service)?.name;
+                output_of(&task, &[self.crashes.iter().find(|(service, _)| **service == **name)?.1])
+            }
+            EvidenceRequest::Sockets(query) => {
+                let listeners =
+                    ["0.0.0.0:80", "0.0.0.0:5432"].map(|socket| socket.parse().unwrap());
+                Delta::Sockets(SocketCheck { query, listeners: Ok(listeners.into()) }.into())
+            }
+            EvidenceRequest::RecentErrors(query) => {
+                let errors = answer(&query, |log| {
+                    let task = store.task(&log.task).filter(|_| !self.is_unreadable)?;
+                    let logs_errors = store.is_running(task)
+                        && task.service == self.cluster.services.last()?.id
+                        && self
+                            .errors_on
+                            .is_none_or(|host| store.hostname(task.node.as_ref().unwrap()) == host);
+                    let start =
+                        if is_new_task(&self.cluster, log) { Vec::new() } else { startup() };
+                    Some(
+                        [start, if logs_errors { self.errors.clone() } else { Vec::new() }]
+                            .concat(),
+                    )
+                });
+                Delta::RecentErrors(errors.to_evidence())
+            }
+            _ => return None,
+        })
+    }
+
+    /// Answers the rules' requests until they have no more. Returns the store and the evidence.
+    fn investigate(&self, depth: &Depth) -> (Store, Vec<(Delta, Timestamp)>) {
+        let (mut store, mut requested, mut evidence) =
+            (self.cluster.store(), HashSet::new(), Vec::new());
+        loop {
+            let found = problems(&store, NOW, &Thresholds::default());
+            let requests =
+                needed_evidence(&store, &found, depth, NOW, &|key| requested.contains(key));
+            if requests.is_empty() {
+                return (store, evidence);
+            }
+            for request in requests {
+                requested.insert(request.key());
+                if let Some(delta) = self.respond(&store, request) {
+                    store.apply(delta.clone(), NOW);
+                    evidence.push((delta, NOW));
+                }
+            }
+        }
+    }
+
+    pub fn evidence(&self) -> Vec<(Delta, Timestamp)> {
+        self.investigate(&Depth::Full(Scope::default())).1
+    }
+
+    fn why(&self, name: Option<&str>) -> Explanation {
+        let (store, since) = (self.cluster.store(), Scope::default().since);
+        let target = name.map_or(Target::Cluster, |name| Target::find(&store, name).unwrap());
+        let (store, thresholds) =
+            (self.investigate(&Depth::Full(target.scope(&store, since))).0, Thresholds::default());
+        let found = problems(&store, NOW, &thresholds);
+        Explanation::new(&Context::new(&store, NOW, &thresholds), &found, &target, since, None)
+    }
+
+    /// Returns the objects of each chain, joined by spaces.
+    fn chains(&self, name: Option<&str>) -> Vec<String> {
+        let chains = self.why(name).chains.into_iter();
+        chains
+            .map(|chain| Vec::from_iter(chain.links.into_iter().map(|link| link.object)).join(" "))
+            .collect()
+    }
+
+    fn rules(&self) -> Vec<RuleId> {
+        self.why(None).chains.iter().map(|chain| chain.root.rule).collect()
+    }
+
+    /// Makes `name` the last service, and removes its tasks.
+    fn without_tasks(mut self, name: &str) -> Self {
+        self.cluster.services.sort_by_key(|service| *service.name == *name);
+        let id = self.cluster.last().id.clone();
+        self.cluster.tasks.retain(|task| task.service != id);
+        self
+    }
+
+    fn exiting(mut self, name: &'static str, code: u8, line: &'static str) -> Self {
+        self = self.without_tasks(name);
+        for age in [30, 20, 10] {
+            self.cluster = self.cluster.task(
+                1,
+                TaskState::Failed,
+                &format!("task: non-zero exit ({code})"),
+                age,
+            );
+        }
+        self.crashes.push((name, line));
+        self
+    }
+
+    fn crashing(self, name: &'static str, line: &'static str) -> Self {
+        self.exiting(name, 1, line)
+    }
+
+    fn logging(self, line: &str) -> Self {
+        Self { errors: repeated(line, 20, 1), ..self }
+    }
+}
+
+/// Returns a database and two services on its network. Their specs don't name the database.
+fn backend() -> World {
+    World::of(swarm(&["shop_db", "shop_worker", "shop_api"].map(|name| spec(name, &["shop_back"]))))
+}
+
+fn replicated() -> Cluster {
+    cluster().manager("m1").node("n2").node("n3").service("api", 3)
+}
+
+/// Returns a world in which `rule` fires, if the rule needs a full investigation.
+pub fn rule_scenario(rule: RuleId) -> Option<World> {
+    Some(match rule {
+        RuleId::DependencyFailing => {
+            World::of(swarm(&[spec("shop_db", &["shop_back"]), spec("shop_api", &["proxy"])]))
+                .logging("nc: bad address 'db'")
+        }
+        RuleId::ErrorsNew => World::of(released(replicated(), 120)).logging("ERROR no table carts"),
+        RuleId::ErrorsOnOneNode => World {
+            errors_on: Some("n2"),
+            ..World::of(replicated()).logging("ERROR No space left on device")
+        },
+        RuleId::PortClosed => {
+            let mut c = replicated().port(80).port(443);
+            c.last().ports[1].target = 443;
+            World::of(c)
+        }
+        _ => return None,
+    })
+}
+
+fn site_whose_database_is_on_a_drained_node() -> World {
+    let specs = [
+        traefik_3(),
+        site("shop_api", &["proxy"], "api"),
+        spec("shop_worker", &["proxy"]),
+        spec("shop_db", &["proxy"]),
+    ];
+    let mut world = World::of(swarm(&specs))
+        .crashing("shop_api", NO_DB)
+        .crashing("shop_worker", NO_DB)
+        .without_tasks("shop_db");
+    let mut c = world.cluster.node("node3");
+    (c.nodes[1].availability, c.nodes[1].updated) = (Availability::Drain, Some(ago(90)));
+    c.last().constraints = vec!["node.hostname==node3".into()];
+    let error = "no suitable node (1 node not available for new tasks; scheduling constraints not satisfied on 1 node)";
+    world.cluster = c.task(1, TaskState::Pending, error, 88);
+    let task = world.cluster.tasks.last_mut().unwrap();
+    (task.node, task.container) = (None, None);
+    world
+}
+
+#[test]
+fn chain_leads_from_the_site_through_its_database_to_the_drained_node() {
+    let world = site_whose_database_is_on_a_drained_node();
+    for name in [None, Some("shop.example"), Some("node3")] {
+        assert!(
+            world.chains(name)[0].ends_with("shop_db node3") && world.chains(name).len() == 1,
+            "{name:?}"
+        );
+    }
+    assert_eq!(world.chains(Some("shop_worker")), ["shop_worker shop_db node3"]);
+    let explanation = world.why(Some("shop.example"));
+    assert_eq!(explanation.chains[0].next_steps[0].1, "skep node activate node3");
+    let lines = Vec::from_iter(explanation.lines(80).into_iter().map(|(_, line)| line));
+    insta::assert_snapshot!(lines.join("\n"));
+}
+
+#[test]
+fn crash_with_its_own_reason_is_not_grouped_under_a_server_that_is_down() {
+    let world = backend()
+        .crashing("shop_db", "FATAL bad setting")
+        .crashing("shop_api", "open /data/x: permission denied");
+    assert_eq!(
+        world.crashing("shop_worker", NO_DB).chains(None),
+        ["shop_worker shop_db", "shop_api"]
+    );
+}
+
+#[test]
+fn services_that_wait_for_each_other_are_one_problem() {
+    let world = backend().crashing("shop_api", NO_DB).crashing("shop_db", "nc: bad address 'api'");
+    assert_eq!(world.chains(None), ["shop_api shop_db"]);
+}
+
+#[test]
+fn chain_ends_at_a_server_that_is_scaled_to_zero() {
+    let mut world = backend()
+        .crashing("shop_api", NO_DB)
+        .crashing("shop_worker", NO_DB)
+        .without_tasks("shop_db");
+    let db = world.cluster.last();
+    (db.mode, db.updated, db.previous) =
+        (Mode::Replicated(0), Some(ago(7_200)), Some(db.spec.clone()));
+    db.spec = db.spec.replace("\"Replicas\":1", "\"Replicas\":0").into();
+    assert_eq!(world.chains(None), ["shop_api shop_db"]);
+    assert_eq!(world.why(None).chains[0].next_steps[0].1, "skep service scale shop_db=1");
+}
+
+#[test]
+fn server_is_blamed_for_a_refused_connection_only_if_it_listens_elsewhere() {
+    let chains = |line| backend().crashing("shop_api", line).chains(None);
+    assert_eq!(chains("Connection to db:5433 refused"), ["shop_api shop_db"]);
+    assert_eq!(chains("Connection to db:5432 refused"), ["shop_api"]);
+}
+
+#[test]
+fn unused_name_in_the_spec_is_not_blamed_if_the_log_states_another_reason() {
+    let cause = |line| {
+        let specs = [spec("shop_db", &["shop_back"]), client("shop_api", &["proxy"], "DB_HOST=db")];
+        World::of(swarm(&specs)).crashing("shop_api", line).why(None).chains[0].root.cause
+    };
+    assert_eq!(cause(NO_DB), Some(RuleId::DependencyUnreachable));
+    assert_eq!(cause("mkdir /data: Permission denied"), Some(RuleId::ExitCode));
+}
+
+#[test]
+fn rejected_login_points_to_the_changed_variable_without_its_value() {
+    let api =
+        |password: &str| client("shop_api", &["shop_back"], &format!("DB_PASSWORD={password}"));
+    let mut world = World::of(swarm(&[api("hunter3")]))
+        .crashing("shop_api", "FATAL: password authentication failed");
+    let service = world.cluster.last();
+    (service.previous, service.updated) = (Some(api("hunter2").to_string().into()), Some(ago(40)));
+    let root = &world.why(None).chains[0].root;
+    assert_eq!(root.logged_error.as_ref().unwrap().kind, Some(ErrorKind::LoginRejected));
+    assert!(
+        root.explanation.contains("DB_PASSWORD") && !format!("{root:?}").contains("hunter"),
+        "{root:?}"
+    );
+}
+
+#[test]
+fn task_that_was_killed_is_not_explained_by_its_log() {
+    assert_eq!(
+        backend().exiting("shop_api", 137, NO_DB).why(None).chains[0].root.logged_error,
+        None
+    );
+}
+
+#[test]
+fn check_quotes_the_reason_without_a_pipe_and_reads_nothing_else() {
+    let world = backend().crashing("shop_api", "fatal: MODE must be a|b");
+    let (store, evidence) = world.investigate(&Depth::Light);
+    assert!(matches!(evidence[..], [(Delta::TaskOutput(_), _)]), "{evidence:?}");
+    let snapshot = [Ok(ClusterSnapshot::new(
+        store,
+        NOW,
+        "prod".into(),
+        "m1".into(),
+        Duration::ZERO,
+        &Thresholds::default(),
+    ))];
+    let (text, as_json) = (check(&snapshot, false).1, check(&snapshot, true).1);
+    assert!(text.contains("MODE must be") && !text.contains('|'), "{text}");
+    let as_json: serde_json::Value = serde_json::from_str(&as_json).unwrap();
+    assert_eq!(as_json["problems"][0]["log_line"], json!("MODE must be a|b"));
+}
+
+#[test]
+fn usual_errors_are_listed_for_a_named_service_but_are_no_problem() {
+    for line in ["ERROR invalid coupon", NO_DB, "Error: getaddrinfo ENOTFOUND metrics.example"] {
+        let explanation = backend().logging(line).why(Some("shop_api"));
+        assert_eq!((explanation.severity(), explanation.is_complete()), (None, true), "{line}");
+        assert_eq!(explanation.errors[0].1.count, 20);
+    }
+}
+
+#[test]
+fn new_error_is_a_warning_only_while_it_keeps_occurring_after_a_recent_deploy() {
+    let rules = |release_age, count, last| {
+        let errors = repeated("ERROR no table carts", count, last);
+        World { errors, ..World::of(released(replicated(), release_age)) }.rules()
+    };
+    assert_eq!(rules(600, 20, 1), [RuleId::ErrorsNew]);
+    assert_eq!(rules(600, 20, 570), [], "a burst at startup");
+    assert_eq!(rules(600, 20, 200), [], "a burst that has ended");
+    assert_eq!(rules(2 * 86_400, 20, 1), [], "an old release");
+}
+
+#[test]
+fn ordinary_error_on_one_node_is_only_a_note() {
+    let world = rule_scenario(RuleId::ErrorsOnOneNode).unwrap();
+    assert_eq!(world.why(Some("n2")).severity(), Some(Severity::Warning));
+    let explanation = world.logging("ERROR invalid coupon").why(None);
+    assert_eq!((explanation.severity(), explanation.notes.len()), (None, 1));
+}
+
+#[test]
+fn closed_port_breaks_a_route_unless_it_is_spare_or_the_task_is_starting() {
+    let mut world = World::of(swarm(&[traefik_3(), site("shop_web", &["proxy"], "web")]));
+    assert_eq!(world.rules(), [RuleId::RouteBroken]);
+    world.cluster.tasks.last_mut().unwrap().since = Some(ago(5));
+    assert_eq!((world.rules(), world.why(None).is_complete()), (Vec::new(), false));
+    assert_eq!(rule_scenario(RuleId::PortClosed).unwrap().rules(), []);
+}
+
+#[test]
+fn unreadable_logs_make_the_result_incomplete() {
+    let explanation = World { is_unreadable: true, ..backend() }.why(None);
+    assert_eq!((explanation.is_complete(), explanation.coverage.examined_nodes), (false, 0));
+}
+
+#[test]
+fn unknown_or_oversized_name_is_rejected() {
+    let find = |name: &str| Target::find(&backend().cluster.store(), name);
+    assert!(
+        matches!(find("api"), Err(TargetError::NotFound { hint, .. }) if hint.contains("shop_api"))
+    );
+    assert!(matches!(find("ftp://shop.example"), Err(TargetError::Url(_))));
+    assert_eq!(find(&"x".repeat(3_000)), Err(TargetError::TooLong));
+}

@@ -1,0 +1,53 @@
+//! Answers requests for evidence, as the collector would.
+
+use skep::{
+    cluster::{Delta, LogTail, Task, TaskOutput},
+    session::{Command, Event},
+    triage::evidence::EvidenceRequest,
+    ui::Effect,
+};
+
+use super::{cluster_fixture::ago, driver::Driver};
+
+/// Returns the requests for evidence in `command`.
+pub fn requests_in(command: &Command) -> Vec<EvidenceRequest> {
+    match command {
+        Command::Collect(requests, _) => requests.clone(),
+        _ => Vec::new(),
+    }
+}
+
+/// Returns the evidence that the log of `task` ends with `lines`.
+pub fn output_of(task: &Task, lines: &[&str]) -> Delta {
+    let lines = Vec::from_iter(lines.iter().map(|line| (ago(12), (*line).to_owned())));
+    Delta::TaskOutput(TaskOutput { task: task.clone(), tail: Ok(LogTail::new(&lines)) }.into())
+}
+
+/// Responds with `lines` to a request for the end of a log, and with nothing to any other.
+pub fn response(request: &EvidenceRequest, lines: &[&str]) -> Event {
+    let delta = match request {
+        EvidenceRequest::TaskOutput(task) => Some(output_of(task, lines)),
+        _ => None,
+    };
+    Event::Evidence((request.key(), delta).into())
+}
+
+impl Driver {
+    /// Returns the requests for evidence so far, and removes them from the effects.
+    pub fn take_evidence_requests(&mut self) -> Vec<EvidenceRequest> {
+        let mut requests = Vec::new();
+        self.effects.retain_mut(|effect| {
+            let Effect::Session(_, Command::Collect(batch, _)) = effect else { return true };
+            requests.append(batch);
+            false
+        });
+        requests
+    }
+
+    /// Answers all requests with [`response`]. Returns the number of logs that were read.
+    pub fn respond_with_log(&mut self, lines: &[&str]) -> usize {
+        let requests = self.take_evidence_requests();
+        requests.iter().for_each(|request| self.send(response(request, lines)));
+        requests.iter().filter(|request| matches!(request, EvidenceRequest::TaskOutput(_))).count()
+    }
+}
