@@ -5,7 +5,7 @@ use super::{
     plan::cleanup::{ApprovedCleanup, Removal, RemovalOutcome, RemovalReport, StoredObject},
 };
 use crate::{
-    cluster::{AuditResult, StoredImage},
+    cluster::{AuditResult, StoredImage, StoredVolume},
     engine::{Engine, EngineError},
 };
 
@@ -59,7 +59,7 @@ async fn send(engine: &Engine, object: &StoredObject) -> RemovalOutcome {
             Err(error) => Err(error),
         },
         StoredObject::BuildCache { unused_for, .. } => engine.prune_build_cache(*unused_for).await,
-        StoredObject::Volume(volume) => engine.remove_volume(&volume.name).await,
+        StoredObject::Volume(volume) => remove_volume(engine, volume).await,
     };
     let Err(error) = result else { return RemovalOutcome::Removed };
     if let EngineError::Api { status: 409, message, .. } = &error {
@@ -74,6 +74,14 @@ async fn send(engine: &Engine, object: &StoredObject) -> RemovalOutcome {
     } else {
         RemovalOutcome::Rejected(error.to_string())
     }
+}
+
+/// Removes a volume with its exited task containers. The engine refuses to remove a running one.
+async fn remove_volume(engine: &Engine, volume: &StoredVolume) -> Result<(), EngineError> {
+    for container in &volume.exited_tasks {
+        engine.remove_container(container).await?;
+    }
+    engine.remove_volume(&volume.name).await
 }
 
 /// Removes the image's extra names one at a time, and then the image by ID.

@@ -5,7 +5,8 @@ use std::{collections::BTreeSet, fmt, time::Duration};
 use serde_json::Value;
 
 use super::{
-    Mode, Mount, Node, NodeId, Service, Staleness, Store, Task, TaskState, Timestamp, VolumeCopy,
+    Mode, Mount, Node, NodeId, Service, Staleness, Store, Stray, Task, TaskState, Timestamp,
+    VolumeCopy,
     object::is_node_local_filesystem,
     spec::{STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, items},
     unmet_constraint,
@@ -90,49 +91,79 @@ impl DataLocation {
     }
 }
 
-/// Locates the data of `service`. The evidence is a running task, then the constraints and the
-/// stop's record, then the newest task, and finally the copies on the nodes that have been read.
+/// Locates the data of `service`. Each step applies only if the stronger evidence before it is
+/// missing.
 pub fn locate_data(service: &Service, store: &Store) -> DataLocation {
-    let only = |node: &NodeId| DataLocation::Current(BTreeSet::from([node.clone()]));
-    let running = store.tasks_of(&service.id).filter(|t| store.is_running(t) && t.is_wanted());
-    let running: BTreeSet<NodeId> = running.filter_map(|task| task.node.clone()).collect();
-    let mut constraints = service.constraints.clone();
-    constraints.retain(|constraint| &**constraint != STOPPED_CONSTRAINT);
-    let allowed = store.nodes().filter(|node| unmet_constraint(&constraints, node).is_none());
-    let allowed: BTreeSet<NodeId> = allowed.map(|node| node.id.clone()).collect();
+    let (running, allowed) = (running_nodes(service, store), allowed_nodes(service, store));
+    // A global service has its own data on every node.
     if service.mode.is_global() {
         return DataLocation::Current(&running | &allowed);
-    } else if !running.is_empty() {
+    }
+    // A running task writes to the copy on its node.
+    if !running.is_empty() {
         return DataLocation::Current(running);
     }
 
+    // The node that was used last has the data, even if it has left the Swarm. If the constraints
+    // now exclude that node, someone may have copied the data elsewhere.
     let previous = service.previous.as_deref().and_then(|spec| serde_json::from_str(spec).ok());
-    let pin = allowed.first().filter(|_| allowed.len() == 1);
     let last = recorded_node(service, previous.as_ref()).or_else(|| last_task_node(service, store));
     if let Some(id) = last.as_ref().filter(|id| allowed.contains(*id) || store.node(id).is_none()) {
-        return only(id);
+        return DataLocation::Current(BTreeSet::from([id.clone()]));
     }
-    let may_have_copy = |id: &NodeId| has_copy(service, id, store) != Some(false);
-    let has_run_on = |id: &NodeId| {
-        last.as_ref() == Some(id) || started_tasks(service, store).any(|task| is_on(task, id))
-    };
-    let is_known = |id: &NodeId| has_copy(service, id, store).unwrap_or_else(|| has_run_on(id));
-    let mut candidates: BTreeSet<NodeId> = match &last {
+
+    let possible = possible_holders(service, last.as_ref(), &allowed, store);
+    let mut known = possible.clone();
+    known.retain(|id| is_known_holder(service, id, last.as_ref(), store));
+    // A pin decides if no other node is known to have a copy, or if the last task ran under it.
+    if allowed.len() == 1 && allowed.is_subset(&possible) {
+        let has_run_pinned = last.is_none() && was_scaled_to_zero_in_place(service, previous);
+        if known.is_subset(&allowed) || has_run_pinned {
+            return DataLocation::Current(allowed);
+        }
+    }
+
+    // Only the copies remain as evidence, and a node that was not read may have one too.
+    match possible.len() {
+        _ if known.is_empty() => DataLocation::Unknown,
+        1 => DataLocation::Current(possible),
+        _ => DataLocation::Ambiguous(possible),
+    }
+}
+
+fn running_nodes(service: &Service, store: &Store) -> BTreeSet<NodeId> {
+    let running = store.tasks_of(&service.id).filter(|t| store.is_running(t) && t.is_wanted());
+    running.filter_map(|task| task.node.clone()).collect()
+}
+
+/// Returns the nodes that meet the constraints that `service` has when it is not stopped.
+fn allowed_nodes(service: &Service, store: &Store) -> BTreeSet<NodeId> {
+    let mut constraints = service.constraints.clone();
+    constraints.retain(|constraint| &**constraint != STOPPED_CONSTRAINT);
+    let allowed = store.nodes().filter(|node| unmet_constraint(&constraints, node).is_none());
+    allowed.map(|node| node.id.clone()).collect()
+}
+
+/// Returns the nodes that may have the current copy. `last` is the node that was used last.
+fn possible_holders(
+    service: &Service,
+    last: Option<&NodeId>,
+    allowed: &BTreeSet<NodeId>,
+    store: &Store,
+) -> BTreeSet<NodeId> {
+    let mut nodes: BTreeSet<NodeId> = match last {
         Some(last) => allowed.iter().chain([last]).cloned().collect(),
         None => store.nodes().map(|node| node.id.clone()).collect(),
     };
-    candidates.retain(may_have_copy);
-    if let Some(pin) = pin.filter(|pin| candidates.contains(*pin)) {
-        let is_uncontested = candidates.iter().all(|id| id == pin || !is_known(id));
-        if is_uncontested || last.is_none() && was_scaled_to_zero_in_place(service, previous) {
-            return only(pin);
-        }
-    }
-    match candidates.len() {
-        _ if !candidates.iter().any(is_known) => DataLocation::Unknown,
-        1 => DataLocation::Current(candidates),
-        _ => DataLocation::Ambiguous(candidates),
-    }
+    nodes.retain(|id| has_copy(service, id, store) != Some(false));
+    nodes
+}
+
+/// Returns true if `node` has a copy, or if it was not read and the service has run there.
+fn is_known_holder(service: &Service, node: &NodeId, last: Option<&NodeId>, store: &Store) -> bool {
+    has_copy(service, node, store).unwrap_or_else(|| {
+        last == Some(node) || started_tasks(service, store).any(|task| is_on(task, node))
+    })
 }
 
 /// Returns the node that the stop recorded, unless the service was started by other means since.
@@ -288,11 +319,20 @@ impl<'s> VolumeUse<'s> {
     pub fn is_left_behind(&self, node: &NodeId) -> bool {
         let is_recorded = |id: &NodeId| self.store.stale_copy(self.name, id).is_some();
         let has_left = |(service, location): &(&Service, DataLocation)| {
-            let has_run_here = started_tasks(service, self.store).any(|task| is_on(task, node));
+            let stays = service.volume(self.name).map(|mount| self.store.stays(service, mount));
+            let has_run_here = started_tasks(service, self.store).any(|task| is_on(task, node))
+                || stays.iter().flatten().any(|stay| stay.node == *node);
             !service.is_disposable()
                 && location.node().is_some_and(|id| has_run_here || is_recorded(id))
         };
         self.staleness(node) == Some(Staleness::Unused) && self.services.iter().any(has_left)
+    }
+
+    /// Returns the nodes whose data the services on `node` have strayed from.
+    pub fn strayed_from(&self, node: &NodeId) -> BTreeSet<NodeId> {
+        let strays =
+            self.services.iter().filter_map(|(s, _)| Stray::of_volume(s, self.name, self.store));
+        strays.filter(|stray| stray.node == *node).flat_map(|s| s.left).map(|(id, _)| id).collect()
     }
 
     /// Returns the nodes that have, or may have, a copy that is not stale. A share counts once.

@@ -16,6 +16,7 @@ mod history;
 mod ids;
 mod journal;
 mod leaderless;
+mod lineage;
 mod machine;
 mod node_facts;
 mod object;
@@ -28,8 +29,10 @@ mod scheduling;
 mod secret_detection;
 mod silence;
 pub mod spec;
+mod stays;
 mod storage;
 mod store;
+mod stray;
 mod swarm;
 mod time;
 mod transfer;
@@ -66,6 +69,7 @@ pub use journal::{
 pub use leaderless::{
     Leaderless, MAX_ELECTION_TIME, MAX_LEADER_FAILOVER_TIME, ManagerReport, needed,
 };
+pub use lineage::{Lineage, Source};
 pub use machine::{Disk, Machine, Pressures};
 pub use node_facts::{ContainerStorage, ImageNeed, NodeContents, NodeFacts, NodeQuery, Pull};
 pub use object::{
@@ -90,11 +94,11 @@ pub use relations::{Publisher, Relations};
 pub use scheduling::{
     Balancer, CapacityLimit, Constraint, EvictionImpact, Hindrance, NoRestart, NodeLossImpact,
     OldTasks, Overlap, PlacementCapacity, Rebalancing, Slots, Stall, StartFirstConflict,
-    blocked_replacement, constraint_key_and_value, earlier_volume_users, is_eligible,
-    is_safe_to_scale_down, may_run, no_restart_after_exit, occupied_slots, placement_capacity,
-    running_elsewhere, services_at_risk, services_at_risk_on, simulate_eviction, stalled_update,
-    start_first_conflict, stopped_by_scaling, supports_platform, task_predating_previous_spec,
-    unmet_constraint, unschedulable_task, violates_constraints, worst_node_loss,
+    blocked_replacement, constraint_key_and_value, is_eligible, is_safe_to_scale_down, may_run,
+    no_restart_after_exit, occupied_slots, pin_constraint, placement_capacity, running_elsewhere,
+    services_at_risk, services_at_risk_on, simulate_eviction, stalled_update, start_first_conflict,
+    stopped_by_scaling, supports_platform, task_predating_previous_spec, unmet_constraint,
+    unschedulable_task, violates_constraints, worst_node_loss,
 };
 pub use secret_detection::{SECRET_PLACEHOLDER, looks_secret};
 pub use silence::{
@@ -106,6 +110,7 @@ pub use spec::{
     endpoint_fingerprint, field_label, normalize_spec, same_field, same_spec, template_fingerprint,
     without_scale, without_temporary_changes,
 };
+pub use stays::{STRAY_WARNING_PERIOD, Stay};
 pub use storage::{
     ImageInUse, NodeListings, StoredImage, StoredVolume, is_image_id, reference_key,
 };
@@ -113,6 +118,7 @@ pub use store::{
     Absence, DataKind, DirtySet, PeerList, ServiceProgress, StackProgress, Store, SwarmHealth,
     Tally, TaskRef,
 };
+pub use stray::{Repin, Stray, older_idle_copy};
 pub use swarm::{InvalidUnlockKey, JoinRole, JoinTokens, SwarmSettings, UnlockKey};
 pub use time::{Since, Timestamp, describe_clock_skew};
 pub use transfer::{

@@ -18,6 +18,8 @@ pub struct NodeQuery {
     pub images: BTreeMap<Arc<str>, ImageNeed>,
     /// The host paths that must exist on each node.
     pub paths: BTreeMap<NodeId, BTreeSet<Arc<str>>>,
+    /// The host paths with data, whose file system is looked up on all of `nodes`.
+    pub data_paths: BTreeSet<Arc<str>>,
     /// The images whose platform and user are read on each node that has them.
     pub inspections: BTreeMap<NodeId, BTreeSet<Arc<str>>>,
     /// The IDs of the containers whose memory usage is read on each node.
@@ -54,6 +56,8 @@ pub struct NodeContents {
     pub containers: HashMap<Arc<str>, ContainerStorage>,
     /// Whether each requested host path exists. A path that could not be checked has no entry.
     pub paths: BTreeMap<Arc<str>, bool>,
+    /// The requested paths that are on a network or cluster file system.
+    pub shared_paths: BTreeSet<Arc<str>>,
     /// The platform of each inspected image.
     pub image_platforms: BTreeMap<Arc<str>, Platform>,
     /// The `USER` of each inspected image. Empty means root.
@@ -105,6 +109,7 @@ impl NodeQuery {
     /// Adds the lookups of `other`.
     pub fn merge(&mut self, other: Self) {
         self.nodes.extend(other.nodes);
+        self.data_paths.extend(other.data_paths);
         self.survey = self.survey.take().or(other.survey);
         for (node, paths) in other.paths {
             self.paths.entry(node).or_default().extend(paths);

@@ -78,6 +78,7 @@ impl Relations {
                     driver: "local".into(),
                     filesystem: "".into(),
                     is_cluster: &*mount.kind == "cluster",
+                    is_host_path: mount.host_path().is_some(),
                     services: Vec::new(),
                 });
                 if !mount.driver.is_empty() {

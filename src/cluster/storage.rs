@@ -129,4 +129,6 @@ pub struct StoredVolume {
     pub size: Option<u64>,
     /// The number of containers on the node that mount the volume, including stopped ones.
     pub containers: usize,
+    /// The IDs of those containers that belong to tasks and have no process.
+    pub exited_tasks: Vec<String>,
 }

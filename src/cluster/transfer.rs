@@ -29,6 +29,8 @@ pub struct SurveyQuery {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeSurvey {
     pub volumes: Vec<VolumeCopy>,
+    /// True if the query was for an image, so that the volumes were not listed.
+    pub is_for_image: bool,
     pub image: Option<ImageBuild>,
     /// The free bytes on the disk that takes the copy, if the host's metrics can be read.
     pub free: Option<u64>,
@@ -53,6 +55,8 @@ pub struct VolumeCopy {
     /// The storage behind a volume that is not plain.
     pub storage: Option<Storage>,
     pub labels: BTreeMap<String, String>,
+    /// The creation time, which is stable only from Engine 23.
+    pub created: Option<Timestamp>,
     /// The size in bytes, if it has been measured.
     pub size: Option<u64>,
     /// The containers that mount the volume, including stopped ones.

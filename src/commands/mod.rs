@@ -173,6 +173,7 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
     for cluster in choice.clusters.iter_mut().chain(others) {
         cluster.read_only |= cli.read_only || cli.wall || file.read_only;
         cluster.fail_on = file.fail_on;
+        cluster.timeline = history(&file, demo.as_ref()).timeline;
     }
     let thresholds = file.triage.thresholds();
     let run_task = |choice: ClusterSelection, request: TaskRequest, confirm: ConfirmArgs| {

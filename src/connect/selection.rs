@@ -25,6 +25,8 @@ pub struct ClusterTarget {
     pub color: Option<String>,
     /// Node access settings.
     pub nodes: NodeSettings,
+    /// The directory of the stored timelines, if history is persisted.
+    pub timeline: Option<std::path::PathBuf>,
 }
 
 impl ClusterTarget {
@@ -243,6 +245,7 @@ fn add_configured_cluster(
         report_error("no endpoints configured".into());
     }
     selection.add(ClusterTarget {
+        timeline: None,
         name: Some(cluster.name.clone()),
         endpoints,
         may_span_clusters: false,

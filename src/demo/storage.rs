@@ -54,7 +54,8 @@ pub(super) struct NodeStorage {
     /// The IDs of the build cache records that have been pruned.
     removed_cache: BTreeSet<&'static str>,
     removed_volumes: BTreeSet<String>,
-    pub created_volumes: BTreeSet<String>,
+    /// The labels of each volume that a client has created.
+    pub created_volumes: BTreeMap<String, Value>,
     /// The files of each volume that has been accessed, below the helpers' mount point.
     pub volume_files: BTreeMap<String, Files>,
     /// The volume and the labels of each helper container, by name.
@@ -180,7 +181,7 @@ pub(super) fn volumes(sim: &Sim, node: &str) -> BTreeSet<String> {
         sim.storage_of(node)
             .volume_files
             .keys()
-            .chain(&sim.storage_of(node).created_volumes)
+            .chain(sim.storage_of(node).created_volumes.keys())
             .cloned(),
     );
     if node == sim.leader() && !sim.storage_of(node).removed_volumes.contains(LEFTOVER_VOLUME) {
@@ -189,12 +190,12 @@ pub(super) fn volumes(sim: &Sim, node: &str) -> BTreeSet<String> {
     volumes
 }
 
-fn volume_json(name: &str) -> Value {
+fn volume_json(sim: &Sim, node: &str, name: &str) -> Value {
     json!({
         "Name": name,
         "Driver": "local",
         "Mountpoint": format!("/var/lib/docker/volumes/{name}/_data"),
-        "Labels": null,
+        "Labels": sim.storage_of(node).created_volumes.get(name),
         "Options": null,
         "Scope": "local",
     })
@@ -202,7 +203,8 @@ fn volume_json(name: &str) -> Value {
 
 /// Handles `GET /volumes`.
 pub(super) fn list_volumes(sim: &Sim, node: &str) -> ApiResult {
-    let found: Vec<Value> = volumes(sim, node).iter().map(|name| volume_json(name)).collect();
+    let found: Vec<Value> =
+        volumes(sim, node).iter().map(|name| volume_json(sim, node, name)).collect();
     Ok(ok(&json!({ "Volumes": found, "Warnings": null })))
 }
 
@@ -234,7 +236,7 @@ pub(super) fn disk_usage(sim: &Sim, node: &str) -> ApiResult {
     let used = containers::used_volumes(sim, node);
     let mut found = Vec::new();
     for name in volumes(sim, node) {
-        let mut volume = volume_json(&name);
+        let mut volume = volume_json(sim, node, &name);
         let references = u8::from(used.contains(&name));
         volume["UsageData"] = json!({ "Size": size_of_object(&name), "RefCount": references });
         found.push(volume);

@@ -18,7 +18,7 @@ pub(super) fn create_volume(sim: &mut Sim, node: &str, body: &[u8]) -> ApiResult
     let spec = parse(body)?;
     let name = spec["Name"].as_str().ok_or_else(|| api_error(400, "the volume has no name"))?;
     if !storage::volumes(sim, node).contains(name) {
-        sim.storage_of_mut(node).created_volumes.insert(name.to_owned());
+        sim.storage_of_mut(node).created_volumes.insert(name.to_owned(), spec["Labels"].clone());
     }
     Ok(ok(&json!({ "Name": name })))
 }
@@ -32,7 +32,7 @@ pub(super) fn create_helper(sim: &mut Sim, node: &str, name: &str, body: &[u8]) 
     };
     let storage = sim.storage_of_mut(node);
     let mut files = Files::from([("/".into(), None), (target.into(), None)]);
-    if !storage.created_volumes.contains(volume) {
+    if !storage.created_volumes.contains_key(volume) {
         let data = format!("The simulated data of {volume}.\n").repeat(1_000).into_bytes();
         files.insert(format!("{target}/data").into(), Some(data));
     }

@@ -17,7 +17,7 @@ pub use disk::DISK;
 pub use log_file::LogFile;
 pub use own_file::append_lines;
 pub use shells::{LockedShell, RETENTION_DAYS, ShellStore, StoredShell};
-pub use timeline::{History, LoadedHistory, Retention};
+pub use timeline::{History, LoadedHistory, Retention, read_stays};
 pub use versions::{DeployProgressFile, SpecHistory};
 pub use writer::{HistoryWriter, Record};
 

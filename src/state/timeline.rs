@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     cluster::{
-        Entry, EntryCategory, EntryLevel, Journal, Period, ProblemOnset, Subject, Timestamp,
+        Entry, EntryCategory, EntryLevel, Journal, Period, ProblemOnset, Stay, Subject, Timestamp,
     },
     triage::SuppressedProblem,
 };
@@ -85,6 +85,8 @@ pub struct LoadedHistory {
     pub onsets: Vec<ProblemOnset>,
     /// The periods in which skep was watching, oldest first.
     pub watched: Vec<Period>,
+    /// The nodes on which services have used their local volumes.
+    pub stays: Vec<Stay>,
     /// An error message for each unreadable file. The remaining files are still loaded.
     pub read_errors: Vec<String>,
 }
@@ -151,6 +153,9 @@ impl History {
             let is_known = |onset: &ProblemOnset| onset.since != Timestamp::from_nanos(0);
             loaded.onsets.retain(|onset| onset.seen.age(now) < MAX_PROBLEM_GAP && is_known(onset));
         }
+        if let Some(timeline) = &self.timeline {
+            loaded.stays = loaded.unwrap_or_record(read_stays(timeline, swarm));
+        }
         entries.append(&mut loaded.unwrap_or_record(self.actions(swarm)));
         entries.retain(|e: &Entry| {
             e.at >= self.retention.start(now) && e.at <= now.add_nanos(DAY_NANOS)
@@ -165,9 +170,7 @@ impl History {
     }
 
     pub(super) fn dir(&self, swarm: &str) -> Option<PathBuf> {
-        // The ID comes from the engine, so guard against path traversal.
-        let is_safe = !swarm.is_empty() && swarm.bytes().all(|b| b.is_ascii_alphanumeric());
-        self.timeline.as_ref().filter(|_| is_safe).map(|dir| dir.join(swarm))
+        swarm_dir(self.timeline.as_ref()?, swarm)
     }
 
     /// Reads the actions performed on this Swarm through skep from the audit file.
@@ -244,6 +247,10 @@ impl History {
         self.replace(swarm, ONSETS_FILE, onsets)
     }
 
+    pub(super) fn store_stays(&self, swarm: &str, stays: &[Stay]) -> io::Result<()> {
+        self.replace(swarm, STAYS_FILE, stays)
+    }
+
     /// Adds a period in which skep was watching to those that any process has stored.
     ///
     /// # Errors
@@ -311,6 +318,22 @@ fn deduplicate(entries: Vec<Entry>) -> Vec<Entry> {
     entries.into_iter().filter(is_new).collect()
 }
 
+fn swarm_dir(timeline: &Path, swarm: &str) -> Option<PathBuf> {
+    // The ID comes from the engine, so guard against path traversal.
+    let is_safe = !swarm.is_empty() && swarm.bytes().all(|b| b.is_ascii_alphanumeric());
+    is_safe.then(|| timeline.join(swarm))
+}
+
+/// Reads the stays of a Swarm's services from the directory `timeline`.
+///
+/// # Errors
+/// Returns an error if the file cannot be read.
+pub fn read_stays(timeline: &Path, swarm: &str) -> io::Result<Vec<Stay>> {
+    let Some(dir) = swarm_dir(timeline, swarm) else { return Ok(Vec::new()) };
+    Ok(format::read_all(&read_text(&dir.join(STAYS_FILE), MAX_HOUR_FILE_SIZE)?))
+}
+
+const STAYS_FILE: &str = "stays.json";
 const MUTED_FILE: &str = "quieted.json";
 const WATCHED_FILE: &str = "watched.json";
 const ONSETS_FILE: &str = "beginnings.json";

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Mutex};
 
 use super::{DeployedFiles, History};
 use crate::{
-    cluster::{CurrentSpec, Entry, Period, ProblemOnset, RolledBackDeploy, Timestamp},
+    cluster::{CurrentSpec, Entry, Period, ProblemOnset, RolledBackDeploy, Stay, Timestamp},
     triage::SuppressedProblem,
 };
 
@@ -27,6 +27,8 @@ pub enum Record {
     Onsets(Vec<ProblemOnset>),
     /// A period in which skep was watching.
     Watched(Period),
+    /// The nodes on which services have used their local volumes.
+    Stays(Vec<Stay>),
     /// Specs that became current.
     Specs(Vec<CurrentSpec>),
     /// A deploy that was undone.
@@ -47,6 +49,7 @@ impl Record {
             Self::Entries(entries) => history.append(swarm, entries, now),
             Self::Muted(muted) => history.store_muted(swarm, muted),
             Self::Onsets(onsets) => history.store_onsets(swarm, onsets),
+            Self::Stays(stays) => history.store_stays(swarm, stays),
             Self::Watched(period) => history.store_watched(swarm, *period, now),
             Self::Specs(specs) => {
                 let _turn = (specs.len() > 1).then(|| SPEC_BATCH_LOCK.lock());

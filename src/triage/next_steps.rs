@@ -1,7 +1,7 @@
 //! Translates a problem's remedies into commands that the reader can paste.
 
 use crate::{
-    cluster::{Mount, NodeId, Overlap, Service, Store, Subject, without_temporary_changes},
+    cluster::{Mount, NodeId, Overlap, Repin, Service, Store, Subject, without_temporary_changes},
     text::is_valid_host,
     triage::{Problem, Remedy, RuleId},
 };
@@ -45,6 +45,12 @@ fn command(store: &Store, problem: &Problem, remedy: Remedy) -> Option<String> {
             Some(id) => node_command(store, problem, id, Remedy::Activate),
             None => Some("docker node ls".to_owned()),
         },
+        (Subject::Service(id), Remedy::Update) if problem.rule == RuleId::VolumeLeft => {
+            let service = store.service(id)?;
+            Some(
+                Repin::to_data(service, store)?.command(plain_name([&*service.name, id.as_str()])?),
+            )
+        }
         (other, _) => service_command(store.service(other.service()?)?, problem, remedy),
     }
 }

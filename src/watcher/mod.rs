@@ -13,6 +13,7 @@
 mod connection;
 mod investigation;
 mod request_limits;
+mod volume_requests;
 
 use std::{borrow::Cow, collections::HashMap, sync::Arc, time::Duration};
 
@@ -80,6 +81,7 @@ pub struct Watcher {
     past_events: Vec<EngineEvent>,
     /// The end of the last watched period that was stored.
     watched_until: Option<Timestamp>,
+    volume_requests: volume_requests::VolumeRequests,
     commands: Vec<Command>,
 }
 
@@ -98,6 +100,7 @@ impl Watcher {
             investigation: Investigation::default(),
             past_events: Vec::new(),
             watched_until: None,
+            volume_requests: Default::default(),
             commands: Vec::new(),
         }
     }
@@ -153,6 +156,10 @@ impl Watcher {
                 self.triage.restore_suppressed(suppressed);
             }
             Event::Onsets(onsets) => self.store.load_onsets(onsets),
+            Event::Stays(stays) => self.store.load_stays(stays),
+            Event::VolumesListed(node, volumes) => {
+                self.store.record_volumes(node, volumes, manager_now)
+            }
             Event::Watched(periods) => self.store.add_watched(&periods),
             Event::PastEvents(events) => self.past_events = events,
             Event::Node(node, status) => self.set_node_status(node, *status),
@@ -248,6 +255,7 @@ impl Watcher {
             self.investigation.is_outdated |= changed;
             return changed;
         }
+        self.track_volumes(now);
         self.record_watching(now);
         let changed = self.triage.update(&mut self.store, now);
         self.investigation.is_outdated |= changed;

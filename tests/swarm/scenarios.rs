@@ -219,6 +219,10 @@ pub const REGULAR: &[Scenario] = &[
         "volumes: an archive without a root keeps the owner",
         volumes::archive_without_a_root_keeps_the_owner,
     ),
+    shared(
+        "volumes: a backup of an empty copy keeps the good archive",
+        volumes::backup_of_a_stray_keeps_the_archive,
+    ),
     shared("volumes: an image is copied between engines", volumes::image_reaches_other_engines),
     fresh(
         "volumes: a full disk, a cut connection and a killed skep lose nothing",

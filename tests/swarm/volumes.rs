@@ -151,6 +151,37 @@ pub fn data_survives_backup_move_and_restore(lab: &Lab) {
     session.finish("kept", &[1, 3]);
 }
 
+pub fn backup_of_a_stray_keeps_the_archive(lab: &Lab) {
+    let session = Session::new(lab);
+    let original = session.service("stray", 1, "true");
+    let [file, second] = ["n.tgz", "n.node3.tgz"].map(|name| session.ssh.path(name));
+    let nightly = format!("volume backup stray --live --fail-on danger -o {}", file.display());
+    let repin = |from: u32, to: u32| {
+        let flags = format!(
+            "--constraint-rm node.hostname==node{from} --constraint-add node.hostname==node{to}"
+        );
+        session.expect(0, &format!("service update stray {flags}"));
+    };
+    session.expect(0, &nightly);
+    let good = fs::read(&file).unwrap();
+
+    repin(1, 3);
+    session.shell(3, "stray", "echo new >/v/new");
+    session.expect(1, &nightly);
+    assert!(fs::read(&file).unwrap() == good && second.exists());
+
+    repin(3, 1);
+    session.assert_runs_with("stray", 1, &original);
+    session.expect(0, &nightly);
+    session.expect(0, "volume rm stray --node node3");
+
+    // A restored copy counts as the archive's source, even on another node.
+    session.expect(0, &format!("volume restore stray --node node3 {}", file.display()));
+    repin(1, 3);
+    session.expect(0, &nightly);
+    session.finish("stray", &[1, 3]);
+}
+
 pub fn archive_without_a_root_keeps_the_owner(lab: &Lab) {
     let session = Session::new(lab);
     session.service("owned", 1, "busybox chmod 750 .");

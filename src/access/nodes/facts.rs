@@ -29,18 +29,21 @@ pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFact
     let deadline = Instant::now() + TIMEOUT;
     let read = |node: NodeId| {
         let engines = engines.clone();
-        let paths = query.paths.get(&node).cloned().unwrap_or_default();
+        let mut paths = query.paths.get(&node).cloned().unwrap_or_default();
+        paths.extend(query.data_paths.iter().cloned());
         let images = query.inspections.get(&node).cloned().unwrap_or_default();
         let containers = query.memory.get(&node).cloned().unwrap_or_default();
         async move {
             let engine = timeout_at(deadline, engines.engine(&node)).await.ok()?.ok()?;
             let (contents, paths, memory) = tokio::join!(
                 timeout_at(deadline, engine.contents()),
-                timeout_at(deadline, engine.existing_paths(&paths)),
+                timeout_at(deadline, engine.check_paths(&paths)),
                 read_memory(&engine, containers, deadline)
             );
             let mut contents = contents.ok()?.ok()?;
-            (contents.paths, contents.memory) = (paths.unwrap_or_default(), memory);
+            let paths = paths.unwrap_or_default();
+            (contents.paths, contents.shared_paths) = (paths.exists, paths.shared);
+            contents.memory = memory;
             let _ = timeout_at(deadline, inspect_images(&engine, images, &mut contents)).await;
             Some((node, contents))
         }

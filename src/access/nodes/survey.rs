@@ -40,7 +40,13 @@ async fn survey_node(
     let setup = engine.setup().await.map_err(|error| error.brief())?;
     if let Some(image) = image {
         let image = engine.image_build(&image).await.map_err(|error| error.brief())?;
-        return Ok(NodeSurvey { volumes: Vec::new(), image, free, engine: setup });
+        return Ok(NodeSurvey {
+            volumes: Vec::new(),
+            is_for_image: true,
+            image,
+            free,
+            engine: setup,
+        });
     }
     let mut volumes = engine.volume_copies().await.map_err(|error| error.brief())?;
     if let Ok(Ok(measured)) = timeout(MEASURE_TIMEOUT, engine.stored_volumes(true)).await {
@@ -49,5 +55,5 @@ async fn survey_node(
             volume.size = sizes.get(&*volume.name).copied().flatten();
         }
     }
-    Ok(NodeSurvey { volumes, image: None, free, engine: setup })
+    Ok(NodeSurvey { volumes, is_for_image: false, image: None, free, engine: setup })
 }

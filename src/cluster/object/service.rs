@@ -257,6 +257,7 @@ impl Mount {
             && !self.source.is_empty()
             && matches!(&*self.driver, "" | "local")
             && is_node_local_filesystem(&self.filesystem)
+            && self.host_path().is_none()
     }
 }
 
@@ -401,9 +402,9 @@ impl Service {
         self.mounts.iter().find(|mount| mount.is_local_volume() && !mount.read_only)
     }
 
-    /// Returns the first bind mount to which the tasks can write data. Sockets don't count.
+    /// Returns the first mount of a host path to which the tasks can write data. Sockets don't count.
     pub fn writable_bind_mount(&self) -> Option<&Mount> {
-        self.mounts.iter().find(|mount| &*mount.kind == "bind" && mount.holds_data())
+        self.mounts.iter().find(|mount| mount.host_path().is_some() && mount.holds_data())
     }
 
     /// Creates a placeholder for a listed service that could not be decoded.

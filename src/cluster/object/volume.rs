@@ -15,6 +15,8 @@ pub struct Volume {
     pub filesystem: Arc<str>,
     /// True for a CSI cluster volume, which the Swarm itself manages.
     pub is_cluster: bool,
+    /// True for a volume with `o: bind`, whose path the nodes may share.
+    pub is_host_path: bool,
     /// The services that mount the volume, sorted by name.
     pub services: Vec<ServiceId>,
 }
@@ -22,7 +24,10 @@ pub struct Volume {
 impl Volume {
     /// Returns true if each node has a separate copy of the volume with its own data.
     pub fn is_local(&self) -> bool {
-        &*self.driver == "local" && !self.is_cluster && is_node_local_filesystem(&self.filesystem)
+        &*self.driver == "local"
+            && !self.is_cluster
+            && !self.is_host_path
+            && is_node_local_filesystem(&self.filesystem)
     }
 }
 

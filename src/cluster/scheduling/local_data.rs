@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use crate::{
-    cluster::{Mode, Mount, Service, Store, Task, TaskState},
-    order::Order,
-};
+use crate::cluster::{Constraint, Mode, Mount, Node, Service, Store, Task, TaskState};
 
 /// A failed task that ran longer than this is assumed to have written data.
 const MIN_TIME_TO_WRITE: Duration = Duration::from_secs(10);
+/// A task that exits with code 0 within this time is assumed to be a run of periodic work.
+const MAX_PERIODIC_RUN: Duration = Duration::from_secs(3_600);
 
 /// The label that states whether two copies of a service may run at the same time.
 const OVERLAP_LABEL: &str = "skep.overlap";
@@ -41,6 +40,18 @@ impl Mount {
             _ => false,
         };
         is_storage && !self.read_only
+    }
+
+    /// Returns the path behind a bind mount, or behind a volume with `o: bind`.
+    pub fn host_path(&self) -> Option<&str> {
+        let is_bound = matches!(&*self.driver, "" | "local")
+            && matches!(&*self.filesystem, "" | "none" | "bind")
+            && !self.device.is_empty();
+        match &*self.kind {
+            "bind" => Some(&self.source),
+            "volume" if is_bound => Some(&self.device),
+            _ => None,
+        }
     }
 
     /// Returns true for a volume that each task gets anew.
@@ -86,7 +97,7 @@ impl Service {
                 || [".Task.ID", ".Task.Name"].iter().any(|field| mount.source.contains(field));
             let has_one_user = match self.mode {
                 Mode::Replicated(replicas) => replicas == 1 || mount.is_per_slot(),
-                Mode::Global => mount.is_local_volume() || &*mount.kind == "bind",
+                Mode::Global => mount.is_local_volume() || mount.host_path().is_some(),
                 Mode::ReplicatedJob { .. } | Mode::GlobalJob | Mode::Other(_) => false,
             };
             mount.holds_data() && has_one_user && !is_per_task
@@ -94,21 +105,29 @@ impl Service {
     }
 }
 
-/// Returns the tasks other than `current` that may have written to `volume`, oldest first. This
-/// includes tasks that the manager deleted while skep was watching.
-pub fn earlier_volume_users<'s>(
+/// Returns the tasks that had `volume`, each with whether it may have written data worth keeping.
+/// This includes tasks that the manager deleted while skep was watching.
+pub fn volume_users<'s>(
     service: &Service,
     volume: &Mount,
-    current: &Task,
     store: &'s Store,
-) -> Vec<&'s Task> {
+) -> Vec<(&'s Task, bool)> {
+    let all = || store.tasks_of(&service.id).chain(store.observations().removed_tasks(&service.id));
+    let is_live = |task: &Task| task.is_wanted() && !task.state.is_terminal();
+    let Some(current) = all().max_by_key(|task| (is_live(task), task.created)) else {
+        return Vec::new();
+    };
     let source_json = format!("\"Source\":\"{}\"", volume.source);
     let previous_has_volume =
         service.previous.as_ref().is_some_and(|spec| spec.contains(&source_json));
     // A task with a different spec may not have had this volume.
     let had_volume =
         |task: &Task| previous_has_volume || task.spec.template == current.spec.template;
-    let all = || store.tasks_of(&service.id).chain(store.observations().removed_tasks(&service.id));
+    // The replicas that were scaled away ran next to the remaining one, which never had their data.
+    let slot_since = all().filter(|t| t.slot == current.slot).filter_map(|t| t.created).min();
+    let is_predecessor = |task: &Task| {
+        service.has_several_replicas() || task.slot == current.slot || task.since <= slot_since
+    };
     let follows_failure = |task: &Task| {
         all().any(|other| other.state.is_failure() && other.spec.template == task.spec.template)
     };
@@ -121,13 +140,22 @@ pub fn earlier_volume_users<'s>(
             TaskState::Shutdown if lifetime.is_some_and(|time| time <= task.spec.restart.delay) => {
                 !follows_failure(task)
             }
-            _ => true,
+            // Periodic work is restarted on any free node.
+            TaskState::Complete => {
+                !task.spec.restart.is_periodic()
+                    && lifetime.is_some_and(|time| time > MAX_PERIODIC_RUN)
+            }
+            state => state.is_terminal() || *state == TaskState::Running,
         }
     };
-    let mut tasks: Vec<&Task> = all()
-        .filter(|task| task.id != current.id && task.node.is_some())
-        .filter(|task| had_volume(task) && may_have_written(task))
-        .collect();
-    tasks.order_by_key(|task| task.created);
-    tasks
+    let users = all().filter(|task| had_volume(task) && is_predecessor(task));
+    users.map(|task| (task, may_have_written(task))).collect()
+}
+
+/// Returns a constraint that only `node` satisfies, by hostname if possible.
+pub fn pin_constraint(node: &Node, store: &Store) -> String {
+    let by_hostname = format!("node.hostname=={}", node.hostname);
+    let matching = Constraint::parse(&by_hostname)
+        .map(|constraint| store.nodes().filter(|other| constraint.matches(other)).count());
+    if matching == Some(1) { by_hostname } else { format!("node.id=={}", node.id) }
 }

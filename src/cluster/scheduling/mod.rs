@@ -18,7 +18,8 @@ pub use balance::{Balancer, Hindrance, Rebalancing};
 pub use capacity::{CapacityLimit, OldTasks, PlacementCapacity, placement_capacity};
 pub use constraint::Constraint;
 pub use drain::{EvictionImpact, running_elsewhere, simulate_eviction, violates_constraints};
-pub use local_data::{Overlap, earlier_volume_users};
+pub(super) use local_data::volume_users;
+pub use local_data::{Overlap, pin_constraint};
 pub use placement::{
     constraint_key_and_value, is_eligible, may_run, supports_platform, unmet_constraint,
 };

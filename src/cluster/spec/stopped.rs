@@ -82,6 +82,18 @@ pub fn start_pin(spec: &Value) -> Option<&str> {
     spec["Labels"][PIN_LABEL].as_str().filter(|pin| constraints.iter().any(|entry| entry == pin))
 }
 
+/// The label that marks the start's constraint as one that a transfer removes once the task runs.
+pub const TEMPORARY_PIN_LABEL: &str = "skep.start.temporary";
+
+/// Removes the constraint that a start added, if it is marked as temporary.
+pub fn remove_temporary_pin(spec: &mut Value) {
+    if let Some(Value::Object(labels)) = spec.get_mut("Labels")
+        && labels.shift_remove(TEMPORARY_PIN_LABEL).is_some()
+    {
+        remove_start_pin(spec);
+    }
+}
+
 /// Removes the constraint that a start added, and its label.
 pub fn remove_start_pin(spec: &mut Value) {
     if let Some(Value::Object(labels)) = spec.get_mut("Labels")

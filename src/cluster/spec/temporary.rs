@@ -12,6 +12,7 @@ pub fn without_temporary_changes(spec: &Value) -> Value {
     let mut spec = spec.clone();
     undo_handover(&mut spec);
     undo_stop(&mut spec);
+    super::remove_temporary_pin(&mut spec);
     spec
 }
 

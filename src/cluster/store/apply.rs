@@ -62,7 +62,16 @@ impl Store {
             Delta::Samples(batch) => self.record_samples(batch, at),
             Delta::Machine(node, machine) => self.record_machine(node, machine, at),
             Delta::Drifts(drifts) => self.replace_drifts(drifts),
-            Delta::NodeFacts(facts) => self.node_facts = facts,
+            Delta::NodeFacts(facts) => {
+                for (node, survey) in &facts.surveys {
+                    if let Ok(survey) = survey
+                        && !survey.is_for_image
+                    {
+                        self.record_volumes(node.clone(), survey.volumes.clone(), at);
+                    }
+                }
+                self.node_facts = facts;
+            }
             Delta::Event(event) => self.record_event(event),
         }
         self.journal.sort_if_needed();

@@ -73,6 +73,7 @@ pub struct Store {
     pub(super) drifts: Option<Vec<Drift>>,
     /// The results of the latest plan's lookups on the nodes.
     pub(super) node_facts: Arc<super::NodeFacts>,
+    pub(super) volumes: super::stays::VolumeEvidence,
     /// Container exit details, for the tasks whose nodes have been queried.
     pub(super) container_exits: HashMap<TaskId, ContainerExit>,
     /// What the nodes' own logs show about their outages.

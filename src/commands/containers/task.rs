@@ -28,7 +28,7 @@ use crate::{
     },
     connect::{ClusterSelection, CredentialStore},
     grant::ClusterNo,
-    job::{Job, JobOutcome, JobServices, inspect_archive},
+    job::{Job, JobOutcome, JobServices, inspect_archive, review_output},
     state::History,
     terminal::{ExitSignals, relay_job},
 };
@@ -147,6 +147,9 @@ fn plan(request: &TaskRequest, store: &Store, codes: FailureCodes) -> Result<Tas
 async fn check_files(plan: &mut TaskPlan, args: ConfirmArgs) -> Result<()> {
     let TaskOperation::Transfer(transfer) = &plan.operation else { return Ok(()) };
     let Ok(transfer) = transfer.transfer.clone() else { return Ok(()) };
+    if let Transfer::Backup(backup) = &transfer {
+        review_output(backup, &mut plan.warnings)?;
+    }
     if let Transfer::Restore(restore) = &transfer {
         match &restore.input {
             Some(path) if args.dry_run || !args.yes && path.is_file() => {}

@@ -10,3 +10,4 @@ pub(crate) mod read_swarms;
 pub(crate) mod table;
 pub(crate) mod target;
 pub(crate) mod user;
+mod volume_evidence;

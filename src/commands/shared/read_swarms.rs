@@ -14,6 +14,7 @@ use crate::{
         shared::{
             error::{USAGE, WithExitCode},
             investigate::investigate,
+            volume_evidence::{add_stays, add_volume_evidence},
         },
     },
     connect::{ClusterTarget, Connector},
@@ -76,8 +77,9 @@ pub async fn load_cluster<T>(
     cluster: &ClusterTarget,
     load_extra: impl AsyncFn(&Engine) -> T,
 ) -> Result<(LoadedCluster, T), NoUsableManager> {
-    let Selected { manager: Manager { engine, probe, .. }, data: (store, at), .. } =
+    let Selected { manager: Manager { engine, probe, .. }, data: (mut store, at), .. } =
         select_manager(&cluster.endpoints, &FullState).await?;
+    add_stays(&mut store, cluster).await;
     let extra = load_extra(&engine).await;
     Ok((LoadedCluster { engine, probe, store, at }, extra))
 }
@@ -177,6 +179,7 @@ async fn read_cluster(
             store.apply(Delta::Leaderless(status), at);
         } else {
             add_peer_lists(&mut store, &manager.engine, at).await;
+            add_volume_evidence(&mut store, &manager.engine, cluster, at).await;
         }
         let (endpoint, skew) = (manager.engine.endpoint().clone(), manager.probe.skew);
         let mut watcher =

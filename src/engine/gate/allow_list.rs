@@ -11,7 +11,7 @@ pub(super) enum Access {
     ReadWrite,
     /// Also allows exec sessions, file copies and debug containers, but no other writes.
     Shell,
-    /// Also allows removing images, volumes and the build cache, but no other writes.
+    /// Also allows removing images, volumes, containers and the build cache, but no other writes.
     Cleanup,
     /// Also allows copying volumes and images, but no writes to Swarm objects.
     Transfer,
@@ -104,6 +104,7 @@ pub const ALLOWED_SHELL_REQUESTS: &[(Method, &str)] = &[
 pub const ALLOWED_CLEANUP_REQUESTS: &[(Method, &str)] = &[
     (Method::DELETE, "/images/{id}"),
     (Method::DELETE, "/volumes/{id}"),
+    (Method::DELETE, "/containers/{id}"),
     (Method::POST, "/build/prune"),
 ];
 
@@ -169,7 +170,7 @@ mod tests {
                 assert_eq!(is_allowed(access, &Method::POST, &path), expected, "{access:?} {path}");
             }
         }
-        for path in ["/v1.41/services/a", "/v1.41/containers/a"] {
+        for path in ["/v1.41/services/a", "/v1.41/networks/a"] {
             assert!(!is_allowed(Access::Cleanup, &Method::DELETE, path), "{path}");
         }
     }

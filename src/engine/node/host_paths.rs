@@ -1,4 +1,5 @@
-//! Checks whether paths exist on the host of an engine, which has no API for that.
+//! Checks whether paths exist on the host of an engine, and whether they are on shared storage. The
+//! engine has no API for that.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,25 +17,58 @@ const MAX_PATHS: usize = 64;
 const MAX_PATH_BYTES: usize = 1_024;
 /// Defines `check INDEX PATH`. Unlike `test -e`, `ls` tells a missing path from an unreadable one.
 const DEFINE_CHECK: &str = "echo; check() { case $(LC_ALL=C ls -dL \"$2\" 2>&1 >/dev/null) in \
-    '') echo \"@present $1\";; *': No such file or directory') echo \"@missing $1\";; esac; }";
+    '') echo \"@present $1 $(readlink -f \"$2\")\";; \
+    *': No such file or directory') echo \"@missing $1\";; esac; }";
+/// Prints the host's mounts, without those that each container adds.
+const LIST_MOUNTS: &str = "; grep -Ev ' - (overlay|nsfs) ' /proc/self/mountinfo; true";
+/// The network and cluster file systems. Any other type may still be replicated by other means.
+const SHARED_FILESYSTEMS: [&str; 12] = [
+    "nfs",
+    "nfs4",
+    "cifs",
+    "smb3",
+    "ceph",
+    "ocfs2",
+    "gfs2",
+    "lustre",
+    "fuse.glusterfs",
+    "fuse.ceph-fuse",
+    "fuse.juicefs",
+    "fuse.mfs",
+];
+
+/// What a host shows about some paths.
+#[derive(Debug, Default)]
+pub struct HostPaths {
+    pub exists: BTreeMap<Arc<str>, bool>,
+    /// The paths on a network or cluster file system.
+    pub shared: BTreeSet<Arc<str>>,
+}
 
 impl Engine {
-    /// Returns whether each of the absolute `paths` exists on this node. A path has no entry if that
-    /// is unknown, as it is over TCP or below a directory that the user can't read.
-    pub async fn existing_paths(&self, paths: &BTreeSet<Arc<str>>) -> BTreeMap<Arc<str>, bool> {
+    /// Checks the absolute `paths` on this node. A path has no entry if its state is unknown, as it
+    /// is over TCP or below a directory that the user can't read.
+    pub async fn check_paths(&self, paths: &BTreeSet<Arc<str>>) -> HostPaths {
         let is_supported = |path: &&Arc<str>| {
             path.starts_with('/')
                 && path.len() <= MAX_PATH_BYTES
                 && !path.contains(char::is_control)
         };
         let paths: Vec<&Arc<str>> = paths.iter().filter(is_supported).take(MAX_PATHS).collect();
-        let mut found = BTreeMap::new();
+        let mut found = HostPaths::default();
         match self.endpoint() {
             _ if paths.is_empty() => {}
             Endpoint::Unix(socket) if shares_mounts(socket).await => {
+                let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
                 for path in paths {
                     let exists = tokio::fs::try_exists(&**path).await.ok();
-                    found.extend(exists.map(|exists| (Arc::clone(path), exists)));
+                    found.exists.extend(exists.map(|exists| (Arc::clone(path), exists)));
+                    if tokio::fs::canonicalize(&**path)
+                        .await
+                        .is_ok_and(|real| is_shared(&real, &mounts))
+                    {
+                        found.shared.insert(Arc::clone(path));
+                    }
                 }
             }
             Endpoint::Unix(_) => {}
@@ -62,21 +96,50 @@ fn command(paths: &[&Arc<str>]) -> String {
     for (index, path) in paths.iter().enumerate() {
         let _ = write!(command, "; check {index} {}", shell_quote(path));
     }
-    command
+    command + LIST_MOUNTS
 }
 
-fn parse(output: &str, paths: &[&Arc<str>]) -> BTreeMap<Arc<str>, bool> {
-    let entry = |line: &str| {
-        let (state, index) = line.split_once(' ')?;
-        let path = paths.get(index.parse::<usize>().ok()?)?;
-        matches!(state, "@present" | "@missing").then(|| (Arc::clone(path), state == "@present"))
-    };
-    output.lines().filter_map(entry).collect()
+fn parse(output: &str, paths: &[&Arc<str>]) -> HostPaths {
+    let mut found = HostPaths::default();
+    for mut fields in output.lines().map(|line| line.splitn(3, ' ')) {
+        let Some(state @ ("@present" | "@missing")) = fields.next() else { continue };
+        let index = fields.next().and_then(|index| index.parse::<usize>().ok());
+        let Some(path) = index.and_then(|index| paths.get(index)) else { continue };
+        found.exists.insert(Arc::clone(path), state == "@present");
+        if fields.next().is_some_and(|real| is_shared(Path::new(real), output)) {
+            found.shared.insert(Arc::clone(path));
+        }
+    }
+    found
+}
+
+/// Returns true if `mountinfo` shows a shared file system at `path`, which has no symbolic links.
+fn is_shared(path: &Path, mountinfo: &str) -> bool {
+    let mounts = mountinfo.lines().filter_map(|line| {
+        let (mount, filesystem) = line.split_once(" - ")?;
+        let point = mount.split(' ').nth(4)?.replace(r"\040", " ");
+        path.starts_with(&point).then_some((point.len(), filesystem.split(' ').next()?))
+    });
+    // The innermost mount holds the path. Among equals, the last one hides the others.
+    mounts
+        .max_by_key(|(depth, _)| *depth)
+        .is_some_and(|(_, kind)| SHARED_FILESYSTEMS.contains(&kind))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn path_is_shared_only_if_its_innermost_mount_is() {
+        let output = "@present 0 /mnt/a b/db\n@present 1 /mnt/a b/local/db\n@present 2 /mnt/a bc\n\
+            1 0 8:1 / / rw - ext4 /dev/sda rw\n\
+            2 1 0:2 / /mnt/a\\040b rw - autofs systemd rw\n\
+            3 2 0:3 / /mnt/a\\040b rw shared:1 - nfs4 nas:/ rw\n\
+            4 3 8:2 / /mnt/a\\040b/local rw - xfs /dev/sdb rw";
+        let paths = ["/link", "/nested", "/sibling"].map(Arc::<str>::from);
+        assert_eq!(parse(output, &paths.each_ref()).shared, BTreeSet::from(["/link".into()]));
+    }
 
     #[test]
     fn only_paths_that_certainly_do_not_exist_are_missing() {
@@ -89,6 +152,6 @@ mod tests {
         let paths = [&present, &missing, &unreadable];
         let output = std::process::Command::new("sh").args(["-c", &command(&paths)]).output();
         let found = parse(&String::from_utf8(output.unwrap().stdout).unwrap(), &paths);
-        assert_eq!(found, BTreeMap::from([(present, true), (missing, false)]));
+        assert_eq!(found.exists, BTreeMap::from([(present, true), (missing, false)]));
     }
 }

@@ -134,9 +134,20 @@ impl Engine {
             |docker: Docker| async move { docker.list_volumes(None::<ListVolumesOptions>).await };
         let listed = self.call(LIST_TIMEOUT, Limits::BUFFERED, list).await?;
         let mut users: HashMap<String, usize> = HashMap::new();
+        let mut exited: HashMap<String, Vec<String>> = HashMap::new();
         for container in self.container_summaries().await? {
-            for mount in container.mounts.unwrap_or_default() {
-                *users.entry(mount.name.unwrap_or_default()).or_default() += 1;
+            let is_task = container
+                .labels
+                .is_some_and(|labels| labels.contains_key("com.docker.swarm.service.id"));
+            let is_idle = container
+                .state
+                .is_some_and(|state| matches!(state.as_ref(), "created" | "exited" | "dead"));
+            for name in container.mounts.into_iter().flatten().filter_map(|mount| mount.name) {
+                *users.entry(name.clone()).or_default() += 1;
+                exited
+                    .entry(name)
+                    .or_default()
+                    .extend(container.id.clone().filter(|_| is_task && is_idle));
             }
         }
         let sizes = if with_sizes { self.volume_sizes().await? } else { HashMap::new() };
@@ -149,6 +160,7 @@ impl Engine {
                 filesystem: volume.options.get("type").map_or("", String::as_str).into(),
                 size: sizes.get(&volume.name).copied(),
                 containers: users.get(&volume.name).copied().unwrap_or(0),
+                exited_tasks: exited.remove(&volume.name).unwrap_or_default(),
             })
             .collect())
     }

@@ -43,6 +43,7 @@ struct WireVolumes {
 struct WireVolume {
     name: String,
     driver: String,
+    created_at: Option<String>,
     labels: Option<BTreeMap<String, String>>,
     options: Option<BTreeMap<String, String>>,
 }
@@ -143,6 +144,7 @@ impl Engine {
             is_plain: volume.is_plain(),
             storage: (!volume.is_plain()).then(|| volume.storage()),
             labels: volume.labels.unwrap_or_default(),
+            created: volume.created_at.as_deref().and_then(Timestamp::parse),
             size: None,
             users: users.remove(&*volume.name).unwrap_or_default(),
             name: volume.name,

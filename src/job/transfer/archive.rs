@@ -11,6 +11,8 @@ use std::{
 use ring::digest::{Context, SHA256, digest};
 use tar::{EntryType, Header};
 
+use crate::{action::plan::transfer::ArchiveInfo, cluster::Lineage};
+
 const BLOCK_LEN: usize = 512;
 const BUFFER_LEN: usize = 128 << 10;
 /// The maximum size of the long names and the attributes of one entry, as in Go's `archive/tar`.
@@ -23,6 +25,8 @@ const MAX_ENTRIES: usize = 20_000_000;
 const MAX_TOP_LEVEL: usize = 1_000;
 /// The prefix of AppleDouble files, in which macOS stores another file's attributes.
 const APPLE_DOUBLE: &str = "._";
+/// The start of the root entry's PAX comment, which holds the archive's [`Lineage`] as JSON.
+const LINEAGE_PREFIX: &[u8] = b"skep.source=";
 
 /// The first half of a SHA-256 hash.
 type Hash = [u8; 16];
@@ -60,10 +64,8 @@ impl VolumeRoot {
     /// # Errors
     /// Fails if the archive does not start with a directory.
     pub fn read(mut input: impl Read) -> io::Result<Self> {
-        let root = Entry::read(&mut input)?.filter(|entry| entry.header.entry_type().is_dir());
-        let root = root.ok_or_else(|| invalid("the volume has no root directory"))?;
-        let has_data = Entry::read(&mut input)?.is_some();
-        Ok(Self { entry: Entry { path: Vec::new(), ..root }, has_data })
+        let entry = Entry::read_root(&mut input)?;
+        Ok(Self { entry, has_data: Entry::read(&mut input)?.is_some() })
     }
 
     /// Writes the root as the first entry of an archive.
@@ -73,6 +75,27 @@ impl VolumeRoot {
     pub fn write(&self, output: &mut impl Write, root: Root) -> io::Result<()> {
         self.entry.write_header(output, root)
     }
+}
+
+/// Reads an archive up to its first file. Damaged data ends the search.
+///
+/// # Errors
+/// Fails if the operating system can't read `input`.
+pub fn read_info(mut input: impl Read) -> io::Result<ArchiveInfo> {
+    let mut info = ArchiveInfo::default();
+    while !info.has_files {
+        let entry = match Entry::read(&mut input) {
+            Ok(Some(entry)) => entry,
+            Err(error) if error.raw_os_error().is_some() => return Err(error),
+            Ok(None) | Err(_) => break,
+        };
+        let json = entry.records.iter().find_map(|(key, value)| {
+            value.strip_prefix(LINEAGE_PREFIX).filter(|_| key == b"comment")
+        });
+        info.lineage = info.lineage.or_else(|| serde_json::from_slice(json?).ok());
+        info.has_files = !entry.header.entry_type().is_dir();
+    }
+    Ok(info)
 }
 
 /// An entry's type, owner, mode and content. Hard links to the same file have equal nodes.
@@ -132,6 +155,28 @@ impl Manifest {
     /// Fails if the archive is truncated or malformed, or if an entry could escape the root.
     pub fn copy(input: impl Read, from: Root, output: impl Write, to: Root) -> io::Result<Self> {
         Self::copy_entries(input, (from, 0), output, to, |_, _| Ok(()))
+    }
+
+    /// Copies a volume's archive to a backup that records `lineage`.
+    ///
+    /// # Errors
+    /// Fails if the archive does not start with a directory, or as [`Self::copy`] does.
+    pub fn export(
+        mut input: impl Read,
+        from: Root,
+        output: impl Write,
+        lineage: &Lineage,
+    ) -> io::Result<Self> {
+        let (mut root, mut start) = (Entry::read_root(&mut input)?, Vec::new());
+        let comment = [LINEAGE_PREFIX, &serde_json::to_vec(lineage)?].concat();
+        root.records.push((b"comment".to_vec(), comment));
+        root.write_header(&mut start, from)?;
+        Self::copy(start.as_slice().chain(input), from, output, Root::CONTENTS)
+    }
+
+    /// Returns true if the archive has anything but directories.
+    pub fn has_files(&self) -> bool {
+        self.entries.values().any(|node| matches!(node, Node::Other(_)))
     }
 
     /// Copies a user's archive, and removes `strip` leading directories from each name.
@@ -323,6 +368,13 @@ fn strip_components(path: &[u8], count: usize) -> Option<Vec<u8>> {
 }
 
 impl Entry {
+    /// Reads the first entry of a volume's archive.
+    fn read_root(input: &mut impl Read) -> io::Result<Self> {
+        let root = Self::read(input)?.filter(|entry| entry.header.entry_type().is_dir());
+        let root = root.ok_or_else(|| invalid("the volume has no root directory"))?;
+        Ok(Self { path: Vec::new(), ..root })
+    }
+
     /// Reads the next header and its extensions. Returns `None` at the end-of-archive marker.
     fn read(input: &mut impl Read) -> io::Result<Option<Self>> {
         let (mut records, mut extension_len) = (Vec::new(), 0_u64);

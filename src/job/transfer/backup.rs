@@ -10,18 +10,24 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use flate2::{Compression, bufread::MultiGzDecoder, write::GzEncoder};
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
+use rustix::{
+    fs::{FlockOperation, flock},
+    io::Errno,
+};
 use tempfile::NamedTempFile;
 use tokio::task::spawn_blocking;
 
 use super::{
     Run,
-    archive::{Manifest, Root},
+    archive::{Manifest, Root, read_info},
+    restore::decompress,
     stream::{CHUNK_LEN, HELPER_ROOT, Pipes},
 };
 use crate::{
-    action::plan::transfer::Backup,
+    action::plan::{
+        task::TaskWarning,
+        transfer::{ArchiveInfo, Backup, SecondFile, TransferWarning},
+    },
     text::{format_bytes, pluralize},
 };
 
@@ -44,12 +50,6 @@ fn create_partial(backup: &Backup) -> Result<Option<NamedTempFile>> {
     let is_replaceable = path.symlink_metadata().map_or(true, |metadata| metadata.is_file());
     let is_directory = path.as_os_str().as_encoded_bytes().ends_with(b"/");
     ensure!(is_replaceable && !is_directory, "{} is not a regular file", path.display());
-    ensure!(
-        !(backup.may_lack_data && path.exists()),
-        "{} may have data that the copy on {} lacks, so it is not replaced. Choose another file name",
-        path.display(),
-        backup.site.name
-    );
     let mut builder = tempfile::Builder::new();
     let file =
         builder.prefix(PARTIAL_PREFIX).suffix(PARTIAL_SUFFIX).tempfile_in(directory_of(path));
@@ -79,6 +79,50 @@ pub(super) fn check_output(backup: &Backup) -> Result<()> {
     create_partial(backup).map(drop)
 }
 
+/// Describes the file at `path`. Returns `None` if nothing is there that could be lost.
+fn read_existing(path: &Path) -> io::Result<Option<ArchiveInfo>> {
+    let info = path.symlink_metadata().and_then(|metadata| match metadata.len() {
+        _ if !metadata.is_file() => Ok(Some(ArchiveInfo::default())),
+        0 => Ok(None),
+        _ => read_info(decompress(File::open(path)?)?).map(Some),
+    });
+    info.or_else(|error| match error.kind() {
+        io::ErrorKind::NotFound => Ok(None),
+        kind => Err(io::Error::new(kind, format!("can't read {}: {error}", path.display()))),
+    })
+}
+
+async fn find_second_file(backup: &Backup, has_files: bool) -> Result<Option<SecondFile>> {
+    let backup = backup.clone();
+    Ok(spawn_blocking(move || backup.second_file(has_files, read_existing)).await??)
+}
+
+/// Adjusts the warnings of a backup's plan to the archive that already has its name.
+///
+/// # Errors
+/// Fails if that archive can't be read.
+pub fn review_output(backup: &Backup, warnings: &mut Vec<TaskWarning>) -> Result<()> {
+    let Some(path) = &backup.output else { return Ok(()) };
+    // The archive is either protected or accepted by the user, so `--fail-on danger` has no reason
+    // to leave the new writes without a backup.
+    if read_existing(path)?.is_some_and(|old| backup.is_of_same_volume(&old)) {
+        for warning in warnings.iter_mut() {
+            if let TaskWarning::Transfer(TransferWarning::DataLeftBehind {
+                nodes,
+                is_certain: false,
+            }) = warning
+            {
+                *warning = TaskWarning::Transfer(TransferWarning::MayLackData(nodes.clone()));
+            }
+        }
+    }
+    if let Some(second) = backup.second_file(true, read_existing)? {
+        warnings.retain(|w| !matches!(w, TaskWarning::Transfer(TransferWarning::Pinned { .. })));
+        warnings.push(TaskWarning::Transfer(TransferWarning::SecondFile(second)));
+    }
+    Ok(())
+}
+
 impl Run<'_> {
     pub(super) async fn back_up(self, backup: &Backup) -> Result<String> {
         let Backup { volume, site, holds, output, .. } = backup;
@@ -88,11 +132,20 @@ impl Run<'_> {
             Some(partial) => partial.as_file().try_clone()?,
             None => File::from(io::stdout().as_fd().try_clone_to_owned()?),
         };
+        let mut second = find_second_file(backup, true).await?;
         self.remove_helpers(site, &[volume]).await?;
         let written = self.write_archive(backup, file).await;
+        let mut holds = holds.clone();
+        let is_suspect = match &written {
+            Ok(manifest) if !manifest.has_files() => {
+                !matches!(find_second_file(backup, false).await, Ok(None))
+            }
+            _ => second.is_some(),
+        };
+        holds.iter_mut().for_each(|hold| hold.is_pin_temporary |= is_suspect);
         // Start the services before verifying the archive. The backup is stored even if they fail
         // to start.
-        let started = self.start_all(holds).await;
+        let started = self.start_all(&holds).await;
         if started.is_ok() {
             self.context.mark_undone();
         }
@@ -113,6 +166,9 @@ impl Run<'_> {
             };
             let verified = self.stream((None, None), Some(manifest.bytes), verify).await;
             verified.context("the backup has failed")?;
+            // Another backup may have written the file in the meantime.
+            second = find_second_file(backup, manifest.has_files()).await?;
+            let path = second.as_ref().map_or(path, |second| second.path.clone());
             let install = move || {
                 sync(partial.as_file(), File::sync_all)?;
                 partial.persist(&path)?;
@@ -123,6 +179,10 @@ impl Run<'_> {
                 }
             };
             spawn_blocking(install).await?.context("can't store the archive")?;
+        }
+        if let Some(second) = second {
+            self.warn_on_error(started).await;
+            bail!(second);
         }
         started.context("the backup is complete")?;
         let caveat = match backup.may_omit_directories {
@@ -140,11 +200,12 @@ impl Run<'_> {
             helper.require_unused(&before).await?;
         }
         self.status(format!("reading {} on {}", helper.volume, helper.host)).await;
+        let lineage = backup.lineage.clone();
         let compress = move |pipes: Pipes| {
             let file = BufWriter::with_capacity(CHUNK_LEN, file);
             let mut archive = GzEncoder::new(file, Compression::fast());
             let download = pipes.meter.count(pipes.download);
-            let manifest = Manifest::copy(download, HELPER_ROOT, &mut archive, Root::CONTENTS)?;
+            let manifest = Manifest::export(download, HELPER_ROOT, &mut archive, &lineage)?;
             archive.finish()?.flush().map(|()| manifest)
         };
         let manifest = self.stream((Some(&helper), None), backup.size, compress).await?;

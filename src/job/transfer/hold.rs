@@ -14,13 +14,14 @@ use crate::{
     },
     cluster::{
         NodeId, Staleness, Task, same_spec,
-        spec::{TRANSFER_LABEL, TRANSFER_OWNER_LABEL, is_stopped_spec, items},
+        spec::{
+            TRANSFER_LABEL, TRANSFER_OWNER_LABEL, is_stopped_spec, items, remove_temporary_pin,
+            start_pin,
+        },
     },
-    engine::EngineError,
-    engine::TaskExitStream,
+    engine::{EngineError, TaskExitStream},
     job::stability::Start,
-    text::format_duration_exact,
-    text::shell_quote,
+    text::{format_duration_exact, shell_quote},
 };
 
 /// How long a task may take to stop after its grace period.
@@ -188,8 +189,26 @@ impl Run<'_> {
         Ok(hold.restarts.then_some(before))
     }
 
-    /// Waits until the tasks that are not in `before` are up on the service's nodes.
+    /// Waits until the tasks that are not in `before` are up, and then removes a temporary pin.
+    /// Swarm doesn't replace a task whose node still meets the constraints.
     pub(super) async fn wait_until_running(self, hold: &Hold, before: &[Task]) -> Result<()> {
+        let started = self.wait_for_tasks(hold, before).await;
+        let Some(pin) = hold.pin.as_deref().filter(|_| hold.is_pin_temporary) else {
+            return started;
+        };
+        let edit = |current: &Document| {
+            let mut spec = current.spec.clone();
+            ensure!(start_pin(&spec) == Some(pin), "{} was changed by someone else", hold.name);
+            remove_temporary_pin(&mut spec);
+            Ok(spec)
+        };
+        let flag = format!("--constraint-rm {}", shell_quote(pin));
+        let unpinned =
+            self.uncancelable().rewrite(hold, ("unpin after transfer", &flag), edit).await;
+        unpinned.with_context(|| format!("it may still have the constraint {pin}")).and(started)
+    }
+
+    async fn wait_for_tasks(self, hold: &Hold, before: &[Task]) -> Result<()> {
         self.status(format!("starting {}", hold.name)).await;
         let (delay, monitor, may_complete) = (Duration::ZERO, hold.monitor, hold.may_complete);
         let start =

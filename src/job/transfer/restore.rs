@@ -13,7 +13,7 @@ use tokio::task::spawn_blocking;
 
 use super::{
     Run,
-    archive::{Manifest, Root, VolumeRoot},
+    archive::{Manifest, Root, VolumeRoot, read_info},
     backup::describe,
     stream::{CHUNK_LEN, HELPER_ROOT, Pipes},
 };
@@ -38,7 +38,7 @@ fn open_input(path: Option<&Path>) -> io::Result<File> {
 }
 
 /// Returns the tar archive in `file`, which may be compressed.
-fn decompress(mut file: File) -> io::Result<Box<dyn Read>> {
+pub(super) fn decompress(mut file: File) -> io::Result<Box<dyn Read>> {
     file.rewind()?;
     let mut input = BufReader::with_capacity(CHUNK_LEN, file);
     Ok(match input.fill_buf()?.starts_with(&GZIP_MAGIC) {
@@ -182,8 +182,10 @@ impl Run<'_> {
             Existing::Data { .. } => Some(self.open(volume, site).await?),
             Existing::Nothing | Existing::Leftover => None,
         };
+        let input = file.try_clone()?;
+        let archive = spawn_blocking(move || read_info(decompress(input)?)).await??;
         self.stop_all(&restore.holds, Vec::from_iter(&old).as_slice()).await?;
-        self.prepare_destination(&restore.destination).await?;
+        self.prepare_destination(&restore.destination_for(archive.lineage)).await?;
         let helper = self.open_for_writing(volume, site).await?;
         helper.require_unused(&[]).await?;
         self.status(format!("writing {volume} on {}", site.name)).await;

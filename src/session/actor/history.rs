@@ -33,6 +33,7 @@ impl Actor {
                     let _ = out.send(Event::DeployedFiles(files)).await;
                 }
                 let entries = past.with_gaps(wall_clock());
+                let _ = out.send(Event::Stays(past.stays)).await;
                 let _ = out.send(Event::Onsets(past.onsets)).await;
                 let _ = out.send(Event::History(entries, past.muted)).await;
                 let has_history = !past.watched.is_empty() || !past.entries.is_empty();

@@ -22,9 +22,6 @@ use crate::{
     order::Order,
 };
 
-/// The maximum expected delay between the creation of a service and that of its first task.
-const FIRST_TASK_DELAY: Duration = Duration::from_secs(60);
-
 /// The model at one point in time.
 pub struct Context<'a> {
     pub store: &'a Store,
@@ -477,14 +474,6 @@ impl<'a> ServiceContext<'a> {
         let mut failed = self.failure_streak.iter().map(|(task, _)| task).chain(&self.looping);
         !self.service.mode.is_job()
             && failed.any(|task| 1 + self.history.tasks.terminated_after(task) >= limit)
-    }
-
-    /// Returns true if the manager may have pruned tasks of this single-replica service.
-    pub fn may_have_pruned_tasks(&self) -> bool {
-        let ended = self.tasks().iter().filter(|task| task.state.is_terminal()).count();
-        let oldest = self.tasks().iter().filter_map(|task| task.created).min();
-        let delay = self.service.created.zip(oldest).map(|(service, task)| service.age(task));
-        ended >= self.history_limit().unwrap_or(1) && delay.is_none_or(|d| d > FIRST_TASK_DELAY)
     }
 
     /// Returns the lost node that explains the missing tasks, if any.

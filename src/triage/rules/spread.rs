@@ -1,12 +1,12 @@
 //! Rules for how tasks are spread across nodes, and what the loss of a node would cost.
 
-use std::{collections::HashMap, time::Duration};
+use std::collections::HashMap;
 
 use super::placement::unmet_constraints;
 use crate::{
     cluster::{
-        Availability, Mode, Node, NodeId, NodeState, RestartCondition, Task, TaskState,
-        earlier_volume_users, is_eligible, may_run, unmet_constraint, worst_node_loss,
+        Availability, Mode, Node, NodeId, NodeState, Repin, RestartCondition, STRAY_WARNING_PERIOD,
+        Stray, TaskState, is_eligible, may_run, older_idle_copy, unmet_constraint, worst_node_loss,
     },
     order::Order,
     text::{format_duration, pluralize},
@@ -16,11 +16,6 @@ use crate::{
         rule::Finding,
     },
 };
-
-/// How long to report a service that was moved away from its data.
-const MOVE_WARNING_PERIOD: Duration = Duration::from_secs(3_600);
-/// A stay on a node that is shorter than this counts as temporary.
-const MAX_TEMPORARY_STAY: Duration = Duration::from_secs(3_600);
 
 /// Reports a service that has all replicas on one node although other nodes are eligible.
 pub fn all_on_one(s: &ServiceContext<'_>) -> Option<Finding> {
@@ -115,58 +110,30 @@ pub fn pinned(s: &ServiceContext<'_>) -> Option<Finding> {
 }
 
 /// Reports a single-replica service that an update, drain or node failure moved away from its local
-/// volume. The warning lasts only an hour, because some volumes are just caches.
+/// volume.
 pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
-    let volume = s
-        .service
-        .local_volume()
-        .filter(|_| s.service.mode == Mode::Replicated(1) && !s.service.is_disposable())?;
-    let [current] = s.stable.as_slice() else { return None };
-    // Use the creation time, because the status timestamp is reset by a leader change.
-    let current_node =
-        current.node.as_ref().filter(|_| s.cx.is_recent(current.created, MOVE_WARNING_PERIOD))?;
-    let earlier_tasks = earlier_volume_users(s.service, volume, current, s.cx.store);
-    let last = earlier_tasks.last()?;
-    // A completed task is restarted on any free node, which does not count as a move.
-    if last.state == TaskState::Complete || last.node.as_ref() == Some(current_node) {
-        return None;
+    let Some(stray) = Stray::of_service(s.service, s.cx.store) else { return older_copy(s) };
+    if !s.cx.is_recent(stray.since, STRAY_WARNING_PERIOD) {
+        return older_copy(s);
     }
-    // `skep service move` has taken the data along.
-    if s.cx.store.stale_copy(&volume.source, last.node.as_ref()?).is_some() {
-        return None;
-    }
-    let (name, source) = (&s.service.name, &volume.source);
-    let current_host = s.cx.store.hostname(current_node);
-    let used = time_per_node(&earlier_tasks, current);
-    let others: Vec<_> = used.iter().filter(|(node, _)| *node != current_node).collect();
-    let home = data_node(s, &used);
+    let (name, source, others) = (&s.service.name, &stray.volume, &stray.left);
+    let (current_host, since) = (s.cx.store.hostname(&stray.node), Some(stray.since));
     let compare = "check the mounts and placement, and compare the volumes before choosing one";
-    if others.len() < used.len() && home.is_none_or(|home| home == current_node) {
-        let data_host = format_names(others.iter().map(|(node, _)| s.cx.store.hostname(node)));
-        let message = format!(
-            "{name} is back on {current_host} without the data it wrote on {data_host}: volume {source} is local"
-        );
-        return Some(
-            Finding::warning(message, current.created)
-                .explanation(format!("Each node has its own copy of a local volume. The older data is on {current_host}, and the newer data is on {data_host}."))
-                .remedy(Remedy::Describe, compare),
-        );
-    }
     let format_stays = |excluded: Option<&NodeId>| {
-        let stays = others.iter().filter(|(node, _)| Some(*node) != excluded);
+        let stays = others.iter().filter(|(node, _)| Some(node) != excluded);
         let stays = stays.map(|(node, time)| {
             format!("{} ({})", s.cx.store.hostname(node), format_duration(*time))
         });
         stays.collect::<Vec<_>>().join(", ")
     };
-    let Some(home) = home else {
-        let caveat = if s.may_have_pruned_tasks() { " and possibly other nodes" } else { "" };
+    let Some(home) = stray.home() else {
+        let caveat = if stray.may_have_gaps { " and possibly other nodes" } else { "" };
         let message = format!(
             "{name} is running without its data: its task is on {current_host}, but volume {source} was used on {}{caveat}",
             format_stays(None)
         );
         return Some(
-            Finding::warning(message, current.created)
+            Finding::warning(message, since)
                 .explanation("Each node has its own copy of a local volume. skep can't tell which copy has the data.")
                 .remedy(Remedy::Describe, compare),
         );
@@ -181,7 +148,13 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
     let message = format!(
         "{name} is running without its data: volume {source} is on {data_host}, but its task is on {current_host}"
     );
-    let mut finding = Finding::warning(message, current.created).explanation(reason);
+    let finding = Finding::warning(message, since);
+    let Some(repin) = Repin::to_data(s.service, s.cx.store) else {
+        reason += " The node with the data has left the Swarm. Restore a backup.";
+        return Some(finding.explanation(reason).remedy(Remedy::Describe, "check the mounts"));
+    };
+    reason += &format!(" To return to the data, run: {}", repin.command(name));
+    let mut finding = finding.explanation(reason);
     // Pinning the service to an unavailable node would take it down.
     let unavailable_state =
         s.cx.store.node(home).and_then(|node| match (&node.state, &node.availability) {
@@ -191,8 +164,7 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
             (NodeState::Ready, other) => Some(other.to_string()),
             (state, _) => Some(state.to_string()),
         });
-    let mut constraint =
-        format!("add constraint node.hostname=={data_host} to move it back to its data");
+    let mut constraint = format!("add constraint {} to move it back to its data", repin.add);
     if let Some(unavailable_state) = unavailable_state {
         let first = format!("make {data_host} available first (currently {unavailable_state})");
         finding = finding.remedy(Remedy::Node, first);
@@ -205,34 +177,21 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
     )
 }
 
-/// Returns the nodes that ran the service before the task `current`, in order of first use, with the
-/// total time on each. `earlier_tasks` must be sorted by creation time.
-fn time_per_node<'a>(earlier_tasks: &[&'a Task], current: &Task) -> Vec<(&'a NodeId, Duration)> {
-    let mut used: Vec<(&NodeId, Duration)> = Vec::new();
-    for (at, task) in earlier_tasks.iter().enumerate() {
-        let Some(node) = &task.node else { continue };
-        // A lost node reports a task's end only when it returns, so cap it at the next task's
-        // creation.
-        let next = earlier_tasks.get(at + 1).map_or(current.created, |next| next.created);
-        let end = task.since.filter(|_| task.state.is_terminal()).into_iter().chain(next).min();
-        let time =
-            task.created.zip(end).map_or(Duration::ZERO, |(created_at, end)| created_at.age(end));
-        match used.iter_mut().find(|(known, _)| *known == node) {
-            Some((_, all)) => *all += time,
-            None => used.push((node, time)),
-        }
-    }
-    used
-}
-
-/// Returns the node whose volume has the data, if that is clear. This is the first node used,
-/// provided that the service ran there longest and only briefly anywhere else.
-fn data_node<'a>(s: &ServiceContext<'_>, used: &[(&'a NodeId, Duration)]) -> Option<&'a NodeId> {
-    let ((first, time), others) = used.split_first()?;
-    let is_temporary = |(_, other): &(_, Duration)| other < time && *other < MAX_TEMPORARY_STAY;
-    // The manager may have pruned earlier tasks that ran on other nodes.
-    let is_first = *time >= MAX_TEMPORARY_STAY || !s.may_have_pruned_tasks();
-    (is_first && others.iter().all(is_temporary)).then_some(*first)
+/// Reports an idle copy that is older than the one in use. This is only advice, because someone may
+/// have copied the data by hand.
+fn older_copy(s: &ServiceContext<'_>) -> Option<Finding> {
+    let node = s.running.first()?.node.as_ref()?;
+    let copies = s.service.sole_volumes().find_map(|v| older_idle_copy(v, node, s.cx.store))?;
+    let [current, older] = copies.each_ref().map(|copy| {
+        let created = copy.created.map(|at| at.format_date_time()).unwrap_or_default();
+        format!("{} (created {created})", copy.host)
+    });
+    let (name, volume) = (&s.service.name, &copies[0].volume);
+    Some(
+        Finding::advice(format!("{name} uses volume {volume} on {current}, and an older copy is idle on {older}"))
+            .explanation("Unless someone has copied the data, it is still in the older copy. 'skep volume ls' shows the sizes.")
+            .remedy(Remedy::Describe, "check the mounts and placement"),
+    )
 }
 
 /// Reports a service that has more than half of its replicas, but not all, on one node. Losing that

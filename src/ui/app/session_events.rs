@@ -59,6 +59,8 @@ impl Workspace<'_> {
             | Event::Usage(_)
             | Event::History(..)
             | Event::Onsets(_)
+            | Event::Stays(_)
+            | Event::VolumesListed(..)
             | Event::Watched(_)
             | Event::PastEvents(_)
             | Event::Node(..)

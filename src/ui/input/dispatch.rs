@@ -170,6 +170,7 @@ impl Workspace<'_> {
             Handled::Yes => {}
             Handled::FollowUp(FollowUp::OpenProblemLogs) => self.open_problem_logs(),
             Handled::FollowUp(FollowUp::Scale(id)) => self.act_on_service(ActionKind::Scale, id),
+            Handled::FollowUp(FollowUp::ReturnToData(id)) => self.operator().return_to_data(id),
             Handled::FollowUp(FollowUp::Silence(problem)) => {
                 self.operator().toggle_silence(&problem)
             }

@@ -257,6 +257,16 @@ impl Operator<'_> {
                 let plan = self.cluster.plan(&documents, &change);
                 self.open_plan(plan, None);
             }
+            PendingOperation::Repin(repin) => {
+                match documents.first().map(|d| Change::repin(d, &repin)) {
+                    Some(Ok(change)) => {
+                        let plan = self.cluster.plan(&documents, &change);
+                        self.open_plan(plan, None);
+                    }
+                    Some(Err(error)) => self.cluster.show_sticky_toast(error.to_string()),
+                    None => {}
+                }
+            }
             PendingOperation::Edit => {
                 let store = self.cluster.model.live();
                 let editor = documents.pop().map(|document| Box::new(Editor::new(document, store)));

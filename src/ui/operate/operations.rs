@@ -12,7 +12,7 @@ use crate::{
             overrides_original,
         },
     },
-    cluster::{DataKind, NodeId, Store, Subject, Timestamp},
+    cluster::{DataKind, NodeId, Repin, Store, Subject, Timestamp},
     session::{Driver, StackRequest, Token},
     ui::{
         app::settings::{FormPurpose, StackPlanOptions},
@@ -77,6 +77,8 @@ pub(in crate::ui) enum Deferred {
 pub(in crate::ui) enum PendingOperation {
     /// Plans the given change.
     Plan(Change),
+    /// Plans the return of a service to its data.
+    Repin(Repin),
     /// Shows the plan, with the given notice, once its lookups on the nodes have finished.
     Review(Box<dyn Review>, Option<String>),
     /// Shows the plan, with the given notice, once its image has been resolved.

@@ -120,6 +120,8 @@ pub(in crate::ui) enum FollowUp {
     Silence(Box<crate::triage::Problem>),
     /// Scales a service other than the one under the cursor.
     Scale(ServiceId),
+    /// Plans the return of a service to the node with its data.
+    ReturnToData(ServiceId),
     /// Opens the log of a service at the line that one of its tasks logged at this time.
     OpenLogAt(ServiceId, TaskId, Timestamp),
     /// Traces a request to this URL.

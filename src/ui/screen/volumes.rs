@@ -47,6 +47,7 @@ impl VolumeRow {
     /// Creates the row of a volume that no service mounts.
     fn unmounted(stored: &StoredVolume) -> Self {
         let volume = Volume {
+            is_host_path: false,
             name: stored.name.clone(),
             driver: stored.driver.clone(),
             filesystem: stored.filesystem.clone(),
@@ -99,6 +100,7 @@ pub(in crate::ui) fn storage_label(volume: &Volume) -> &'static str {
     match (volume.is_cluster, volume.is_local()) {
         (true, _) => "cluster volume (CSI)",
         (_, true) => "local to each node",
+        _ if volume.is_host_path => "host path",
         _ => "managed by the driver",
     }
 }

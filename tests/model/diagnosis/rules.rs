@@ -528,16 +528,12 @@ fn volume_left_behind_is_reported_even_if_the_old_task_failed() {
     c.tasks[1].created = Some(ago(500));
     let first = volume_message(&c).unwrap();
     assert!(first.starts_with("db is running without its data: volume data is on "), "{first}");
-    // The service is back on an earlier node, with only the data that it had written there.
+    // The service is back on the node where it started.
     let current_node = c.tasks[0].node.clone();
     let mut moved_back = c.clone().task(1, TaskState::Shutdown, "", 501);
     moved_back.tasks[2].node = current_node;
     moved_back.tasks[2].created = Some(ago(900));
-    let message = volume_message(&moved_back).unwrap();
-    assert!(
-        message.contains("db is back on ") && message.contains(" without the data it wrote on "),
-        "{message}"
-    );
+    assert_eq!(volume_message(&moved_back), None);
     c.tasks[1].created = Some(ago(64));
     assert_eq!(volume_message(&c), None, "a task that failed on startup wrote no data");
 }

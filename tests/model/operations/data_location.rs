@@ -1,21 +1,47 @@
 //! Checks the location of a service's data against generated histories, which know the copy that
-//! was written last.
+//! was written last, and checks that their backups lose nothing.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
 
 use fastrand::Rng;
 use serde_json::{Value, json};
 use skep::{
-    action::plan::{Change, Document, Plan},
+    action::plan::{
+        Change, Document, Plan,
+        task::{TaskOperation, TaskPlan, TaskRequest},
+        transfer::{ArchiveInfo, BackupMode, Transfer, TransferRequest},
+    },
     cluster::{
-        Availability, DataLocation, Delta, Mode, NodeFacts, NodeId, NodeSurvey, Store, Task,
-        TaskState, VolumeCopy, VolumeUse, locate_data, may_run,
+        Availability, DataLocation, Delta, Lineage, Mode, NodeFacts, NodeId, NodeState, NodeSurvey,
+        Store, Task, TaskState, VolumeCopy, VolumeUse, locate_data, may_run,
     },
     grant::ClusterNo,
 };
 
 use super::transfers;
 use crate::cluster_fixture::{Cluster, NOW, ago};
+
+/// The rows of a copy or an archive, each identified by the time at which it was written.
+type Rows = BTreeSet<i64>;
+
+#[derive(Clone)]
+struct DataCopy {
+    volume: VolumeCopy,
+    rows: Rows,
+}
+
+impl DataCopy {
+    fn new(age: i64, labels: BTreeMap<String, String>, rows: Rows) -> Self {
+        let (name, created) = ("data".into(), Some(ago(age)));
+        Self {
+            volume: VolumeCopy { name, is_plain: true, created, labels, ..Default::default() },
+            rows,
+        }
+    }
+}
 
 struct History {
     rng: Rng,
@@ -25,7 +51,10 @@ struct History {
     spec: Value,
     /// The number of seconds until [`NOW`].
     age: i64,
-    copies: BTreeSet<NodeId>,
+    copies: BTreeMap<NodeId, DataCopy>,
+    unreadable: Option<NodeId>,
+    /// True once evidence has been destroyed, after which a start may not find the data.
+    has_faults: bool,
     written_last: Option<NodeId>,
     steps: Vec<String>,
 }
@@ -34,8 +63,19 @@ impl History {
     fn new(seed: u64) -> Self {
         let mut swarm = transfers::swarm().node("n3");
         let model = swarm.tasks.remove(0);
-        let (rng, spec, copies) = (Rng::with_seed(seed), Value::Null, BTreeSet::new());
-        Self { rng, swarm, model, spec, age: 9_000, copies, written_last: None, steps: Vec::new() }
+        let (rng, spec, copies) = (Rng::with_seed(seed), Value::Null, BTreeMap::new());
+        Self {
+            rng,
+            swarm,
+            model,
+            spec,
+            age: 9_000,
+            copies,
+            unreadable: None,
+            has_faults: false,
+            written_last: None,
+            steps: Vec::new(),
+        }
     }
 
     fn running(&self) -> bool {
@@ -44,11 +84,14 @@ impl History {
 
     fn store(&self, reads_nodes: bool) -> Store {
         let survey = |id: &NodeId| {
-            let copy = VolumeCopy { name: "data".into(), is_plain: true, ..Default::default() };
-            let volumes = Vec::from_iter(self.copies.contains(id).then_some(copy));
+            let volumes = Vec::from_iter(self.copies.get(id).map(|copy| copy.volume.clone()));
             (id.clone(), Ok(NodeSurvey { volumes, ..Default::default() }))
         };
-        let nodes = self.swarm.nodes.iter().filter(|_| reads_nodes);
+        let nodes = self
+            .swarm
+            .nodes
+            .iter()
+            .filter(|n| reads_nodes && n.is_up() && self.unreadable.as_ref() != Some(&n.id));
         let surveys = nodes.map(|node| survey(&node.id)).collect();
         let mut store = self.swarm.store();
         store.apply(Delta::NodeFacts(NodeFacts { surveys, ..Default::default() }.into()), NOW);
@@ -97,7 +140,11 @@ impl History {
         if let Some(node) = self.rng.choice(eligible).filter(|_| task.node.is_none()) {
             (task.state, task.since, task.updated) = (TaskState::Running, now, now);
             (task.node, task.container) = (Some(node.clone()), Some("c".into()));
-            self.copies.insert(node.clone());
+            self.copies.entry(node.clone()).or_insert(DataCopy::new(
+                self.age,
+                BTreeMap::new(),
+                Rows::new(),
+            ));
             self.written_last = Some(node);
         }
     }
@@ -139,11 +186,21 @@ impl History {
             "start" => {
                 let before = self.written_last.clone();
                 self.apply(&Change::Start, true);
-                assert!(before.is_none() || self.written_last == before, "{:?}", self.steps);
+                assert!(
+                    self.has_faults || before.is_none() || self.written_last == before,
+                    "{:?}",
+                    self.steps
+                );
             }
             "move" if self.written_last.is_some() => {
                 self.apply(&Change::Stop, false);
-                self.copies.insert(node.clone());
+                let source = self.written_last.as_ref().unwrap();
+                let DataCopy { volume, rows } = self.copies[source].clone();
+                let lineage = Lineage::of(&volume, source, &self.store(true), ago(self.age));
+                self.copies.insert(
+                    node.clone(),
+                    DataCopy::new(self.age, lineage.pass_on(volume.labels), rows),
+                );
                 self.written_last = Some(node.clone());
                 self.write(|spec| {
                     spec["TaskTemplate"]["Placement"] = pin;
@@ -166,6 +223,41 @@ impl History {
             }
             _ => {}
         }
+    }
+
+    /// Loses a node, the access to one, the service or a volume.
+    fn fault(&mut self) {
+        (self.age, self.has_faults) = (self.age - 60, true);
+        let index = self.rng.usize(..3);
+        let node = self.swarm.nodes[index].id.clone();
+        let fault = self.rng.choice(["lose", "hide", "recreate", "remove"]).unwrap();
+        self.steps.push(format!("{fault} {node}"));
+        match fault {
+            "lose" => {
+                let node = &mut self.swarm.nodes[index];
+                node.state = if node.is_up() { NodeState::Down } else { NodeState::Ready };
+            }
+            "hide" => self.unreadable = self.rng.bool().then_some(node),
+            "recreate" => {
+                self.swarm.tasks.clear();
+                self.spec = Value::Null;
+                return self.step();
+            }
+            _ => {
+                if self.written_last.take_if(|last| *last == node).is_some() {
+                    self.end_task(TaskState::Shutdown);
+                }
+                self.copies.remove(&node);
+            }
+        }
+        self.schedule();
+    }
+
+    fn transfer(&self, request: TransferRequest) -> Option<Transfer> {
+        let request = TaskRequest::Transfer(request);
+        let plan = TaskPlan::new(ClusterNo(0), &request, &self.store(true), ago(self.age)).ok()?;
+        let TaskOperation::Transfer(plan) = plan.operation else { return None };
+        plan.transfer.ok()
     }
 }
 
@@ -200,4 +292,46 @@ fn location_is_the_copy_that_was_written_last_or_is_ambiguous() {
         ambiguous > 100 && found_among_several > ambiguous,
         "{ambiguous} {found_among_several}"
     );
+}
+
+#[test]
+fn backup_to_one_file_loses_no_rows_and_works_whenever_the_service_has_them() {
+    let (nightly, mut replaced, mut diverted) = (Path::new("nightly.tgz"), 0, 0);
+    for seed in 0..500 {
+        let mut history = History::new(seed);
+        let mut files: BTreeMap<PathBuf, (ArchiveInfo, Rows)> = BTreeMap::new();
+        for _ in 0..25 {
+            history.step();
+            if history.rng.u8(..3) == 0 {
+                history.fault();
+            }
+            history.age -= 1;
+            let node = history.written_last.clone().filter(|_| history.running());
+            let Some(node) = node.filter(|_| history.unreadable != history.written_last) else {
+                continue;
+            };
+            history.copies.get_mut(&node).unwrap().rows.insert(history.age);
+            let rows = history.copies[&node].rows.clone();
+            let context = format!("seed {seed}: {:?}", history.steps);
+
+            let (copy, output) = (transfers::choice(None, false), Some(nightly.into()));
+            let request = TransferRequest::Backup { copy, mode: BackupMode::Live, output };
+            let Some(Transfer::Backup(backup)) = history.transfer(request) else {
+                panic!("{context}")
+            };
+            let read = |path: &Path| Ok(files.get(path).map(|(info, _)| info.clone()));
+            let second = backup.second_file(true, read).unwrap();
+            let is_on_its_data = files.get(nightly).is_none_or(|(_, old)| old.is_subset(&rows));
+            assert_eq!(second.is_none(), is_on_its_data, "{context}");
+            diverted += usize::from(second.is_some());
+
+            let info = ArchiveInfo { lineage: Some(*backup.lineage), has_files: true };
+            let path = second.map_or(nightly.into(), |second| second.path);
+            if let Some((_, old)) = files.insert(path, (info, rows.clone())) {
+                assert!(old.is_subset(&rows), "{context}");
+                replaced += 1;
+            }
+        }
+    }
+    assert!(replaced > 500 && diverted > 500, "{replaced} {diverted}");
 }

@@ -9,20 +9,20 @@ use skep::{
         cleanup::{CleanupPlan, CleanupWarning},
         task::{TaskOperation, TaskPlan, TaskRefusal, TaskRequest, TaskWarning},
         transfer::{
-            Backup, BackupMode, CopyChoice, Existing, StaleUse, Transfer, TransferRefusal,
-            TransferRequest, TransferWarning,
+            ArchiveInfo, Backup, BackupMode, CopyChoice, Existing, Protection, StaleUse, Transfer,
+            TransferRefusal, TransferRequest, TransferWarning,
         },
     },
     cluster::{
-        Availability, ContainerStorage, CopyState, Delta, EngineSetup, ImageBuild, Mode,
-        NodeContents, NodeFacts, NodeId, NodeSurvey, StaleCopy, Staleness, Storage, Store,
-        StoredVolume, TaskState, VolumeCopy, VolumeUser,
+        Availability, ContainerStorage, CopyState, Delta, EngineSetup, ImageBuild, ListId,
+        ListScope, Mode, NodeContents, NodeFacts, NodeId, NodeSurvey, Repin, StaleCopy, Staleness,
+        Storage, Store, StoredVolume, Stray, TaskState, VolumeCopy, VolumeUser,
     },
     grant::ClusterNo,
-    triage::{RuleId, Thresholds, problems},
+    triage::{RuleId, Severity, Thresholds, problems},
 };
 
-use crate::cluster_fixture::{Cluster, NOW, cluster};
+use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
 
 pub fn spec(node: &str) -> Value {
     json!({
@@ -124,7 +124,7 @@ fn plan(store: &Store, request: TransferRequest) -> Result<(Transfer, TaskPlan),
     Ok((transfer.transfer.clone()?, plan))
 }
 
-fn choice(node: Option<&str>, allows_stale: bool) -> CopyChoice {
+pub fn choice(node: Option<&str>, allows_stale: bool) -> CopyChoice {
     CopyChoice { volume: "data".into(), node: node.map(Into::into), allows_stale }
 }
 
@@ -629,4 +629,120 @@ fn advice_to_copy_an_image_knows_whether_the_service_is_pinned_to_a_digest() {
         };
         assert_eq!(has_digest, expected);
     }
+}
+
+/// Returns a Swarm in which the unpinned `db` left n2 two days ago, and has been on n1 since.
+fn strayed() -> Cluster {
+    let mut swarm = swarm();
+    swarm.last().constraints.clear();
+    swarm.tasks[0].created = Some(ago(2 * DAY));
+    let mut old = swarm.tasks[0].clone();
+    (old.id, old.node) = ("old".into(), Some(node("n2")));
+    (old.state, old.desired) = (TaskState::Shutdown, TaskState::Shutdown);
+    (old.created, old.since) = (Some(ago(5 * DAY)), Some(ago(2 * DAY)));
+    swarm.tasks.push(old);
+    swarm
+}
+
+const DAY: i64 = 86_400;
+
+fn aged(mut survey: NodeSurvey, days: i64) -> NodeSurvey {
+    survey.volumes[0].created = Some(ago(days * DAY));
+    survey
+}
+
+fn volume_left(store: &Store, days_later: i64) -> Option<Severity> {
+    let all = problems(store, ago(-days_later * DAY), &Thresholds::default());
+    all.iter().find(|problem| problem.rule == RuleId::VolumeLeft).map(|problem| problem.severity)
+}
+
+#[test]
+fn stray_is_reported_for_a_week_even_after_its_tasks_are_pruned() {
+    let (mut swarm, list) = (strayed(), ListId(9));
+    let mut watching = swarm.store();
+    watching.load_stays(Vec::new());
+    let stored = watching.update_stays().unwrap();
+    swarm.tasks.pop();
+    watching.apply(Delta::TasksBegin(list, ListScope::All), NOW);
+    watching.apply(Delta::Tasks(list, swarm.tasks.clone()), NOW);
+    watching.apply(Delta::TasksEnd(list), NOW);
+    assert_eq!(watching.update_stays(), None);
+
+    let mut later = swarm.store();
+    assert_eq!(volume_left(&later, 0), None);
+    later.load_stays(stored);
+    for store in [watching, later] {
+        assert_eq!([4, 6].map(|days| volume_left(&store, days)), [Some(Severity::Warning), None]);
+    }
+}
+
+#[test]
+fn copies_tell_a_stray_from_a_return_and_from_a_copy_without_history() {
+    let found = |swarm: &Cluster, surveys| volume_left(&store_with(swarm, surveys), 0);
+    let on_newer = || [aged(in_use(), 2), aged(idle(), 5)];
+    let on_older = || [aged(in_use(), 9), aged(idle(), 5)];
+    assert_eq!(found(&strayed(), on_newer()), Some(Severity::Warning));
+    assert_eq!(found(&strayed(), on_older()), None);
+    assert_eq!(found(&strayed(), [in_use(), survey(vec![])]), None);
+    assert_eq!(found(&swarm(), on_newer()), Some(Severity::Advice));
+    assert_eq!(found(&swarm(), on_older()), None);
+
+    // The record of a move explains only the stays before it.
+    let mut moved = with_record(strayed(), "n2", Staleness::Superseded);
+    assert_eq!(found(&moved, on_newer()), Some(Severity::Warning));
+    moved.configs[0].created = Some(ago(2 * DAY));
+    assert_eq!(found(&moved, on_newer()), None);
+}
+
+#[test]
+fn return_to_the_data_removes_only_the_constraints_that_exclude_it() {
+    let mut swarm = strayed();
+    swarm.last().constraints = vec!["node.hostname==n1".into(), "node.hostname!=n9".into()];
+    let store = swarm.store();
+    assert_eq!(Stray::of_service(swarm.last(), &store).unwrap().home(), Some(&node("n2")));
+    let expected =
+        Repin { remove: vec!["node.hostname==n1".into()], add: "node.hostname==n2".into() };
+    assert_eq!(Repin::to_data(swarm.last(), &store), Some(expected));
+}
+
+#[test]
+fn move_of_a_stray_takes_either_copy_and_names_the_other() {
+    let mut store = store_with(&strayed().node("n3"), [in_use(), idle()]);
+    let mut facts = store.node_facts().clone();
+    facts.surveys.insert(node("n3"), Ok(survey(vec![])));
+    store.apply(Delta::NodeFacts(facts.into()), NOW);
+    for (from, source, other) in [(None, "n1", "n2"), (Some("n2".into()), "n2", "n1")] {
+        let request = TransferRequest::Move { service: "db".into(), from, to: "n3".into() };
+        let (Transfer::Move(moved), plan) = plan(&store, request).unwrap() else { panic!() };
+        assert_eq!((&*moved.source.name, moved.hold.node), (source, node("n1")));
+        let warning = TransferWarning::CopyNotMoved { volume: "data".into(), nodes: other.into() };
+        assert!(plan.warnings.contains(&TaskWarning::Transfer(warning)));
+    }
+}
+
+#[test]
+fn archive_is_protected_by_its_source_or_else_by_the_history() {
+    let backup_of = |store: &Store| Backup {
+        output: Some("a.tgz".into()),
+        ..stopped_backup(store, choice(None, false)).unwrap().0
+    };
+    let protection = |backup: &Backup, lineage, has_files| {
+        let old = ArchiveInfo { lineage, has_files: true };
+        let second =
+            backup.second_file(has_files, |path| Ok(path.ends_with("a.tgz").then(|| old.clone())));
+        second.unwrap().map(|second| second.reason)
+    };
+    let settled = backup_of(&store_with(&swarm(), [in_use(), idle()]));
+    let mut lineage = *settled.lineage.clone();
+    assert_eq!(protection(&settled, None, true), None);
+    assert_eq!(protection(&settled, Some(lineage.clone()), false), Some(Protection::HasFiles));
+    lineage.source.volume = "other".into();
+    assert_eq!(protection(&settled, Some(lineage), false), None);
+
+    let mut store = store_with(&strayed(), [in_use(), idle()]);
+    let mut facts = store.node_facts().clone();
+    facts.surveys.insert(node("n2"), Err("down".into()));
+    store.apply(Delta::NodeFacts(facts.into()), NOW);
+    assert_eq!(protection(&backup_of(&store), None, true), Some(Protection::UnknownSource));
+    assert!(backup_of(&store).holds[0].is_pin_temporary);
 }

@@ -550,3 +550,44 @@ fn mistyped_overlap_label_is_reported() {
     );
     assert_eq!(risks("never"), []);
 }
+
+#[test]
+fn removing_any_pin_and_starting_without_the_volume_are_dangers() {
+    let running = Setup::new(1, &[volume()]);
+    let pinned = running.clone().pinned();
+    let risks = pinned.risks(&Change::Spec(Box::new(running.spec)));
+    assert!(matches!(risks.as_slice(), [Risk::PinRemoved { .. }]), "{risks:?}");
+
+    let mut stopped = pinned.after(&Change::Stop).images("w1", Vec::new());
+    assert!(matches!(stopped.risks(&Change::Start).as_slice(), [Risk::VolumeGone { .. }]));
+    stopped.facts.nodes.values_mut().for_each(|node| node.volumes.extend(["data".into()]));
+    assert_eq!(stopped.risks(&Change::Start), []);
+}
+
+#[test]
+fn bound_volume_is_treated_as_a_bind_mount_unless_every_node_shares_its_path() {
+    let mut setup = Setup::new(1, &[volume()]).images("m1", Vec::new()).images("w1", Vec::new());
+    let mount = &mut setup.cluster.last().mounts[0];
+    (mount.filesystem, mount.device) = ("none".into(), "/mnt/db".into());
+    setup.facts.nodes.values_mut().for_each(|node| node.paths.extend([("/mnt/db".into(), true)]));
+    for node in ["id-of-m1", "id-of-w1"] {
+        assert_eq!(
+            setup.risks(&Change::Force),
+            [Risk::BindMountsStay { services: vec!["db".into()] }]
+        );
+        setup.facts.nodes.entry(node.into()).or_default().shared_paths.insert("/mnt/db".into());
+    }
+    assert_eq!(setup.risks(&Change::Force), []);
+}
+
+#[test]
+fn replica_that_is_down_adds_no_data_warning_to_a_service_that_fills_every_node() {
+    let mut setup = Setup::new(2, &[volume()]);
+    setup.cluster.tasks.truncate(1);
+    let warns = |setup: &Setup| {
+        setup.risks(&Change::Force).iter().any(|risk| matches!(risk, Risk::VolumeMayMove { .. }))
+    };
+    assert!(!warns(&setup));
+    setup.cluster = setup.cluster.node("w2");
+    assert!(warns(&setup));
+}

@@ -75,7 +75,15 @@ impl Removal {
                 format!("docker builder prune --all --filter until={until}")
             }
             StoredObject::Volume(volume) => {
-                format!("docker volume rm {}", shell_quote(&volume.name))
+                let containers = volume
+                    .exited_tasks
+                    .iter()
+                    .map(|id| format!("docker rm {} && ", shell_quote(id.get(..12).unwrap_or(id))));
+                format!(
+                    "{}docker volume rm {}",
+                    String::from_iter(containers),
+                    shell_quote(&volume.name)
+                )
             }
         }
     }
@@ -305,7 +313,8 @@ impl CleanupPlan {
     /// Plans the removal of one volume from one node. The user must type the volume's name.
     ///
     /// # Errors
-    /// Fails if a container on the node mounts the volume.
+    /// Fails if a container on the node mounts the volume, except for the exited tasks of services
+    /// that use another copy.
     pub fn remove_volume(
         cluster: ClusterNo,
         node: &NodeId,
@@ -313,7 +322,10 @@ impl CleanupPlan {
         store: &Store,
     ) -> Result<Self, VolumeInUse> {
         let host = store.node_label(node);
-        if volume.containers > 0 {
+        let usage = VolumeUse::new(&volume.name, store);
+        // A service that is between two tasks still needs its copy.
+        let removable = if usage.users_on(node).is_empty() { volume.exited_tasks.len() } else { 0 };
+        if volume.containers > removable {
             let (volume, containers) = (volume.name.clone(), volume.containers);
             return Err(VolumeInUse { volume, host, containers });
         }
@@ -321,7 +333,6 @@ impl CleanupPlan {
         if &*volume.driver != "local" {
             warnings.push(CleanupWarning::SharedDriver(volume.driver.clone()));
         }
-        let usage = VolumeUse::new(&volume.name, store);
         let staleness = usage.staleness(node);
         let superseded = store
             .stale_copies()
@@ -421,6 +432,16 @@ impl CleanupPlan {
                 }
                 let size = size_suffix(removal.size());
                 lines.push(PreviewLine::Removed(format!("{}{size}", names.join(", "))));
+                if let StoredObject::Volume(volume) = &removal.object
+                    && !volume.exited_tasks.is_empty()
+                {
+                    let count = volume.exited_tasks.len();
+                    lines.push(PreviewLine::Removed(pluralize(
+                        count,
+                        "exited task container",
+                        "exited task containers",
+                    )));
+                }
             }
         }
         lines

@@ -77,7 +77,7 @@ fn predict(service: &Service, cause: Cause<'_>, store: &Store) -> Prediction {
         }
         Cause::Eviction(leaving) => {
             let mut prediction = eviction::predict(service, leaving);
-            prediction.risks.extend(volumes::eviction_risks(service, leaving));
+            prediction.risks.extend(volumes::eviction_risks(service, leaving, store));
             prediction
         }
     };

@@ -46,6 +46,8 @@ impl<'a> Turnover<'a> {
     /// Returns the risks, and the lookups that they depend on.
     pub fn assess(&self, store: &Store) -> Prediction {
         let mut query = NodeQuery::default();
+        let with_data = self.service.mounts.iter().filter(|mount| mount.holds_data());
+        query.data_paths.extend(with_data.filter_map(|mount| mount.host_path()).map(Arc::from));
         let unknown = self.service.unknown_overlap_value().filter(|_| !self.stopping.is_empty());
         let label = unknown.map(|value| Risk::UnknownLabelValue {
             service: self.service.name.to_string(),

@@ -10,11 +10,11 @@ use super::{
     placement::{capacity_after, new_service},
     scaling::running,
 };
+pub(in crate::action::plan) use crate::cluster::pin_constraint;
 use crate::{
     action::plan::Risk,
     cluster::{
-        Constraint, EvictionImpact, Mount, Node, NodeId, Overlap, Service, Store,
-        earlier_volume_users, locate_data, may_run,
+        EvictionImpact, Mode, Mount, Node, NodeId, Overlap, Service, Store, locate_data, may_run,
         spec::{is_stopped_spec, start_pin},
         split_volumes, started_tasks, supports_platform, unmet_constraint,
     },
@@ -29,8 +29,27 @@ pub(in crate::action::plan) fn movable_volumes(service: &Service) -> impl Iterat
         .filter(move |mount| can_move && mount.is_local_volume() && !mount.read_only)
 }
 
+/// Returns true if `mount` is a host path with data, unless it is on a network or cluster file system
+/// on each of the service's nodes that could be checked.
+pub(in crate::action::plan) fn may_stay_behind(
+    mount: &Mount,
+    service: &Service,
+    store: &Store,
+) -> bool {
+    let Some(path) = mount.host_path().filter(|_| mount.holds_data()) else { return false };
+    let homes = nodes_with_data(service, store);
+    let nodes = store.nodes().filter(|node| may_run(service, node) || homes.contains(&node.id));
+    let contents = nodes.filter_map(|node| store.node_facts().nodes.get(&node.id));
+    let mut checked = contents.filter(|node| node.paths.contains_key(path)).peekable();
+    checked.peek().is_none() || checked.any(|node| !node.shared_paths.contains(path))
+}
+
 /// Returns the warnings about data that evicted tasks leave on their node.
-pub(super) fn eviction_risks(service: &Service, leaving: &EvictionImpact) -> Vec<Risk> {
+pub(super) fn eviction_risks(
+    service: &Service,
+    leaving: &EvictionImpact,
+    store: &Store,
+) -> Vec<Risk> {
     if leaving.rescheduled() == 0 || service.mode.is_job() || service.is_disposable() {
         return Vec::new();
     }
@@ -41,8 +60,11 @@ pub(super) fn eviction_risks(service: &Service, leaving: &EvictionImpact) -> Vec
         pin: None,
         other_copies: Vec::new(),
     });
-    let bind =
-        service.writable_bind_mount().map(|_| Risk::BindMountsStay { services: vec![name()] });
+    let bind = service
+        .mounts
+        .iter()
+        .any(|mount| may_stay_behind(mount, service, store))
+        .then(|| Risk::BindMountsStay { services: vec![name()] });
     volume.into_iter().chain(bind).collect()
 }
 
@@ -66,7 +88,10 @@ pub(super) fn volume_risk(
     }
     if !replaces_or_revives(update, service, store) {
         let is_unpinned = allowed_nodes(updated, store) > 1;
-        let pin = start_pin(&update.document.spec).filter(|_| is_unpinned)?.to_owned();
+        let pin = start_pin(&update.document.spec)
+            .or_else(|| removed_pin(service, updated, store))
+            .filter(|_| is_unpinned)?
+            .to_owned();
         return Some(Risk::PinRemoved { service: name, volume: source, pin });
     }
     let is_candidate =
@@ -75,7 +100,10 @@ pub(super) fn volume_risk(
     let homes = nodes_with_data(service, store);
     // With a template in its name, such as `data{{.Task.Slot}}`, each task has its own volume.
     let is_per_task = volume.source.contains("{{") && candidates.len() > 1;
-    let may_move = if homes.is_empty() {
+    let may_move = if !is_per_task && is_refilling_nodes(service, updated, candidates.len(), store)
+    {
+        false
+    } else if homes.is_empty() {
         // Swarm deletes the tasks of a stopped service, but its data is still on one node.
         let has_run_elsewhere = |node: &&Node| {
             started_tasks(service, store).any(|task| task.node.as_ref() != Some(&node.id))
@@ -86,7 +114,8 @@ pub(super) fn volume_risk(
         is_per_task || candidates.iter().any(|node| !homes.contains(&node.id))
     };
     if !may_move {
-        return None;
+        let volume = missing_volume(update, service, &candidates, store)?.source.to_string();
+        return Some(Risk::VolumeGone { service: name, volume });
     }
     let other_copies = nodes_with_other_copies(service, volume, &homes, store);
     if let [only] = candidates.as_slice()
@@ -95,10 +124,43 @@ pub(super) fn volume_risk(
         return Some(Risk::EarlierCopyUsed { service: name, volume: source, node: node.clone() });
     }
     // If the task has moved before, its current node may have only an empty copy.
-    let is_unambiguous = homes.len() == 1 && other_copies.is_empty();
+    let is_unambiguous =
+        homes.len() == 1 && other_copies.is_empty() && !service.has_several_replicas();
     let home = candidates.iter().find(|node| is_unambiguous && homes.contains(&node.id));
     let pin = home.map(|node| pin_constraint(node, store));
     Some(Risk::VolumeMayMove { service: name, volume: source, pin, other_copies })
+}
+
+/// Returns a constraint that tied `service` to one node, and that `updated` lacks.
+fn removed_pin<'s>(service: &'s Service, updated: &Service, store: &Store) -> Option<&'s str> {
+    let removed = service.constraints.iter().find(|old| !updated.constraints.contains(old))?;
+    (allowed_nodes(service, store) == 1).then_some(removed)
+}
+
+/// Returns true if the service has a replica for each of its `nodes`, and some replicas are down.
+/// Their nodes have no running task, but they do have copies.
+fn is_refilling_nodes(service: &Service, updated: &Service, nodes: usize, store: &Store) -> bool {
+    let Mode::Replicated(replicas @ 2..) = service.mode else { return false };
+    let is_degraded = running(service, store) < replicas
+        || service.update.as_ref().is_some_and(|update| update.is_unfinished());
+    is_degraded && replicas >= nodes as u64 && service.constraints == updated.constraints
+}
+
+/// Returns a volume that a service had before it was stopped, and that none of `nodes` has now.
+fn missing_volume<'s>(
+    update: SpecUpdate<'_>,
+    service: &'s Service,
+    nodes: &[&Node],
+    store: &Store,
+) -> Option<&'s Mount> {
+    let has_run = is_stopped_spec(&update.document.spec) || service.previous_replicas() > Some(0);
+    if update.replicas().0 != Some(0) || !has_run || nodes.is_empty() {
+        return None;
+    }
+    movable_volumes(service).filter(|volume| !volume.source.contains("{{")).find(|volume| {
+        let mut contents = nodes.iter().map(|node| store.node_facts().nodes.get(&node.id));
+        contents.all(|node| node.is_some_and(|node| !node.volumes.contains(&volume.source)))
+    })
 }
 
 /// Returns a warning if `update` may start a task on a node without its bind-mounted files.
@@ -109,7 +171,7 @@ pub(super) fn updated_bind_mount_risk(
     store: &Store,
 ) -> Option<Risk> {
     let risk = bind_mount_risk(updated, store)?;
-    let is_kept = |mount: &Mount| &*mount.kind == "bind" && stays_mounted(mount, update);
+    let is_kept = |mount: &Mount| mount.host_path().is_some() && stays_mounted(mount, update);
     let starts_task = update.replicas().1 != Some(0) && replaces_or_revives(update, service, store);
     (starts_task && service.mounts.iter().any(is_kept)).then_some(risk)
 }
@@ -117,7 +179,8 @@ pub(super) fn updated_bind_mount_risk(
 /// Returns a warning if a replacement may start on a node without the bind-mounted files that its
 /// predecessor had to itself. `skep.overlap=allow` states that the storage is shared.
 pub(in crate::action::plan) fn bind_mount_risk(service: &Service, store: &Store) -> Option<Risk> {
-    let has_own_files = service.exclusive_mounts().any(|mount| &*mount.kind == "bind");
+    let has_own_files =
+        service.exclusive_mounts().any(|mount| may_stay_behind(mount, service, store));
     if !has_own_files
         || service.mode.is_global()
         || service.is_disposable()
@@ -204,19 +267,9 @@ fn nodes_with_other_copies(
     homes: &BTreeSet<NodeId>,
     store: &Store,
 ) -> Vec<String> {
-    let tasks = store.tasks_of(&service.id).chain(store.observations().removed_tasks(&service.id));
-    let Some(newest) = tasks.max_by_key(|task| task.created) else { return Vec::new() };
-    let earlier = earlier_volume_users(service, volume, newest, store);
-    let nodes = earlier.iter().filter_map(|task| task.node.as_ref());
+    let stays = store.stays(service, volume);
+    let nodes = stays.iter().map(|stay| &stay.node);
     let hostnames: BTreeSet<&str> =
         nodes.filter(|node| !homes.contains(*node)).map(|node| store.hostname(node)).collect();
     hostnames.into_iter().map(str::to_owned).collect()
-}
-
-/// Returns a constraint that only `node` satisfies, by hostname if possible.
-pub(in crate::action::plan) fn pin_constraint(node: &Node, store: &Store) -> String {
-    let by_hostname = format!("node.hostname=={}", node.hostname);
-    let matching = Constraint::parse(&by_hostname)
-        .map(|constraint| store.nodes().filter(|other| constraint.matches(other)).count());
-    if matching == Some(1) { by_hostname } else { format!("node.id=={}", node.id) }
 }

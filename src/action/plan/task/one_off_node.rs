@@ -45,7 +45,10 @@ impl<'s> Placement<'s> {
         homes.retain(|(node, _)| accepts_tasks(node));
         let mut home = homes.iter().find(|(node, _)| has_room(node));
         // On any other node, a local volume would be empty.
-        let volume = service.mounts.iter().find(|mount| mount.is_local_volume());
+        let volume = service
+            .mounts
+            .iter()
+            .find(|m| m.is_local_volume() || m.is_named_volume() && m.host_path().is_some());
         if let Some(volume) = volume.filter(|_| !service.is_disposable()) {
             home = home.or(homes.first());
             if let Some(node) = first_home.filter(|_| home.is_none()) {
@@ -71,7 +74,7 @@ impl<'s> Placement<'s> {
             let is_shared = self.task.is_some_and(|task| store.is_running(task));
             return Vec::from_iter(volume.filter(|_| is_shared).map(TaskWarning::SharesVolume));
         }
-        let bind = mounts.iter().find(|m| &*m.kind == "bind" && !m.source.ends_with(".sock"));
+        let bind = mounts.iter().find(|m| m.host_path().is_some() && !m.source.ends_with(".sock"));
         let bind = bind.map(source).map(TaskWarning::MayLeaveBindMount);
         volume.map(TaskWarning::MayLeaveVolume).into_iter().chain(bind).collect()
     }

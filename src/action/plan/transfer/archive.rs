@@ -35,6 +35,7 @@ pub(super) fn backup(
     if mode == BackupMode::Stop {
         draft.request_restart_checks(volume);
     }
+    request_path_checks(draft, volume);
     let missing = || TransferRefusal::NoSuchObject { kind: "volume", name: volume.to_owned() };
     let site = locate(draft, volume, node)?.ok_or_else(missing)?;
     let (name, host) = (volume.to_owned(), site.name.clone());
@@ -44,23 +45,9 @@ pub(super) fn backup(
     if let Some(staleness @ Staleness::Incomplete) = check_staleness(draft, choice, &site)? {
         return Err(TransferRefusal::StaleSource { volume: name, node: host, staleness });
     }
-    let (usage, mut others) = (VolumeUse::new(volume, draft.store), draft.all_sites());
-    others.retain(|other| {
-        draft.survey(other).is_ok_and(|survey| survey.volume(volume).is_some())
-            && usage.is_left_behind(&other.id)
-    });
-    let may_lack_data = usage.is_current(&site.id) && !others.is_empty();
-    if may_lack_data {
-        // This warning names the other copy, so it replaces the general one.
-        draft.warnings.retain(|warning| *warning != TransferWarning::Superseded);
-        let is_certain = draft.store.stale_copy(volume, &site.id).is_some();
-        draft
-            .warnings
-            .push(TransferWarning::DataLeftBehind { nodes: site_names(&others), is_certain });
-    }
+    let may_lack_data = check_other_copies(draft, volume, &site);
     let is_old = |node: &Node| {
-        let major = node.engine.split('.').next().and_then(|major| major.parse::<u32>().ok());
-        major.is_some_and(|major| major < FIRST_ENGINE_TO_LIST_UNREADABLE)
+        node.engine_major().is_some_and(|major| major < FIRST_ENGINE_TO_LIST_UNREADABLE)
     };
     let may_omit_directories = !copy.is_plain && draft.store.node(&site.id).is_some_and(is_old);
     if may_omit_directories {
@@ -88,8 +75,7 @@ pub(super) fn backup(
         }
     }
     draft.summary = match output {
-        Some(_) if may_lack_data => "The archive is verified. It must have a new file name.",
-        Some(_) => "The archive is verified, and then replaces any file with its name.",
+        Some(_) => "The archive is verified. It replaces no archive of another copy.",
         None => "The archive is written to standard output.",
     }
     .to_owned();
@@ -99,6 +85,7 @@ pub(super) fn backup(
         format!("docker run --rm -v {mount} busybox tar czC /v .{}", redirect.unwrap_or_default());
     Ok(Transfer::Backup(Backup {
         volume: name,
+        lineage: draft.lineage(copy, &site).into(),
         site,
         size: copy.size,
         is_live: mode == BackupMode::Live,
@@ -107,6 +94,61 @@ pub(super) fn backup(
         holds,
         output: output.map(Path::to_owned),
     }))
+}
+
+/// Requests the file system of the host path behind `volume`, which shows whether it is shared.
+fn request_path_checks(draft: &mut Draft<'_>, volume: &str) {
+    for service in draft.store.services() {
+        if let Some(path) = service.volume(volume).and_then(Mount::host_path) {
+            draft.query.data_paths.insert(path.into());
+            draft.query.nodes.extend(locate_data(service, draft.store).current().cloned());
+        }
+    }
+}
+
+/// Warns if the services on `site` have strayed. Returns true if any node that they have left has
+/// or may have a copy.
+fn check_other_copies(draft: &mut Draft<'_>, volume: &str, site: &Site) -> bool {
+    let usage = VolumeUse::new(volume, draft.store);
+    let mut unread = draft.survey_earlier_nodes(volume);
+    unread.retain(|other| draft.survey(other).is_err());
+    let mut left = draft.all_sites();
+    left.retain(|other| {
+        draft.survey(other).is_ok_and(|survey| survey.volume(volume).is_some())
+            && usage.is_current(&site.id)
+            && usage.is_left_behind(&other.id)
+    });
+    let may_lack_data = !left.is_empty() || !unread.is_empty();
+
+    // A service that has come back to its data needs no warning.
+    let strayed_from = usage.strayed_from(&site.id);
+    let is_certain = draft.store.stale_copy(volume, &site.id).is_some();
+    left.retain(|other| is_certain || strayed_from.contains(&other.id));
+    unread.retain(|other| strayed_from.contains(&other.id));
+    if !left.is_empty() {
+        // This warning names the other copy, so it replaces the general one.
+        draft.warnings.retain(|warning| *warning != TransferWarning::Superseded);
+        draft
+            .warnings
+            .push(TransferWarning::DataLeftBehind { nodes: site_names(&left), is_certain });
+    } else if !unread.is_empty() {
+        draft.warnings.push(TransferWarning::MayLackData(site_names(&unread)));
+    }
+    may_lack_data
+}
+
+/// Warns about the services that mount `volume` and don't use `site`. Returns true if there are any.
+fn warn_about_other_nodes(draft: &mut Draft<'_>, volume: &str, site: &Site) -> bool {
+    let users = VolumeUse::new(volume, draft.store).users_on(&site.id);
+    let mut absent = Vec::from_iter(draft.store.services().filter(|s| s.volume(volume).is_some()));
+    absent.retain(|service| users.iter().all(|user| user.id != service.id));
+    absent.order_by_key(|service| &service.name);
+    for service in &absent {
+        let (service, node) = (service.name.to_string(), site.name.clone());
+        draft.warnings.retain(|warning| *warning != TransferWarning::Unused);
+        draft.warnings.push(TransferWarning::RestoredElsewhere { service, node });
+    }
+    !absent.is_empty()
 }
 
 pub(super) fn restore(
@@ -142,7 +184,7 @@ pub(super) fn restore(
         return Err(TransferRefusal::NotPlain { volume: name, node: host });
     }
     let labels: BTreeMap<String, String> = match copy {
-        Some(copy) => copy.labels.clone(),
+        Some(copy) => draft.lineage(copy, &site).pass_on(copy.labels.clone()),
         None => serde_json::from_value(options["Labels"].clone()).unwrap_or_default(),
     };
     let from = describe_path(input, "standard input");
@@ -166,6 +208,7 @@ pub(super) fn restore(
         store.services().filter(|service| service.volume(volume).is_some()).filter(is_given_up);
     let given_up: Vec<String> = given_up.map(|service| service.name.to_string()).collect();
     draft.warnings.extend(given_up.iter().cloned().map(TransferWarning::StaysDown));
+    let is_idle = warn_about_other_nodes(draft, volume, &site);
     draft.warnings.push(TransferWarning::AclsLost);
     draft
         .details
@@ -185,6 +228,7 @@ pub(super) fn restore(
         strip,
         stays_superseded,
         given_up,
+        takes_over_at: (!is_idle).then_some(draft.now),
     }))
 }
 
@@ -203,6 +247,7 @@ fn locate(draft: &mut Draft<'_>, volume: &str, node: Option<&str>) -> Planned<Op
     if let Some(node) = node {
         let site = draft.site(&draft.find_node(node)?.id);
         draft.request_survey(std::slice::from_ref(&site), None);
+        draft.survey_earlier_nodes(volume);
         return Ok(Some(site));
     }
     draft.request_survey(&draft.all_sites(), None);

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::{Destination, Existing, Site, TransferRefusal, TransferWarning};
 use crate::{
     cluster::{
-        Node, NodeId, NodeQuery, NodeSurvey, Staleness, Store, SurveyQuery, Timestamp, VolumeCopy,
-        VolumeUser,
+        Lineage, Node, NodeId, NodeQuery, NodeSurvey, Staleness, Store, SurveyQuery, Timestamp,
+        VolumeCopy, VolumeUser,
     },
     order::Order,
     text::{format_bytes, name_list},
@@ -26,7 +26,7 @@ pub(in crate::action::plan) struct Draft<'s> {
     pub warnings: Vec<TransferWarning>,
     /// The closest `docker` command.
     pub command: String,
-    now: Timestamp,
+    pub(super) now: Timestamp,
 }
 
 impl<'s> Draft<'s> {
@@ -77,6 +77,19 @@ impl<'s> Draft<'s> {
     pub(super) fn request_survey(&mut self, sites: &[Site], image: Option<&str>) {
         let nodes = sites.iter().map(|site| site.id.clone()).collect();
         self.query.survey = Some(SurveyQuery { nodes, image: image.map(str::to_owned) });
+    }
+
+    /// Extends the survey to the nodes on which `volume` was used, and returns those nodes.
+    pub(super) fn survey_earlier_nodes(&mut self, volume: &str) -> Vec<Site> {
+        let earlier = self.store.nodes_that_used(volume);
+        let nodes = &mut self.query.survey.get_or_insert_default().nodes;
+        nodes.retain(|id| !earlier.contains(id));
+        nodes.extend(earlier.iter().filter(|id| self.store.node(id).is_some()).cloned());
+        earlier.iter().map(|id| self.site(id)).collect()
+    }
+
+    pub(super) fn lineage(&self, copy: &VolumeCopy, site: &Site) -> Lineage {
+        Lineage::of(copy, &site.id, self.store, self.now)
     }
 
     pub(super) fn survey(&self, site: &Site) -> Planned<&'s NodeSurvey> {

@@ -19,16 +19,17 @@ use crate::{
             Turnover,
             reruns::has_finished,
             running_tasks,
-            volumes::{allowed_nodes, pin_constraint},
+            volumes::{allowed_nodes, may_stay_behind, pin_constraint},
         },
         fix::add_constraint,
     },
     cluster::{
-        Constraint, Mode, Mount, NodeId, Service, ServiceId, Storage, may_run,
+        Constraint, Mode, Mount, NodeId, Service, ServiceId, Storage, Stray, may_run,
         spec::{
-            PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, TRANSFER_LABEL,
-            TRANSFER_OWNER_LABEL, TRANSFER_STAYS_STOPPED_LABEL, TRANSFER_TARGET_LABEL,
-            is_stopped_spec, items, remove_start_pin, remove_transfer_labels, undo_stop,
+            PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, TEMPORARY_PIN_LABEL,
+            TRANSFER_LABEL, TRANSFER_OWNER_LABEL, TRANSFER_STAYS_STOPPED_LABEL,
+            TRANSFER_TARGET_LABEL, is_stopped_spec, items, remove_start_pin,
+            remove_transfer_labels, undo_stop,
         },
     },
 };
@@ -51,6 +52,8 @@ pub struct Hold {
     pub is_roaming: bool,
     /// The constraint that is added so that the service starts on `node` again.
     pub pin: Option<String>,
+    /// True if `pin` is removed once the service runs, because its data may be on another node.
+    pub is_pin_temporary: bool,
     /// False if the user had stopped the service, which then stays stopped.
     pub restarts: bool,
     pub stop_grace: Duration,
@@ -95,6 +98,9 @@ impl Hold {
             if let Some(pin) = &self.pin {
                 add_constraint(&mut spec, pin)?;
                 set_field(&mut spec, &["Labels", PIN_LABEL], pin.as_str())?;
+                if self.is_pin_temporary {
+                    set_field(&mut spec, &["Labels", TEMPORARY_PIN_LABEL], "true")?;
+                }
             }
         }
         Ok(spec)
@@ -151,9 +157,10 @@ impl Draft<'_> {
             return refuse("its spec can't be read");
         };
         let is_share = |mount: &Mount| matches!(mount.storage(), Some(Storage::Share(_)));
-        let is_roaming = service.mounts.iter().any(is_share)
+        let is_roaming = (service.mounts.iter().any(is_share)
+            || service.writable_bind_mount().is_some())
             && !service.mounts.iter().any(Mount::is_local_volume)
-            && service.writable_bind_mount().is_none();
+            && !service.mounts.iter().any(|mount| may_stay_behind(mount, service, store));
         let needs_pin =
             !is_roaming && !service.mode.is_global() && allowed_nodes(service, store) > 1;
         if service.mode.is_job() || service.is_one_off() || has_finished(service, store) {
@@ -179,6 +186,7 @@ impl Draft<'_> {
             nodes: BTreeSet::from([site.id.clone()]),
             is_roaming,
             pin: node.map(|node| pin_constraint(node, store)),
+            is_pin_temporary: Stray::of_service(service, store).is_some(),
             restarts: !service.is_stopped() || was_stopped_by_transfer,
             stop_grace: grace.map_or(DEFAULT_STOP_GRACE, Duration::from_nanos),
             monitor: service.update_config.monitor,
@@ -211,7 +219,9 @@ impl Draft<'_> {
         if let Some(pin) = &hold.pin {
             restarted.constraints.push(pin.as_str().into());
             let (service, pin) = (hold.name.clone(), pin.clone());
-            self.warnings.push(TransferWarning::Pinned { service, pin });
+            if !hold.is_pin_temporary {
+                self.warnings.push(TransferWarning::Pinned { service, pin });
+            }
         }
         let tasks = running_tasks(service, store);
         let prediction = Turnover::new(&restarted, tasks, Some(Starts::Replacements)).assess(store);

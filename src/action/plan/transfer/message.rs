@@ -1,5 +1,6 @@
 //! The warnings of a transfer, and the reasons why one can't be planned.
 
+use super::SecondFile;
 use crate::{
     action::plan::{Risk, Severity, warning::message::unpin_advice},
     cluster::{Copies, StaleCopy, Staleness},
@@ -108,6 +109,14 @@ pub enum TransferWarning {
         if *.is_certain { "lacks" } else { "may lack" }
     )]
     DataLeftBehind { nodes: String, is_certain: bool },
+    #[error("This copy may lack the data on {0}, where the service ran before.")]
+    MayLackData(String),
+    #[error("{0}.")]
+    SecondFile(SecondFile),
+    #[error("The data of {volume} on {nodes} is not moved. To move that copy instead, use --from.")]
+    CopyNotMoved { volume: String, nodes: String },
+    #[error("{service} won't see the restored data, because it doesn't use the copy on {node}.")]
+    RestoredElsewhere { service: String, node: String },
     #[error("{0} uses this path on another node. If the nodes don't share it, this copy is stale.")]
     UsedElsewhere(String),
     #[error("If the nodes share this path, {0} can write during the copy from another node.")]
@@ -152,10 +161,14 @@ impl TransferWarning {
         match self {
             Self::Replacement(risk) => risk.severity(),
             Self::DataLeftBehind { .. }
+            | Self::CopyNotMoved { .. }
             | Self::Downtime(_)
             | Self::Replaced { .. }
             | Self::TagReplaced(_) => Severity::Danger,
             Self::Inconsistent(_)
+            | Self::MayLackData(_)
+            | Self::SecondFile(_)
+            | Self::RestoredElsewhere { .. }
             | Self::Superseded
             | Self::Unused
             | Self::UsedElsewhere(_)

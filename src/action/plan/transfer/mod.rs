@@ -11,6 +11,7 @@ mod hold;
 mod image;
 mod message;
 mod operation;
+mod output;
 mod relocate;
 
 use serde_json::Value;
@@ -24,6 +25,7 @@ pub use self::{
         Backup, BackupMode, CopyChoice, Destination, Existing, ImageCopy, Move, MovedVolume,
         Restore, Site, Transfer, TransferRequest,
     },
+    output::{ArchiveInfo, Protection, SecondFile},
 };
 use crate::cluster::{NodeQuery, StatePart, Store, Timestamp, spec::TRANSFER_LABEL};
 

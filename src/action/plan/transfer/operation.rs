@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use super::Hold;
-use crate::cluster::{ImageBuild, NodeId};
+use crate::cluster::{ImageBuild, Lineage, NodeId, Timestamp};
 
 /// A transfer as the user requested it. A path of `None` stands for a standard stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,8 +73,10 @@ pub struct Backup {
     pub is_live: bool,
     /// True if the engine may silently omit unreadable directories from the archive.
     pub may_omit_directories: bool,
-    /// True if the service has left another copy behind, so that an earlier archive may have data
-    /// that this copy lacks.
+    /// The identity of the copy, which the archive records.
+    pub lineage: Box<Lineage>,
+    /// True if the service has or may have left another copy behind, so that an archive without a
+    /// source may have data that this copy lacks.
     pub may_lack_data: bool,
     pub holds: Vec<Hold>,
     pub output: Option<PathBuf>,
@@ -93,6 +95,22 @@ pub struct Restore {
     pub stays_superseded: bool,
     /// The services that mount the volume and that Swarm no longer restarts.
     pub given_up: Vec<String>,
+    /// The time at which the volume takes the place of the archive's source. `None` if the services
+    /// keep using another copy.
+    pub takes_over_at: Option<Timestamp>,
+}
+
+impl Restore {
+    /// Returns the destination, labeled with the origin of the archive's data.
+    pub fn destination_for(&self, archive: Option<Lineage>) -> Destination {
+        let mut destination = self.destination.clone();
+        if let Some(mut lineage) = archive {
+            lineage.source.at =
+                lineage.source.at.max(self.takes_over_at.unwrap_or(lineage.source.at));
+            destination.labels = lineage.pass_on(destination.labels);
+        }
+        destination
+    }
 }
 
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use super::{
     Destination, Existing, Move, MovedVolume, Site, Transfer, TransferRefusal, TransferWarning,
-    draft::{Draft, Planned, reject_foreign_containers, require_plain, with_size},
+    draft::{Draft, Planned, reject_foreign_containers, require_plain, site_names, with_size},
     hold::is_pin,
 };
 use crate::{
@@ -36,7 +36,9 @@ pub(super) fn plan(
     let volumes = movable_volumes(service, store)?;
     let first = volumes.first().copied().unwrap_or_default();
     let (source, target) = (find_source(draft, service, first, from)?, draft.site(&node.id));
-    if source == target {
+    // With `--from`, the service may be on another node than the copy that moves.
+    let current = locate_data(service, store).node().map_or(source.clone(), |id| draft.site(id));
+    if source == target || current == target {
         return Err(TransferRefusal::AlreadyThere { service: name, node: target.name });
     }
     let is_resumed = match service.transfer_target() {
@@ -57,9 +59,12 @@ pub(super) fn plan(
     if let Some(reason) = placement_obstacle(&moved, node, store) {
         return Err(TransferRefusal::Unsuitable { service: name, node: target.name, reason });
     }
-    let hold = draft.hold(service, &source)?;
+    let hold = draft.hold(service, &current)?;
     if draft.query.survey.is_none() {
         draft.request_survey(&[source.clone(), target.clone()], None);
+    }
+    for volume in &volumes {
+        warn_about_other_copies(draft, volume, &source, &current);
     }
     check_turnover(draft, service, &moved, &target)?;
 
@@ -68,7 +73,7 @@ pub(super) fn plan(
     let volumes: Vec<MovedVolume> = volumes.collect::<Planned<_>>()?;
     let (needed, streamed) = sizes(&volumes).unzip();
     draft.check_space(&target, needed)?;
-    let binds = service.mounts.iter().filter(|mount| &*mount.kind == "bind");
+    let binds = service.mounts.iter().filter(|mount| mount.host_path().is_some());
     draft.warnings.extend(binds.map(|m| TransferWarning::BindMountStays(m.source.to_string())));
     draft.warnings.push(TransferWarning::AclsLost);
     if service.stack.is_some() {
@@ -178,6 +183,9 @@ fn find_source(
     }
     match (resumed.as_ref().or(location.node()), from, &location) {
         (Some(current), Some(from), _) if current != from => {
+            if store.nodes_that_used(volume).contains(from) {
+                return Ok(draft.site(from));
+            }
             let (volume, node) = (volume.to_owned(), store.node_label(from));
             Err(TransferRefusal::StaleSource { volume, node, staleness: Staleness::Unused })
         }
@@ -190,6 +198,18 @@ fn find_source(
             let reason = "the node with its data is unknown. Name it with --from";
             Err(TransferRefusal::CannotMove { service: name, reason })
         }
+    }
+}
+
+/// Names the copies with data that a move from `source` doesn't take. The service is on `current`.
+fn warn_about_other_copies(draft: &mut Draft<'_>, volume: &str, source: &Site, current: &Site) {
+    draft.survey_earlier_nodes(volume);
+    let mut nodes = VolumeUse::new(volume, draft.store).strayed_from(&current.id);
+    nodes.insert(current.id.clone());
+    nodes.remove(&source.id);
+    if !nodes.is_empty() {
+        let nodes = site_names(&Vec::from_iter(nodes.iter().map(|id| draft.site(id))));
+        draft.warnings.push(TransferWarning::CopyNotMoved { volume: volume.to_owned(), nodes });
     }
 }
 
@@ -276,7 +296,8 @@ fn plan_volume(
         reject_foreign_containers(existing, target, |user| user.is_running)?;
     }
     draft.details.push(("volume", with_size(volume, copy.size)));
-    let destination = draft.destination(volume, target, copy.labels.clone())?;
+    let labels = draft.lineage(copy, source).pass_on(copy.labels.clone());
+    let destination = draft.destination(volume, target, labels)?;
     Ok(MovedVolume { destination, size: copy.size })
 }
 

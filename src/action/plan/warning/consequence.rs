@@ -28,6 +28,7 @@ impl Risk {
 
             Self::VolumeMayMove { .. }
             | Self::EarlierCopyUsed { .. }
+            | Self::VolumeGone { .. }
             | Self::VolumeUnmounted { .. }
             | Self::VolumeExistsElsewhere { .. }
             | Self::PinRemoved { .. }

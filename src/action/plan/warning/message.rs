@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use crate::action::plan::{OverlapCause, Starts, command::quote_arg};
 use crate::{
+    action::plan::{OverlapCause, Starts, command::quote_arg},
     cluster::{RegistryError, UpdateState},
     text::{format_bytes, format_duration_exact, name_list, pluralize},
 };
@@ -96,8 +96,11 @@ impl Risk {
                 )
             }
             Self::EarlierCopyUsed { service, volume, node } => format!(
-                "{service} returns to its earlier copy of {volume} on {node}, without its \
-                 writes on other nodes."
+                "{service} returns to its earlier data in {volume} on {node}. Writes made since \
+                 then stay on the node that it leaves."
+            ),
+            Self::VolumeGone { service, volume } => format!(
+                "{service} starts empty, because its volume {volume} is gone. Restore a backup first."
             ),
             Self::VolumeUnmounted { service, volume, path } => format!(
                 "{service} no longer finds its data in {path}. The data stays in the volume {volume}."

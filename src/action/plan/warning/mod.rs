@@ -169,6 +169,11 @@ pub enum Risk {
         volume: String,
         node: String,
     },
+    /// A stopped service starts on a node that no longer has its local volume.
+    VolumeGone {
+        service: String,
+        volume: String,
+    },
     /// A service no longer has the volume with its data at `path`.
     VolumeUnmounted {
         service: String,
@@ -201,7 +206,7 @@ pub enum Risk {
         service: String,
         value: String,
     },
-    /// The change removes the constraint that a start added.
+    /// The change removes the constraint that ties a service to its data.
     PinRemoved {
         service: String,
         volume: String,
@@ -467,6 +472,7 @@ impl Risk {
         match self {
             Self::VolumeMayMove { service, .. }
             | Self::EarlierCopyUsed { service, .. }
+            | Self::VolumeGone { service, .. }
             | Self::MovableWithData { service }
             | Self::FaultInSpec { service, .. }
             | Self::BindSourceMissing { service, .. }

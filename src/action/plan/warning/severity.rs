@@ -25,6 +25,7 @@ impl Risk {
             | Self::DownUntilStarted
             | Self::VolumeMayMove { .. }
             | Self::EarlierCopyUsed { .. }
+            | Self::VolumeGone { .. }
             | Self::UpdateCausesOutage
             | Self::ResumesPausedUpdate { .. }
             | Self::ImageFailedBefore { .. }

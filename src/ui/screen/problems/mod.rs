@@ -12,7 +12,7 @@ use ratatui::{
 use crate::{
     cluster::{Subject, TaskId, Timestamp},
     config::Slot,
-    triage::{Onset, Problem, Quiet, Severity, evidence::evidence_task},
+    triage::{Onset, Problem, Quiet, RuleId, Severity, evidence::evidence_task},
     ui::{
         app::cluster::Cluster,
         chrome::{draw_border, draw_empty, draw_rows, title},
@@ -270,6 +270,12 @@ impl Screen for Problems {
                 self.detail.toggle_zoom();
             }
             ActionKind::OpenMoreLogs => return Handled::FollowUp(FollowUp::OpenProblemLogs),
+            ActionKind::Update => {
+                let stray =
+                    self.problem(cluster).filter(|problem| problem.rule == RuleId::VolumeLeft);
+                let id = stray.and_then(|problem| problem.subject.service().cloned());
+                return id.map_or(Handled::No, |id| Handled::FollowUp(FollowUp::ReturnToData(id)));
+            }
             ActionKind::Scale => {
                 let other = self.problem(cluster).and_then(|problem| problem.scale_target.clone());
                 return other.map_or(Handled::No, |id| Handled::FollowUp(FollowUp::Scale(id)));
