@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Mode, Mount, Node, NodeId, Service, ServiceId, Store, Timestamp, VolumeCopy,
-    scheduling::volume_users,
+    scheduling::volume_users, started_tasks,
 };
 use crate::order::Order;
 
@@ -80,7 +80,12 @@ impl Store {
     pub fn nodes_that_used(&self, name: &str) -> BTreeSet<NodeId> {
         let mounts = self.services().filter_map(|service| Some((service, service.volume(name)?)));
         let local = mounts.filter(|(s, mount)| mount.is_local_volume() && !s.mode.is_global());
-        local.flat_map(|(service, mount)| self.stays(service, mount)).map(|s| s.node).collect()
+        let mut nodes = BTreeSet::new();
+        for (service, mount) in local {
+            nodes.extend(self.stays(service, mount).into_iter().map(|stay| stay.node));
+            nodes.extend(started_tasks(service, self).filter_map(|task| task.node.clone()));
+        }
+        nodes
     }
 
     /// Adds the stays that an earlier skep has stored.

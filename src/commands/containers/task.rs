@@ -148,7 +148,7 @@ async fn check_files(plan: &mut TaskPlan, args: ConfirmArgs) -> Result<()> {
     let TaskOperation::Transfer(transfer) = &plan.operation else { return Ok(()) };
     let Ok(transfer) = transfer.transfer.clone() else { return Ok(()) };
     if let Transfer::Backup(backup) = &transfer {
-        review_output(backup, &mut plan.warnings)?;
+        review_output(backup, plan)?;
     }
     if let Transfer::Restore(restore) = &transfer {
         match &restore.input {

@@ -25,8 +25,8 @@ use super::{
 };
 use crate::{
     action::plan::{
-        task::TaskWarning,
-        transfer::{ArchiveInfo, Backup, SecondFile, TransferWarning},
+        task::{TaskPlan, TaskWarning},
+        transfer::{ArchiveInfo, Backup, SecondFile, TransferWarning, backup_command},
     },
     text::{format_bytes, pluralize},
 };
@@ -97,11 +97,12 @@ async fn find_second_file(backup: &Backup, has_files: bool) -> Result<Option<Sec
     Ok(spawn_blocking(move || backup.second_file(has_files, read_existing)).await??)
 }
 
-/// Adjusts the warnings of a backup's plan to the archive that already has its name.
+/// Adjusts a backup's plan to the archive that already has its name.
 ///
 /// # Errors
 /// Fails if that archive can't be read.
-pub fn review_output(backup: &Backup, warnings: &mut Vec<TaskWarning>) -> Result<()> {
+pub fn review_output(backup: &Backup, plan: &mut TaskPlan) -> Result<()> {
+    let TaskPlan { warnings, details, command, .. } = plan;
     let Some(path) = &backup.output else { return Ok(()) };
     // The archive is either protected or accepted by the user, so `--fail-on danger` has no reason
     // to leave the new writes without a backup.
@@ -117,6 +118,10 @@ pub fn review_output(backup: &Backup, warnings: &mut Vec<TaskWarning>) -> Result
         }
     }
     if let Some(second) = backup.second_file(true, read_existing)? {
+        *command = backup_command(&backup.volume, Some(&second.path));
+        for (_, file) in details.iter_mut().filter(|(key, _)| *key == "to") {
+            *file = second.path.display().to_string();
+        }
         warnings.retain(|w| !matches!(w, TaskWarning::Transfer(TransferWarning::Pinned { .. })));
         warnings.push(TaskWarning::Transfer(TransferWarning::SecondFile(second)));
     }
@@ -158,7 +163,7 @@ impl Run<'_> {
             }
         };
         if let Some((partial, path)) = partial.zip(output.clone()) {
-            self.status(format!("verifying {}", path.display())).await;
+            self.status("verifying the archive".to_owned()).await;
             let (file, expected) = (partial.reopen()?, Arc::clone(&manifest));
             let verify = move |pipes: Pipes| {
                 let archive = MultiGzDecoder::new(BufReader::with_capacity(CHUNK_LEN, file));

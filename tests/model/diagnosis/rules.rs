@@ -613,7 +613,7 @@ fn data_is_located_on_the_original_node_not_on_nodes_passed_through() {
     // The manager retains only the last few tasks.
     let (message, pins) = report(&[(2, 60); 4]);
     assert!(
-        message.ends_with("was used on n3 (4m) and possibly other nodes") && pins.is_empty(),
+        message.ends_with("was used on n3 (4m1s) and possibly other nodes") && pins.is_empty(),
         "{message}"
     );
     let (message, _) = report(&[(2, 60), (1, HOUR), (1, HOUR), (1, HOUR)]);

@@ -456,8 +456,7 @@ fn backup_warns_only_if_the_service_has_left_another_copy_behind() {
         let store = store_with(swarm, [in_use(), other]);
         stopped_backup(&store, choice(None, false)).unwrap().1.contains(&warning)
     };
-    let mut strayed = swarm().task(1, TaskState::Shutdown, "", 600);
-    strayed.tasks[1].node = Some(node("n2"));
+    let strayed = strayed();
     assert!(warns(&strayed, idle()));
     assert!(!warns(&strayed, survey(vec![])), "the old copy has been removed");
     assert!(!warns(&swarm(), idle()), "no task has used the other copy");
@@ -466,16 +465,15 @@ fn backup_warns_only_if_the_service_has_left_another_copy_behind() {
 
 #[test]
 fn backup_keeps_an_earlier_archive_if_the_service_has_left_its_data_behind() {
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("old.tgz"), "rows").unwrap();
     let may_write = |swarm: &Cluster, name: &str| {
         let store = store_with(swarm, [in_use(), idle()]);
         let (backup, _) = stopped_backup(&store, choice(None, false)).unwrap();
-        let backup = Backup { output: Some(dir.path().join(name)), ..backup };
-        skep::job::inspect_archive(&Transfer::Backup(backup)).is_ok()
+        let backup = Backup { output: Some(name.into()), ..backup };
+        let second = backup
+            .second_file(true, |path| Ok(path.ends_with("old.tgz").then(ArchiveInfo::default)));
+        second.unwrap().is_none()
     };
-    let mut strayed = swarm().task(1, TaskState::Shutdown, "", 600);
-    strayed.tasks[1].node = Some(node("n2"));
+    let strayed = strayed();
     assert!(!may_write(&strayed, "old.tgz"));
     assert!(may_write(&strayed, "new.tgz"));
     assert!(may_write(&swarm(), "old.tgz"));

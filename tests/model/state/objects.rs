@@ -137,7 +137,7 @@ fn network_and_tmpfs_mounts_are_not_local_volumes() {
     assert!(
         is_local_with("null")
             && is_local_with("{}")
-            && is_local_with(r#"{"type":"none","o":"bind","device":"/srv"}"#)
+            && !is_local_with(r#"{"type":"none","o":"bind","device":"/srv"}"#)
     );
     assert!(is_local_with(r#"{"type":"ext4","device":"/dev/sdb"}"#));
     for remote in [

@@ -79,10 +79,7 @@ pub(super) fn backup(
         None => "The archive is written to standard output.",
     }
     .to_owned();
-    let redirect = output.map(|path| format!(" > {}", shell_quote(&path.to_string_lossy())));
-    let mount = shell_quote(&format!("{volume}:/v:ro"));
-    draft.command =
-        format!("docker run --rm -v {mount} busybox tar czC /v .{}", redirect.unwrap_or_default());
+    draft.command = backup_command(volume, output);
     Ok(Transfer::Backup(Backup {
         volume: name,
         lineage: draft.lineage(copy, &site).into(),
@@ -94,6 +91,13 @@ pub(super) fn backup(
         holds,
         output: output.map(Path::to_owned),
     }))
+}
+
+/// Returns the closest `docker` command for a backup.
+pub fn backup_command(volume: &str, output: Option<&Path>) -> String {
+    let redirect = output.map(|path| format!(" > {}", shell_quote(&path.to_string_lossy())));
+    let mount = shell_quote(&format!("{volume}:/v:ro"));
+    format!("docker run --rm -v {mount} busybox tar czC /v .{}", redirect.unwrap_or_default())
 }
 
 /// Requests the file system of the host path behind `volume`, which shows whether it is shared.

@@ -196,7 +196,7 @@ pub enum StaleUse {
         .copy.volume, .copy.staleness.as_str(), remedy(.copy.staleness), .copy.config
     )]
     Copy { copy: Box<StaleCopy>, host: String },
-    #[error("that spec only stopped the service for a backup, a restore or a move")]
+    #[error("that spec only stopped or pinned the service for a backup, a restore or a move")]
     TemporarySpec,
 }
 

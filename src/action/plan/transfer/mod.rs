@@ -19,6 +19,7 @@ use serde_json::Value;
 use self::draft::Draft;
 pub(super) use self::hold::is_pin;
 pub use self::{
+    archive::backup_command,
     hold::Hold,
     message::{StaleUse, TransferRefusal, TransferWarning},
     operation::{
@@ -27,7 +28,10 @@ pub use self::{
     },
     output::{ArchiveInfo, Protection, SecondFile},
 };
-use crate::cluster::{NodeQuery, StatePart, Store, Timestamp, spec::TRANSFER_LABEL};
+use crate::cluster::{
+    NodeQuery, StatePart, Store, Timestamp,
+    spec::{TEMPORARY_PIN_LABEL, TRANSFER_LABEL},
+};
 
 /// A transfer, or the reason why the state of the nodes prevents it.
 #[derive(Clone, Debug)]
@@ -86,7 +90,11 @@ pub(super) fn check_stale_use(
     after: &Value,
     store: &Store,
 ) -> Result<(), StaleUse> {
-    let is_held = |spec: &Value| spec["Labels"].get(TRANSFER_LABEL).is_some();
+    let is_held = |spec: &Value| {
+        [TRANSFER_LABEL, TEMPORARY_PIN_LABEL]
+            .iter()
+            .any(|label| spec["Labels"].get(label).is_some())
+    };
     if is_held(after) && !is_held(before) {
         return Err(StaleUse::TemporarySpec);
     }

@@ -13,8 +13,8 @@ use crate::{
         effects::{Turnover, running_tasks, volumes::pin_constraint},
     },
     cluster::{
-        Availability, DataLocation, Mode, Node, Service, Staleness, Store, VolumeUse, locate_data,
-        spec::STOPPED_LABEL, supports_platform, unmet_constraint,
+        Availability, DataLocation, Mode, Node, NodeId, Service, Staleness, Store, VolumeUse,
+        locate_data, spec::STOPPED_LABEL, supports_platform, unmet_constraint,
     },
     text::{format_duration, shell_quote},
 };
@@ -35,10 +35,11 @@ pub(super) fn plan(
     draft.set_title("move", &name);
     let volumes = movable_volumes(service, store)?;
     let first = volumes.first().copied().unwrap_or_default();
-    let (source, target) = (find_source(draft, service, first, from)?, draft.site(&node.id));
+    let (source, target) =
+        (find_source(draft, service, first, from, &node.id)?, draft.site(&node.id));
     // With `--from`, the service may be on another node than the copy that moves.
     let current = locate_data(service, store).node().map_or(source.clone(), |id| draft.site(id));
-    if source == target || current == target {
+    if source == target {
         return Err(TransferRefusal::AlreadyThere { service: name, node: target.name });
     }
     let is_resumed = match service.transfer_target() {
@@ -173,6 +174,7 @@ fn find_source(
     service: &Service,
     volume: &str,
     from: Option<&str>,
+    target: &NodeId,
 ) -> Planned<Site> {
     let (store, name) = (draft.store, service.name.to_string());
     let from = from.map(|name| draft.find_node(name).map(|node| &node.id)).transpose()?;
@@ -183,7 +185,8 @@ fn find_source(
     }
     match (resumed.as_ref().or(location.node()), from, &location) {
         (Some(current), Some(from), _) if current != from => {
-            if store.nodes_that_used(volume).contains(from) {
+            // A failed move returns the service to its current copy, so that one must not be replaced.
+            if current != target && store.nodes_that_used(volume).contains(from) {
                 return Ok(draft.site(from));
             }
             let (volume, node) = (volume.to_owned(), store.node_label(from));

@@ -19,7 +19,7 @@ use crate::{
     cli::{RolloutArgs, UpdateArgs},
     cluster::Store,
     cluster::{
-        spec::{HANDOVER_LABEL, TRANSFER_LABEL},
+        spec::{HANDOVER_LABEL, TEMPORARY_PIN_LABEL, TRANSFER_LABEL},
         without_temporary_changes,
     },
     commands::{
@@ -205,7 +205,7 @@ fn rollback_change(document: &Document, history: &SpecHistory, store: &Store) ->
     }
     let is_temporary = |spec: &Value| {
         has_canary_policy(spec)
-            || [TRANSFER_LABEL, HANDOVER_LABEL]
+            || [TRANSFER_LABEL, TEMPORARY_PIN_LABEL, HANDOVER_LABEL]
                 .iter()
                 .any(|label| spec["Labels"].get(label).is_some())
     };
