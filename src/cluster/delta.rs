@@ -5,7 +5,7 @@ use std::{net::IpAddr, sync::Arc};
 use super::{
     Config, ContainerExit, Drift, Leaderless, Machine, Network, NetworkId, Node, NodeFacts, NodeId,
     OutageCause, RecentErrors, SampleBatch, Secret, Service, ServiceId, SocketCheck, StatePart,
-    Task, TaskId, TaskOutput, Timestamp,
+    Task, TaskId, TaskOutput, Timestamp, VolumeCopy,
 };
 
 /// Identifies one task list request. Later requests have larger IDs.
@@ -127,6 +127,8 @@ pub enum Delta {
     OutageExplained(NodeId, OutageCause),
     /// The end of a task's log.
     TaskOutput(Box<TaskOutput>),
+    /// The volumes on a node.
+    Volumes(NodeId, Vec<VolumeCopy>),
     /// The listening sockets of a service.
     Sockets(Box<SocketCheck>),
     /// The errors that a service has logged recently.

@@ -52,6 +52,7 @@ pub const TOPICS: &[Topic] = topics! {
         "switching" => "Coming from k9s, lazydocker or the docker CLI",
     }
     "Guides" in "guides" {
+        "why" => "Follow a problem to its cause",
         "logs" => "Read and search logs",
         "routes" => "Find where a request fails",
         "networks" => "Create and check overlay networks",

@@ -35,7 +35,7 @@ fn words(alternatives: &str) -> Option<Regex> {
 static SPECIFIC: Wording = LazyLock::new(|| {
     words(
         "unknown|invalid|missing|unrecogni[sz]ed|unexpected|unsupported|incompatible|illegal|bad\
-         |malformed|undefined|unbound|must|required|no such|no module|can(not|'t) (find|locate)\
+         |malformed|undefined|unbound|must|required|no such|no module|no rule|can(not|'t) (find|locate)\
          |not (a|set|defined|found|exist|valid|specified|supported)|syntax error",
     )
 });
@@ -50,6 +50,8 @@ static CLOSING: Wording = LazyLock::new(|| {
          |npm (err|error)|errors found|contains errors",
     )
 });
+/// A line that counts the errors before it.
+static TALLY: Wording = LazyLock::new(|| words(", [0-9]+ (bad|invalid|errors?)"));
 static HARMLESS: Wording = LazyLock::new(|| {
     words("(0|no) (errors|failed|failures)|skipping|ignoring|falling back|deprecated")
 });
@@ -109,7 +111,7 @@ fn rank(line: &str) -> Option<Rank> {
             StatedError { host: None, path: None, .. } => Some(Rank::KnownKind),
             _ => Some(Rank::KnownKindWithTarget),
         },
-        _ if has(&SPECIFIC, line) => Some(Rank::Specific),
+        _ if has(&SPECIFIC, line) && !has(&TALLY, line) => Some(Rank::Specific),
         (LogLevel::None, None) if !has(&FAILURE, line) => None,
         _ if has(&CLOSING, line) => Some(Rank::ClosingRemark),
         (LogLevel::Error, None) => Some(Rank::Error),

@@ -101,6 +101,12 @@ impl Collector {
                     timeout_at(self.deadline, self.access.explain_outage(&outage)).await.ok()?;
                 Some(Delta::OutageExplained(outage.node, cause))
             }
+            EvidenceRequest::Volumes(node) => {
+                let read =
+                    async { self.engine(&node, true).await.ok()?.volume_copies().await.ok() };
+                let volumes = self.on_node(Some(&node), read).await.ok()??;
+                Some(Delta::Volumes(node, volumes))
+            }
             EvidenceRequest::Sockets(query) => {
                 Some(Delta::Sockets(self.sockets(query).await?.into()))
             }

@@ -25,7 +25,7 @@ use crate::{
         Container, ContainerId, Delta, DiskScope, DiskUsage, Drift, EngineEvent, Entry, Leaderless,
         NetworkId, NodeFacts, NodeId, NodeQuery, Period, ProblemOnset, SampleBatch, SampleTarget,
         Service, ServiceId, SocketCheck, SocketQuery, Stay, StoredImage, StoredVolume,
-        SwarmSettings, TaskId, Timestamp, VolumeCopy,
+        SwarmSettings, TaskId, Timestamp,
     },
     connect::Transport,
     engine::{DecodedList, JournalKind, LogFrame},
@@ -205,8 +205,6 @@ pub enum Command {
     DeployedFiles,
     /// Lists or removes images or volumes on nodes.
     Storage(Token, StorageRequest),
-    /// Lists the volumes on these nodes for the rules, without measuring them.
-    ListVolumes(Vec<NodeId>),
     /// Checks an overlay network, after running the approved probes if there are any.
     CheckNetwork(Token, NetworkId, Option<Box<ApprovedProbes>>),
     /// Traces a connection or a request.
@@ -363,8 +361,6 @@ pub enum Event {
     Onsets(Vec<ProblemOnset>),
     /// The stored stays of the services with local volumes.
     Stays(Vec<Stay>),
-    /// The volumes on a node, in response to [`Command::ListVolumes`].
-    VolumesListed(NodeId, Vec<VolumeCopy>),
     /// The stored periods in which skep was watching.
     Watched(Vec<Period>),
     /// The events that the engine has stored from before this session.

@@ -82,6 +82,8 @@ pub enum EvidenceRequest {
     /// The end of a task's log.
     TaskOutput(Task),
     OutageCause(Outage),
+    /// The volumes on a node, without their sizes.
+    Volumes(NodeId),
     Sockets(SocketQuery),
     RecentErrors(Box<ErrorQuery>),
 }
@@ -92,6 +94,7 @@ pub enum EvidenceKey {
     ContainerExit { task: TaskId, has_stopped: bool },
     TaskOutput { task: TaskId, has_stopped: bool },
     OutageCause(NodeId, Timestamp),
+    Volumes(NodeId),
     Sockets(ServiceId),
     RecentErrors(ServiceId),
 }
@@ -113,6 +116,7 @@ impl EvidenceRequest {
             Self::OutageCause(outage) => {
                 EvidenceKey::OutageCause(outage.node.clone(), outage.lost_at)
             }
+            Self::Volumes(node) => EvidenceKey::Volumes(node.clone()),
             Self::Sockets(query) => EvidenceKey::Sockets(query.service.clone()),
             Self::RecentErrors(query) => EvidenceKey::RecentErrors(query.service.clone()),
         }

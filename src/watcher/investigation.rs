@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The time limit for light evidence. Unlike a command, a watcher doesn't wait for the result.
-const BACKGROUND_TIME_LIMIT: Duration = Duration::from_secs(30);
+pub(super) const BACKGROUND_TIME_LIMIT: Duration = Duration::from_secs(30);
 /// How long a response may take to arrive after its time limit.
 const DELIVERY_TIME: Duration = Duration::from_secs(1);
 
@@ -129,7 +129,11 @@ impl Watcher {
         self.investigation.full = is_waiting.then_some(full);
     }
 
-    fn send_requests(&mut self, mut requests: Vec<EvidenceRequest>, time_limit: Duration) {
+    pub(super) fn send_requests(
+        &mut self,
+        mut requests: Vec<EvidenceRequest>,
+        time_limit: Duration,
+    ) {
         requests.retain(|request| !self.is_collecting(&request.key()));
         let until = self.now.saturating_add(time_limit + DELIVERY_TIME);
         self.investigation.pending.extend(requests.iter().map(|request| (request.key(), until)));

@@ -157,9 +157,6 @@ impl Watcher {
             }
             Event::Onsets(onsets) => self.store.load_onsets(onsets),
             Event::Stays(stays) => self.store.load_stays(stays),
-            Event::VolumesListed(node, volumes) => {
-                self.store.record_volumes(node, volumes, manager_now)
-            }
             Event::Watched(periods) => self.store.add_watched(&periods),
             Event::PastEvents(events) => self.past_events = events,
             Event::Node(node, status) => self.set_node_status(node, *status),

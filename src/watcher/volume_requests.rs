@@ -2,10 +2,11 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use super::Watcher;
+use super::{Watcher, investigation::BACKGROUND_TIME_LIMIT};
 use crate::{
     cluster::{NodeId, Timestamp},
     session::{Command, Record},
+    triage::evidence::EvidenceRequest,
 };
 
 /// How often the stays are derived from the tasks.
@@ -42,8 +43,9 @@ impl Watcher {
         let mut due = &decisive | &self.store.nodes_to_compare(is_connected);
         due.retain(|id| !requested_at.contains_key(id));
         requested_at.extend(due.iter().map(|id| (id.clone(), now)));
-        if !due.is_empty() {
-            self.commands.push(Command::ListVolumes(Vec::from_iter(due)));
-        }
+        self.send_requests(
+            due.into_iter().map(EvidenceRequest::Volumes).collect(),
+            BACKGROUND_TIME_LIMIT,
+        );
     }
 }

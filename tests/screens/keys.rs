@@ -131,10 +131,10 @@ impl<'p> StartState<'p> {
         if driver.effects.iter().any(is_significant) {
             return true;
         }
-        // The filter prompt, the start of a range selection and the result of a rebalance that has
-        // nothing to move appear only in the bottom lines.
+        // The filter prompt, the start of a range selection or a report, and the result of a
+        // rebalance that has nothing to move appear only in the bottom lines.
         let (body, bottom) = body_and_bottom(&driver);
-        let responses = ["Enter apply", "Selection started", "No move would"];
+        let responses = ["Enter apply", "Selection started", "No move would", "for the report"];
         body != self.body || responses.iter().any(|text| bottom.contains(text))
     }
 }

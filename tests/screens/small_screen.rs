@@ -3,12 +3,12 @@
 use ratatui::style::Modifier;
 use skep::{
     cluster::{NodeState, TaskState},
-    session::{Command, Event, Outcome},
+    session::{Event, Outcome},
     ui::{Effect, View},
 };
 
 use crate::{
-    cluster_fixture::{ago, cluster, shop},
+    cluster_fixture::{cluster, shop},
     driver::Driver,
 };
 

@@ -8,9 +8,7 @@ use super::NodeEngines;
 use crate::{
     access::{clock::wall_clock, panics::catch_panic},
     action::plan::cleanup::RetainedImages,
-    cluster::{
-        DiskScope, DiskUsage, ImageInUse, NodeId, ServiceId, StoredImage, StoredVolume, VolumeCopy,
-    },
+    cluster::{DiskScope, DiskUsage, ImageInUse, NodeId, ServiceId, StoredImage, StoredVolume},
     engine::{Engine, EngineError},
     state::SpecHistory,
 };
@@ -40,11 +38,6 @@ pub fn read_volumes(
 ) -> NodeReads<StoredVolume> {
     let read = move |engine: Engine| async move { engine.stored_volumes(with_sizes).await };
     read_each(engines, nodes, read)
-}
-
-/// Starts listing the volumes on `nodes`, with their labels and containers.
-pub fn read_volume_copies(engines: &NodeEngines, nodes: Vec<NodeId>) -> NodeReads<VolumeCopy> {
-    read_each(engines, nodes, |engine: Engine| async move { engine.volume_copies().await })
 }
 
 /// Starts measuring the disk usage of `nodes`.

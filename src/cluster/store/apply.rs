@@ -57,6 +57,7 @@ impl Store {
             Delta::ContainerExited(task, exit) => self.set_container_exit(task, exit),
             Delta::OutageExplained(node, cause) => self.record_outage_cause(node, cause),
             Delta::TaskOutput(output) => self.record_task_output(*output),
+            Delta::Volumes(node, volumes) => self.record_volumes(node, volumes, at),
             Delta::Sockets(check) => self.record_sockets(*check, at),
             Delta::RecentErrors(errors) => self.record_recent_errors(errors),
             Delta::Samples(batch) => self.record_samples(batch, at),

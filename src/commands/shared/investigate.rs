@@ -39,6 +39,9 @@ pub async fn investigate(
     let progress = Progress { is_shown: *depth != Depth::Light && io::stderr().is_terminal() };
 
     let (mut requested, mut responses, mut finished) = (HashSet::new(), SelectAll::new(), 0);
+    let volumes = volume_requests(watcher, cluster.nodes.config.is_set() || *depth != Depth::Light);
+    requested.extend(volumes.iter().map(EvidenceRequest::key));
+    responses.push(collector.collect(volumes));
     loop {
         watcher.evaluate_all();
         if Instant::now() < deadline {
@@ -54,6 +57,13 @@ pub async fn investigate(
             progress.show(&format!("Reading logs and nodes: {finished} of {}", requested.len()));
         }
     }
+}
+
+/// Requests the volumes of the nodes on which a service may have left its data.
+fn volume_requests(watcher: &Watcher, reads_all_nodes: bool) -> Vec<EvidenceRequest> {
+    let mut nodes = watcher.store().nodes_of_moved_services(watcher.manager_now());
+    nodes.extend(watcher.store().nodes_to_compare(|_| reads_all_nodes));
+    nodes.into_iter().map(EvidenceRequest::Volumes).collect()
 }
 
 fn log_access(store: &Store, manager: &Engine, cluster: &ClusterTarget) -> LogAccess {

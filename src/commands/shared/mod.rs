@@ -7,7 +7,7 @@ pub(crate) mod log_in;
 pub(crate) mod node_session;
 pub(crate) mod output;
 pub(crate) mod read_swarms;
+mod stays;
 pub(crate) mod table;
 pub(crate) mod target;
 pub(crate) mod user;
-mod volume_evidence;

@@ -14,7 +14,7 @@ use crate::{
         shared::{
             error::{USAGE, WithExitCode},
             investigate::investigate,
-            volume_evidence::{add_stays, add_volume_evidence},
+            stays::add_stays,
         },
     },
     connect::{ClusterTarget, Connector},
@@ -179,7 +179,7 @@ async fn read_cluster(
             store.apply(Delta::Leaderless(status), at);
         } else {
             add_peer_lists(&mut store, &manager.engine, at).await;
-            add_volume_evidence(&mut store, &manager.engine, cluster, at).await;
+            add_stays(&mut store, cluster).await;
         }
         let (endpoint, skew) = (manager.engine.endpoint().clone(), manager.probe.skew);
         let mut watcher =

@@ -112,7 +112,6 @@ impl Actor {
             Command::StopRecording => self.recorder.stop(),
             Command::DeployedFiles => self.read_deployed_files(),
             Command::ListDirectory(token, folder) => list_dir(&self.out, token, folder),
-            Command::ListVolumes(nodes) => self.list_volumes(nodes),
             Command::Storage(token, request) => {
                 self.handle_storage_request(token, request, Some(engine))
             }
@@ -249,7 +248,6 @@ impl Actor {
                     Command::Raw(token, _, _) => {
                         self.out.send(Event::Raw(token, Err(reason.to_owned()))).await?;
                     }
-                    Command::ListVolumes(nodes) => self.list_volumes(nodes),
                     Command::Storage(token, request) => self.handle_storage_request(token, request, None),
                     Command::CheckNetwork(token, ..) => {
                         self.out.send(Event::NetworkChecked(token, Err(reason.to_owned()))).await?;

@@ -6,10 +6,7 @@ use crate::{
         NodeEngines,
         nodes::{
             facts::read_node_facts,
-            storage::{
-                load_retained_images, read_disk_usage, read_images, read_volume_copies,
-                read_volumes,
-            },
+            storage::{load_retained_images, read_disk_usage, read_images, read_volumes},
         },
     },
     action::{
@@ -83,17 +80,6 @@ impl Actor {
                 Some(manager) => self.apply_cleanup(token, *approved, manager),
             },
         }
-    }
-
-    /// Lists the volumes on `nodes` in the background, and skips the nodes that can't be read.
-    pub(super) fn list_volumes(&self, nodes: Vec<NodeId>) {
-        let (mut reads, out) = (read_volume_copies(&self.nodes, nodes), self.out.clone());
-        tokio::spawn(async move {
-            while let Some(read) = reads.join_next().await {
-                let Ok((node, Ok(volumes))) = read else { continue };
-                let Ok(()) = out.send(Event::VolumesListed(node, volumes)).await else { return };
-            }
-        });
     }
 
     fn apply_cleanup(&self, token: Token, approved: ApprovedCleanup, manager: &Engine) {

@@ -60,7 +60,6 @@ impl Workspace<'_> {
             | Event::History(..)
             | Event::Onsets(_)
             | Event::Stays(_)
-            | Event::VolumesListed(..)
             | Event::Watched(_)
             | Event::PastEvents(_)
             | Event::Node(..)

@@ -8,7 +8,7 @@ use skep::{
     config::Slot,
     grant::ClusterNo,
     session::{ConnectionStatus, Event, Generation, SessionEvent},
-    triage::{RuleId, Severity},
+    triage::{Family, RuleId, Severity},
     ui::{App, Appearance, Msg, OpenCluster, StartupOptions, WallSettings, draw},
 };
 
@@ -58,6 +58,10 @@ fn problem_never_yields_a_healthy_banner_or_tile() {
     for (rule, scenario, _) in cases() {
         let app = open_wall(rule, &scenario);
         let (problems, store) = (app.cluster().problems(), app.cluster().model.store());
+        if rule.rule().family == Family::Log {
+            assert_eq!(find(problems, rule), None, "logged errors never reach the wall");
+            continue;
+        }
         let problem = find(problems, rule).unwrap_or_else(|| panic!("{rule} should be found"));
         if problem.severity == Severity::Advice {
             continue;

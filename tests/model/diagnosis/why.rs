@@ -306,7 +306,7 @@ fn check_quotes_the_reason_without_a_pipe_and_reads_nothing_else() {
     let (text, as_json) = (check(&snapshot, false).1, check(&snapshot, true).1);
     assert!(text.contains("MODE must be") && !text.contains('|'), "{text}");
     let as_json: serde_json::Value = serde_json::from_str(&as_json).unwrap();
-    assert_eq!(as_json["problems"][0]["log_line"], json!("MODE must be a|b"));
+    assert_eq!(as_json["problems"][0]["log_line"], json!("fatal: MODE must be a|b"));
 }
 
 #[test]
@@ -342,7 +342,8 @@ fn ordinary_error_on_one_node_is_only_a_note() {
 fn closed_port_breaks_a_route_unless_it_is_spare_or_the_task_is_starting() {
     let mut world = World::of(swarm(&[traefik_3(), site("shop_web", &["proxy"], "web")]));
     assert_eq!(world.rules(), [RuleId::RouteBroken]);
-    world.cluster.tasks.last_mut().unwrap().since = Some(ago(5));
+    let task = world.cluster.tasks.last_mut().unwrap();
+    (task.since, task.updated) = (Some(ago(5)), Some(ago(5)));
     assert_eq!((world.rules(), world.why(None).is_complete()), (Vec::new(), false));
     assert_eq!(rule_scenario(RuleId::PortClosed).unwrap().rules(), []);
 }
