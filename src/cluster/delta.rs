@@ -3,9 +3,9 @@
 use std::{net::IpAddr, sync::Arc};
 
 use super::{
-    Config, ContainerExit, Drift, Leaderless, Machine, Network, NetworkId, Node, NodeFacts, NodeId,
-    OutageCause, RecentErrors, SampleBatch, Secret, Service, ServiceId, SocketCheck, StatePart,
-    Task, TaskId, TaskOutput, Timestamp, VolumeCopy,
+    Config, ContainerExit, Drift, HostReading, Leaderless, Machine, Network, NetworkId, Node,
+    NodeFacts, NodeId, OutageCause, RecentErrors, SampleBatch, Secret, Service, ServiceId,
+    SocketCheck, StatePart, Task, TaskId, TaskOutput, Timestamp, VolumeCopy,
 };
 
 /// Identifies one task list request. Later requests have larger IDs.
@@ -129,6 +129,10 @@ pub enum Delta {
     TaskOutput(Box<TaskOutput>),
     /// The volumes on a node.
     Volumes(NodeId, Vec<VolumeCopy>),
+    /// What a node shows about its containers and its host.
+    Host(NodeId, Box<HostReading>),
+    /// The time of the oldest event that the manager has stored.
+    OldestEvent(Timestamp),
     /// The listening sockets of a service.
     Sockets(Box<SocketCheck>),
     /// The errors that a service has logged recently.

@@ -4,8 +4,12 @@ use std::{sync::Arc, time::Duration};
 
 use hashbrown::HashMap;
 
-use super::{DataKind, Service, ServiceId, SocketCheck, Store, Task, TaskId, Timestamp};
+use super::{
+    DataKind, Service, ServiceId, SocketCheck, Store, Task, TaskId, Timestamp,
+    secret_detection::{SECRET_PLACEHOLDER, secret_parts},
+};
 use crate::logs::{StatedError, crash_reason, mask_credentials};
+use serde_json::Value;
 
 /// How long evidence about something that runs is used if it is not read again.
 pub const EVIDENCE_VALIDITY: Duration = Duration::from_secs(10 * 60);
@@ -141,7 +145,12 @@ impl Store {
         }
     }
 
-    pub(super) fn record_task_output(&mut self, output: TaskOutput) {
+    pub(super) fn record_task_output(&mut self, mut output: TaskOutput) {
+        if let Ok(tail) = &mut output.tail {
+            let reason = tail.reason.as_mut().map(|(_, error)| &mut Arc::make_mut(error).line);
+            let lines = tail.lines.iter_mut().map(|(_, line)| line).chain(reason);
+            self.mask_variables(&output.task.service, lines.collect());
+        }
         let Some(evidence) = self.evidence_to_update(&output.task.service) else { return };
         let outputs = &mut evidence.outputs;
         outputs.retain(|known| known.task.id != output.task.id);
@@ -161,9 +170,29 @@ impl Store {
         }
     }
 
-    pub(super) fn record_recent_errors(&mut self, errors: RecentErrors) {
+    pub(super) fn record_recent_errors(&mut self, mut errors: RecentErrors) {
+        let lines =
+            errors.errors.iter_mut().map(|logged| &mut Arc::make_mut(&mut logged.error).line);
+        self.mask_variables(&errors.service, lines.collect());
         if let Some(evidence) = self.evidence_to_update(&errors.service) {
             evidence.errors = Some(errors);
+        }
+    }
+
+    /// Masks the values of the service's secret variables in `lines`.
+    fn mask_variables(&self, service: &ServiceId, mut lines: Vec<&mut String>) {
+        let Some(service) = self.service(service).filter(|_| !lines.is_empty()) else { return };
+        // After a rollback, the failed tasks belong to the previous spec.
+        for spec in service.previous.iter().chain([&service.spec]) {
+            let spec: Value = serde_json::from_str(spec).unwrap_or_default();
+            let entries =
+                spec["TaskTemplate"]["ContainerSpec"]["Env"].as_array().into_iter().flatten();
+            let variables = entries.filter_map(|entry| entry.as_str()?.split_once('='));
+            for secret in variables.flat_map(|(name, value)| secret_parts(name, value)) {
+                for line in &mut lines {
+                    **line = line.replace(secret, SECRET_PLACEHOLDER);
+                }
+            }
         }
     }
 

@@ -13,6 +13,7 @@ mod delta;
 mod disk_usage;
 mod evidence;
 mod history;
+mod host;
 mod ids;
 mod journal;
 mod leaderless;
@@ -59,6 +60,9 @@ pub use history::{
     Crash, CrashLimits, CrashLoop, IdleSlots, IdleState, OBSERVATION_PERIOD, RECENT_WINDOW,
     ServiceHistory, SlotHistory, TaskHistory, are_all_tasks_crashing, classify_idle_slots,
     confirmed_crash_loop, current_spec_failure, exited_prematurely, running_since,
+};
+pub use host::{
+    ContainerDetails, Host, HostContents, HostFacts, HostQuery, HostReading, Liveness, Login,
 };
 pub use ids::{ConfigId, ContainerId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 pub use journal::{
@@ -137,5 +141,5 @@ pub use wiring::{
     Affected, ContainerWiring, Dependency, Effect, Entrance, EntryPoint, Fault, FaultKind,
     FaultStage, HostReference, ListenFault, NetworkFacts, Origin, Protocol, Proxy, Request,
     Resolution, Route, RouteFault, RouteState, RouteStatus, Router, SocketCheck, SocketQuery,
-    Topology, Wiring, listen_fault,
+    StandaloneProxy, Topology, Wiring, listen_fault,
 };

@@ -3,6 +3,9 @@
 /// The placeholder that is shown instead of a secret value.
 pub const SECRET_PLACEHOLDER: &str = "<hidden>";
 
+/// Shorter parts of a secret also occur in ordinary text.
+const MIN_DISTINCTIVE_BYTES: usize = 6;
+
 /// Substrings of a variable or label name that mark its value as secret.
 const NAME_KEYWORDS: [&str; 17] = [
     "PASSWORD",
@@ -77,6 +80,26 @@ pub fn looks_secret(name: &str, value: &str) -> bool {
         .and_then(|(_, rest)| rest.split('/').next())
         .and_then(|authority| authority.rsplit_once('@'))
         .is_some_and(|(user, _)| user.contains(':'))
+}
+
+/// Returns the parts of a variable that must not appear in a quoted log line. A parser that rejects
+/// a URL often quotes its password up to the first special character.
+pub(super) fn secret_parts<'v>(
+    name: &str,
+    value: &'v str,
+) -> impl Iterator<Item = &'v str> + use<'v> {
+    let secret = match value.split_once("://") {
+        Some((_, rest)) => {
+            rest.rsplit_once('@').and_then(|(login, _)| Some(login.split_once(':')?.1))
+        }
+        None => looks_secret(name, value).then_some(value),
+    };
+    let parts = secret.into_iter().flat_map(|secret| secret.split(['#', '/', '?', '@', ':']));
+    // Masking a plain word such as `postgres` wherever it occurs would reveal that it is the password.
+    secret.into_iter().chain(parts).filter(|part| {
+        part.len() >= MIN_DISTINCTIVE_BYTES
+            && part.contains(|c: char| c.is_ascii_digit() || c.is_ascii_uppercase())
+    })
 }
 
 #[cfg(test)]

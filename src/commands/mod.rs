@@ -182,7 +182,8 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
     };
     match &cli.command {
         Some(CliCommand::Check { json, only, ignore }) => {
-            check::run(choice, thresholds, *json, only, ignore).await
+            check::run(choice, &history(&file, demo.as_ref()), thresholds, *json, only, ignore)
+                .await
         }
         Some(CliCommand::Monitor(args)) => {
             // The path of the demo's socket is different in every run.
@@ -303,7 +304,9 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
             let canary_watch = file.rollout.watch.max(tui::MIN_CANARY_WATCH);
             stack::run(choice, command, history(&file, demo.as_ref()), canary_watch).await
         }
-        Some(CliCommand::Snapshot { json }) => snapshot::run(choice, &thresholds, *json).await,
+        Some(CliCommand::Snapshot { json }) => {
+            snapshot::run(choice, &history(&file, demo.as_ref()), &thresholds, *json).await
+        }
         _ => tui::run(&cli, &file, (choice, unopened), demo.as_ref(), settings).await,
     }
 }

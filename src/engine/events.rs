@@ -17,7 +17,7 @@ use crate::cluster::{EngineEvent, Period, ServiceId, TaskId, Timestamp};
 /// The timeout for the response headers, which the engine sends before any event occurs.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time limit for reading the stored events.
-const PAST_EVENTS_TIMEOUT: Duration = Duration::from_secs(5);
+const PAST_EVENTS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of events that an engine stores, including those of its own containers.
 const MAX_PAST_EVENTS: usize = 256;
 /// The maximum size of one event. A longer line means that the stream is invalid.
@@ -63,7 +63,20 @@ impl Engine {
     /// Returns the Swarm events of `period` that the engine still has in memory. They are optional,
     /// so an error or a timeout only shortens the list.
     pub async fn past_events(&self, period: Period) -> Vec<EngineEvent> {
-        let filters = encode_json(&json!({ "scope": ["swarm"] }));
+        self.stored_events(period, &encode_json(&json!({ "scope": ["swarm"] }))).await
+    }
+
+    /// Returns the time of the oldest stored event. The events of containers push out all others.
+    pub async fn oldest_event(&self, now: Timestamp) -> Option<Timestamp> {
+        let period = Period { from: Timestamp::from_secs(1), to: now };
+        self.stored_events(period, &encode_json(&json!({})))
+            .await
+            .iter()
+            .map(|event| event.at)
+            .min()
+    }
+
+    async fn stored_events(&self, period: Period, filters: &str) -> Vec<EngineEvent> {
         let [since, until] = [period.from, period.to].map(|at| {
             let (secs, nanos) = at.max(Timestamp::from_secs(1)).secs_and_nanos();
             format!("{secs}.{nanos:09}")

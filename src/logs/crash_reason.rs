@@ -83,7 +83,15 @@ pub fn crash_reason(lines: &[&str]) -> Option<(usize, StatedError)> {
             Some(_) => {}
         }
     }
-    best.map(|(_, index)| (index, StatedError::parse(lines[index])))
+    let (rank, index) = best?;
+    // PostgreSQL states what is wrong at its ordinary level, and then only that there are errors.
+    let detail = index.checked_sub(1).filter(|before| {
+        rank == Rank::ClosingRemark
+            && has(&SPECIFIC, lines[*before])
+            && !has(&HARMLESS, lines[*before])
+    });
+    let index = detail.unwrap_or(index);
+    Some((index, StatedError::parse(lines[index])))
 }
 
 fn start_of_usage(lines: &[&str]) -> Option<usize> {

@@ -15,7 +15,8 @@ static FORMS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         format!(r#"({NAME}[A-Z_]*(?:\\?["'] ?(?::|=>) ?| ?= ?)){VALUE}()"#),
         // A sentence can follow a colon, as in `DB_PASSWORD: must be set`.
         format!(r#"({NAME}: ?)(?:"[^"]*"|'[^']*'|[^ ,]*[0-9][^ ,]*|[^ ,()]+$)()"#),
-        format!("(--[a-z-]*{NAME} ){VALUE}()"),
+        // Python and Node.js print a command as a list of its arguments.
+        format!(r#"(--[a-z-]*{NAME}(?: |["'], ?)){VALUE}()"#),
         format!(
             "((?:mysql|mariadb)[a-z]* (?:.* )?-p|redis-cli (?:.* )?-a |curl (?:.* )?-u ){VALUE}()"
         ),
@@ -52,6 +53,7 @@ mod tests {
             "login with password: hunter2 failed",
             "+ mysql -h db -phunter2 shop",
             "app --db-password hunter2",
+            "Command '['dump', '--password', 'hunter2']' returned 1",
             "Authorization: Bearer hunter2",
             "rejected ghp_hunter2hunter2",
         ] {

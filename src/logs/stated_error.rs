@@ -20,6 +20,8 @@ pub enum ErrorKind {
     ConnectionRefused,
     /// A host did not respond, or there is no route to it.
     Timeout,
+    /// A failed connection, whose reason the line does not state.
+    ConnectionFailed,
     DiskFull,
     ReadOnly,
     OutOfMemory,
@@ -30,7 +32,7 @@ pub enum ErrorKind {
 
 /// The wording of each kind, most specific first. Most runtimes use the C library's message or the
 /// name of the errno value.
-const WORDINGS: [(ErrorKind, &str); 12] = [
+const WORDINGS: [(ErrorKind, &str); 13] = [
     (
         ErrorKind::NameNotResolved,
         "name or service not known|name does not resolve|failure in name resolution|no such host\
@@ -53,7 +55,7 @@ const WORDINGS: [(ErrorKind, &str); 12] = [
     (
         ErrorKind::Timeout,
         "i/o timeout|(connect|connection|operation|download) timed out|ETIMEDOUT|timeout expired\
-         |no route to host|(host|network) is unreachable|E(HOST|NET)UNREACH",
+         |no route to host|(host|network) is unreachable|E(HOST|NET)UNREACH|: timed out$",
     ),
     (ErrorKind::DiskFull, "no space left|\\bENOSPC|disk quota exceeded|disk (is )?full"),
     (ErrorKind::ReadOnly, "read-only file ?system|\\bEROFS|readonly database"),
@@ -75,6 +77,10 @@ const WORDINGS: [(ErrorKind, &str); 12] = [
         "certificate (verify failed|problem|has expired)|x509: |self.signed certificate\
          |valid certification path|unable to verify the first certificate",
     ),
+    (
+        ErrorKind::ConnectionFailed,
+        "(not|n't|unable to|failed to) (connect|create a connection) to (host|server) ",
+    ),
 ];
 
 static KINDS: LazyLock<Option<RegexSet>> = LazyLock::new(|| {
@@ -91,7 +97,7 @@ static HOSTS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         r"(?:ENOTFOUND|EAI_AGAIN|UnknownHostException:|resolve host:|getaddrinfo for) HOST",
         r"(?:tcp|udp)[46]?: lookup HOST",
         r"remote host \(HOST",
-        r"(?:ECONNREFUSED|ETIMEDOUT|EHOSTUNREACH|tcp[46]?| to| at| host) \(?HOST(?::| port )[0-9]",
+        r"(?:ECONNREFUSED|ETIMEDOUT|EHOSTUNREACH|tcp[46]?| to| at| host) \(?HOST(?::|(?: and)? port )[0-9]",
         r"://(?:[^@ /]*@)?HOST",
         r"(?:^|[ (\[])HOST:[0-9]{2,5}(?:$|[ :,)\]])",
     ]
@@ -130,6 +136,7 @@ impl ErrorKind {
             Self::TooManyConnections => ("too-many-connections", "too many connections"),
             Self::AddressInUse => ("address-in-use", "address in use"),
             Self::ConnectionRefused => ("connection-refused", "connection refused"),
+            Self::ConnectionFailed => ("connection-failed", "connection failed"),
             Self::Timeout => ("timeout", "host not responding"),
             Self::DiskFull => ("disk-full", "disk full"),
             Self::ReadOnly => ("read-only", "read-only file system"),
@@ -142,7 +149,13 @@ impl ErrorKind {
 
     /// Returns true if the program could not connect to a server.
     pub fn is_connection_failure(self) -> bool {
-        matches!(self, Self::NameNotResolved | Self::ConnectionRefused | Self::Timeout)
+        matches!(
+            self,
+            Self::NameNotResolved
+                | Self::ConnectionRefused
+                | Self::Timeout
+                | Self::ConnectionFailed
+        )
     }
 
     /// Returns true if a server takes part in the error.
@@ -178,7 +191,9 @@ impl StatedError {
         let path = kind.filter(|kind| !kind.involves_server()).and_then(|_| path(&line));
         // The short form is used only if it still states the error.
         let short = message(&line).filter(|message| ErrorKind::of(message) == kind);
-        let line = truncate_middle(short.as_deref().unwrap_or(&line).trim(), MAX_QUOTE_BYTES);
+        // The message starts with the punctuation that closed the level.
+        let short = short.as_deref().map(|text| text.trim_start_matches([':', ']', ')', '|', ' ']));
+        let line = truncate_middle(short.unwrap_or(&line).trim(), MAX_QUOTE_BYTES);
         Self { line: line.into_owned(), kind, host, port: port.flatten(), path }
     }
 }

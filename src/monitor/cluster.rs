@@ -38,7 +38,15 @@ pub(super) struct MonitoredCluster {
 }
 
 impl MonitoredCluster {
-    pub fn new(name: String, watcher: Watcher, config: &MonitorConfig, log: fn(String)) -> Self {
+    pub fn new(
+        name: String,
+        mut watcher: Watcher,
+        config: &MonitorConfig,
+        log: fn(String),
+    ) -> Self {
+        if !config.host_interval.is_zero() {
+            watcher.read_connected_nodes();
+        }
         Self {
             metrics: ClusterMetrics::new(&name, watcher.now()),
             name,

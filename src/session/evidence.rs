@@ -1,6 +1,6 @@
 //! Collects the evidence that the rules ask for. The UI, the monitor and the commands all use it.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{
     FutureExt, StreamExt,
@@ -18,11 +18,14 @@ use super::{
     node_permits::NodePermits,
 };
 use crate::{
-    access::panics::catch_panic,
-    cluster::{Delta, NodeId, SocketCheck, SocketQuery, Task, TaskOutput},
-    connect::{Connector, Endpoint},
+    access::{clock::wall_clock, panics::catch_panic},
+    cluster::{
+        Delta, HostQuery, HostReading, Liveness, Login, NodeId, SocketCheck, SocketQuery, Store,
+        Task, TaskOutput, Timestamp,
+    },
+    connect::{Connector, Endpoint, SshPrompts},
     engine::Engine,
-    triage::evidence::{EvidenceKey, EvidenceRequest},
+    triage::evidence::{EvidenceKey, EvidenceRequest, entrance_evidence},
 };
 
 /// The number of requests that run at once on one node. sshd allows ten sessions per connection.
@@ -30,6 +33,11 @@ const MAX_READS_PER_NODE: usize = 4;
 const MAX_CONCURRENT_READS: usize = 32;
 /// The number of journals that are read at once.
 const MAX_CONCURRENT_JOURNALS: usize = 4;
+/// How long the host of a node that is down gets to respond.
+const LOST_HOST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time allowed for reading the nodes before routes are judged.
+const ENTRANCE_TIMEOUT: Duration = Duration::from_secs(6);
+const NO_ACCESS: &str = "node access is not configured";
 
 /// The response to one request. It has no delta if nothing was learned.
 pub type Collected = (EvidenceKey, Option<Delta>);
@@ -102,10 +110,21 @@ impl Collector {
                 Some(Delta::OutageExplained(outage.node, cause))
             }
             EvidenceRequest::Volumes(node) => {
-                let read =
-                    async { self.engine(&node, true).await.ok()?.volume_copies().await.ok() };
+                let read = async {
+                    self.engine(&node, Login::Always).await.ok()?.volume_copies().await.ok()
+                };
                 let volumes = self.on_node(Some(&node), read).await.ok()??;
                 Some(Delta::Volumes(node, volumes))
+            }
+            EvidenceRequest::Host(query) => {
+                let reading = self.host(&query).await.unwrap_or_else(HostReading::Unreadable);
+                Some(Delta::Host(query.node.id, reading.into()))
+            }
+            EvidenceRequest::OldestEvent(now) => {
+                timeout_at(self.deadline, self.access.manager.oldest_event(now))
+                    .await
+                    .ok()?
+                    .map(Delta::OldestEvent)
             }
             EvidenceRequest::Sockets(query) => {
                 Some(Delta::Sockets(self.sockets(query).await?.into()))
@@ -131,7 +150,8 @@ impl Collector {
 
     async fn container_exit(&self, task: &Task) -> Option<Delta> {
         let (node, container) = task.node.as_ref().zip(task.container.as_ref())?;
-        let engine = self.engine(node, task.needs_exit_details()).await.ok()?;
+        let login = if task.needs_exit_details() { Login::Always } else { Login::IfConfigured };
+        let engine = self.engine(node, login).await.ok()?;
         let exit = engine.container_exit_details(container).await.ok()?;
         Some(Delta::ContainerExited(task.id.clone(), exit))
     }
@@ -144,18 +164,41 @@ impl Collector {
         }
     }
 
-    /// Returns the engine of `node`. Without configured node access, a login is tried only if the
-    /// evidence `is_worth_a_login`, because hosts ban clients that fail often.
-    async fn engine(&self, node: &NodeId, is_worth_a_login: bool) -> Result<Engine, String> {
-        let LogAccess { nodes, settings, .. } = &self.access;
+    async fn host(&self, query: &HostQuery) -> Result<HostReading, String> {
+        let node = &query.node;
+        if node.is_up() {
+            let read = async {
+                self.engine(&node.id, query.login)
+                    .await?
+                    .host_contents(query)
+                    .await
+                    .map_err(|error| error.brief())
+            };
+            return self.on_node(Some(&node.id), read).await?.map(HostReading::Contents);
+        }
+        let host =
+            self.access.ssh_host(node).filter(|_| self.allows(query.login)).ok_or(NO_ACCESS)?;
+        let deadline = self.deadline.min(Instant::now() + LOST_HOST_TIMEOUT);
+        Ok(HostReading::Lost(liveness(host, &node.id, deadline).await))
+    }
+
+    fn allows(&self, login: Login) -> bool {
+        let is_over_ssh = matches!(self.access.manager.endpoint(), Endpoint::Ssh(_));
+        self.access.settings.config.is_set()
+            || login == Login::Always
+            || login == Login::IfExpected && is_over_ssh
+    }
+
+    async fn engine(&self, node: &NodeId, login: Login) -> Result<Engine, String> {
+        let nodes = &self.access.nodes;
         let manager = nodes.manager().await.filter(|(_, id)| id == node).map(|(engine, _)| engine);
         if let Some(engine) = manager.or(nodes.connected_engine(node).await) {
             return Ok(engine);
         }
         let login = async {
-            match is_worth_a_login || settings.config.is_set() {
+            match self.allows(login) {
                 true => nodes.engine(node).await.map_err(|error| error.reason),
-                false => Err("node access is not configured".to_owned()),
+                false => Err(NO_ACCESS.to_owned()),
             }
         };
         let through_endpoint = self.manager_engine(node).shared();
@@ -189,4 +232,27 @@ impl Collector {
 async fn identify(endpoint: Endpoint) -> Option<EngineOfNode> {
     let (engine, probe) = connect_and_probe(Connector::new(endpoint)).await.ok()?;
     Some((NodeId::from(&*probe.info.manager_id), engine))
+}
+
+/// Tests what responds at the address of a node that is down.
+async fn liveness(host: Connector, node: &NodeId, deadline: Instant) -> Liveness {
+    match timeout_at(deadline, host.log_in(SshPrompts::Never)).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) if error.needs_prompt => return Liveness::HostResponds,
+        Ok(Err(_)) | Err(_) => return Liveness::NoResponse,
+    }
+    match timeout_at(deadline, Engine::new(host).node_info(wall_clock)).await {
+        Ok(Ok(info)) if info.node.as_ref() == Some(node) => Liveness::EngineResponds,
+        Ok(Ok(_)) => Liveness::LeftSwarm,
+        Ok(Err(_)) | Err(_) => Liveness::EngineStopped,
+    }
+}
+
+/// Reads the nodes into `store` if its routes depend on a standalone proxy or on the routing mesh.
+pub async fn add_entrances(store: &mut Store, access: LogAccess, at: Timestamp) {
+    let collector = Collector::new(access, Default::default(), Instant::now() + ENTRANCE_TIMEOUT);
+    let mut responses = collector.collect(entrance_evidence(store, at));
+    while let Some((_, delta)) = responses.next().await {
+        delta.into_iter().for_each(|delta| store.apply(delta, at));
+    }
 }

@@ -41,7 +41,7 @@ pub use connection::{
 };
 pub use content::read_content;
 pub use driver::{Driver, start_deploy, unchanged_records};
-pub use evidence::{Collected, Collector};
+pub use evidence::{Collected, Collector, add_entrances};
 pub use export::read_stack;
 pub use logs::{
     LogEvent, LogLine, LogQuery, LogSelection, ReadLogsError,

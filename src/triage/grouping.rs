@@ -13,7 +13,7 @@ use super::{
     context::format_names,
     preceding_change::{annotate_with_changes, attribution, describe_disruption},
     rule::Finding,
-    rules::{RULES, service::REPLACEMENT_STARTING},
+    rules::{RULES, nodes::has_other_active_node, service::REPLACEMENT_STARTING},
 };
 use crate::{
     cluster::{Disruption, DisruptionKind, Mode, Service, ServiceId, Store, Subject, Timestamp},
@@ -233,6 +233,13 @@ fn problem(store: &Store, subject: &Subject, at: usize, finding: &Finding) -> Pr
     // Most messages start with the object's name, so the remainder can serve as the short form.
     let rest = || finding.message.strip_prefix(&*object).map(str::to_owned);
     let brief = finding.brief.clone().or_else(rest).unwrap_or_default();
+    let mut remedies = finding.remedies.clone();
+    // Draining the last active node would stop everything. A drain that has begun is the user's choice.
+    if let Subject::Node(id) = subject
+        && RULES[at].id != RuleId::DrainUnfinished
+    {
+        remedies.retain(|(remedy, _)| *remedy != Remedy::Drain || has_other_active_node(store, id));
+    }
     Problem {
         rule: RULES[at].id,
         severity: finding.severity,
@@ -243,13 +250,14 @@ fn problem(store: &Store, subject: &Subject, at: usize, finding: &Finding) -> Pr
         brief,
         since: finding.since,
         cause: None,
+        nodes: finding.nodes.clone(),
         cause_summary: String::new(),
         caused_by: finding.caused_by.clone(),
         logged_error: finding.logged_error.clone(),
         explanation: finding.explanation.clone(),
         evidence: finding.evidence.clone(),
         preceding_change: None,
-        remedies: finding.remedies.clone(),
+        remedies,
         scale_target: None,
         needs_older_spec: false,
         related: Vec::new(),

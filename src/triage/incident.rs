@@ -435,6 +435,10 @@ impl Incident<'_> {
             out,
             "skep was not watching in these periods, or no longer has its record of them. Events may be missing, because the manager retains only its last 256 events and a few tasks.\n"
         );
+        if let Some(at) = self.store.observations().oldest_event {
+            let _ =
+                writeln!(out, "The manager's events reach back to {}.\n", at.format_date_time());
+        }
         let omitted = gaps.len().saturating_sub(MAX_GAPS);
         if omitted > 0 {
             let _ = writeln!(out, "- {}", pluralize(omitted, "earlier period", "earlier periods"));

@@ -48,7 +48,7 @@ pub(crate) use urgency::rank;
 use std::sync::Arc;
 
 use crate::{
-    cluster::{ServiceId, Silence, Store, Subject, Timestamp},
+    cluster::{NodeId, ServiceId, Silence, Store, Subject, Timestamp},
     logs::StatedError,
 };
 
@@ -143,6 +143,8 @@ pub struct Problem {
     pub cause_summary: String,
     /// Another object that caused the problem, such as a drained node or a server that is down.
     pub caused_by: Option<Subject>,
+    /// The nodes on which the fault lies, if neither the subject nor the evidence shows them.
+    pub nodes: Vec<NodeId>,
     /// The error from a log that explains the problem. No other field contains log text, so a front
     /// end shows such text only by choice.
     pub logged_error: Option<Arc<StatedError>>,

@@ -3,7 +3,7 @@
 use crate::{
     cluster::{Mount, NodeId, Overlap, Repin, Service, Store, Subject, without_temporary_changes},
     text::is_valid_host,
-    triage::{Problem, Remedy, RuleId},
+    triage::{Family, Problem, Remedy, RuleId},
 };
 
 const MAX_NEXT_STEPS: usize = 3;
@@ -20,9 +20,16 @@ pub fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {
     for (remedy, text) in problem.remedies.iter().take(MAX_NEXT_STEPS) {
         let command = command(store, problem, *remedy);
         let command = command.filter(|new| steps.iter().all(|(_, earlier)| earlier != new));
-        // This description is only a fragment, such as "back to 3".
-        let prefix = if *remedy == Remedy::Scale { "scale: " } else { "" };
-        steps.push((format!("{prefix}{text}"), command.unwrap_or_default()));
+
+        let description = match remedy {
+            // This description is only a fragment, such as "back to 3".
+            Remedy::Scale => format!("scale: {text}"),
+            Remedy::Node if inactive_node(store, problem).is_some() => {
+                "make the node active again".to_owned()
+            }
+            _ => text.clone(),
+        };
+        steps.push((description, command.unwrap_or_default()));
     }
     if steps.iter().all(|(_, command)| command.is_empty()) {
         steps.truncate(MAX_NEXT_STEPS - 1);
@@ -36,6 +43,8 @@ pub fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {
 
 fn command(store: &Store, problem: &Problem, remedy: Remedy) -> Option<String> {
     match (&problem.subject, remedy) {
+        // The description has the command, which has to run on the node.
+        _ if problem.family() == Family::Container => None,
         // The managers can't list nodes without quorum.
         (_, Remedy::Node) if problem.rule == RuleId::QuorumLost => Some("docker info".to_owned()),
         (_, Remedy::Scale) => restart_command(store, problem),

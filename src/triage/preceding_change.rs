@@ -382,7 +382,8 @@ pub(super) fn annotate_with_changes(
     (since, previous_resolved_at): (Onset, Option<Timestamp>),
     previous_disruption: Option<&Disruption>,
 ) -> Option<Disruption> {
-    if problem.severity == Severity::Advice {
+    // No change in the Swarm explains what was done to a container on its node.
+    if problem.severity == Severity::Advice || problem.family() == Family::Container {
         return None;
     }
     // Look the disruption up again, because the service may have been scaled back up.

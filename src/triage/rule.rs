@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Context, Onset, Remedy, RuleId, ServiceContext, Severity};
 use crate::{
-    cluster::{Node, Subject, Task, TaskId, Timestamp},
+    cluster::{Node, NodeId, Subject, Task, TaskId, Timestamp},
     logs::StatedError,
 };
 
@@ -61,6 +61,8 @@ pub enum Family {
     Wiring,
     /// Errors that running tasks log. Only a full investigation finds them.
     Log,
+    /// Containers that the managers know nothing about, and that need a command on their node.
+    Container,
     /// A setting that is missing from a spec.
     Spec,
 }
@@ -97,7 +99,10 @@ impl Rule {
         matches!(self.family, Family::Placement | Family::Address | Family::Log)
             || matches!(
                 self.id,
-                RuleId::DependencyUnreachable | RuleId::ExitCode | RuleId::ServiceDown
+                RuleId::DependencyUnreachable
+                    | RuleId::ExitCode
+                    | RuleId::PortTaken
+                    | RuleId::ServiceDown
             )
     }
 }
@@ -132,6 +137,8 @@ pub struct Finding {
     pub is_resolved: bool,
     /// True for a symptom whose message already has its cause, so that none is appended.
     pub names_cause: bool,
+    /// The nodes on which the fault lies, if neither the subject nor the evidence shows them.
+    pub nodes: Vec<NodeId>,
     /// The error from a log that supports the finding.
     pub logged_error: Option<Arc<StatedError>>,
 }
@@ -164,6 +171,7 @@ impl Finding {
             impact: None,
             is_resolved: false,
             names_cause: false,
+            nodes: Vec::new(),
             logged_error: None,
         }
     }

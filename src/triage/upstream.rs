@@ -26,6 +26,8 @@ pub(super) enum Obstacle<'s> {
     Stopped(&'s Service),
     Down(&'s Service),
     NotListening(&'s Service, ListenFault),
+    /// The server has a virtual IP, which doesn't work on the client's node of this name.
+    NoIpvs(&'s str),
 }
 
 /// Returns the services that `error` may be about. A host in the error is better evidence than the
@@ -95,8 +97,29 @@ pub(super) fn obstacle<'s>(
     let kind = error.kind.filter(|kind| kind.is_connection_failure())?;
     let servers = servers_of(cx.store, client, error).into_iter();
     // Several services can share a name, and one that works is enough.
-    let obstacles: Option<Vec<_>> = servers.map(|server| server.obstacle(cx, kind)).collect();
+    let obstacles: Option<Vec<_>> = servers
+        .map(|server| {
+            let service = server.service;
+            server.obstacle(cx, kind).or_else(|| missing_ipvs(cx.store, client, service, error))
+        })
+        .collect();
     obstacles?.into_iter().next()
+}
+
+/// Explains a failed connection to the virtual IP of `server` by the kernel of the client's node.
+fn missing_ipvs<'s>(
+    store: &'s Store,
+    client: &Service,
+    server: &Service,
+    error: &StatedError,
+) -> Option<Obstacle<'s>> {
+    let host = error.host.as_deref().filter(|_| error.kind != Some(ErrorKind::NameNotResolved))?;
+    let mut vips = server.vips.iter().filter_map(|(_, cidr)| cidr.split('/').next());
+    let uses_vip = vips.any(|vip| vip == host || server.has_name(host));
+    let tasks = store.tasks_of(&client.id).filter(|task| task.is_wanted() || task.failed());
+    let node =
+        tasks.filter_map(|task| task.node.as_ref()).filter(|node| store.lacks_ipvs(node)).min()?;
+    uses_vip.then(|| Obstacle::NoIpvs(store.hostname(node)))
 }
 
 impl<'s> Server<'s> {
@@ -122,7 +145,7 @@ impl<'s> Obstacle<'s> {
     /// Returns the server, if the obstacle lies there.
     pub fn server(&self) -> Option<&'s Service> {
         match self {
-            Self::Unresolvable(_) => None,
+            Self::Unresolvable(_) | Self::NoIpvs(_) => None,
             Self::Stopped(server) | Self::Down(server) | Self::NotListening(server, _) => {
                 Some(server)
             }
@@ -135,6 +158,7 @@ impl<'s> Obstacle<'s> {
             Self::Unresolvable(fault) => fault.cause(),
             Self::Stopped(server) if server.is_stopped() => format!("{} is stopped", server.name),
             Self::Stopped(server) => format!("{} is scaled to 0", server.name),
+            Self::NoIpvs(node) => format!("{node} has no IPVS"),
             Self::Down(server) => format!("{} is down", server.name),
             Self::NotListening(server, fault) => format!("{} {fault}", server.name),
         }

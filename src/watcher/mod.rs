@@ -11,6 +11,7 @@
 //! A one-shot command instead starts from a loaded store and calls [`Watcher::evaluate_all`].
 
 mod connection;
+mod host_requests;
 mod investigation;
 mod request_limits;
 mod volume_requests;
@@ -77,6 +78,7 @@ pub struct Watcher {
     node_status: HashMap<NodeId, NodeAccessStatus>,
     node_status_revision: u64,
     investigation: Investigation,
+    host_requests: host_requests::HostRequests,
     /// The engine's stored events, until the lists have loaded and show which of them are new.
     past_events: Vec<EngineEvent>,
     /// The end of the last watched period that was stored.
@@ -98,6 +100,7 @@ impl Watcher {
             node_status: HashMap::new(),
             node_status_revision: 0,
             investigation: Investigation::default(),
+            host_requests: Default::default(),
             past_events: Vec::new(),
             watched_until: None,
             volume_requests: Default::default(),
@@ -257,6 +260,7 @@ impl Watcher {
         let changed = self.triage.update(&mut self.store, now);
         self.investigation.is_outdated |= changed;
         self.request_evidence();
+        self.track_hosts(now);
         if !self.store.info().id.is_empty() {
             let onsets = self.triage.take_onsets(&self.store, now);
             self.commands.extend(onsets.map(Record::Onsets).map(Command::Store));

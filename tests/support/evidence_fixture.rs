@@ -1,7 +1,7 @@
 //! Answers requests for evidence, as the collector would.
 
 use skep::{
-    cluster::{Delta, LogTail, Task, TaskOutput},
+    cluster::{Delta, HostReading, LogTail, Task, TaskOutput},
     session::{Command, Event},
     triage::evidence::EvidenceRequest,
     ui::Effect,
@@ -23,10 +23,14 @@ pub fn output_of(task: &Task, lines: &[&str]) -> Delta {
     Delta::TaskOutput(TaskOutput { task: task.clone(), tail: Ok(LogTail::new(&lines)) }.into())
 }
 
-/// Responds with `lines` to a request for the end of a log, and with nothing to any other.
+/// Responds with `lines` to a request for the end of a log, and with no finding to any other.
 pub fn response(request: &EvidenceRequest, lines: &[&str]) -> Event {
     let delta = match request {
         EvidenceRequest::TaskOutput(task) => Some(output_of(task, lines)),
+        EvidenceRequest::Host(query) => Some(Delta::Host(
+            query.node.id.clone(),
+            HostReading::Contents(Default::default()).into(),
+        )),
         _ => None,
     };
     Event::Evidence((request.key(), delta).into())

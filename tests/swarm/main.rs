@@ -41,6 +41,7 @@ mod drift_override;
 mod form;
 mod forward;
 mod hostile;
+mod hosts;
 mod inventory;
 mod lab;
 mod log_search;

@@ -2,10 +2,10 @@
 
 use super::{
     basics, calm, causes, cleanup, compose, containers, crashes, differential, drain_restarts,
-    drift_override, form, forward, hostile, lab::Lab, log_search, logs, maintenance, monitor,
-    networks, node_reach, nodes, notation, objects, plans, production, proxy, quorum, reach,
-    registry, releases, rollouts, rotation, sent, service_commands, shell, stacks, swarm_page,
-    tasks, triage, usage, versions, virtual_machine, volumes, writes,
+    drift_override, form, forward, hostile, hosts, lab::Lab, log_search, logs, maintenance,
+    monitor, networks, node_reach, nodes, notation, objects, plans, production, proxy, quorum,
+    reach, registry, releases, rollouts, rotation, sent, service_commands, shell, stacks,
+    swarm_page, tasks, triage, usage, versions, virtual_machine, volumes, writes,
 };
 
 pub struct Scenario {
@@ -68,6 +68,10 @@ pub const REGULAR: &[Scenario] = &[
     fresh(
         "failover: follows an update after the connected manager is lost",
         reach::fails_over_during_update,
+    ),
+    custom(
+        "hosts: restarted, paused and failed containers, and port holders",
+        hosts::reports_what_really_runs,
     ),
     shared(
         "log search: all routes find the same lines",
@@ -232,6 +236,16 @@ pub const REGULAR: &[Scenario] = &[
 
 /// The scenarios that run only with `SKEP_SWARM=full`, or when they are selected by title.
 pub const FULL_ONLY: &[Scenario] = &[
+    custom(
+        "hosts: a standalone proxy runs, stops and is replaced",
+        hosts::follows_a_standalone_proxy,
+    ),
+    custom("hosts: a node flaps, hangs and loses power", hosts::explains_a_lost_node),
+    custom(
+        "hosts: missing IPVS and a wrong advertised address",
+        hosts::reads_the_kernel_and_the_addresses,
+    ),
+    custom("hosts: a manager has a new address", hosts::recognizes_a_manager_with_a_new_address),
     fresh("a malicious worker hostname is sanitized", hostile::hostname_is_sanitized),
     shared(
         "calm: a slow start is not reported while its health check is pending",

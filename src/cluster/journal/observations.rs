@@ -4,6 +4,7 @@
 use std::{
     collections::{HashMap, VecDeque},
     sync::Arc,
+    time::Duration,
 };
 
 use serde::{Deserialize, Serialize};
@@ -16,6 +17,7 @@ use crate::cluster::{
 
 /// The maximum number of items in each history list.
 const MAX_HISTORY: usize = 16;
+const SAME_OCCURRENCE_WINDOW: Duration = Duration::from_secs(5);
 /// The maximum number of disruptions to store, across all services.
 const MAX_DISRUPTIONS: usize = 128;
 
@@ -45,6 +47,10 @@ pub struct Observations {
     /// The current leader, and the time of the last node list that confirmed it.
     leader: Option<(NodeId, Timestamp)>,
     changes: HashMap<Subject, VecDeque<PastChange>>,
+    /// The times at which each service was written, including those that only an event shows.
+    updates: HashMap<ServiceId, VecDeque<Timestamp>>,
+    /// How far back the manager's stored events reach, if that has been read.
+    pub oldest_event: Option<Timestamp>,
     disruptions: VecDeque<Disruption>,
     /// A counter that increases whenever a disruption starts or ends.
     disruption_revision: u64,
@@ -153,6 +159,13 @@ fn insert_bounded(list: &mut VecDeque<Timestamp>, at: Timestamp) {
     }
 }
 
+/// Adds an occurrence, unless an event or a poll has already shown it a moment apart.
+fn insert_distinct(list: &mut VecDeque<Timestamp>, at: Timestamp) {
+    if list.iter().all(|known| known.age(at).max(at.age(*known)) > SAME_OCCURRENCE_WINDOW) {
+        insert_bounded(list, at);
+    }
+}
+
 impl Observations {
     /// Returns the observed history of a node.
     pub fn node(&self, id: &NodeId) -> Option<&NodeObservations> {
@@ -174,6 +187,19 @@ impl Observations {
         self.onsets
             .get_or_insert_default()
             .extend(onsets.into_iter().map(|onset| (onset.key.clone(), onset)));
+    }
+
+    /// Returns the times at which `service` was last written, oldest first.
+    pub fn updates(&self, service: &ServiceId) -> impl Iterator<Item = Timestamp> {
+        self.updates.get(service).into_iter().flatten().copied()
+    }
+
+    pub(super) fn record_update(&mut self, service: &ServiceId, at: Timestamp) {
+        insert_distinct(self.updates.entry(service.clone()).or_default(), at);
+    }
+
+    pub(super) fn record_election(&mut self, at: Timestamp) {
+        insert_distinct(&mut self.leader_changes, at);
     }
 
     /// Returns the times of leader changes, oldest first.
@@ -312,6 +338,7 @@ impl Observations {
         self.changes.remove(subject);
         if let Subject::Service(id) = subject {
             self.removed.remove(id);
+            self.updates.remove(id);
             self.endpoints.remove(id);
         }
         if let Subject::Node(id) = subject {
@@ -322,6 +349,9 @@ impl Observations {
     /// Updates the observations from a live or historical journal entry.
     pub(in crate::cluster) fn observe(&mut self, entry: &Entry) {
         let Entry { at, meaning: category, ref subject, .. } = *entry;
+        if let (EntryCategory::Change, Subject::Service(id)) = (category, subject) {
+            self.record_update(id, at);
+        }
         match (category, subject) {
             (EntryCategory::NodeLost, Subject::Node(id)) => {
                 insert_bounded(&mut self.nodes.entry(id.clone()).or_default().losses, at);
@@ -333,7 +363,7 @@ impl Observations {
                 let node = self.nodes.entry(id.clone()).or_default();
                 node.recovered_at = node.recovered_at.max(Some(at));
             }
-            (EntryCategory::Leader, _) => insert_bounded(&mut self.leader_changes, at),
+            (EntryCategory::Leader, _) => self.record_election(at),
             (EntryCategory::Change | EntryCategory::Labels | EntryCategory::Action, _) => {
                 let changes = self.changes.entry(subject.clone()).or_default();
                 let index = changes.partition_point(|c| c.at <= at);

@@ -20,11 +20,28 @@ const CHANGED_FIELDS: [&str; 7] =
 
 impl Store {
     /// Adds past events to the journal, unless it already has them. An event lacks the spec, which
-    /// would show whether a person made the change, so it is never blamed for a problem.
+    /// would show whether a person made the change, so it is never blamed for a problem. The rules
+    /// still count the outages, elections and updates.
     pub fn replay_events(&mut self, events: &[EngineEvent]) {
-        let entries = events.iter().filter_map(|event| self.replayed_entry(event, events));
-        let entries: Vec<Entry> = entries.collect();
-        self.merge_entries(entries);
+        let entries =
+            events.iter().filter_map(|event| Some((event, self.replayed_entry(event, events)?)));
+        let entries: Vec<(&EngineEvent, Entry)> = entries.collect();
+        let has_elections = self.nodes().filter(|node| node.manager.is_some()).count() > 1;
+        for (event, entry) in &entries {
+            self.observations.observe(entry);
+            // No event names the leader, but each new leader first marks the nodes as unknown.
+            if has_elections && event.attribute("state.new") == "unknown" {
+                self.observations.record_election(event.at);
+            }
+            if let Subject::Service(id) = &entry.subject
+                && &*event.action == "update"
+                && entry.meaning != EntryCategory::Update
+            {
+                self.observations.record_update(id, event.at);
+            }
+        }
+        self.dirty.all |= !entries.is_empty();
+        self.merge_entries(entries.into_iter().map(|(_, entry)| entry).collect());
     }
 
     fn replayed_entry(&self, event: &EngineEvent, all: &[EngineEvent]) -> Option<Entry> {
@@ -67,7 +84,12 @@ impl Store {
             text: truncate_message(&text).into(),
             subject,
             gravity: if is_node_lost { EntryLevel::Bad } else { event_level(event) },
-            meaning: if is_progress { EntryCategory::Update } else { EntryCategory::Other },
+            meaning: match (event.attribute("state.old"), event.attribute("state.new")) {
+                _ if is_progress => EntryCategory::Update,
+                (_, "down") => EntryCategory::NodeLost,
+                ("down", "ready") => EntryCategory::NodeBack,
+                _ => EntryCategory::Other,
+            },
             who: None,
             state: event_state(event),
         })

@@ -55,6 +55,8 @@ pub struct Container {
     pub exit_code: Option<i64>,
     pub health: ContainerHealth,
     pub ports: Vec<ContainerPort>,
+    /// The names of the networks that the container is attached to.
+    pub networks: Vec<Arc<str>>,
     /// The task ID from the container's labels.
     pub task: Option<TaskId>,
     /// The task name without the ID suffix, such as `web.2`.

@@ -58,6 +58,8 @@ impl Store {
             Delta::OutageExplained(node, cause) => self.record_outage_cause(node, cause),
             Delta::TaskOutput(output) => self.record_task_output(*output),
             Delta::Volumes(node, volumes) => self.record_volumes(node, volumes, at),
+            Delta::Host(node, reading) => self.record_host(node, *reading, at),
+            Delta::OldestEvent(at) => self.observations.oldest_event = Some(at),
             Delta::Sockets(check) => self.record_sockets(*check, at),
             Delta::RecentErrors(errors) => self.record_recent_errors(errors),
             Delta::Samples(batch) => self.record_samples(batch, at),

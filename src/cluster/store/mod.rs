@@ -79,6 +79,7 @@ pub struct Store {
     /// What the nodes' own logs show about their outages.
     pub(super) outage_causes: HashMap<NodeId, Vec<super::OutageCause>>,
     pub(super) evidence: super::evidence::EvidenceByService,
+    pub(super) hosts: std::collections::BTreeMap<NodeId, super::Host>,
     usage: UsageSamples,
     pub(super) dirty: DirtySet,
     pub(super) observations: Observations,

@@ -112,7 +112,7 @@ impl Store {
     }
 
     /// Discards the cached wiring. A finished task counts as a server's if the service has clients.
-    pub(super) fn invalidate_wiring(&mut self) {
+    pub(in crate::cluster) fn invalidate_wiring(&mut self) {
         if self.wiring.take().is_some() {
             let groups = self.by_service.iter().filter(|(_, g)| g.idle.done + g.idle.given_up > 0);
             let idle: Vec<ServiceId> = groups.map(|(id, _)| id.clone()).collect();

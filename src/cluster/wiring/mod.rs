@@ -9,6 +9,7 @@ mod fault;
 mod names;
 mod references;
 mod sockets;
+mod standalone;
 mod status;
 mod traefik;
 
@@ -22,10 +23,11 @@ pub use self::{
     names::Resolution,
     references::{HostReference, Origin},
     sockets::{ListenFault, SocketCheck, SocketQuery, listen_fault},
+    standalone::StandaloneProxy,
     status::{RouteFault, RouteState, RouteStatus},
     traefik::{EntryPoint, Protocol, Proxy, Request, Router},
 };
-use super::{Mode, Network, NetworkId, Node, Port, Service, ServiceId, Store};
+use super::{Mode, Network, NetworkId, Node, Port, PublishMode, Service, ServiceId, Store};
 use crate::{order::Order, text::name_list};
 
 /// A network, as far as it matters for names and routes.
@@ -54,6 +56,8 @@ impl From<&Network> for NetworkFacts {
 #[derive(Debug, Default)]
 pub struct Topology<'a> {
     pub services: Vec<&'a Service>,
+    /// The running containers outside the Swarm that are proxies for its services.
+    pub standalone_proxies: Vec<&'a Service>,
     pub networks: HashMap<NetworkId, NetworkFacts>,
     /// The `container_name` values that a deploy drops, each with the name of its service.
     pub container_names: Vec<(&'a str, &'a str)>,
@@ -64,6 +68,11 @@ impl<'a> Topology<'a> {
         let networks = store.networks().chain(store.unlisted.values());
         Self {
             services: store.services().collect(),
+            standalone_proxies: store
+                .standalone_proxies()
+                .filter(|p| p.is_running())
+                .map(|p| &p.service)
+                .collect(),
             networks: networks.map(|network| (network.id.clone(), network.into())).collect(),
             container_names: Vec::new(),
         }
@@ -264,6 +273,11 @@ impl fmt::Display for Affected {
 }
 
 impl Service {
+    /// Returns true if the service publishes a port through the routing mesh.
+    pub fn uses_mesh(&self) -> bool {
+        self.ports.iter().any(|port| port.mode != PublishMode::Host)
+    }
+
     /// Returns false if the service is stopped or scaled to 0.
     pub fn wants_tasks(&self) -> bool {
         self.mode != Mode::Replicated(0) && !self.is_stopped()

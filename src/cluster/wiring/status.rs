@@ -5,7 +5,10 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 
 use super::{Effect, Entrance, Route, SocketCheck};
-use crate::cluster::{PublishMode, Service, ServiceId, Store};
+use crate::{
+    cluster::{PublishMode, Service, ServiceId, Store},
+    text::name_list,
+};
 
 /// The states of a route, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -93,7 +96,7 @@ impl Store {
         service: &Service,
         check: Option<&SocketCheck>,
     ) -> RouteStatus {
-        let proxy = route.router().and_then(|router| self.service(router.proxy.as_ref()?));
+        let (proxy, stopped_proxy) = (self.proxy_of(route), self.stopped_proxy_of(route));
         let progress = self.service_progress(service);
         let mut status = RouteStatus {
             route: route.clone(),
@@ -102,7 +105,10 @@ impl Store {
             via: match &route.entrance {
                 Entrance::Port(port) if port.mode == PublishMode::Host => "host port".into(),
                 Entrance::Port(_) => "routing mesh".into(),
-                Entrance::Router(_) => proxy.map_or("unknown proxy", |proxy| &proxy.name).into(),
+                Entrance::Router(_) => proxy
+                    .or(stopped_proxy.map(|stopped| &stopped.service))
+                    .map_or("unknown proxy", |proxy| &proxy.name)
+                    .into(),
             },
             running: progress.running,
             desired: progress.desired,
@@ -129,7 +135,20 @@ impl Store {
                 }
             }
         }
-        for needed in [service].into_iter().chain(proxy.filter(|proxy| proxy.id != service.id)) {
+        match stopped_proxy {
+            Some(stopped) if self.has_inspected_all_nodes() => {
+                add(RouteState::Broken, "proxy-stopped", stopped.describe(self), &stopped.fix(self))
+            }
+            // Another proxy may run on a node that was not read.
+            Some(stopped) => {
+                status.not_checked = Some(format!("a possible fault ({})", stopped.describe(self)))
+            }
+            None => {}
+        }
+        let proxy_service = proxy.and_then(|proxy| self.service(&proxy.id));
+        for needed in
+            [service].into_iter().chain(proxy_service.filter(|proxy| proxy.id != service.id))
+        {
             if self.service_progress(needed).running == 0 {
                 let cause = format!("{} has no running task", needed.name);
                 add(RouteState::Broken, "no-tasks", cause, "See its problems or its tasks.");
@@ -148,17 +167,32 @@ impl Store {
             None => {}
         }
         let gap = match check.map(|check| &check.listeners) {
-            _ if route.router().is_some() && proxy.is_none() => {
-                Some("the routers, because no service runs Traefik".into())
+            _ if route.router().is_some() && proxy.is_none() && stopped_proxy.is_none() => {
+                Some("the routers, because skep has found no Traefik".into())
             }
             _ if route.tcp_port().is_none() || status.running == 0 => None,
             None => Some("the sockets of tasks that have not been read yet".into()),
             Some(listeners) => listeners.clone().err(),
         };
-        status.not_checked = status.not_checked.or(gap);
+        status.not_checked = status.not_checked.or(gap).or_else(|| self.mesh_gap(route));
         let best =
             if status.not_checked.is_some() { RouteState::Unchecked } else { RouteState::Ok };
         RouteStatus { state: state.min(best), faults, ..status }
+    }
+
+    /// Returns true if the requests of `route` enter through the routing mesh.
+    pub fn enters_through_mesh(&self, route: &Route) -> bool {
+        match &route.entrance {
+            Entrance::Port(port) => port.mode != PublishMode::Host,
+            Entrance::Router(_) => self.proxy_of(route).is_some_and(Service::uses_mesh),
+        }
+    }
+
+    /// Describes the nodes on which `route` can't work. Its requests may arrive at other nodes.
+    pub fn mesh_gap(&self, route: &Route) -> Option<String> {
+        let nodes = self.enters_through_mesh(route).then(|| self.nodes_without_ipvs())?;
+        (!nodes.is_empty())
+            .then(|| format!("the routing mesh, which lacks IPVS on {}", name_list(nodes)))
     }
 
     /// Describes the routes that `sockets` show to be dead, for the end of a rollout.

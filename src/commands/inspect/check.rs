@@ -17,6 +17,7 @@ use crate::{
     },
     connect::ClusterSelection,
     session::NoUsableManager,
+    state::History,
     text::{clean, pluralize},
     triage::{Problem, Severity, Thresholds, evidence::Depth, rule},
 };
@@ -24,6 +25,7 @@ use crate::{
 /// Checks every Swarm, prints the verdict and returns it as the exit code.
 pub async fn run(
     choice: ClusterSelection,
+    history: &History,
     mut thresholds: Thresholds,
     json: bool,
     only: &[String],
@@ -33,7 +35,7 @@ pub async fn run(
         rule(id).with_context(|| format!("unknown rule '{id}'")).exit_code(USAGE)?;
     }
     thresholds.ignore.extend(ignore.iter().cloned());
-    let result = read_swarms(choice.clusters, &thresholds, None, &|_| Depth::Light).await;
+    let result = read_swarms(choice.clusters, &thresholds, history, &|_| Depth::Light).await;
     print_notices(&result.notices);
     let mut snapshots = result.results;
     for snapshot in snapshots.iter_mut().flatten().filter(|_| !only.is_empty()) {
@@ -169,7 +171,18 @@ fn summary(snapshot: &CheckInput, has_multiple: bool) -> String {
                 store.services_known().then(|| pluralize(services, "service", "services"));
             let tasks =
                 store.running().map(|running| pluralize(running, "task running", "tasks running"));
-            [nodes, services, tasks].into_iter().flatten().collect::<Vec<_>>().join(", ")
+            let counts =
+                [nodes, services, tasks].into_iter().flatten().collect::<Vec<_>>().join(", ");
+            // A paused or leftover container shows only on its own node.
+            match store.has_inspected_all_nodes()
+                || store.hosts().all(|(node, _)| node.is_embedded())
+            {
+                true => counts,
+                false => format!(
+                    "{counts}; containers read on {}",
+                    pluralize(store.inspected_nodes(), "node", "nodes")
+                ),
+            }
         }
         [problem] => describe(problem),
         problems => format!("{} problems, worst: {}", problems.len(), describe(problems[0])),

@@ -50,7 +50,10 @@ pub(super) async fn trace(
     history: &History,
     query: &ReachQuery,
 ) -> Result<ReachReport> {
-    let session = NodeSession::open(cluster).await?;
+    let mut session = NodeSession::open(cluster).await?;
+    if matches!(query, ReachQuery::Url(_)) {
+        session = session.with_entrances().await;
+    }
     let grant = shell_grant(ClusterNo(0), cluster.read_only, cluster.production);
     let shells = grant.map(|grant| session.shells(grant, cluster, history));
     let tracer = Tracer {

@@ -29,8 +29,8 @@ pub async fn run(
 ) -> Result<u8> {
     let mut text = String::new();
     let mut missing = choice.notices;
-    let depth = Depth::Full(Scope { services: None, since });
-    let result = read_swarms(choice.clusters, thresholds, Some(&history), &|_| depth.clone()).await;
+    let depth = Depth::Full(Scope { since, ..Scope::default() });
+    let result = read_swarms(choice.clusters, thresholds, &history, &|_| depth.clone()).await;
     print_notices(&result.notices);
     for entry in result.results {
         match entry {

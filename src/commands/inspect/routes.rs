@@ -25,7 +25,8 @@ const BROKEN: u8 = 2;
 pub async fn run(choice: ClusterSelection, as_json: bool) -> Result<u8> {
     print_notices(&choice.notices);
     let cluster = single_cluster(choice.clusters, "routes")?;
-    let NodeSession { loaded, nodes, .. } = NodeSession::open(&cluster).await?;
+    let NodeSession { loaded, nodes, .. } =
+        NodeSession::open(&cluster).await?.with_entrances().await;
     let queries = loaded.store.route_socket_queries(loaded.at, |_| true);
     let routes = loaded.store.route_statuses(&read_sockets(nodes, queries, false).await);
     if as_json {

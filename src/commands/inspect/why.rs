@@ -46,7 +46,7 @@ pub async fn run(
         find_target(store, args)
             .map_or(Depth::Light, |target| Depth::Full(target.scope(store, since)))
     };
-    let read = read_swarms(vec![cluster.clone()], &thresholds, Some(history), &depth).await;
+    let read = read_swarms(vec![cluster.clone()], &thresholds, history, &depth).await;
     print_notices(&read.notices);
     let [snapshot] = <[_; 1]>::try_from(read.results)
         .ok()
@@ -131,6 +131,7 @@ fn to_json(explanation: &Explanation) -> Value {
         "coverage": {
             "complete": explanation.is_complete(),
             "since": coverage.since.to_string(),
+            "events_since": coverage.events_since.map(|at| at.to_string()),
             "nodes": coverage.nodes,
             "nodes_examined": coverage.examined_nodes,
             "services": coverage.services,

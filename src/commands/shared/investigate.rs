@@ -10,11 +10,11 @@ use futures_util::{StreamExt, stream::SelectAll};
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    cluster::{NodeId, Store},
+    cluster::{Login, NodeId, Store},
     connect::ClusterTarget,
     engine::Engine,
     session::{Collector, Event, LogAccess},
-    triage::evidence::{Depth, EvidenceKey, EvidenceRequest, needed_evidence},
+    triage::evidence::{Depth, EvidenceKey, EvidenceRequest, host_queries, needed_evidence},
     watcher::Watcher,
 };
 
@@ -39,11 +39,11 @@ pub async fn investigate(
     let progress = Progress { is_shown: *depth != Depth::Light && io::stderr().is_terminal() };
 
     let (mut requested, mut responses, mut finished) = (HashSet::new(), SelectAll::new(), 0);
-    let volumes = volume_requests(watcher, cluster.nodes.config.is_set() || *depth != Depth::Light);
-    requested.extend(volumes.iter().map(EvidenceRequest::key));
-    responses.push(collector.collect(volumes));
+    watcher.evaluate_all();
+    let nodes = node_requests(watcher, cluster, depth);
+    requested.extend(nodes.iter().map(EvidenceRequest::key));
+    responses.push(collector.collect(nodes));
     loop {
-        watcher.evaluate_all();
         if Instant::now() < deadline {
             responses.push(collector.collect(next_requests(watcher, depth, &mut requested)));
         }
@@ -56,14 +56,26 @@ pub async fn investigate(
             finished += 1;
             progress.show(&format!("Reading logs and nodes: {finished} of {}", requested.len()));
         }
+        watcher.evaluate_all();
     }
 }
 
-/// Requests the volumes of the nodes on which a service may have left its data.
-fn volume_requests(watcher: &Watcher, reads_all_nodes: bool) -> Vec<EvidenceRequest> {
-    let mut nodes = watcher.store().nodes_of_moved_services(watcher.manager_now());
-    nodes.extend(watcher.store().nodes_to_compare(|_| reads_all_nodes));
-    nodes.into_iter().map(EvidenceRequest::Volumes).collect()
+/// Requests the evidence that a watcher reads on a schedule: the containers of the nodes, and the
+/// volumes in which a service may have left its data.
+fn node_requests(
+    watcher: &Watcher,
+    cluster: &ClusterTarget,
+    depth: &Depth,
+) -> Vec<EvidenceRequest> {
+    let (store, now) = (watcher.store(), watcher.manager_now());
+    let login = if *depth == Depth::Light { Login::IfConfigured } else { Login::Always };
+    let hosts =
+        host_queries(store, watcher.problems(), login, now).into_iter().map(EvidenceRequest::from);
+    let mut nodes = store.nodes_of_moved_services(now);
+    nodes.extend(
+        store.nodes_to_compare(|_| login == Login::Always || cluster.nodes.config.is_set()),
+    );
+    hosts.chain(nodes.into_iter().map(EvidenceRequest::Volumes)).collect()
 }
 
 fn log_access(store: &Store, manager: &Engine, cluster: &ClusterTarget) -> LogAccess {
@@ -80,6 +92,10 @@ fn next_requests(
     let (store, now) = (watcher.store(), watcher.manager_now());
     let mut requests =
         needed_evidence(store, watcher.problems(), depth, now, &|key| requested.contains(key));
+    // A check that runs every minute must not read the same journals each time.
+    requests.retain(|request| {
+        *depth != Depth::Light || !matches!(request, EvidenceRequest::OutageCause(_))
+    });
     let mut inspections =
         requested.iter().filter(|key| matches!(key, EvidenceKey::ContainerExit { .. })).count();
     requests.retain(|request| {

@@ -17,7 +17,7 @@ use crate::{
     connect::{ClusterTarget, SshPrompts},
     engine::Engine,
     grant::ShellGrant,
-    session::missing_lists,
+    session::{LogAccess, add_entrances, missing_lists},
     state::History,
 };
 
@@ -29,6 +29,7 @@ pub struct NodeSession {
     /// The manager, without the overall timeout that a prompt or a slow test would use up.
     pub manager: Engine,
     pub nodes: NodeEngines,
+    access: LogAccess,
 }
 
 /// Runs commands in tasks until it is closed.
@@ -50,9 +51,15 @@ impl NodeSession {
         }
         let mut manager = Engine::new(loaded.engine.connector().clone());
         manager.probe(now).await.exit_code(UNKNOWN)?;
-        let (nodes, _) = NodeEngines::start(cluster.nodes.clone());
-        nodes.use_manager(manager.clone(), NodeId::from(&*loaded.store.info().manager_id));
-        Ok(Self { loaded, manager, nodes })
+        let manager_node = NodeId::from(&*loaded.store.info().manager_id);
+        let access = LogAccess::new(manager.clone(), manager_node, cluster.nodes.clone());
+        Ok(Self { loaded, manager, nodes: access.nodes.clone(), access })
+    }
+
+    /// Adds what only the nodes know about the ways into the Swarm.
+    pub async fn with_entrances(mut self) -> Self {
+        add_entrances(&mut self.loaded.store, self.access.clone(), self.loaded.at).await;
+        self
     }
 
     pub fn shells(&self, grant: ShellGrant, cluster: &ClusterTarget, history: &History) -> Shells {

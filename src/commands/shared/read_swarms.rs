@@ -28,6 +28,8 @@ use crate::{
     watcher::Watcher,
 };
 
+/// The time allowed for reading the timeline. A disk that hangs must not block a check.
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before retrying a Swarm that has no leader.
 const ELECTION_RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -84,12 +86,12 @@ pub async fn load_cluster<T>(
     Ok((LoadedCluster { engine, probe, store, at }, extra))
 }
 
-/// Takes a snapshot of every cluster. If `history` is given, each snapshot includes the stored
+/// Takes a snapshot of every cluster. Each snapshot includes the stored
 /// history of its Swarm. `depth` chooses how much evidence to collect for a loaded Swarm.
 pub async fn read_swarms(
     clusters: Vec<ClusterTarget>,
     thresholds: &Thresholds,
-    history: Option<&History>,
+    history: &History,
     depth: &dyn Fn(&Store) -> Depth,
 ) -> Snapshots {
     let reads = clusters.iter().map(|cluster| read_cluster(cluster, thresholds, history, depth));
@@ -148,7 +150,7 @@ async fn load_after_election(cluster: &ClusterTarget) -> LoadedSwarms {
 async fn read_cluster(
     cluster: &ClusterTarget,
     thresholds: &Thresholds,
-    history: Option<&History>,
+    history: &History,
     depth: &dyn Fn(&Store) -> Depth,
 ) -> Snapshots {
     let started_at = Instant::now();
@@ -179,24 +181,11 @@ async fn read_cluster(
             store.apply(Delta::Leaderless(status), at);
         } else {
             add_peer_lists(&mut store, &manager.engine, at).await;
-            add_stays(&mut store, cluster).await;
         }
         let (endpoint, skew) = (manager.engine.endpoint().clone(), manager.probe.skew);
         let mut watcher =
             Watcher::with_store(store, endpoint.to_string(), thresholds.clone(), at, skew);
-        if let Some(history) = history.cloned() {
-            let swarm = watcher.store().info().id.to_string();
-            let retained = Period { from: history.retention.start(at), to: at };
-            let load = tokio::task::spawn_blocking(move || history.load(&swarm, at));
-            let events = manager.engine.past_events(retained).await;
-            let past = load.await.unwrap_or_default();
-            // A report includes the problems that were muted in the TUI.
-            watcher.handle_event(Event::History(past.entries, Vec::new()));
-            watcher.handle_event(Event::Onsets(past.onsets));
-            watcher.handle_event(Event::Watched(past.watched));
-            watcher.store_mut().replay_events(&events);
-            snapshots.notices.extend(past.read_errors);
-        }
+        snapshots.notices.extend(add_history(&mut watcher, &manager.engine, history.clone()).await);
         let age = started_at.elapsed();
         let depth = depth(watcher.store());
         investigate(&mut watcher, &manager.engine, cluster, &depth).await;
@@ -211,6 +200,29 @@ async fn read_cluster(
         snapshots.notices.extend(errors.iter().map(ToString::to_string));
     }
     snapshots
+}
+
+/// Adds the stored timeline and the manager's recent events. Returns the errors of reading files.
+async fn add_history(watcher: &mut Watcher, manager: &Engine, history: History) -> Vec<String> {
+    let (swarm, at) = (watcher.store().info().id.to_string(), watcher.manager_now());
+    let retained = Period { from: history.retention.start(at), to: at };
+    let load = tokio::task::spawn_blocking(move || history.load(&swarm, at));
+    let (past, events) =
+        tokio::join!(tokio::time::timeout(HISTORY_TIMEOUT, load), manager.past_events(retained));
+    let (past, mut errors) = match past {
+        Ok(past) => (past.unwrap_or_default(), Vec::new()),
+        Err(_) => {
+            (Default::default(), vec!["history is incomplete: reading it took too long".to_owned()])
+        }
+    };
+    // A command also reports the problems that were muted in the TUI.
+    watcher.handle_event(Event::History(past.entries, Vec::new()));
+    watcher.handle_event(Event::Stays(past.stays));
+    watcher.handle_event(Event::Onsets(past.onsets));
+    watcher.handle_event(Event::Watched(past.watched));
+    watcher.store_mut().replay_events(&events);
+    errors.extend(past.read_errors);
+    errors
 }
 
 /// Returns the current time according to the local clock.

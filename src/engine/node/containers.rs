@@ -73,7 +73,7 @@ fn may_have_failed_to_execute(container: &ContainerInspectResponse) -> bool {
 }
 
 /// Collapses `text` into a single line and truncates it.
-fn single_line(text: &str) -> String {
+pub(super) fn single_line(text: &str) -> String {
     let line = truncate_middle(text, 4 * MAX_MESSAGE_BYTES)
         .split_whitespace()
         .collect::<Vec<_>>()

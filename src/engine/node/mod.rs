@@ -6,6 +6,7 @@ mod archive;
 mod command;
 mod containers;
 mod disk_usage;
+mod host_contents;
 mod host_metrics;
 mod host_paths;
 pub(super) mod journal;

@@ -1,8 +1,8 @@
 //! Decodes the container list of a node.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use serde::Deserialize;
+use serde::{Deserialize, de::IgnoredAny};
 
 use super::{
     DecodedList, Labels, Text, check_id, identity::ObjectIdentity, list, or_default,
@@ -48,6 +48,15 @@ struct WireContainerSummary<'a> {
     state: Text<'a>,
     #[serde(borrow)]
     status: Text<'a>,
+    #[serde(deserialize_with = "or_default")]
+    network_settings: WireNetworks,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(rename_all = "PascalCase", default)]
+struct WireNetworks {
+    #[serde(deserialize_with = "or_default")]
+    networks: BTreeMap<String, IgnoredAny>,
 }
 
 #[derive(Deserialize, Default)]
@@ -96,6 +105,7 @@ impl WireContainerSummary<'_> {
             status: truncated(&self.status),
             exit_code: exit_code(&self.status),
             health: health(&self.status),
+            networks: self.network_settings.networks.keys().map(|name| truncated(name)).collect(),
             ports,
             task: task.map(TaskId::from),
             task_name: truncated(task_name),

@@ -11,7 +11,7 @@ use crate::{
 use super::Actor;
 
 impl Actor {
-    /// Sends the stored history to the UI, once per Swarm. If there is any, the engine's events up to
+    /// Sends the stored history to the UI, once per Swarm. The engine's events up to
     /// `live_since` follow, to fill the gaps.
     pub(super) fn load_history(&mut self, engine: &Engine, live_since: Option<Timestamp>) {
         if self.history_loaded_for == self.swarm {
@@ -36,9 +36,8 @@ impl Actor {
                 let _ = out.send(Event::Stays(past.stays)).await;
                 let _ = out.send(Event::Onsets(past.onsets)).await;
                 let _ = out.send(Event::History(entries, past.muted)).await;
-                let has_history = !past.watched.is_empty() || !past.entries.is_empty();
                 let _ = out.send(Event::Watched(past.watched)).await;
-                if let Some(to) = live_since.filter(|_| has_history) {
+                if let Some(to) = live_since {
                     let events = engine.past_events(Period { from: retention.start(to), to }).await;
                     let _ = out.send(Event::PastEvents(events)).await;
                 }

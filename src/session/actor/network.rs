@@ -7,7 +7,7 @@ use crate::{
     cluster::{NetworkId, SocketQuery},
     engine::Engine,
     session::{
-        Tracer,
+        Tracer, add_entrances,
         load::load,
         network::{check_networks, missing_lists, read_sockets, run_probes},
         protocol::{Event, Token},
@@ -27,10 +27,15 @@ impl Actor {
         let starter = starter.filter(|_| self.config.shell.is_some()).cloned();
         let (out, mut manager, nodes) = (self.out.clone(), manager.clone(), self.nodes.clone());
         let endpoint = manager.endpoint().to_string();
+        let access = self.log_reader(&manager);
         let trace = async move {
             let probe = manager.probe(wall_clock).await.map_err(|error| error.to_string())?;
-            let (store, at) = load(&manager, &probe).await.map_err(|error| error.to_string())?;
+            let (mut store, at) =
+                load(&manager, &probe).await.map_err(|error| error.to_string())?;
             missing_lists(&store).map_or(Ok(()), Err)?;
+            if matches!(query, ReachQuery::Url(_)) {
+                add_entrances(&mut store, access, at).await;
+            }
             let (manager, starter) = (manager.connector(), starter.as_ref());
             Tracer { store: &store, at, manager, nodes: &nodes, starter }.trace(&query).await
         };

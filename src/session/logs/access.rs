@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::{
     access::nodes::{NodeEngines, login::route_to},
-    cluster::{ContainerId, NodeId},
+    cluster::{ContainerId, Node, NodeId},
     connect::{Connector, Endpoint, NodeSettings},
     engine::{Engine, EngineError, JournalKind, LogRequest, LogStream, open_journal},
     session::protocol::LogSourceId,
@@ -15,7 +15,7 @@ use crate::{
 pub struct LogAccess {
     /// The manager in use.
     pub(in crate::session) manager: Engine,
-    pub(in crate::session) nodes: NodeEngines,
+    pub nodes: NodeEngines,
     pub(in crate::session) settings: Arc<NodeSettings>,
 }
 
@@ -80,12 +80,16 @@ impl LogAccess {
         };
         // The journal matters most when the engine is down, and SSH may still work then.
         let Ok(details) = self.manager.node(node).await else { return Err(error) };
-        let route = route_to(&self.settings, &details, &self.manager).ok();
-        let route = route.filter(|route| matches!(route.endpoint, Endpoint::Ssh(_)));
-        let Some(route) = route.filter(|_| !details.is_embedded()) else { return Err(error) };
-        let jump_host = route.jump.then(|| self.manager.connector().clone());
-        let host = Connector::to_node(route.endpoint, jump_host);
+        let Some(host) = self.ssh_host(&details) else { return Err(error) };
         open_journal(&host, Some(&details.hostname), kind, request).await.map_err(|_| error)
+    }
+
+    /// Returns a connector to the host of `node`, which works even while its engine is down.
+    pub(in crate::session) fn ssh_host(&self, node: &Node) -> Option<Connector> {
+        let route = route_to(&self.settings, node, &self.manager).ok()?;
+        let jump_host = route.jump.then(|| self.manager.connector().clone());
+        (matches!(route.endpoint, Endpoint::Ssh(_)) && !node.is_embedded())
+            .then(|| Connector::to_node(route.endpoint, jump_host))
     }
 
     async fn is_simulated(&self, engine: &Engine, node: &NodeId) -> bool {

@@ -6,6 +6,7 @@ mod sockets;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
     time::Duration,
 };
 
@@ -33,6 +34,7 @@ const MAX_NODES: usize = 200;
 /// How many times a discrepancy must be seen. Gossip and the task list lag behind each other
 /// whenever a task starts or stops.
 const SURVEYS: usize = 3;
+const ADDRESS_TIMEOUT: Duration = Duration::from_secs(5);
 const SURVEY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The reason that no network could be checked.
@@ -70,6 +72,9 @@ pub async fn check_networks(
         if found.is_empty() || surveys == SURVEYS {
             survey.unresponsive = unresponsive(&manager, &store, survey.suspects(&found)).await;
             survey.ports = probes.as_ref().and_then(|probes| probes.ports.as_ref());
+            if !found.is_empty() || probes.is_some() {
+                survey.wrong_addresses = wrong_addresses(&store, engines).await;
+            }
             return Ok(survey.report(&found, probes.as_ref().map(|probes| &*probes.networks)));
         }
         confirmed = Some(found);
@@ -153,4 +158,21 @@ async fn unresponsive(manager: &Engine, store: &Store, nodes: Vec<NodeId>) -> BT
         tests.push(async move { (!manager.reaches_node_of(&task).await).then_some(node) });
     }
     join_all(tests).await.into_iter().flatten().collect()
+}
+
+/// Compares the address of each node with those of its host, as far as the node is connected.
+async fn wrong_addresses(store: &Store, engines: &NodeEngines) -> BTreeMap<NodeId, IpAddr> {
+    let mut reads = Vec::new();
+    for node in store.nodes() {
+        reads.push(async move {
+            let read = async {
+                engines.connected_engine(&node.id).await?.host_facts(node, &BTreeSet::new()).await
+            };
+            let facts = tokio::time::timeout(ADDRESS_TIMEOUT, read).await.ok().flatten();
+            Some((node.id.clone(), node.wrong_address(facts.as_ref())?))
+        });
+    }
+    let results: Vec<_> =
+        stream::iter(reads).buffer_unordered(MAX_CONCURRENT_NODES).collect().await;
+    results.into_iter().flatten().collect()
 }

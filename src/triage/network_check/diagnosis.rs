@@ -1,8 +1,12 @@
 //! Collects the findings about one network.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use super::{
+    describe_wrong_address,
     issue::{IssueKind, NetworkIssue},
     paths::{PathState, Paths},
 };
@@ -37,15 +41,30 @@ impl Diagnosis<'_> {
         }
     }
 
-    pub fn add_path_issues(&mut self) {
+    pub fn add_path_issues(&mut self, wrong_addresses: &BTreeMap<NodeId, IpAddr>) {
         for (state, kind, predicate) in [
             (PathState::NoGossip, IssueKind::GossipBlocked, "is cut off from"),
             (PathState::NoReply, IssueKind::DataPathBlocked, "can't exchange packets with"),
             (PathState::SmallOnly, IssueKind::Mtu, "loses large packets to and from"),
         ] {
             for (node, others) in self.paths.blame(state) {
+                // With only two nodes, the paths don't show which end is at fault.
+                let ends =
+                    [node].into_iter().chain(others.first().copied().filter(|_| others.len() == 1));
+                let mut wrong = ends.filter_map(|end| wrong_addresses.get_key_value(end));
                 let others: Vec<String> = others.iter().map(|n| self.store.node_label(n)).collect();
-                self.add_issue(kind, node, predicate, &others);
+                let Some((end, address)) = wrong.next().filter(|_| kind != IssueKind::Mtu) else {
+                    self.add_issue(kind, node, predicate, &others);
+                    continue;
+                };
+                let (symptom, others) =
+                    (self.store.node_label(node), name_list(others.iter().map(String::as_str)));
+                let node = self.store.node_label(end);
+                let message = format!(
+                    "{symptom} {predicate} {others}: {}.",
+                    describe_wrong_address(&node, *address)
+                );
+                self.issues.push(NetworkIssue { kind: IssueKind::WrongAddress, node, message });
             }
         }
     }

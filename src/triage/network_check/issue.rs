@@ -3,6 +3,8 @@
 /// The kinds of issue, with causes before their possible symptoms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum IssueKind {
+    /// Nodes can't exchange packets, and one of them lacks the address that the Swarm has for it.
+    WrongAddress,
     /// Nodes don't list each other as peers.
     GossipBlocked,
     /// Nodes are peers, but no packets pass between their tasks.
@@ -37,6 +39,7 @@ impl IssueKind {
     /// Returns the value in JSON output.
     pub fn id(self) -> &'static str {
         match self {
+            Self::WrongAddress => "wrong-address",
             Self::GossipBlocked => "gossip-blocked",
             Self::DataPathBlocked => "data-path-blocked",
             Self::Mtu => "mtu",
@@ -57,6 +60,9 @@ impl IssueKind {
     /// Returns the likely cause and the fix.
     pub fn hint(self) -> &'static str {
         match self {
+            Self::WrongAddress => {
+                "An address behind NAT works only if ports 7946 and 4789 are forwarded and open. Otherwise, rejoin the node with its own address in --advertise-addr, which stops its tasks. The only manager loses all services if it leaves, so add other managers first."
+            }
             Self::GossipBlocked => {
                 "Port 7946 is probably blocked. Open TCP and UDP port 7946 and UDP port 4789 between the nodes. A node that has just come back may need a minute to rejoin."
             }
@@ -96,4 +102,11 @@ pub struct NetworkIssue {
     /// The name of the node that most likely needs attention.
     pub node: String,
     pub message: String,
+}
+
+/// Describes the result of [`crate::cluster::Node::wrong_address`] in a clause.
+pub fn describe_wrong_address(node: &str, address: std::net::IpAddr) -> String {
+    let fault =
+        if address.is_loopback() { "no other node can reach" } else { "its host does not have" };
+    format!("{node} is known by the address {address}, which {fault}")
 }

@@ -8,11 +8,14 @@ mod probes;
 mod report;
 mod views;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use self::{diagnosis::Diagnosis, paths::Paths};
 pub use self::{
-    issue::{IssueKind, NetworkIssue},
+    issue::{IssueKind, NetworkIssue, describe_wrong_address},
     paths::PathState,
     ports::{PortResult, PortState},
     report::{LineStyle, NetworkReport, NetworkResult, NetworkStatus},
@@ -34,6 +37,8 @@ pub struct Survey<'s> {
     views: BTreeMap<NodeId, NodeViews>,
     /// The nodes that are still listed as ready but have stopped responding.
     pub unresponsive: BTreeSet<NodeId>,
+    /// The nodes whose addresses in the Swarm don't lead to their hosts directly.
+    pub wrong_addresses: BTreeMap<NodeId, IpAddr>,
     /// The test of the published ports, which is reported under the ingress network.
     pub ports: Option<&'s PortRun>,
 }
@@ -47,6 +52,7 @@ impl<'s> Survey<'s> {
             views: views.into_iter().collect(),
             unresponsive: BTreeSet::new(),
             ports: None,
+            wrong_addresses: BTreeMap::new(),
         }
     }
 
@@ -129,7 +135,7 @@ impl<'s> Survey<'s> {
         let is_probe_complete = runs.is_none_or(|runs| diagnosis.add_probes(runs));
         let ports = self.ports.filter(|_| network.ingress);
         let ports = ports.map(|run| diagnosis.add_ports(run)).unwrap_or_default();
-        diagnosis.add_path_issues();
+        diagnosis.add_path_issues(&self.wrong_addresses);
 
         let Diagnosis { paths, mut issues, untested, .. } = diagnosis;
         // The probe in a task and the probe on its host both detect missing IPVS.

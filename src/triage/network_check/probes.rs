@@ -6,8 +6,8 @@ use std::{collections::BTreeSet, net::IpAddr};
 use super::{diagnosis::Diagnosis, issue::IssueKind, paths::PathState};
 use crate::{
     cluster::{
-        EndpointMode, NodeId, PingResult, ProbeOutput, ProbeRun, ProbeTargets, PublishMode,
-        Service, ServiceTarget, StandaloneContainer, TaskId, VipResult,
+        EndpointMode, NodeId, PingResult, ProbeOutput, ProbeRun, ProbeTargets, Service,
+        ServiceTarget, StandaloneContainer, TaskId, VipResult,
     },
     text::pluralize,
 };
@@ -91,7 +91,7 @@ impl<'s> Diagnosis<'s> {
         let has_clients = self.services().count() > 1
             || self.store.standalone_containers(&self.network.id).next().is_some();
         let needs_vip = |service: &&Service| match self.network.ingress {
-            true => uses_mesh(service),
+            true => service.uses_mesh(),
             false => has_clients && service.endpoint_mode != EndpointMode::RoundRobin,
         };
         let mut names: Vec<String> =
@@ -222,9 +222,4 @@ impl<'s> Diagnosis<'s> {
         }
         self.add_issue(IssueKind::VirtualIp, source, "can't connect to the virtual IP of", &broken);
     }
-}
-
-/// Returns true if `service` publishes a port through the routing mesh.
-fn uses_mesh(service: &Service) -> bool {
-    service.ports.iter().any(|port| port.mode != PublishMode::Host)
 }

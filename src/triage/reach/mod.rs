@@ -13,7 +13,7 @@ pub use self::{
     url::{Destination, Exchange, RequestError, Response, UrlTrace},
 };
 use crate::{
-    cluster::{Fault, FaultStage, ListenFault, Service, SocketCheck, Store},
+    cluster::{Fault, FaultStage, ListenFault, Service, SocketCheck, StandaloneProxy, Store},
     text::pluralize,
 };
 
@@ -147,6 +147,16 @@ impl Step {
                 let tasks = pluralize(count, "running task", "running tasks");
                 Self::new(kind, StepState::Ok, format!("{name} has {tasks}"))
             }
+        }
+    }
+
+    fn standalone_proxy(proxy: &StandaloneProxy, store: &Store) -> Self {
+        match proxy.is_running() {
+            true => Self::new(StepKind::Proxy, StepState::Ok, proxy.describe(store)),
+            false => Self {
+                fault: Some("proxy-stopped"),
+                ..Self::failed(StepKind::Proxy, proxy.describe(store), proxy.fix(store))
+            },
         }
     }
 

@@ -60,3 +60,28 @@ pub fn start_first_with_data(s: &ServiceContext<'_>) -> Option<Finding> {
             .remedy(Remedy::Edit, "set the update order to stop-first (UpdateConfig)"),
     )
 }
+
+/// Reports a service that is written again and again, usually by a script.
+pub fn frequent_updates(s: &ServiceContext<'_>) -> Option<Finding> {
+    const MIN_UPDATES: usize = 10;
+    const HOUR: std::time::Duration = std::time::Duration::from_secs(3_600);
+    let updates =
+        s.cx.store
+            .observations()
+            .updates(&s.service.id)
+            .filter(|at| s.cx.is_recent(*at, HOUR))
+            .count();
+    // A job is run by updating it.
+    let is_job = || {
+        s.service.mode.is_job()
+            || s.service.labels.iter().any(|(key, _)| key.starts_with("swarm.cronjob."))
+    };
+    (updates >= MIN_UPDATES && !is_job()).then(|| {
+        Finding::advice(format!(
+            "{} was updated at least {updates} times in the last hour",
+            s.service.name
+        ))
+        .explanation("A script may be updating it. Each update can replace its tasks.")
+        .remedy(Remedy::Events, "see the updates")
+    })
+}

@@ -2,6 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use super::{
+    containers::{port_holder, taken_port},
+    nodes::has_other_active_node,
+};
 use crate::{
     cluster::{Subject, Task, TaskState},
     text::pluralize,
@@ -146,11 +150,13 @@ pub fn disk_full(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::DiskFull);
     let node = tasks.first()?.node.clone();
     let is_single_node = tasks.iter().all(|task| task.node == node);
+    let can_drain = node.as_ref().is_some_and(|node| has_other_active_node(s.cx.store, node));
+    let drain = if can_drain { ", or drain it" } else { "" };
     let mut finding = Finding::cause(format!("no disk space left on {}", s.hosts(&tasks)))
         .explanation("A task needs disk space for its image, container files and volumes.")
         .remedy(
             Remedy::Node,
-            "free up space on the node (docker system df, skep prune), or drain it",
+            format!("free up space on the node (docker system df, skep prune){drain}"),
         )
         .tasks(s.cx, tasks);
     finding.caused_by = node.filter(|_| is_single_node).map(Subject::Node);
@@ -161,10 +167,21 @@ pub fn disk_full(s: &ServiceContext<'_>) -> Option<Finding> {
 /// conflicts between tasks, so something outside Swarm must be using the port.
 pub fn port_taken(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::PortInUse);
-    (!tasks.is_empty()).then(|| {
-        Finding::cause(format!("port already in use on {}", s.hosts(&tasks)))
-            .explanation("A process or container outside the Swarm is using the port on that node.")
-            .remedy(Remedy::Describe, "check the published ports, then run ss -ltnp on the node")
-            .tasks(s.cx, tasks)
-    })
+    let (store, newest) = (s.cx.store, *tasks.first()?);
+    let port = taken_port(store, newest);
+    let holder = port.and_then(|port| port_holder(store, newest, port)).zip(newest.node.as_ref());
+    let port = port.map_or("port".to_owned(), |port| format!("port {port}"));
+    let finding = match holder {
+        Some((holder, node)) => {
+            Finding::cause(format!("{port} is in use by {holder} on {}", store.hostname(node)))
+                .remedy(
+                    Remedy::Update,
+                    format!("publish another port, or stop {holder} if it is not needed"),
+                )
+        }
+        None => Finding::cause(format!("{port} already in use on {}", s.hosts(&tasks)))
+            .remedy(Remedy::Describe, "check the published ports, then run ss -ltnp on the node"),
+    };
+    let explanation = "A process or container outside the Swarm is using the port on that node.";
+    Some(finding.explanation(explanation).tasks(s.cx, tasks))
 }

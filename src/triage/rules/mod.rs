@@ -2,6 +2,7 @@
 
 pub mod advice;
 pub mod capacity;
+pub mod containers;
 pub mod dependencies;
 pub mod exits;
 pub mod health;
@@ -70,8 +71,11 @@ rules! {
     QuorumLost = "quorum-lost", Quorum, Critical, Standalone, 100, Swarm(quorum::lost), "too few managers are reachable for quorum, so nothing can be changed or rescheduled";
     ServiceDown = "service-down", Shortage, Critical, Symptom, 95, Service(service::down), "a service has no running tasks although it should";
     ProxyBroken = "proxy-broken", Wiring, Critical, Standalone, 94, Shared(wiring::proxy_broken), "Traefik can't list the Swarm's services, for example because it runs on a worker";
+    ProxyStopped = "proxy-stopped", Container, Critical, Standalone, 94, Shared(containers::proxy_stopped), "a standalone Traefik container is not running, and no other proxy serves its routes; only advice unless every node was read";
     RouteBroken = "route-broken", Wiring, Critical, Standalone, 92, Shared(wiring::route_broken), "a site is down because Traefik drops its router or can't connect to its tasks";
     StaleVolume = "stale-volume", Dependency, Critical, Standalone, 90, Service(transfer::stale_volume), "a task runs on a copy of a volume that a move has superseded or that a transfer has left incomplete";
+    ContainerPaused = "container-paused", Container, Critical, Standalone, 88, Shared(containers::paused), "a task's container is paused, although Swarm counts it as running";
+    ContainerLeftover = "container-leftover", Container, Critical, Standalone, 86, Shared(containers::leftover), "a container still runs after its task has ended, for example after `docker restart`";
     RollbackPaused = "rollback-paused", Update, Critical, Symptom, 85, Service(update::rollback_paused), "an update failed, and its rollback failed too";
     UpdatePaused = "update-paused", Update, Critical, Symptom, 80, Service(update::paused), "an update paused partway because its tasks failed";
     QuorumRisk = "quorum-risk", Quorum, Critical, Standalone, 75, Swarm(quorum::risk), "losing one more manager would break quorum";
@@ -108,6 +112,7 @@ rules! {
     MoveUnfinished = "move-unfinished", Tasks, Warning, Standalone, 34, Service(maintenance::move_unfinished), "a service has had the temporary spec of a rebalance or drain for five minutes";
     TransferUnfinished = "transfer-unfinished", Tasks, Warning, Standalone, 34, Swarm(transfer::unfinished), "a backup, a restore or a move has kept a service stopped for five minutes";
     TaskOnDrained = "task-on-drained", Node, Warning, Standalone, 34, Node(nodes::task_on_drained), "tasks remain on a drained node";
+    ContainerFailed = "container-failed", Container, Warning, Standalone, 33, Shared(containers::failed), "a standalone container on an overlay network has a restart policy, but failed to start";
     OrphanedTasks = "orphaned-tasks", Tasks, Warning, Standalone, 32, Service(service::orphaned), "tasks were orphaned on a lost node and may still be running there";
     SecretGone = "secret-gone", Dependency, Warning, Standalone, 31, Service(objects::secret_gone), "a service refers to a secret that does not exist";
     ConfigGone = "config-gone", Dependency, Warning, Standalone, 31, Service(objects::config_gone), "a service refers to a config that does not exist";
@@ -182,6 +187,8 @@ rules! {
     NetworkUnused = "network-unused", Dependency, Advice, Advice, 7, Swarm(objects::network_unused), "unused networks that are more than a day old";
     DependencyUnattached = "dependency-unattached", Wiring, Advice, Advice, 16, Shared(wiring::dependency_unattached), "services that name a service on another network";
     PortClosed = "port-closed", Wiring, Advice, Advice, 16, Shared(wiring::port_closed), "services that listen on only some of their published ports";
+    NoIpvs = "no-ipvs", Node, Advice, Advice, 21, Node(overlay::no_ipvs), "nodes without IPVS, which virtual IPs and the routing mesh need";
+    UpdateFrequent = "update-frequent", Update, Advice, Advice, 16, Service(advice::frequent_updates), "services that were updated ten times or more in the last hour";
     SubnetCoversNodes = "subnet-covers-nodes", Dependency, Advice, Advice, 15, Shared(objects::subnet_covers_nodes), "overlay networks whose subnet contains a node's address";
     StartFirstData = "start-first-data", Spec, Advice, Advice, 15, Service(advice::start_first_with_data), "services whose start-first updates run two copies on the same data";
     NoHealthCheck = "no-health-check", Spec, Advice, Advice, 10, Service(advice::no_health_check), "published services with no health check in their spec";

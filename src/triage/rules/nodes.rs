@@ -4,7 +4,8 @@ use std::{cmp::Reverse, time::Duration};
 
 use crate::{
     cluster::{
-        Availability, Node, NodeState, OutageCause, OutageVerdict, Role, Task, TaskState, Timestamp,
+        Availability, HostReading, Liveness, Node, NodeId, NodeState, OutageCause, OutageVerdict,
+        Role, Store, Task, TaskState, Timestamp,
     },
     order::Order,
     text::{format_duration, pluralize},
@@ -76,13 +77,47 @@ pub fn down(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     };
     Some(
         finding
-            .explanation("The engine stopped, the machine is off, or the network is down. The manager can't tell which.")
+            .explanation(explain_loss(cx, node))
             .fact(since, format!("{} {}{}", node.hostname, node.state, status_suffix(node)))
             .tasks(cx, tasks)
             .remedy(Remedy::Describe, "see what was running there and what is affected")
             .remedy(Remedy::Events, "see what led up to this")
             .remedy(Remedy::NodeLogs, "read the engine's log, if the host is reachable"),
     )
+}
+
+/// Explains a lost node by what responds at its address.
+fn explain_loss(cx: &Context<'_>, node: &Node) -> &'static str {
+    let host = cx.store.host(&node.id).filter(|host| Some(host.read_at) >= node.updated);
+    let Some(HostReading::Lost(liveness)) = host.map(|host| &host.reading) else {
+        return "The engine stopped, the machine is off, or the network is down. The manager can't tell which.";
+    };
+    match liveness {
+        Liveness::NoResponse => {
+            "The host does not respond to SSH either. If it usually does, the machine is off or its network is down."
+        }
+        Liveness::HostResponds => {
+            "The host responds to SSH, but skep can't log in to check its engine. Run skep nodes --login."
+        }
+        Liveness::EngineStopped => {
+            "The host responds, but its Docker engine does not. Check the engine there with systemctl status docker."
+        }
+        Liveness::LeftSwarm => {
+            "The host and its engine respond, but not as this node. The engine has left the Swarm or is locked."
+        }
+        Liveness::EngineResponds => {
+            "The host and its engine respond, but no heartbeat arrives. Check its path to port 2377 of the managers."
+        }
+    }
+}
+
+/// Returns true if a node other than `id` accepts tasks.
+pub fn has_other_active_node(store: &Store, id: &NodeId) -> bool {
+    store.nodes().any(|node| {
+        node.id != *id
+            && node.state == NodeState::Ready
+            && node.availability == Availability::Active
+    })
 }
 
 /// Reports a nameless node entry that stays `unknown` because its engine got a certificate but

@@ -1,4 +1,4 @@
-//! The rule for nodes that are cut off from the overlay networks.
+//! Rules for nodes that can't take part in the overlay networks.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -6,7 +6,11 @@ use crate::{
     cluster::{Absence, Node, NodeId, NodeState, PeerList, Subject, Task},
     order::Order,
     text::{name_list, pluralize},
-    triage::{Context, Onset, Remedy, rule::Finding},
+    triage::{
+        Context, Onset, Remedy,
+        network_check::{IssueKind, describe_wrong_address},
+        rule::Finding,
+    },
 };
 
 /// How long a node gets to rejoin the gossip cluster after it becomes ready. It usually takes a few
@@ -81,16 +85,49 @@ fn overlay_tasks<'a>(cx: &Context<'a>, node: &Node) -> Vec<&'a Task> {
 
 fn cut_off(cx: &Context<'_>, node: &Node, absence: &Absence, fact: String) -> Finding {
     let name = &node.hostname;
-    let message = format!("{name} is cut off from the overlay networks: port 7946 may be blocked");
+    let manager = cx.store.node(&NodeId::from(&*cx.store.info().manager_id));
+    let misaddressed = [node]
+        .into_iter()
+        .chain(manager)
+        .find_map(|end| Some((end, end.wrong_address(cx.store.host_facts(&end.id))?)));
+    let cause = misaddressed.map_or("port 7946 may be blocked".to_owned(), |(end, address)| {
+        describe_wrong_address(&end.hostname, address)
+    });
+    let message = format!("{name} is cut off from the overlay networks: {cause}");
     let details = match overlay_tasks(cx, node).len() {
         0 => String::new(),
         count => format!("; {} affected", pluralize(count, "task", "tasks")),
     };
-    Finding::warning(message, Onset::By(absence.since))
+    let finding = Finding::warning(message, Onset::By(absence.since))
         .details(&details)
         .about(Subject::Node(node.id.clone()))
+        .fact(absence.since, fact);
+    if misaddressed.is_some() {
+        return finding
+            .explanation(IssueKind::WrongAddress.hint())
+            .remedy(Remedy::Describe, "check the node's addresses");
+    }
+    finding
         .explanation("The node responds to the manager but takes no part in gossip, so its tasks and those on other nodes can't find each other. Overlay networks need TCP and UDP port 7946 and UDP port 4789 between all nodes.")
-        .fact(absence.since, fact)
         .remedy(Remedy::Describe, "open these ports in the node's firewall, then run skep network check --probe")
         .remedy(Remedy::Drain, "move its tasks to other nodes until the ports are open")
+}
+
+/// Reports a node that needs IPVS but has none. Whether requests arrive there is unknown, so this is
+/// advice. The module is loaded on demand, so a node that doesn't need it proves nothing.
+pub fn no_ipvs(cx: &Context<'_>, node: &Node) -> Option<Finding> {
+    let store = cx.store;
+    let has_vip =
+        |task: &&Task| store.service(&task.service).is_some_and(|service| !service.vips.is_empty());
+    let is_needed = || {
+        store.services().any(|service| service.uses_mesh() && store.tally(&service.id).running > 0)
+            || overlay_tasks(cx, node).iter().any(has_vip)
+    };
+    (store.lacks_ipvs(&node.id) && is_needed()).then(|| {
+        let message = format!(
+            "{} has no IPVS, so virtual IPs and the routing mesh fail there",
+            node.hostname
+        );
+        Finding::advice(message).explanation(IssueKind::NoIpvs.hint())
+    })
 }

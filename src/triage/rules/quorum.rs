@@ -1,6 +1,9 @@
 //! Rules for lost or endangered quorum and for unreachable managers.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
 use crate::{
     cluster::{
@@ -224,7 +227,13 @@ pub fn risk(cx: &Context<'_>) -> Option<Finding> {
     ));
     let old: Vec<&Voter<'_>> =
         lost.iter().copied().filter(|v| matches!(v.lost, Some(VoteLoss::Replaced(_)))).collect();
-    finding = if old.is_empty() {
+    finding = if let Some(running) =
+        lost.iter().find(|voter| voter.node.state == NodeState::Ready).filter(|_| old.is_empty())
+    {
+        let (explanation, step) = explain_running_manager(cx, running.node);
+        finding.explanation = format!("{explanation} {}", finding.explanation);
+        finding.remedy(Remedy::Node, step)
+    } else if old.is_empty() {
         finding.remedy(
             Remedy::Node,
             format!("bring {} back, or remove it and add another manager", voter_names(&lost)),
@@ -257,6 +266,12 @@ pub fn unreachable(cx: &Context<'_>, node: &Node) -> Option<Finding> {
             new.short()
         ))
         .remedy(Remedy::Demote, "demote the stale entry, then remove it"),
+        VoteLoss::Unreachable if node.state == NodeState::Ready => {
+            let (explanation, step) = explain_running_manager(cx, node);
+            Finding::warning(format!("manager {} is unreachable: {left}", node.hostname), since)
+                .explanation(explanation)
+                .remedy(Remedy::Node, step)
+        }
         VoteLoss::Down | VoteLoss::Unreachable => {
             Finding::warning(format!("manager {} is unreachable: {left}", node.hostname), since)
                 .explanation(
@@ -265,6 +280,32 @@ pub fn unreachable(cx: &Context<'_>, node: &Node) -> Option<Finding> {
                 .remedy(Remedy::Describe, "see its address and what was running there")
         }
     })
+}
+
+/// Returns the explanation and the next step for a manager that is ready, but unreachable.
+fn explain_running_manager(cx: &Context<'_>, node: &Node) -> (String, String) {
+    let name = &node.hostname;
+    let addresses = node.raft_address().zip(node.addr.parse::<IpAddr>().ok());
+    // A host with several addresses may connect from one and listen on another.
+    let has_moved = |(old, new): &(IpAddr, IpAddr)| {
+        old != new
+            && !new.is_loopback()
+            && cx.store.host_facts(&node.id).is_none_or(|facts| facts.lacks(*old))
+    };
+    match addresses.filter(has_moved) {
+        Some((old, new)) => (
+            format!("{name} is running at {new}, but the other managers expect it at {old}."),
+            format!(
+                "give {name} the address {old} again. Otherwise, demote it, run docker swarm leave on it, which stops its tasks, and join it with --advertise-addr {new}"
+            ),
+        ),
+        None => (
+            format!(
+                "{name} is still listed as ready. Unless it has only just failed, its manager port is blocked or it is overloaded."
+            ),
+            format!("check the load of {name}, and port 2377 between the managers"),
+        ),
+    }
 }
 
 /// Reports the stale entry of a host that rejoined. The entry is harmless but stays `down` forever.

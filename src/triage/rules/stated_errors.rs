@@ -13,6 +13,7 @@ use crate::{
     text::name_list,
     triage::{
         Remedy, ServiceContext,
+        network_check::IssueKind,
         rule::Finding,
         upstream::{Obstacle, obstacle, servers_of},
     },
@@ -57,6 +58,10 @@ fn with_obstacle(mut finding: Finding, obstacle: &Obstacle<'_>) -> Finding {
     let explanation = format!("The process can't connect, because {}.", obstacle.cause());
     let (fix, remedy) = match obstacle {
         Obstacle::Unresolvable(fault) => (fault.fix(), "change the networks"),
+        Obstacle::NoIpvs(_) => (
+            IssueKind::NoIpvs.hint().to_owned(),
+            "load ip_vs, or give the server endpoint mode dnsrr",
+        ),
         Obstacle::NotListening(_, fault) => {
             (fault.fix().to_owned(), "correct the port or the address")
         }
@@ -86,6 +91,7 @@ fn explain(s: &ServiceContext<'_>, error: &StatedError, kind: ErrorKind) -> Stri
         }
         ErrorKind::NameNotResolved => format!("The process could not resolve the name of {name}."),
         ErrorKind::ConnectionRefused => format!("The connection to {name} was refused."),
+        ErrorKind::ConnectionFailed => format!("The connection to {name} failed."),
         ErrorKind::Timeout => format!("The process got no response from {name}."),
         ErrorKind::LoginRejected => {
             let changes = server.into_iter().chain([s.service]).filter_map(credential_change);

@@ -165,7 +165,12 @@ fn inactive_node_link(cx: &Context<'_>, node: &Node) -> Option<Link> {
 impl Link {
     fn new(object: &str, clause: String, text: String) -> Self {
         // The object has its own column.
-        let text = text.strip_prefix(&format!("{object} ")).unwrap_or(&text).to_owned();
+        let prefixes = [format!("{object} "), format!("node {object} ")];
+        let text = prefixes
+            .iter()
+            .find_map(|prefix| text.strip_prefix(prefix))
+            .unwrap_or(&text)
+            .to_owned();
         Self {
             object: object.to_owned(),
             text,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    cluster::{EVIDENCE_VALIDITY, NodeId, Service, Timestamp},
+    cluster::{EVIDENCE_VALIDITY, HostReading, Node, NodeId, Service, Store, Timestamp},
     text::name_list,
     triage::{
         Context,
@@ -15,6 +15,8 @@ use crate::{
 pub struct Coverage {
     /// The start of the period in which the logs were searched.
     pub since: Timestamp,
+    /// How far back the manager's events reach, if that is known.
+    pub events_since: Option<Timestamp>,
     pub nodes: usize,
     /// The number of nodes that are up and have delivered all that was requested.
     pub examined_nodes: usize,
@@ -38,12 +40,20 @@ impl Coverage {
             services += usize::from(gaps.check_logs(cx, service));
             gaps.check_sockets(cx, service);
         }
+        store
+            .nodes()
+            .filter(|node| node.is_up() && !node.never_joined())
+            .for_each(|node| gaps.check_host(store, node, scope));
+        let mut routes =
+            store.wiring().routes().iter().filter(|route| scope.includes(&route.service));
+        let mesh_gap = routes.find_map(|route| store.mesh_gap(route));
         let is_examined = |id: &&NodeId| store.is_up(Some(id)) && !gaps.nodes.contains(id);
         let examined_nodes = store.nodes().map(|node| &node.id).filter(is_examined).count();
         let describe = |((part, reason), names)| format!("{part} {}: {reason}", name_list(names));
         Self {
             since: scope.since.resolve(cx.now),
             nodes: store.nodes().len(),
+            events_since: store.observations().oldest_event,
             examined_nodes,
             services,
             gaps: store
@@ -51,6 +61,7 @@ impl Coverage {
                 .summary()
                 .into_iter()
                 .chain(gaps.names.into_iter().map(describe))
+                .chain(mesh_gap)
                 .collect(),
         }
     }
@@ -82,6 +93,22 @@ impl<'s> Gaps<'s> {
         unread < store.tally(&service.id).running
     }
 
+    fn check_host(&mut self, store: &'s Store, node: &'s Node, scope: &Scope) {
+        let reason = match store.host(&node.id).map(|host| &host.reading) {
+            Some(HostReading::Contents(_)) => return,
+            // Some simulated nodes have no engine, and nothing that the manager doesn't know.
+            _ if node.is_embedded() => return,
+            Some(HostReading::Unreadable(reason)) => reason,
+            Some(HostReading::Lost(_)) | None => "not read within the limits",
+        };
+        self.nodes.insert(&node.id);
+        if scope.services.as_ref().is_none_or(BTreeSet::is_empty)
+            || store.tasks_on(&node.id).any(|task| scope.includes(&task.service))
+        {
+            self.add("the containers on", &node.hostname, reason);
+        }
+    }
+
     fn check_sockets(&mut self, cx: &Context<'s>, service: &'s Service) {
         if !has_tcp_route(cx.store, service) {
             return;
@@ -95,7 +122,7 @@ impl<'s> Gaps<'s> {
                     reason
                 }
                 Ok(_) if check.query.is_starting && check.has_closed_port() => {
-                    "a port is closed, but the task has run for less than a minute"
+                    "a routed port is closed, but the task has run for less than a minute (see skep routes)"
                 }
                 Ok(_) => return,
             },

@@ -6,7 +6,7 @@ mod coverage;
 mod target;
 mod text;
 
-use std::{cmp::Reverse, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeSet, sync::Arc, time::Duration};
 
 pub use self::{
     chain::{Chain, Link},
@@ -26,6 +26,8 @@ use crate::{
 };
 
 const MAX_LEADS: usize = 3;
+/// An error has begun recently if it is absent from this much at the start of the searched period.
+const QUIET_START: Duration = Duration::from_secs(3 * 60);
 
 /// The result of an investigation.
 #[derive(Clone, Debug)]
@@ -106,6 +108,15 @@ impl Explanation {
         services.order_by_key(|service| (Reverse(store.spec_changed_at(service)), &service.name));
         self.changes =
             services.iter().filter_map(|s| last_change(store, s)).take(MAX_LEADS).collect();
+        let has_recent_onset = |service: &&Service| {
+            let onset = self.coverage.since.saturating_add(QUIET_START);
+            store
+                .running_errors(&service.id)
+                .any(|error| error.keeps_occurring && error.first > onset)
+        };
+        if *target == Target::Cluster {
+            services.extend(store.services().filter(|s| !is_lead(s)).filter(has_recent_onset));
+        }
         for service in services {
             let errors = store.running_errors(&service.id).take(MAX_LEADS);
             self.errors.extend(errors.map(|error| (service.name.clone(), error.clone())));
@@ -119,6 +130,15 @@ impl Explanation {
         let has_failed = self.request.as_ref().is_some_and(|report| report.verdict == Verdict::No);
         let severities = self.chains.iter().map(|chain| chain.root.severity);
         severities.chain(has_failed.then_some(Severity::Critical)).max()
+    }
+
+    /// Returns the services among the leads whose errors have not ended.
+    pub fn services_with_ongoing_errors(&self) -> BTreeSet<&str> {
+        self.errors
+            .iter()
+            .filter(|(_, error)| error.keeps_occurring)
+            .map(|(name, _)| &**name)
+            .collect()
     }
 
     /// Returns true if everything in scope was examined.

@@ -116,7 +116,7 @@ impl Target {
             }
             _ => self.services().map(|services| with_dependencies(store, services)),
         };
-        Scope { services, since }
+        Scope { services, since, reads_nodes: true }
     }
 
     /// Returns true if `problem` is one of the target's own.
@@ -124,13 +124,17 @@ impl Target {
         match self {
             Self::Cluster => true,
             Self::Services { services, .. } | Self::Site { services, .. } => {
+                let mut routes = services.iter().flat_map(|id| store.wiring().routes_to(id));
                 problem.subject.service().is_some_and(|id| services.contains(id))
+                    || problem.rule == RuleId::ProxyStopped
+                        && routes.any(|route| store.stopped_proxy_of(route).is_some())
             }
             Self::Node(id) => {
                 let node = Subject::Node(id.clone());
                 let mut tasks =
                     problem.evidence.iter().filter_map(|e| store.task(e.task.as_ref()?));
                 problem.subject == node
+                    || problem.nodes.contains(id)
                     || problem.caused_by == Some(node)
                     || tasks.any(|task| task.node.as_ref() == Some(id))
             }
@@ -143,6 +147,8 @@ impl Target {
         match &problem.subject {
             _ if problem.rule == RuleId::QuorumLost => true,
             _ if matches!(self, Self::Node(_)) => false,
+            // A standalone container has no effect on the other tasks of its node.
+            Subject::Node(_) if problem.family() == Family::Container => false,
             Subject::Node(node) => {
                 store.tasks_on(node).any(|t| t.is_wanted() && scope.includes(&t.service))
             }
@@ -173,11 +179,17 @@ impl Target {
                 node.hostname, node.availability
             ));
         }
+        if let Self::Site { host, url: None, .. } = self {
+            notes.insert(format!(
+                "No request was sent. To send one, ask about a URL such as https://{host}/"
+            ));
+        }
         // Merged advice lists its objects as related problems.
         let advice = problems.iter().filter(|problem| problem.severity == Severity::Advice);
         let advice = advice.flat_map(|p| p.with_related()).filter(|p| p.subject != Subject::Other);
         let is_telling = |problem: &&Problem| match problem.family() {
-            Family::Log | Family::Shortage => true,
+            Family::Log | Family::Shortage | Family::Container => true,
+            _ if matches!(problem.rule, RuleId::NoIpvs | RuleId::UpdateFrequent) => true,
             Family::Wiring => *self != Self::Cluster,
             _ => false,
         };

@@ -64,18 +64,7 @@ impl Explanation {
     pub fn lines(&self, width: usize) -> Vec<(LineStyle, String)> {
         let mut page = Page { width, lines: Vec::new() };
         if self.severity().is_none() {
-            let target =
-                self.target.as_ref().map(|name| format!(" with {name}")).unwrap_or_default();
-            let (caveat, severity) = match self.is_complete() {
-                true => ("", None),
-                false => (", but not everything was examined", Some(Severity::Warning)),
-            };
-            page.add(
-                LineStyle::Headline(severity),
-                "",
-                &format!("No problem found{target}{caveat}."),
-            );
-            page.end_paragraph();
+            self.add_result_without_problem(&mut page);
         }
         self.chains.iter().take(MAX_CHAINS).for_each(|chain| self.add_chain(&mut page, chain));
         if self.chains.len() > MAX_CHAINS {
@@ -86,6 +75,28 @@ impl Explanation {
         self.add_leads(&mut page);
         self.add_coverage(&mut page);
         page.lines
+    }
+
+    fn add_result_without_problem(&self, page: &mut Page) {
+        let target = self.target.as_ref().map(|name| format!(" with {name}")).unwrap_or_default();
+        let logging = self.services_with_ongoing_errors();
+        let (severity, headline) = match (logging.is_empty(), self.is_complete()) {
+            (true, true) => (None, format!("No problem found{target}.")),
+            (true, false) => (
+                Some(Severity::Warning),
+                format!("No problem found{target}, but not everything was examined."),
+            ),
+            // The errors may be an outage or everyday noise, so the headline claims neither.
+            (false, _) => (
+                Some(Severity::Advice),
+                format!(
+                    "No problem confirmed{target}, but errors keep occurring in {}.",
+                    name_list(logging)
+                ),
+            ),
+        };
+        page.add(LineStyle::Headline(severity), "", &headline);
+        page.end_paragraph();
     }
 
     fn add_chain(&self, page: &mut Page, chain: &Chain) {
@@ -122,8 +133,10 @@ impl Explanation {
             );
         }
         for (index, (description, command)) in chain.next_steps.iter().take(2).enumerate() {
-            let step = if command.is_empty() { description } else { command };
-            page.add(LineStyle::Text, if index == 0 { "Next: " } else { "  or: " }, step);
+            page.add(LineStyle::Text, if index == 0 { "Next: " } else { "  or: " }, description);
+            if !command.is_empty() {
+                page.add(LineStyle::Text, "      ", command);
+            }
         }
         page.end_paragraph();
     }
@@ -163,6 +176,13 @@ impl Explanation {
             format_moment(coverage.since, self.now),
         );
         page.add(LineStyle::Footnote, "", &text);
+        if let Some(at) = coverage.events_since {
+            page.add(
+                LineStyle::Footnote,
+                "",
+                &format!("The manager's events reach back to {}.", format_moment(at, self.now)),
+            );
+        }
         coverage.gaps.iter().for_each(|gap| page.add(LineStyle::Footnote, "Not examined: ", gap));
     }
 }

@@ -69,7 +69,11 @@ impl Cluster {
         let problems = problems.filter(|problem| self.needs_fresh_evidence(problem));
         services.extend(problems.filter_map(|problem| problem.subject.service().cloned()));
         if !services.is_empty() {
-            self.investigate(Scope { services: Some(services), ..Scope::default() });
+            self.investigate(Scope {
+                services: Some(services),
+                reads_nodes: false,
+                ..Scope::default()
+            });
         }
     }
 

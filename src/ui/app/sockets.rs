@@ -35,6 +35,8 @@ impl Cluster {
             let queries = self.model.live().route_socket_queries(self.manager_now(), |_| true);
             let token = self.new_token();
             self.sockets.pending = Some(token);
+            self.model.watcher.request_entrances();
+            self.send_watcher_commands();
             self.send_command(Command::ReadSockets { token, queries, waits: false });
         }
     }

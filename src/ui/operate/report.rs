@@ -18,7 +18,7 @@ impl Cluster {
         if std::mem::replace(&mut self.operations.is_report_pending, true) {
             return self.show_toast("A report is already being written.");
         }
-        self.investigate(Scope { services: None, since: REPORT_PERIOD });
+        self.investigate(Scope { since: REPORT_PERIOD, ..Scope::default() });
         self.show_toast("Reading logs and nodes for the report…");
         self.write_report();
     }

@@ -31,6 +31,7 @@ fn reason_kind_and_host_are_found_in_real_outputs() {
 #[test]
 fn host_is_not_confused_with_a_time_a_resolver_or_a_source_file() {
     for (line, host, port) in [
+        ("Can't create a connection to host db and port 5432", Some("db"), Some(5432)),
         ("10:15:02 client.rb:1214: Connection refused", None, None),
         ("dial tcp: lookup db on 127.0.0.11:53: no such host", Some("db"), None),
         (
@@ -52,4 +53,11 @@ fn quoted_line_is_short_and_has_no_credentials() {
         "é".repeat(2_000)
     ));
     assert!(error.line.len() < 300 && !error.line.contains("s3cret"), "{}", error.line);
+}
+
+#[test]
+fn quote_starts_after_the_level_and_prefers_the_detail_to_a_summary() {
+    assert_eq!(StatedError::parse("[7] ERROR:  no table carts").line, "no table carts");
+    let log = ["LOG:  unrecognized configuration parameter", "FATAL:  the file contains errors"];
+    assert_eq!(crash_reason(&log).unwrap().0, 0);
 }

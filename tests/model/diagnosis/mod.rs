@@ -9,6 +9,7 @@ pub mod false_alarms;
 pub mod hosts;
 pub mod logged_errors;
 pub mod new_problems;
+pub mod node_evidence;
 pub mod object_rules;
 pub mod overlay;
 pub mod pending_tasks;

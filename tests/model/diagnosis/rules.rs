@@ -14,7 +14,7 @@ use skep::{
 
 use crate::{
     cluster_fixture::{Cluster, NOW, ago, cluster, drift, unfinished},
-    diagnosis::{overlay, usage, why},
+    diagnosis::{node_evidence, overlay, usage, why},
     overlay_fixture::overlay_cluster,
 };
 
@@ -112,6 +112,9 @@ impl Scenario {
         if let Some(world) = why::rule_scenario(rule) {
             return world.evidence();
         }
+        if let Some(setup) = node_evidence::rule_scenario(rule) {
+            return setup.evidence();
+        }
         match rule {
             RuleId::PeerMissing => overlay::lost_peer().into(),
             RuleId::AddressExhaustion => {
@@ -193,6 +196,12 @@ pub fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
         (RuleId::ErrorsNew, why::rule_scenario(RuleId::ErrorsNew).unwrap().cluster.into(), "new error"),
         (RuleId::ErrorsOnOneNode, why::rule_scenario(RuleId::ErrorsOnOneNode).unwrap().cluster.into(), "only on n2"),
         (RuleId::PortClosed, why::rule_scenario(RuleId::PortClosed).unwrap().cluster.into(), "port 443"),
+        (RuleId::ContainerLeftover, node_evidence::rule_scenario(RuleId::ContainerLeftover).unwrap().0.into(), "db has 1 container on m1"),
+        (RuleId::ContainerPaused, node_evidence::rule_scenario(RuleId::ContainerPaused).unwrap().0.into(), "paused on m1"),
+        (RuleId::ContainerFailed, node_evidence::rule_scenario(RuleId::ContainerFailed).unwrap().0.into(), "network proxy not found"),
+        (RuleId::ProxyStopped, node_evidence::rule_scenario(RuleId::ProxyStopped).unwrap().0.into(), "edge on m1"),
+        (RuleId::NoIpvs, node_evidence::rule_scenario(RuleId::NoIpvs).unwrap().0.into(), "m1 has no IPVS"),
+        (RuleId::UpdateFrequent, Scenario(healthy_cluster(), (1..=10).map(|n| event(n * 60, Subject::Service("id-of-web".into()), EntryCategory::Change, &n.to_string())).collect()), "10 times"),
         (RuleId::MemoryNearLimit, usage::rule_scenario().into(), "95% of its 100 MiB memory limit"),
         (RuleId::NodeDiskFilling, usage::rule_scenario().into(), "runs out of disk space in about 3h"),
         (RuleId::OomRepeated, crate::diagnosis::hosts::killed_at(&[250, 170, 100]).into(), "3 times in 2h"),

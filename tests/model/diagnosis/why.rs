@@ -4,7 +4,7 @@ use std::{collections::HashSet, time::Duration};
 
 use serde_json::json;
 use skep::{
-    cluster::{Availability, Delta, Mode, SocketCheck, Store, TaskState, Timestamp},
+    cluster::{Availability, Delta, HostReading, Mode, SocketCheck, Store, TaskState, Timestamp},
     commands::{ClusterSnapshot, check},
     logs::ErrorKind,
     triage::{
@@ -69,6 +69,9 @@ impl World {
                     )
                 });
                 Delta::RecentErrors(errors.to_evidence())
+            }
+            EvidenceRequest::Host(query) => {
+                Delta::Host(query.node.id, HostReading::Contents(Default::default()).into())
             }
             _ => return None,
         })
@@ -362,4 +365,33 @@ fn unknown_or_oversized_name_is_rejected() {
     );
     assert!(matches!(find("ftp://shop.example"), Err(TargetError::Url(_))));
     assert_eq!(find(&"x".repeat(3_000)), Err(TargetError::TooLong));
+}
+
+#[test]
+fn part_of_a_password_from_the_spec_is_masked_but_a_plain_word_is_kept() {
+    let quote = |variable, line| {
+        let world = World::of(swarm(&[client("shop_api", &["shop_back"], variable)]));
+        world.crashing("shop_api", line).why(None).chains[0]
+            .root
+            .logged_error
+            .as_ref()
+            .unwrap()
+            .line
+            .clone()
+    };
+    assert_eq!(
+        quote("URL=postgres://app:Hunter2#1@db/shop", "ValueError: bad port 'Hunter2'"),
+        "ValueError: bad port '<hidden>'"
+    );
+    assert_eq!(quote("PASSWORD=postgres", "postgres: invalid option"), "postgres: invalid option");
+}
+
+#[test]
+fn errors_that_began_recently_are_leads_until_they_end() {
+    let leads =
+        |errors| World { errors, ..backend() }.why(None).services_with_ongoing_errors().len();
+    let logged = |last| repeated("ERROR no table carts", 20, last);
+    assert_eq!(leads(logged(1)), 1);
+    assert_eq!(leads(logged(200)), 0, "a burst that has ended");
+    assert_eq!(leads([logged(850), logged(1)].concat()), 0, "an everyday error");
 }

@@ -108,15 +108,29 @@ fn wait_for_culprit(site: &Site<'_>, changed: &[String], expected: Expected) {
         site.request_succeeds();
         let (_, why) = site.skep_json(&["why"]);
         // The suite itself keeps changing the marker.
-        let change =
-            why["changes"].as_array().unwrap().iter().find(|change| change["service"] != "marker");
-        let (object, text) = match (&why["problems"][0], change) {
-            (Value::Null, Some(change)) if may_be_intended => {
+        let first = |list: &str, key: &str| {
+            why[list].as_array().unwrap().iter().find(|entry| entry[key] != "marker")
+        };
+        let (object, text) = match (
+            first("problems", "object"),
+            first("changes", "service"),
+            first("errors", "service"),
+        ) {
+            (Some(problem), ..) => (&problem["object"], problem["message"].to_string()),
+            (None, Some(change), _) if may_be_intended => {
                 (&change["service"], format!("only the change {change}"))
             }
-            (problem, _) => (&problem["object"], problem["message"].to_string()),
+            // A name that no service has may be an optional server.
+            (None, _, Some(error)) if site.stacks.shop["services"]["db"].is_null() => {
+                (&error["service"], format!("only the error {error}"))
+            }
+            _ => (&Value::Null, String::new()),
         };
-        let is_faulty = object == "shop_app" || changed.iter().any(|name| object == name);
+        // If a client and its server disagree, either of them can be corrected.
+        let is_other_end =
+            object == "shop_db" && matches!(expected, Expected::Observed("dependency", _));
+        let is_faulty =
+            object == "shop_app" || is_other_end || changed.iter().any(|name| object == name);
         is_faulty.then_some(text).ok_or_else(|| format!("for the culprit: {why:#}"))
     });
     println!("        why: {first}");

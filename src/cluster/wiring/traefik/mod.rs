@@ -1,6 +1,6 @@
 //! Derives routes from Traefik's labels, as the Swarm provider of Traefik 2 and 3 does.
 //!
-//! A fault is certain only if the specs prove it. A proxy outside the Swarm, a static file and the
+//! A fault is certain only if the specs prove it. A proxy on an unread node, a static file and the
 //! objects of other providers are invisible here, and so they never cause a warning.
 
 mod backend;
@@ -36,7 +36,10 @@ pub(super) fn has_routes(labels: &[(Arc<str>, Arc<str>)]) -> bool {
 
 /// Returns a route for each router in the labels of `services`.
 pub(super) fn routes(topology: &Topology<'_>, services: &[&Service]) -> Vec<Route> {
-    let proxies = services.iter().filter_map(|s| Some((*s, s.wiring.proxy.as_ref()?)));
+    let proxies = services
+        .iter()
+        .chain(&topology.standalone_proxies)
+        .filter_map(|s| Some((*s, s.wiring.proxy.as_ref()?)));
     let mut proxies: Vec<ProxyService<'_>> = proxies.collect();
     if proxies.iter().any(|(service, _)| service.wants_tasks()) {
         proxies.retain(|(service, _)| service.wants_tasks());

@@ -50,7 +50,7 @@ pub struct EntryPoint {
 
 impl Proxy {
     /// Returns the proxy if `image` is Traefik 2 or later.
-    pub(in crate::cluster::wiring) fn detect(
+    pub fn detect(
         image: &str,
         arguments: &[String],
         mounts: impl Iterator<Item = String>,
@@ -124,7 +124,7 @@ impl Proxy {
         }
     }
 
-    pub(super) fn reads_services(&self) -> Option<bool> {
+    pub fn reads_services(&self) -> Option<bool> {
         Some(self.has_section("providers.swarm")? || self.has_swarm_mode())
     }
 

@@ -22,6 +22,7 @@ use crate::{
     },
     connect::ClusterSelection,
     order::Order,
+    state::History,
     text::clean,
     triage::{NextStep, Problem, Thresholds, evidence::Depth, next_steps},
 };
@@ -29,12 +30,13 @@ use crate::{
 /// Prints every readable Swarm. Exits with [`UNKNOWN`] if any data is missing.
 pub(in crate::commands) async fn run(
     choice: ClusterSelection,
+    history: &History,
     thresholds: &Thresholds,
     json: bool,
 ) -> Result<u8> {
     let mut snapshots = Vec::new();
     let mut missing = choice.notices;
-    let result = read_swarms(choice.clusters, thresholds, None, &|_| Depth::Light).await;
+    let result = read_swarms(choice.clusters, thresholds, history, &|_| Depth::Light).await;
     print_notices(&result.notices);
     for snapshot in result.results {
         match snapshot {

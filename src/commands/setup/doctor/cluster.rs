@@ -12,9 +12,9 @@ use crate::{
     config::ConfigFile,
     connect::{ClusterTarget, Connector, Endpoint},
     engine::{Engine, EngineError},
-    session::connect_and_probe,
+    session::{LogAccess, add_entrances, connect_and_probe},
     text::{format_elapsed, name_list, pluralize},
-    triage::{RuleId, problems},
+    triage::{RuleId, network_check::IssueKind, problems},
 };
 
 /// How long an endpoint or a node gets to respond, including the SSH login.
@@ -49,18 +49,22 @@ async fn check_cluster(cluster: &ClusterTarget, file: &ConfigFile) -> Vec<Check>
     if usable.endpoints.is_empty() {
         return checks;
     }
-    let Ok((loaded, ())) = load_cluster(&usable, async |_: &Engine| ()).await else {
+    let Ok((mut loaded, ())) = load_cluster(&usable, async |_: &Engine| ()).await else {
         let fix = "The Swarm may have lost its quorum. Run 'skep check' to see the error.";
         checks.push(Check::failed("swarm", "the managers don't return its state", fix));
         return checks;
     };
     checks.push(swarm(&loaded));
     if loaded.store.nodes_known() {
+        let manager_node = NodeId::from(&*loaded.store.info().manager_id);
+        let access = LogAccess::new(loaded.engine.clone(), manager_node, cluster.nodes.clone());
         checks.extend([
             versions(&loaded),
             clocks(&loaded, file),
-            node_access(&loaded, cluster).await,
+            node_access(&loaded, cluster, &access.nodes).await,
         ]);
+        add_entrances(&mut loaded.store, access, loaded.at).await;
+        checks.extend(ipvs(&loaded));
     }
     checks
 }
@@ -207,14 +211,26 @@ fn clocks(loaded: &LoadedCluster, file: &ConfigFile) -> Check {
     }
 }
 
-async fn node_access(loaded: &LoadedCluster, cluster: &ClusterTarget) -> Check {
+/// Reports the nodes without IPVS. Its module is loaded on demand, so only a mesh port can show that.
+fn ipvs(loaded: &LoadedCluster) -> Option<Check> {
+    let store = &loaded.store;
+    let is_needed =
+        store.services().any(|service| service.uses_mesh() && store.tally(&service.id).running > 0);
+    let count = store.nodes_without_ipvs().len();
+    let message = format!("{} no IPVS", pluralize(count, "node has", "nodes have"));
+    (is_needed && count > 0).then(|| Check::warning("ipvs", message, IssueKind::NoIpvs.hint()))
+}
+
+async fn node_access(
+    loaded: &LoadedCluster,
+    cluster: &ClusterTarget,
+    engines: &NodeEngines,
+) -> Check {
     const ID: &str = "node-access";
     let store = &loaded.store;
     if store.nodes().any(Node::is_embedded) {
         return Check::ok(ID, "the simulated Swarm has no machines to log in to");
     }
-    let (engines, _) = NodeEngines::start(cluster.nodes.clone());
-    engines.use_manager(loaded.engine.clone(), NodeId::from(&*store.info().manager_id));
     let nodes = store.nodes().filter(|node| node.is_up()).take(MAX_NODES);
     let results =
         join_all(nodes.map(|n| tokio::time::timeout(TIMEOUT, engines.engine(&n.id)))).await;

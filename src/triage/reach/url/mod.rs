@@ -38,6 +38,8 @@ pub struct UrlTrace<'s> {
     route: Option<&'s Route>,
     /// True if a middleware may respond instead of the service.
     has_middlewares: bool,
+    /// True if the request enters through the routing mesh.
+    uses_mesh: bool,
     /// True if one successful response does not disprove a failed step.
     may_succeed_wrongly: bool,
     exchange: Option<Exchange>,
@@ -55,6 +57,7 @@ impl<'s> UrlTrace<'s> {
             destination: None,
             route: None,
             has_middlewares: false,
+            uses_mesh: false,
             may_succeed_wrongly: false,
             exchange: None,
         };
@@ -87,12 +90,17 @@ impl<'s> UrlTrace<'s> {
         let (store, number) = (self.store, u32::from(self.url.port()));
         let published = store.wiring().routes().iter().filter_map(|route| match &route.entrance {
             Entrance::Port(port) if &*port.protocol == "tcp" => {
-                Some((route, store.service(&route.service)?, port))
+                Some((Some(route), store.service(&route.service)?, port))
             }
             _ => None,
         });
         let router = routers.first().map(|(_, router)| *router);
-        let proxy = router.and_then(|router| store.service(router.proxy.as_ref()?));
+        let proxy = routers.first().and_then(|(route, _)| {
+            store.stopped_proxy_of(route).map(|stopped| &stopped.service).or(store.proxy_of(route))
+        });
+        let published = published.chain(
+            standalone_ports(store, proxy).into_iter().map(|(service, port)| (None, service, port)),
+        );
         let on_port = published.clone().filter(|(.., port)| port.published == number);
         let is_proxy = |service: &Service| proxy.is_some_and(|proxy| proxy.id == service.id);
         if let Some((route, front, port)) =
@@ -105,7 +113,7 @@ impl<'s> UrlTrace<'s> {
             );
             self.arrive(front, port, routers);
             if front.wiring.proxy.is_none() {
-                self.route = Some(route);
+                self.route = route;
                 if let Some(router) = router {
                     let text = format!(
                         "the request goes to {}, not to router {}",
@@ -121,7 +129,9 @@ impl<'s> UrlTrace<'s> {
             return match router {
                 None => self.steps.push(self.no_route()),
                 Some(_) => {
-                    let text = format!("no service publishes port {number}, and none runs Traefik");
+                    let text = format!(
+                        "no service publishes port {number}, and skep has found no Traefik"
+                    );
                     self.note(StepKind::Entry, StepState::NotTested, text);
                 }
             };
@@ -180,16 +190,26 @@ impl<'s> UrlTrace<'s> {
             node.state == NodeState::Ready
                 && (port.mode != PublishMode::Host || store.tasks_of(&front.id).any(runs_here))
         };
-        let nodes = store.nodes().filter(is_candidate);
-        let node = nodes.min_by_key(|n| (n.id.as_str() != &*store.info().manager_id, &n.hostname));
-        let kind = if front.wiring.proxy.is_some() { StepKind::Proxy } else { StepKind::Tasks };
-        self.steps.push(Step::tasks(kind, front, store));
-        self.front = Some(front);
+        let node = match store.standalone_proxy(&front.id) {
+            // The request is sent even to a stopped container's port, which another proxy may have taken.
+            Some(container) => {
+                self.steps.push(Step::standalone_proxy(container, store));
+                store.node(&container.node)
+            }
+            None => {
+                let kind =
+                    if front.wiring.proxy.is_some() { StepKind::Proxy } else { StepKind::Tasks };
+                self.steps.push(Step::tasks(kind, front, store));
+                let nodes = store.nodes().filter(is_candidate).filter(|_| !self.has_failed());
+                nodes.min_by_key(|n| (n.id.as_str() != &*store.info().manager_id, &n.hostname))
+            }
+        };
+        let number = u16::try_from(port.published).ok();
+        self.destination = node.zip(number).map(|(node, port)| Destination { node, port });
+        (self.front, self.uses_mesh) = (Some(front), port.mode != PublishMode::Host);
         if self.has_failed() {
             return;
         }
-        let number = u16::try_from(port.published).ok();
-        self.destination = node.zip(number).map(|(node, port)| Destination { node, port });
         let Some(proxy) = &front.wiring.proxy else { return };
         let entry_points = proxy.entry_points();
         let entry = entry_points.iter().flatten().find(|entry| entry.port == Some(port.target));
@@ -332,7 +352,17 @@ impl<'s> UrlTrace<'s> {
 
     /// Returns the services that the request passes through.
     pub fn services(&self) -> impl Iterator<Item = &'s Service> + use<'s> {
-        self.backend().into_iter().chain(self.front)
+        let router = self.store.wiring().routes().iter().find(|route| {
+            route.router().is_some_and(|router| {
+                router.matches(Request { host: &self.url.host, path: self.url.path() })
+                    == Some(true)
+            })
+        });
+        // A trace that fails at the proxy has not chosen a route.
+        self.backend()
+            .or(router.and_then(|route| self.store.service(&route.service)))
+            .into_iter()
+            .chain(self.front)
     }
 
     /// Adds the sockets of the [`Self::backend`].
@@ -347,4 +377,17 @@ impl<'s> UrlTrace<'s> {
     pub fn destination(&self) -> Option<Destination<'s>> {
         self.destination
     }
+}
+
+/// Returns the TCP ports of the standalone proxies that run, and of the `expected` one.
+fn standalone_ports<'s>(
+    store: &'s Store,
+    expected: Option<&Service>,
+) -> Vec<(&'s Service, &'s Port)> {
+    let proxies = store
+        .standalone_proxies()
+        .filter(|proxy| proxy.is_running() || expected.is_some_and(|s| s.id == proxy.service.id));
+    let ports =
+        proxies.flat_map(|proxy| proxy.service.ports.iter().map(|port| (&proxy.service, port)));
+    ports.filter(|(_, port)| &*port.protocol == "tcp").collect()
 }

@@ -3,7 +3,10 @@
 use super::{Destination, UrlTrace};
 use crate::{
     cluster::{FaultStage, ProbeOutput, Service},
-    triage::reach::{ConnectionTest, ReachReport, Step, StepKind, StepState, TargetUrl, Verdict},
+    triage::{
+        network_check::IssueKind,
+        reach::{ConnectionTest, ReachReport, Step, StepKind, StepState, TargetUrl, Verdict},
+    },
 };
 
 /// The length of the body with which Traefik responds if no router matches.
@@ -39,6 +42,18 @@ pub enum RequestError {
 
 impl<'s> UrlTrace<'s> {
     pub fn add_exchange(&mut self, exchange: Exchange) {
+        let has_no_response = !matches!(exchange.result, Ok(_) | Err(RequestError::NotSent(_)));
+        let mesh_node =
+            self.destination.map(|destination| destination.node).filter(|_| self.uses_mesh);
+        if let Some(node) =
+            mesh_node.filter(|node| has_no_response && self.store.lacks_ipvs(&node.id))
+        {
+            let (issue, text) = (IssueKind::NoIpvs, format!("{} has no IPVS", node.hostname));
+            self.steps.push(Step {
+                fault: Some(issue.id()),
+                ..Step::failed(StepKind::Network, text, issue.hint())
+            });
+        }
         self.exchange = Some(exchange);
     }
 

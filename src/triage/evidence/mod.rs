@@ -4,6 +4,8 @@
 //! rules again. The new problems may need more evidence, such as the sockets of a server that a log
 //! has named.
 
+mod hosts;
+
 use std::{
     cmp::Reverse,
     collections::{BTreeSet, HashSet},
@@ -11,11 +13,12 @@ use std::{
     time::Duration,
 };
 
+pub use self::hosts::{entrance_evidence, host_queries};
 use super::{Problem, RuleId, Severity, errors::ErrorQuery, upstream::servers_of};
 use crate::{
     cluster::{
-        NodeId, Outage, Service, ServiceId, Since, SocketQuery, Store, Subject, Task, TaskId,
-        TaskState, Timestamp,
+        HostQuery, Login, NodeId, Outage, Service, ServiceId, Since, SocketQuery, Store, Subject,
+        Task, TaskId, TaskState, Timestamp,
     },
     order::Order,
 };
@@ -47,11 +50,13 @@ pub struct Scope {
     /// The services, or `None` for the whole cluster.
     pub services: Option<BTreeSet<ServiceId>>,
     pub since: Since,
+    /// False to leave out the containers and hosts of the nodes.
+    pub reads_nodes: bool,
 }
 
 impl Default for Scope {
     fn default() -> Self {
-        Self { services: None, since: Since::Ago(RECENT_PERIOD) }
+        Self { services: None, since: Since::Ago(RECENT_PERIOD), reads_nodes: true }
     }
 }
 
@@ -82,6 +87,9 @@ pub enum EvidenceRequest {
     /// The end of a task's log.
     TaskOutput(Task),
     OutageCause(Outage),
+    Host(Box<HostQuery>),
+    /// How far back the manager's events reach at the given time.
+    OldestEvent(Timestamp),
     /// The volumes on a node, without their sizes.
     Volumes(NodeId),
     Sockets(SocketQuery),
@@ -94,6 +102,8 @@ pub enum EvidenceKey {
     ContainerExit { task: TaskId, has_stopped: bool },
     TaskOutput { task: TaskId, has_stopped: bool },
     OutageCause(NodeId, Timestamp),
+    Host(NodeId),
+    OldestEvent,
     Volumes(NodeId),
     Sockets(ServiceId),
     RecentErrors(ServiceId),
@@ -117,6 +127,8 @@ impl EvidenceRequest {
                 EvidenceKey::OutageCause(outage.node.clone(), outage.lost_at)
             }
             Self::Volumes(node) => EvidenceKey::Volumes(node.clone()),
+            Self::Host(query) => EvidenceKey::Host(query.node.id.clone()),
+            Self::OldestEvent(_) => EvidenceKey::OldestEvent,
             Self::Sockets(query) => EvidenceKey::Sockets(query.service.clone()),
             Self::RecentErrors(query) => EvidenceKey::RecentErrors(query.service.clone()),
         }
@@ -140,6 +152,14 @@ pub fn needed_evidence(
     requests.extend(failed.cloned().map(EvidenceRequest::ContainerExit));
     requests.extend(outages(store, depth, now).map(EvidenceRequest::OutageCause));
     if let Depth::Full(scope) = depth {
+        if scope.reads_nodes && !is_requested(&EvidenceKey::OldestEvent) {
+            requests.push(EvidenceRequest::OldestEvent(now));
+            requests.extend(
+                host_queries(store, problems, Login::Always, now)
+                    .into_iter()
+                    .map(EvidenceRequest::from),
+            );
+        }
         let services = by_priority(scope.running_services(store), &open);
         let servers = servers_to_check(store, &services, &open).into_iter();
         let servers = servers.filter(|s| !is_requested(&EvidenceKey::Sockets(s.id.clone())));
