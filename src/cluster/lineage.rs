@@ -24,6 +24,8 @@ pub struct Source {
     pub created: Option<Timestamp>,
     /// The move that has taken the data away from the node, if any.
     pub vacated_by: Option<String>,
+    /// The time of the move or restore that has filled the volume, if any.
+    pub filled_at: Option<Timestamp>,
     /// The share or the host path behind the volume.
     pub device: Option<String>,
     /// True if all nodes are known to reach the same data through `device`.
@@ -43,8 +45,12 @@ impl Source {
             _ if self.device.is_some() => is_same_node || self.shared && other.shared,
             // A node that joins the Swarm again gets a new ID and keeps its volumes.
             Some((first, second)) => first == second && (is_same_node || self.host == other.host),
-            // The volume may have been created again after a move.
-            None => is_same_node && self.vacated_by == other.vacated_by,
+            // The volume may have been created again after a move, or by a restore.
+            None => {
+                is_same_node
+                    && self.vacated_by == other.vacated_by
+                    && self.filled_at == other.filled_at
+            }
         }
     }
 }
@@ -70,24 +76,37 @@ impl Lineage {
         };
         let version = store.node(node).and_then(Node::engine_major);
         let record = store.stale_copy(&copy.name, node);
+        let origins = read_origins(&copy.labels);
         let source = Source {
             volume: copy.name.clone(),
             node: node.clone(),
             host: store.hostname(node).to_owned(),
             created: copy.created.filter(|_| version >= Some(FIRST_ENGINE_WITH_STABLE_CREATION)),
             vacated_by: record.filter(|r| r.staleness == Staleness::Superseded).map(|r| r.transfer),
+            filled_at: origins.first().map(|origin| origin.at),
             device,
             shared,
             at,
         };
-        Self { source, origins: read_origins(&copy.labels) }
+        Self { source, origins }
     }
 
     /// Returns true if this copy is `earlier`, or has taken over its data. Whatever an origin has
     /// received since it was copied is not in this copy.
     pub fn continues(&self, earlier: &Source) -> bool {
-        self.source.is_same_copy(earlier)
-            || self.origins.iter().any(|o| o.is_same_copy(earlier) && earlier.at <= o.at)
+        self.source.is_same_copy(earlier) || includes(&self.origins, earlier)
+    }
+
+    /// Returns true if this copy was made from `other`, which may have changed since.
+    pub fn descends_from(&self, other: &Self) -> bool {
+        self.origins.iter().any(|origin| origin.is_same_copy(&other.source))
+    }
+
+    /// Removes the origins from `labels`, unless they include the data of this copy.
+    pub fn remove_unrelated_origins(&self, labels: &mut BTreeMap<String, String>) {
+        if !includes(&read_origins(labels), &self.source) {
+            labels.remove(ORIGIN_LABEL);
+        }
     }
 
     /// Returns `labels` for a new volume that takes over the data of this copy.
@@ -101,6 +120,10 @@ impl Lineage {
         labels.extend(serde_json::to_string(&origins).map(|json| (ORIGIN_LABEL.to_owned(), json)));
         labels
     }
+}
+
+fn includes(origins: &[Source], earlier: &Source) -> bool {
+    origins.iter().any(|origin| origin.is_same_copy(earlier) && earlier.at <= origin.at)
 }
 
 fn read_origins(labels: &BTreeMap<String, String>) -> Vec<Source> {

@@ -64,7 +64,12 @@ impl Stray {
         let mut left: Vec<(NodeId, Duration)> = Vec::new();
         for (index, stay) in stays.iter().enumerate().filter(|(_, stay)| stay.node != node) {
             let until = stays.get(index + 1).map_or(stay.since, |next| next.since);
-            let has_come_back = data_since.is_some() && data_since < first_use(&stay.node);
+            let has_come_back = match (&lineage, &listed_lineage(name, &stay.node, store)) {
+                // A copy that a restore has made takes the place of its older source.
+                (Some(here), Some(there)) if there.descends_from(here) => false,
+                (Some(here), Some(there)) if here.descends_from(there) => true,
+                _ => data_since.is_some() && data_since < first_use(&stay.node),
+            };
             let was_copied = origins.iter().any(|o| o.node == stay.node && stay.since <= o.at);
             if has_come_back
                 || was_copied

@@ -111,6 +111,15 @@ pub enum Staleness {
 }
 
 impl Staleness {
+    /// Describes the copy. One that a service has left without a move may have the only data.
+    pub fn describe(self) -> &'static str {
+        match self {
+            Self::Incomplete => "stale (incomplete)",
+            Self::Superseded => "stale (superseded)",
+            Self::Unused => "left behind (may have data)",
+        }
+    }
+
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Incomplete => "incomplete",

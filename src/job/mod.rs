@@ -23,7 +23,7 @@ pub use self::{
     copy::unpack,
     outcome::JobOutcome,
     progress::CopyProgress,
-    transfer::{archive, inspect_archive, review_output},
+    transfer::{archive, archive_source, inspect_archive, review_output},
 };
 use crate::{
     access::panics::catch_panic,

@@ -112,7 +112,7 @@ impl<'a> Row<'a> {
     fn cells(&self) -> Vec<String> {
         let usage = if self.is_in_use() { "in use" } else { "idle" };
         let status = match self.staleness {
-            Some(staleness) => format!("{usage}, stale ({})", staleness.as_str()),
+            Some(staleness) => format!("{usage}, {}", staleness.describe()),
             None => usage.to_owned(),
         };
         let size = self.copy.size.map_or_else(|| "?".to_owned(), format_bytes);

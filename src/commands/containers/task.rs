@@ -28,7 +28,7 @@ use crate::{
     },
     connect::{ClusterSelection, CredentialStore},
     grant::ClusterNo,
-    job::{Job, JobOutcome, JobServices, inspect_archive, review_output},
+    job::{Job, JobOutcome, JobServices, archive_source, inspect_archive, review_output},
     state::History,
     terminal::{ExitSignals, relay_job},
 };
@@ -151,6 +151,8 @@ async fn check_files(plan: &mut TaskPlan, args: ConfirmArgs) -> Result<()> {
         review_output(backup, plan)?;
     }
     if let Transfer::Restore(restore) = &transfer {
+        let file = restore.input.as_deref().filter(|path| path.is_file());
+        plan.details.extend(file.and_then(archive_source).map(|source| ("source", source)));
         match &restore.input {
             Some(path) if args.dry_run || !args.yes && path.is_file() => {}
             None if args.dry_run && !std::io::stdin().is_terminal() => {}

@@ -187,7 +187,7 @@ impl Run<'_> {
         }
         if let Some(second) = second {
             self.warn_on_error(started).await;
-            bail!(second);
+            bail!(backup.describe_diversion(&second));
         }
         started.context("the backup is complete")?;
         let caveat = match backup.may_omit_directories {

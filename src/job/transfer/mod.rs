@@ -22,7 +22,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use futures_util::FutureExt;
 
-pub use self::backup::review_output;
+pub use self::{backup::review_output, restore::archive_source};
 use super::{
     context::{JobContext, JobEvent},
     copy::Interrupted,

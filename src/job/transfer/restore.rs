@@ -20,7 +20,7 @@ use super::{
 use crate::{
     action::plan::transfer::{Destination, Existing, Restore, TransferRefusal, TransferWarning},
     cluster::{StaleCopy, Staleness},
-    text::{clean, name_list},
+    text::{clean, name_list, truncate_message},
 };
 
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
@@ -74,6 +74,13 @@ pub(super) fn inspect(restore: &Restore) -> Result<String> {
     let hint =
         ". The restore needs --strip-components if the volume has data, but not that directory";
     Ok(format!("{}{}", describe_layout(&manifest), if may_be_rejected { hint } else { "" }))
+}
+
+/// Describes the copy that the archive at `path` came from, if the archive records it.
+pub fn archive_source(path: &Path) -> Option<String> {
+    let source = File::open(path).and_then(decompress).and_then(read_info).ok()?.lineage?.source;
+    let text = format!("{} on {}, backed up {}", source.volume, source.host, source.at);
+    Some(clean(&truncate_message(&text)).into_owned())
 }
 
 fn describe_layout(manifest: &Manifest) -> String {

@@ -14,7 +14,7 @@ use skep::{
         },
     },
     cluster::{
-        Availability, ContainerStorage, CopyState, Delta, EngineSetup, ImageBuild, ListId,
+        Availability, ContainerStorage, CopyState, Delta, EngineSetup, ImageBuild, Lineage, ListId,
         ListScope, Mode, NodeContents, NodeFacts, NodeId, NodeSurvey, Repin, StaleCopy, Staleness,
         Storage, Store, StoredVolume, Stray, TaskState, VolumeCopy, VolumeUser,
     },
@@ -743,4 +743,46 @@ fn archive_is_protected_by_its_source_or_else_by_the_history() {
     store.apply(Delta::NodeFacts(facts.into()), NOW);
     assert_eq!(protection(&backup_of(&store), None, true), Some(Protection::UnknownSource));
     assert!(backup_of(&store).holds[0].is_pin_temporary);
+}
+
+/// Returns the lineage that a backup of `copy` on `host` recorded a day ago.
+fn archived(copy: &NodeSurvey, host: &str, store: &Store) -> Lineage {
+    Lineage::of(&copy.volumes[0], &node(host), store, ago(DAY))
+}
+
+#[test]
+fn restored_volume_continues_the_replaced_copy_only_with_an_archive_of_its_past() {
+    for engine in ["28.5.2", "20.10.24"] {
+        let mut swarm = swarm().node("n3");
+        swarm.nodes.iter_mut().for_each(|node| node.engine = engine.into());
+        let store = swarm.store();
+        let [stray, before_move] =
+            ["n2", "n3"].map(|host| archived(&aged(idle(), 9), host, &store));
+        let mut good = aged(in_use(), 1);
+        good.volumes[0].labels = before_move.clone().pass_on(BTreeMap::new());
+        let nightly = archived(&good, "n1", &store);
+        let planned = plan(&store_with(&swarm, [good, idle()]), restore(true));
+        let (Transfer::Restore(restore), _) = planned.unwrap() else { panic!() };
+        for (archive, is_own) in [(&nightly, true), (&before_move, true), (&stray, false)] {
+            let mut restored = aged(in_use(), 0);
+            restored.volumes[0].labels = restore.destination_for(Some(archive.clone())).labels;
+            let restored = archived(&restored, "n1", &store);
+            assert_eq!(restored.continues(&nightly.source), is_own, "{engine}");
+            assert_eq!(restored.continues(&stray.source), !is_own, "{engine}");
+        }
+    }
+}
+
+#[test]
+fn leaving_a_restored_copy_for_its_source_is_reported() {
+    let restored_from = |host, mut copy: NodeSurvey| {
+        let mut source = archived(&aged(idle(), 9), host, &swarm().store());
+        source.source.at = ago(6 * DAY);
+        copy.volumes[0].labels = source.pass_on(BTreeMap::new());
+        aged(copy, 6)
+    };
+    let on_source = [aged(in_use(), 9), restored_from("n1", idle())];
+    assert_eq!(volume_left(&store_with(&strayed(), on_source), 0), Some(Severity::Warning));
+    let on_restored = [restored_from("n2", in_use()), aged(idle(), 9)];
+    assert_eq!(volume_left(&store_with(&strayed(), on_restored), 0), None);
 }

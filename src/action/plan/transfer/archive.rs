@@ -80,6 +80,7 @@ pub(super) fn backup(
     }
     .to_owned();
     draft.command = backup_command(volume, output);
+    let mounting = draft.store.services().filter(|service| service.volume(volume).is_some());
     Ok(Transfer::Backup(Backup {
         volume: name,
         lineage: draft.lineage(copy, &site).into(),
@@ -88,6 +89,7 @@ pub(super) fn backup(
         is_live: mode == BackupMode::Live,
         may_omit_directories,
         may_lack_data,
+        service: mounting.map(|service| service.name.to_string()).min(),
         holds,
         output: output.map(Path::to_owned),
     }))

@@ -29,8 +29,8 @@ pub enum TransferRefusal {
     )]
     AmbiguousSource { service: String, copies: Copies },
     #[error(
-        "{volume} on {node} is stale ({}). See 'skep volume ls' for the current copy, or use --stale",
-        .staleness.as_str()
+        "{volume} on {node} is {}. Use --stale to select it, or see 'skep volume ls' for all copies",
+        .staleness.describe()
     )]
     Stale { volume: String, node: String, staleness: Staleness },
     #[error("{0} uses userns-remap, so a copy would give the files other owners")]
@@ -101,7 +101,7 @@ pub enum TransferWarning {
     Inconsistent(String),
     #[error("This copy is stale. The service has moved to another node with its data.")]
     Superseded,
-    #[error("This copy is stale. Its service uses the copy on another node.")]
+    #[error("The service uses the copy on another node, which may have other data.")]
     Unused,
     #[error(
         "This copy {} the data on {nodes}, which the service left behind. Keep your earlier \

@@ -78,6 +78,8 @@ pub struct Backup {
     /// True if the service has or may have left another copy behind, so that an archive without a
     /// source may have data that this copy lacks.
     pub may_lack_data: bool,
+    /// A service that mounts the volume.
+    pub service: Option<String>,
     pub holds: Vec<Hold>,
     pub output: Option<PathBuf>,
 }
@@ -105,6 +107,8 @@ impl Restore {
     pub fn destination_for(&self, archive: Option<Lineage>) -> Destination {
         let mut destination = self.destination.clone();
         if let Some(mut lineage) = archive {
+            // Only a return to its own past lets the volume stand for the copy that it replaces.
+            lineage.remove_unrelated_origins(&mut destination.labels);
             lineage.source.at =
                 lineage.source.at.max(self.takes_over_at.unwrap_or(lineage.source.at));
             destination.labels = lineage.pass_on(destination.labels);

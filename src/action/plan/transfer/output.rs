@@ -37,9 +37,8 @@ pub enum Protection {
 /// The file that takes a backup in place of a protected archive.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{} is not replaced, because it {reason}. The backup goes to {}. To accept the new copy, rename \
-     that file to {}",
-    .protected.display(), .path.display(), .protected.display()
+    "The backup goes to {}. {} is not replaced, because it {reason}",
+    .path.display(), .protected.display()
 )]
 pub struct SecondFile {
     pub protected: PathBuf,
@@ -48,6 +47,21 @@ pub struct SecondFile {
 }
 
 impl Backup {
+    /// Reports that the backup was written to `second`, and what the user can do next.
+    pub fn describe_diversion(&self, second: &SecondFile) -> String {
+        let (path, protected) = (second.path.display(), second.protected.display());
+        let command = match &self.service {
+            Some(service) => format!("skep why {service}"),
+            None => "skep volume ls".to_owned(),
+        };
+        format!(
+            "the backup was written to {path}. {protected} is not replaced, because it {}. Run \
+             '{command}' to find the way back to the earlier data. Only if you no longer need that \
+             data, rename the new file to {protected}",
+            second.reason
+        )
+    }
+
     /// Returns the file to write if the requested one must stay. `has_files` describes the new
     /// archive, and `read` describes an existing file.
     ///
