@@ -93,7 +93,7 @@ pub use overlay::{
     VipResult, peer_networks,
 };
 pub use quorum::{Quorum, VoteLoss, Voter};
-pub use registry::{Manifest, RegistryError};
+pub use registry::{Manifest, PullFailure, RegistryError};
 pub use relations::{Publisher, Relations};
 pub use scheduling::{
     Balancer, CapacityLimit, Constraint, EvictionImpact, Hindrance, NoRestart, NodeLossImpact,

@@ -36,3 +36,94 @@ impl RegistryError {
         matches!(self, Self::RateLimited | Self::Unreachable(_))
     }
 }
+
+/// The meaning of an engine's error about a registry, from a task or from an image lookup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PullFailure {
+    /// The login is missing or was rejected.
+    Denied,
+    RateLimited,
+    NotFound,
+    Unreachable,
+    /// `No such image`, which is all that a task reports before Engine 29.7.
+    Unexplained,
+}
+
+impl PullFailure {
+    /// Classifies an engine's message. Returns `None` unless it is a known registry error.
+    pub fn from_message(message: &str) -> Option<Self> {
+        let message = message.to_ascii_lowercase();
+        let contains_any = |phrases: &[&str]| phrases.iter().any(|phrase| message.contains(phrase));
+        let is_request = contains_any(REGISTRY_PHRASES);
+        // Common words count only in a registry's response, and not as part of an image's name.
+        let responds_with = |responses: &[&str]| {
+            let mut clauses = message.lines().flat_map(|line| line.split(": "));
+            (is_request || contains_any(&["error from registry: "]))
+                && clauses.any(|clause| responses.contains(&clause))
+        };
+        if is_request && contains_any(NO_RESPONSE_PHRASES) {
+            Some(Self::Unreachable)
+        } else if contains_any(&["toomanyrequests", "too many requests", "pull rate limit"]) {
+            Some(Self::RateLimited)
+        } else if contains_any(DENIAL_PHRASES)
+            || message.starts_with("denied: ")
+            || responds_with(&["unauthorized", "denied", "access forbidden"])
+        {
+            Some(Self::Denied)
+        } else if contains_any(NOT_FOUND_PHRASES) || responds_with(&["not found", "404 not found"])
+        {
+            Some(Self::NotFound)
+        } else if contains_any(&["no such image"]) {
+            Some(Self::Unexplained)
+        } else {
+            is_request.then_some(Self::Unreachable)
+        }
+    }
+}
+
+const DENIAL_PHRASES: &[&str] = &[
+    "pull access denied",
+    "unauthorized: ",
+    "no basic auth credentials",
+    "authentication required",
+    "access to the resource is denied",
+    "response from daemon: denied: ",
+    "authorization failed",
+    "401 unauthorized",
+    "403 forbidden",
+];
+
+const NOT_FOUND_PHRASES: &[&str] =
+    &["manifest unknown", "manifest for ", "repository name not known to registry"];
+
+/// Phrases that mark a failed registry request. `dial tcp` alone is not enough, because log drivers
+/// and volume plugins report it too.
+const REGISTRY_PHRASES: &[&str] = &[
+    "get \"http",
+    "get http",
+    "head \"http",
+    "head http",
+    "failed to do request",
+    "failed to resolve reference",
+    "error pulling image",
+    "unexpected http status",
+];
+
+/// Phrases that mark a request that got no response, as opposed to one that was rejected.
+const NO_RESPONSE_PHRASES: &[&str] = &[
+    "dial tcp",
+    "dial udp",
+    "i/o timeout",
+    "connection refused",
+    "connection reset",
+    "no such host",
+    "server misbehaving",
+    "network is unreachable",
+    "no route to host",
+    "x509: ",
+    "tls: ",
+    "tls handshake timeout",
+    "client.timeout",
+    "context deadline exceeded",
+    "http response to https client",
+];

@@ -11,7 +11,7 @@ use super::{
     lists::percent_encode,
 };
 use crate::{
-    cluster::{Manifest, Platform, RegistryError},
+    cluster::{Manifest, Platform, PullFailure, RegistryError},
     text::{format_duration, truncate_end},
 };
 
@@ -106,20 +106,22 @@ fn response_error(status: u16, error: EngineError, has_credentials: bool) -> Reg
         EngineError::Forbidden { message, .. } if message.contains("resource is denied") => {
             RegistryError::Failed("the image is private or doesn't exist".into())
         }
-        EngineError::Api { message, .. } => {
-            let contains = |parts: &[&str]| parts.iter().any(|part| message.contains(part));
-            if status == 429 || contains(&["toomanyrequests"]) {
-                RegistryError::RateLimited
-            } else if contains(&["no basic auth credentials", "unauthorized: "]) {
-                unauthorized
-            } else if contains(&["Get \"", "Head \"", "Get http", "Head http"]) {
+        // A socket proxy also responds with 403, but without a registry's error code.
+        EngineError::Forbidden { message, .. } if message.starts_with("denied: ") => unauthorized,
+        EngineError::Api { .. } if status == 429 => RegistryError::RateLimited,
+        EngineError::Api { message, .. } => match PullFailure::from_message(&message) {
+            Some(PullFailure::Denied) => unauthorized,
+            Some(PullFailure::RateLimited) => RegistryError::RateLimited,
+            Some(PullFailure::NotFound) => RegistryError::NotFound,
+            Some(PullFailure::Unreachable) => {
                 // Go's HTTP errors list every layer, and end with the cause.
                 let cause = message.rsplit(": ").next().unwrap_or_default();
                 RegistryError::Unreachable(truncate_end(cause, MAX_MESSAGE_CHARS))
-            } else {
+            }
+            Some(PullFailure::Unexplained) | None => {
                 RegistryError::Failed(truncate_end(&message, MAX_MESSAGE_CHARS))
             }
-        }
+        },
         other => RegistryError::Failed(truncate_end(&other.brief(), MAX_MESSAGE_CHARS)),
     }
 }

@@ -33,6 +33,8 @@ pub struct Condition {
     pub(super) grouped: Vec<Condition>,
     /// True if the problem is muted or silenced.
     is_muted: bool,
+    /// True while routine work explains the problem, so that it opens no alert yet.
+    pub(super) is_routine: bool,
     /// How much longer than other conditions this one must last.
     pub(super) extra_delay: Duration,
     /// The task whose log may explain the problem.
@@ -269,7 +271,17 @@ fn problem_condition(
     }
     let (log_task, extra_delay) =
         (evidence_task(store, problem).map(|task| task.id.clone()), Duration::ZERO);
-    Some(Condition { alert, members, grouped, is_muted, extra_delay, log_task, awaits_logs: false })
+    let is_routine = problem.is_routine(store, watcher.manager_now());
+    Some(Condition {
+        alert,
+        members,
+        grouped,
+        is_muted,
+        is_routine,
+        extra_delay,
+        log_task,
+        awaits_logs: false,
+    })
 }
 
 fn problem_alert(store: &Store, problem: &Problem) -> Option<Alert> {
@@ -330,6 +342,7 @@ fn connection_condition(watcher: &Watcher) -> Option<Condition> {
         members: vec![member],
         grouped: Vec::new(),
         is_muted: is_silenced,
+        is_routine: false,
         extra_delay: FAILOVER_TIME,
         log_task: None,
         awaits_logs: false,

@@ -147,6 +147,7 @@ impl AlertTracker {
                 let since = previous.get(key).copied().unwrap_or(now);
                 let is_due = since.age(now)
                     >= policy.open_after.saturating_add(condition.extra_delay)
+                    && !condition.is_routine
                     && !self.grouped_at.contains_key(key);
                 let Some(alert) = is_due.then(|| condition.alert_for(policy)).flatten() else {
                     self.pending.insert(key.clone(), since);

@@ -4,7 +4,7 @@
 //! (`daemon/cluster/executor/container`, `distribution/errors.go`) and swarmkit
 //! (`manager/scheduler`).
 
-use crate::cluster::{Task, TaskState};
+use crate::cluster::{PullFailure, Task, TaskState};
 
 /// A reason that the scheduler gives for finding no suitable node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -80,22 +80,6 @@ pub enum ErrorClass {
 /// Lowercase phrases that identify an error class. The first match wins.
 const PHRASES: &[(ErrorClass, &[&str])] = &[
     (ErrorClass::DiskFull, &["no space left on device", "disk quota exceeded"]),
-    (ErrorClass::RateLimit, &["toomanyrequests", "too many requests", "pull rate limit"]),
-    (
-        ErrorClass::RegistryAuth,
-        &[
-            "pull access denied",
-            "unauthorized: ",
-            "no basic auth credentials",
-            "authentication required",
-            "access to the resource is denied",
-            "error from registry: denied",
-            "response from daemon: denied: ",
-            "authorization failed",
-            "401 unauthorized",
-            "403 forbidden",
-        ],
-    ),
     (
         ErrorClass::WrongPlatform,
         &[
@@ -106,11 +90,6 @@ const PHRASES: &[(ErrorClass, &[&str])] = &[
             "does not match the specified platform",
         ],
     ),
-    (
-        ErrorClass::ImageNotFound,
-        &["manifest unknown", "manifest for ", "repository name not known to registry"],
-    ),
-    (ErrorClass::PullFailed, &["no such image"]),
     (
         ErrorClass::NoAddress,
         &[
@@ -150,38 +129,6 @@ const PHRASES: &[(ErrorClass, &[&str])] = &[
             "no such volume",
         ],
     ),
-];
-
-/// Phrases that mark a failed registry request. `dial tcp` alone is not enough, because log drivers
-/// and volume plugins report it too.
-const REGISTRY_PHRASES: &[&str] = &[
-    "get \"http",
-    "get http",
-    "head \"http",
-    "head http",
-    "failed to do request",
-    "failed to resolve reference",
-    "error pulling image",
-    "unexpected http status",
-];
-
-/// Phrases that mark a request that got no response, as opposed to one that was rejected.
-const NO_RESPONSE_PHRASES: &[&str] = &[
-    "dial tcp",
-    "dial udp",
-    "i/o timeout",
-    "connection refused",
-    "connection reset",
-    "no such host",
-    "server misbehaving",
-    "network is unreachable",
-    "no route to host",
-    "x509: ",
-    "tls: ",
-    "tls handshake timeout",
-    "client.timeout",
-    "context deadline exceeded",
-    "http response to https client",
 ];
 
 /// Phrases that mark a failure to create or start a container.
@@ -234,25 +181,18 @@ pub fn classify(task: &Task) -> Option<ErrorClass> {
     if let Some(object_kind) = parse_not_found(&lower) {
         return Some(ErrorClass::Missing(object_kind));
     }
-    if contains_any(REGISTRY_PHRASES)
-        && contains_any(NO_RESPONSE_PHRASES)
-        && !contains_any(START_PHRASES)
-    {
-        return Some(ErrorClass::RegistryUnreachable);
-    }
     if let Some((class, _)) = PHRASES.iter().find(|(_, phrases)| contains_any(phrases)) {
         return Some(class.clone());
     }
-    Some(if contains_any(START_PHRASES) {
-        ErrorClass::Start
-    } else if contains_any(REGISTRY_PHRASES) {
-        if lower.ends_with(" not found") {
-            ErrorClass::ImageNotFound
-        } else {
-            ErrorClass::RegistryUnreachable
-        }
-    } else {
-        ErrorClass::Other
+    Some(match PullFailure::from_message(err) {
+        Some(PullFailure::Unexplained) => ErrorClass::PullFailed,
+        // Log drivers and plugins make HTTP requests too.
+        _ if contains_any(START_PHRASES) => ErrorClass::Start,
+        Some(PullFailure::Denied) => ErrorClass::RegistryAuth,
+        Some(PullFailure::RateLimited) => ErrorClass::RateLimit,
+        Some(PullFailure::NotFound) => ErrorClass::ImageNotFound,
+        Some(PullFailure::Unreachable) => ErrorClass::RegistryUnreachable,
+        None => ErrorClass::Other,
     })
 }
 
@@ -301,8 +241,11 @@ fn reasons(text: &str) -> Vec<(PlacementFailure, u64)> {
 
 #[cfg(test)]
 mod tests {
-    use super::PlacementFailure::{Constraints, MaxPerNode, Resources, Unavailable};
-    use super::{ErrorClass, ReferenceKind, classify, reasons};
+    use super::{
+        ErrorClass,
+        PlacementFailure::{Constraints, MaxPerNode, Resources, Unavailable},
+        ReferenceKind, classify, reasons,
+    };
     use crate::cluster::{ServiceId, Task, TaskId, TaskSpec, TaskState};
 
     fn failed(err: &str) -> Task {

@@ -11,9 +11,12 @@ use std::{
 use super::{
     Family, Onset, PrecedingChange, Problem, Remedy, Role, RuleId, Severity,
     context::format_names,
-    preceding_change::{annotate_with_changes, attribution, describe_disruption},
+    preceding_change::{annotate_with_changes, attribution, describe_disruption, running_again_at},
     rule::Finding,
-    rules::{RULES, nodes::has_other_active_node, service::REPLACEMENT_STARTING},
+    rules::{
+        RULES, nodes::has_other_active_node, service::REPLACEMENT_STARTING,
+        transfer::is_planned_stop,
+    },
 };
 use crate::{
     cluster::{Disruption, DisruptionKind, Mode, Service, ServiceId, Store, Subject, Timestamp},
@@ -25,6 +28,8 @@ pub(super) type RuleFindings = Vec<(usize, Finding)>;
 
 /// The time that dependents get to recover after a service is scaled back up from 0.
 const RECOVERY_WINDOW: Duration = Duration::from_secs(120);
+/// The time that dependents get to recover once that service is running.
+const RECONNECT_WINDOW: Duration = Duration::from_secs(30);
 
 /// A problem that has not yet been grouped with the problems of other objects.
 #[derive(Clone)]
@@ -115,6 +120,8 @@ fn group_dependents(
     };
     let has_recovered = |service: &Service| {
         store.spec_changed_at(service).is_none_or(|at| at.age(now) >= RECOVERY_WINDOW)
+            || running_again_at(store, &service.id)
+                .is_some_and(|at| at.age(now) >= RECONNECT_WINDOW)
             || is_failing(&service.id)
     };
     let is_stopped = |id: &ServiceId| {
@@ -142,11 +149,17 @@ fn group_dependents(
     for (id, mut group) in groups {
         let last =
             group.iter().filter_map(|head| head.disruption.clone()).max_by_key(|event| event.at);
+        let is_planned = store.service(&id).is_some_and(|service| is_planned_stop(service, now));
         match last {
-            Some(event) if group.len() > 1 => {
+            Some(event) if group.len() > 1 || is_planned => {
                 let dependents = group.into_iter().map(|head| head.problem).collect();
-                let mut head =
-                    stopped_service_problem(store, &Subject::Service(id), &event, dependents);
+                let mut head = stopped_service_problem(
+                    store,
+                    &Subject::Service(id),
+                    &event,
+                    is_planned,
+                    dependents,
+                );
                 // The stopped service may have a symptom of its own, such as a rolled-back update.
                 // That problem has the same key, and keys must be unique.
                 let key = head.problem.key();
@@ -166,11 +179,22 @@ fn stopped_service_problem(
     store: &Store,
     subject: &Subject,
     event: &Disruption,
+    is_planned: bool,
     mut related: Vec<Arc<Problem>>,
 ) -> UngroupedProblem {
     related.order_by(compare_by_impact);
-    let summary = format!(" was {}{}", describe_disruption(event), consequences(&related));
-    let severity = related.iter().map(|p| p.severity).max().unwrap_or(Severity::Critical);
+    let service = store.service(&event.service);
+    let is_scaled_to_zero = service.is_some_and(|s| s.mode == Mode::Replicated(0));
+    let is_in_transfer = service.is_some_and(|s| s.transfer().is_some());
+    let state = match running_again_at(store, &event.service) {
+        _ if is_in_transfer => "is stopped for a volume transfer".to_owned(),
+        _ if is_scaled_to_zero => format!("was {}", describe_disruption(event)),
+        Some(_) => "is running again".to_owned(),
+        None => "is starting again".to_owned(),
+    };
+    let summary = format!(" {state}{}", consequences(&related));
+    let worst = related.iter().map(|p| p.severity).max().unwrap_or(Severity::Critical);
+    let severity = if is_planned { Severity::Warning } else { worst };
     let since = related.iter().fold(Onset::Unknown, |since, p| since.or_earlier(p.since));
     // The dependents may already have been failing before the service was stopped.
     let since = if since.at_latest() < Some(event.at) { event.at.into() } else { since };
@@ -179,10 +203,9 @@ fn stopped_service_problem(
         .explanation(
             "These services started failing afterward and share a stack or network with it.",
         );
-    let is_scaled_to_zero =
-        store.service(&event.service).is_some_and(|s| s.mode == Mode::Replicated(0));
     if let DisruptionKind::Stopped(from) = event.kind
         && is_scaled_to_zero
+        && !is_in_transfer
     {
         finding = finding.remedy(Remedy::Scale, format!("back to {from}"));
     }
@@ -193,7 +216,7 @@ fn stopped_service_problem(
     let text = format!("{}{}", event.text, attribution(store, subject, event.at));
     problem.preceding_change = Some(PrecedingChange { at: event.at, text });
     problem.related = related;
-    problem.summary = format!("{} was {}", event.name, describe_disruption(event));
+    problem.summary = format!("{} {state}", event.name);
     UngroupedProblem { problem: Arc::new(problem), consequences_offset: 0, disruption: None }
 }
 

@@ -20,6 +20,7 @@ mod next_steps;
 mod onset;
 mod preceding_change;
 pub mod reach;
+mod routine;
 mod rule;
 mod rules;
 mod silences;

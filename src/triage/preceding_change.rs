@@ -3,7 +3,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{Family, Onset, PrecedingChange, Problem, Remedy, RuleId, Severity, context::nanos};
+use super::{
+    Family, GRACE, Onset, PrecedingChange, Problem, Remedy, RuleId, Severity, context::nanos,
+};
 use crate::cluster::{
     Disruption, DisruptionKind, EntryCategory, Mode, PastChange, Service, ServiceId, Store,
     Subject, Task, Timestamp, UpdateStatus, task_predating_previous_spec, unmet_constraint,
@@ -159,7 +161,16 @@ pub(super) fn may_be_caused_by_dependency(problem: &Problem) -> bool {
 fn failed_after_recovery(store: &Store, event: &Disruption, service: &ServiceId) -> bool {
     let failed = store.tasks_of(service).filter(|task| task.failed());
     let newest = failed.filter_map(|task| task.since).max();
-    event.until.zip(newest).is_some_and(|(until, newest)| newest > until.add_nanos(MINUTE))
+    let ready_at = running_again_at(store, &event.service).map(|at| at.saturating_add(GRACE));
+    event.until.zip(newest).is_some_and(|(until, newest)| {
+        newest > until.add_nanos(MINUTE) || ready_at.is_some_and(|at| newest > at)
+    })
+}
+
+/// Returns when the first of the running tasks of `service` started.
+pub(super) fn running_again_at(store: &Store, service: &ServiceId) -> Option<Timestamp> {
+    let running = store.tasks_of(service).filter(|task| task.is_wanted() && store.is_running(task));
+    running.filter_map(|task| task.since).min()
 }
 
 /// Returns the disruption of another service that preceded the failures. A stop or removal is
@@ -412,7 +423,7 @@ pub(super) fn annotate_with_changes(
     note_earlier_update(store, problem, since);
     note_later_change(store, problem, since);
     let after = other.filter(|event| event.kind != DisruptionKind::Updated);
-    if let Some(after) = &after {
+    if let Some(after) = after.as_ref().filter(|event| event.until.is_none()) {
         let description = format!(", after {} was {}", after.name, describe_disruption(after));
         problem.message += &description;
         if !problem.brief.is_empty() {

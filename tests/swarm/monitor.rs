@@ -4,6 +4,7 @@ use std::{
     fs,
     net::TcpListener,
     process::{Child, Command, Stdio},
+    time::{Duration, Instant},
 };
 
 use serde_json::Value;
@@ -199,7 +200,7 @@ pub fn targets_follow_an_outage(lab: &Lab) {
     label("--label-rm", "paged");
 }
 
-/// Drains and reboots a silenced worker. A broken service shows that the monitor was sending.
+/// Reboots a silenced worker. A broken service shows that the monitor was sending.
 pub fn silenced_reboot_sends_nothing(lab: &Lab) {
     let setup = Setup::start(lab, "open_after = '2s'\nresolve_after = '3s'");
     let (code, output) =
@@ -208,24 +209,103 @@ pub fn silenced_reboot_sends_nothing(lab: &Lab) {
     let wait_for_metric = |text: &str| {
         wait_for(text, || setup.monitor.get("/metrics").1.contains(text).then_some(()));
     };
-    lab.docker(1, &["node", "update", "--availability", "drain", "node5"]);
-    wait_for("the node to be empty", || {
-        let args = ["ps", "--quiet", "--filter", "label=com.docker.swarm.task"];
-        lab.docker(5, &args).is_empty().then_some(())
-    });
     lab.crash(5);
-    wait_for_metric(r#"availability="drain",status="down""#);
+    wait_for_metric(r#"availability="active",status="down""#);
     let checked = problems(lab, 1).into_iter().find(|problem| problem["object"] == "node5");
-    assert_eq!(checked.unwrap()["severity"], "warning", "a check ignores silences");
+    assert_eq!(checked.unwrap()["severity"], "critical", "a check ignores silences");
     create(lab, "control", &["--constraint", "node.hostname==none", "lab/app:1.0", "true"]);
     let opened = setup.receiver.wait_for_alert("open", "control");
     lab.start(5);
-    wait_for_metric(r#"availability="drain",status="ready""#);
-    lab.docker(1, &["node", "update", "--availability", "active", "node5"]);
+    wait_for_node(lab, 5, "ready");
     remove(lab, "control");
     setup.finish(&opened);
     let list =
         || lab.docker(1, &["config", "ls", "-f", "label=skep.silence", "--format", "{{.Name}}"]);
     let (code, output) = lab.skep(1, &["silence", "rm", &list(), "--yes"]);
     assert_eq!((code, list().as_str()), (0, ""), "{output}");
+}
+
+fn wait_for_node(lab: &Lab, node: u32, state: &str) {
+    let args = ["node", "inspect", "--format", "{{.Status.State}}", &format!("node{node}")];
+    wait_for(&format!("node{node} to be {state}"), || {
+        (lab.docker(1, &args) == state).then_some(())
+    });
+}
+
+fn drain(lab: &Lab, node: u32) {
+    lab.docker(1, &["node", "update", "--availability", "drain", &format!("node{node}")]);
+    wait_for("the node to be empty", || {
+        lab.docker(node, &["ps", "--quiet"]).is_empty().then_some(())
+    });
+}
+
+/// A stack whose application exits until the same release of its database is up.
+const SLOW_STACK: &str = r#"
+version: "3.9"
+services:
+  db:
+    image: lab/app:1.0
+    command: sh -c "sleep 25; exec httpd -f -p 80RELEASE"
+    stop_grace_period: 1s
+    deploy: { endpoint_mode: dnsrr, placement: { constraints: [node.hostname==node1] } }
+  app:
+    image: lab/app:1.0
+    command: sh -c "nc -w 1 db 80RELEASE </dev/null && exec sleep 9999"
+    environment: { DB_HOST: db }
+    stop_grace_period: 1s
+    deploy: { placement: { constraints: [node.hostname==node1] } }
+"#;
+
+/// Does routine work with the Docker CLI under the default settings, and then causes an outage.
+pub fn routine_work_sends_nothing(lab: &Lab) {
+    let setup = Setup::start(lab, "");
+    let docker = |line: &str| lab.docker(1, &Vec::from_iter(line.split(' ')));
+    let is_reported =
+        |rule: &str| setup.monitor.get("/metrics").1.contains(&format!("rule=\"{rule}\""));
+    let file = lab.path("slow.yml");
+    for release in ["1", "2"] {
+        fs::write(&file, SLOW_STACK.replace("RELEASE", release)).unwrap();
+        lab.docker(
+            1,
+            &["stack", "deploy", "--resolve-image=never", "-c", file.to_str().unwrap(), "shop"],
+        );
+        let is_failing = || ["service-down", "update-paused"].into_iter().any(is_reported);
+        wait_for("the application to fail", || is_failing().then_some(()));
+        wait_for("the application to recover", || {
+            (!is_failing() && !is_reported("crash-loop")).then_some(())
+        });
+    }
+
+    lab.service("web", 2, &[]);
+    for order in ["stop-first", "start-first"] {
+        docker(&format!("service update -q --no-resolve-image --force --update-order {order} web"));
+    }
+    docker("service scale web=5");
+    create(lab, "job", &["--mode", "replicated-job", "lab/app:1.0", "true"]);
+
+    // The next steps happen during the reboot, so that it lasts longer than `open_after`.
+    drain(lab, 5);
+    lab.crash(5);
+    wait_for("the node to be reported", || is_reported("node-down").then_some(()));
+    docker("service scale web=3");
+    drain(lab, 4);
+    lab.docker(4, &["swarm", "leave"]);
+    wait_for_node(lab, 4, "down");
+    docker("node rm node4");
+    let (token, manager) =
+        (docker("swarm join-token -q worker"), format!("{}:2377", lab.address(1)));
+    lab.docker(4, &["swarm", "join", "--token", &token, &manager]);
+    lab.start(5);
+    wait_for_node(lab, 5, "ready");
+    docker("node update --availability active node5");
+    docker("node promote node4");
+    wait_for("the promotion", || lab.try_docker(4, &["node", "ls"]).status.success().then_some(()));
+    wait_until_healthy(lab);
+
+    // A retry could fix this failure too, but no routine work explains it.
+    let broken_at = Instant::now();
+    docker("service update -d --no-resolve-image --args false shop_app");
+    let opened = setup.receiver.wait_for_alert("open", "shop_app");
+    assert!(broken_at.elapsed() < Duration::from_secs(60), "the alert was held back");
+    assert_eq!(setup.receiver.alerts("open"), [opened]);
 }

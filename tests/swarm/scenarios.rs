@@ -295,6 +295,7 @@ pub const FULL_ONLY: &[Scenario] = &[
         "maintenance: the loop in the manual reboots every node",
         maintenance::documented_loop_reboots_every_node,
     ),
+    fresh("monitor: routine work sends nothing", monitor::routine_work_sends_nothing),
     fresh(
         "monitor: each target follows a rollback and an outage",
         monitor::targets_follow_an_outage,

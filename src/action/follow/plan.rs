@@ -330,6 +330,10 @@ impl PlanTracker {
 
     /// Updates the services from the store. Call this only while connected.
     pub fn update(&mut self, store: &Store, now: Timestamp) {
+        // Success is final. A later outage is a problem of its own, which an undo would not fix.
+        if self.status() == PlanStatus::Converged {
+            return;
+        }
         self.track_listed_services(store, now);
         // While other services are still starting, a task may fail only because a dependency isn't
         // ready.

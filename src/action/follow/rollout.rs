@@ -1,7 +1,7 @@
 //! Follows a service from a write until it converges or fails, by the rules of the Docker CLI
 //! (`cli/command/service/progress`). The result is then kept accurate for as long as it is shown.
 
-use std::{sync::Arc, time::Duration};
+use std::{cell::LazyCell, sync::Arc, time::Duration};
 
 use serde_json::Value;
 
@@ -12,8 +12,9 @@ use super::{
 use crate::{
     action::plan::Step,
     cluster::{
-        RestartCondition, Service, Store, Task, TaskId, TaskState, Timestamp, UpdateState,
-        UpdateStatus, confirmed_crash_loop, exited_prematurely, same_spec,
+        Clock, CrashLimits, RestartCondition, Service, ServiceHistory, Store, Task, TaskId,
+        TaskState, Timestamp, UpdateState, UpdateStatus, confirmed_crash_loop, exited_prematurely,
+        same_spec,
     },
 };
 
@@ -263,8 +264,11 @@ impl Rollout {
         self.stability = Stability::DoneSince(done_at);
         // Tasks that can't be scheduled or that stopped with their node don't count, because a
         // drain can cause both.
+        let failures = LazyCell::new(|| {
+            ServiceHistory::new(service, store, CrashLimits::DEFAULT, &Clock::new(now)).failures
+        });
         let has_failed = |task: &Task| {
-            task.failed() && !task.was_orphaned_by_node_removal()
+            task.failed() && failures.iter().any(|failure| failure.id == task.id)
                 || exited_prematurely(task, service)
         };
         // Nodes report failures with a delay, so a newly reported one may predate `done_at`. Count

@@ -87,7 +87,7 @@ impl<'t> ServiceHistory<'t> {
         let is_failure = |task: &&Task| {
             task.failed()
                 && !task.was_orphaned_by_node_removal()
-                && !ended_by_engine_restart(task, store, limits.grace)
+                && !ended_by_engine_restart(task, tasks.slot(task.slot_key()), store, limits.grace)
         };
         let mut failures: Vec<&Task> = all().filter(is_failure).collect();
         failures.order_by_key(|task| (Reverse(task.since), &task.id));

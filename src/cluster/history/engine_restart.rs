@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::slots::SlotHistory;
 use crate::cluster::{NodeId, Store, Task, TaskState, Timestamp};
 
 // All times are in nanoseconds.
@@ -18,13 +19,23 @@ const MAX_NODE_UPDATE_DELAY: i64 = 60_000_000_000;
 /// gap is a few milliseconds, plus clock skew. With a longer window, an unrelated label change
 /// could make an OOM kill look like a restart.
 const MAX_NODE_UPDATE_LEAD: i64 = 2_000_000_000;
+/// Tasks of one slot that are created within this time of each other belong to one incident.
+const INCIDENT_WINDOW: i64 = 60_000_000_000;
 
 /// Returns true if `task` ended because its node's engine restarted. All tasks on the node then end
 /// at once, and the node is updated.
 ///
 /// Tasks end with exit code 255 or a missing container, or they are killed as the engine stops
 /// (observed with `--force-new-cluster`). `grace` is the time that a task needs to start.
-pub(super) fn ended_by_engine_restart(task: &Task, store: &Store, grace: Duration) -> bool {
+pub(super) fn ended_by_engine_restart(
+    task: &Task,
+    slot: SlotHistory<'_, '_>,
+    store: &Store,
+    grace: Duration,
+) -> bool {
+    if keeps_recurring(task, slot) {
+        return false;
+    }
     let Some((node, end)) = task.node.as_ref().zip(task.since) else { return false };
     let others = || store.tasks_on(node).filter(|other| other.id != task.id);
     let ended_within = |other: &Task, window: i64| {
@@ -49,6 +60,16 @@ pub(super) fn ended_by_engine_restart(task: &Task, store: &Store, grace: Duratio
         && !has_survivor(end)
         && (node_updated_near(store, node, end, (MAX_NODE_UPDATE_LEAD, EXIT_WINDOW))
             || others().any(was_killed_too))
+}
+
+/// Returns true if more tasks of the slot have failed like `task` than a restart explains. A restart
+/// ends the running task and at most one replacement.
+fn keeps_recurring(task: &Task, slot: SlotHistory<'_, '_>) -> bool {
+    let is_alike = |other: &&Task| {
+        let gap = other.created.zip(task.created).map(|(a, b)| a.nanos_until(b).abs());
+        other.err == task.err && gap.is_some_and(|gap| gap <= INCIDENT_WINDOW)
+    };
+    slot.tasks().filter(is_alike).nth(2).is_some()
 }
 
 /// Returns true if the task received SIGKILL for a reason other than a failed health check.

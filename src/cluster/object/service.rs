@@ -371,6 +371,14 @@ impl Service {
         !self.ports.is_empty() || self.health_check || self.has_router_labels()
     }
 
+    /// Returns true if swarm-cronjob runs the service to completion. That tool can also restart a
+    /// server on a schedule, which doesn't count.
+    pub fn is_cron_job(&self) -> bool {
+        self.label("swarm.cronjob.enable") == Some("true")
+            && self.restart.stops_on_success()
+            && self.ports.is_empty()
+    }
+
     /// Returns true if the service was stopped with skep and has not been started since.
     pub fn is_stopped(&self) -> bool {
         match self.mode {

@@ -1,6 +1,7 @@
 //! The input to rules: a view of the model at one point in time, and a per-service view whose tasks
 //! are classified once and shared by all rules.
 
+mod backstop;
 pub(super) mod expected_delays;
 
 use std::{cell::OnceCell, time::Duration};
@@ -329,6 +330,11 @@ impl<'a> ServiceContext<'a> {
     /// Returns true if the service is crash-looping and has fewer stable tasks than desired.
     pub fn is_unstable(&self) -> bool {
         !self.looping.is_empty() && (self.stable.len() as u64) < self.missing.desired
+    }
+
+    /// Returns true if the latest run of a swarm-cronjob service has failed or can't start.
+    pub fn has_failed_cron_run(&self) -> bool {
+        self.service.is_cron_job() && (self.is_failing || self.is_unstable())
     }
 
     /// Formats the task counts as `2/3`, or as `1 of 3 done` for a job.

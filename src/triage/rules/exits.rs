@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use super::{
-    service::only_exits_cleanly,
     spec_faults::{Stage, with_spec_faults},
     stated_errors::with_crash_reason,
 };
@@ -108,8 +107,7 @@ fn all_failed_since_update<'a>(s: &ServiceContext<'a>) -> Vec<&'a Task> {
 /// Reports tasks that fail repeatedly, even if one is running at every check. The message includes
 /// the rate, the exit codes, and whether the errors match.
 ///
-/// This is a warning, because `service-down` reports an actual outage. It is only advice if the
-/// tasks may be periodic work.
+/// This is a warning, because `service-down` reports an actual outage.
 pub fn crash_loop(s: &ServiceContext<'_>) -> Option<Finding> {
     if s.looping.is_empty() {
         return unconfirmed_recovery(s);
@@ -139,10 +137,8 @@ pub fn crash_loop(s: &ServiceContext<'_>) -> Option<Finding> {
     // With a full history, there may have been more failures and the loop may be older.
     let full = s.history_is_full();
     let qualifier = if full { "at least " } else { "" };
-    let severity = if only_exits_cleanly(s) { Severity::Advice } else { Severity::Warning };
     Some(
-        Finding::new(
-            severity,
+        Finding::warning(
             format!(
                 "{} ({}) had {qualifier}{} in {}{exits}{same}",
                 s.service.name,
@@ -343,7 +339,7 @@ pub fn exit_zero(s: &ServiceContext<'_>) -> Option<Finding> {
     (!tasks.is_empty()).then(|| {
         Finding::cause("exits with code 0 and restarts")
             .brief(format!("exit 0, {} restarts", short_count(s, tasks.len())))
-            .explanation("The process either daemonizes, which stops the container, or is a one-shot command. Run one-shots as jobs, or with restart condition none or on-failure.")
+            .explanation("The process either daemonizes, which stops the container, or is a one-shot command. Run one-shots as jobs, or with restart condition none or on-failure. Give periodic work a restart delay above 5s.")
             .remedy(Remedy::Logs, "read the task's last output")
             .remedy(Remedy::Edit, "run it in the foreground, or change the restart condition (RestartPolicy)")
             .tasks(s.cx, tasks)

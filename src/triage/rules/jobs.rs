@@ -13,7 +13,7 @@ use crate::{
 /// Reports an unfinished job with failed tasks, whether or not it is still retrying. This is only a
 /// warning, because a job does not serve traffic.
 pub fn failed(s: &ServiceContext<'_>) -> Option<Finding> {
-    let (done, total) = s.missing.job?;
+    let Some((done, total)) = s.missing.job else { return failed_cron_run(s) };
     let failures: Vec<&Task> =
         s.history.failures.iter().copied().filter(|t| !s.is_resolved(t)).collect();
     if done >= total {
@@ -48,10 +48,26 @@ pub fn failed(s: &ServiceContext<'_>) -> Option<Finding> {
     )
 }
 
+fn failed_cron_run(s: &ServiceContext<'_>) -> Option<Finding> {
+    s.has_failed_cron_run().then(|| {
+        Finding::warning(
+            format!("{}'s last scheduled run failed", s.service.name),
+            s.degraded_since(),
+        )
+        .explanation("swarm-cronjob runs the service again on its schedule.")
+        .tasks(s.cx, s.task_errors.iter().map(|(task, _)| *task))
+        .remedy(Remedy::Logs, "read the failed task's output")
+        .remedy(Remedy::Force, "run the job again")
+    })
+}
+
 /// Reports a restart policy that prevents the replacement of a task that failed, was stopped by a
 /// drain or a node change, or was a server and exited with code 0.
 pub fn attempts_used_up(s: &ServiceContext<'_>) -> Option<Finding> {
-    if !s.is_missing_tasks() || !matches!(s.service.mode, Mode::Replicated(_) | Mode::Global) {
+    if !s.is_missing_tasks()
+        || s.has_failed_cron_run()
+        || !matches!(s.service.mode, Mode::Replicated(_) | Mode::Global)
+    {
         return None;
     }
     let given_up = |t: &&&Task| s.idle_slots.get(&t.slot_key()) == Some(&IdleState::GivenUp);

@@ -89,7 +89,7 @@ rules! {
     ServiceBelow = "service-below", Shortage, Warning, Symptom, 60, Service(service::below), "a service has fewer running tasks than desired";
     PeerMissing = "peer-missing", Node, Warning, Standalone, 58, Shared(overlay::peer_missing), "a node runs tasks on overlay networks but is missing from their peers, usually because port 7946 is blocked";
     GlobalMissing = "global-missing", Tasks, Warning, Symptom, 55, Service(service::global_missing), "a global service has no task on an eligible node";
-    JobFailed = "job-failed", Job, Warning, Symptom, 50, Service(jobs::failed), "a job has failing tasks or no attempts left";
+    JobFailed = "job-failed", Job, Warning, Symptom, 50, Service(jobs::failed), "a job or a swarm-cronjob run has failing tasks or no attempts left";
     CrashLoop = "crash-loop", Exit, Warning, Symptom, 50, Service(exits::crash_loop), "tasks fail repeatedly, even if one is running at every check; shows the rate, exit codes and whether the errors match";
     OomRepeated = "oom-repeated", Exit, Warning, Symptom, 49, Service(exits::oom_repeated), "tasks were killed for lack of memory three times in six hours, even if each was replaced quickly";
     UpdateRolledBack = "update-rolled-back", Update, Warning, Symptom, 48, Service(update::rolled_back), "an update failed and triggered an automatic rollback";
@@ -193,7 +193,7 @@ rules! {
     StartFirstData = "start-first-data", Spec, Advice, Advice, 15, Service(advice::start_first_with_data), "services whose start-first updates run two copies on the same data";
     NoHealthCheck = "no-health-check", Spec, Advice, Advice, 10, Service(advice::no_health_check), "published services with no health check in their spec";
     NoLimits = "no-limits", Spec, Advice, Advice, 9, Service(advice::no_limits), "services without a memory limit";
-    UpdatePausedDone = "update-paused-done", Update, Advice, Advice, 9, Service(update::paused_when_done), "updates that Docker shows as paused only because their tasks completed";
+    UpdatePausedDone = "update-paused-done", Update, Advice, Advice, 9, Service(update::paused_when_done), "updates that Docker shows as paused although their tasks have completed or recovered";
     ImageLatest = "image-latest", Image, Advice, Advice, 8, Service(advice::image_latest), "services that have run the latest tag for a long time without an update";
 }
 

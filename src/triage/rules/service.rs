@@ -10,7 +10,7 @@ use crate::{
     order::Order,
     text::pluralize,
     triage::{
-        Remedy, ServiceContext, Severity,
+        Onset, Remedy, ServiceContext, Severity,
         context::format_names,
         error_class::{ErrorClass, classify},
         rule::Finding,
@@ -20,7 +20,7 @@ use crate::{
 /// Returns true if tasks are missing because of an error, or for longer than startup should take.
 /// A healthy rolling update is always missing some tasks and does not count.
 fn is_degraded(s: &ServiceContext<'_>) -> bool {
-    if matches!(s.service.mode, Mode::ReplicatedJob { .. } | Mode::GlobalJob) {
+    if s.service.mode.is_job() || s.has_failed_cron_run() {
         return false;
     }
     if s.is_unstable() {
@@ -117,13 +117,16 @@ pub const REPLACEMENT_STARTING: &str = ": last task failed, replacement is start
 pub fn down(s: &ServiceContext<'_>) -> Option<Finding> {
     if only_exits_cleanly(s) {
         let message = format!("{} keeps exiting", s.service.name);
-        return Some(add_context(s, Finding::new(Severity::Advice, message, s.degraded_since())));
+        return Some(add_context(s, Finding::warning(message, s.degraded_since())));
     }
     if !is_degraded(s) || is_available(s) || s.missing.desired == 0 {
-        return None;
+        return never_stable(s);
     }
     let stopping = (!s.running.is_empty()).then_some("is stopping its last tasks");
-    let status = s.is_unstable().then_some("is crash-looping").or(stopping).map(str::to_owned);
+    let has_started = |task: &&Task| task.state != TaskState::Rejected && !task.never_started();
+    let failure =
+        if s.looping.iter().any(has_started) { "is crash-looping" } else { "can't start" };
+    let status = s.is_unstable().then_some(failure).or(stopping).map(str::to_owned);
     let mut finding = Finding::critical(summary(s, status.clone()), s.degraded_since());
     if is_failing_at_startup(s) || is_still_pulling(s) {
         finding.severity = Severity::Warning;
@@ -145,9 +148,25 @@ pub fn down(s: &ServiceContext<'_>) -> Option<Finding> {
     Some(finding)
 }
 
-/// Returns true if a non-server process keeps exiting with code 0 and nothing else fails. This may
-/// be frequent periodic work rather than a server that daemonizes.
-pub(super) fn only_exits_cleanly(s: &ServiceContext<'_>) -> bool {
+/// Reports a service that never gets a stable task, although no rule counts its tasks as crashes.
+fn never_stable(s: &ServiceContext<'_>) -> Option<Finding> {
+    if s.missing.desired == 0 || !s.looping.is_empty() || !s.has_exceeded_startup_allowance() {
+        return None;
+    }
+    let status = Some("has no stable task".to_owned());
+    let since = s.tasks().iter().filter_map(|task| task.created).max();
+    let may_be_work =
+        !s.service.is_server() && s.tasks().iter().any(|task| task.completed_unexpectedly());
+    let severity = if may_be_work { Severity::Warning } else { Severity::Critical };
+    let finding = Finding::new(severity, summary(s, status.clone()), Onset::by(since))
+        .brief(short_summary(s, status))
+        .tasks(s.cx, s.tasks().iter().rev().copied());
+    Some(finding.remedy(Remedy::Tasks, "inspect the tasks"))
+}
+
+/// Returns true if a non-server process keeps exiting with code 0 and nothing else fails. No users
+/// are known to be affected, so this is only a warning.
+fn only_exits_cleanly(s: &ServiceContext<'_>) -> bool {
     let fails = s.is_failing || (s.is_missing_tasks() && s.is_overdue());
     let all_exit_zero = s.looping.iter().all(|task| task.completed_unexpectedly());
     all_exit_zero && !fails && !s.looping.is_empty() && !s.service.is_server()
@@ -163,7 +182,7 @@ fn is_still_pulling(s: &ServiceContext<'_>) -> bool {
 }
 
 /// How long a new or restarted service may keep failing while its dependencies come up.
-const STARTUP_GRACE: Duration = Duration::from_secs(60);
+pub const STARTUP_GRACE: Duration = Duration::from_secs(60);
 
 /// Returns when the service was scaled up from 0, if that was its last change.
 fn scaled_up_from_0(s: &ServiceContext<'_>) -> Option<Timestamp> {

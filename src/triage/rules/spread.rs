@@ -5,8 +5,9 @@ use std::collections::HashMap;
 use super::placement::unmet_constraints;
 use crate::{
     cluster::{
-        Availability, Mode, Node, NodeId, NodeState, Repin, RestartCondition, STRAY_WARNING_PERIOD,
-        Stray, TaskState, is_eligible, may_run, older_idle_copy, unmet_constraint, worst_node_loss,
+        Availability, Mode, Node, NodeId, NodeState, PullFailure, Repin, RestartCondition,
+        STRAY_WARNING_PERIOD, Stray, TaskState, is_eligible, may_run, older_idle_copy,
+        unmet_constraint, worst_node_loss,
     },
     order::Order,
     text::{format_duration, pluralize},
@@ -27,7 +28,7 @@ pub fn all_on_one(s: &ServiceContext<'_>) -> Option<Finding> {
         return None;
     }
     // Spreading would not help if the other nodes cannot pull the image.
-    if s.tasks().iter().any(|task| task.err.contains("No such image")) {
+    if s.tasks().iter().any(|task| PullFailure::from_message(&task.err).is_some()) {
         return None;
     }
     let others = s.cx.store.nodes().filter(|n| n.id != *first && is_eligible(s.service, n)).count();

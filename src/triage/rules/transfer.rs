@@ -3,13 +3,18 @@
 use std::time::Duration;
 
 use crate::{
-    cluster::{SplitVolume, Subject, split_volumes},
+    cluster::{Service, SplitVolume, Subject, Timestamp, split_volumes},
     text::name_list,
     triage::{Context, Remedy, ServiceContext, rule::Finding},
 };
 
 /// How long a transfer may keep a service stopped before that is reported.
 const MAX_DOWNTIME: Duration = Duration::from_secs(300);
+
+/// Returns true if a transfer has stopped `service`, and [`unfinished`] doesn't report that yet.
+pub fn is_planned_stop(service: &Service, now: Timestamp) -> bool {
+    service.transfer().is_some() && service.updated.is_some_and(|at| at.age(now) < MAX_DOWNTIME)
+}
 
 /// Reports a task that runs on a superseded or incomplete copy of its volume.
 pub fn stale_volume(s: &ServiceContext<'_>) -> Option<Finding> {

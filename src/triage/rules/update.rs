@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::{
     cluster::{
         FailureAction, StartFirstConflict, Task, TaskId, TaskState, Timestamp, UpdateState,
-        UpdateStatus, running_since, stalled_update,
+        UpdateStatus, running_since, stalled_update, unmet_constraint,
     },
     text::{format_duration, pluralize},
     triage::{Remedy, ServiceContext, Severity, context::RECENT_WINDOW, rule::Finding},
@@ -18,7 +18,8 @@ const ROLLBACK_WARNING_PERIOD: Duration = Duration::from_secs(24 * 3_600);
 const SETTLE_TIME: Duration = Duration::from_secs(120);
 
 fn status<'s>(s: &ServiceContext<'s>, state: &UpdateState) -> Option<&'s UpdateStatus> {
-    s.service.update.as_ref().filter(|update| update.state == *state)
+    // swarm-cronjob starts each run with an update, and `job-failed` reports its failure.
+    s.service.update.as_ref().filter(|update| update.state == *state && !s.has_failed_cron_run())
 }
 
 /// Returns when the update stopped. A pause has no timestamp of its own, but it is the last write
@@ -75,7 +76,7 @@ fn completed_tasks<'s>(
     let nothing_failed = match task_in_message(&tasks, update) {
         Some(task) => is_done(task),
         // The task was pruned, or the status message does not name one.
-        None => !tasks.iter().any(|t| t.state.is_failure()),
+        None => !tasks.iter().any(|t| t.state.is_failure() && !t.was_orphaned_by_node_removal()),
     };
     tasks.retain(|t| nothing_failed && is_done(t));
     tasks
@@ -116,7 +117,12 @@ fn is_task_state_pending(s: &ServiceContext<'_>, update: &UpdateStatus) -> bool 
 /// by tasks that completed successfully.
 fn slots_not_updated(s: &ServiceContext<'_>, update: &UpdateStatus) -> Option<usize> {
     let is_new = |t: &Task| s.cx.store.is_up_to_date(t, s.service);
-    if completed_tasks(s, update, is_new).is_empty() {
+    // Removing a node also removes the completed runs that explain the pause.
+    let has_lost_its_runs = s.service.restart.is_periodic()
+        && !s.service.is_server()
+        && failed_tasks(s, update).is_empty()
+        && task_in_message(s.tasks(), update).is_none_or(Task::was_orphaned_by_node_removal);
+    if completed_tasks(s, update, is_new).is_empty() && !has_lost_its_runs {
         return None;
     }
     let newest =
@@ -127,11 +133,51 @@ fn slots_not_updated(s: &ServiceContext<'_>, update: &UpdateStatus) -> Option<us
 const ANY_EXIT_EXPLANATION: &str =
     "The engine treats any task exit during the update's monitor period as a failure, even exit 0.";
 
-/// Reports an update that is paused only because its tasks completed successfully.
+/// Returns true if every replica runs the intended spec and has outlived the update's failures.
+/// Docker keeps the state `paused` until the next update.
+fn has_recovered(s: &ServiceContext<'_>, update: &UpdateStatus) -> bool {
+    let (store, grace) = (s.cx.store, s.cx.thresholds.grace);
+    let is_intended = |task: &&Task| {
+        // A task's template doesn't include its placement.
+        let node = task.node.as_ref().and_then(|id| store.node(id));
+        store.is_up_to_date(task, s.service)
+            && node.is_none_or(|node| unmet_constraint(&s.service.constraints, node).is_none())
+    };
+    // A task that ran until it was stopped counts too, so that a later drain revives no alarm.
+    let proves_spec = |task: &&Task| {
+        let has_lasted = match task.state {
+            TaskState::Running => s.cx.has_elapsed(running_since(task, grace), grace),
+            TaskState::Shutdown => {
+                task.created.map(|at| at.saturating_add(SETTLE_TIME)) <= task.since
+            }
+            _ => false,
+        };
+        task.created >= update.started
+            && task.container.is_some()
+            && is_intended(task)
+            && has_lasted
+    };
+    let mut crashes = s.tasks().iter().filter_map(|task| s.history.unresolved_crash(task));
+    let is_short = s.is_failing || s.is_missing_tasks() && s.is_overdue();
+    !is_short
+        && crashes.all(|crash| crash.run_time >= SETTLE_TIME)
+        && s.running.iter().chain(&s.waiting).all(is_intended)
+        && s.tasks().iter().any(proves_spec)
+}
+
+/// Reports an update that Docker shows as paused, although its tasks have completed or recovered.
 pub fn paused_when_done(s: &ServiceContext<'_>) -> Option<Finding> {
-    let update = status(s, &UpdateState::Paused)
-        .or_else(|| status(s, &UpdateState::RollbackPaused))
-        .filter(|update| slots_not_updated(s, update) == Some(0))?;
+    let update =
+        status(s, &UpdateState::Paused).or_else(|| status(s, &UpdateState::RollbackPaused))?;
+    if slots_not_updated(s, update) != Some(0) {
+        return has_recovered(s, update).then(|| {
+            Finding::advice(format!(
+                "{}: Docker shows the update as {}, but all replicas have recovered",
+                s.service.name, update.state
+            ))
+            .explanation("Docker keeps this state until the next update. No action is needed.")
+        });
+    }
     Some(
         Finding::advice(format!(
             "{}: Docker shows the update as {}, but all tasks completed",
@@ -153,6 +199,7 @@ pub fn paused(s: &ServiceContext<'_>) -> Option<Finding> {
     match slots_not_updated(s, update) {
         Some(0) => return None,
         Some(remaining) => return Some(paused_by_completed_task(s, update, remaining)),
+        None if has_recovered(s, update) => return None,
         None => {}
     }
     let message = format!("{}'s update is paused ({})", s.service.name, s.format_running());
@@ -223,7 +270,9 @@ fn paused_by_completed_task(
 /// Reports `rollback_paused`, which is critical because the previous spec is failing too.
 pub fn rollback_paused(s: &ServiceContext<'_>) -> Option<Finding> {
     let should_report = |update: &&UpdateStatus| {
-        !is_task_state_pending(s, update) && slots_not_updated(s, update) != Some(0)
+        !is_task_state_pending(s, update)
+            && slots_not_updated(s, update) != Some(0)
+            && !has_recovered(s, update)
     };
     let update = status(s, &UpdateState::RollbackPaused).filter(should_report)?;
     let message = format!("{}'s rollback is paused ({})", s.service.name, s.format_running());
@@ -400,7 +449,7 @@ pub fn continuing_despite_failures(s: &ServiceContext<'_>) -> Option<Finding> {
     let is_complete = update.state == UpdateState::Completed;
     let ignores_failures = s.service.update_config.on_failure == FailureAction::Continue
         && (is_complete || update.is_running());
-    if !ignores_failures || !(s.is_missing_tasks() || s.is_unstable()) {
+    if !ignores_failures || s.has_failed_cron_run() || !(s.is_missing_tasks() || s.is_unstable()) {
         return None;
     }
     let has_current_spec = |t: &&&Task| t.spec.template == s.service.template;

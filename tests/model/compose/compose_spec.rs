@@ -11,6 +11,7 @@ use skep::{
         plan::{
             Blocker, Condition, ConfirmMode, Confirmation, Dependency, DependencyFailure,
             Recording, Severity, StackPlan, StackWarning, WriteTarget, WrittenObjects,
+            separate_harmless_keys,
         },
         spec::StackObject,
     },
@@ -419,4 +420,27 @@ fn undo_leaves_the_database_alone_only_while_a_migration_runs() {
     };
     assert_eq!(restored(TaskState::Running), [""; 0]);
     assert_eq!(restored(TaskState::Failed), ["shop_db"]);
+}
+
+#[test]
+fn database_restart_warns_only_while_its_migration_runs() {
+    let warning = StackWarning::RestartsUnderMigration("shop_migrate".into());
+    for (state, is_running) in [(TaskState::Running, true), (TaskState::Complete, false)] {
+        let plan = plan(&recording(&["shop_db", "shop_api"]), &shop(state));
+        assert_eq!(warnings_of(&plan, "shop_db").contains(&warning), is_running);
+        assert!(!warnings_of(&plan, "shop_api").contains(&warning));
+    }
+}
+
+#[test]
+fn unsupported_key_that_matters_gets_its_own_warning() {
+    let unsupported = |keys| StackWarning::Docker(format!("Ignoring unsupported options: {keys}"));
+    let mut warnings = vec![unsupported("ipc, shm_size")];
+    let file = "services: { db: { shm_size: 1g }, web: { ipc: host } }";
+    separate_harmless_keys(&mut warnings, &[file.into()]);
+    let [rest, StackWarning::IgnoredKey { key: "shm_size", services, .. }] = &warnings[..] else {
+        panic!("{warnings:?}")
+    };
+    assert_eq!(*rest, unsupported("ipc"));
+    assert_eq!(services, &["db"]);
 }

@@ -165,7 +165,7 @@ fn spec_with_replicas(replicas: u64) -> Arc<str> {
 }
 
 /// Builds a healthy cluster with `shop_db` and the given services on one network.
-fn shop_with(dependents: &[&str]) -> Cluster {
+pub fn shop_with(dependents: &[&str]) -> Cluster {
     let mut c = cluster().manager("m1").node("n2").service("shop_db", 1);
     c.last().spec = spec_with_replicas(1);
     for name in dependents {
@@ -177,7 +177,7 @@ fn shop_with(dependents: &[&str]) -> Cluster {
 }
 
 /// Scales the first service to `replicas` and removes all of its tasks.
-fn scale_db(c: &mut Cluster, replicas: u64, age: i64) {
+pub fn scale_db(c: &mut Cluster, replicas: u64, age: i64) {
     let db = &mut c.services[0];
     db.previous = Some(db.spec.clone());
     (db.mode, db.spec, db.updated) =
@@ -189,7 +189,7 @@ fn scale_db(c: &mut Cluster, replicas: u64, age: i64) {
 
 /// Fails every task except the database's with exit code 1, one per second, starting `age` seconds
 /// ago.
-fn fail_dependents(c: &mut Cluster, age: i64) {
+pub fn fail_dependents(c: &mut Cluster, age: i64) {
     let db = "id-of-shop_db".into();
     for (index, task) in (0..).zip(c.tasks.iter_mut().filter(|task| task.service != db)) {
         (task.state, task.desired, task.since) =
@@ -231,10 +231,10 @@ fn failures_after_a_dependency_is_scaled_to_zero_become_one_problem() {
     w.cluster.tasks.push(running_task);
     let reported = w.advance(3).iter().find(|p| p.needs_attention()).cloned();
     assert!(
-        reported.is_some_and(|p| p.object == "shop_db" && p.remedies.is_empty()),
+        reported.is_some_and(|p| p.summary == "shop_db is running again" && p.remedies.is_empty()),
         "the dependent services should get time to recover"
     );
-    let reported = w.advance(120);
+    let reported = w.advance(30);
     let mut names: Vec<&str> =
         reported.iter().filter(|p| p.needs_attention()).map(|p| p.object.as_str()).collect();
     names.sort_unstable();
@@ -407,7 +407,9 @@ fn dependency_restored_minutes_ago_is_not_blamed_for_a_new_failure() {
         scale_db(&mut w.cluster, 1, -restored_after);
         w.advance(restored_after);
         fail_dependents(&mut w.cluster, -170);
-        w.advance(170).iter().find(|p| p.object == "hr").expect("hr should be down").message.clone()
+        let problem = w.advance(170).iter().find(|p| p.object == "hr").unwrap().clone();
+        assert!(!problem.message.contains("shop_db"), "the stop has ended");
+        problem.preceding_change.as_ref().map_or(String::new(), |change| change.text.clone())
     };
     assert!(!message_for(20).contains("shop_db"), "{}", message_for(20));
     assert!(message_for(150).contains("shop_db"), "{}", message_for(150));

@@ -53,10 +53,12 @@ fn two_crashes_per_replica_are_reported_but_do_not_fail_a_rollout() {
 
 #[test]
 fn exit_code_255_is_a_crash_unless_the_engine_restarted() {
-    let mut c = crashing(1, 3, 255, 1);
-    assert_eq!(verdicts(&c), [true; 3]);
+    let mut c = crashing(3, 2, 255, 1);
+    assert_eq!(verdicts(&c), [true, false, true]);
     c.nodes.iter_mut().for_each(|node| node.updated = Some(ago(4)));
     assert_eq!(verdicts(&c), [false; 3]);
+    c.tasks = crashing(3, 3, 255, 1).tasks;
+    assert_eq!(verdicts(&c), [true; 3], "a restart doesn't end three tasks of a slot");
 }
 
 #[test]

@@ -223,7 +223,7 @@ fn repeated_zero_exits_are_critical_only_for_services_with_ports() {
     let reported = all.iter().find(|p| p.rule == RuleId::ServiceDown).unwrap();
     let expected = "web keeps exiting: exits with code 0 and restarts";
     assert_eq!((reported.cause, &*reported.message), (Some(RuleId::ExitZero), expected));
-    assert_eq!(reported.severity, Severity::Advice, "the exits may be intentional");
+    assert_eq!(reported.severity, Severity::Warning);
     let folded = reported.related.iter().find(|p| p.rule == RuleId::CrashLoop).unwrap();
     assert!(
         folded.message.ends_with("at least 4 exits in 18s, all with exit 0"),
@@ -261,7 +261,7 @@ fn short_periodic_work_gets_a_stable_verdict_when_run_times_vary() {
         } else {
             c.task(1, TaskState::Running, "", 0)
         };
-        assert_eq!(alerts(&c), [], "{run_times:?}");
+        assert_eq!(alerts(&c)[0].1, Severity::Warning, "{run_times:?}");
         all_problems(&c).iter().find(|p| p.rule == RuleId::ServiceDown).map(|p| p.message.clone())
     };
     let baseline = verdict(&[3, 3, 3, 3], true);
@@ -283,7 +283,8 @@ fn short_periodic_work_gets_a_stable_verdict_when_run_times_vary() {
         c = c.task(1, state, "", exited_ago);
         c.tasks.last_mut().unwrap().created = Some(ago(exited_ago + 8));
     }
-    assert_eq!(alerts(&with_waiting_task(c, 1, 4)), []);
+    let reported = Vec::from_iter(alerts(&with_waiting_task(c, 1, 4)).iter().map(|a| (a.0, a.1)));
+    assert_eq!(reported, [(RuleId::ServiceDown, Severity::Warning)]);
 }
 
 #[test]

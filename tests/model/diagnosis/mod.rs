@@ -5,6 +5,7 @@ pub mod blame;
 pub mod causes;
 pub mod crash_loops;
 pub mod crash_reasons;
+pub mod current_state;
 pub mod false_alarms;
 pub mod hosts;
 pub mod logged_errors;

@@ -101,7 +101,7 @@ fn update_paused_by_a_failure_or_server_exit_is_critical_while_tasks_are_missing
     let server = with_task(c, 1, TaskState::Running, 110, true);
     assert_eq!(
         (alerts(&server)[0].0, alerts(&server)[0].1),
-        (RuleId::UpdatePaused, Severity::Warning)
+        (RuleId::UpdatePausedDone, Severity::Advice)
     );
 }
 
@@ -144,7 +144,8 @@ fn update_paused_by_a_drain_does_not_blame_the_spec() {
         (UpdateState::RollbackPaused, RuleId::RollbackPaused, "resume the rollback"),
     ];
     for (state, rule, resume_hint) in paused {
-        let c = updated(RestartCondition::Any, 5, 1, state);
+        let c = updated(RestartCondition::Any, 5, 2, state);
+        let c = with_task(c, 2, TaskState::Running, 900, false);
         let c = blaming_last_task(with_task(c, 1, TaskState::Shutdown, 120, true));
         let c = with_task(c, 1, TaskState::Running, 110, true);
         let all = problems(&c.store(), NOW, &Thresholds::default());
@@ -482,8 +483,9 @@ fn paused_update_is_reported_consistently_while_it_lasts() {
         let paused = all.iter().find(|p| p.rule == RuleId::UpdatePaused).unwrap();
         (paused.since.exact(), paused.severity)
     };
-    let mut c = updated(RestartCondition::Any, 5, 1, UpdateState::Paused);
+    let mut c = updated(RestartCondition::Any, 5, 2, UpdateState::Paused);
     c.last().updated = Some(ago(100));
+    c = with_task(c, 2, TaskState::Running, 900, false);
     c = with_task(c, 1, TaskState::Running, 90, true);
     let with_failed = with_task(c.clone(), 1, TaskState::Failed, 101, true);
     assert_eq!(

@@ -89,6 +89,13 @@ fn deploy_finishes_when_every_service_has_converged() {
     deploy.update(&deployed_cluster().store_at(later(20)), later(20));
     assert_eq!((deploy.converged(), deploy.is_finished()), ((2, 2), true));
     assert!(!deploy.has_failed() && deploy.undoable_objects().is_none());
+
+    let mut outage = deployed_cluster();
+    outage.tasks.pop();
+    let outage = outage.task(2, TaskState::Failed, "task: non-zero exit (255)", -25);
+    deploy.update(&outage.store_at(later(30)), later(30));
+    assert_eq!(deploy.status(), PlanStatus::Converged, "the outcome is final");
+    assert!(deploy.undoable_objects().is_none());
 }
 
 /// The first service converges and then crashes while the second is still starting.

@@ -1,4 +1,4 @@
-//! Finds Compose keys that Docker ignores without a warning (measured with CLI 20.10 and 28).
+//! Finds and explains the Compose keys that Docker ignores (measured with CLI 20.10 and 28).
 
 use serde_norway::Value;
 
@@ -9,6 +9,41 @@ const IGNORED_SERVICE_KEYS: [(&str, &str); 2] =
     [("depends_on", "Services start in any order."), ("tmpfs", "Nothing is mounted.")];
 /// The keys that Docker ignores in the network settings of a service.
 const IGNORED_NETWORK_KEYS: [&str; 2] = ["ipv4_address", "ipv6_address"];
+/// The keys that Docker only lists as unsupported, each with the consequence and the alternative.
+const UNSUPPORTED_KEYS: [(&str, &str); 7] = [
+    (
+        "devices",
+        "Tasks can't open the devices. Use generic resources for GPUs, or a plain container.",
+    ),
+    ("links", "Link aliases don't resolve. Use service names or network aliases."),
+    (
+        "network_mode",
+        "Tasks join the stack's network. For host mode, join the external network host.",
+    ),
+    ("pid", "Tasks see only their own processes. To read the host's, mount /proc."),
+    ("privileged", "Tasks run unprivileged. Grant capabilities with cap_add."),
+    ("restart", "Tasks restart after every exit, unless you set deploy.restart_policy."),
+    ("shm_size", "/dev/shm has 64 MiB. Mount a larger volume of type tmpfs there."),
+];
+
+/// Returns the entry of [`UNSUPPORTED_KEYS`] for `key`.
+pub(super) fn unsupported_key(key: &str) -> Option<(&'static str, &'static str)> {
+    UNSUPPORTED_KEYS.into_iter().find(|(known, _)| *known == key)
+}
+
+/// Returns a warning that explains an unsupported key and names the services that have it.
+fn explain_key(key: &str, files: &[String]) -> Option<StackWarning> {
+    let (key, effect) = unsupported_key(key)?;
+    let mut services = Vec::new();
+    for mut file in files.iter().filter_map(|file| serde_norway::from_str::<Value>(file).ok()) {
+        let _ = file.apply_merge();
+        let users = entries(&file["services"]).filter(|(_, service)| has_key(service, key));
+        services.extend(users.map(|(name, _)| name.to_owned()));
+    }
+    services.sort();
+    services.dedup();
+    (!services.is_empty()).then_some(StackWarning::IgnoredKey { key, services, effect })
+}
 
 /// Returns a warning for each ignored key in a Compose file.
 ///
@@ -37,19 +72,26 @@ pub fn ignored_key_warnings(file: &str) -> Vec<StackWarning> {
     warnings
 }
 
-/// Moves the keys that make no difference from Docker's warnings to one note. A `container_name`
-/// that another service uses has a warning of its own.
+/// Moves the keys that make no difference from Docker's warnings to one note, and explains those
+/// that do. A `container_name` that another service uses has a warning of its own.
 pub fn separate_harmless_keys(warnings: &mut Vec<StackWarning>, files: &[String]) {
     const UNSUPPORTED: &str = "Ignoring unsupported options: ";
     const DEPRECATED: &str = "Ignoring deprecated options: ";
     let is_restart_harmless = always_restarts(files);
     let mut harmless: Vec<String> = Vec::new();
+    let mut explained = Vec::new();
     warnings.retain_mut(|warning| {
         let StackWarning::Docker(line) = warning else { return true };
         if let Some(keys) = line.strip_prefix(UNSUPPORTED) {
             let is_harmless = |key: &&str| *key == "restart" && is_restart_harmless;
-            let (ignored, others): (Vec<&str>, Vec<&str>) = keys.split(", ").partition(is_harmless);
+            let (ignored, mut others): (Vec<&str>, Vec<&str>) =
+                keys.split(", ").partition(is_harmless);
             harmless.extend(ignored.into_iter().map(str::to_owned));
+            others.retain(|key| {
+                let Some(warning) = explain_key(key, files) else { return true };
+                explained.push(warning);
+                false
+            });
             let has_others = !others.is_empty();
             *line = format!("{UNSUPPORTED}{}", others.join(", "));
             return has_others;
@@ -59,6 +101,7 @@ pub fn separate_harmless_keys(warnings: &mut Vec<StackWarning>, files: &[String]
         harmless.extend(key.map(str::to_owned));
         key.is_none()
     });
+    warnings.extend(explained);
     warnings.extend((!harmless.is_empty()).then_some(StackWarning::HarmlessKeys(harmless)));
 }
 

@@ -7,7 +7,9 @@ use std::{
 
 use serde_json::Value;
 
-use super::{Blocker, Recording, StackAction, StackChange, StackPlan};
+use super::{
+    Blocker, Recording, StackAction, StackChange, StackPlan, StackWarning, rollback::is_unfinished,
+};
 use crate::{
     action::{
         plan::{PreviewLine, Step, document::replicas},
@@ -237,6 +239,10 @@ pub(super) fn plan_waits(
             recording.must_complete(name) && recording.upstream(name).contains(&*change.name)
         };
         change.needed_by = recording.dependencies.keys().filter(needs_it).cloned().collect();
+        if change.restarts > Some(0) {
+            let running = change.needed_by.iter().filter(|name| is_unfinished(name, store));
+            change.warnings.extend(running.cloned().map(StackWarning::RestartsUnderMigration));
+        }
     }
     blockers
 }

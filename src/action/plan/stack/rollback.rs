@@ -394,7 +394,7 @@ impl Recording {
 
 /// Returns true if a node is running the migration `name`, or is about to. A migration that always
 /// restarts never finishes, so it doesn't count.
-fn is_unfinished(name: &str, store: &Store) -> bool {
+pub(super) fn is_unfinished(name: &str, store: &Store) -> bool {
     store.service_by_name(name).is_some_and(|service| {
         // A retry has the desired state `ready` until the restart delay has passed.
         let mut tasks = store.tasks_of(&service.id).filter(|task| task.desired != TaskState::Ready);

@@ -8,7 +8,7 @@ use std::{
 
 use serde::{Serialize, Serializer};
 
-use super::UnsetVariables;
+use super::{UnsetVariables, ignored_keys::unsupported_key};
 use crate::{
     action::{
         plan::{Risk, Severity, Warning, WarningKey},
@@ -56,6 +56,8 @@ pub enum StackWarning {
     NeverCompletes { service: String },
     /// A service that must complete is replaced while it runs.
     InterruptsMigration,
+    /// A service is restarted while this migration, which depends on it, is running.
+    RestartsUnderMigration(String),
     /// These variables lose characters that Compose interprets in an env file, and Docker does not.
     VariablesReparsed(Vec<String>),
     /// These variables keep the quotes that they have in an env file.
@@ -225,6 +227,7 @@ impl StackWarning {
             | Self::UndoesRotation { .. }
             | Self::NeverCompletes { .. }
             | Self::InterruptsMigration
+            | Self::RestartsUnderMigration(_)
             | Self::InterruptsTransfer
             | Self::RemovedForPort { .. }
             | Self::ModeChange { .. } => Severity::Danger,
@@ -291,6 +294,7 @@ impl StackWarning {
             }
             Self::NotInFiles { service: name }
             | Self::DroppedKey { key: name, .. }
+            | Self::RestartsUnderMigration(name)
             | Self::NeverCompletes { service: name }
             | Self::CredentialsLost { service: name }
             | Self::ReferencesRenewed { service: name, .. }
@@ -335,7 +339,8 @@ impl fmt::Display for StackWarning {
             }
             Self::HarmlessKeys(keys) => write!(f, "Swarm ignores {}.", list(keys)),
             Self::DroppedKey { key, objects } => {
-                write!(f, "Drops {key} from {}. Stacks don't support it.", list(objects))
+                let effect = unsupported_key(key).map_or("Stacks don't support it.", |(_, text)| text);
+                write!(f, "Drops {key} from {}. {effect}", list(objects))
             }
             Self::BridgeBecomesOverlay { network } => {
                 write!(f, "Network {network} uses the overlay driver instead of bridge.")
@@ -353,6 +358,10 @@ impl fmt::Display for StackWarning {
             Self::InterruptsMigration => {
                 f.write_str("The previous run has not completed, and is interrupted.")
             }
+            Self::RestartsUnderMigration(migration) => write!(
+                f,
+                "{migration} is still running and may fail partway, because this service restarts."
+            ),
             Self::VariablesReparsed(names) => write!(
                 f,
                 "The value of {} loses characters. Unlike Docker, Compose interprets quotes, $ and \
