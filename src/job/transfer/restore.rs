@@ -79,7 +79,8 @@ pub(super) fn inspect(restore: &Restore) -> Result<String> {
 /// Describes the copy that the archive at `path` came from, if the archive records it.
 pub fn archive_source(path: &Path) -> Option<String> {
     let source = File::open(path).and_then(decompress).and_then(read_info).ok()?.lineage?.source;
-    let text = format!("{} on {}, backed up {}", source.volume, source.host, source.at);
+    let text =
+        format!("{} on {}, backed up {}", source.volume, source.host, source.at.format_date_time());
     Some(clean(&truncate_message(&text)).into_owned())
 }
 
