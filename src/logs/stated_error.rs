@@ -97,7 +97,7 @@ static HOSTS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         r"(?:ENOTFOUND|EAI_AGAIN|UnknownHostException:|resolve host:|getaddrinfo for) HOST",
         r"(?:tcp|udp)[46]?: lookup HOST",
         r"remote host \(HOST",
-        r"(?:ECONNREFUSED|ETIMEDOUT|EHOSTUNREACH|tcp[46]?| to| at| host) \(?HOST(?::|(?: and)? port )[0-9]",
+        r"(?:ECONNREFUSED|ETIMEDOUT|UNREACH|tcp[46]?| to| at| host) \(?HOST(?::|(?: and)? port )[0-9]",
         r"://(?:[^@ /]*@)?HOST",
         r"(?:^|[ (\[])HOST:[0-9]{2,5}(?:$|[ :,)\]])",
     ]

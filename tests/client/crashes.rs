@@ -82,7 +82,8 @@ impl Swarm {
             let is_loaded = header.contains("● live") && !header.contains(['?', '…']);
             let opened = self.demo.requests().iter().filter(|r| r.ends_with("/events")).count();
             live.run_for(Duration::from_millis(200)).await;
-            if is_loaded && opened >= streams {
+            // One more request reads the past events.
+            if is_loaded && opened > streams {
                 assert!(!screen.contains(CRASH), "{screen}");
                 return live;
             }

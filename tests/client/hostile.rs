@@ -17,7 +17,12 @@ use crate::{
 fn run_on_terminal(args: &[&str], env: &[(String, String)]) -> String {
     let mut tui = Tui::start_with_env(200, 50, args, env);
     tui.wait_for_exit(LONG_TIMEOUT);
-    String::from_utf8(tui.raw()).unwrap_or_else(|e| panic!("{args:?}: invalid UTF-8: {e}"))
+    let output =
+        String::from_utf8(tui.raw()).unwrap_or_else(|e| panic!("{args:?}: invalid UTF-8: {e}"));
+    // The progress line is redrawn in place, and has no text from the cluster.
+    let progress =
+        regex::Regex::new(r"(\rReading logs and nodes: \d+ of \d+\x1b\[K)*\r\x1b\[K").unwrap();
+    progress.replace(&output, "").into_owned()
 }
 
 /// Runs skep and asserts that its output includes hostile text, but only in sanitized form.

@@ -80,6 +80,7 @@ const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
 /// The only types of sessions and their I/O layers that the pure layers may import: those that
 /// commands and events carry, and the pure drivers that produce commands.
 const SESSION_PROTOCOL_TYPES: &[&str] = &[
+    "Collected",
     "Command",
     "Event",
     "Sessions",

@@ -139,7 +139,7 @@ impl Route {
     pub fn tcp_port(&self) -> Option<u32> {
         self.target_port.filter(|_| match &self.entrance {
             Entrance::Port(port) => &*port.protocol == "tcp",
-            Entrance::Router(router) => router.protocol != Protocol::Udp,
+            Entrance::Router(router) => router.protocol != Protocol::Udp && !router.only_redirects,
         })
     }
 }

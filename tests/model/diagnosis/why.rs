@@ -15,7 +15,7 @@ use skep::{
     },
 };
 
-use super::wiring::{client, site, spec, swarm, traefik_3};
+use super::wiring::{client, site, spec, swarm, traefik_3, with_labels};
 use crate::support::{
     cluster_fixture::{Cluster, NOW, ago, cluster},
     errors_fixture::{Log, answer, is_new_task, released, repeated, startup},
@@ -394,4 +394,20 @@ fn errors_that_began_recently_are_leads_until_they_end() {
     assert_eq!(leads(logged(1)), 1);
     assert_eq!(leads(logged(200)), 0, "a burst that has ended");
     assert_eq!(leads([logged(850), logged(1)].concat()), 0, "an everyday error");
+}
+
+#[test]
+fn closed_port_is_harmless_only_if_every_request_is_redirected() {
+    let rules = |tls| {
+        let labels = [
+            ("http.routers.web.middlewares", "secure"),
+            ("http.routers.web.entrypoints", "http"),
+            ("http.routers.web.tls", tls),
+            ("http.middlewares.secure.redirectscheme.scheme", "https"),
+        ];
+        World::of(swarm(&[traefik_3(), with_labels(site("shop_web", &["proxy"], "web"), &labels)]))
+            .rules()
+    };
+    assert_eq!(rules("false"), []);
+    assert_eq!(rules("true"), [RuleId::RouteBroken]);
 }

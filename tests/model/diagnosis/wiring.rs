@@ -55,7 +55,7 @@ pub fn client(name: &str, networks: &[&str], variable: &str) -> Value {
     with_container(spec(name, networks), "Env", json!([variable]))
 }
 
-fn with_labels(mut spec: Value, labels: &[(&str, &str)]) -> Value {
+pub fn with_labels(mut spec: Value, labels: &[(&str, &str)]) -> Value {
     for (key, value) in labels {
         spec["Labels"][format!("traefik.{key}")] = (*value).into();
     }

@@ -58,7 +58,7 @@ pub fn judge(site: &Site<'_>, (_, expected, quote, options, script): ProgramFaul
         if matches!(expected, Logged | Harmless) { &["why", "worker"] } else { &["why"] };
     poll(FAILURE_TIMEOUT, || {
         let (_, why) = site.skep_json(args);
-        let (problem, error) = (&why["problems"][0], &why["errors"][0]);
+        let (problem, error) = (first_problem(&why), &why["errors"][0]);
         let is_found = match expected {
             Crash(object) => problem["object"] == object && quotes(problem),
             Warning(rule) => {
@@ -69,6 +69,15 @@ pub fn judge(site: &Site<'_>, (_, expected, quote, options, script): ProgramFaul
         is_found.then_some(()).ok_or_else(|| format!("for the cause: {why:#}"))
     });
     if matches!(expected, Harmless) {
-        super::wait_until_quiet(site);
+        poll(FAILURE_TIMEOUT, || {
+            let (_, why) = site.skep_json(&["why"]);
+            first_problem(&why).is_null().then_some(()).ok_or_else(|| format!("for quiet: {why:#}"))
+        });
     }
+}
+
+/// Skips the errors that earlier faults have left in the log of the shared database.
+fn first_problem(why: &Value) -> &Value {
+    let mut problems = why["problems"].as_array().unwrap().iter();
+    problems.find(|p| p["object"] != "shop_db" || p["rule"] != "errors-new").unwrap_or(&Value::Null)
 }

@@ -90,6 +90,11 @@ impl<'a> Configuration<'a> {
         let proxy = backend.proxies.iter().find(has_entry_point).or(backend.proxies.first());
         router.proxy = proxy.map(|(service, _)| service.id.clone());
 
+        if let Some(entry_points) = proxy.and_then(|(_, proxy)| proxy.entry_points()) {
+            let mut used = entry_points.iter().filter(|entry| router.uses(entry)).peekable();
+            router.has_tls |= used.peek().is_some() && used.all(|entry| entry.has_tls);
+        }
+
         let mut own = backend.labels.of_kind(object.protocol, Kind::Service);
         let mut target = match object.option("service") {
             Some(name) => own.find(|service| service.name.eq_ignore_ascii_case(name)),
@@ -101,12 +106,10 @@ impl<'a> Configuration<'a> {
             let mut check = RouterCheck { configuration: self, backend, object, proxy, faults };
             check.settings(&router);
             target = check.references(target);
+            router.only_redirects = check.only_redirects(&router);
             faults = check.faults;
         }
-        if let Some(entry_points) = proxy.and_then(|(_, proxy)| proxy.entry_points()) {
-            let mut used = entry_points.iter().filter(|entry| router.uses(entry)).peekable();
-            router.has_tls |= used.peek().is_some() && used.all(|entry| entry.has_tls);
-        }
+
         Route {
             service: target.map_or(backend, |(owner, _)| owner).service.id.clone(),
             entrance: Entrance::Router(router.into()),
@@ -198,6 +201,20 @@ impl<'a> RouterCheck<'_, 'a> {
             self.faults.extend(owner.network_fault(self.configuration.topology, self.proxy));
         }
         Some(target)
+    }
+
+    fn only_redirects(&self, router: &Router) -> bool {
+        // The proxy has no application of its own to which a request could be passed on.
+        let is_on_proxy = self.backend.service.id == self.proxy.0.id;
+        // One of several entry points may add TLS, and its requests are not redirected.
+        let is_plain = !router.has_tls && router.entry_points.len() == 1;
+        let names =
+            self.object.list("middlewares").into_iter().filter_map(|name| name.split('@').next());
+        names.flat_map(|name| self.definitions(Kind::Middleware, name)).any(|(_, middleware)| {
+            let is_to_https = middleware.option("redirectscheme.scheme") == Some("https");
+            is_to_https && (is_plain || is_on_proxy)
+                || is_on_proxy && middleware.option("redirectregex.regex").is_some()
+        })
     }
 
     /// Returns the definitions of a name that this router's proxy reads.

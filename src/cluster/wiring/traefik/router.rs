@@ -22,6 +22,8 @@ pub struct Router {
     pub entry_points: Vec<String>,
     pub has_tls: bool,
     pub has_middlewares: bool,
+    /// True if a middleware answers every request, so that the port is only a placeholder.
+    pub only_redirects: bool,
     pub(super) expression: Expression,
 }
 
@@ -58,6 +60,7 @@ impl Router {
             entry_points: object.list("entrypoints").into_iter().map(str::to_owned).collect(),
             has_tls,
             has_middlewares: !object.list("middlewares").is_empty(),
+            only_redirects: false,
             expression,
         }
     }
