@@ -9,7 +9,7 @@ use std::{
 
 use super::{
     Container, ContainerState, DataKind, Membership, Node, NodeId, Port, Proxy, ServiceId,
-    StandaloneProxy, Store, TaskState, Timestamp,
+    StandaloneProxy, Store, Task, TaskState, Timestamp,
 };
 
 /// How long an engine may take to stop a container after its grace period.
@@ -134,6 +134,13 @@ impl Node {
     }
 }
 
+impl Task {
+    /// Returns true if the task ended as it does after `docker restart` on its container.
+    pub fn may_have_been_restarted(&self) -> bool {
+        self.completed_unexpectedly() || self.failed() && matches!(self.exit_code, Some(137 | 143))
+    }
+}
+
 impl Store {
     pub fn host(&self, node: &NodeId) -> Option<&Host> {
         self.hosts.get(node)
@@ -211,8 +218,13 @@ impl Store {
         match self.membership(container, &node.id) {
             Membership::Task(id) => {
                 let task = self.task(&id).filter(|task| task.state.is_terminal())?;
-                let is_overdue =
-                    task.since?.age(now) > task.spec.stop_grace.saturating_add(STOP_TIME);
+                // A container that has already exited once is not using up its grace period.
+                let grace = if task.may_have_been_restarted() {
+                    Duration::ZERO
+                } else {
+                    task.spec.stop_grace
+                };
+                let is_overdue = task.since?.age(now) > grace.saturating_add(STOP_TIME);
                 (is_overdue && (is_settled || task.state != TaskState::Orphaned))
                     .then(|| task.service.clone())
             }

@@ -173,7 +173,7 @@ pub fn explains_a_lost_node() {
     assert!(hosts.lab.run_on_node(2, &format!("kill -STOP $(cat {})", pid_file.display())));
     hosts.wait_for_problem("why node2", "node-down", "engine does not");
     hosts.lab.crash(2);
-    hosts.wait_for_problem("why node2", "node-down", "does not respond to SSH");
+    hosts.wait_for_problem("why node2", "node-down", "accepts no SSH");
 }
 
 pub fn reads_the_kernel_and_the_addresses() {

@@ -179,7 +179,7 @@ fn summary(snapshot: &CheckInput, has_multiple: bool) -> String {
             {
                 true => counts,
                 false => format!(
-                    "{counts}; containers read on {}",
+                    "{counts}; containers read on only {}",
                     pluralize(store.inspected_nodes(), "node", "nodes")
                 ),
             }

@@ -1,7 +1,7 @@
 //! Collects the evidence for a one-shot command, until the rules need no more or the time is up.
 
 use std::{
-    collections::HashSet,
+    collections::{BTreeSet, HashSet},
     io::{self, IsTerminal, Write},
     time::Duration,
 };
@@ -10,7 +10,7 @@ use futures_util::{StreamExt, stream::SelectAll};
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    cluster::{Login, NodeId, Store},
+    cluster::{Host, Login, NodeId, Store},
     connect::ClusterTarget,
     engine::Engine,
     session::{Collector, Event, LogAccess},
@@ -40,11 +40,16 @@ pub async fn investigate(
 
     let (mut requested, mut responses, mut finished) = (HashSet::new(), SelectAll::new(), 0);
     watcher.evaluate_all();
-    let nodes = node_requests(watcher, cluster, depth);
-    requested.extend(nodes.iter().map(EvidenceRequest::key));
-    responses.push(collector.collect(nodes));
+    let login = if *depth == Depth::Light { Login::IfConfigured } else { Login::Always };
+    let volumes = volume_requests(watcher, login == Login::Always || cluster.nodes.config.is_set());
+    requested.extend(volumes.iter().map(EvidenceRequest::key));
+    responses.push(collector.collect(volumes));
+    let mut logins = BTreeSet::new();
     loop {
         if Instant::now() < deadline {
+            let hosts = host_requests(watcher, login, &mut logins);
+            requested.extend(hosts.iter().map(EvidenceRequest::key));
+            responses.push(collector.collect(hosts));
             responses.push(collector.collect(next_requests(watcher, depth, &mut requested)));
         }
         if finished == requested.len() {
@@ -60,22 +65,26 @@ pub async fn investigate(
     }
 }
 
-/// Requests the evidence that a watcher reads on a schedule: the containers of the nodes, and the
-/// volumes in which a service may have left its data.
-fn node_requests(
+/// Requests the volumes of the nodes on which a service may have left its data.
+fn volume_requests(watcher: &Watcher, reads_all_nodes: bool) -> Vec<EvidenceRequest> {
+    let mut nodes = watcher.store().nodes_of_moved_services(watcher.manager_now());
+    nodes.extend(watcher.store().nodes_to_compare(|_| reads_all_nodes));
+    nodes.into_iter().map(EvidenceRequest::Volumes).collect()
+}
+
+/// Requests the unread hosts. A host is requested again if new evidence makes it worth a login.
+fn host_requests(
     watcher: &Watcher,
-    cluster: &ClusterTarget,
-    depth: &Depth,
+    login: Login,
+    tried: &mut BTreeSet<(NodeId, Login)>,
 ) -> Vec<EvidenceRequest> {
-    let (store, now) = (watcher.store(), watcher.manager_now());
-    let login = if *depth == Depth::Light { Login::IfConfigured } else { Login::Always };
-    let hosts =
-        host_queries(store, watcher.problems(), login, now).into_iter().map(EvidenceRequest::from);
-    let mut nodes = store.nodes_of_moved_services(now);
-    nodes.extend(
-        store.nodes_to_compare(|_| login == Login::Always || cluster.nodes.config.is_set()),
-    );
-    hosts.chain(nodes.into_iter().map(EvidenceRequest::Volumes)).collect()
+    let store = watcher.store();
+    let mut queries = host_queries(store, watcher.problems(), login, watcher.manager_now());
+    queries.retain(|query| {
+        store.host(&query.node.id).and_then(Host::contents).is_none()
+            && tried.insert((query.node.id.clone(), query.login))
+    });
+    queries.into_iter().map(EvidenceRequest::from).collect()
 }
 
 fn log_access(store: &Store, manager: &Engine, cluster: &ClusterTarget) -> LogAccess {

@@ -36,8 +36,10 @@ pub fn host_queries(
     now: Timestamp,
 ) -> Vec<HostQuery> {
     let open = problems.iter().filter(|problem| problem.resolved_at.is_none());
-    let troubled: HashSet<&NodeId> =
-        open.flat_map(|problem| problem.with_related()).filter_map(node_to_explain).collect();
+    let open = Vec::from_iter(open.flat_map(|problem| problem.with_related()));
+    let troubled: HashSet<&NodeId> = open.iter().copied().filter_map(node_to_explain).collect();
+    // Only the other nodes can show whether a stopped proxy was the only one.
+    let has_stopped_proxy = open.iter().any(|problem| problem.rule == RuleId::ProxyStopped);
     let mut nodes = Vec::new();
     for node in store
         .nodes()
@@ -47,7 +49,8 @@ pub fn host_queries(
             recently_ended(store, node, now).filter_map(|task| taken_port(store, task)).collect();
         let needs_facts = troubled.contains(&node.id) || !ports.is_empty();
         let is_suspect = needs_facts
-            || recently_ended(store, node, now).any(may_have_been_restarted)
+            || has_stopped_proxy
+            || recently_ended(store, node, now).any(Task::may_have_been_restarted)
             || has_faulty_container(store, node);
         nodes.push((node, is_suspect, needs_facts, ports));
     }
@@ -91,9 +94,4 @@ fn recently_ended<'s>(
 ) -> impl Iterator<Item = &'s Task> {
     let ended = store.tasks_on(&node.id).filter(|task| task.state.is_terminal());
     ended.filter(move |task| task.since.is_some_and(|at| at.age(now) < SUSPICION_PERIOD))
-}
-
-/// Returns true if `task` ended as it does after `docker restart` on its container.
-fn may_have_been_restarted(task: &Task) -> bool {
-    task.completed_unexpectedly() || task.failed() && matches!(task.exit_code, Some(137 | 143))
 }

@@ -39,16 +39,25 @@ pub fn leftover(cx: &Context<'_>) -> Vec<Finding> {
     let findings = by_service.into_iter().filter_map(|(id, containers)| {
         let (service, (node, container)) = (cx.store.service(id)?, *containers.first()?);
         let has_data = !service.is_disposable() && service.mounts.iter().any(Mount::holds_data);
-        let (severity, consequence) = match has_data {
-            true => (Severity::Critical, "Two copies may be writing to the same data."),
-            false => (Severity::Warning, "The container gets no updates, and may still do work."),
+        let (severity, consequence, remedy) = match has_data {
+            // PostgreSQL's shutdown writes a checkpoint, which discards the other copy's commits.
+            true => (
+                Severity::Critical,
+                "Two copies may be writing to the same data. Don't use docker stop: a database that shuts down cleanly can overwrite what the other copy has written.",
+                format!("dump the data through the current task. Then, {}", on_node(node, "kill", container)),
+            ),
+            false => (
+                Severity::Warning,
+                "The container gets no updates, and may still do work.",
+                on_node(node, "stop", container),
+            ),
         };
         let count = pluralize(containers.len(), "container", "containers");
         let message = format!("{} has {count} on {} that Swarm no longer manages", service.name, hostnames(&containers));
         let since = container.task.as_ref().and_then(|task| cx.store.task(task)?.since);
         let finding = Finding::new(severity, message, since)
             .explanation(format!("{consequence} After docker restart or docker start, Swarm replaces the task, but the old container runs on."));
-        Some(about_containers(finding, id, &containers).remedy(Remedy::Tasks, on_node(node, "stop", container)))
+        Some(about_containers(finding, id, &containers).remedy(Remedy::Tasks, remedy))
     });
     findings.collect()
 }

@@ -94,7 +94,7 @@ fn explain_loss(cx: &Context<'_>, node: &Node) -> &'static str {
     };
     match liveness {
         Liveness::NoResponse => {
-            "The host does not respond to SSH either. If it usually does, the machine is off or its network is down."
+            "The host accepts no SSH connection either. If it usually does, the machine is off, still booting or cut off."
         }
         Liveness::HostResponds => {
             "The host responds to SSH, but skep can't log in to check its engine. Run skep nodes --login."

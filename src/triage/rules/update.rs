@@ -165,6 +165,22 @@ fn has_recovered(s: &ServiceContext<'_>, update: &UpdateStatus) -> bool {
         && s.tasks().iter().any(proves_spec)
 }
 
+/// Returns true if no old task is left, and the service fails while a server that it uses is down.
+/// That outage is the problem, whereas the pause may date from an earlier failure.
+fn only_lacks_its_server(s: &ServiceContext<'_>) -> bool {
+    let store = s.cx.store;
+    let servers =
+        store.wiring().dependencies_of(&s.service.id).flat_map(|dependency| &dependency.servers);
+    let mut servers = servers.filter(|id| **id != s.service.id).filter_map(|id| store.service(id));
+    s.is_unstable()
+        && s.running.iter().chain(&s.waiting).all(|task| store.is_up_to_date(task, s.service))
+        && servers.any(|server| {
+            let server = ServiceContext::new(s.cx, server);
+            server.stable_count() == 0
+                && (server.is_unstable() || server.is_missing_tasks() && server.is_overdue())
+        })
+}
+
 /// Reports an update that Docker shows as paused, although its tasks have completed or recovered.
 pub fn paused_when_done(s: &ServiceContext<'_>) -> Option<Finding> {
     let update =
@@ -199,7 +215,7 @@ pub fn paused(s: &ServiceContext<'_>) -> Option<Finding> {
     match slots_not_updated(s, update) {
         Some(0) => return None,
         Some(remaining) => return Some(paused_by_completed_task(s, update, remaining)),
-        None if has_recovered(s, update) => return None,
+        None if has_recovered(s, update) || only_lacks_its_server(s) => return None,
         None => {}
     }
     let message = format!("{}'s update is paused ({})", s.service.name, s.format_running());

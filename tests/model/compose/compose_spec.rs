@@ -23,6 +23,7 @@ use skep::{
 use crate::{
     cluster_fixture::{Cluster, NOW, cluster},
     compose::stacks::{existing_object, write},
+    diagnosis::wiring,
 };
 
 fn convert(mut service: Value) -> Conversion {
@@ -429,6 +430,23 @@ fn database_restart_warns_only_while_its_migration_runs() {
         let plan = plan(&recording(&["shop_db", "shop_api"]), &shop(state));
         assert_eq!(warnings_of(&plan, "shop_db").contains(&warning), is_running);
         assert!(!warnings_of(&plan, "shop_api").contains(&warning));
+    }
+}
+
+#[test]
+fn client_that_runs_once_is_a_migration_without_depends_on() {
+    let warning = StackWarning::RestartsUnderMigration("shop_migrate".into());
+    let mut deploy = recording(&["shop_db"]);
+    deploy.dependencies.clear();
+    for (condition, is_migration) in
+        [(RestartCondition::None, true), (RestartCondition::OnFailure, false)]
+    {
+        let mut c = wiring::swarm(&[
+            wiring::spec("shop_db", &["shop_back"]),
+            wiring::client("shop_migrate", &["shop_back"], "PGHOST=db"),
+        ]);
+        c.last().restart.condition = condition;
+        assert_eq!(warnings_of(&plan(&deploy, &c), "shop_db").contains(&warning), is_migration);
     }
 }
 

@@ -14,7 +14,7 @@ use skep::{
 
 use super::{
     rules::find,
-    wiring::{site, swarm, traefik_3},
+    wiring::{site, spec, swarm, traefik_3, with_container},
 };
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
 
@@ -104,7 +104,8 @@ pub fn rule_scenario(rule: RuleId) -> Option<Setup> {
 fn container_is_left_over_only_once_its_task_has_ended_and_had_time_to_stop() {
     let rule = RuleId::ContainerLeftover;
     assert!(restarted(600).severity(rule) > Some(Severity::Advice));
-    assert_eq!(restarted(12).severity(rule), None);
+    assert!(restarted(12).severity(rule).is_some());
+    assert_eq!(restarted(5).severity(rule), None);
     let mut slow_shutdown = with_task_container(one_node(), "running");
     slow_shutdown.0.tasks[0].desired = TaskState::Shutdown;
     assert_eq!(slow_shutdown.severity(rule), None);
@@ -223,4 +224,22 @@ fn past_events_show_flapping_elections_and_frequent_updates() {
             "{rule}: the timeline already covers that time"
         );
     }
+}
+
+#[test]
+fn stopped_proxy_makes_the_other_nodes_worth_a_login() {
+    let Setup(c, contents) = rule_scenario(RuleId::ProxyStopped).unwrap();
+    let store = Setup(c.node("unread"), contents).store();
+    let found = problems(&store, NOW, &Thresholds::default());
+    assert_eq!(host_queries(&store, &found, Login::IfConfigured, NOW)[1].login, Login::IfExpected);
+}
+
+#[test]
+fn leftover_that_shares_data_is_never_shut_down_cleanly() {
+    let mounts = json!([{ "Type": "volume", "Source": "data", "Target": "/data" }]);
+    let c = swarm(&[with_container(spec("shop_db", &[]), "Mounts", mounts)]);
+    let c = c.task(1, TaskState::Failed, "task: non-zero exit (137)", 60);
+    let problem =
+        problem(&with_task_container(c, "running").store(), RuleId::ContainerLeftover).unwrap();
+    assert!(problem.remedies[0].1.ends_with("docker kill c0ffee00c0ff"), "{problem:?}");
 }

@@ -4,7 +4,10 @@ use std::{collections::HashSet, time::Duration};
 
 use serde_json::json;
 use skep::{
-    cluster::{Availability, Delta, HostReading, Mode, SocketCheck, Store, TaskState, Timestamp},
+    cluster::{
+        Availability, Delta, HostReading, Mode, SocketCheck, Store, TaskState, Timestamp,
+        UpdateState,
+    },
     commands::{ClusterSnapshot, check},
     logs::ErrorKind,
     triage::{
@@ -410,4 +413,15 @@ fn closed_port_is_harmless_only_if_every_request_is_redirected() {
     };
     assert_eq!(rules("false"), []);
     assert_eq!(rules("true"), [RuleId::RouteBroken]);
+}
+
+#[test]
+fn paused_update_is_not_blamed_while_the_server_is_down() {
+    let specs = [spec("shop_db", &["shop_back"]), client("shop_api", &["shop_back"], "DB_HOST=db")];
+    let mut world = World::of(swarm(&specs)).crashing("shop_api", NO_DB);
+    world.cluster = world.cluster.update(UpdateState::Paused, "paused");
+    assert_eq!(world.rules(), [RuleId::UpdatePaused]);
+    let world = world.crashing("shop_db", "FATAL bad setting");
+    assert_eq!(world.chains(None), ["shop_api shop_db"]);
+    assert!(world.why(None).chains[0].root.with_related().all(|p| p.rule != RuleId::UpdatePaused));
 }

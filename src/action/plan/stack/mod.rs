@@ -54,9 +54,9 @@ use super::{
     ConfirmMode, Risk, ServiceRow, Severity, Uptime, Verdict, document::missing_references,
 };
 use crate::{
-    action::spec::StackObject,
-    action::spec::fields::fields,
-    action::spec::{Adjustment, ApiVersion, DiffLine, diff, validate::adjust},
+    action::spec::{
+        Adjustment, ApiVersion, DiffLine, StackObject, diff, fields::fields, validate::adjust,
+    },
     cluster::{FieldDiff, NodeQuery, RolledBackDeploy, Store, align_notation, changes},
     grant::ClusterNo,
     order::Order,
@@ -255,6 +255,7 @@ impl StackPlan {
             plan.changes.push(change);
         }
         plan.blockers.extend(order::plan_waits(&mut plan.changes, recording, store));
+        plan.changes.iter_mut().for_each(|change| order::warn_about_migrations(change, store));
         plan.changes.order_by_cached_key(|change| {
             let is_removal = change.action == StackAction::Remove;
             let order =

@@ -179,6 +179,28 @@ impl Recording {
     }
 }
 
+/// Warns if `change` restarts a service that a running migration uses. Without `depends_on`, a
+/// migration is a client that runs only once.
+pub(super) fn warn_about_migrations(change: &mut StackChange, store: &Store) {
+    let server = store.service_by_name(&change.name);
+    let Some(server) = server.filter(|_| change.is_service_write() && change.restarts > Some(0))
+    else {
+        return;
+    };
+    let runs_once = |s: &&Service| {
+        s.mode.is_job() || s.restart.condition == RestartCondition::None && !s.is_server()
+    };
+    let uses_server = |s: &&Service| {
+        s.id != server.id
+            && store.wiring().dependencies_of(&s.id).any(|d| d.servers.contains(&server.id))
+    };
+    let clients =
+        store.services().filter(runs_once).filter(uses_server).map(|s| s.name.to_string());
+    let migrations: BTreeSet<String> = clients.chain(change.needed_by.iter().cloned()).collect();
+    let running = migrations.into_iter().filter(|name| is_unfinished(name, store));
+    change.warnings.extend(running.map(StackWarning::RestartsUnderMigration));
+}
+
 /// Sets what each changed service waits for, and which migrations need it. Returns a blocker for each
 /// dependency that is known never to become ready.
 pub(super) fn plan_waits(
@@ -239,10 +261,6 @@ pub(super) fn plan_waits(
             recording.must_complete(name) && recording.upstream(name).contains(&*change.name)
         };
         change.needed_by = recording.dependencies.keys().filter(needs_it).cloned().collect();
-        if change.restarts > Some(0) {
-            let running = change.needed_by.iter().filter(|name| is_unfinished(name, store));
-            change.warnings.extend(running.cloned().map(StackWarning::RestartsUnderMigration));
-        }
     }
     blockers
 }
