@@ -23,7 +23,7 @@ use crate::{
         Delta, HostQuery, HostReading, Liveness, Login, NodeId, SocketCheck, SocketQuery, Store,
         Task, TaskOutput, Timestamp,
     },
-    connect::{Connector, Endpoint, SshPrompts},
+    connect::{Connector, Endpoint},
     engine::Engine,
     triage::evidence::{EvidenceKey, EvidenceRequest, entrance_evidence},
 };
@@ -236,10 +236,11 @@ async fn identify(endpoint: Endpoint) -> Option<EngineOfNode> {
 
 /// Tests what responds at the address of a node that is down.
 async fn liveness(host: Connector, node: &NodeId, deadline: Instant) -> Liveness {
-    match timeout_at(deadline, host.log_in(SshPrompts::Never)).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) if error.needs_prompt => return Liveness::HostResponds,
-        Ok(Err(_)) | Err(_) => return Liveness::NoResponse,
+    // Preparing a shell logs in. Unlike `log_in`, it doesn't also wait for the engine.
+    match timeout_at(deadline, host.shell("true")).await {
+        Ok(Some(Ok(_))) => {}
+        Ok(Some(Err(error))) if error.needs_prompt => return Liveness::HostResponds,
+        Ok(Some(Err(_)) | None) | Err(_) => return Liveness::NoResponse,
     }
     match timeout_at(deadline, Engine::new(host).node_info(wall_clock)).await {
         Ok(Ok(info)) if info.node.as_ref() == Some(node) => Liveness::EngineResponds,

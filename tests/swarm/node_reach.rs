@@ -191,21 +191,15 @@ pub fn engine_confirms_exit_causes(lab: &Lab) {
     let check = [&check[..], &["--health-retries", "1", "lab/app:1.0", "sleep", "1000"]].concat();
     create("sick", "node1", &check);
     // Skip the Overview, which logs in to every node with a running task to sample its usage.
-    let mut tui = ssh.open(&["--config", &direct, "-H", &lab.endpoint(1), "--view", "problems"]);
+    let tui = ssh.open(&["--config", &direct, "-H", &lab.endpoint(1), "--view", "problems"]);
     tui.wait_for_text(SHORT_TIMEOUT, "● live");
-    // Exact causes are available for the connected manager without a login. For other nodes, they
-    // are available only after the user has viewed the node.
+    // Problems logs in to every node that needs no prompt.
     tui.wait_for_line(LONG_TIMEOUT, &["near", "out of memory"]);
     tui.wait_for_line(LONG_TIMEOUT, &["sick", "check output: db unreachable"]);
-    tui.wait_for_line(LONG_TIMEOUT, &["far", "exit 137", "limit", "8 MiB"]);
-    tui.keys("3/node4\rd");
-    tui.wait_for_line(SHORT_TIMEOUT, &["access", "ssh, forwarded socket"]);
-    tui.keys("\x1b");
-    tui.wait_for_text(SHORT_TIMEOUT, "Nodes 1/5");
-    tui.keys("7");
+
     tui.wait_for_line(LONG_TIMEOUT, &["far", "out of memory"]);
     tui.quit();
-    // One-shot commands query the connected manager's engine, and other nodes only if configured.
+    // `check` queries the connected manager's engine, and other nodes only if configured.
     let endpoint = lab.endpoint(1);
     for command in ["check", "report"] {
         // A command leaves out a node that is slow to respond, so the first output may lack a cause.
@@ -226,7 +220,9 @@ pub fn engine_confirms_exit_causes(lab: &Lab) {
                 ))
             });
         };
-        wait_for_causes(&[], "possibly at its memory limit");
+        if command == "check" {
+            wait_for_causes(&[], "possibly at its memory limit");
+        }
         wait_for_causes(&["--config", &direct], "out of memory");
     }
     lab.docker(1, &["service", "rm", "near", "far", "sick"]);
