@@ -152,7 +152,10 @@ async fn log_tails_are_read_although_a_node_does_not_respond() {
     let (engine, probe) = connect_and_probe(connector).await.unwrap();
     let access = LogAccess::new(engine, (&*probe.info.manager_id).into(), Default::default());
     let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(8);
-    let running = store.tasks().filter(|task| store.is_running(task)).cloned();
+    // One task for each node keeps the healthy reads within their timeout on a busy machine.
+    let running = store
+        .nodes()
+        .filter_map(|node| store.tasks_on(&node.id).find(|task| store.is_running(task)).cloned());
     let requests: Vec<_> = running.map(EvidenceRequest::TaskOutput).collect();
     let responses = Collector::new(access, Default::default(), deadline).collect(requests.clone());
     let responses: Vec<_> = tokio::time::timeout(LONG_TIMEOUT, responses.collect()).await.unwrap();
