@@ -31,6 +31,7 @@ struct Gaps<'s> {
     /// The names that each gap applies to, by the text before and after them.
     names: BTreeMap<(&'static str, &'s str), BTreeSet<&'s str>>,
     nodes: BTreeSet<&'s NodeId>,
+    nodes_with_unread_logs: BTreeSet<&'s NodeId>,
 }
 
 impl Coverage {
@@ -85,7 +86,10 @@ impl<'s> Gaps<'s> {
         for (task, reason) in &recent.unread {
             let task = store.task(task).filter(|task| store.is_running(task));
             if let Some(node) = task.and_then(|task| task.node.as_ref()) {
-                self.add("logs on", store.hostname(node), reason);
+                // A reason can name the task, so a node that hangs has many of them.
+                if self.nodes_with_unread_logs.insert(node) {
+                    self.add("logs on", store.hostname(node), reason);
+                }
                 self.nodes.insert(node);
                 unread += 1;
             }

@@ -71,7 +71,10 @@ impl World {
                             .concat(),
                     )
                 });
-                Delta::RecentErrors(errors.to_evidence())
+                let mut errors = errors.to_evidence();
+                // A real error names the request, and so the task.
+                errors.unread.iter_mut().for_each(|(task, reason)| reason.push_str(task.as_str()));
+                Delta::RecentErrors(errors)
             }
             EvidenceRequest::Host(query) => {
                 Delta::Host(query.node.id, HostReading::Contents(Default::default()).into())
@@ -358,6 +361,7 @@ fn closed_port_breaks_a_route_unless_it_is_spare_or_the_task_is_starting() {
 fn unreadable_logs_make_the_result_incomplete() {
     let explanation = World { is_unreadable: true, ..backend() }.why(None);
     assert_eq!((explanation.is_complete(), explanation.coverage.examined_nodes), (false, 0));
+    assert_eq!(explanation.coverage.gaps.len(), 1);
 }
 
 #[test]
