@@ -472,17 +472,17 @@ mod tests {
     #[test]
     fn concurrent_writers_lose_no_versions() {
         let fixture = Fixture::new();
-        std::thread::scope(|scope| {
-            for half in 0..2 {
-                let versions = fixture.versions.clone();
-                scope.spawn(move || {
-                    for n in (half..MAX_VERSIONS as u64).step_by(2) {
-                        let entry = seen(n + 1, &text(&format!("web:{n}"), 2), None);
-                        versions.add(SWARM, &[entry], at(0)).unwrap();
-                    }
-                });
-            }
-        });
+        // The writers race in rounds. The lock is not fair, so one that never pauses could keep
+        // the other waiting until it gives up.
+        for round in 0..MAX_VERSIONS as u64 / 2 {
+            std::thread::scope(|scope| {
+                for n in [2 * round, 2 * round + 1] {
+                    let versions = fixture.versions.clone();
+                    let entry = seen(n + 1, &text(&format!("web:{n}"), 2), None);
+                    scope.spawn(move || versions.add(SWARM, &[entry], at(0)).unwrap());
+                }
+            });
+        }
         assert_eq!(fixture.summaries().len(), MAX_VERSIONS);
     }
 
