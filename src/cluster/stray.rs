@@ -144,7 +144,7 @@ fn is_absent(name: &str, node: &NodeId, since: Timestamp, store: &Store) -> bool
         && listed_copy(name, node, store).is_none()
 }
 
-/// Returns true if a transfer has taken the data of `stay` along. Its record says nothing about a
+/// Returns true if a transfer has moved the data of `stay`. Its record does not apply to a
 /// later stay on the same node.
 fn was_moved_away(stay: &Stay, store: &Store) -> bool {
     let later = store.configs().filter(|config| config.created.is_none_or(|at| at >= stay.since));

@@ -66,7 +66,7 @@ impl StandaloneProxy {
         )
     }
 
-    /// Returns a sentence that says how to get the container running.
+    /// Returns instructions for starting the container.
     pub fn fix(&self, store: &Store) -> String {
         let step = match self.state {
             ContainerState::Paused => "run docker unpause",

@@ -61,7 +61,7 @@ pub fn start_first_with_data(s: &ServiceContext<'_>) -> Option<Finding> {
     )
 }
 
-/// Reports a service that is written again and again, usually by a script.
+/// Reports a service that is updated repeatedly, usually by a script.
 pub fn frequent_updates(s: &ServiceContext<'_>) -> Option<Finding> {
     const MIN_UPDATES: usize = 10;
     const HOUR: std::time::Duration = std::time::Duration::from_secs(3_600);

@@ -675,7 +675,7 @@ fn stray_is_reported_for_a_week_even_after_its_tasks_are_pruned() {
 }
 
 #[test]
-fn copies_tell_a_stray_from_a_return_and_from_a_copy_without_history() {
+fn abandoned_copy_is_distinguished_from_a_return_and_from_a_copy_without_history() {
     let found = |swarm: &Cluster, surveys| volume_left(&store_with(swarm, surveys), 0);
     let on_newer = || [aged(in_use(), 2), aged(idle(), 5)];
     let on_older = || [aged(in_use(), 9), aged(idle(), 5)];

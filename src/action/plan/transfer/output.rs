@@ -56,7 +56,7 @@ impl Backup {
         };
         format!(
             "the backup was written to {path}. {protected} is not replaced, because it {}. Run \
-             '{command}' to find the way back to the earlier data. Only if you no longer need that \
+             '{command}' to see how to recover the earlier data. Only if you no longer need that \
              data, rename the new file to {protected}",
             second.reason
         )
