@@ -139,7 +139,8 @@ pub use versions::{
 };
 pub use wiring::{
     Affected, ContainerWiring, Dependency, Effect, Entrance, EntryPoint, Fault, FaultKind,
-    FaultStage, HostReference, ListenFault, NetworkFacts, Origin, Protocol, Proxy, Request,
-    Resolution, Route, RouteFault, RouteState, RouteStatus, Router, SocketCheck, SocketQuery,
-    StandaloneProxy, Topology, Wiring, listen_fault,
+    FaultStage, HostReference, LabelError, ListenFault, MiddlewareError, NetworkFacts, Origin,
+    Protocol, Proxy, Request, Resolution, Route, RouteFault, RouteState, RouteStatus, Router,
+    RuleError, SocketCheck, SocketQuery, StandaloneProxy, Topology, Wiring, listen_fault,
+    traefik_name,
 };

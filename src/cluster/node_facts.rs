@@ -6,7 +6,10 @@ use std::{
     sync::Arc,
 };
 
-use super::{NodeId, NodeSurvey, Platform, Store, StoredImage, SurveyQuery, Task, reference_key};
+use super::{
+    NodeId, NodeSurvey, Platform, SocketCheck, SocketQuery, Store, StoredImage, SurveyQuery, Task,
+    reference_key,
+};
 use crate::text::name_list;
 
 /// The lookups that a plan needs.
@@ -26,6 +29,8 @@ pub struct NodeQuery {
     pub memory: BTreeMap<NodeId, BTreeSet<Arc<str>>>,
     /// What a backup, a restore, a move or an image copy needs to know.
     pub survey: Option<SurveyQuery>,
+    /// The tasks whose listening sockets are read.
+    pub sockets: Vec<SocketQuery>,
 }
 
 /// Where an image is needed, and where it runs now.
@@ -44,6 +49,7 @@ pub struct NodeFacts {
     pub pulls: BTreeMap<Arc<str>, Pull>,
     /// Each surveyed node's response, or the reason why it could not be read.
     pub surveys: BTreeMap<NodeId, Result<NodeSurvey, String>>,
+    pub sockets: Vec<SocketCheck>,
 }
 
 /// The images, volumes and containers on one node.
@@ -85,7 +91,7 @@ pub enum Pull {
 
 impl NodeQuery {
     pub fn is_empty(&self) -> bool {
-        self.nodes.is_empty() && self.survey.is_none()
+        self.nodes.is_empty() && self.survey.is_none() && self.sockets.is_empty()
     }
 
     /// Requests whether `path` exists on `node`.
@@ -109,6 +115,7 @@ impl NodeQuery {
     /// Adds the lookups of `other`.
     pub fn merge(&mut self, other: Self) {
         self.nodes.extend(other.nodes);
+        self.sockets.extend(other.sockets);
         self.data_paths.extend(other.data_paths);
         self.survey = self.survey.take().or(other.survey);
         for (node, paths) in other.paths {
@@ -138,6 +145,7 @@ impl NodeQuery {
         let describe = |subject: &str, nodes: Vec<&NodeId>| {
             let mut hosts: Vec<String> = nodes.iter().map(|node| store.node_label(node)).collect();
             hosts.sort_unstable();
+            hosts.dedup();
             let names = name_list(hosts.iter().map(String::as_str));
             (!hosts.is_empty()).then(|| format!("{subject} on {names}"))
         };
@@ -148,6 +156,11 @@ impl NodeQuery {
             !sampled.is_some_and(|sampled| containers.iter().all(|id| sampled.contains_key(id)))
         });
         gaps.extend(describe("memory usage", unsampled.map(|(node, _)| node).collect()));
+        let unread = self.sockets.iter().filter(|query| facts.sockets_of(query).is_none());
+        gaps.extend(describe(
+            "whether the new port is open",
+            unread.map(|query| &query.node).collect(),
+        ));
         let mut unknown = self.images.keys().filter_map(|image| match facts.pulls.get(image)? {
             Pull::Unknown(reason) => Some((image.split('@').next()?, reason)),
             _ => None,
@@ -161,6 +174,13 @@ impl NodeQuery {
 }
 
 impl NodeFacts {
+    /// Returns the sockets of the query's task, if they could be read.
+    pub fn sockets_of(&self, query: &SocketQuery) -> Option<&SocketCheck> {
+        self.sockets
+            .iter()
+            .find(|check| check.query.container == query.container && check.listeners.is_ok())
+    }
+
     /// Returns whether `node` has `image`, or `None` if the node was not read.
     pub fn has_image(&self, node: &NodeId, image: &str) -> Option<bool> {
         Some(self.nodes.get(node)?.image(image).is_some())

@@ -21,6 +21,8 @@ static FORMS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
             "((?:mysql|mariadb)[a-z]* (?:.* )?-p|redis-cli (?:.* )?-a |curl (?:.* )?-u ){VALUE}()"
         ),
         "((?i-u:bearer|authorization: basic) )[A-Za-z0-9._~+/=-]{6,}()".to_owned(),
+        // Traefik quotes an entry of a user list that it can't parse.
+        r#"(parsing (?:Basic|Digest)User: )[^"]+()"#.to_owned(),
         "()(?:eyJ|[sr]k_live_|gh[po]_|glpat-|xox[bp]-|AKIA)[A-Za-z0-9._-]{8,}()".to_owned(),
     ]
     .iter()
@@ -45,6 +47,7 @@ mod tests {
         for line in [
             "can't open postgres://app:hunter2/x@y@db/shop",
             "redis://:hunter2@cache",
+            "error parsing BasicUser: admin hunter2",
             "dsn app:hunter2@tcp(db:3306)/shop",
             "host=db password=hunter2 user=app",
             "SECRET_KEY_BASE='a hunter2'",

@@ -14,11 +14,10 @@ use tokio::{
 use super::{
     LogAccess, connect_and_probe,
     logs::{ends::read_log_tail, errors::ErrorReader, follow::NODE_NOT_RESPONDING},
-    network::read_sockets,
     node_permits::NodePermits,
 };
 use crate::{
-    access::{clock::wall_clock, panics::catch_panic},
+    access::{clock::wall_clock, nodes::sockets::read_sockets, panics::catch_panic},
     cluster::{
         Delta, HostQuery, HostReading, Liveness, Login, NodeId, SocketCheck, SocketQuery, Store,
         Task, TaskOutput, Timestamp,

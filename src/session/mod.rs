@@ -53,7 +53,7 @@ pub use logs::{
 };
 pub use network::{
     NetworkCheckError, ProbeResults, add_peer_lists, add_standalone_containers, check_networks,
-    missing_lists, read_sockets, run_probes,
+    missing_lists, run_probes,
 };
 pub use plugins::{PluginOutcome, PluginProcess, PluginReport};
 pub use probe::{ProbeError, describe_endpoint};

@@ -9,7 +9,9 @@ use std::{
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, timeout_at};
 
-use super::{NodeEngines, storage::MAX_CONCURRENT_NODES, survey::survey_nodes};
+use super::{
+    NodeEngines, sockets::read_sockets, storage::MAX_CONCURRENT_NODES, survey::survey_nodes,
+};
 use crate::{
     cluster::{
         Metric, NodeContents, NodeFacts, NodeId, NodeQuery, Pull, RegistryError, is_image_id,
@@ -26,6 +28,7 @@ const MAX_NODES: usize = 32;
 /// because a lookup counts against Docker Hub's pull limit.
 pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFacts {
     let surveys = survey_nodes(&engines, query.survey.unwrap_or_default()).await;
+    let sockets = read_sockets(engines.clone(), query.sockets, false).await;
     let deadline = Instant::now() + TIMEOUT;
     let read = |node: NodeId| {
         let engines = engines.clone();
@@ -50,8 +53,12 @@ pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFact
     };
     let reads = stream::iter(query.nodes.into_iter().take(MAX_NODES)).map(read);
     let nodes: Vec<_> = reads.buffer_unordered(MAX_CONCURRENT_NODES).collect().await;
-    let mut facts =
-        NodeFacts { nodes: nodes.into_iter().flatten().collect(), surveys, ..NodeFacts::default() };
+    let mut facts = NodeFacts {
+        nodes: nodes.into_iter().flatten().collect(),
+        surveys,
+        sockets,
+        ..NodeFacts::default()
+    };
 
     let deadline = Instant::now() + TIMEOUT;
     let mut lookups = Vec::new();

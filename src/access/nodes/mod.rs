@@ -7,6 +7,7 @@ pub mod facts;
 pub mod login;
 mod node_entry;
 pub(crate) mod pool;
+pub mod sockets;
 pub mod storage;
 pub mod survey;
 

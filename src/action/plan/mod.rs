@@ -50,10 +50,9 @@ pub use history::{
     PastDeploy, PastService, RollbackTarget, ServiceHistory, SpecHistorySource, detect_drift,
     past_deploys,
 };
-pub use operation::MaintenanceWrite;
 pub use operation::{
-    Change, LabelError, Names, NewNetwork, NodeChange, NodeChangeState, Profile, Request,
-    RolloutRole, ScaleError, ScaleTo, Targets, diff_labels, format_labels, parse_labels,
+    Change, LabelError, MaintenanceWrite, Names, NewNetwork, NodeChange, NodeChangeState, Profile,
+    Request, RolloutRole, ScaleError, ScaleTo, Targets, diff_labels, format_labels, parse_labels,
 };
 pub use outcome::Outcome;
 pub use plugin::{ApprovedPlugin, PluginPlan, PluginRefusal};
@@ -67,21 +66,23 @@ pub use probe::{
 };
 pub use refusal::{MissingData, NoPreviousSpec, Refusal, Skipped};
 pub use resolved_image::ResolvedImage;
-pub use rollout::policy::{has_canary_policy, is_canary, overrides_original, update_policy};
-pub use rollout::{CanaryError, OriginalPolicy};
+pub use rollout::{
+    CanaryError, OriginalPolicy,
+    policy::{has_canary_policy, is_canary, overrides_original, update_policy},
+};
 pub use shell::{ApprovedShell, ShellPlan, ShellRefusal, TaskContainer};
 pub use shortage::Shortage;
 use stack::check_ports_available;
 pub(in crate::action) use stack::written_spec;
 pub use stack::{
-    ApprovedStack, Blocker, Content, ContentAction, ContentError, ContentKind, ContentRequest,
-    ContentSource, CreatedIds, CredentialHasher, Credentials, DotEnv, ForeignNetwork, KnownObjects,
-    RecordedWrite, Recording, Rotation, SilenceError, SilenceRequest, SkipReason, StackAction,
-    StackChange, StackPlan, StackWarning, UnsetVariables, WriteTarget, WrittenObjects,
-    config_in_use, container_names, id_of, ignored_key_warnings, matches_write, name_of,
-    separate_harmless_keys, unused_networks,
+    ApprovedStack, Blocker, Condition, Content, ContentAction, ContentError, ContentKind,
+    ContentRequest, ContentSource, CreatedIds, CredentialHasher, Credentials, Dependency,
+    DependencyFailure, DotEnv, ForeignNetwork, Gate, KnownObjects, Readiness, RecordedWrite,
+    Recording, Rotation, SilenceError, SilenceRequest, SkipReason, StackAction, StackChange,
+    StackPlan, StackWarning, Stage, UnsetVariables, WriteTarget, WrittenObjects, config_in_use,
+    container_names, id_of, ignored_key_warnings, matches_write, name_of, separate_harmless_keys,
+    unused_networks,
 };
-pub use stack::{Condition, Dependency, DependencyFailure, Gate, Readiness, Stage};
 pub use swarm::{ApprovedSwarmChange, SwarmChange, SwarmReport, TokenRotation};
 pub use tag_check::{
     CheckGap, ImageFacts, ImageQuery, ImageStatus, TagCheck, summarize_tag_checks,
@@ -95,8 +96,7 @@ use std::{cmp::Reverse, collections::HashSet};
 use serde_json::Value;
 
 use crate::{
-    action::spec::diff,
-    action::spec::{Adjustment, DiffLine, StackObject, VolumeChange},
+    action::spec::{Adjustment, DiffLine, StackObject, VolumeChange, diff},
     cluster::{EvictionImpact, NodeQuery, Service, Store, same_spec},
     grant::{ClusterNo, Grant, WriteGrant},
     order::Order,
@@ -426,10 +426,15 @@ impl Plan {
         plan.warnings.extend(quorum_risk.map(Warning::from));
         let services =
             plan.steps.iter().filter(|step| step.target.kind() == StackObject::Service.as_str());
+        let keeping_tasks = services
+            .clone()
+            .filter(|step| !step.changes_task_template())
+            .map(|step| step.name.as_str())
+            .collect();
         let services: Vec<_> = services.map(|step| (step.name.as_str(), &step.after)).collect();
         let splits = effects::volumes::split_risks(&services, store);
-        let wiring = effects::WiringChange { services, ..Default::default() };
-        for risk in wiring.risks(store).into_iter().chain(splits) {
+        let wiring = effects::WiringChange { services, keeping_tasks, ..Default::default() };
+        for risk in wiring.risks(store, &mut plan.query).into_iter().chain(splits) {
             plan.warn(risk);
         }
         if let Some(resolved) = change.resolved_image().filter(|_| !plan.is_empty()) {

@@ -6,7 +6,8 @@ use serde::{Deserialize, Deserializer};
 
 use super::{HostReference, Proxy, references::find_references, traefik};
 
-/// What the wiring needs from a service's container spec. It holds no environment values.
+/// What the wiring needs from a service's container spec. The only environment values that it holds
+/// are the settings of a proxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ContainerWiring {
     /// The container's host name, which other tasks can resolve.
@@ -57,7 +58,8 @@ impl ContainerWiring {
     pub fn read<'de>(container_spec: impl Deserializer<'de>) -> Self {
         let spec = ContainerSpec::deserialize(container_spec).unwrap_or_default();
         let arguments: Vec<String> = spec.command.into_iter().chain(spec.args).flatten().collect();
-        let mut references = find_references(&spec.env.unwrap_or_default(), &arguments);
+        let env = spec.env.unwrap_or_default();
+        let mut references = find_references(&env, &arguments);
         // Each entry of `extra_hosts` is an address followed by its names.
         let pinned = spec.hosts.iter().flatten().flat_map(|entry| entry.split_whitespace().skip(1));
         for name in pinned {
@@ -71,7 +73,7 @@ impl ContainerWiring {
             hostname: spec.hostname.filter(|name| !name.is_empty()).map(Into::into),
             references,
             traefik_labels: labels.map(|(key, value)| (key.into(), value.into())).collect(),
-            proxy: Proxy::detect(&spec.image, &arguments, paths),
+            proxy: Proxy::detect(&spec.image, (&arguments, &env), paths),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{HostReference, Origin, Protocol};
+use super::{HostReference, LabelError, ListenFault, Origin, Protocol, RuleError};
 use crate::{
     cluster::{Service, ServiceId},
     text::name_list,
@@ -18,6 +18,21 @@ pub enum Effect {
     Degraded,
     /// All requests fail.
     Down,
+}
+
+impl Effect {
+    pub(super) fn down_if(is_certain: bool) -> Self {
+        if is_certain { Self::Down } else { Self::Uncertain }
+    }
+}
+
+/// The reason that Traefik can't create a middleware.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MiddlewareError {
+    /// The middleware has this many types instead of one.
+    TypeCount(usize),
+    /// This option is missing or invalid.
+    Option(&'static str),
 }
 
 /// The part of a request's path in which a fault lies.
@@ -67,8 +82,10 @@ pub enum FaultKind {
     },
     Version1Labels,
     BothPrefixes,
+    HostNetwork,
     InvalidLabel {
         key: String,
+        error: LabelError,
     },
     NoPort {
         protocol: Protocol,
@@ -76,7 +93,16 @@ pub enum FaultKind {
     },
     InvalidRule {
         router: String,
+        error: RuleError,
     },
+    InvalidMiddleware {
+        name: String,
+        error: MiddlewareError,
+    },
+    /// A change leaves a host without any router.
+    RouteRemoved,
+    /// A change leads a router to a port that the running tasks have not opened.
+    PortClosed(ListenFault),
     /// A router names no service, and its labels define several.
     NoServiceChosen {
         router: String,
@@ -180,8 +206,9 @@ impl Fault {
     }
 
     fn classify(&self) -> (&'static str, FaultStage) {
-        use {FaultKind as K, FaultStage::*};
-        match self.kind {
+        use FaultKind as K;
+        use FaultStage::*;
+        match &self.kind {
             K::ProxyOnWorker { .. } => ("proxy-on-worker", Proxy),
             K::ProxyWithoutSocket { .. } => ("proxy-without-socket", Proxy),
             K::ProxyRemovedFlag => ("proxy-removed-flag", Proxy),
@@ -196,6 +223,10 @@ impl Fault {
             K::InvalidLabel { .. } => ("invalid-label", Router),
             K::NoPort { .. } => ("no-port", Router),
             K::InvalidRule { .. } => ("invalid-rule", Router),
+            K::InvalidMiddleware { .. } => ("invalid-middleware", Router),
+            K::HostNetwork => ("host-network", Router),
+            K::RouteRemoved => ("route-removed", Router),
+            K::PortClosed(fault) => (fault.id(), Router),
             K::NoServiceChosen { .. } => ("no-service-chosen", Router),
             K::UnknownObject { .. } => ("unknown-object", Router),
             K::UnknownEntryPoint { .. } => ("unknown-entry-point", Router),
@@ -236,9 +267,20 @@ impl Fault {
             K::BothPrefixes => {
                 format!("{service} has both traefik.docker.* and traefik.swarm.* labels")
             }
-            K::InvalidLabel { key } => format!("Traefik can't decode the label {key} of {service}"),
+            K::InvalidLabel { key, .. } => {
+                format!("Traefik can't decode the label {key} of {service}")
+            }
             K::NoPort { .. } => format!("the labels of {service} give Traefik no port"),
-            K::InvalidRule { router } => format!("the rule of router {router} is invalid"),
+            K::InvalidRule { router, error } => format!("the rule of router {router} {error}"),
+            K::InvalidMiddleware { name, error: MiddlewareError::TypeCount(count) } => {
+                format!("the middleware {name} has {count} types")
+            }
+            K::InvalidMiddleware { name, error: MiddlewareError::Option(option) } => {
+                format!("the option {option} of the middleware {name} is missing or invalid")
+            }
+            K::HostNetwork => format!("Traefik skips {service}, because it uses the host network"),
+            K::RouteRemoved => format!("{service} loses that route, and no other service has it"),
+            K::PortClosed(fault) => format!("{service} {fault}"),
             K::NoServiceChosen { router } => {
                 format!("router {router} names none of the Traefik services of {service}")
             }
@@ -318,25 +360,32 @@ impl Fault {
             K::Excluded { .. } => "Add the label that the constraints require.".into(),
             K::Version1Labels => "Replace them with traefik.http.* labels.".into(),
             K::BothPrefixes => "Remove the traefik.docker.* labels.".into(),
-            K::InvalidLabel { .. } => "Correct its spelling or its value.".into(),
+            K::InvalidLabel { error, .. } => error.fix(),
             K::NoPort { protocol, name } => format!(
                 "Add traefik.{}.services.{name}.loadbalancer.server.port.",
                 protocol.as_str()
             ),
-            K::InvalidRule { .. } => "Write it like Host(`a.example`) || Host(`b.example`).".into(),
+            K::InvalidRule { error, .. } => error.fix(),
+K::InvalidMiddleware { error: MiddlewareError::TypeCount(_), .. } => "Give each middleware exactly one type.".into(),
+K::InvalidMiddleware { .. } => "Correct its value, and check it for an unset variable.".into(),
+K::HostNetwork => "Use an overlay network, or define the route in Traefik's file provider.".into(),
+K::RouteRemoved => "If that is unintended, check the rule and the other Traefik labels.".into(),
+K::PortClosed(fault) => fault.fix().into(),
+K::UnknownObject { kind: "TLS options", .. } => "Define them in a file, and add @file to their name.".into(),
+K::UnknownObject { name, .. } if name == "api@internal" => "Start Traefik with --api.".into(),
             K::NoServiceChosen { .. } => "Add the router's service label.".into(),
             K::UnknownObject { kind, .. } => {
-                format!("Correct the name, or start the service that defines the {kind}.")
+                format!("Correct the name and its case, or start the service that defines the {kind}.")
             }
             K::UnknownEntryPoint { known, .. } => {
                 format!("Use one of these: {}.", known.join(", "))
             }
-            K::UnknownResolver { .. } => "Correct the name, or define the resolver.".into(),
+            K::UnknownResolver { .. } => "Correct the name, define the resolver, or remove the label.".into(),
             K::NameConflict { .. } | K::MergedService { .. } => {
                 "Rename one. Traefik's names are shared by all stacks.".into()
             }
             K::SameRule { .. } => "Change one rule, or set a priority.".into(),
-            K::NoHttps { .. } => "Give the router tls=true and the HTTPS entry point.".into(),
+            K::NoHttps { .. } => "Give the router tls=true and the HTTPS entry point, unless a load balancer ends TLS.".into(),
             K::ProxyNetworkMissing { network: Some(_), .. } => {
                 "Name a network that both are on, or attach the proxy.".into()
             }

@@ -19,13 +19,13 @@ use hashbrown::{HashMap, HashSet};
 
 pub use self::{
     container::ContainerWiring,
-    fault::{Effect, Fault, FaultKind, FaultStage},
+    fault::{Effect, Fault, FaultKind, FaultStage, MiddlewareError},
     names::Resolution,
     references::{HostReference, Origin},
     sockets::{ListenFault, SocketCheck, SocketQuery, listen_fault},
     standalone::StandaloneProxy,
     status::{RouteFault, RouteState, RouteStatus},
-    traefik::{EntryPoint, Protocol, Proxy, Request, Router},
+    traefik::{EntryPoint, LabelError, Protocol, Proxy, Request, Router, RuleError, traefik_name},
 };
 use super::{Mode, Network, NetworkId, Node, Port, PublishMode, Service, ServiceId, Store};
 use crate::{order::Order, text::name_list};
@@ -133,6 +133,16 @@ impl Route {
     /// Returns true if the service's labels turn the router off.
     pub fn is_disabled(&self) -> bool {
         self.faults.iter().any(|fault| fault.kind == FaultKind::Disabled)
+    }
+
+    /// Returns true if the specs prove that all requests fail.
+    pub fn is_down(&self) -> bool {
+        self.faults.iter().any(|fault| fault.effect == Effect::Down)
+    }
+
+    /// See [`Router::may_be_unused`].
+    pub fn may_be_unused(&self) -> bool {
+        self.router().is_some_and(|router| router.may_be_unused)
     }
 
     /// Returns the container port if it must accept TCP connections.
@@ -337,7 +347,10 @@ impl Store {
             let is_shared = |route: &Route| {
                 route.service == *id && route.faults.iter().any(Fault::is_shared_route)
             };
-            let routes = wiring.routes_involving(id).filter(is_affected).filter(|r| !is_shared(r));
+            let routes = wiring
+                .routes_involving(id)
+                .filter(is_affected)
+                .filter(|r| !is_shared(r) && !r.may_be_unused());
             sites.extend(routes.filter_map(Route::router).map(Router::address));
             for dependency in wiring.clients_of(id) {
                 let client = self.service(&dependency.client);

@@ -1,6 +1,6 @@
 //! Finds host names in environment values and arguments.
 
-use std::{fmt, net::IpAddr, sync::Arc};
+use std::{fmt, sync::Arc};
 
 /// Longer values, such as certificates and scripts, are not searched.
 const MAX_VALUE_BYTES: usize = 4_096;
@@ -94,9 +94,12 @@ fn parse_word(word: &str, is_host: bool) -> Option<(String, Option<u16>)> {
         None => return None,
     };
     let host = host.trim_end_matches('.').to_ascii_lowercase();
-    let is_name = host.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && host != "localhost"
-        && host.parse::<IpAddr>().is_err();
+    // A time such as `02:30` or an owner such as `1000:1000` has no letter, and neither has an
+    // address. The letter in `2026-12-29T02:30` is part of the date.
+    let is_numeric = host.starts_with(|c: char| c.is_ascii_digit())
+        && !host.contains(|c: char| c.is_ascii_alphabetic() && c != 't');
+    let is_name =
+        host.starts_with(|c: char| c.is_ascii_alphanumeric()) && host != "localhost" && !is_numeric;
     is_name.then_some((host, port.or(default_port)))
 }
 
@@ -130,6 +133,9 @@ mod tests {
     fn other_values_name_no_host() {
         for entry in [
             "DB_USER=postgres",
+            "BACKUP_AT=02:30",
+            "OWNER=1000:1000",
+            "START=2026-12-29T02:30",
             "ALLOWED_HOSTS=web",
             "VIRTUAL_HOST=web",
             "BASE=postgres:16",

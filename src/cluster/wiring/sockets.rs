@@ -182,6 +182,7 @@ impl SocketCheck {
         // A published port leads to the ingress network or to the node's bridge.
         let addresses = route.router().map_or(&[][..], |_| &self.query.addresses);
         let listeners = self.listeners.as_ref().ok()?;
-        listen_fault((route.tcp_port()?, addresses), &self.query.routed_ports, listeners)
+        let port = route.tcp_port().filter(|_| !route.may_be_unused())?;
+        listen_fault((port, addresses), &self.query.routed_ports, listeners)
     }
 }

@@ -172,6 +172,11 @@ impl Store {
             }
             _ if route.tcp_port().is_none() || status.running == 0 => None,
             None => Some("the sockets of tasks that have not been read yet".into()),
+            Some(Ok(_)) if route.may_be_unused() => {
+                let fault =
+                    check.zip(route.tcp_port()).and_then(|(check, port)| check.fault_on(port));
+                fault.map(|fault| format!("a possible fault ({} {fault})", service.name))
+            }
             Some(listeners) => listeners.clone().err(),
         };
         status.not_checked = status.not_checked.or(gap).or_else(|| self.mesh_gap(route));

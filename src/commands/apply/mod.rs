@@ -24,7 +24,7 @@ pub(super) use self::{
 };
 use super::write_grant;
 use crate::{
-    access::{NodeEngines, read_node_facts},
+    access::{NodeEngines, nodes::sockets::read_sockets, read_node_facts},
     action::{
         execute::read,
         plan::{
@@ -45,7 +45,7 @@ use crate::{
     connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore},
     engine::Engine,
     grant::{ClusterNo, Grant, WriteGrant},
-    session::{Budget, Command, SessionConfig, StackRequest, read_sockets},
+    session::{Budget, Command, SessionConfig, StackRequest},
     state::History,
     terminal::ExitSignals,
     text::parse_ago,

@@ -61,6 +61,7 @@ pub(super) async fn trace(
         at: session.loaded.at,
         manager: session.manager.connector(),
         nodes: &session.nodes,
+        logs: &session.access,
         starter: shells.as_ref().map(|shells| &shells.starter),
     };
     let mut signals = ExitSignals::new()?;

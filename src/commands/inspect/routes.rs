@@ -6,6 +6,7 @@ use anyhow::Result;
 use serde_json::{Value, json};
 
 use crate::{
+    access::nodes::sockets::read_sockets,
     cluster::{Entrance, RouteFault, RouteStatus},
     commands::shared::{
         error::{UNKNOWN, WithExitCode},
@@ -15,7 +16,6 @@ use crate::{
         table::{format_columns, json_text},
     },
     connect::ClusterSelection,
-    session::read_sockets,
     text::clean,
 };
 

@@ -29,7 +29,7 @@ pub struct NodeSession {
     /// The manager, without the overall timeout that a prompt or a slow test would use up.
     pub manager: Engine,
     pub nodes: NodeEngines,
-    access: LogAccess,
+    pub access: LogAccess,
 }
 
 /// Runs commands in tasks until it is closed.

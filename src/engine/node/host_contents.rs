@@ -66,7 +66,8 @@ fn may_be_proxy(container: &Container) -> bool {
 fn details(container: &Container, inspection: ContainerInspectResponse) -> ContainerDetails {
     let (state, host) =
         (inspection.state.unwrap_or_default(), inspection.host_config.unwrap_or_default());
-    let image = inspection.config.and_then(|config| config.image).unwrap_or_default();
+    let config = inspection.config.unwrap_or_default();
+    let (image, env) = (config.image.unwrap_or_default(), config.env.unwrap_or_default());
     let mounts = inspection.mounts.into_iter().flatten().filter_map(|mount| mount.destination);
     let policy = host.restart_policy.and_then(|policy| policy.name);
     ContainerDetails {
@@ -82,7 +83,7 @@ fn details(container: &Container, inspection: ContainerInspectResponse) -> Conta
             .and_then(Timestamp::parse)
             .filter(|at| at.nanos() > 0 && !container.is_alive()),
         ports: published_ports(&host.port_bindings.unwrap_or_default()),
-        proxy: Proxy::detect(&image, &inspection.args.unwrap_or_default(), mounts),
+        proxy: Proxy::detect(&image, (&inspection.args.unwrap_or_default(), &env), mounts),
     }
 }
 

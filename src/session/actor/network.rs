@@ -2,14 +2,16 @@
 
 use super::Actor;
 use crate::{
-    access::{clock::wall_clock, panics::catch_panic, shell::ShellStarter},
+    access::{
+        clock::wall_clock, nodes::sockets::read_sockets, panics::catch_panic, shell::ShellStarter,
+    },
     action::plan::ApprovedProbes,
     cluster::{NetworkId, SocketQuery},
     engine::Engine,
     session::{
         Tracer, add_entrances,
         load::load,
-        network::{check_networks, missing_lists, read_sockets, run_probes},
+        network::{check_networks, missing_lists, run_probes},
         protocol::{Event, Token},
     },
     triage::reach::ReachQuery,
@@ -34,10 +36,12 @@ impl Actor {
                 load(&manager, &probe).await.map_err(|error| error.to_string())?;
             missing_lists(&store).map_or(Ok(()), Err)?;
             if matches!(query, ReachQuery::Url(_)) {
-                add_entrances(&mut store, access, at).await;
+                add_entrances(&mut store, access.clone(), at).await;
             }
             let (manager, starter) = (manager.connector(), starter.as_ref());
-            Tracer { store: &store, at, manager, nodes: &nodes, starter }.trace(&query).await
+            Tracer { store: &store, at, manager, nodes: &nodes, logs: &access, starter }
+                .trace(&query)
+                .await
         };
         tokio::spawn(async move {
             let result = catch_panic(&endpoint, trace).await;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::follow::NODE_NOT_RESPONDING;
 use crate::{
-    cluster::{LogTail, TaskId},
-    engine::{Engine, EngineError, LogRequest},
+    cluster::{LogTail, TaskId, Timestamp},
+    engine::{Engine, EngineError, LogRequest, LogStream},
     logs::{CRASH_LOG_LINES, ansi::plain_text},
 };
 
@@ -19,19 +19,29 @@ pub(in crate::session) async fn read_log_tail(
     task: &TaskId,
 ) -> Result<LogTail, String> {
     let request = LogRequest { follow: false, tail: Some(CRASH_LOG_LINES), since: None };
+    read_last_lines(engine.task_logs(task, request), CRASH_LOG_LINES)
+        .await
+        .map(|lines| LogTail::new(&lines))
+}
+
+/// Returns the last `count` lines of the log that `open` opens, as plain text.
+pub(in crate::session) async fn read_last_lines(
+    open: impl Future<Output = Result<LogStream, EngineError>>,
+    count: usize,
+) -> Result<Vec<(Timestamp, String)>, String> {
     let read = async {
         let mut lines = Vec::new();
-        let mut stream = engine.task_logs(task, request).await?;
+        let mut stream = open.await?;
         while let Some(frames) = stream.next().await? {
             for mut frame in frames {
                 frame.text.truncate(MAX_LINE_BYTES);
                 lines.extend(frame.at.map(|at| (at, plain_text(&frame.text))));
             }
             // Enforce the limit even if the engine ignores it.
-            lines.drain(..lines.len().saturating_sub(CRASH_LOG_LINES));
+            lines.drain(..lines.len().saturating_sub(count));
         }
         Ok::<_, EngineError>(lines)
     };
     let lines = tokio::time::timeout(TIMEOUT, read).await.map_err(|_| NODE_NOT_RESPONDING)?;
-    lines.map(|lines| LogTail::new(&lines)).map_err(|error| error.to_string())
+    lines.map_err(|error| error.to_string())
 }

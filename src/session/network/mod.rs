@@ -2,7 +2,6 @@
 
 mod peers;
 mod probe;
-mod sockets;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +15,6 @@ pub(super) use self::probe::run_script;
 pub use self::{
     peers::add_peer_lists,
     probe::{ProbeResults, run_probes},
-    sockets::read_sockets,
 };
 use super::load::load;
 use crate::{

@@ -2,12 +2,16 @@
 
 mod request;
 
-use super::network::{read_sockets, run_script};
+use super::{LogAccess, LogSourceId, logs::ends::read_last_lines, network::run_script};
 use crate::{
-    access::{nodes::NodeEngines, shell::ShellStarter},
+    access::{
+        nodes::{NodeEngines, sockets::read_sockets},
+        shell::ShellStarter,
+    },
     action::plan::{TaskProbe, task::find_task},
-    cluster::{ProbeOutput, Service, SocketCheck, Store, Task, Timestamp},
+    cluster::{Node, ProbeOutput, Service, SocketCheck, Store, Task, Timestamp},
     connect::Connector,
+    engine::LogRequest,
     triage::reach::{
         ConnectionTest, ReachQuery, ReachReport, ServiceTrace, TargetUrl, UrlTrace, Verdict,
     },
@@ -15,6 +19,8 @@ use crate::{
 
 /// The maximum number of dependencies that are traced to explain a server error.
 const MAX_DEPENDENCIES: usize = 6;
+/// The number of lines at the end of the proxy's log in which to look for its errors.
+const PROXY_LOG_LINES: usize = 10_000;
 
 /// Answers [`ReachQuery`]s about one cluster.
 pub struct Tracer<'a> {
@@ -24,6 +30,7 @@ pub struct Tracer<'a> {
     /// The connection to the manager, through whose host requests are sent.
     pub manager: &'a Connector,
     pub nodes: &'a NodeEngines,
+    pub logs: &'a LogAccess,
     /// Runs the tests inside tasks. Without it, those steps are not tested.
     pub starter: Option<&'a ShellStarter>,
 }
@@ -98,8 +105,27 @@ impl<'a> Tracer<'a> {
                     break;
                 }
             }
+            if let Some((proxy, node)) = trace.proxy_to_read() {
+                trace.add_proxy_log(self.proxy_log(proxy, node).await);
+            }
             return trace.finish((url != *first_url).then_some(first_url));
         }
+    }
+
+    /// Reads the end of the log of `proxy`, preferably on `node`.
+    async fn proxy_log(
+        &self,
+        proxy: &Service,
+        node: &Node,
+    ) -> Result<Vec<(Timestamp, String)>, String> {
+        let tasks = self.store.tasks_of(&proxy.id).filter(|task| self.store.is_serving(task));
+        let source = match tasks.max_by_key(|task| task.node.as_ref() == Some(&node.id)) {
+            Some(task) => LogSourceId::Task(task.id.clone()),
+            // A standalone proxy has the ID of its container.
+            None => LogSourceId::Container(node.id.clone(), proxy.id.as_str().into()),
+        };
+        let request = LogRequest { follow: false, tail: Some(PROXY_LOG_LINES), since: None };
+        read_last_lines(self.logs.open(&source, request), PROXY_LOG_LINES).await
     }
 
     /// Reads the sockets of `service` on its node, or else inside its task.

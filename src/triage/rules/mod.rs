@@ -187,6 +187,7 @@ rules! {
     NetworkUnused = "network-unused", Dependency, Advice, Advice, 7, Swarm(objects::network_unused), "unused networks that are more than a day old";
     DependencyUnattached = "dependency-unattached", Wiring, Advice, Advice, 16, Shared(wiring::dependency_unattached), "services that name a service on another network";
     PortClosed = "port-closed", Wiring, Advice, Advice, 16, Shared(wiring::port_closed), "services that listen on only some of their published ports";
+    RouteDoubtful = "route-doubtful", Wiring, Advice, Advice, 16, Shared(wiring::route_doubtful), "services whose Traefik labels may not work";
     NoIpvs = "no-ipvs", Node, Advice, Advice, 21, Node(overlay::no_ipvs), "nodes without IPVS, which virtual IPs and the routing mesh need";
     UpdateFrequent = "update-frequent", Update, Advice, Advice, 16, Service(advice::frequent_updates), "services that were updated ten times or more in the last hour";
     SubnetCoversNodes = "subnet-covers-nodes", Dependency, Advice, Advice, 15, Shared(objects::subnet_covers_nodes), "overlay networks whose subnet contains a node's address";

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::exits::exit_code;
 use crate::{
     cluster::{
-        EVIDENCE_VALIDITY, Effect, Entrance, Fault, FaultStage, Route, Service, ServiceId, Subject,
+        EVIDENCE_VALIDITY, Effect, Entrance, Fault, FaultKind, FaultStage, Route, Service,
+        ServiceId, Subject,
     },
     text::name_list,
     triage::{
@@ -61,6 +62,35 @@ fn closed_port(cx: &Context<'_>, service: &Service) -> Option<Finding> {
 /// Reports the services with a router that fails or misdirects some requests.
 pub fn route_degraded(cx: &Context<'_>) -> Vec<Finding> {
     route_findings(cx, Effect::Degraded, Severity::Warning, ("is unreliable", "are unreliable"))
+}
+
+/// Reports the labels that break a site, unless something that skep can't see makes them work.
+pub fn route_doubtful(cx: &Context<'_>) -> Vec<Finding> {
+    let mut findings = BTreeMap::new();
+    for route in cx.store.wiring().routes().iter().filter(|route| !route.may_be_unused()) {
+        let Some(fault) = route.faults.first().filter(|fault| !fault.is_certain()) else {
+            continue;
+        };
+        let condition = match fault.kind {
+            FaultKind::UnknownResolver { .. } => "a file supplies the certificate",
+            FaultKind::NoHttps { .. } => "a load balancer ends TLS",
+            FaultKind::InvalidLabel { .. } | FaultKind::InvalidRule { .. } => {
+                "this Traefik accepts it, which skep reach can test"
+            }
+            _ => continue,
+        };
+        if cx.store.service(&fault.service).is_some_and(Service::wants_tasks) {
+            let finding = fault_finding(
+                Severity::Advice,
+                &format!("{} may not work", route.address()),
+                fault,
+            );
+            findings.entry(&fault.service).or_insert(
+                finding.explanation(format!("This is harmless if {condition}. {}", fault.fix())),
+            );
+        }
+    }
+    findings.into_values().collect()
 }
 
 fn route_findings(

@@ -21,7 +21,8 @@ use super::{
     reach::{ReachReport, Verdict},
 };
 use crate::{
-    cluster::{RunningError, Service, Since, Store, Subject, Timestamp},
+    cluster::{RunningError, Service, Since, Store, Subject, Timestamp, traefik_name},
+    logs::ProxyError,
     order::Order,
 };
 
@@ -120,6 +121,9 @@ impl Explanation {
         for service in services {
             let errors = store.running_errors(&service.id).take(MAX_LEADS);
             self.errors.extend(errors.map(|error| (service.name.clone(), error.clone())));
+            for error in proxy_errors(store, service) {
+                self.errors.extend((!self.errors.contains(&error)).then_some(error));
+            }
         }
         self.errors.order_by_key(|(_, error)| (!error.keeps_occurring, Reverse(error.count)));
         self.errors.truncate(MAX_LEADS);
@@ -146,6 +150,22 @@ impl Explanation {
         self.coverage.gaps.is_empty()
             && self.request.as_ref().is_none_or(|report| report.verdict != Verdict::NotFullyTested)
     }
+}
+
+/// Returns what the proxies have logged about the routers of `service` since its last change.
+fn proxy_errors(store: &Store, service: &Service) -> Vec<(Arc<str>, RunningError)> {
+    let (name, mut found) = (traefik_name(&service.name), Vec::new());
+    for route in store.wiring().routes_to(&service.id) {
+        let Some((router, proxy)) = route.router().zip(store.proxy_of(route)) else { continue };
+        let mut errors = store
+            .running_errors(&proxy.id)
+            .filter(|logged| Some(logged.last) >= store.spec_changed_at(service));
+        let own = errors.find(|logged| {
+            ProxyError::from_fields(&logged.error.line).concerns(&router.name, &name)
+        });
+        found.extend(own.map(|logged| (proxy.name.clone(), logged.clone())));
+    }
+    found
 }
 
 fn last_change(store: &Store, service: &Service) -> Option<LastChange> {

@@ -21,6 +21,7 @@ pub mod resolved_failures;
 pub mod restart_policy;
 pub mod rollbacks;
 pub mod rules;
+mod traefik;
 pub mod triage;
 pub mod updates;
 pub mod usage;

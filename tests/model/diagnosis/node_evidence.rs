@@ -77,7 +77,7 @@ fn with_standalone(image: &str, error: &str) -> Setup {
         error: error.into(),
         stopped_at: Some(ago(60)),
         ports: Vec::new(),
-        proxy: Proxy::detect(image, &[], std::iter::empty()),
+        proxy: Proxy::detect(image, (&[], &[]), std::iter::empty()),
     }];
     Setup(
         swarm(&[site("shop_web", &["proxy"], "web")]),

@@ -189,6 +189,7 @@ pub fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
         (RuleId::ProxyBroken, crate::diagnosis::wiring::rule_scenario(RuleId::ProxyBroken).into(), "swarmMode"),
         (RuleId::RouteBroken, crate::diagnosis::wiring::rule_scenario(RuleId::RouteBroken).into(), "shop.example"),
         (RuleId::RouteDegraded, crate::diagnosis::wiring::rule_scenario(RuleId::RouteDegraded).into(), "shop.example"),
+        (RuleId::RouteDoubtful, crate::diagnosis::wiring::rule_scenario(RuleId::RouteDoubtful).into(), "shop.example"),
         (RuleId::NameAmbiguous, crate::diagnosis::wiring::rule_scenario(RuleId::NameAmbiguous).into(), "shop_db, staging_db"),
         (RuleId::DependencyUnreachable, crate::diagnosis::wiring::rule_scenario(RuleId::DependencyUnreachable).into(), "db (DB_HOST)"),
         (RuleId::DependencyUnattached, crate::diagnosis::wiring::rule_scenario(RuleId::DependencyUnattached).into(), "db (DB_HOST)"),

@@ -71,7 +71,7 @@ pub fn site(name: &str, networks: &[&str], router: &str) -> Value {
     with_labels(spec(name, networks), &labels)
 }
 
-fn traefik(tag: &str, flags: &[&str]) -> Value {
+pub fn traefik(tag: &str, flags: &[&str]) -> Value {
     let mut spec = spec("edge_traefik", &["proxy"]);
     spec["TaskTemplate"]["ContainerSpec"] = json!({
         "Image": format!("traefik:{tag}"),
@@ -86,7 +86,7 @@ pub fn traefik_3() -> Value {
     traefik("v3.7", &["--providers.swarm.exposedbydefault=false"])
 }
 
-fn document(spec: &Value) -> Value {
+pub fn document(spec: &Value) -> Value {
     json!({ "ID": format!("id-of-{}", spec["Name"].as_str().unwrap()), "Version": { "Index": 7 }, "Spec": spec })
 }
 
@@ -116,6 +116,13 @@ pub fn rule_scenario(rule: RuleId) -> Cluster {
         RuleId::RouteDegraded => {
             swarm(&[traefik_3(), site("shop_web", &["proxy", "shop_back"], "web")])
         }
+        RuleId::RouteDoubtful => {
+            let web = with_labels(
+                site("shop_web", &["proxy"], "web"),
+                &[("http.routers.web.tls.certresolver", "le")],
+            );
+            swarm(&[traefik("v3.7", &["--providers.swarm", "--providers.file.directory=/d"]), web])
+        }
         RuleId::NameAmbiguous => {
             swarm(&[api, spec("shop_db", &["proxy"]), spec("staging_db", &["proxy"])])
         }
@@ -130,12 +137,12 @@ pub fn rule_scenario(rule: RuleId) -> Cluster {
     }
 }
 
-fn route_faults(store: &Store) -> Vec<(&'static str, Effect)> {
+pub fn route_faults(store: &Store) -> Vec<(&'static str, Effect)> {
     let faults = store.wiring().routes().iter().flat_map(|route| store.route_faults(route));
     faults.map(|fault| (fault.id(), fault.effect)).collect()
 }
 
-fn alerts(store: &Store) -> Vec<(RuleId, Option<RuleId>, String)> {
+pub fn alerts(store: &Store) -> Vec<(RuleId, Option<RuleId>, String)> {
     let all = problems(store, NOW, &Thresholds::default());
     all.iter()
         .filter(|p| p.needs_attention())
@@ -151,7 +158,7 @@ fn plan_risks(specs: &[Value], target: &Value, change: &Change) -> Vec<Risk> {
     risks.filter(|risk| matches!(risk, Risk::Miswired(_) | Risk::Affects(_))).collect()
 }
 
-fn new_faults(risks: impl IntoIterator<Item = Risk>) -> Vec<(String, &'static str, Severity)> {
+pub fn new_faults(risks: impl IntoIterator<Item = Risk>) -> Vec<(String, &'static str, Severity)> {
     let fault = |risk: Risk| match &risk {
         Risk::Miswired(new) => {
             Some((new.fault.service_name.to_string(), new.fault.id(), risk.severity()))
@@ -465,7 +472,7 @@ fn closed_port_is_a_fault_only_after_the_startup_time() {
 }
 
 /// Returns the verdict and its step, if the response has this status and body length.
-fn trace(
+pub fn trace(
     store: &Store,
     url: &str,
     result: Result<(u16, u64), RequestError>,

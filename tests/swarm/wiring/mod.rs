@@ -7,13 +7,15 @@
 //! 3. `skep why` without an argument names the faulty service first;
 //! 4. if all requests succeed, nothing claims otherwise.
 //!
-//! It then does the same for the [`faults`] of programs, which only their logs reveal.
+//! It then does the same for the [`faults`] of programs, which only their logs reveal. Finally, it
+//! compares the verdicts on generated [`labels`] with those of Traefik's API.
 //!
 //! The arguments after `wiring` select the mutations whose names contain any of them. Without any,
 //! `SKEP_SWARM=full` runs all, and `SKEP_SWARM=1` runs the sample that `SKEP_SEED` selects. The
 //! `traefik` program must be on the `PATH`.
 
 mod faults;
+mod labels;
 mod mutations;
 mod site;
 
@@ -50,7 +52,8 @@ pub fn run(filters: &[String]) -> ExitCode {
     ]
     .concat();
     let faults = select(faults::FAULTS.to_vec(), |fault| fault.0, filters, SAMPLE[2]);
-    let count = mutations.len() + faults.len();
+    let comparison = select(vec!["generated labels"], |name| *name, filters, 1);
+    let count = mutations.len() + faults.len() + comparison.len();
     assert!(count > 0, "no mutation matches {filters:?}");
     let started_at = Instant::now();
     let lab = Lab::with_size([1, 1]);
@@ -66,6 +69,9 @@ pub fn run(filters: &[String]) -> ExitCode {
     for fault in faults {
         failed += usize::from(!passes(fault.0, || faults::judge(&site, fault)));
         lab.try_docker(1, &["service", "rm", "worker"]);
+    }
+    for name in comparison {
+        failed += usize::from(!passes(name, || labels::compare(&mut site)));
     }
     let (passed, seconds) = (count - failed, started_at.elapsed().as_secs());
     println!("{passed} mutations passed, {failed} failed ({seconds} s)");
@@ -176,6 +182,11 @@ fn judge(site: &mut Site<'_>, stacks: Stacks, expected: Expected) {
         if fault == Some("ambiguous-name") { reach_database() } else { (url_code, url) };
     println!("        {}", report["message"].as_str().unwrap());
     assert_eq!((code, report["failed"]["fault"].as_str()), (2, fault), "{report:#}");
+    if expected == Expected::Observed("socket", Some("wrong-target-port")) {
+        // Only a label has changed, so the plan has compared it with the running task.
+        let cause = report["failed"]["message"].as_str().unwrap();
+        assert!(warnings.iter().any(|text| text.contains(cause)), "the plan had {warnings:#?}");
+    }
     if let Some(step) = step {
         return assert_eq!(report["failed"]["step"], step, "{report:#}");
     }

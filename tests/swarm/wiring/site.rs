@@ -72,8 +72,9 @@ impl Stacks {
             "--entryPoints.web.address=:80",
             "--entryPoints.websecure.address=:443",
             "--global.checkNewVersion=false",
+            "--api.insecure",
         ]);
-        traefik["ports"] = json!([port(80), port(443)]);
+        traefik["ports"] = json!([port(80), port(443), port(8080)]);
         traefik["volumes"] = json!([
             format!("{}:/var/run/docker.sock:ro", lab.path("{{.Node.Hostname}}.sock").display()),
             format!("{}:/traefik:ro", program.display()),
@@ -186,7 +187,7 @@ impl<'l> Site<'l> {
     }
 
     /// Waits until Traefik has read the current labels. A mutation of Traefik may prevent that.
-    fn wait_for_traefik(&mut self) {
+    pub fn wait_for_traefik(&mut self) {
         if self.stacks.edge != self.original.edge && self.stacks.shop == self.original.shop {
             let has_started = || {
                 ["http", "https"].iter().any(|s| !self.get(&format!("{s}://none.test/")).is_empty())
@@ -211,7 +212,7 @@ impl<'l> Site<'l> {
     }
 
     /// Returns the body of the response from the node that runs Traefik.
-    fn get(&self, url: &str) -> String {
+    pub fn get(&self, url: &str) -> String {
         let constraint =
             &self.stacks.edge["services"]["traefik"]["deploy"]["placement"]["constraints"][0];
         let node = self.lab.address(if constraint == "node.role==worker" { 2 } else { 1 });

@@ -9,8 +9,8 @@ use crate::{
     action::plan::{Risk, document::replicas},
     cluster::{
         ContainerWiring, Effect, Fault, FaultKind, FaultStage, Mode, NetworkFacts, NetworkId, Node,
-        Port, PublishMode, Route, STACK_LABEL, Service, ServiceId, Store, Topology, Wiring,
-        may_run, spec::items,
+        NodeQuery, Port, PublishMode, Request, Route, Router, STACK_LABEL, Service, ServiceId,
+        Store, Timestamp, Topology, Wiring, may_run, spec::items,
     },
     order::Order,
     text::name_list,
@@ -21,6 +21,8 @@ use crate::{
 pub(in crate::action::plan) struct WiringChange<'a> {
     /// The name and the new spec of each service that is written. The spec is null for a removal.
     pub services: Vec<(&'a str, &'a Value)>,
+    /// The names of those services whose tasks keep running.
+    pub keeping_tasks: Vec<&'a str>,
     /// The specs of the networks that are created.
     pub networks: Vec<&'a Value>,
     /// See [`Topology::container_names`].
@@ -58,7 +60,8 @@ impl NewFault {
 
 impl WiringChange<'_> {
     /// Compares the wiring of the cluster as it would be with the current one.
-    pub fn risks(&self, store: &Store) -> Vec<Risk> {
+    /// The sockets that the result depends on are added to `query`.
+    pub fn risks(&self, store: &Store, query: &mut NodeQuery) -> Vec<Risk> {
         if self.services.is_empty() {
             return Vec::new();
         }
@@ -91,6 +94,11 @@ impl WiringChange<'_> {
         let down: Vec<&ServiceId> =
             current.into_iter().filter(is_down_afterward).map(|s| &s.id).collect();
         let mut faults = route_faults(before, &after, store);
+        faults.extend(lost_hosts(before, &after, &topology, store));
+        let keeping_tasks =
+            self.keeping_tasks.iter().filter_map(|name| store.service_by_name(name));
+        faults
+            .extend(keeping_tasks.flat_map(|service| closed_ports(service, &after, store, query)));
         faults.extend(planned.iter().flat_map(|service| proxy_faults(service, store)));
         faults.extend(dependency_faults(before, &after, &topology, &down));
         let affected = store.affected_by(down).map(Risk::Affects);
@@ -138,29 +146,125 @@ fn is_same_kind(a: &Fault, b: &Fault) -> bool {
     a.service == b.service && discriminant(&a.kind) == discriminant(&b.kind) && b.effect >= a.effect
 }
 
+fn router_name(route: &Route) -> Option<&str> {
+    route.router().map(|router| &*router.name)
+}
+
 fn route_faults(before: &Wiring, after: &Wiring, store: &Store) -> Vec<NewFault> {
     let mut faults: Vec<NewFault> = Vec::new();
     for route in after.routes() {
         let Some(fault) = route.faults.first().filter(|fault| fault.is_certain()) else { continue };
         let address = route.address();
-        let earlier: Vec<&Route> =
-            before.routes_to(&route.service).filter(|r| r.address() == address).collect();
+        let earlier: Vec<&Route> = before
+            .routes_to(&route.service)
+            .filter(|old| old.address() == address || router_name(old) == router_name(route))
+            .collect();
         if earlier.iter().flat_map(|route| &route.faults).any(|old| is_same_kind(fault, old)) {
             continue;
         }
         let is_regression = store.tally(&route.service).running > 0
             && !matches!(fault.kind, FaultKind::UnknownResolver { .. })
-            && earlier
+            && earlier.iter().any(|route| !route.is_down());
+        add_site(&mut faults, fault.clone(), address, is_regression);
+    }
+    faults
+}
+
+/// Records that `site` gets `fault`. The sites with the same fault share one warning.
+fn add_site(faults: &mut Vec<NewFault>, fault: Fault, site: String, is_regression: bool) {
+    match faults.iter_mut().find(|known| known.fault == fault) {
+        Some(known) => {
+            known.is_regression |= is_regression;
+            known.sites.extend((!known.sites.contains(&site)).then_some(site));
+        }
+        None => faults.push(NewFault { fault, sites: vec![site], is_regression }),
+    }
+}
+
+/// Returns the router of a route that is meant to pass requests on to its service.
+fn serving_router(route: &Route) -> Option<&Router> {
+    let is_off = route
+        .faults
+        .iter()
+        .any(|fault| matches!(fault.kind, FaultKind::Disabled | FaultKind::Excluded { .. }));
+    route.router().filter(|router| !is_off && !router.only_redirects && !router.may_be_unused)
+}
+
+/// Returns the hosts that work now, and that no router is meant for afterward.
+fn lost_hosts(
+    before: &Wiring,
+    after: &Wiring,
+    topology: &Topology<'_>,
+    store: &Store,
+) -> Vec<NewFault> {
+    // The sites of a service that goes down are reported as affected instead.
+    let active: HashSet<&ServiceId> =
+        topology.services.iter().filter(|s| s.wants_tasks()).map(|s| &s.id).collect();
+    let remaining = after.routes().iter().filter(|route| active.contains(&route.service));
+    let remaining: Vec<_> =
+        remaining.filter_map(|route| Some((&route.service, serving_router(route)?))).collect();
+    let named: HashSet<&str> = remaining.iter().flat_map(|(_, router)| router.hosts()).collect();
+    let mut faults = Vec::new();
+    for route in
+        before.routes().iter().filter(|route| active.contains(&route.service) && !route.is_down())
+    {
+        let service =
+            store.service(&route.service).filter(|service| store.tally(&service.id).running > 0);
+        let Some((service, router)) = service.zip(serving_router(route)) else { continue };
+        for host in router.hosts().into_iter().filter(|host| !named.contains(host)) {
+            let request =
+                Request { host: &host.to_ascii_lowercase(), path: router.path().unwrap_or("/") };
+            // The catch-all of another service typically serves an error page.
+            let is_matched = remaining.iter().any(|(id, other)| {
+                other.matches(request) != Some(false)
+                    && (**id == service.id || !other.is_catch_all())
+            });
+            if !is_matched {
+                add_site(
+                    &mut faults,
+                    Fault::new(service, FaultKind::RouteRemoved, Effect::Down),
+                    host.to_owned(),
+                    true,
+                );
+            }
+        }
+    }
+    faults
+}
+
+/// Compares the ports that routers newly lead to with the sockets of a service that keeps its tasks.
+fn closed_ports(
+    service: &Service,
+    after: &Wiring,
+    store: &Store,
+    query: &mut NodeQuery,
+) -> Vec<NewFault> {
+    let [old, mut new] = [store.wiring(), after].map(|wiring| {
+        let routes = wiring.routes_to(&service.id).filter(|route| !route.is_down());
+        Vec::from_iter(
+            routes.filter_map(|route| Some((serving_router(route)?.address(), route.tcp_port()?))),
+        )
+    });
+    new.retain(|route| !old.contains(route));
+    // A plan has no clock, so the task never counts as starting.
+    let sockets = store.socket_query(service, Timestamp::from_nanos(i64::MAX));
+    let Some(sockets) = sockets.filter(|_| !new.is_empty()) else { return Vec::new() };
+    let check = store.node_facts().sockets_of(&sockets);
+    query.sockets.push(sockets);
+    let mut faults = Vec::new();
+    for (site, port) in new {
+        if let Some(check) = check
+            && let Some(fault) = check.fault_on(port)
+        {
+            let works_now = old
                 .iter()
-                .any(|route| route.faults.iter().all(|old| old.effect != Effect::Down));
-        match faults.iter_mut().find(|known| known.fault == *fault) {
-            Some(known) => {
-                known.is_regression |= is_regression;
-                known.sites.extend((!known.sites.contains(&address)).then_some(address));
-            }
-            None => {
-                faults.push(NewFault { fault: fault.clone(), sites: vec![address], is_regression })
-            }
+                .any(|(old_site, port)| *old_site == site && check.fault_on(*port).is_none());
+            add_site(
+                &mut faults,
+                Fault::new(service, FaultKind::PortClosed(fault), Effect::Down),
+                site,
+                works_now,
+            );
         }
     }
     faults

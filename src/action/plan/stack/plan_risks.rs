@@ -30,7 +30,8 @@ pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, sto
     if recording.is_standalone {
         return;
     }
-    plan.warnings.extend(wiring_risks(plan, recording, store).into_iter().map(StackWarning::from));
+    let risks = wiring_risks(plan, recording, store);
+    plan.warnings.extend(risks.into_iter().map(StackWarning::from));
     plan.warnings.extend(address_shortages(plan, store));
     add_split_volumes(plan, store);
     if !recording.restores_policies {
@@ -65,18 +66,23 @@ pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, sto
 }
 
 /// Returns the routes and dependencies that the deploy breaks.
-fn wiring_risks(plan: &StackPlan, recording: &Recording, store: &Store) -> Vec<Risk> {
+fn wiring_risks(plan: &mut StackPlan, recording: &Recording, store: &Store) -> Vec<Risk> {
     let mut wiring = WiringChange::default();
     for change in plan.changes.iter().filter(|change| change.action != StackAction::Unchanged) {
         match (change.kind, change.action) {
-            (StackObject::Service, _) => wiring.services.push((&change.name, &change.after)),
+            (StackObject::Service, _) => {
+                wiring.services.push((&change.name, &change.after));
+                wiring
+                    .keeping_tasks
+                    .extend((change.restarts.unwrap_or(0) == 0).then_some(&*change.name));
+            }
             (StackObject::Network, StackAction::Create) => wiring.networks.push(&change.after),
             _ => {}
         }
     }
     let names = recording.container_names.iter();
     wiring.container_names = names.map(|(name, service)| (&**name, &**service)).collect();
-    wiring.risks(store)
+    wiring.risks(store, &mut plan.query)
 }
 
 /// Warns about the services that share a local volume and may run on different nodes.

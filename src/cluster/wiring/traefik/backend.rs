@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Protocol, Proxy,
-    labels::{Kind, Labels, Object, PORT, URL},
+    LabelError, Protocol, Proxy,
+    labels::{Kind, Labels, Object, PORT, URL, is_inside, traefik_name},
 };
 use crate::{
     cluster::{
@@ -31,6 +31,8 @@ pub(super) struct Backend<'a> {
     pub is_certain: bool,
     /// The fault that makes Traefik ignore all the labels.
     pub ignored: Option<Fault>,
+    /// True if Traefik adds an HTTP router, because the labels define none.
+    pub has_default_router: bool,
 }
 
 impl<'a> Backend<'a> {
@@ -62,7 +64,14 @@ impl<'a> Backend<'a> {
         };
         let mut proxies = all_proxies.to_vec();
         proxies.order_by_cached_key(|(proxy, _)| !shares_network(proxy));
-        let mut backend = Self { service, labels, proxies, is_certain: true, ignored: None };
+        let mut backend = Self {
+            service,
+            labels,
+            proxies,
+            is_certain: true,
+            ignored: None,
+            has_default_router: false,
+        };
         let may_read_containers =
             |(_, proxy): &ProxyService<'_>| proxy.reads_containers() != Some(false);
         if is_misplaced && backend.proxies.iter().any(|(_, p)| p.reads_containers() == Some(true)) {
@@ -82,9 +91,44 @@ impl<'a> Backend<'a> {
             backend.is_certain &= backend.proxies[0].1.is_at_least(&[2]).is_some();
             backend.ignored = Some(backend.fault(FaultKind::Version1Labels, Effect::Down));
         } else {
-            backend.ignored = backend.decoding_fault();
+            backend.ignored =
+                backend.host_network_fault(topology).or_else(|| backend.decoding_fault());
+            backend.apply_default_rule();
         }
         Some(backend)
+    }
+
+    /// Adds the router and the rules that Traefik derives from the service's name.
+    fn apply_default_rule(&mut self) {
+        let (name, labels) = (traefik_name(&self.service.name), &mut self.labels);
+        let rule = self.proxies[0].1.default_rule(&name);
+        let counts =
+            [Kind::Router, Kind::Service].map(|kind| labels.of_kind(Protocol::Http, kind).count());
+        self.has_default_router = counts == [0, 1];
+        if self.has_default_router {
+            labels.objects.push(Object {
+                protocol: Protocol::Http,
+                kind: Kind::Router,
+                name,
+                options: BTreeMap::new(),
+            });
+        }
+        for object in &mut labels.objects {
+            if (object.protocol, object.kind, object.option("rule"))
+                == (Protocol::Http, Kind::Router, None)
+            {
+                object.options.extend(rule.as_deref().map(|rule| ("rule".to_owned(), rule.into())));
+            }
+        }
+    }
+
+    /// Returns a fault if Traefik skips the tasks, because they have no address on a Swarm network.
+    fn host_network_fault(&self, topology: &Topology<'_>) -> Option<Fault> {
+        // The plain Docker provider can route to such a container by its own labels.
+        let has_other_route = !self.service.wiring.traefik_labels.is_empty()
+            && self.proxies.iter().any(|(_, proxy)| proxy.reads_containers() != Some(false));
+        let effect = Effect::down_if(!has_other_route);
+        topology.uses_host_network(self.service).then(|| self.fault(FaultKind::HostNetwork, effect))
     }
 
     /// Returns a fault of this service. It is uncertain if the service may not be routed at all.
@@ -97,9 +141,11 @@ impl<'a> Backend<'a> {
     fn select_proxies(&mut self, shares_network: impl Fn(&Service) -> bool) {
         let Some(&(nearest, _)) = self.proxies.first() else { return };
         let (service, enable, proxy) = (self.service, self.labels.enable, nearest.name.to_string());
-        let has_invalid_labels = !self.labels.invalid.is_empty();
+        // A faulty `enable` label shows the intent, and is reported as invalid later.
+        let tries_to_enable =
+            self.labels.invalid.iter().any(|(key, _)| key.starts_with("traefik.enable"));
         let is_enabled =
-            |p: &Proxy| enable.or(has_invalid_labels.then_some(true)).or(p.exposes_by_default());
+            |p: &Proxy| enable.or(tries_to_enable.then_some(true)).or(p.exposes_by_default());
         let has_both_kinds_of_labels = !service.wiring.traefik_labels.is_empty();
         type Condition<'a> = &'a dyn Fn(&Proxy) -> Option<bool>;
         let conditions: [(Condition, _, _); 3] = [
@@ -130,15 +176,33 @@ impl<'a> Backend<'a> {
 
     /// Returns the fault for which Traefik drops all labels of a service that it has selected.
     fn decoding_fault(&self) -> Option<Fault> {
-        let effect = |is_certain: bool| if is_certain { Effect::Down } else { Effect::Uncertain };
-        let labels = &self.labels;
+        let (labels, proxy) = (&self.labels, self.proxies[0].1);
+        let reads_both = proxy.is_at_least(&SWARM_PREFIX_VERSION);
         let mut faults = Vec::new();
-        for (key, is_certain) in &labels.invalid {
-            faults.push((FaultKind::InvalidLabel { key: key.clone() }, effect(*is_certain)));
+        for (key, error) in labels.invalid.iter().cloned() {
+            let is_certain = match error {
+                _ if is_inside(&key, "traefik.swarm") && reads_both != Some(true) => false,
+                // Traefik 2 replaces some invalid durations with their defaults.
+                LabelError::NotDuration => proxy.is_version_3() == Some(true),
+                _ => proxy.has_known_options() || !error.may_be_new_option(),
+            };
+            faults.push((FaultKind::InvalidLabel { key, error }, Effect::down_if(is_certain)));
         }
-        let reads_both = self.proxies[0].1.is_at_least(&SWARM_PREFIX_VERSION);
+        for service in labels.of_kind(Protocol::Http, Kind::Service) {
+            if service.option(URL).is_some()
+                && service.option(PORT).or(service.option("loadbalancer.server.scheme")).is_some()
+            {
+                faults.push((
+                    FaultKind::InvalidLabel {
+                        key: service.key(URL),
+                        error: LabelError::UrlWithPort,
+                    },
+                    Effect::Down,
+                ));
+            }
+        }
         if labels.has_docker_prefix && labels.has_swarm_prefix && reads_both != Some(false) {
-            faults.push((FaultKind::BothPrefixes, effect(reads_both.is_some())));
+            faults.push((FaultKind::BothPrefixes, Effect::down_if(reads_both.is_some())));
         }
         for protocol in Protocol::ALL {
             let Some(first) = labels.objects.iter().find(|o| o.protocol == protocol) else {
@@ -147,7 +211,7 @@ impl<'a> Backend<'a> {
             let mut services = labels.of_kind(protocol, Kind::Service).peekable();
             let needs_service = protocol == Protocol::Http || first.kind == Kind::Router;
             let lacks_port = |service: &&Object| {
-                service.options.keys().any(|key| key.starts_with("loadbalancer."))
+                (proxy.has_known_options() || service.sections().contains("loadbalancer"))
                     && service.option(PORT).or(service.option(URL)).is_none()
             };
             let without_port = match services.peek() {

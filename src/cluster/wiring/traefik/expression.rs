@@ -6,11 +6,13 @@ use regex::RegexBuilder;
 const MAX_BYTES: usize = 16 << 10;
 const MAX_DEPTH: usize = 32;
 const MAX_REGEX_BYTES: usize = 1 << 20;
+/// The characters that may follow a backslash in double quotes.
+const GO_ESCAPES: &str = r#"\"abfnrtvxuU0123"#;
 
 /// An expression such as ``Host(`a`) && !PathPrefix(`/b`)``.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Expression {
-    /// A function, with its name in lowercase.
+    /// A function, with its name as it is written.
     Call(String, Vec<String>),
     Not(Box<Self>),
     All(Vec<Self>),
@@ -30,7 +32,8 @@ impl Expression {
         expression.or(parser.is_too_deep.then_some(Self::Unknown))
     }
 
-    /// Evaluates the expression. `call` and the result are `None` if the value is unknown.
+    /// Evaluates the expression. `call` gets each name in lowercase. Its result and that of the
+    /// expression are `None` if the value is unknown.
     pub fn evaluate(&self, call: &impl Fn(&str, &[String]) -> Option<bool>) -> Option<bool> {
         let decide = |parts: &[Self], decisive: bool| {
             let values: Vec<_> = parts.iter().map(|part| part.evaluate(call)).collect();
@@ -40,7 +43,7 @@ impl Expression {
             }
         };
         match self {
-            Self::Call(name, arguments) => call(name, arguments),
+            Self::Call(name, arguments) => call(&name.to_ascii_lowercase(), arguments),
             Self::Not(inner) => inner.evaluate(call).map(|value| !value),
             Self::All(parts) => decide(parts, false),
             Self::Any(parts) => decide(parts, true),
@@ -51,11 +54,25 @@ impl Expression {
     /// Returns the arguments of each call of one of `functions` that is not negated.
     pub fn calls(&self, functions: &[&str]) -> Vec<&[String]> {
         match self {
-            Self::Call(name, arguments) if functions.contains(&name.as_str()) => vec![arguments],
+            Self::Call(name, arguments)
+                if functions.iter().any(|f| f.eq_ignore_ascii_case(name)) =>
+            {
+                vec![arguments]
+            }
             Self::All(parts) | Self::Any(parts) => {
                 parts.iter().flat_map(|part| part.calls(functions)).collect()
             }
             _ => Vec::new(),
+        }
+    }
+
+    /// Returns the name and the arguments of every call.
+    pub fn all_calls(&self) -> Vec<(&str, &[String])> {
+        match self {
+            Self::Call(name, arguments) => vec![(name, arguments)],
+            Self::Not(inner) => inner.all_calls(),
+            Self::All(parts) | Self::Any(parts) => parts.iter().flat_map(Self::all_calls).collect(),
+            Self::Unknown => Vec::new(),
         }
     }
 }
@@ -77,11 +94,16 @@ impl Parser<'_> {
         rest.inspect(|rest| self.rest = rest).is_some()
     }
 
+    /// Consumes a binary operator. As in Go, it can end a line, but can't start one.
+    fn accept_operator(&mut self, operator: &str) -> bool {
+        self.rest.trim_start_matches([' ', '\t']).starts_with(operator) && self.accept(operator)
+    }
+
     fn any(&mut self, depth: usize) -> Option<Expression> {
         let mut alternatives = Vec::new();
-        while alternatives.is_empty() || self.accept("||") {
+        while alternatives.is_empty() || self.accept_operator("||") {
             let mut conditions = vec![self.operand(depth)?];
-            while self.accept("&&") {
+            while self.accept_operator("&&") {
                 conditions.push(self.operand(depth)?);
             }
             alternatives.push(Expression::All(conditions));
@@ -113,7 +135,7 @@ impl Parser<'_> {
                 return None;
             }
         }
-        Some(Expression::Call(name.to_ascii_lowercase(), arguments))
+        Some(Expression::Call(name.to_owned(), arguments))
     }
 
     /// Parses a string in backticks, or in double quotes with escapes.
@@ -128,7 +150,7 @@ impl Parser<'_> {
         loop {
             match characters.next()? {
                 '"' => break,
-                '\\' => value.push(characters.next()?),
+                '\\' => value.push(characters.next().filter(|c| GO_ESCAPES.contains(*c))?),
                 character => value.push(character),
             }
         }

@@ -1,20 +1,15 @@
 //! Decodes the Traefik labels of one service.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use super::options::{self, LabelError, OptionType};
 
 const PREFIX: &str = "traefik.";
-const SECTIONS: [&str; 4] = ["routers", "services", "middlewares", "serverstransports"];
-const ROUTER_OPTIONS: [&str; 9] = [
-    "rule",
-    "rulesyntax",
-    "entrypoints",
-    "middlewares",
-    "service",
-    "priority",
-    "tls",
-    "observability",
-    "parentrefs",
-];
+/// Traefik decodes every key that starts like this, which includes `https.` and `enabled`.
+const DECODED_PREFIXES: [&str; 6] = ["http", "tcp", "udp", "enable", "docker.", "swarm."];
 pub(super) const PORT: &str = "loadbalancer.server.port";
 pub(super) const URL: &str = "loadbalancer.server.url";
 
@@ -42,6 +37,8 @@ pub(super) enum Kind {
     Router,
     Service,
     Middleware,
+    /// Labels can refer to TLS options, but can't define them.
+    TlsOptions,
 }
 
 impl Kind {
@@ -50,6 +47,7 @@ impl Kind {
             Self::Router => "router",
             Self::Service => "service",
             Self::Middleware => "middleware",
+            Self::TlsOptions => "TLS options",
         }
     }
 }
@@ -69,11 +67,19 @@ impl Object {
         self.options.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
     }
 
-    /// Returns the items of an option that is a list, written with commas or with indexes.
+    /// Returns the items of an option that is a list.
     pub fn list(&self, key: &str) -> Vec<&str> {
-        let values = self.options.iter().filter(|(name, _)| name.split('[').next() == Some(key));
-        let items = values.flat_map(|(_, value)| value.split(',')).map(str::trim);
-        items.filter(|item| !item.is_empty()).collect()
+        self.option(key).into_iter().flat_map(|value| value.split(',')).map(str::trim).collect()
+    }
+
+    /// Returns the key of the label that sets `option`.
+    pub fn key(&self, option: &str) -> String {
+        format!("{PREFIX}{}.{}s.{}.{option}", self.protocol.as_str(), self.kind.as_str(), self.name)
+    }
+
+    /// Returns the first part of each option's key. For a middleware, these are its types.
+    pub fn sections(&self) -> BTreeSet<&str> {
+        self.options.keys().filter_map(|key| key.split('.').next()).collect()
     }
 }
 
@@ -87,21 +93,29 @@ pub(super) struct Labels {
     pub has_swarm_prefix: bool,
     /// The value of `traefik.frontend.rule`, which only Traefik 1 reads.
     pub version_1_rule: Option<Arc<str>>,
-    /// The keys that Traefik can't decode, each with whether that is certain. A key that skep
-    /// doesn't know may belong to a newer Traefik.
-    pub invalid: Vec<(String, bool)>,
+    /// The keys that Traefik can't decode.
+    pub invalid: Vec<(String, LabelError)>,
 }
 
 impl Labels {
     pub fn decode(labels: &[(Arc<str>, Arc<str>)]) -> Self {
         let mut decoded = Self::default();
+        let mut disabled_sections = Vec::new();
         for (key, value) in labels.iter().filter(|(key, _)| is_label(key)) {
             let lowercase = key[PREFIX.len()..].to_ascii_lowercase();
+            if DECODED_PREFIXES.iter().any(|prefix| lowercase.starts_with(prefix)) {
+                match check_label((key, &lowercase), value, labels) {
+                    Ok(OptionType::Switch)
+                        if !value.is_empty() && !value.eq_ignore_ascii_case("true") =>
+                    {
+                        disabled_sections.push(key)
+                    }
+                    Ok(_) => {}
+                    Err(error) => decoded.invalid.push((key.to_string(), error)),
+                }
+            }
             match lowercase.split_once('.').unwrap_or((&lowercase, "")) {
-                ("enable", "") => match parse_bool(value) {
-                    None => decoded.invalid.push((key.to_string(), true)),
-                    enable => decoded.enable = enable,
-                },
+                ("enable", "") => decoded.enable = parse_bool(value),
                 ("docker", option) => {
                     decoded.has_docker_prefix = true;
                     if option == "network" {
@@ -122,6 +136,14 @@ impl Labels {
                 }
             }
         }
+        for section in disabled_sections {
+            for object in &mut decoded.objects {
+                let prefix = object.key("");
+                object
+                    .options
+                    .retain(|option, _| !is_inside(&format!("{prefix}{option}."), section));
+            }
+        }
         decoded
     }
 
@@ -133,14 +155,8 @@ impl Labels {
             "routers" => Kind::Router,
             "services" => Kind::Service,
             "middlewares" => Kind::Middleware,
-            _ => return self.check_spelling(key, section, &SECTIONS),
+            _ => return,
         };
-        if kind == Kind::Router {
-            let field = option.split(['.', '[']).next().unwrap_or_default();
-            self.check_spelling(key, field, &ROUTER_OPTIONS);
-        } else if kind == Kind::Service && matches!(option, "loadbalancer.port" | "server.port") {
-            self.invalid.push((key.to_owned(), true));
-        }
         let is_same = |object: &Object| {
             (object.protocol, object.kind) == (protocol, kind)
                 && object.name.eq_ignore_ascii_case(name)
@@ -153,13 +169,6 @@ impl Labels {
         self.objects[index].options.insert(option.to_owned(), value.clone());
     }
 
-    fn check_spelling(&mut self, key: &str, word: &str, known: &[&str]) {
-        if !known.contains(&word) {
-            let is_typo = |name: &&str| name.trim_end_matches('s') == word.trim_end_matches('s');
-            self.invalid.push((key.to_owned(), known.iter().any(is_typo)));
-        }
-    }
-
     pub fn of_kind(&self, protocol: Protocol, kind: Kind) -> impl Iterator<Item = &Object> {
         self.objects.iter().filter(move |o| o.protocol == protocol && o.kind == kind)
     }
@@ -167,6 +176,36 @@ impl Labels {
     pub fn has_routers(&self) -> bool {
         self.objects.iter().any(|object| object.kind == Kind::Router)
     }
+}
+
+/// Returns the type of one of the `labels`, whose `key` ends in the lowercase `path`.
+fn check_label(
+    (key, path): (&str, &str),
+    value: &str,
+    labels: &[(Arc<str>, Arc<str>)],
+) -> Result<OptionType, LabelError> {
+    if !key.starts_with(PREFIX) {
+        return Err(LabelError::MalformedKey);
+    }
+    let option_type = options::type_of(path)?;
+    // A key that ends in a name, such as `http.routers.web`, defines an object without options.
+    let needs_options = option_type == OptionType::Section && path.split('.').count() != 3;
+    if needs_options && !labels.iter().any(|(other, _)| is_inside(other, key)) {
+        return Err(LabelError::EmptySection);
+    }
+    option_type.check(value).map(|()| option_type)
+}
+
+/// Returns true if `key` starts with `section` and a dot, ignoring case.
+pub(super) fn is_inside(key: &str, section: &str) -> bool {
+    key.split_at_checked(section.len())
+        .is_some_and(|(start, rest)| start.eq_ignore_ascii_case(section) && rest.starts_with('.'))
+}
+
+/// Returns Traefik's name for a Swarm service, such as `shop-web` for `shop_web`.
+pub fn traefik_name(service: &str) -> String {
+    let words = service.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
+    Vec::from_iter(words).join("-")
 }
 
 pub(in crate::cluster::wiring) fn is_label(key: &str) -> bool {

@@ -6,24 +6,29 @@
 mod backend;
 mod expression;
 mod labels;
+mod options;
 mod proxy;
 mod router;
+mod router_check;
+mod rule;
 mod shadowing;
 
-use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
+use std::{cmp::Reverse, sync::Arc};
 
 use hashbrown::HashMap;
 
 pub(super) use self::labels::is_label;
 use self::{
     backend::{Backend, ProxyService},
-    expression::Expression,
     labels::{Kind, Labels, Object, PORT},
+    router_check::RouterCheck,
 };
 pub use self::{
-    labels::Protocol,
+    labels::{Protocol, traefik_name},
+    options::LabelError,
     proxy::{EntryPoint, Proxy},
     router::{Request, Router},
+    rule::RuleError,
 };
 use super::{Effect, Entrance, Fault, FaultKind, Route, Topology};
 use crate::{cluster::Service, order::Order};
@@ -49,7 +54,7 @@ pub(super) fn routes(topology: &Topology<'_>, services: &[&Service]) -> Vec<Rout
     let mut definitions: HashMap<_, Vec<_>> = HashMap::new();
     for backend in backends.iter().filter(|backend| backend.is_loaded()) {
         for object in &backend.labels.objects {
-            let key = (object.protocol, object.kind, object.name.to_ascii_lowercase());
+            let key = (object.protocol, object.kind, object.name.clone());
             definitions.entry(key).or_default().push((backend, object));
         }
     }
@@ -74,7 +79,7 @@ type Definition<'a> = (&'a Backend<'a>, &'a Object);
 /// The objects of all services, whose names share one namespace in Traefik.
 struct Configuration<'a> {
     topology: &'a Topology<'a>,
-    /// The definitions of each lowercase name.
+    /// The definitions of each name. Names are case-sensitive.
     definitions: HashMap<(Protocol, Kind, String), Vec<Definition<'a>>>,
     /// False if a service is unreadable, so that a missing name proves nothing.
     is_complete: bool,
@@ -82,13 +87,48 @@ struct Configuration<'a> {
 }
 
 impl<'a> Configuration<'a> {
+    /// Judges a router against the proxy that most likely serves it.
     fn route(&self, backend: &'a Backend<'a>, object: &'a Object) -> Route {
-        let mut router = Router::new(object, None);
-        let has_entry_point = |(_, proxy): &&ProxyService<'_>| {
+        let router = Router::new(object);
+        let mut candidates = backend.proxies.iter().filter(|(_, proxy)| {
             proxy.entry_points().is_none_or(|all| all.iter().any(|entry| router.uses(entry)))
-        };
-        let proxy = backend.proxies.iter().find(has_entry_point).or(backend.proxies.first());
+        });
+        let first = candidates.next().or(backend.proxies.first());
+        let route = self.route_through(first, (backend, object), router.clone());
+        if !route.faults.iter().any(Fault::is_certain) {
+            return route;
+        }
+        // Unknown constraints may assign the service to another proxy, with which it works.
+        for other in candidates {
+            let are_both_known =
+                first.into_iter().chain([other]).all(|(_, proxy)| proxy.is_configured_by_flags());
+            let mut alternative =
+                self.route_through(Some(other), (backend, object), router.clone());
+            if !are_both_known && !alternative.faults.iter().any(Fault::is_certain) {
+                alternative.faults.extend(
+                    route
+                        .faults
+                        .into_iter()
+                        .map(|fault| Fault { effect: Effect::Uncertain, ..fault }),
+                );
+                return alternative;
+            }
+        }
+        route
+    }
+
+    fn route_through(
+        &self,
+        proxy: Option<&ProxyService<'a>>,
+        (backend, object): Definition<'a>,
+        mut router: Router,
+    ) -> Route {
         router.proxy = proxy.map(|(service, _)| service.id.clone());
+        router.may_be_unused = backend.has_default_router
+            && object.protocol == Protocol::Http
+            && proxy.is_none_or(|(service, proxy)| {
+                service.id == backend.service.id || proxy.provider_option("defaultrule").is_none()
+            });
 
         if let Some(entry_points) = proxy.and_then(|(_, proxy)| proxy.entry_points()) {
             let mut used = entry_points.iter().filter(|entry| router.uses(entry)).peekable();
@@ -97,7 +137,7 @@ impl<'a> Configuration<'a> {
 
         let mut own = backend.labels.of_kind(object.protocol, Kind::Service);
         let mut target = match object.option("service") {
-            Some(name) => own.find(|service| service.name.eq_ignore_ascii_case(name)),
+            Some(name) => own.find(|service| service.name == name),
             None => own.next().filter(|_| own.next().is_none()),
         }
         .map(|service| (backend, service));
@@ -109,6 +149,13 @@ impl<'a> Configuration<'a> {
             router.only_redirects = check.only_redirects(&router);
             faults = check.faults;
         }
+        if router.may_be_unused {
+            // An invalid label may be the misspelled router that was meant to exist instead.
+            let others = faults
+                .iter_mut()
+                .filter(|fault| !matches!(fault.kind, FaultKind::InvalidLabel { .. }));
+            others.for_each(|fault| fault.effect = Effect::Uncertain);
+        }
 
         Route {
             service: target.map_or(backend, |(owner, _)| owner).service.id.clone(),
@@ -117,177 +164,4 @@ impl<'a> Configuration<'a> {
             faults,
         }
     }
-}
-
-/// Collects the faults of one router.
-struct RouterCheck<'c, 'a> {
-    configuration: &'c Configuration<'a>,
-    backend: &'a Backend<'a>,
-    object: &'a Object,
-    proxy: ProxyService<'a>,
-    faults: Vec<Fault>,
-}
-
-impl<'a> RouterCheck<'_, 'a> {
-    fn add(&mut self, kind: FaultKind, effect: Effect) {
-        self.faults.push(self.backend.fault(kind, effect));
-    }
-
-    /// Checks the rule, the entry points and the certificate resolver.
-    fn settings(&mut self, router: &Router) {
-        let (object, proxy) = (self.object, self.proxy.1);
-        let syntax = object.option("rulesyntax").or(proxy.flag("core.defaultrulesyntax"));
-        let takes_one_argument = proxy.is_at_least(&[3]) == Some(true)
-            && proxy.is_configured_by_flags()
-            && syntax != Some("v2");
-        let is_valid = |rule: Expression| {
-            let calls = rule.calls(&["host", "path", "pathprefix"]);
-            !takes_one_argument || calls.iter().all(|arguments| arguments.len() == 1)
-        };
-        if object.option("rule").is_some_and(|rule| !Expression::parse(rule).is_some_and(is_valid))
-        {
-            self.add(FaultKind::InvalidRule { router: router.name.clone() }, Effect::Down);
-        }
-        if let Some(known) = proxy.entry_points()
-            && let Some(name) = router.entry_points.first()
-            && !known.iter().any(|entry| router.uses(entry))
-        {
-            let known = known.into_iter().map(|entry| entry.name).filter(|name| name != "traefik");
-            let kind = FaultKind::UnknownEntryPoint { name: name.clone(), known: known.collect() };
-            self.add(kind, Effect::Down);
-        }
-        if let Some(name) = object.option("tls.certresolver")
-            && proxy.has_section(&format!("certificatesresolvers.{}", name.to_ascii_lowercase()))
-                == Some(false)
-        {
-            self.add(FaultKind::UnknownResolver { name: name.to_owned() }, Effect::Degraded);
-        }
-    }
-
-    /// Checks the names that the router defines and uses. Returns the Traefik service that it leads
-    /// to, which is `own` if the router's own labels define it.
-    fn references(&mut self, own: Option<Definition<'a>>) -> Option<Definition<'a>> {
-        let (backend, object) = (self.backend, self.object);
-        let is_deleted = self.check_conflict((backend, object));
-        for name in object.list("middlewares") {
-            if let Some(middleware) = self.look_up(Kind::Middleware, name) {
-                self.check_conflict(middleware);
-            }
-        }
-        let target = match (own, object.option("service")) {
-            (None, Some(name)) => self.look_up(Kind::Service, name)?,
-            (None, None) if backend.labels.of_kind(object.protocol, Kind::Service).count() > 1 => {
-                self.add(FaultKind::NoServiceChosen { router: object.name.clone() }, Effect::Down);
-                return None;
-            }
-            _ => own?,
-        };
-        let (owner, service) = target;
-        if !self.check_conflict(target) && !is_deleted {
-            // Services of one stack that also share the router are balanced on purpose, as in a
-            // canary release.
-            let mut routers = self.rivals((backend, object));
-            routers.retain(|(other, _)| other.service.stack == backend.service.stack);
-            let mut merged = self.rivals(target);
-            merged
-                .retain(|(other, _)| routers.iter().all(|(b, _)| b.service.id != other.service.id));
-            if !merged.is_empty() && own.is_some() {
-                let kind =
-                    FaultKind::MergedService { name: service.name.clone(), others: names(&merged) };
-                self.add(kind, Effect::Degraded);
-            }
-        }
-        if service.option(PORT).is_some() {
-            self.faults.extend(owner.network_fault(self.configuration.topology, self.proxy));
-        }
-        Some(target)
-    }
-
-    fn only_redirects(&self, router: &Router) -> bool {
-        // The proxy has no application of its own to which a request could be passed on.
-        let is_on_proxy = self.backend.service.id == self.proxy.0.id;
-        // One of several entry points may add TLS, and its requests are not redirected.
-        let is_plain = !router.has_tls && router.entry_points.len() == 1;
-        let names =
-            self.object.list("middlewares").into_iter().filter_map(|name| name.split('@').next());
-        names.flat_map(|name| self.definitions(Kind::Middleware, name)).any(|(_, middleware)| {
-            let is_to_https = middleware.option("redirectscheme.scheme") == Some("https");
-            is_to_https && (is_plain || is_on_proxy)
-                || is_on_proxy && middleware.option("redirectregex.regex").is_some()
-        })
-    }
-
-    /// Returns the definitions of a name that this router's proxy reads.
-    fn definitions(&self, kind: Kind, name: &str) -> impl Iterator<Item = Definition<'a>> {
-        let key = (self.object.protocol, kind, name.to_ascii_lowercase());
-        let all = self.configuration.definitions.get(&key).into_iter().flatten().copied();
-        all.filter(|(backend, _)| backend.proxies.iter().any(|(p, _)| p.id == self.proxy.0.id))
-    }
-
-    /// Returns the object that the router refers to, and reports it if it can't exist.
-    fn look_up(&mut self, kind: Kind, reference: &str) -> Option<Definition<'a>> {
-        let proxy = self.proxy.1;
-        let (name, provider) = reference.split_once('@').unwrap_or((reference, proxy.provider()));
-        let found = self.definitions(kind, name).next();
-        let is_missing = match provider {
-            _ if provider == proxy.provider() => found.is_none() && self.configuration.is_complete,
-            "docker" => proxy.reads_containers() == Some(false),
-            "swarm" => proxy.is_at_least(&[3]) == Some(false),
-            "file" => proxy.has_section("providers.file") == Some(false),
-            _ => false,
-        };
-        if is_missing {
-            let (router, name) = (self.object.name.clone(), reference.to_owned());
-            self.add(FaultKind::UnknownObject { router, kind: kind.as_str(), name }, Effect::Down);
-        }
-        found.filter(|_| matches!(provider, "docker" | "swarm") && !is_missing)
-    }
-
-    /// Returns the definitions of the same name in other services that certainly share a proxy.
-    fn rivals(&self, (owner, object): Definition<'a>) -> Vec<Definition<'a>> {
-        // The static files of several proxies may split the services between them.
-        let is_known = self.configuration.has_one_proxy || self.proxy.1.is_configured_by_flags();
-        let is_rival = |(other, definition): &Definition<'_>| {
-            other.service.id != owner.service.id
-                && other.is_certain
-                && definition.name == object.name
-        };
-        self.definitions(object.kind, &object.name).filter(|d| is_known && is_rival(d)).collect()
-    }
-
-    /// Reports an object that Traefik deletes because other services define it differently.
-    fn check_conflict(&mut self, definition: Definition<'a>) -> bool {
-        let mut rivals = self.rivals(definition);
-        rivals.retain(|rival| settings(*rival) != settings(definition));
-        if !rivals.is_empty() {
-            let (owner, object) = definition;
-            let (kind, name) = (object.kind.as_str(), object.name.clone());
-            let kind = FaultKind::NameConflict { kind, name, others: names(&rivals) };
-            let fault = self.backend.fault(kind, Effect::Down);
-            self.faults.push(Fault { service_name: owner.service.name.clone(), ..fault });
-        }
-        !rivals.is_empty()
-    }
-}
-
-fn names(definitions: &[Definition<'_>]) -> Vec<String> {
-    definitions.iter().map(|(backend, _)| backend.service.name.to_string()).collect()
-}
-
-/// Returns the settings that Traefik compares, without those that only spell out a default.
-fn settings<'a>((backend, object): Definition<'a>) -> BTreeMap<&'a str, &'a str> {
-    let options = object.options.iter().map(|(key, value)| (key.as_str(), &**value));
-    let mut settings: BTreeMap<&str, &str> = options.collect();
-    let has_tls_options = settings.keys().any(|key| key.starts_with("tls."));
-    settings.retain(|key, value| match (*key, labels::parse_bool(value)) {
-        ("loadbalancer.passhostheader", Some(true)) | ("tls", Some(false)) => false,
-        ("tls", _) => !has_tls_options,
-        _ => !key.starts_with("loadbalancer.server."),
-    });
-    if object.kind == Kind::Router
-        && let Some(service) = backend.labels.of_kind(object.protocol, Kind::Service).next()
-    {
-        settings.entry("service").or_insert(&service.name);
-    }
-    settings
 }

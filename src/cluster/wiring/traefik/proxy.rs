@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use super::{
     expression::{Expression, matches_regex},
-    labels::parse_bool,
+    labels::{is_inside, parse_bool},
+    rule::Syntax,
 };
 use crate::cluster::{
     ClusterInfo, Node, Service,
@@ -27,8 +28,11 @@ const STATIC_FILE_PATHS: [&str; 5] = [
 pub struct Proxy {
     /// The numbers in the image's tag. Empty for a tag such as `latest`.
     version: Vec<u32>,
-    /// The flags by their lowercase names, if they are the real static configuration.
+    /// The flags by their lowercase names, if they are the real static configuration. `TRAEFIK_*`
+    /// variables count as flags.
     flags: Option<BTreeMap<String, String>>,
+    /// The names of the flags as they are written, in sorted order.
+    spellings: Vec<String>,
     /// The paths in the container at which something is mounted.
     mounts: Vec<String>,
 }
@@ -52,7 +56,7 @@ impl Proxy {
     /// Returns the proxy if `image` is Traefik 2 or later.
     pub fn detect(
         image: &str,
-        arguments: &[String],
+        (arguments, env): (&[String], &[String]),
         mounts: impl Iterator<Item = String>,
     ) -> Option<Self> {
         let (repository, tag) = image_parts(image);
@@ -68,12 +72,19 @@ impl Proxy {
         let has_file = mounts.iter().any(|path| {
             path == "/etc/traefik" || STATIC_FILE_PATHS.iter().any(|file| path.starts_with(file))
         });
-        let flags = Some(parse_flags(arguments)).filter(|flags| {
+        // Traefik reads only one source: a file, or else flags, or else variables.
+        let has_flags = arguments.iter().any(|argument| argument.starts_with('-'));
+        let written = if has_flags { parse_flags(arguments) } else { parse_variables(env) };
+        let spellings = written.keys().cloned().collect();
+        let flags = BTreeMap::from_iter(
+            written.into_iter().map(|(name, value)| (name.to_ascii_lowercase(), value)),
+        );
+        let flags = Some(flags).filter(|flags| {
             flags.keys().any(|key| key.starts_with("providers."))
                 && !flags.contains_key("configfile")
                 && !has_file
         });
-        (version.first() != Some(&1)).then_some(Self { version, flags, mounts })
+        (version.first() != Some(&1)).then_some(Self { version, flags, spellings, mounts })
     }
 
     /// Returns whether the version is at least `version`, or `None` if the tag leaves that open.
@@ -91,15 +102,61 @@ impl Proxy {
     }
 
     pub(super) fn flag(&self, name: &str) -> Option<&str> {
-        self.flags.as_ref()?.get(name).map(String::as_str)
+        self.flags.as_ref()?.get(&name.to_ascii_lowercase()).map(String::as_str)
     }
 
     /// Returns whether the flags turn on `section`, by itself or through one of its options.
     pub(super) fn has_section(&self, section: &str) -> Option<bool> {
-        let is_option =
-            |key: &String| key.strip_prefix(section).is_some_and(|k| k.starts_with('.'));
-        let flags = self.flags.as_ref()?;
-        Some(flags.keys().any(is_option) || self.flag(section).and_then(parse_bool) == Some(true))
+        let has_option = self.flags.as_ref()?.keys().any(|key| is_inside(key, section));
+        Some(
+            has_option
+                || self
+                    .flag(section)
+                    .is_some_and(|value| value.is_empty() || parse_bool(value) == Some(true)),
+        )
+    }
+
+    /// Returns the names that the flags define in `section`. References to them are case-sensitive.
+    pub(super) fn names_in(&self, section: &str) -> Option<Vec<&str>> {
+        self.flags.as_ref()?;
+        let keys = self.spellings.iter().filter(|key| is_inside(key, section));
+        let mut names = BTreeMap::new();
+        for name in keys.filter_map(|key| key.split('.').nth(1)) {
+            // Of several spellings, the first one counts.
+            names.entry(name.to_ascii_lowercase()).or_insert(name);
+        }
+        Some(names.into_values().collect())
+    }
+
+    /// Returns true if the version has no label options other than those in `options.txt`.
+    pub(super) fn has_known_options(&self) -> bool {
+        self.is_at_least(&[2, 11]) == Some(true)
+            && self.is_at_least(&[3, 8]) == Some(false)
+            && self.is_at_least(&[3, 7, 10]) != Some(true)
+    }
+
+    /// Returns whether the major version is 3 or later. Only those have a Swarm provider.
+    pub(super) fn is_version_3(&self) -> Option<bool> {
+        self.is_at_least(&[3]).or(self.has_section("providers.swarm"))
+    }
+
+    /// Returns the syntax of a router that has the option `ruleSyntax=chosen`, if it is known.
+    pub(super) fn rule_syntax(&self, chosen: Option<&str>) -> Option<Syntax> {
+        match chosen.or(self.flag("core.defaultrulesyntax")) {
+            _ if self.is_version_3() == Some(false) => Some(Syntax::V2),
+            Some("v2") => Some(Syntax::V2),
+            Some(_) => Some(Syntax::V3),
+            None => self.is_configured_by_flags().then_some(Syntax::V3),
+        }
+    }
+
+    /// Returns the rule of a router that has none, unless its template needs more than the name.
+    pub(super) fn default_rule(&self, name: &str) -> Option<String> {
+        self.flags.as_ref()?;
+        let template = self.provider_option("defaultrule").unwrap_or("Host(`{{ .Name }}`)");
+        let template = template.replace("{{ ", "{{").replace(" }}", "}}");
+        let rule = template.replace("{{normalize .Name}}", name).replace("{{.Name}}", name);
+        (!rule.contains("{{")).then_some(rule)
     }
 
     /// Returns true unless the labels of Swarm services are known to be the only source of routers.
@@ -159,10 +216,7 @@ impl Proxy {
 
     /// Returns the entry points, or `None` if they are unknown.
     pub fn entry_points(&self) -> Option<Vec<EntryPoint>> {
-        let keys = self.flags.as_ref()?.keys();
-        let names = keys.filter_map(|key| key.strip_prefix("entrypoints.")?.split('.').next());
-        let mut names: Vec<&str> = names.collect();
-        names.dedup();
+        let names = self.names_in("entrypoints")?;
         let option = |name: &str, option: &str| self.flag(&format!("entrypoints.{name}.{option}"));
         let has = |name: &str, section: &str| {
             self.has_section(&format!("entrypoints.{name}.http.{section}")) == Some(true)
@@ -176,7 +230,7 @@ impl Proxy {
             https_redirect: {
                 let redirect = |key| option(name, &format!("http.redirections.entrypoint.{key}"));
                 let is_total = redirect("priority").is_none() && redirect("scheme") != Some("http");
-                redirect("to").filter(|_| is_total).map(str::to_ascii_lowercase)
+                redirect("to").filter(|_| is_total).map(str::to_owned)
             },
             has_middlewares: option(name, "http.middlewares").is_some(),
             is_default: name != "traefik" && (!has_marked || is_marked(name)),
@@ -244,7 +298,15 @@ fn parse_flags(arguments: &[String]) -> BTreeMap<String, String> {
         let (name, value) = flag.split_once('=').unwrap_or_else(|| {
             (flag, arguments.next_if(|next| !next.starts_with('-')).map_or("true", String::as_str))
         });
-        flags.insert(name.to_ascii_lowercase(), value.to_owned());
+        flags.insert(name.to_owned(), value.to_owned());
     }
     flags
+}
+
+/// Converts variables such as `TRAEFIK_PROVIDERS_SWARM` to flags.
+fn parse_variables(env: &[String]) -> BTreeMap<String, String> {
+    let variables = env.iter().filter_map(|entry| entry.strip_prefix("TRAEFIK_")?.split_once('='));
+    variables
+        .map(|(name, value)| (name.to_ascii_lowercase().replace('_', "."), value.to_owned()))
+        .collect()
 }

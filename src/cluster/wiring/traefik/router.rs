@@ -3,7 +3,7 @@
 use super::{
     EntryPoint, Protocol,
     expression::{Expression, matches_regex},
-    labels::{Object, parse_bool},
+    labels::Object,
 };
 use crate::cluster::ServiceId;
 
@@ -24,6 +24,9 @@ pub struct Router {
     pub has_middlewares: bool,
     /// True if a middleware answers every request, so that the port is only a placeholder.
     pub only_redirects: bool,
+    /// True if Traefik has added the router with its built-in default rule. Such a router is often
+    /// just the side effect of a dummy port.
+    pub may_be_unused: bool,
     pub(super) expression: Expression,
 }
 
@@ -36,11 +39,10 @@ pub struct Request<'a> {
 }
 
 impl Router {
-    pub(super) fn new(object: &Object, proxy: Option<ServiceId>) -> Self {
+    pub(super) fn new(object: &Object) -> Self {
         let rule = object.option("rule").unwrap_or_default();
         let priority = object.option("priority").and_then(|number| number.parse().ok());
-        let has_tls = object.option("tls").and_then(parse_bool) == Some(true)
-            || object.options.keys().any(|key| key.starts_with("tls."));
+        let has_tls = object.sections().contains("tls");
         // The host of an invalid rule still shows which site the router is meant for.
         let expression = Expression::parse(rule).unwrap_or_else(|| {
             let words = rule.split(|c: char| !c.is_ascii_alphanumeric() && !".-".contains(c));
@@ -54,13 +56,14 @@ impl Router {
         Self {
             name: object.name.clone(),
             protocol: object.protocol,
-            proxy,
+            proxy: None,
             rule: rule.to_owned(),
             priority: priority.filter(|number| *number != 0).unwrap_or(rule.len() as i64),
             entry_points: object.list("entrypoints").into_iter().map(str::to_owned).collect(),
             has_tls,
             has_middlewares: !object.list("middlewares").is_empty(),
             only_redirects: false,
+            may_be_unused: false,
             expression,
         }
     }
@@ -68,7 +71,7 @@ impl Router {
     /// Returns the host names in the rule.
     pub fn hosts(&self) -> Vec<&str> {
         let hosts = self.expression.calls(&HOST_FUNCTIONS).into_iter().flatten();
-        hosts.map(String::as_str).filter(|host| *host != "*").collect()
+        hosts.map(String::as_str).filter(|host| !matches!(*host, "*" | "")).collect()
     }
 
     /// Returns the first path or path prefix in the rule.
@@ -81,7 +84,10 @@ impl Router {
     pub fn address(&self) -> String {
         match (self.hosts().first(), self.path()) {
             (None, None) => format!("router {}", self.name),
-            (host, path) => format!("{}{}", host.unwrap_or(&"*"), path.unwrap_or_default()),
+            (host, None) => host.unwrap_or(&"*").to_string(),
+            (host, Some(path)) => {
+                format!("{}/{}", host.unwrap_or(&"*"), path.trim_start_matches('/'))
+            }
         }
     }
 
@@ -89,13 +95,21 @@ impl Router {
     pub fn url(&self) -> Option<String> {
         let host = *self.hosts().first().filter(|_| self.protocol == Protocol::Http)?;
         let scheme = if self.has_tls { "https" } else { "http" };
-        Some(format!("{scheme}://{host}{}", self.path().unwrap_or("/")))
+        Some(format!(
+            "{scheme}://{host}/{}",
+            self.path().unwrap_or_default().trim_start_matches('/')
+        ))
+    }
+
+    /// Returns true if the rule singles out neither a host nor a path.
+    pub fn is_catch_all(&self) -> bool {
+        self.matches(Request { host: "any.invalid", path: "/" }) != Some(false)
     }
 
     pub fn uses(&self, entry_point: &EntryPoint) -> bool {
         match self.entry_points.is_empty() {
             true => entry_point.is_default,
-            false => self.entry_points.iter().any(|n| n.eq_ignore_ascii_case(&entry_point.name)),
+            false => self.entry_points.contains(&entry_point.name),
         }
     }
 
@@ -105,7 +119,12 @@ impl Router {
         self.expression.evaluate(&|function, arguments| {
             let test = |argument: &String| match function {
                 // Traefik 2 has its own syntax for patterns, as in `{name:[a-z]+}`.
+                "hostregexp" if argument.starts_with('{') => {
+                    (!host.ends_with(argument.rsplit('}').next()?)).then_some(false)
+                }
                 _ if argument.contains('{') => None,
+                // The router is invalid, but may be meant for the request.
+                "path" | "pathprefix" if !argument.starts_with('/') => None,
                 "host" | "hostheader" | "hostsni" => match argument.strip_prefix('*') {
                     Some(suffix) => (!host.ends_with(suffix)).then_some(false),
                     None => Some(argument.trim_end_matches('.').eq_ignore_ascii_case(host)),

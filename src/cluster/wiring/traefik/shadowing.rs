@@ -2,7 +2,7 @@
 
 use hashbrown::{HashMap, HashSet};
 
-use super::{Protocol, Router, backend::Backend};
+use super::{EntryPoint, Protocol, Router, backend::Backend};
 use crate::cluster::wiring::{Effect, FaultKind, Route};
 
 /// Adds the faults to `routes`, each of which comes with the service that defines its router.
@@ -18,9 +18,8 @@ fn find(routes: &[(&Backend<'_>, Route)]) -> Vec<(usize, FaultKind, Effect)> {
     let mut by_rule: HashMap<_, Vec<(usize, &Router)>> = HashMap::new();
     let (mut redirected, mut served) = (Vec::new(), HashSet::new());
     for (index, (backend, route)) in routes.iter().enumerate() {
-        let is_active = backend.is_certain
-            && backend.is_loaded()
-            && route.faults.iter().all(|fault| fault.effect != Effect::Down);
+        let is_active =
+            backend.is_certain && !route.may_be_unused() && backend.is_loaded() && !route.is_down();
         let router = route.router().filter(|r| r.proxy.is_some() && !r.hosts().is_empty());
         let Some(router) = router else { continue };
         if is_active && is_only_redirected(backend, router) {
@@ -36,9 +35,18 @@ fn find(routes: &[(&Backend<'_>, Route)]) -> Vec<(usize, FaultKind, Effect)> {
         }
     }
     let mut faults = Vec::new();
+    let routers = routes.iter().filter_map(|(_, route)| route.router());
+    let proxies_with_tls: HashSet<_> =
+        routers.filter(|router| router.has_tls).map(|router| &router.proxy).collect();
     for (index, router) in redirected {
+        let is_on_target = entry_points(routes[index].0, router)
+            .iter()
+            .any(|entry| router.uses(entry) && entry.https_redirect.is_none());
         if router.hosts().iter().all(|host| !served.contains(host)) {
-            faults.push((index, FaultKind::NoHttps { router: router.name.clone() }, Effect::Down));
+            // A load balancer may end TLS, and forward plain requests to the redirect's target.
+            let may_work = is_on_target && !proxies_with_tls.contains(&router.proxy);
+            let effect = if may_work { Effect::Uncertain } else { Effect::Degraded };
+            faults.push((index, FaultKind::NoHttps { router: router.name.clone() }, effect));
         }
     }
     for group in by_rule.values().filter(|group| group.len() > 1) {
@@ -61,18 +69,22 @@ fn find(routes: &[(&Backend<'_>, Route)]) -> Vec<(usize, FaultKind, Effect)> {
 /// Returns true if a router without TLS uses only entry points that redirect to HTTPS, and their
 /// targets. An explicit priority can put a router ahead of the redirect.
 fn is_only_redirected(backend: &Backend<'_>, router: &Router) -> bool {
+    let has_default_priority = router.priority == router.rule.len() as i64;
+    if router.protocol != Protocol::Http || router.has_tls || !has_default_priority {
+        return false;
+    }
+    let all = entry_points(backend, router);
+    let is_target =
+        |name: &str| all.iter().any(|entry| entry.https_redirect.as_deref() == Some(name));
+    let mut used = all.iter().filter(|entry| router.uses(entry));
+    used.clone().any(|entry| entry.https_redirect.is_some())
+        && used
+            .all(|entry| entry.https_redirect.is_some() || is_target(&entry.name) && !entry.has_tls)
+}
+
+/// Returns the known entry points of the router's proxy.
+fn entry_points(backend: &Backend<'_>, router: &Router) -> Vec<EntryPoint> {
     let proxy =
         backend.proxies.iter().find(|(service, _)| router.proxy.as_ref() == Some(&service.id));
-    let has_default_priority = router.priority == router.rule.len() as i64;
-    let proxy = proxy
-        .filter(|_| router.protocol == Protocol::Http && !router.has_tls && has_default_priority);
-    proxy.and_then(|(_, proxy)| proxy.entry_points()).is_some_and(|all| {
-        let is_target =
-            |name: &str| all.iter().any(|entry| entry.https_redirect.as_deref() == Some(name));
-        let mut used = all.iter().filter(|entry| router.uses(entry));
-        used.clone().any(|entry| entry.https_redirect.is_some())
-            && used.all(|entry| {
-                entry.https_redirect.is_some() || is_target(&entry.name) && !entry.has_tls
-            })
-    })
+    proxy.and_then(|(_, proxy)| proxy.entry_points()).unwrap_or_default()
 }

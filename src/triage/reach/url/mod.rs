@@ -1,5 +1,6 @@
 //! Traces a request from a published port through Traefik's router to a task.
 
+mod proxy_log;
 mod response;
 
 use std::{cmp::Reverse, collections::BTreeSet};
@@ -9,7 +10,7 @@ use super::{Step, StepKind, StepState, TargetUrl};
 use crate::{
     cluster::{
         Effect, Entrance, EntryPoint, Fault, FaultKind, Node, NodeState, Port, Protocol, Proxy,
-        PublishMode, Request, Route, Router, Service, SocketCheck, Store, Topology,
+        PublishMode, Request, Route, Router, RuleError, Service, SocketCheck, Store, Topology,
     },
     order::Order,
 };
@@ -43,6 +44,8 @@ pub struct UrlTrace<'s> {
     /// True if one successful response does not disprove a failed step.
     may_succeed_wrongly: bool,
     exchange: Option<Exchange>,
+    /// Errors of the proxy that may be about another site, or outdated. The likeliest comes first.
+    leads: Vec<String>,
 }
 
 impl<'s> UrlTrace<'s> {
@@ -60,6 +63,7 @@ impl<'s> UrlTrace<'s> {
             uses_mesh: false,
             may_succeed_wrongly: false,
             exchange: None,
+            leads: Vec::new(),
         };
         let request = Request { host: &url.host, path: url.path() };
         let routes = store.wiring().routes().iter();
@@ -67,10 +71,13 @@ impl<'s> UrlTrace<'s> {
             routes.filter_map(|route| Some((route, route.router()?))).collect();
         routers.retain(|(_, router)| {
             (router.protocol == Protocol::Http || router.protocol == Protocol::Tcp && url.is_https)
-                && router.matches(request) != Some(false)
+                && router.matches(request).unwrap_or(!router.may_be_unused)
         });
         routers.order_by_key(|(_, r)| Reverse((r.matches(request).is_some(), r.priority)));
-        if routers.first().is_some_and(|(_, router)| router.matches(request).is_some()) {
+        if routers
+            .iter()
+            .any(|(_, router)| router.matches(request).is_some() && serves_own_site(router))
+        {
             routers.retain(|(_, router)| router.matches(request).is_some());
         }
         trace.enter(&routers);
@@ -252,13 +259,9 @@ impl<'s> UrlTrace<'s> {
             }
         };
         let mut usable = routers.iter().filter(|(_, router)| obstacle(router).is_none());
-        let Some(&(route, router)) = usable.next().or(routers.first()) else {
-            self.add_faults(self.store.proxy_faults(front));
-            let step = self.no_route();
-            return self.steps.push(match proxy.may_have_other_routers() {
-                true => Step { state: StepState::NotTested, ..step },
-                false => step,
-            });
+        let intended = routers.iter().find(|(_, router)| serves_own_site(router));
+        let Some(&(route, router)) = usable.next().or(intended) else {
+            return self.add_missing_router((front, proxy), entry.filter(|_| !routers.is_empty()));
         };
         self.route = Some(route);
         self.has_middlewares = router.has_middlewares || entry.is_some_and(|e| e.has_middlewares);
@@ -283,23 +286,53 @@ impl<'s> UrlTrace<'s> {
         );
     }
 
+    /// Reports that no router matches. `entry` is set if some router matches on another entry point.
+    fn add_missing_router(
+        &mut self,
+        (front, proxy): (&Service, &Proxy),
+        entry: Option<&EntryPoint>,
+    ) {
+        self.add_faults(self.store.proxy_faults(front));
+        let mut step = self.no_route();
+        step.text.extend(entry.map(|entry| format!(" on the entry point {}", entry.name)));
+        if proxy.may_have_other_routers() {
+            step.state = StepState::NotTested;
+        }
+        self.steps.push(step);
+        // A rule that has lost its host to an unset variable may be meant for this one.
+        let faults = self.store.wiring().routes().iter().flat_map(|route| &route.faults);
+        let empty = faults.filter(|fault| {
+            matches!(
+                fault.kind,
+                FaultKind::InvalidRule { error: RuleError::EmptyArgument("Host"), .. }
+            )
+        });
+        self.suspects.extend(
+            empty
+                .take(MAX_HOSTS)
+                .map(|fault| Step { state: StepState::Warning, ..Step::from_fault(fault) }),
+        );
+    }
+
     fn add_faults(&mut self, faults: Vec<Fault>) {
         for fault in faults {
             let step = Step::from_fault(&fault);
             match (fault.effect, &fault.kind) {
+                (_, FaultKind::UnknownResolver { .. }) => {
+                    let list =
+                        if fault.is_certain() { &mut self.steps } else { &mut self.suspects };
+                    list.push(Step {
+                        kind: StepKind::Certificate,
+                        state: StepState::Warning,
+                        ..step
+                    });
+                }
                 (Effect::Uncertain, FaultKind::Disabled | FaultKind::Excluded { .. }) => {
                     self.suspects.push(step);
                 }
                 (Effect::Uncertain, _) => {
                     let text = format!("the likely cause is that {}", step.text);
                     self.suspects.push(Step { text, ..step });
-                }
-                (_, FaultKind::UnknownResolver { .. }) => {
-                    self.steps.push(Step {
-                        kind: StepKind::Certificate,
-                        state: StepState::Warning,
-                        ..step
-                    });
                 }
                 (effect, _) => {
                     self.may_succeed_wrongly |= effect == Effect::Degraded;
@@ -313,7 +346,7 @@ impl<'s> UrlTrace<'s> {
     fn no_route(&self) -> Step {
         let routers = self.store.wiring().routes().iter().filter_map(Route::router);
         let mut sites = BTreeSet::new();
-        for router in routers {
+        for router in routers.filter(|router| !router.only_redirects) {
             let path = router.path().unwrap_or_default();
             sites.extend(
                 router
@@ -356,6 +389,7 @@ impl<'s> UrlTrace<'s> {
             route.router().is_some_and(|router| {
                 router.matches(Request { host: &self.url.host, path: self.url.path() })
                     == Some(true)
+                    && serves_own_site(router)
             })
         });
         // A trace that fails at the proxy has not chosen a route.
@@ -370,13 +404,20 @@ impl<'s> UrlTrace<'s> {
         if let (Some(route), Some(service)) = (self.route, self.backend())
             && let Some(port) = route.tcp_port()
         {
-            self.steps.push(Step::socket(service, port, check, check.route_fault(route)));
+            // This request shows that the router is in use, even if it is a default one.
+            let fault = check.route_fault(route).or_else(|| check.fault_on(port));
+            self.steps.push(Step::socket(service, port, check, fault));
         }
     }
 
     pub fn destination(&self) -> Option<Destination<'s>> {
         self.destination
     }
+}
+
+/// Returns false for a redirect or a fallback, which is on another entry point on purpose.
+fn serves_own_site(router: &Router) -> bool {
+    !router.only_redirects && !router.is_catch_all()
 }
 
 /// Returns the TCP ports of the standalone proxies that run, and of the `expected` one.

@@ -66,7 +66,7 @@ impl<'s> UrlTrace<'s> {
     }
 
     /// Returns true if the response looks like Traefik's own 404. A Go server's is the same.
-    fn may_be_unrouted(&self) -> bool {
+    pub(super) fn may_be_unrouted(&self) -> bool {
         self.front.is_some_and(|front| front.wiring.proxy.is_some())
             && self
                 .response()
@@ -74,14 +74,19 @@ impl<'s> UrlTrace<'s> {
     }
 
     /// Adds the suspects that fit the response, unless another step already explains it.
-    fn confirm_suspects(&mut self) {
+    pub(super) fn confirm_suspects(&mut self) {
         let mut suspects = std::mem::take(&mut self.suspects);
         suspects.retain(|suspect| match suspect.kind {
-            _ if self.has_failed() => false,
+            StepKind::Certificate => self.certificate_error().is_some(),
+            _ if suspect.has_failed() && self.has_failed() => false,
             StepKind::Network => self.is_gateway_error(),
             _ => self.may_be_unrouted(),
         });
         self.steps.append(&mut suspects);
+    }
+
+    pub(super) fn certificate_error(&self) -> Option<&str> {
+        self.exchange.as_ref()?.certificate_error.as_deref()
     }
 
     fn has_timed_out(&self) -> bool {
@@ -141,51 +146,78 @@ impl<'s> UrlTrace<'s> {
             let text = format!("{from} redirects to {}", self.url);
             self.steps.insert(0, Step::new(StepKind::Redirect, StepState::Ok, text));
         }
-        if !self.steps.iter().any(|step| step.kind == StepKind::Dependency) {
-            let wiring = self.store.wiring();
-            let dependencies =
-                self.route.into_iter().flat_map(|r| wiring.dependencies_of(&r.service));
-            let faults = dependencies.filter_map(|dependency| dependency.fault.as_ref());
-            self.steps.extend(faults.filter(|fault| fault.stage() == FaultStage::Name).map(
-                |fault| Step {
-                    kind: StepKind::Dependency,
-                    state: StepState::Warning,
-                    ..Step::from_fault(fault)
-                },
-            ));
-        }
-        let is_explained = self.has_failed();
-        // A request to another port or service says little about the URL.
-        let is_detour = self.steps.iter().any(|step| {
-            step.state == StepState::NotTested
-                && (step.kind == StepKind::Entry
-                    || step.kind == StepKind::Router && self.route.is_some())
-        });
-        let mut verdict = if is_explained { Verdict::No } else { Verdict::NotFullyTested };
-        if let (Some(exchange), Some(destination)) = (self.exchange.clone(), self.destination) {
-            let mut request = self.request_step(&exchange, destination);
-            self.steps.extend(exchange.certificate_error.map(|error| Step {
-                fix: "Browsers will show a warning.".into(),
-                ..Step::new(StepKind::Certificate, StepState::Warning, error)
-            }));
-            match (request.state, is_explained) {
-                (StepState::Ok, false) if !is_detour => verdict = Verdict::Yes,
-                (StepState::Ok, true) if !self.may_succeed_wrongly => {
-                    request.text += ", although a step has failed";
-                    request.fix =
-                        "Traefik may not have read the last change yet. Try again.".into();
-                    (request.state, verdict) = (StepState::NotTested, Verdict::NotFullyTested);
-                }
-                (StepState::NotTested, true) if exchange.result.is_ok() => {
-                    (request.state, request.fix) = (StepState::Failed, String::new());
-                }
-                (StepState::Failed, true) => request.fix.clear(),
-                (StepState::Failed, false) => verdict = Verdict::No,
-                _ => {}
-            }
-            self.steps.push(request);
-        }
+        self.warn_about_ambiguous_names();
+        self.warn_about_certificate();
+        let verdict = self.add_request();
+        self.add_leads();
         ReachReport { verdict, steps: self.steps }
+    }
+
+    /// Adds the names that may lead the backend to the wrong server, unless they have been traced.
+    fn warn_about_ambiguous_names(&mut self) {
+        let are_traced = self.steps.iter().any(|step| step.kind == StepKind::Dependency);
+        let Some(route) = self.route.filter(|_| !are_traced) else { return };
+        let dependencies = self.store.wiring().dependencies_of(&route.service);
+        let faults = dependencies.filter_map(|dependency| dependency.fault.as_ref());
+        for fault in faults.filter(|fault| fault.stage() == FaultStage::Name) {
+            self.steps.push(Step {
+                kind: StepKind::Dependency,
+                state: StepState::Warning,
+                ..Step::from_fault(fault)
+            });
+        }
+    }
+
+    fn warn_about_certificate(&mut self) {
+        let step = self
+            .certificate_error()
+            .map(|error| Step::new(StepKind::Certificate, StepState::Warning, error));
+        self.steps
+            .extend(step.map(|step| Step { fix: "Browsers will show a warning.".into(), ..step }));
+    }
+
+    /// Returns true if the request went to another port or service than the URL leads to.
+    fn is_detour(&self) -> bool {
+        let mut untested = self.steps.iter().filter(|step| step.state == StepState::NotTested);
+        untested.any(|step| {
+            step.kind == StepKind::Entry || step.kind == StepKind::Router && self.route.is_some()
+        })
+    }
+
+    /// Adds the step of the request itself, and returns the verdict.
+    fn add_request(&mut self) -> Verdict {
+        let Some((exchange, destination)) = self.exchange.as_ref().zip(self.destination) else {
+            return if self.has_failed() { Verdict::No } else { Verdict::NotFullyTested };
+        };
+        let mut request = self.request_step(exchange, destination);
+        let verdict = match request.state {
+            _ if self.has_failed() => self.compare_with_failed_step(&mut request),
+            StepState::Failed => Verdict::No,
+            StepState::Ok if !self.is_detour() => Verdict::Yes,
+            _ => Verdict::NotFullyTested,
+        };
+        self.steps.push(request);
+        verdict
+    }
+
+    /// Returns the verdict if an earlier step has failed, and adapts `request` to that.
+    fn compare_with_failed_step(&self, request: &mut Step) -> Verdict {
+        match request.state {
+            // The response contradicts the step.
+            StepState::Ok if !self.may_succeed_wrongly => {
+                request.text += ", although a step has failed";
+                request.fix = "Traefik may not have read the last change yet. Try again.".into();
+                request.state = StepState::NotTested;
+                return Verdict::NotFullyTested;
+            }
+            // The step explains an ambiguous response, and has the better advice.
+            StepState::NotTested if self.response().is_some() => {
+                (request.state, request.fix) = (StepState::Failed, String::new())
+            }
+            StepState::Failed => request.fix.clear(),
+            _ => {}
+        }
+        Verdict::No
     }
 
     fn request_step(

@@ -1,0 +1,69 @@
+//! Reads an error in Traefik's log, in its console, JSON or logfmt format.
+
+use super::{LogLevel, Request, fields::value_of, mask_credentials, pattern::message};
+use crate::text::truncate_middle;
+
+const MAX_MESSAGE_BYTES: usize = 400;
+
+/// An error, and the objects that it is about.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProxyError<'l> {
+    pub line: &'l str,
+    /// The router, usually with its provider, as in `shop@file`.
+    pub router: Option<&'l str>,
+    /// Traefik's name for the Swarm service whose labels it has dropped.
+    pub service: Option<&'l str>,
+    pub provider: Option<&'l str>,
+}
+
+impl<'l> ProxyError<'l> {
+    /// Parses a line without escape sequences. A client can put any text into an access log line,
+    /// so those never count.
+    pub fn parse(line: &'l str) -> Option<Self> {
+        (LogLevel::detect(line) == LogLevel::Error && Request::parse(line).is_none())
+            .then(|| Self::from_fields(line))
+    }
+
+    /// Reads the fields of a line that is known to be an error.
+    pub fn from_fields(line: &'l str) -> Self {
+        // The container is the name of the service, followed by the ID of a task.
+        let service =
+            value_of(line, &["container"]).and_then(|name| Some(name.rsplit_once('-')?.0));
+        Self {
+            line,
+            router: value_of(line, &["routerName"]),
+            service,
+            provider: value_of(line, &["providerName"]),
+        }
+    }
+
+    /// Returns true if the error is about the `router` in the labels of `service`.
+    pub fn concerns(&self, router: &str, service: &str) -> bool {
+        let suffix = self.router.and_then(|name| name.strip_prefix(router));
+        matches!(suffix, Some("" | "@swarm" | "@docker")) || self.service == Some(service)
+    }
+
+    pub fn names_host(&self, host: &str) -> bool {
+        self.line
+            .split(|c: char| !c.is_ascii_alphanumeric() && !".-_".contains(c))
+            .any(|word| word == host)
+    }
+
+    pub fn is_about_certificate(&self) -> bool {
+        self.provider.is_some_and(|name| name.ends_with("acme"))
+            || value_of(self.line, &["certificateResolver"]).is_some()
+    }
+
+    /// Returns the message with its credentials masked.
+    pub fn message(&self) -> String {
+        let text = message(self.line).unwrap_or(self.line.into());
+        // The console format has the message, then the error, and then the other fields.
+        let text = match text.split_once("error=").zip(value_of(&text, &["error"])) {
+            Some(((summary, _), error)) if summary.trim().is_empty() => error.to_owned(),
+            Some(((summary, _), error)) => format!("{}: {error}", summary.trim()),
+            None => text.trim().to_owned(),
+        };
+        truncate_middle(&mask_credentials(&text.replace("\\\"", "\"")), MAX_MESSAGE_BYTES)
+            .into_owned()
+    }
+}

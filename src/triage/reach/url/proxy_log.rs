@@ -1,0 +1,131 @@
+//! Looks in Traefik's own log for the cause of a failure that the specs don't explain.
+
+use super::UrlTrace;
+use crate::{
+    cluster::{Node, Service, Timestamp, traefik_name},
+    logs::ProxyError,
+    triage::reach::{Step, StepKind, StepState},
+};
+
+const MAX_LEADS: usize = 3;
+
+type Logged<'l> = (Timestamp, ProxyError<'l>);
+
+impl<'s> UrlTrace<'s> {
+    /// Returns the proxy and the node that received the request, if its log may explain the response.
+    pub fn proxy_to_read(&self) -> Option<(&'s Service, &'s Node)> {
+        let is_needed =
+            self.lacks_router_for_unknown_reason() || self.certificate_error().is_some();
+        let proxy = self.front.filter(|front| is_needed && front.wiring.proxy.is_some())?;
+        Some((proxy, self.destination?.node))
+    }
+
+    fn lacks_router_for_unknown_reason(&self) -> bool {
+        // Traefik ends the handshake if a router's TLS options are invalid.
+        let is_rejected = self
+            .exchange
+            .as_ref()
+            .is_some_and(|e| matches!(e.result, Err(super::RequestError::Protocol(_))));
+        (self.may_be_unrouted() || is_rejected) && !self.has_failed()
+    }
+
+    /// Adds the errors among the last `lines` of [`Self::proxy_to_read`] that concern the request.
+    pub fn add_proxy_log(&mut self, lines: Result<Vec<(Timestamp, String)>, String>) {
+        let lines = match lines {
+            Ok(lines) => lines,
+            Err(reason) => {
+                return self.note(
+                    StepKind::Proxy,
+                    StepState::NotTested,
+                    format!("can't read the proxy's log: {reason}"),
+                );
+            }
+        };
+        let newest_first =
+            lines.iter().rev().filter_map(|(at, line)| Some((*at, ProxyError::parse(line)?)));
+        let (certificates, others): (Vec<_>, Vec<_>) =
+            newest_first.partition(|(_, error)| error.is_about_certificate());
+        if self.lacks_router_for_unknown_reason() {
+            // A suspect that fits the response comes first, because it names the label to correct.
+            self.confirm_suspects();
+            self.explain_missing_router(&others);
+        }
+        if self.certificate_error().is_some()
+            && let Some(logged) = certificates
+                .iter()
+                .find(|(_, error)| self.is_own(error) || error.names_host(&self.url.host))
+        {
+            self.note(StepKind::Certificate, StepState::Warning, self.quote(logged));
+        }
+    }
+
+    fn explain_missing_router(&mut self, errors: &[Logged<'_>]) {
+        if let Some(logged @ (at, _)) = errors.iter().find(|(_, error)| self.is_own(error)) {
+            // The last change may have fixed an earlier error.
+            if self.backend().and_then(|service| self.store.spec_changed_at(service)) > Some(*at) {
+                self.leads.push(self.quote(logged));
+            } else {
+                let step = Step::failed(StepKind::Router, self.quote(logged), "");
+                self.steps.retain(|step| step.kind != StepKind::Router || step.has_failed());
+                self.steps.push(Step { fault: Some("proxy-error"), ..step });
+            }
+        }
+        // A router that is named after the host is the likeliest one.
+        let (named, others): (Vec<_>, Vec<_>) =
+            errors.iter().filter(|(_, error)| self.may_be_own(error)).partition(|(_, error)| {
+                error.router.and_then(|name| name.split('@').next())
+                    == self.url.host.split('.').next()
+            });
+        let mut quoted = Vec::new();
+        for logged @ (_, error) in named.into_iter().chain(others) {
+            if !quoted.contains(&(error.router, error.provider)) && self.leads.len() < MAX_LEADS {
+                quoted.push((error.router, error.provider));
+                self.leads.push(self.quote(logged));
+            }
+        }
+    }
+
+    /// Returns true if `error` is about the request's router. Only its host identifies a router in a file.
+    fn is_own(&self, error: &ProxyError<'_>) -> bool {
+        match self.route.and_then(|route| route.router()).zip(self.backend()) {
+            Some((router, service)) => error.concerns(&router.name, &traefik_name(&service.name)),
+            None => is_outside_labels(error) && error.names_host(&self.url.host),
+        }
+    }
+
+    /// Returns true if `error` is about a whole provider, or about a router whose host is unknown.
+    fn may_be_own(&self, error: &ProxyError<'_>) -> bool {
+        let is_about_provider =
+            error.provider.is_some() && error.router.or(error.service).is_none();
+        is_about_provider || self.route.is_none() && !self.has_failed() && is_outside_labels(error)
+    }
+
+    fn quote(&self, (at, error): &Logged<'_>) -> String {
+        let proxy = self.front.map_or("Traefik", |front| &front.name);
+        let subject = match (error.router, error.service) {
+            (Some(router), _) => format!("router {router}"),
+            (None, Some(service)) => format!("the labels of {service}"),
+            (None, None) => format!("provider {}", error.provider.unwrap_or_default()),
+        };
+        format!(
+            "{proxy} logged an error for {subject} at {}: {}",
+            at.format_date_time(),
+            error.message()
+        )
+    }
+
+    /// Adds the leads, so that the likeliest is the last step and explains an open verdict.
+    pub(super) fn add_leads(&mut self) {
+        for text in std::mem::take(&mut self.leads).into_iter().rev() {
+            let fix =
+                "That may be why the request failed, unless it is outdated or about another site."
+                    .into();
+            self.steps.push(Step { fix, ..Step::new(StepKind::Proxy, StepState::NotTested, text) });
+        }
+    }
+}
+
+fn is_outside_labels(error: &ProxyError<'_>) -> bool {
+    let provider = error.router.and_then(|name| name.split_once('@'));
+    provider.is_some_and(|(_, provider)| !matches!(provider, "swarm" | "docker"))
+}

@@ -1,0 +1,234 @@
+//! Tests the verdicts that depend on Traefik's version, its static configuration and its log. The
+//! real-Swarm wiring suite compares the labels themselves with one real Traefik.
+
+use serde_json::{Value, json};
+use skep::{
+    action::plan::{Change, Document, Plan, Severity},
+    cluster::{
+        Delta,
+        Effect::{Degraded, Down, Uncertain},
+        NodeFacts, RouteState, SocketCheck, Store,
+    },
+    grant::ClusterNo,
+    triage::{
+        RuleId,
+        reach::{Exchange, ReachQuery, ReachReport, Response, StepKind, UrlTrace, Verdict},
+    },
+};
+
+use super::wiring::{
+    alerts, document, new_faults, route_faults, site, spec, swarm, trace, traefik, traefik_3,
+    with_container, with_labels,
+};
+use crate::cluster_fixture::{NOW, ago};
+
+const RULE: &str = "http.routers.web.rule";
+const PORT: &str = "http.services.web.loadbalancer.server.port";
+const SWARM: &str = "--providers.swarm";
+const FILE: &str = "--providers.file.directory=/dynamic";
+
+fn web(labels: &[(&str, &str)]) -> Value {
+    with_labels(site("shop_web", &["proxy"], "web"), labels)
+}
+
+#[test]
+fn unknown_option_is_certain_only_for_a_version_whose_options_are_known() {
+    for (tag, option, effect) in [
+        ("v3.7", "tls.resolver", Down),
+        ("v3.8", "tls.resolver", Uncertain),
+        ("latest", "tls.resolver", Uncertain),
+        ("latest", "entrypoint", Down),
+    ] {
+        let store =
+            swarm(&[traefik(tag, &[SWARM]), web(&[(&format!("http.routers.web.{option}"), "a")])])
+                .store();
+        assert_eq!(route_faults(&store), [("invalid-label", effect)], "{tag} {option}");
+    }
+}
+
+#[test]
+fn rule_is_judged_by_the_syntax_that_the_proxy_uses() {
+    let (headers, pattern) = ("Host(`a`) && Headers(`b`, `c`)", "HostRegexp(`{sub:[a-z]+}.test`)");
+    for (tag, flags, rule, effect) in [
+        ("latest", &[SWARM][..], headers, Some(Down)),
+        ("v3.7", &[SWARM], pattern, Some(Down)),
+        ("v3.7", &[SWARM], "HostRegexp(`^[a-z]{2}.test$`)", None),
+        ("v3.7", &[SWARM, "--core.defaultRuleSyntax=v2"], pattern, None),
+        ("v2.11", &["--providers.docker.swarmMode"], headers, None),
+        ("v3.7", &[], headers, Some(Uncertain)),
+        ("latest", &[], "Host(``)", Some(Down)),
+    ] {
+        let store = swarm(&[traefik(tag, flags), web(&[(RULE, rule)])]).store();
+        assert_eq!(
+            route_faults(&store),
+            Vec::from_iter(effect.map(|e| ("invalid-rule", e))),
+            "{tag} {rule}"
+        );
+    }
+}
+
+#[test]
+fn variables_configure_only_a_proxy_without_flags() {
+    let env = json!(["TRAEFIK_PROVIDERS_SWARM=true", "TRAEFIK_ENTRYPOINTS_WEB_ADDRESS=:80"]);
+    for (flags, entry_point, count) in
+        [(&[][..], "web", 0), (&[], "WEB", 1), (&["--log"], "WEB", 0)]
+    {
+        let proxy = with_container(traefik("v3.7", flags), "Env", env.clone());
+        let store = swarm(&[proxy, web(&[("http.routers.web.entrypoints", entry_point)])]).store();
+        assert_eq!(route_faults(&store), vec![("unknown-entry-point", Down); count]);
+    }
+}
+
+#[test]
+fn site_behind_unknown_constraints_is_down_only_if_no_proxy_can_serve_it() {
+    let mut inner = spec("inner_traefik", &["proxy", "shop_back"]);
+    inner["TaskTemplate"]["ContainerSpec"]["Image"] = "traefik:v3.7".into();
+    for (network, effect) in [("shop_back", Uncertain), ("staging_back", Down)] {
+        let web = with_labels(
+            site("shop_web", &["proxy", network], "web"),
+            &[("swarm.network", network)],
+        );
+        let store = swarm(&[traefik("v3.7", &[]), inner.clone(), web]).store();
+        assert_eq!(route_faults(&store), [("proxy-network-missing", effect)]);
+    }
+}
+
+#[test]
+fn unknown_resolver_is_a_warning_only_without_a_file_provider() {
+    let store = |flags| {
+        swarm(&[traefik("v3.7", flags), web(&[("http.routers.web.tls.certresolver", "le")])])
+            .store()
+    };
+    assert_eq!(alerts(&store(&[SWARM, FILE])), []);
+    assert_eq!(alerts(&store(&[SWARM])), [(RuleId::RouteDegraded, None, "shop_web".into())]);
+}
+
+#[test]
+fn redirect_to_a_plain_router_is_a_warning_only_if_the_proxy_ends_tls() {
+    let redirect = "--entrypoints.web.http.redirections.entrypoint.to=secure";
+    let proxy = traefik("v3.7", &[SWARM, redirect, "--entrypoints.secure.address=:443"]);
+    let blog =
+        with_labels(site("blog_web", &["proxy"], "blog"), &[("http.routers.blog.tls", "true")]);
+    assert_eq!(route_faults(&swarm(&[proxy.clone(), web(&[])]).store()), [("no-https", Uncertain)]);
+    assert_eq!(route_faults(&swarm(&[proxy, web(&[]), blog]).store()), [("no-https", Degraded)]);
+}
+
+#[test]
+fn closed_port_breaks_a_default_router_only_with_a_custom_default_rule() {
+    for (flag, address, state) in [
+        (SWARM, "shop-web", RouteState::Unchecked),
+        (
+            "--providers.swarm.defaultRule=Host(`{{ normalize .Name }}.test`)",
+            "shop-web.test",
+            RouteState::Broken,
+        ),
+    ] {
+        let store = swarm(&[
+            traefik("v3.7", &[flag]),
+            with_labels(spec("shop_web", &["proxy"]), &[(PORT, "9999")]),
+        ])
+        .store();
+        let query = store.socket_query(store.service_by_name("shop_web").unwrap(), NOW).unwrap();
+        let status = &store.route_statuses(&[SocketCheck { query, listeners: Ok(Vec::new()) }])[0];
+        assert_eq!((&*status.address, status.state), (address, state));
+    }
+}
+
+#[test]
+fn plan_warns_if_new_labels_lead_to_a_closed_port_or_drop_a_host() {
+    let new_image = with_container(web(&[(PORT, "80")]), "Image", "app:2".into());
+    for (edited, fault) in [
+        (web(&[(PORT, "80")]), Some("wrong-target-port")),
+        (web(&[(PORT, "9090")]), None),
+        (new_image, None),
+        (web(&[(RULE, "Host(`shpo.example`)")]), Some("route-removed")),
+        (web(&[("enable", "false")]), Some("route-removed")),
+        (web(&[(RULE, "Host(`www.example`) || Host(`SHOP.example`)")]), None),
+        (web(&[(RULE, "HostRegexp(`^shop`)")]), None),
+    ] {
+        let mut store = swarm(&[traefik_3(), web(&[])]).store();
+        let documents = [Document::from_service(&document(&web(&[]))).unwrap()];
+        let plan = |store: &Store| {
+            Plan::new(ClusterNo(0), &documents, &Change::Spec(edited.clone().into()), store)
+        };
+        let listeners = Ok(vec!["[::]:8080".parse().unwrap(), "[::]:9090".parse().unwrap()]);
+        let queries = plan(&store).query.sockets.into_iter();
+        let sockets =
+            queries.map(|query| SocketCheck { query, listeners: listeners.clone() }).collect();
+        store.apply(Delta::NodeFacts(NodeFacts { sockets, ..NodeFacts::default() }.into()), NOW);
+        let faults = new_faults(plan(&store).warnings.into_iter().map(|warning| warning.risk));
+        assert_eq!(
+            faults,
+            Vec::from_iter(fault.map(|id| ("shop_web".into(), id, Severity::Danger))),
+            "{edited}"
+        );
+    }
+}
+
+#[test]
+fn catch_all_on_another_entry_point_is_not_blamed_for_an_unknown_host() {
+    let proxy = traefik(
+        "v3.7",
+        &[SWARM, FILE, "--entrypoints.a.address=:80", "--entrypoints.b.address=:81"],
+    );
+    for (rule, verdict) in
+        [("HostRegexp(`.+`)", Verdict::NotFullyTested), ("Host(`a.example`)", Verdict::No)]
+    {
+        let store =
+            swarm(&[proxy.clone(), web(&[(RULE, rule), ("http.routers.web.entrypoints", "b")])])
+                .store();
+        assert_eq!(trace(&store, "a.example", Ok((404, 19))).0, verdict);
+    }
+}
+
+/// Traces a request that gets Traefik's own 404, after the proxy has logged `line`.
+fn trace_with_log(host: &str, line: &str, age: i64) -> ReachReport {
+    let mut cluster = swarm(&[traefik("v3.7", &[SWARM, FILE]), web(&[])]);
+    cluster.last().updated = Some(ago(60));
+    let store = cluster.store();
+    let Ok(ReachQuery::Url(url)) = ReachQuery::parse(&[host]) else { panic!("{host}") };
+    let mut trace = UrlTrace::new(&store, &url);
+    let result = Ok(Response { status: 404, location: None, content_length: Some(19) });
+    trace.add_exchange(Exchange { result, certificate_error: Some("self-signed".into()) });
+    trace.add_proxy_log(Ok(vec![(ago(age), line.to_owned())]));
+    trace.finish(None)
+}
+
+#[test]
+fn error_of_the_proxy_decides_only_if_it_is_current_and_about_the_router() {
+    let (cause, lead) =
+        ((Verdict::No, Some(StepKind::Router)), (Verdict::NotFullyTested, Some(StepKind::Proxy)));
+    let ignored = (Verdict::NotFullyTested, None);
+    let console = |fields: &str| format!("2026-01-02T03:04:05Z ERR error=\"it broke\" {fields}");
+    for (host, line, age, expected) in [
+        ("shop.example", console("routerName=web@swarm"), 5, cause),
+        (
+            "shop.example",
+            r#"{"level":"error","container":"shop-web-x1","error":"it broke"}"#.into(),
+            5,
+            cause,
+        ),
+        ("shop.example", r#"level=error msg="it broke" routerName=web@docker"#.into(), 5, cause),
+        ("shop.example", console("routerName=web@swarm"), 99 * 86_400, lead),
+        ("shop.example", console("routerName=web2@swarm"), 5, ignored),
+        ("shop.example", console("routerName=nas@file"), 5, ignored),
+        ("nas.example", console("routerName=nas@file"), 5, lead),
+        ("nas.example", console("routerName=a@file rule=Host(`nas.example`)"), 5, cause),
+        (
+            "shop.example",
+            r#"::1 - - "GET / HTTP/1.1" 502 1 "it broke routerName=web@swarm ""#.into(),
+            5,
+            ignored,
+        ),
+        (
+            "shop.example",
+            console("providerName=le.acme routerName=web@swarm"),
+            5,
+            (Verdict::NotFullyTested, Some(StepKind::Certificate)),
+        ),
+    ] {
+        let report = trace_with_log(host, &line, age);
+        let quote = report.steps.iter().find(|step| step.text.contains("it broke"));
+        assert_eq!((report.verdict, quote.map(|step| step.kind)), expected, "{line}");
+    }
+}
