@@ -9,7 +9,7 @@ use std::{ffi::OsString, net::SocketAddr, path::PathBuf, time::Duration};
 use clap::{Arg, ArgAction, CommandFactory, Parser, Subcommand, builder::BoolishValueParser};
 
 pub use self::{
-    logs::{ErrorsArgs, LogsArgs, MinLevel, NodeLogsArgs, SelectArgs, WhyArgs},
+    logs::{ErrorsArgs, EventsArgs, LogsArgs, MinLevel, NodeLogsArgs, SelectArgs, WhyArgs},
     service::{Format, ListArgs, NetworkCreateArgs, RolloutArgs, UpdateArgs},
     transfer::{BackupArgs, ImageCommand, MoveArgs, RestoreArgs, VolumeCommand},
 };
@@ -34,7 +34,7 @@ pub struct Cli {
     /// Docker context or configured cluster to connect to (can be repeated)
     #[arg(short = 'c', long = "context", value_name = "NAME", global = true)]
     pub contexts: Vec<String>,
-    /// Disable all changes
+    /// Disable all changes (also set by SKEP_READ_ONLY=1)
     #[arg(long, global = true)]
     pub read_only: bool,
     /// Color theme: dark, light, high-contrast, color-blind, nord, gruvbox, solarized, dracula,
@@ -97,7 +97,7 @@ pub enum CliCommand {
     Monitor(MonitorArgs),
     /// Generate a Markdown incident report with problems, evidence, changes and a timeline
     Report {
-        /// Start of the reported period, as an RFC 3339 timestamp or a duration (90s, 15m, 2h)
+        /// Start of the reported period (15m, 14:00, yesterday, 2026-11-21T14:00)
         #[arg(long, value_name = "TIME", default_value = "1h", allow_hyphen_values = true)]
         since: String,
         /// Write to a new file instead of standard output (the file must not exist)
@@ -235,6 +235,8 @@ pub enum CliCommand {
     Logs(LogsArgs),
     /// List the distinct errors in the logs of services, new ones first
     Errors(ErrorsArgs),
+    /// Print the timeline of changes and failures
+    Events(EventsArgs),
     /// Run a shell or a command in a task's container (exits with the command's code, 125 if
     /// unreachable, 126 if it can't start)
     Exec {

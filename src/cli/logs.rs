@@ -1,4 +1,4 @@
-//! The arguments of `skep logs`, `skep errors` and `skep node logs`.
+//! The arguments of the commands that read logs and events.
 
 use clap::{Args, ValueEnum, builder::RangedU64ValueParser};
 
@@ -34,7 +34,7 @@ pub struct WhyArgs {
     /// A service, stack, node, host name or URL [default: the whole cluster]
     #[arg(value_name = "NAME|URL")]
     pub name: Option<String>,
-    /// Search the logs since an RFC 3339 timestamp or a duration (90s, 15m, 2h)
+    /// Search the logs since this time (15m, 14:00, yesterday, 2026-11-21T14:00)
     #[arg(long, value_name = "TIME", default_value = "15m", allow_hyphen_values = true)]
     pub since: String,
     /// Print JSON
@@ -48,10 +48,30 @@ pub struct ErrorsArgs {
     /// Service names, stack names or service ID prefixes [default: all services]
     #[arg(value_name = "SERVICE|STACK")]
     pub names: Vec<String>,
-    /// Search since an RFC 3339 timestamp or a duration (90s, 15m, 2h)
+    /// Search since this time (15m, 14:00, yesterday, 2026-11-21T14:00)
     #[arg(long, value_name = "TIME", default_value = "15m", allow_hyphen_values = true)]
     pub since: String,
     /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// The options of `skep events`.
+#[derive(Debug, Args)]
+pub struct EventsArgs {
+    /// Names of services, stacks, nodes or other objects [default: all]
+    #[arg(value_name = "NAME")]
+    pub names: Vec<String>,
+    /// Show events since this time (15m, 14:00, yesterday, 2026-11-21T14:00)
+    #[arg(long, value_name = "TIME", default_value = "24h", allow_hyphen_values = true)]
+    pub since: String,
+    /// Leave out the events of tasks
+    #[arg(long)]
+    pub changes: bool,
+    /// Keep printing new events
+    #[arg(long, short)]
+    pub follow: bool,
+    /// Print one JSON object per line
     #[arg(long)]
     pub json: bool,
 }
@@ -73,10 +93,10 @@ pub struct NodeLogsArgs {
 /// The options that select the lines of a log.
 #[derive(Debug, Args)]
 pub struct SelectArgs {
-    /// Show logs since an RFC 3339 timestamp or a duration (90s, 15m, 2h)
+    /// Show logs since this time (15m, 14:00, yesterday, 2026-11-21T14:00)
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     pub since: Option<String>,
-    /// Show logs until an RFC 3339 timestamp or a duration (90s, 15m, 2h)
+    /// Show logs until this time (15m, 14:00, yesterday, 2026-11-21T14:00)
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "follow")]
     pub until: Option<String>,
     /// Show only lines that match a regular expression (case-insensitive if all lowercase)

@@ -75,11 +75,18 @@ pub fn looks_secret(name: &str, value: &str) -> bool {
     {
         return !value.is_empty();
     }
-    value
-        .split_once("://")
-        .and_then(|(_, rest)| rest.split('/').next())
-        .and_then(|authority| authority.rsplit_once('@'))
-        .is_some_and(|(user, _)| user.contains(':'))
+    url_password(value).is_some()
+}
+
+/// Returns the password in a URL. People often don't escape a `/` or an `@` in it.
+fn url_password(value: &str) -> Option<&str> {
+    let (scheme, rest) = value.split_once("://")?;
+    let (user, password) = rest.rsplit_once('@')?.0.split_once(':')?;
+    // In `https://host:8443/@scope`, the colon starts a port.
+    let is_web = scheme.ends_with("http") || scheme.ends_with("https");
+    let is_port =
+        is_web && password.split_once('/').is_some_and(|(start, _)| start.parse::<u16>().is_ok());
+    (!user.contains('/') && !is_port).then_some(password)
 }
 
 /// Returns the parts of a variable that must not appear in a quoted log line. A parser that rejects
@@ -113,6 +120,22 @@ mod tests {
             assert!(looks_secret("HDR", value), "{value}");
         }
         assert!(!looks_secret("HDR", "Accept: text/html") && !looks_secret("HDR", "bearer"));
+    }
+
+    #[test]
+    fn password_with_a_slash_looks_secret_but_a_path_with_an_at_sign_does_not() {
+        for url in
+            ["postgres://app:ab/cd@db/shop", "redis://:12/34@cache", "https://ci:a/b@git.example"]
+        {
+            assert!(looks_secret("URL", url), "{url}");
+        }
+        for url in [
+            "https://npm.example:8443/@scope/a",
+            "https://cdn.example/a:b@2",
+            "ssh://git@host:22/a",
+        ] {
+            assert!(!looks_secret("URL", url), "{url}");
+        }
     }
 
     #[test]

@@ -99,7 +99,7 @@ impl Timestamp {
         self.add_nanos(i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX))
     }
 
-    fn jiff(self) -> jiff::Timestamp {
+    pub(super) fn jiff(self) -> jiff::Timestamp {
         jiff::Timestamp::from_nanosecond(i128::from(self.nanos())).unwrap_or_default()
     }
 
@@ -113,23 +113,15 @@ impl Timestamp {
         self.jiff().to_zoned(jiff::tz::TimeZone::system()).strftime("%H:%M:%S").to_string()
     }
 
-    /// Returns the most recent occurrence of a time of day at or before `self`. Uses the local time
-    /// zone if `local` is true, and UTC otherwise.
-    pub fn previous_time_of_day(
-        self,
-        hour: i8,
-        minute: i8,
-        second: i8,
-        local: bool,
-    ) -> Option<Self> {
-        let zone = if local { jiff::tz::TimeZone::system() } else { jiff::tz::TimeZone::UTC };
-        let now = self.jiff().to_zoned(zone);
-        let time = jiff::civil::Time::new(hour, minute, second, 0).ok()?;
-        let mut candidate = now.with().time(time).build().ok()?;
-        if candidate > now {
-            candidate = candidate.yesterday().ok()?;
-        }
-        Some(candidate.timestamp().into())
+    /// Formats the date and time in `zone`, followed by UTC if that differs.
+    pub fn format_in(self, zone: jiff::tz::TimeZone) -> String {
+        let zoned = self.jiff().to_zoned(zone);
+        let utc = if zoned.offset().is_zero() {
+            String::new()
+        } else {
+            format!(" ({})", self.format_date_time())
+        };
+        format!("{}{utc}", zoned.strftime("%Y-%m-%d %H:%M:%S %Z"))
     }
 
     /// Formats the date and time in UTC, such as `2026-11-21 14:03:12Z`.

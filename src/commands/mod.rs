@@ -37,8 +37,8 @@ use self::{
     change::{content, maintenance, network_objects, prune, service, silence, volume},
     containers::{exec, port_forward, task},
     inspect::{
-        check, df, errors, images, logs, network, node_logs, nodes, outdated, reach, report,
-        routes, snapshot, top, why,
+        check, df, errors, events, images, logs, network, node_logs, nodes, outdated, reach,
+        report, routes, snapshot, top, why,
     },
     setup::{completions, contexts, demo_serve, doctor},
     shared::{
@@ -61,7 +61,6 @@ use crate::{
     },
     demo, help,
     state::{self, History, Retention, SpecHistory},
-    text::parse_ago,
 };
 
 /// Runs the command given on the command line and returns its exit code.
@@ -171,7 +170,8 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         if demo.is_none() { unopened_clusters(&choice, &file, &docker) } else { Vec::new() };
     let others = unopened.iter_mut().filter_map(|entry| entry.target.as_mut().ok());
     for cluster in choice.clusters.iter_mut().chain(others) {
-        cluster.read_only |= cli.read_only || cli.wall || file.read_only;
+        cluster.read_only |=
+            cli.read_only || cli.wall || file.read_only || is_read_only_by_environment();
         cluster.fail_on = file.fail_on;
         cluster.timeline = history(&file, demo.as_ref()).timeline;
     }
@@ -197,6 +197,10 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         }
         Some(CliCommand::Logs(args)) => logs::run(choice, args).await,
         Some(CliCommand::Errors(args)) => errors::run(choice, args).await,
+        Some(CliCommand::Events(args)) => {
+            events::run(choice, thresholds, history(&file, demo.as_ref()), settings.budget, args)
+                .await
+        }
         Some(CliCommand::Report { since, out }) => {
             let since = parse_time("--since", since)?;
             report::run(choice, &thresholds, history(&file, demo.as_ref()), since, out.as_deref())
@@ -323,14 +327,26 @@ fn demo_cluster(demo: &demo::Demo) -> ClusterTarget {
     cluster
 }
 
-/// Parses the value of `flag`, which is either a timestamp or a duration before now.
+/// Parses the value of `flag`. If its meaning depends on the time zone or the date, prints that meaning.
 fn parse_time(flag: &str, text: &str) -> Result<Since> {
-    let since = Timestamp::parse(text).map(Since::At).or_else(|| parse_ago(text).map(Since::Ago));
-    since
+    let zone = jiff::tz::TimeZone::system();
+    let since = Since::parse(text, shared::read_swarms::now(), &zone)
         .with_context(|| {
-            format!("invalid {flag} value '{text}'. Examples: 90s, 15m, 2h, 2026-11-21T14:03:12Z")
+            format!(
+                "invalid {flag} value '{text}'. Examples: 15m, 14:00, yesterday, 2026-11-21T14:00"
+            )
         })
-        .exit_code(USAGE)
+        .exit_code(USAGE)?;
+    if let (Since::At(at), None) = (since, Timestamp::parse(text)) {
+        print_notices(&[format!("{flag} {text} means {}", at.format_in(zone))]);
+    }
+    Ok(since)
+}
+
+/// Returns true if `SKEP_READ_ONLY` is set. An unexpected value counts as set, which is the safe side.
+fn is_read_only_by_environment() -> bool {
+    let value = std::env::var_os("SKEP_READ_ONLY").unwrap_or_default();
+    !["", "0", "false", "no", "off"].iter().any(|off| value.eq_ignore_ascii_case(off))
 }
 
 /// Parses a `--tail` value. Returns `None` for `all`.

@@ -44,18 +44,7 @@ pub(super) async fn run(
         print_notices(&["no [[notify]] target is configured. See 'skep help monitor'.".into()]);
     }
     let command_targets = choice.clusters.iter().map(|c| command_target(c, file)).collect();
-    let session = |cluster: ClusterTarget| SessionConfig {
-        credentials: CredentialStore::default(),
-        managers: cluster.endpoints.into_iter().map(Connector::new).collect(),
-        // Alerts are stored under the cluster's name, and an unexpected second Swarm has none.
-        allow_multiple_swarms: false,
-        grant: None,
-        shell: None,
-        history: history.clone(),
-        user: whoami(),
-        budget,
-        nodes: cluster.nodes,
-    };
+    let session = |cluster| watching_session(cluster, history.clone(), budget);
     let sessions = Sessions::start(choice.clusters.into_iter().map(session).collect(), Vec::new());
     let monitor = Monitor::new(MonitorOptions {
         clusters,
@@ -68,6 +57,26 @@ pub(super) async fn run(
     });
     monitor.run(sessions, listener, signals.next()).await;
     Ok(signals.failure_exit_code().unwrap_or(0))
+}
+
+/// Returns the settings of a session that only watches one Swarm.
+pub(super) fn watching_session(
+    cluster: ClusterTarget,
+    history: History,
+    budget: Budget,
+) -> SessionConfig {
+    SessionConfig {
+        credentials: CredentialStore::default(),
+        managers: cluster.endpoints.into_iter().map(Connector::new).collect(),
+        // Alerts are stored under the cluster's name, and an unexpected second Swarm has none.
+        allow_multiple_swarms: false,
+        grant: None,
+        shell: None,
+        history,
+        user: whoami(),
+        budget,
+        nodes: cluster.nodes,
+    }
 }
 
 /// Returns the configured name of a cluster, or else its first endpoint.

@@ -12,8 +12,8 @@ const GROUPS: [(&str, &[&str]); 5] = [
     (
         "Inspect",
         &[
-            "why", "check", "logs", "errors", "routes", "reach", "top", "nodes", "images", "df",
-            "snapshot", "report",
+            "why", "check", "logs", "errors", "events", "routes", "reach", "top", "nodes",
+            "images", "df", "snapshot", "report",
         ],
     ),
     ("Deploy and change", &["stack", "service", "task", "secret", "config", "network"]),

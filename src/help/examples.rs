@@ -48,6 +48,8 @@ pub const EXAMPLES: &[&str] = &[
     "logs shop_api --since 2h --grep timeout -C 3",
     "errors",
     "errors shop --since 2h",
+    "events shop --since yesterday --changes",
+    "events --follow --json",
     "exec shop_api.1",
     "exec shop_db -- psql -U postgres",
     "run shop_api -- ./migrate",

@@ -24,6 +24,8 @@ pub enum Answer {
     /// The query is a rule, an action, a setting or another name. Each section has a table that
     /// defines the name, which is given as Markdown without its other rows.
     Definitions(Vec<(Section, String)>),
+    /// The query is a key. Each paragraph describes one of its actions.
+    Key(Vec<String>),
     /// The sections that mention every word of the query, best first.
     Mentions(Vec<Section>),
 }
@@ -33,8 +35,11 @@ pub fn look_up(query: &str) -> Option<Answer> {
     if query.len() > MAX_QUERY_BYTES {
         return None;
     }
-    let query = query.trim().trim_start_matches(':').to_lowercase();
     let sections: Vec<Section> = TOPICS.iter().flat_map(Topic::sections).collect();
+    if let Some(answer) = key(&sections, query.trim()) {
+        return Some(answer);
+    }
+    let query = query.trim().trim_start_matches(':').to_lowercase();
     let named = |matches: &dyn Fn(&str) -> bool| {
         let page = TOPICS.iter().find(|topic| matches(topic.name)).map(Answer::Page);
         let section = || sections.iter().find(|section| section.words().any(matches));
@@ -58,6 +63,26 @@ fn terms(text: &str) -> Vec<String> {
     let words = text.split(|c: char| !c.is_alphanumeric());
     let words = words.filter(|word| !word.is_empty() && !FILLER.contains(word));
     words.map(|word| word.strip_suffix('s').unwrap_or(word).to_owned()).collect()
+}
+
+/// Returns the default actions of a key. Unlike other queries, keys are case-sensitive.
+fn key(sections: &[Section], name: &str) -> Option<Answer> {
+    // The same column has the palette command of an action without a key.
+    if name.len() > 1 && name.starts_with(':') {
+        return None;
+    }
+    let (code, mut actions) = (format!("`{name}`"), Vec::new());
+    for section in sections.iter().filter(|section| section.topic.name == "keys") {
+        for row in section.markdown.lines() {
+            if let [_, keys, id, description, _] = Vec::from_iter(row.split('|').map(str::trim))[..]
+                && keys.split(' ').any(|key| key == code)
+            {
+                let (place, id) = (section.title(), id.trim_matches('`'));
+                actions.push(format!("{code}: {description}. {place}. See `skep help {id}`."));
+            }
+        }
+    }
+    (!actions.is_empty()).then_some(Answer::Key(actions))
 }
 
 /// Returns the table rows that have `name` in one of their first two columns.
@@ -122,6 +147,7 @@ impl Answer {
                     markdown::render(table, &mut page);
                 }
             }
+            Self::Key(actions) => markdown::render(&actions.join("\n\n"), &mut page),
             Self::Mentions(sections) => list_sections("Best matches", sections, &mut page),
         }
         page.into_string()

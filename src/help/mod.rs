@@ -67,6 +67,7 @@ pub const TOPICS: &[Topic] = topics! {
         "maintenance" => "Drain, reboot and rebalance nodes",
         "monitor" => "Get notified, and silence planned work",
         "wall" => "Put the Swarm on a wall display",
+        "agents" => "Let a script or a coding agent investigate",
     }
     "Concepts" in "concepts" {
         "views" => "The views, filters and the command palette",
@@ -111,6 +112,16 @@ mod tests {
     use unicode_width::UnicodeWidthStr;
 
     use super::*;
+
+    #[test]
+    fn keys_are_case_sensitive() {
+        for (key, action) in
+            [("D", "drain"), ("d", "describe"), ("R", "report"), ("Ctrl-k", "restart-task")]
+        {
+            let Some(Answer::Key(actions)) = look_up(key) else { panic!("{key}") };
+            assert!(actions[0].contains(&format!("`skep help {action}`")), "{actions:?}");
+        }
+    }
 
     #[test]
     fn every_page_fits_80_columns() {

@@ -203,16 +203,19 @@ fn stopped_service_problem(
         .explanation(
             "These services started failing afterward and share a stack or network with it.",
         );
+    let mut scale_target = None;
     if let DisruptionKind::Stopped(from) = event.kind
         && is_scaled_to_zero
         && !is_in_transfer
     {
         finding = finding.remedy(Remedy::Scale, format!("back to {from}"));
+        scale_target = Some((event.service.clone(), from));
     }
     finding.evidence = related.iter().filter_map(|p| p.evidence.first().cloned()).take(8).collect();
     finding.impact = related.iter().map(|p| p.impact).max();
     let at = RuleId::ServiceDown as usize;
     let mut problem = problem(store, subject, at, &finding);
+    problem.scale_target = scale_target;
     let text = format!("{}{}", event.text, attribution(store, subject, event.at));
     problem.preceding_change = Some(PrecedingChange { at: event.at, text });
     problem.related = related;

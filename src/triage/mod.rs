@@ -157,8 +157,8 @@ pub struct Problem {
     pub preceding_change: Option<PrecedingChange>,
     /// Suggested first steps, each with a description.
     pub remedies: Vec<(Remedy, String)>,
-    /// The service that [`Remedy::Scale`] applies to, if it is a dependency of the affected one.
-    pub scale_target: Option<ServiceId>,
+    /// The service that [`Remedy::Scale`] starts again, and the number of replicas that it had.
+    pub scale_target: Option<(ServiceId, u64)>,
     /// True if [`Remedy::Rollback`] has to go further back than Docker's previous spec.
     pub needs_older_spec: bool,
     /// Other problems that have the same cause.

@@ -72,7 +72,8 @@ fn inactive_node<'p>(store: &Store, problem: &'p Problem) -> Option<&'p NodeId> 
 
 /// Returns the command that starts the stopped service behind `problem` again.
 fn restart_command(store: &Store, problem: &Problem) -> Option<String> {
-    let service = store.service(problem.scale_target.as_ref().or(problem.subject.service())?)?;
+    let service = store
+        .service(problem.scale_target.as_ref().map(|(id, _)| id).or(problem.subject.service())?)?;
     let name = plain_name([&*service.name, service.id.as_str()])?;
     if service.is_stopped() {
         return Some(format!("skep service start {name}"));

@@ -437,7 +437,7 @@ pub(super) fn annotate_with_changes(
                 let remedy_entry = (Remedy::Scale, format!("{} back to {from}", after.name));
                 problem.remedies.retain(|(remedy, _)| *remedy != Remedy::Scale);
                 problem.remedies.insert(0, remedy_entry);
-                problem.scale_target = Some(after.service.clone());
+                problem.scale_target = Some((after.service.clone(), from));
             }
             DisruptionKind::Removed if store.service_by_name(&after.name).is_none() => {
                 append_explanation(

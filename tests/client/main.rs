@@ -20,6 +20,7 @@ mod docker_cli;
 mod docker_flags;
 mod doctor;
 mod errors;
+mod events;
 mod exec_engine;
 mod external_editor;
 mod fail_on;

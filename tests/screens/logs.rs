@@ -347,3 +347,16 @@ fn log_view_explains_the_log_driver_none() {
     let screen = driver.screen(80, 24);
     assert!(screen.contains("log driver 'none'") && !screen.contains("no lines yet"), "{screen}");
 }
+
+#[test]
+fn log_reopens_at_the_present() {
+    for reopen in ["2l", "26"] {
+        let (mut driver, token, tasks) = open_log(&shop(), "shop_web");
+        send_lines(&mut driver, token, &tasks[0], &[(9, "old"), (7, "new")]);
+        driver.keys("k");
+        assert!(driver.screen(80, 24).contains("PAUSED"));
+        driver.keys(reopen);
+        let screen = driver.screen(80, 24);
+        assert!(screen.contains("new") && !screen.contains("PAUSED"), "{screen}");
+    }
+}

@@ -137,7 +137,7 @@ fn every_view_is_named_next_to_the_key_for_all_views() {
         // A tip about the view's key covers the border for a few seconds.
         driver.advance_secs(10);
         let screen = driver.screen(80, 24);
-        assert!(screen.contains(&format!(" {} · all views: 0 ", view.name())), "{screen}");
+        assert!(screen.contains(&format!(" {} · views: press 0 ", view.name())), "{screen}");
     }
 }
 

@@ -1,8 +1,16 @@
 //! Alternative words and spellings in the palette and in theme names.
 
-use skep::config::{ColorDepth, TerminalColors, Themes};
+use clap::CommandFactory;
+use skep::{
+    config::{ColorDepth, TerminalColors, Themes},
+    session::Event,
+};
 
-use crate::{cluster_fixture::shop, driver::Driver, views::document};
+use crate::{
+    cluster_fixture::{ago, drift, shop},
+    driver::Driver,
+    views::document,
+};
 
 fn screen_after(command: &str) -> String {
     let mut driver = Driver::new(&shop(), false);
@@ -42,4 +50,37 @@ fn theme_names_ignore_case_and_spelling() {
         assert_eq!(themes.get(Some(typed)).unwrap().name(), name);
     }
     assert_eq!(themes.completions("COLOU").collect::<Vec<_>>(), ["color-blind"]);
+}
+
+#[test]
+fn every_command_with_a_counterpart_in_the_ui_is_found_by_its_name() {
+    let without_counterpart =
+        ["monitor", "demo-serve", "doctor", "completions", "man", "stack config"];
+    for command in skep::cli::Cli::command().get_subcommands() {
+        let subcommands = command.get_subcommands().map(|sub| format!("{command} {sub}"));
+        let names = subcommands.chain((!command.has_subcommands()).then(|| command.to_string()));
+        for name in names.filter(|name| !without_counterpart.contains(&name.as_str())) {
+            let mut driver = Driver::new(&shop(), false);
+            driver.keys(&format!("2:{name}"));
+            let screen = driver.screen(80, 24);
+            let mut palette =
+                screen.lines().skip_while(|line| !line.contains(&format!(" : {name}")));
+            let has_suggestion = palette.nth(1).is_some_and(|line| line.contains("│›"));
+            assert!(has_suggestion, "{screen}");
+        }
+    }
+}
+
+#[test]
+fn drift_export_changes_and_prune_work_from_any_view() {
+    let screen = |keys: &str| {
+        let mut driver = Driver::new(&shop(), false);
+        driver.send(Event::Drifts(vec![drift("TaskTemplate.ContainerSpec.Image", ago(60))]));
+        driver.keys(keys);
+        driver.screen(80, 24)
+    };
+    let commands = ["drift", "export shop", "changes", "prune"];
+    insta::assert_snapshot!(
+        commands.map(|command| screen(&format!("7:{command}<enter>"))).join("\n")
+    );
 }

@@ -104,6 +104,7 @@ fn scale_key_on_a_problem_targets_the_stopped_dependency() {
     assert!(line(&screen, " actions ").contains("s scale: shop_db back to 1"), "{screen}");
     driver.keys("s");
     assert!(driver.screen(120, 40).contains("Scale shop_db"), "{}", driver.screen(120, 40));
+    insta::assert_snapshot!("scale_prompt_has_the_earlier_count", driver.screen(80, 24));
 }
 
 #[test]
@@ -578,4 +579,23 @@ fn swarm_that_stops_responding_without_a_majority_reports_quorum_lost() {
     driver.advance_secs(8);
     let screen = driver.screen(120, 40);
     assert!(screen.contains("silent") && screen.contains("quorum lost"), "{screen}");
+}
+
+#[test]
+fn slot_shows_its_last_failure_until_the_replacement_has_stayed_up() {
+    for (state, age, is_shown) in [
+        (TaskState::Ready, 1, true),
+        (TaskState::Running, 5, true),
+        (TaskState::Running, 600, false),
+    ] {
+        let mut c = cluster().manager("m1").service("web", 1);
+        c.tasks.clear();
+        c = c
+            .task(1, TaskState::Failed, "task: non-zero exit (3)", age + 5)
+            .task(1, state, "", age);
+        let mut driver = Driver::new(&c, false);
+        driver.keys("4");
+        let screen = driver.screen(120, 24);
+        assert_eq!(line(&screen, "web.1").contains("exit (3)"), is_shown, "{screen}");
+    }
 }

@@ -45,7 +45,7 @@ pub fn override_makes_the_plan_empty(lab: &Lab) {
     };
     lab.docker(1, &["network", "create", "--driver=overlay", "edited-outside"]);
     for change in [
-        "service update edited_web --yes --replicas=1 --env-add=LEVEL=a$b --limit-memory=64M \
+        "service update edited_web --yes --image=lab/app:1.1 --no-resolve-image --replicas=1 --env-add=LEVEL=a$b --limit-memory=64M \
          --constraint-add=node.role==manager --label-add=a.b=c --network-add=name=edited-outside,alias=web",
         "secret rotate edited_key new-key --yes",
     ] {
@@ -56,11 +56,15 @@ pub fn override_makes_the_plan_empty(lab: &Lab) {
     assert_eq!(code, 2, "{text}");
     let fragment: serde_json::Value = serde_norway::from_str(&text).unwrap();
     assert!(
-        fragment["services"]["idle"].is_null() && fragment["services"]["web"]["image"].is_null()
+        fragment["services"]["idle"].is_null() && fragment["services"]["web"]["command"].is_null()
     );
     files.extend(write_compose_file(&dir, "override.yml", &text));
     let (code, output) = stack("plan", &files, &[]);
     assert_eq!(code, 0, "{text}\n{output}");
+
+    assert_eq!(stack("deploy", &files, &["--yes"]).0, 0);
+    let label = lab.inspect("edited_web", r#"{{index .Spec.Labels "com.docker.stack.image"}}"#);
+    assert_eq!(label.trim(), "lab/app:1.1");
 
     assert_eq!(skep("service update edited_web --yes --env-rm=OLD").0, 0);
     let (_, text) = skep("stack drift edited --yaml");

@@ -210,3 +210,26 @@ pub fn journal_explains_an_outage(lab: &Lab) {
     assert_eq!(skep(&kernel), (0, text));
     ssh.assert_no_leftovers();
 }
+
+pub fn reports_pruned_tasks_and_rotated_logs(lab: &Lab) {
+    let small = ["--log-driver=json-file", "--log-opt=max-size=20k", "--log-opt=max-file=2"];
+    create_logging_service(lab, "whole", 1, "echo first; sleep 8; echo last; sleep 9999", &small);
+    create_logging_service(
+        lab,
+        "cut",
+        1,
+        "echo first; sleep 8; seq 3000; echo last; sleep 9999",
+        &small,
+    );
+    create_logging_service(lab, "pruned", 1, "sleep 1; exit 1", &["--restart-delay=1s"]);
+    let search =
+        |name: &str, text: &str| lab.skep(1, &["logs", name, "--since=1h", "--grep", text]).1;
+    wait(LONG_TIMEOUT * 2, "the last lines", || {
+        ["whole", "cut"].iter().all(|name| search(name, "last").contains("| last"))
+    });
+    assert_eq!(search("whole", "absent"), "");
+    assert!(search("cut", "first").contains("rotated"));
+    wait(LONG_TIMEOUT * 3, "the notice", || {
+        search("pruned", "absent").contains("Swarm has pruned")
+    });
+}

@@ -78,6 +78,10 @@ pub const REGULAR: &[Scenario] = &[
         log_search::all_routes_find_the_same_lines,
     ),
     shared(
+        "log search: reports pruned tasks and rotated logs",
+        log_search::reports_pruned_tasks_and_rotated_logs,
+    ),
+    shared(
         "logs: handles unreadable drivers, older lines and malicious output",
         logs::handles_edge_cases,
     ),

@@ -194,6 +194,11 @@ impl Entry {
         }
     }
 
+    /// Returns true if the entry is about a service, a node or another object, rather than a task.
+    pub fn is_change(&self) -> bool {
+        self.gravity != EntryLevel::Quiet && !matches!(self.subject, Subject::Task(..))
+    }
+
     /// Adds the `state` to an entry from an earlier release, which stored it only in the text. The
     /// formats that this parses are frozen, so the text of new entries can change freely.
     #[must_use]

@@ -121,7 +121,8 @@ pub struct ServiceDrift {
     pub fields: Vec<FieldDiff>,
     /// The deployed spec and the current one, unmasked. A service that does not exist has null.
     pub specs: [serde_json::Value; 2],
-    /// The changes that caused the drift. Those made through skep include the user: `ann: scale`.
+    /// The changes that caused the drift, latest last. Those made through skep include the user:
+    /// `ann: scale`.
     pub causes: Vec<String>,
     /// The time of the most recent change.
     pub since: Option<Timestamp>,

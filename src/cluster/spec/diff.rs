@@ -67,7 +67,8 @@ pub fn describe_differences(before: &Value, after: &Value) -> Vec<Difference> {
     found
 }
 
-fn without_image_label(spec: &Value) -> Value {
+/// Returns `spec` without the label in which a stack deploy records the image.
+pub fn without_image_label(spec: &Value) -> Value {
     let mut spec = spec.clone();
     if let Some(Value::Object(labels)) = spec.get_mut("Labels") {
         labels.shift_remove(IMAGE_LABEL);
@@ -249,7 +250,7 @@ fn describe_pairs(
     texts
 }
 
-/// Describes changes to list elements by name only.
+/// Describes changes to list elements by name only, except that a changed port is spelled out.
 fn describe_set(
     noun: &str,
     element: Element,
@@ -268,8 +269,24 @@ fn describe_set(
         });
         entries.collect::<BTreeMap<_, _>>()
     });
+    let transition = |old, new| {
+        format!("{noun} {} → {}", element.short_notation(old), element.short_notation(new))
+    };
+    let [removed, added] = [(&before, &after), (&after, &before)].map(|(own, other)| {
+        Vec::from_iter(
+            own.iter()
+                .filter(|(name, item)| other.get(*name) != Some(*item))
+                .map(|(_, item)| *item),
+        )
+    });
+    if let (Element::Port, &[old], &[new]) = (element, &removed[..], &added[..]) {
+        return vec![(transition(old, new), false)];
+    }
     let old = before.iter().filter_map(|(name, item)| match after.get(name) {
         None => Some((format!("{noun} {name} removed"), true)),
+        Some(new) if new != item && element == Element::Port => {
+            Some((transition(item, new), false))
+        }
         Some(new) => (new != item).then(|| (format!("{noun} {name} changed"), false)),
     });
     let added = after.keys().filter(|name| !before.contains_key(*name));

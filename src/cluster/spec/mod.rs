@@ -20,7 +20,9 @@ mod units;
 mod version;
 
 pub use self::{
-    diff::{Difference, FieldDiff, changes, describe_differences, differences},
+    diff::{
+        Difference, FieldDiff, changes, describe_differences, differences, without_image_label,
+    },
     element::Element,
     element_syntax::{ParseElementError, split_assignment},
     faults::{QuotedVariables, SpecFault, variables},

@@ -39,10 +39,11 @@ pub fn plan_text(plan: &Preview) -> String {
     let (level, headline) = plan.headline();
     let mut head = vec![format!("Plan: {}", plan.title), format!("{} {headline}", level.symbol())];
     head.extend(plan.blockers.iter().map(|blocker| format!("✗ {blocker}")));
-    let mut foot = Vec::new();
+    let (mut cautions, mut foot) = (Vec::new(), Vec::new());
     for (severity, text) in &plan.warnings {
         match severity {
             Severity::Danger => head.push(format!("!! {text}")),
+            Severity::Caution if plan.leads_with_changes => cautions.push(format!("! {text}")),
             Severity::Caution => head.push(format!("! {text}")),
             Severity::Note => foot.push(format!("Note: {text}")),
         }
@@ -53,8 +54,9 @@ pub fn plan_text(plan: &Preview) -> String {
     let table = table.map(|line| line.cells.concat().trim_end().to_owned()).collect();
     let [changes, details] =
         [&plan.changes, &plan.details].map(|lines| lines.iter().flat_map(change_lines).collect());
-    let sections =
-        [head, table, changes, details, foot].into_iter().filter(|lines| !lines.is_empty());
+    let sections = [head, table, changes, cautions, details, foot]
+        .into_iter()
+        .filter(|lines| !lines.is_empty());
     let text = |lines: Vec<String>| lines.iter().map(|line| format!("{}\n", clean(line))).collect();
     sections.map(text).collect::<Vec<String>>().join("\n")
 }

@@ -3,6 +3,7 @@
 pub(crate) mod check;
 pub(crate) mod df;
 pub(crate) mod errors;
+pub(crate) mod events;
 pub(crate) mod images;
 pub(crate) mod logs;
 pub(crate) mod network;

@@ -2,7 +2,7 @@
 
 use std::io::IsTerminal;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Result, anyhow};
 use serde_json::{Value, json};
 
 use super::{check::Verdict, reach, snapshot::next_steps_json};
@@ -48,11 +48,7 @@ pub async fn run(
     };
     let read = read_swarms(vec![cluster.clone()], &thresholds, history, &depth).await;
     print_notices(&read.notices);
-    let [snapshot] = <[_; 1]>::try_from(read.results)
-        .ok()
-        .context("why needs a single Swarm, but the endpoints belong to several")
-        .exit_code(USAGE)?;
-    let snapshot = snapshot.exit_code(UNKNOWN)?;
+    let snapshot = read.into_single("why")?;
     let store = &snapshot.store;
     let target =
         find_target(store, args).exit_code(if store.services_known() { USAGE } else { UNKNOWN })?;

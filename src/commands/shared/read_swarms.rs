@@ -12,7 +12,7 @@ use crate::{
     commands::{
         ClusterSnapshot,
         shared::{
-            error::{USAGE, WithExitCode},
+            error::{UNKNOWN, USAGE, WithExitCode},
             investigate::investigate,
             stays::add_stays,
         },
@@ -41,6 +41,18 @@ pub struct Snapshots {
     /// Non-fatal errors: unusable endpoints of a Swarm that was read through another endpoint, and
     /// unreadable history files.
     pub notices: Vec<String>,
+}
+
+impl Snapshots {
+    /// Returns the only snapshot, or a usage error if `command` has found several Swarms.
+    pub fn into_single(self, command: &str) -> Result<ClusterSnapshot> {
+        let [result] = <[_; 1]>::try_from(self.results)
+            .map_err(|_| {
+                anyhow!("{command} needs a single Swarm, but the endpoints belong to several")
+            })
+            .exit_code(USAGE)?;
+        result.exit_code(UNKNOWN)
+    }
 }
 
 /// The state of a Swarm, together with the manager that it was loaded from.

@@ -51,6 +51,9 @@ pub(super) async fn run(
             let edits = pluralize(manual_edits.len(), "change needs", "changes need");
             let notice = format!("{edits} an edit of the stack's file. See the comments.");
             print_notices(&drift.warnings);
+            if text != DriftOverride::new(drift, &store, false).text {
+                print_notices(&["The output has passwords or tokens in clear text. Check it before you commit or share it.".into()]);
+            }
             print_notices(&Vec::from_iter((!manual_edits.is_empty()).then_some(notice)));
             text
         }
@@ -191,10 +194,7 @@ pub fn drift_text(drifts: &[Drift], now: Timestamp) -> String {
                 .map(|unfinished| format!("  ! {}", describe_unfinished(unfinished, now))),
         );
         for service in &drift.services {
-            let author = match service.causes.as_slice() {
-                [] => String::new(),
-                author => format!(" ({})", author.join(", ")),
-            };
+            let author = service.causes.last().map(|by| format!(" ({by})")).unwrap_or_default();
             let sign = match (service.is_new, service.is_removed) {
                 (true, _) => "+",
                 (_, true) => "-",

@@ -108,6 +108,7 @@ impl ErrorReader {
                         first_line = (oldest != 0).then(|| Timestamp::from_nanos(oldest));
                         lines.iter().for_each(|line| grouper.push(line));
                     }
+                    SearchUpdate::Rotated(_) => {}
                     SearchUpdate::Finished(result) => failure = result.err(),
                 }
             }

@@ -189,6 +189,7 @@ pub async fn read_logs(
                             let warning = context.incomplete_list_warning();
                             has_gaps = warning.is_some();
                             pending.extend(warning);
+                            pending.extend(context.pruning_warnings(&criteria));
                             silence.start(ids.iter().cloned());
                             pending.push(LogEvent::Started(ids));
                         }
@@ -264,7 +265,11 @@ pub async fn read_logs(
                     Event::LogEnd(_, LogSourceId::Task(task)) => {
                         silence.close(&task);
                         unreadable.remove(&task);
-                        reads.remove(&task);
+                        let is_whole_log = |read: &TaskRead| since.is_none() && Some(read.entries) < tail;
+                        let start = reads.remove(&task).filter(is_whole_log).and_then(|read| read.oldest);
+                        let expected = context.store.task(&task).and_then(|task| context.store.first_line_expected_by(task));
+                        let late_start = start.filter(|at| criteria.filters_content() && expected.is_some_and(|by| *at > by));
+                        pending.extend(late_start.map(|at| context.rotation_warning(&task, at)));
                         pending.push(LogEvent::Idle(task));
                     }
                     _ => {}
@@ -366,6 +371,7 @@ impl LogContext {
         let list_warning = self.incomplete_list_warning();
         let list_gaps = usize::from(list_warning.is_some());
         pending.extend(list_warning);
+        pending.extend(self.pruning_warnings(&search.criteria));
         let ids = tasks.iter().filter_map(|log| log.source.task().cloned());
         pending.push(LogEvent::Started(ids.collect()));
         let mut remaining = tasks.len();
@@ -391,6 +397,7 @@ impl LogContext {
                 SearchUpdate::Progress { lines, position, .. } => {
                     pending.push(self.lines(task, lines, position));
                 }
+                SearchUpdate::Rotated(start) => pending.push(self.rotation_warning(&task, start)),
                 SearchUpdate::Finished(result) => {
                     remaining -= 1;
                     pending.push(LogEvent::Idle(task.clone()));
@@ -401,6 +408,29 @@ impl LogContext {
                 }
             }
         }
+    }
+
+    /// Warns about each service that has lost tasks from the period of a search.
+    fn pruning_warnings(&self, criteria: &Criteria) -> Vec<LogEvent> {
+        let is_search = criteria.filters_content() || criteria.since.or(criteria.until).is_some();
+        let warning = |id: &ServiceId| {
+            let before = self
+                .store
+                .pruned_before(self.store.tasks_of(id))
+                .filter(|at| Some(at.nanos()) > criteria.since)?;
+            let (name, before) = (&self.store.service(id)?.name, before.format_date_time());
+            Some(LogEvent::Warning(format!(
+                "Logs of {name} before {before} are missing, because Swarm has pruned older tasks."
+            )))
+        };
+        self.ids.iter().filter(|_| is_search).filter_map(warning).collect()
+    }
+
+    fn rotation_warning(&self, task: &TaskId, start: Timestamp) -> LogEvent {
+        let (name, start) = (self.name(task), start.format_date_time());
+        LogEvent::Warning(format!(
+            "The log of {name} starts only at {start}. The engine may have rotated older lines away."
+        ))
     }
 
     fn incomplete_list_warning(&self) -> Option<LogEvent> {

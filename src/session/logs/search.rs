@@ -72,6 +72,8 @@ pub struct SearchedLog {
     /// The container that wrote the log. Without it, the log can't be searched on its node.
     container: Option<(NodeId, ContainerId)>,
     is_node_down: bool,
+    /// If set, a log whose first line is later is reported as rotated.
+    first_line_by: Option<Timestamp>,
 }
 
 impl SearchedLog {
@@ -84,14 +86,25 @@ impl SearchedLog {
             LogSourceId::Task(_) | LogSourceId::Journal(..) => task.and_then(locate),
         };
         let node = task.and_then(|task| store.node(task.node.as_ref()?));
-        Self { source, container, is_node_down: node.is_some_and(|node| !node.is_up()) }
+        let first_line_by = task.and_then(|task| store.first_line_expected_by(task));
+        Self {
+            source,
+            container,
+            first_line_by,
+            is_node_down: node.is_some_and(|node| !node.is_up()),
+        }
     }
 }
 
 impl From<&TaskLog> for SearchedLog {
     fn from(log: &TaskLog) -> Self {
         let container = log.container.clone().map(|(node, id)| (node, id.into()));
-        Self { source: log.task.clone().into(), container, is_node_down: log.is_node_down }
+        Self {
+            source: log.task.clone().into(),
+            container,
+            is_node_down: log.is_node_down,
+            first_line_by: None,
+        }
     }
 }
 
@@ -101,6 +114,8 @@ pub enum SearchUpdate {
     /// The next selected lines, if any. `oldest` is the time of the first line that was read, and
     /// later updates have no lines before `position`.
     Progress { lines: Vec<SelectedLine>, oldest: i64, position: i64 },
+    /// The log starts at this time, which is in the period and long after the start of its task.
+    Rotated(Timestamp),
     /// The log was searched in full, or else the reason why not.
     Finished(Result<(), String>),
 }
@@ -222,9 +237,34 @@ impl Searcher {
                 updated_at = Instant::now();
             }
             if is_last {
+                if let Some(start) = self.late_start(route, log, oldest).await {
+                    self.send(log, SearchUpdate::Rotated(start)).await;
+                }
                 return Ok(());
             }
         }
+    }
+
+    /// Returns the time of the log's first line, if earlier lines of the period seem to be gone.
+    async fn late_start(
+        &self,
+        route: LogRoute,
+        log: &SearchedLog,
+        oldest_read: Option<i64>,
+    ) -> Option<Timestamp> {
+        let since = self.search.criteria.since;
+        let expected = log.first_line_by?.nanos().max(since.unwrap_or(0));
+        let mut start = oldest_read.filter(|at| *at > expected && self.search.tail.is_none())?;
+        // An engine skips the lines before the period, whereas a file search includes the first one.
+        if since.is_some() && route != LogRoute::Files {
+            let mut reader = self.open(route, log, None).await.ok()?;
+            start = loop {
+                if let Some(line) = reader.next().await.ok()??.first() {
+                    break line.at;
+                }
+            };
+        }
+        (start > expected).then(|| Timestamp::from_nanos(start))
     }
 
     /// Sends the lines around `anchor` in one update.

@@ -45,7 +45,9 @@ impl ReachQuery {
     /// # Errors
     /// Fails if the arguments have neither form.
     pub fn parse(arguments: &[&str]) -> Result<Self, QueryError> {
-        match arguments {
+        // A pasted URL may come with a line break, or with the brackets that a chat puts around it.
+        let trimmed = arguments.iter().map(|text| text.trim().trim_matches(['<', '>', '"']));
+        match Vec::from_iter(trimmed).as_slice() {
             [url] if url.contains("://") => TargetUrl::parse(url).map(Self::Url),
             [site] if site.contains(['.', '/', ':']) => {
                 TargetUrl::parse(&format!("http://{site}")).map(Self::Url)

@@ -42,8 +42,16 @@ fn suggestion(state: ScreenState<'_>) -> Option<(String, ActionKind, &str)> {
         let usage = ActionKind::GoTo(View::Usage);
         return (view != View::Usage).then(|| ("No problems".into(), usage, "see resource usage"));
     };
+    let has_asked_why = cluster
+        .popup_memory
+        .commands
+        .iter()
+        .any(|line| line.split(' ').next() == Some(action(ActionKind::Why).id));
+    if !has_asked_why && !matches!(view, View::Problems | View::Logs) {
+        return Some((summary(problem), ActionKind::Why, "find the cause"));
+    }
     if view != View::Problems {
-        let purpose = if view == View::Logs && fixable.is_some() { "fix it" } else { "see why" };
+        let purpose = if fixable.is_some() { "fix it" } else { "see the next steps" };
         return Some((summary(problem), ActionKind::GoTo(View::Problems), purpose));
     }
     let selected = state.screens.problems.problem(cluster)?;
@@ -71,9 +79,10 @@ pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: R
     let Some((situation, act, purpose)) = is_ready.then(|| suggestion(state)).flatten() else {
         return;
     };
+    let verb = if cluster.key_for(act, state.context()).is_some() { "Press" } else { "Enter" };
     let mut line = Line::from_iter([
         Span::styled(" Demo: ", cluster.style(Slot::Title)),
-        Span::styled(format!("{}. Press ", text::clean(&situation)), cluster.style(Slot::Info)),
+        Span::styled(format!("{}. {verb} ", text::clean(&situation)), cluster.style(Slot::Info)),
         Span::styled(cluster.key_hint_in(act, state.context()), cluster.style(Slot::Key)),
     ]);
     let room = usize::from(area.width).saturating_sub(line.width() + 4);

@@ -95,7 +95,7 @@ pub(in crate::ui) fn draw_in_border(state: ScreenState<'_>, frame: &mut Frame<'_
     let name = state.multi_cluster.active.map_or(state.screens.view.name(), MultiClusterView::name);
     let mut label = Line::from(Span::styled(format!(" {name} "), cluster.style(Slot::Title)));
     if let Some(key) = cluster.key_for(ActionKind::GoTo(View::All), state.context()) {
-        label.push_span(Span::styled("· all views: ", cluster.style(Slot::Dim)));
+        label.push_span(Span::styled("· views: press ", cluster.style(Slot::Dim)));
         label.push_span(Span::styled(format!("{key} "), cluster.style(Slot::Key)));
     }
     let width = label.width() as u16;

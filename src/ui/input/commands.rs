@@ -1,5 +1,7 @@
 //! Parses and runs palette commands.
 
+use std::sync::Arc;
+
 use crate::{
     action::plan::{Change, ScaleTo},
     cluster::{ConfigId, NodeId, ServiceId, Store, Subject},
@@ -72,6 +74,18 @@ impl Workspace<'_> {
             && let Some(result) = name.and_then(|rest| self.operator().stack_command(rest))
         {
             return result;
+        }
+        match verb {
+            "drift" => return self.drift_command(name),
+            "export" => return self.export_command(name),
+            "changes" => {
+                self.popups.pop();
+                self.act(ActionKind::GoTo(View::Events));
+                self.screens.events.show_changes();
+                self.set_filter(name.unwrap_or_default());
+                return Ok(());
+            }
+            _ => {}
         }
         if let Some(result) = self.log_command(verb, name) {
             result?;
@@ -162,6 +176,53 @@ impl Workspace<'_> {
         let id = lookup(name)?;
         self.popups.pop();
         self.act_on_service(act, id);
+        Ok(())
+    }
+
+    /// Returns the stack called `name`. Without a name, returns the stack of the selection if it
+    /// passes `filter`, or else the only stack that does.
+    fn choose_stack(
+        &self,
+        name: Option<&str>,
+        filter: impl Fn(&str) -> bool,
+    ) -> Result<Option<Arc<str>>, String> {
+        let store = self.cluster.model.store();
+        if let Some(name) = name {
+            let stack =
+                store.relations().stack(name).ok_or_else(|| format!("No such stack: {name}"))?;
+            return Ok(Some(stack.name.clone()));
+        }
+        let selected = self.view_state().subject().and_then(|subject| match subject {
+            Subject::Stack(name) => Some(name),
+            other => store.service(other.service()?)?.stack.clone(),
+        });
+        let names = store.relations().stacks().iter().map(|stack| &stack.name);
+        Ok(match Vec::from_iter(names.filter(|name| !name.is_empty() && filter(name))).as_slice() {
+            [only] => Some(Arc::clone(only)),
+            all => selected.filter(|name| all.contains(&name)),
+        })
+    }
+
+    /// Opens the page of a stack that has drifted, or else the list with the drift of all stacks.
+    fn drift_command(&mut self, name: Option<&str>) -> Result<(), String> {
+        let store = self.cluster.model.store();
+        let stack = self.choose_stack(name, |name| {
+            store.drift(name).is_some_and(|drift| drift.has_drifted())
+        })?;
+        self.popups.pop();
+        match stack {
+            Some(name) => self.describe_subject(Subject::Stack(name)),
+            None => self.act(ActionKind::GoTo(View::Stacks)),
+        }
+        Ok(())
+    }
+
+    fn export_command(&mut self, name: Option<&str>) -> Result<(), String> {
+        let stack = self
+            .choose_stack(name, |_| true)?
+            .ok_or("Add the stack's name. Type a space to list the stacks.")?;
+        self.popups.pop();
+        self.open_export(&[stack]);
         Ok(())
     }
 

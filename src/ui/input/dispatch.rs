@@ -18,6 +18,7 @@ use crate::{
             actions::{self, ActionKind, KeyContext, Requirement, SortKey},
             availability::has_stopped_service,
             chord::Chord,
+            line_editor::LineEditor,
         },
         operate::operations::Deferred,
         popup::{
@@ -169,7 +170,12 @@ impl Workspace<'_> {
             Handled::No => self.act_on(act, &self.view_state().action_targets()),
             Handled::Yes => {}
             Handled::FollowUp(FollowUp::OpenProblemLogs) => self.open_problem_logs(),
-            Handled::FollowUp(FollowUp::Scale(id)) => self.act_on_service(ActionKind::Scale, id),
+            Handled::FollowUp(FollowUp::Scale(id, replicas)) => {
+                self.act_on_service(ActionKind::Scale, id);
+                if let Some(Popup::ValuePrompt(prompt)) = self.popups.last_mut() {
+                    prompt.input = LineEditor::prefilled(&replicas.to_string());
+                }
+            }
             Handled::FollowUp(FollowUp::ReturnToData(id)) => self.operator().return_to_data(id),
             Handled::FollowUp(FollowUp::Silence(problem)) => {
                 self.operator().toggle_silence(&problem)
@@ -210,6 +216,11 @@ impl Workspace<'_> {
                             && self.view_state().single_target().is_ok() =>
                     {
                         self.open_logs(false);
+                    }
+                    View::Logs if !self.screens.visible().contains(&View::Logs) => {
+                        if let Some(log) = &mut self.screens.logs.log {
+                            log.return_to_present();
+                        }
                     }
                     View::Containers => {
                         if let Some((node, container)) = self.selected_node_and_container() {
@@ -298,12 +309,10 @@ impl Workspace<'_> {
             ActionKind::Demote => self.operator().plan(selection, role(Role::Worker)),
             ActionKind::Labels => self.operator().prompt_for_labels(selection),
             ActionKind::Remove => self.operator().remove(selection),
-            ActionKind::Prune if matches!(self.screens.focus(), View::Nodes | View::Images) => {
-                self.operator().prune(selection);
+            ActionKind::Prune if self.screens.focus() == View::Nodes => {
+                self.operator().prune(selection)
             }
-            ActionKind::Prune => {
-                self.cluster.show_toast("Open Nodes or :images to prune images.");
-            }
+            ActionKind::Prune => self.operator().prune(&[]),
             ActionKind::MeasureVolumes if self.screens.view == View::Volumes => {
                 self.cluster.measure_volumes();
             }

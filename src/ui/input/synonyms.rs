@@ -1,4 +1,5 @@
-//! Words from Docker, kubectl and the shell that the palette accepts for its own commands.
+//! Words from Docker, kubectl, the shell and skep's command line that the palette accepts for its
+//! own commands.
 
 /// Each synonym, with the command that it stands for.
 const SYNONYMS: &[(&str, &str)] = &[
@@ -31,21 +32,67 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("colors", "theme"),
     ("colour", "theme"),
     ("colours", "theme"),
+    ("check", "problems"),
+    ("df", "nodes"),
+    ("snapshot", "overview"),
+    ("service ls", "services"),
+    ("service ps", "tasks"),
+    ("service inspect", "describe"),
+    ("service rm", "remove"),
+    ("service logs", "logs"),
+    ("service scale", "scale"),
+    ("service update", "update"),
+    ("service rollback", "rollback"),
+    ("service move", "move"),
+    ("service stop", "stop"),
+    ("service start", "start"),
+    ("stack ls", "stacks"),
+    ("stack ps", "services"),
+    ("stack services", "services"),
+    ("stack drift", "drift"),
+    ("stack export", "export"),
+    ("node drain", "drain"),
+    ("node activate", "activate"),
+    ("node logs", "node-logs"),
+    ("task restart", "restart-task"),
+    ("image copy", "copy-image"),
+    ("volume backup", "backup"),
+    ("volume restore", "restore"),
+    ("network check", "check-network"),
+    ("silence add", "silence"),
+    ("silence rm", "silence"),
+    ("silence ls", "problems"),
+    ("volume ls", "volumes"),
+    ("network ls", "networks"),
+    // These open the view whose footer has the key.
+    ("volume rm", "volumes"),
+    ("network create", "networks"),
+    ("network rm", "networks"),
+    ("secret create", "secrets"),
+    ("secret rotate", "secrets"),
+    ("config create", "configs"),
+    ("config rotate", "configs"),
 ];
 
 /// Shorter prefixes would match too many synonyms to be useful.
 const MIN_PREFIX_LEN: usize = 3;
 
-/// Replaces the first word of `line` with its command if that word is a synonym.
+/// Replaces a synonym at the start of `line` with its command.
 pub fn expand(line: &str) -> String {
-    let (word, arguments) = line.split_at(line.find(' ').unwrap_or(line.len()));
-    let entry = SYNONYMS.iter().find(|(synonym, _)| *synonym == word);
-    format!("{}{arguments}", entry.map_or(word, |(_, command)| command))
+    let expanded = SYNONYMS.iter().find_map(|(synonym, command)| {
+        let arguments = line.strip_prefix(synonym)?;
+        (arguments.is_empty() || arguments.starts_with(' '))
+            .then(|| format!("{command}{arguments}"))
+    });
+    expanded.unwrap_or_else(|| line.to_owned())
 }
 
 /// Returns the synonyms that `prefix` is an incomplete form of, with their commands.
 pub fn completions(prefix: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
     SYNONYMS.iter().copied().filter(move |(synonym, _)| {
-        prefix.len() >= MIN_PREFIX_LEN && *synonym != prefix && synonym.starts_with(prefix)
+        prefix.len() >= MIN_PREFIX_LEN
+            && *synonym != prefix
+            && synonym.starts_with(prefix)
+            && !synonym.contains(' ')
     })
 }

@@ -170,11 +170,20 @@ const LOG_COMMANDS: [(&str, &str); 3] = [
     ("goto ", "jump to TIME in the log: 10m, 14:32"),
 ];
 
+/// Commands whose argument is optional, with their descriptions.
+const SHORTCUTS: [(&str, &str); 3] = [
+    ("drift", "show what changed since a deploy"),
+    ("export", "show a stack as a Compose file"),
+    ("changes", "list the changes in Events"),
+];
+
 /// Stack subcommands, with their descriptions.
-const STACK_COMMANDS: [(&str, &str); 3] = [
+const STACK_COMMANDS: [(&str, &str); 5] = [
     ("stack deploy ", "deploy Compose files: FILE… [NAME]"),
     ("stack plan ", "preview a deploy"),
     ("stack rm ", "remove a stack"),
+    ("stack stop ", "stop a stack"),
+    ("stack start ", "start a stopped stack"),
 ];
 
 impl Palette {
@@ -300,6 +309,14 @@ impl Palette {
                         suggestion((*command).into(), description, "")
                     }),
                 );
+            } else if matches!(verb, "drift" | "export") {
+                let names = store
+                    .relations()
+                    .stacks()
+                    .iter()
+                    .map(|stack| &*stack.name)
+                    .filter(|name| !name.is_empty());
+                results.extend(complete_names((verb, "stack"), typed, names, Arity::One));
             } else if verb == "compare" {
                 let names = store.configs().map(|config| &*config.name);
                 let description = "diff two configs, or one with its predecessor";
@@ -331,6 +348,9 @@ impl Palette {
                     .iter()
                     .map(|(name, description)| suggestion((*name).into(), description, "")),
             );
+        }
+        for (name, description) in SHORTCUTS.iter().filter(|(name, _)| name.starts_with(verb)) {
+            results.push(suggestion((*name).into(), description, ""));
         }
         if context == KeyContext::Log {
             let matching = LOG_COMMANDS.iter().filter(|(name, _)| name.starts_with(verb));

@@ -182,7 +182,7 @@ impl Errors {
         let scope = if scope.is_empty() { scope } else { format!(" of {}", text::clean(&scope)) };
         match self.period {
             Since::Ago(span) => format!("Errors{scope}, last {}", format_duration_exact(span)),
-            Since::At(at) => format!("Errors{scope} since {}", at.format_time()),
+            Since::At(at) => format!("Errors{scope} since {}", at.format_date_time()),
         }
     }
 

@@ -25,7 +25,7 @@ macro_rules! kinds {
             Volumes: volumes, "Volumes", ["vol", "volume"], [];
             Containers: containers, "Containers", ["co", "container"], [];
             Forwards: forwards, "Forwards", ["pf", "forward"], [];
-            Usage: usage, "Usage", [], ["%"];
+            Usage: usage, "Usage", ["top"], ["%"];
             Map: map, "Map", [], ["M"];
             All: all, "All kinds", ["kinds"], ["0"];
             #[cfg(test)]

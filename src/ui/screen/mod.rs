@@ -119,7 +119,7 @@ pub(in crate::ui) enum FollowUp {
     /// Adds or removes the silence of a problem.
     Silence(Box<crate::triage::Problem>),
     /// Scales a service other than the one under the cursor.
-    Scale(ServiceId),
+    Scale(ServiceId, u64),
     /// Plans the return of a service to the node with its data.
     ReturnToData(ServiceId),
     /// Opens the log of a service at the line that one of its tasks logged at this time.

@@ -201,7 +201,11 @@ impl Workspace<'_> {
     }
 
     pub(in crate::ui) fn follow_log(&mut self, source: LogSource, title: String) {
-        if self.screens.logs.log.as_ref().is_some_and(|l| l.source == source) {
+        let is_reading = self.screens.focus() == View::Logs;
+        if let Some(log) = self.screens.logs.log.as_mut().filter(|log| log.source == source) {
+            if !is_reading {
+                log.return_to_present();
+            }
             return;
         }
         let token = self.cluster.new_token();

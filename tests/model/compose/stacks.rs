@@ -650,7 +650,7 @@ fn plan_warns_when_it_reverts_drift() {
         let mut warnings = plan.changes[0].warnings.iter();
         warnings.find(|warning| matches!(warning, StackWarning::RevertsDrift { .. })).cloned()
     };
-    let (changes, by) = (vec!["image web:1 → web:2".into()], vec!["ann: update image".into()]);
+    let (changes, by) = (vec!["image web:1 → web:2".into()], Some("ann: update image".into()));
     assert_eq!(
         warnings("Mode.Replicated.Replicas"),
         Some(StackWarning::RevertsDrift { changes, by })

@@ -556,6 +556,10 @@ fn reach_rejects_invalid_arguments_and_follows_only_its_own_https_redirect() {
         assert_eq!(ReachQuery::parse(arguments), Err(error));
     }
     let Ok(ReachQuery::Url(url)) = ReachQuery::parse(&["http://shop.example"]) else { panic!() };
+    assert_eq!(
+        ReachQuery::parse(&[" <http://shop.example>\r\n"]),
+        Ok(ReachQuery::Url(url.clone()))
+    );
     let targets =
         ["https://shop.example/a", "https://login.example/", "http://shop.example/a", "/a"];
     assert_eq!(targets.map(|to| url.https_redirect(to).is_some()), [true, false, false, false]);

@@ -152,7 +152,8 @@ fn service_drift(
             (None, _) if entry.is_rollback() => None,
             (None, _) => Some(UNKNOWN_USER.into()),
         };
-        authors.extend(author.filter(|author| !authors.contains(author)));
+        authors.retain(|earlier| Some(earlier) != author.as_ref());
+        authors.extend(author);
     }
     if authors == [UNKNOWN_USER] {
         authors.clear();

@@ -27,6 +27,8 @@ pub struct Preview {
     pub blockers: Vec<String>,
     /// The warnings and notes, most severe first.
     pub warnings: Vec<(Severity, String)>,
+    /// True if only dangers come before the changes. The warnings of a whole stack would bury them.
+    pub leads_with_changes: bool,
     /// Names the checks that could not run.
     pub not_checked: Option<String>,
     /// The rows of the table, worst first.
@@ -118,6 +120,7 @@ impl Preview {
             verdict: Verdict::neutral(summary),
             blockers: Vec::new(),
             warnings: Vec::new(),
+            leads_with_changes: false,
             not_checked: None,
             services: Vec::new(),
             changes: Vec::new(),

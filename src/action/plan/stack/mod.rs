@@ -57,7 +57,10 @@ use crate::{
     action::spec::{
         Adjustment, ApiVersion, DiffLine, StackObject, diff, fields::fields, validate::adjust,
     },
-    cluster::{FieldDiff, NodeQuery, RolledBackDeploy, Store, align_notation, changes},
+    cluster::{
+        FieldDiff, NodeQuery, RolledBackDeploy, Store, align_notation, changes, same_spec,
+        spec::without_image_label,
+    },
     grant::ClusterNo,
     order::Order,
 };
@@ -297,7 +300,7 @@ impl StackPlan {
         if !plan.has_changes() {
             plan.warnings.retain(|warning| !warning.is_harmless_key());
         }
-        plan.rows = plan.service_rows(&networks);
+        plan.rows = plan.service_rows(&networks, store);
         plan.verdict = Verdict::new(&plan.rows, plan.risks(), store);
         let has_danger = plan.all_warnings().any(|warning| warning.severity() == Severity::Danger);
         if has_danger || plan.changes.iter().any(|change| change.is_dangerous) {
@@ -324,7 +327,7 @@ impl StackPlan {
 
     /// Returns true if any object changes. Refreshing registry credentials is not a change.
     pub fn has_changes(&self) -> bool {
-        self.changes.iter().any(|change| change.action != StackAction::Unchanged)
+        self.changes.iter().any(StackChange::is_change)
     }
 
     /// Returns true if the content of any config has changed, which requires a new config.
@@ -347,6 +350,19 @@ impl StackChange {
     /// Returns true if the change is destructive, and therefore requires a typed confirmation.
     pub fn is_dangerous(&self) -> bool {
         self.is_dangerous
+    }
+
+    /// Returns true if more changes than the label in which a deploy records the image.
+    fn is_change(&self) -> bool {
+        // Any write runs a job again.
+        let is_job =
+            ["ReplicatedJob", "GlobalJob"].iter().any(|mode| !self.after["Mode"][mode].is_null());
+        match self.action {
+            StackAction::Update if self.restarts == Some(0) && !is_job => {
+                !same_spec(&without_image_label(&self.before), &without_image_label(&self.after))
+            }
+            action => action != StackAction::Unchanged,
+        }
     }
 
     /// Returns true if the plan writes the object, even if only to refresh its credentials.

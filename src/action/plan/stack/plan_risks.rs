@@ -15,7 +15,7 @@ use crate::{
             document::replicas,
             effects::{WiringChange, subnets, volumes::split_risks},
         },
-        spec::{StackObject, VolumeChange},
+        spec::{StackObject, VolumeChange, image::image_of},
     },
     cluster::{
         Drift, FieldDiff, ServiceDrift, Store, field_label,
@@ -208,7 +208,7 @@ pub(super) fn reverted_drift(change: &StackChange, drift: &Drift) -> Option<Stac
         n if n == drift.fields.len() => drift.differences.clone(),
         _ => lost.iter().map(|field| field_label(&field.path)).collect(),
     };
-    Some(StackWarning::RevertsDrift { changes, by: drift.causes.clone() })
+    Some(StackWarning::RevertsDrift { changes, by: drift.causes.last().cloned() })
 }
 
 /// Warns about variables whose new value is the old one with its quotes, variable references or
@@ -254,10 +254,15 @@ fn missing_image_warning(
     (!images.is_empty()).then(|| Risk::ImageNotRunning { image: images.join(", ") }.into())
 }
 
-/// Warns about images that are written without a digest, with one warning per cause.
+/// Warns about new images that are written without a digest, with one warning per cause.
 fn no_digest_warnings(plan: &StackPlan, recording: &Recording) -> Vec<StackWarning> {
     let mut images: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for image in images_without_digest(plan) {
+    let is_new = |image: &&str| {
+        plan.changes
+            .iter()
+            .any(|c| image_of(&c.after) == Some(image) && image_of(&c.before) != Some(image))
+    };
+    for image in images_without_digest(plan).filter(is_new) {
         let reason = recording.unresolved.iter().find(|(name, _)| name == image);
         images.entry(reason.map_or("", |(_, reason)| reason)).or_default().insert(image);
     }

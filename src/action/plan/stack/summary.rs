@@ -1,17 +1,17 @@
 //! Builds the preview of a stack plan.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::HashSet};
 
 use super::{Blocker, StackAction, StackChange, StackPlan, StackWarning};
 use crate::{
     action::{
         plan::{
-            ObjectChange, Preview, PreviewLine, Risk, ServiceRow, Severity, Suggestion, Warning,
-            preview::sort_rows, rollout::policy::set_policy, warning::notices,
+            Level, ObjectChange, Preview, PreviewLine, Risk, ServiceRow, Severity, Suggestion,
+            Warning, preview::sort_rows, rollout::policy::set_policy, warning::notices,
         },
         spec::StackObject,
     },
-    cluster::field_label,
+    cluster::{Store, field_label, spec::without_image_label},
     order::Order,
     text::{name_list, pluralize},
 };
@@ -49,6 +49,7 @@ impl StackPlan {
             commands: if self.is_standalone() { self.commands() } else { Vec::new() },
             confirm: can_apply.then(|| self.confirm.clone()),
             confirm_name: Some(self.stack.clone()),
+            leads_with_changes: self.is_deploy,
             ..Preview::new(&title, &self.summary())
         };
         self.add_lines(&mut preview);
@@ -62,7 +63,7 @@ impl StackPlan {
     /// Lists all objects. The table has the services, so their lines are details.
     fn add_lines(&self, preview: &mut Preview) {
         let (mut changed, unchanged): (Vec<&StackChange>, Vec<&StackChange>) =
-            self.changes.iter().partition(|change| change.action != StackAction::Unchanged);
+            self.changes.iter().partition(|change| change.is_change());
         let row_of = |change: &StackChange| self.rows.iter().position(|r| r.name == change.name);
         changed.order_by_cached_key(|change| match change.kind {
             StackObject::Service => row_of(change),
@@ -88,18 +89,29 @@ impl StackPlan {
         preview.details.extend(self.order_lines());
     }
 
-    /// Returns a row for each service that changes, worst first.
-    pub(super) fn service_rows(&self, networks: &[(&str, &str)]) -> Vec<ServiceRow> {
+    /// Returns a row for each service that changes, worst first. Edits come before reverted drift.
+    pub(super) fn service_rows(&self, networks: &[(&str, &str)], store: &Store) -> Vec<ServiceRow> {
         let rotated = self.changes.iter().find(|change| change.kind != StackObject::Service);
         let rotated = rotated.filter(|_| self.is_one_at_a_time);
+        let drifted = store.drift(&self.stack).map_or(&[][..], |drift| &drift.services);
+        let mut only_reverted = HashSet::new();
         let to_row = |change: &StackChange| {
             // The canary policy is the same for every service, and the notes describe it.
-            let mut after = change.after.clone();
+            let [before, mut after] = [&change.before, &change.after].map(without_image_label);
             if let Some(policy) = change.original_policy.as_ref().filter(|_| self.monitor.is_some())
             {
                 set_policy(&mut after, policy);
             }
-            let mut row = ServiceRow::of_specs(&change.name, [&change.before, &after], networks);
+            let mut row = ServiceRow::of_specs(&change.name, [&before, &after], networks);
+            if let Some(drift) = drifted.iter().find(|drift| *drift.name == *change.name) {
+                let reverted = ServiceRow::of_specs("", [&before, &drift.specs[0]], networks);
+                row.changes.order_by_key(|text| reverted.changes.contains(text));
+                if row.changes.iter().all(|text| reverted.changes.contains(text))
+                    && row.removals == reverted.removals
+                {
+                    only_reverted.insert(change.name.clone());
+                }
+            }
             if let Some(rotated) = rotated {
                 row.changes = vec![format!("{} {}", rotated.kind.as_str(), self.stack)];
             }
@@ -107,11 +119,13 @@ impl StackPlan {
             change.warnings.iter().filter_map(StackWarning::risk).for_each(|r| row.add_risk(r));
             row
         };
-        let is_changed = |change: &&StackChange| {
-            change.kind == StackObject::Service && change.action != StackAction::Unchanged
-        };
+        let is_changed =
+            |change: &&StackChange| change.kind == StackObject::Service && change.is_change();
         let mut rows: Vec<_> = self.changes.iter().filter(is_changed).map(to_row).collect();
         sort_rows(&mut rows);
+        rows.order_by_key(|row| {
+            only_reverted.contains(&row.name) && row.level() < Level::Dangerous
+        });
         rows
     }
 
@@ -133,8 +147,11 @@ impl StackPlan {
         if self.changes.is_empty() && !self.blockers.is_empty() {
             return "nothing can be applied".into();
         }
-        if !self.has_changes() && self.changes.iter().any(|change| change.is_written()) {
+        if !self.has_changes() && self.changes.iter().any(|change| change.refreshes_credentials) {
             return "nothing to change; registry credentials to refresh".into();
+        }
+        if !self.has_changes() && self.changes.iter().any(StackChange::is_written) {
+            return "nothing to change; a deploy only records the current images".into();
         }
         if !self.has_changes() {
             return "nothing to change".into();
@@ -146,7 +163,13 @@ impl StackPlan {
             (StackAction::Remove, "to remove"),
             (StackAction::Unchanged, "unchanged"),
         ];
-        let counts = parts.into_iter().map(|(action, label)| (self.count(action), label));
+        let shown = self
+            .changes
+            .iter()
+            .map(|c| if c.is_change() { c.action } else { StackAction::Unchanged });
+        let counts = parts
+            .into_iter()
+            .map(|(action, label)| (shown.clone().filter(|a| *a == action).count(), label));
         let counts: Vec<String> =
             counts.filter(|(n, _)| *n > 0).map(|(n, label)| format!("{n} {label}")).collect();
         let restarts: u64 = self.changes.iter().filter_map(|change| change.restarts).sum();
@@ -175,6 +198,7 @@ impl StackPlan {
             self.changes.iter().partition(|change| change.action == StackAction::Unchanged);
         let named = self.risks().filter(|risk| risk.service().is_some());
         let mut notices = notices(named.cloned().map(Warning::from));
+        notices.extend(drift_notice(&changed));
         notices.extend(group_warnings(&changed));
         let own = self.warnings.iter().filter(|warning| is_listed_by_object(warning));
         notices.extend(own.map(|warning| (warning.severity(), warning.to_string())));
@@ -193,7 +217,12 @@ impl StackChange {
             effects.push(format!("restart caused by: {}", self.restart_fields()));
         }
         effects.extend((!self.task_summary.is_empty()).then(|| self.task_summary.clone()));
+        effects.extend(self.reverted_drift().map(ToString::to_string));
         effects
+    }
+
+    fn reverted_drift(&self) -> Option<&StackWarning> {
+        self.warnings.iter().find(|warning| matches!(warning, StackWarning::RevertsDrift { .. }))
     }
 
     /// Lists the fields that cause tasks to be replaced.
@@ -205,6 +234,22 @@ impl StackChange {
         fields.dedup();
         name_list(fields.iter().map(String::as_str))
     }
+}
+
+/// Returns one warning for all reverted drift. The details of each service list its changes.
+fn drift_notice(changes: &[&StackChange]) -> Option<(Severity, String)> {
+    let drifted = Vec::from_iter(
+        changes.iter().filter_map(|change| Some((&change.name, change.reverted_drift()?))),
+    );
+    let subject = match drifted[..] {
+        [(name, StackWarning::RevertsDrift { by: Some(by), .. })] => format!("{name} ({by})"),
+        [(name, _)] => name.clone(),
+        _ => format!("{} services", drifted.len()),
+    };
+    Some((
+        drifted.first()?.1.severity(),
+        format!("Reverts changes since the last deploy in {subject}."),
+    ))
 }
 
 fn group_warnings(changes: &[&StackChange]) -> Vec<(Severity, String)> {
@@ -221,8 +266,8 @@ fn group_warnings(changes: &[&StackChange]) -> Vec<(Severity, String)> {
     groups.iter().map(|(warning, names)| (warning.severity(), text(warning, names))).collect()
 }
 
-/// Returns false for a warning that names its own service, or that the verdict or a blocker covers.
+/// Returns false for a warning that names its own service, or that another statement covers.
 fn is_listed_by_object(warning: &StackWarning) -> bool {
-    *warning != StackWarning::ConfigChanged
+    !matches!(warning, StackWarning::ConfigChanged | StackWarning::RevertsDrift { .. })
         && warning.risk().is_none_or(|risk| risk.service().is_none() && !risk.is_in_verdict())
 }

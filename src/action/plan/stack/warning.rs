@@ -104,8 +104,8 @@ pub enum StackWarning {
     RemovedForPort { successor: String, port: u64 },
     /// A service is recreated in another mode.
     ModeChange { from: &'static str, to: &'static str },
-    /// The deploy reverts changes that were made since the last deploy.
-    RevertsDrift { changes: Vec<String>, by: Vec<String> },
+    /// The deploy reverts changes that were made since the last deploy. `by` has the last one's author.
+    RevertsDrift { changes: Vec<String>, by: Option<String> },
     /// The deploy starts a stopped service.
     StartsStoppedService,
     /// The deploy starts a service that a backup, a restore or a move has stopped.
@@ -433,7 +433,7 @@ impl fmt::Display for StackWarning {
             ),
             Self::RevertsDrift { changes, by } => {
                 write!(f, "Reverts changes since the last deploy: {}", list(changes))?;
-                if by.is_empty() { Ok(()) } else { write!(f, " ({})", list(by)) }
+                by.as_ref().map_or(Ok(()), |by| write!(f, " ({by})"))
             }
             Self::InterruptsTransfer => f.write_str(
                 "A backup, a restore or a move has stopped this service, and may still be copying \

@@ -221,9 +221,11 @@ pub(super) fn restore(
         .extend(strip.map(|count| ("strip", pluralize(count, "directory", "directories"))));
     draft.summary = "The archive is checked first, and the volume is verified afterward.".into();
     let redirect = input.map(|path| format!(" < {}", shell_quote(&path.to_string_lossy())));
+    // With `-f`, gzip passes an uncompressed archive through.
     draft.command = format!(
-        "docker run --rm -i -v {volume}:/v busybox tar xzC /v{} # into an empty volume",
-        redirect.unwrap_or_default()
+        "gzip -dcf{} | docker run --rm -i -v {volume}:/v busybox tar xC /v{} # into an empty volume",
+        redirect.unwrap_or_default(),
+        strip.map(|count| format!(" --strip-components {count}")).unwrap_or_default()
     );
     let (free, input) = (draft.survey(&site)?.free, input.map(Path::to_owned));
     Ok(Transfer::Restore(Restore {

@@ -93,8 +93,12 @@ fn node_field(name: Name, label: &'static str, hint: &'static str, store: &Store
 fn copy_fields(store: &Store) -> [Field; 2] {
     [
         node_field(Name::Node, "node", "Leave it empty for the node with the current data.", store),
-        Field::new(Name::Stale, "stale", "Allows a copy that the service no longer uses.")
-            .switch(false),
+        Field::new(
+            Name::Stale,
+            "allow old copy",
+            "Allows a copy of the volume that the service no longer uses.",
+        )
+        .switch(false),
     ]
 }
 

@@ -48,19 +48,14 @@ impl<'c> PlanSheet<'c> {
             (count(Severity::Danger), plan.warnings.len() - count(Severity::Note));
         let leading = match is_blocked {
             true => 0,
+            false if plan.leads_with_changes => dangers,
             // Folding a single warning would save no space.
             false if total <= MAX_LEADING_WARNINGS + 1 => total,
             false => MAX_LEADING_WARNINGS.max(dangers),
         };
         let (above, below) = plan.warnings.split_at(leading);
         above.iter().for_each(|(severity, text)| self.warning(*severity, text));
-        if leading < total {
-            let warnings = match leading {
-                0 => pluralize(total, "warning", "warnings"),
-                _ => pluralize(total - leading, "more warning", "more warnings"),
-            };
-            self.item(("!", Slot::Warn), &format!("See {warnings} below."), Slot::Warn);
-        }
+        let end_of_head = self.lines.len();
         self.section(|sheet| {
             sheet.table(&plan.services);
             ChangeList { sheet, is_expanded }.add(&plan.changes);
@@ -69,8 +64,19 @@ impl<'c> PlanSheet<'c> {
             self.section(|sheet| ChangeList { sheet, is_expanded }.add(&plan.details));
         }
         let (cautions, notes) = below.split_at(total - leading);
-        let end_of_changes = self.lines.len();
+        let mut end_of_changes = self.lines.len();
         cautions.iter().for_each(|(severity, text)| self.warning(*severity, text));
+        let are_all_visible = plan.leads_with_changes && self.lines.len() < max_lines;
+        if leading < total && !are_all_visible {
+            let warnings = match leading {
+                0 => pluralize(total, "warning", "warnings"),
+                _ => pluralize(total - leading, "more warning", "more warnings"),
+            };
+            let rest = self.lines.split_off(end_of_head);
+            self.item(("!", Slot::Warn), &format!("See {warnings} below."), Slot::Warn);
+            end_of_changes += self.lines.len() - end_of_head;
+            self.lines.extend(rest);
+        }
         plan.not_checked.iter().for_each(|text| self.warning(Severity::Note, text));
         let mut is_complete = true;
         let mut add_if_it_fits = |add_lines: &dyn Fn(&mut Self)| {

@@ -62,9 +62,7 @@ impl EventFilter {
         };
         let is_severe_enough = match self.min_severity {
             MinSeverity::All => true,
-            MinSeverity::Changes => {
-                entry.gravity != EntryLevel::Quiet && !matches!(entry.subject, Subject::Task(..))
-            }
+            MinSeverity::Changes => entry.is_change(),
             MinSeverity::Failures => entry.gravity == EntryLevel::Bad,
         };
         is_severe_enough

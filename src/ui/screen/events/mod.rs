@@ -179,6 +179,13 @@ impl Default for Events {
 }
 
 impl Events {
+    /// Replaces the filters with the one for changes.
+    pub fn show_changes(&mut self) {
+        self.filter = EventFilter::default();
+        self.filter.min_severity = MinSeverity::Changes;
+        self.table.invalidate();
+    }
+
     /// Returns the entry under the cursor.
     pub fn entry<'c>(&self, cluster: &'c Cluster) -> Option<&'c Entry> {
         cluster.model.store().journal().get(self.table.current()?.0)

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use jiff::tz::TimeZone;
+
 use crate::{
     cluster::{NodeId, ServiceId, Since, Subject, Task, Timestamp},
     order::Order,
@@ -155,9 +157,9 @@ impl Workspace<'_> {
     fn set_errors_period(&mut self, when: Option<&str>) -> Result<(), String> {
         let now = self.cluster.manager_now();
         let parse = |when: &str| {
-            let at = || parse_time(when, now, false).filter(|at| *at <= now).map(Since::At);
-            let since = parse_ago(when).map(Since::Ago).or_else(at);
-            since.ok_or_else(|| format!("invalid time '{when}'; use 2h or 14:32"))
+            Since::parse(when, now, &TimeZone::UTC)
+                .filter(|since| since.resolve(now) <= now)
+                .ok_or_else(|| invalid_time(when))
         };
         self.screens.errors.set_period(when.map(parse).transpose()?);
         Ok(())
@@ -290,45 +292,14 @@ impl Workspace<'_> {
 
 /// Parses a time in the zone that `log` shows.
 fn parse_time_in(log: &LogPane, text: &str, now: Timestamp) -> Result<Timestamp, String> {
-    parse_time(text, now, log.timestamp_format == TimestampFormat::Local)
-        .ok_or_else(|| format!("invalid time '{text}'; use 14:32, 14:32:05, or -15m"))
+    let zone = if log.timestamp_format == TimestampFormat::Local {
+        TimeZone::system()
+    } else {
+        TimeZone::UTC
+    };
+    Ok(Since::parse(text, now, &zone).ok_or_else(|| invalid_time(text))?.resolve(now))
 }
 
-/// Parses a time of day (`14:32`, `14:32:05`), an age (`-15m`, `90s`) or an RFC 3339 timestamp.
-fn parse_time(text: &str, now: Timestamp, local: bool) -> Option<Timestamp> {
-    if let Some(at) = Timestamp::parse(text) {
-        return Some(at);
-    }
-    if let Some(ago) = parse_ago(text) {
-        return Some(now.add_nanos(-i64::try_from(ago.as_nanos()).ok()?));
-    }
-    let mut parts = text.split(':').map(str::parse::<i8>);
-    let (hour, minute) = (parts.next()?.ok()?, parts.next()?.ok()?);
-    let second = parts.next().transpose().ok()?.unwrap_or(0);
-    if parts.next().is_some() {
-        return None;
-    }
-    now.previous_time_of_day(hour, minute, second, local)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn parses_clock_times_and_relative_times() {
-        let now = Timestamp::parse("2026-11-21T14:03:12Z").unwrap();
-        let at = |text: &str| parse_time(text, now, false).map(|t| t.to_string());
-        assert_eq!(at("13:32").as_deref(), Some("2026-11-21T13:32:00Z"));
-        assert_eq!(
-            at("14:32:05").as_deref(),
-            Some("2026-11-20T14:32:05Z"),
-            "a future time should mean yesterday"
-        );
-        assert_eq!(at("-15m").as_deref(), Some("2026-11-21T13:48:12Z"));
-        assert_eq!(at("-1h30m").as_deref(), Some("2026-11-21T12:33:12Z"));
-        for invalid in ["25:00", "14", "-5", "-xm", "1:2:3:4", "-999999d", ""] {
-            assert_eq!(at(invalid), None, "{invalid}");
-        }
-    }
+fn invalid_time(text: &str) -> String {
+    format!("invalid time '{text}'; use 15m, 14:32, yesterday or 2026-11-21 14:32")
 }

@@ -104,7 +104,20 @@ fn describe_gaps(cluster: &Cluster, log: &LogPane, search: &Search) -> (String, 
     let Some((_, reason)) = errors.clone().next() else {
         return match store.unavailable().reason(StatePart::Tasks) {
             Some(_) => (format!("{count}; the task list is incomplete"), Slot::Warn),
-            None => (count, Slot::Dim),
+            None => match search.pruned_before.max(search.rotated_before) {
+                None => (count, Slot::Dim),
+                Some(at) => {
+                    let cause = if search.pruned_before == Some(at) {
+                        "tasks pruned"
+                    } else {
+                        "log may be rotated"
+                    };
+                    (
+                        format!("{count}; {cause} before {}", clock(cluster, log, at.nanos())),
+                        Slot::Warn,
+                    )
+                }
+            },
         };
     };
     let nodes = errors.filter_map(|(source, _)| log.writers.get(source)?.node.as_ref());
@@ -128,6 +141,12 @@ pub(super) fn empty_message(log: &LogPane) -> Option<&'static str> {
     };
     Some(match search.complete_count() {
         _ if search.is_running() => "searching…",
+        count
+            if count == search.scans.len()
+                && search.pruned_before.or(search.rotated_before).is_some() =>
+        {
+            "no match in the logs that still exist; Esc clears the filter"
+        }
         count if count == search.scans.len() => "no match for the filter; Esc clears it",
         _ => "the search is incomplete; press / and Enter to repeat it",
     })

@@ -572,6 +572,17 @@ impl LogPane {
         }
     }
 
+    /// Leaves any position or period in the past. The other filters stay.
+    pub fn return_to_present(&mut self) {
+        self.close_excerpt();
+        if self.filter.until.is_some() {
+            self.update_filter(|filter| {
+                (filter.since, filter.until, filter.span) = (None, None, None)
+            });
+        }
+        self.follow();
+    }
+
     /// Jumps to the newest line and resumes following.
     pub fn follow(&mut self) {
         self.cursor = None;

@@ -30,6 +30,9 @@ pub struct Search {
     pub request: LogSearch,
     pub scans: BTreeMap<LogSourceId, Scan>,
     pub is_canceled: bool,
+    /// The times in the period before which tasks were pruned, and before which a log was rotated.
+    pub pruned_before: Option<Timestamp>,
+    pub rotated_before: Option<Timestamp>,
 }
 
 /// The progress of a search in one log. Times are in nanoseconds, and 0 if unknown.
@@ -44,6 +47,10 @@ pub struct Scan {
 
 impl Search {
     fn new(token: Token, criteria: Criteria, logs: Vec<LogSourceId>, store: &Store) -> Self {
+        let tasks = logs.iter().filter_map(|source| store.task(source.task()?));
+        let pruned_before = store
+            .pruned_before(tasks)
+            .filter(|at| Some(at.nanos()) > criteria.anchor.or(criteria.since));
         let (mut request, mut scans) =
             (LogSearch { criteria, ..LogSearch::default() }, BTreeMap::new());
         for source in logs {
@@ -53,7 +60,7 @@ impl Search {
             }
             scans.insert(source, Scan { result, ..Scan::default() });
         }
-        Self { token, request, scans, is_canceled: false }
+        Self { token, request, scans, is_canceled: false, pruned_before, rotated_before: None }
     }
 
     pub fn is_running(&self) -> bool {
@@ -74,6 +81,10 @@ impl Search {
             SearchUpdate::Progress { lines, oldest, position } => {
                 (scan.oldest, scan.position) = (oldest, position);
                 lines
+            }
+            SearchUpdate::Rotated(start) => {
+                self.rotated_before = self.rotated_before.max(Some(start));
+                Vec::new()
             }
             SearchUpdate::Finished(result) => {
                 scan.result = Some(result);

@@ -91,14 +91,15 @@ pub fn search_texts(problem: &Problem, now: Timestamp) -> Vec<&str> {
     texts
 }
 
+/// Returns the prefix of a problem that has come back after it was resolved.
+pub(super) fn recurrence(problem: &Problem) -> &'static str {
+    if problem.occurrences > 1 { "again: " } else { "" }
+}
+
 /// Returns the short form of a problem: its object name, truncated if necessary, and a summary.
 pub(in crate::ui) fn short_message(problem: &Problem, width: usize) -> String {
-    let times = if problem.occurrences > 1 {
-        format!("({}×) ", problem.occurrences)
-    } else {
-        String::new()
-    };
-    let remaining = width.saturating_sub(text::width(&times));
+    let times = recurrence(problem);
+    let remaining = width.saturating_sub(text::width(times));
     format!(
         "{times}{}",
         join_name_and_summary(&problem.object, &problem.brief, &problem.message, remaining)

@@ -77,8 +77,7 @@ const COLUMNS: &[Column<Problem>] = &[
         drop_priority: 0,
         align_right: false,
         cell: |p, _| {
-            let times =
-                if p.occurrences > 1 { format!("({}×) ", p.occurrences) } else { String::new() };
+            let times = format::recurrence(p);
             let quiet =
                 p.resolved_at.is_some() || p.is_suppressed() || p.severity == Severity::Advice;
             let message = format!("{times}{}", p.message_with_log_line());
@@ -278,7 +277,9 @@ impl Screen for Problems {
             }
             ActionKind::Scale => {
                 let other = self.problem(cluster).and_then(|problem| problem.scale_target.clone());
-                return other.map_or(Handled::No, |id| Handled::FollowUp(FollowUp::Scale(id)));
+                return other.map_or(Handled::No, |(id, replicas)| {
+                    Handled::FollowUp(FollowUp::Scale(id, replicas))
+                });
             }
             _ => return Handled::No,
         }
@@ -335,10 +336,13 @@ impl Problems {
             return self.draw_list(cluster, frame, area);
         };
         let lines = detail::detail_lines(cluster, problem, area.width.saturating_sub(2) as usize);
-        // The height of the list depends on neither the selected problem nor the Actions panel.
+        // The minimum height of the list depends on neither the selected problem nor the Actions panel.
         let full_height = frame.area().bottom().saturating_sub(area.y + 1);
         let max_height = (full_height / 3).max(full_height.saturating_sub(DETAIL_HEIGHT));
-        let top = max_height.min(table.rows().len().min(usize::from(full_height)) as u16 + 3);
+        let unused_by_detail = usize::from(area.height).saturating_sub(lines.len() + 2) as u16;
+        let top = max_height
+            .max(unused_by_detail)
+            .min(table.rows().len().min(usize::from(full_height)) as u16 + 3);
         let [above, below] =
             Layout::vertical([Constraint::Length(top.max(5)), Constraint::Min(6)]).areas(area);
         let below = if detail.zoomed || area.height < MIN_SPLIT_HEIGHT {

@@ -4,13 +4,15 @@ mod entry;
 pub(in crate::ui) mod filter;
 pub(in crate::ui) mod rows;
 
+use std::time::Duration;
+
 use hashbrown::HashSet;
 use ratatui::{Frame, layout::Rect, text::Line};
 
 use crate::{
     cluster::{
         DataKind, MAX_SAMPLED_TASKS, NodeId, ServiceId, StatePart, Store, Subject, Task, TaskRef,
-        TaskState,
+        TaskState, running_since,
     },
     config::Slot,
     ui::{
@@ -58,6 +60,9 @@ fn glyph(task: &Task, store: &Store) -> &'static str {
 /// The searchable fields, as listed when a filter matches nothing.
 const SEARCH_FIELDS: &str = "name, ID, node, container ID, address, state, desired state, severity, exit code, error, image and digest";
 
+/// How long a running task's row shows the failure of its predecessor.
+const SETTLING_TIME: Duration = Duration::from_secs(60);
+
 /// The set of tasks to list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TaskScope {
@@ -74,6 +79,8 @@ pub struct TaskRow {
     pub task: TaskRef,
     /// The number of older tasks in the same slot that are folded under this row.
     pub folded_count: u32,
+    /// The newest of those tasks.
+    pub previous: Option<TaskRef>,
     /// Whether this is an older task, shown indented under the slot's current task.
     pub nested: bool,
 }
@@ -97,6 +104,20 @@ impl Row for TaskRow {
 
 fn task_for_row<'a>(row: &TaskRow, model: &'a Model) -> Option<&'a Task> {
     model.store().task_at(row.task)
+}
+
+/// Returns the failed task that is folded under `row`, until its replacement has stayed up.
+fn recent_failure<'a>(row: &TaskRow, model: &'a Model) -> Option<&'a Task> {
+    let (task, previous) = (task_for_row(row, model)?, model.store().task_at(row.previous?)?);
+    let has_stayed_up = task.state == TaskState::Running
+        && running_since(task, SETTLING_TIME).is_none_or(|at| at.age(model.now) >= SETTLING_TIME);
+    let has_own_result = task.state.is_terminal() || !task.err.is_empty();
+    (previous.state.is_failure() && !has_own_result && !has_stayed_up).then_some(previous)
+}
+
+/// Returns the task whose exit code and error `row` shows.
+fn reported_task<'a>(row: &TaskRow, model: &'a Model) -> Option<&'a Task> {
+    recent_failure(row, model).or_else(|| task_for_row(row, model))
 }
 
 /// Returns a cell with the state reported by the engine, or a warning if the task's node is down.
@@ -127,6 +148,7 @@ pub const COLUMNS: &[Column<TaskRow>] = &[
         drop_priority: 0,
         align_right: false,
         cell: |r, c| match task_for_row(r, c) {
+            Some(_) if recent_failure(r, c).is_some() => Cell::new("!", Slot::Warn),
             Some(t) => {
                 let slot = slot(t, c.store());
                 Cell::new(glyph(t, c.store()), if slot == Slot::Ok { Slot::Dim } else { slot })
@@ -208,12 +230,12 @@ pub const COLUMNS: &[Column<TaskRow>] = &[
         max: 4,
         drop_priority: 4,
         align_right: true,
-        cell: |r, c| match task_for_row(r, c).and_then(|t| t.exit_code) {
+        cell: |r, c| match reported_task(r, c).and_then(|t| t.exit_code) {
             Some(0) => Cell::dim("0"),
             Some(code) => Cell::new(code.to_string(), Slot::Critical),
             None => Cell::dim(""),
         },
-        key: |r, c| Key::Number(task_for_row(r, c).and_then(|t| t.exit_code).unwrap_or(-1)),
+        key: |r, c| Key::Number(reported_task(r, c).and_then(|t| t.exit_code).unwrap_or(-1)),
     },
     Column {
         title: "IMAGE",
@@ -235,11 +257,18 @@ pub const COLUMNS: &[Column<TaskRow>] = &[
         drop_priority: 1,
         align_right: false,
         cell: |r, c| {
+            if let Some(failed) = recent_failure(r, c) {
+                let reason = c
+                    .store()
+                    .crash_reason(failed)
+                    .map_or(failed.err.trim_start_matches("task: "), |error| &error.line);
+                return Cell::new(format!("last: {reason}"), Slot::Critical);
+            }
             let Some(t) = task_for_row(r, c) else { return Cell::dim("") };
             let slot = if t.state.is_failure() { Slot::Critical } else { Slot::Warn };
             Cell::new(&*t.err, slot)
         },
-        key: |r, c| Key::text(task_for_row(r, c).map_or("", |t| &*t.err)),
+        key: |r, c| Key::text(reported_task(r, c).map_or("", |t| &*t.err)),
     },
     Column {
         title: "HISTORY",

@@ -234,9 +234,15 @@ fn fold(
             Some(head) if !shows_history => {
                 let head: &mut TaskRow = &mut rows[head];
                 head.folded_count += 1;
+                head.previous.get_or_insert(line.task);
             }
             _ => {
-                rows.push(TaskRow { task: line.task, folded_count: 0, nested: head.is_some() });
+                rows.push(TaskRow {
+                    task: line.task,
+                    folded_count: 0,
+                    previous: None,
+                    nested: head.is_some(),
+                });
                 head = head.or(Some(rows.len() - 1));
             }
         }

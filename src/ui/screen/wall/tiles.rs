@@ -120,11 +120,14 @@ impl Grid<'_> {
         rows
     }
 
-    /// Returns the total width of a row's tiles, including their gaps, and their number.
-    fn tile_space(&self, row: &Row<'_>) -> (usize, usize) {
-        let labels = (row.len() - 1) * usize::from(self.label_width + 1);
-        let count = row.iter().map(|(_, tiles)| tiles.len()).sum();
-        (usize::from(self.width()).saturating_sub(labels), count)
+    /// Returns the width of a tile in the fullest row, including its gap.
+    fn tile_width(&self, rows: &[Row<'_>]) -> u16 {
+        let widths = rows.iter().map(|row| {
+            let labels = (row.len() - 1) * usize::from(self.label_width + 1);
+            let count: usize = row.iter().map(|(_, tiles)| tiles.len()).sum();
+            usize::from(self.width()).saturating_sub(labels) / count
+        });
+        widths.min().unwrap_or(0) as u16
     }
 
     /// Returns the rows that give the tiles the best shape, and the scale of the names. All names
@@ -135,8 +138,7 @@ impl Grid<'_> {
         let layouts = (1..=self.width() / MIN_TALL_WIDTH).rev().filter_map(|columns| {
             let rows = self.rows(groups, columns.into());
             let height = (usize::from(self.area.height) / rows.len().max(1)) as u16;
-            let spaces = rows.iter().map(|row| self.tile_space(row));
-            let width = spaces.map(|(width, count)| width / count).min()? as u16;
+            let width = self.tile_width(&rows);
             let (min_width, extra) =
                 if height < TALL { (MIN_WIDTH, STATE_WIDTH) } else { (MIN_TALL_WIDTH, 3) };
             if height == 0 || width < min_width {
@@ -172,17 +174,11 @@ impl Grid<'_> {
     /// Draws `groups`. Returns false, and draws nothing, if they don't fit.
     pub fn draw(&self, groups: &[Group], buf: &mut Buffer) -> bool {
         let Some((rows, scale)) = self.arrange(groups) else { return false };
-        let (height, pitch) = (usize::from(self.area.height), self.area.height / rows.len() as u16);
-        // Rows of unequal height are noticeable if the tiles are small.
-        let height = if pitch < TALL { height / rows.len() * rows.len() } else { height };
-        let top = |row: usize| self.area.y + (row * height / rows.len()) as u16;
+        // All tiles have the same size, so that none seems more important.
+        let (tile_width, height) = (self.tile_width(&rows), self.area.height / rows.len() as u16);
         let mut places = Vec::new();
         for (index, row) in rows.iter().enumerate() {
-            let (y, height) = (top(index), top(index + 1) - top(index));
-            let (space, count) = self.tile_space(row);
-            let mut widths =
-                (0..count).map(|at| ((at + 1) * space / count - at * space / count) as u16);
-            let mut x = self.area.x;
+            let (mut x, y) = (self.area.x, self.area.y + index as u16 * height);
             for (label, tiles) in row {
                 let width = self.label_width.saturating_sub(1);
                 let label = text::name(label, width.into());
@@ -191,17 +187,16 @@ impl Grid<'_> {
                     .right_aligned()
                     .render(place, buf);
                 x += self.label_width;
-                for (tile, width) in tiles.iter().zip(&mut widths) {
-                    places.push((tile, Rect::new(x, y, width - 1, height)));
-                    x += width;
+                for tile in *tiles {
+                    places.push((tile, Rect::new(x, y, tile_width - 1, height)));
+                    x += tile_width;
                 }
                 x += 1;
             }
         }
         let names: Vec<&str> = places.iter().map(|(tile, _)| &*tile.name).collect();
-        let narrowest = places.iter().map(|(_, area)| area.width).min().unwrap_or(0);
-        let reserved = if pitch < TALL { 7 } else { 2 };
-        let names = text::shorten_names(&names, narrowest.saturating_sub(reserved).into());
+        let reserved = if height < TALL { 7 } else { 2 };
+        let names = text::shorten_names(&names, tile_width.saturating_sub(reserved + 1).into());
         for ((tile, area), name) in places.iter().zip(&names) {
             self.draw_tile(tile, name, scale, *area, buf);
         }

@@ -97,11 +97,13 @@ pub(in crate::ui) fn lines(
         Subject::Container(node, id) => page.container(node, id),
         Subject::Other => {}
     }
-    // Usage goes between the object's summary and its first section.
-    let summary_len = page.lines.iter().position(|line| line.width() == 0);
-    let sections = page.lines.split_off(summary_len.unwrap_or(page.lines.len()));
-    page.usage(subject);
-    page.lines.extend(sections);
+    // Usage goes between the object's summary and its first section. A stack has it below its drift.
+    if !matches!(subject, Subject::Stack(_)) {
+        let summary_len = page.lines.iter().position(|line| line.width() == 0);
+        let sections = page.lines.split_off(summary_len.unwrap_or(page.lines.len()));
+        page.usage(subject);
+        page.lines.extend(sections);
+    }
     match fetched {
         None => page.note("loading details…"),
         Some(Err(error)) => {

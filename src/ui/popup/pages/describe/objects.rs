@@ -13,11 +13,13 @@ use crate::{
     config::Slot,
     order::Order,
     text::{format_bytes, pluralize},
-    ui::popup::pages::page::yaml_line,
     ui::{
         chrome::unavailable_message,
         input::actions::ActionKind,
-        popup::pages::describe::{PageBuilder, json_str},
+        popup::pages::{
+            describe::{PageBuilder, json_str},
+            page::yaml_line,
+        },
         screen::{
             networks::{addresses, flags},
             services,
@@ -279,6 +281,7 @@ impl PageBuilder<'_> {
             None => self.last_update(stack),
         }
         self.drift(stack);
+        self.usage(&Subject::Stack(stack.name.clone()));
         self.users("Services", &stack.services);
         self.heading("Images");
         for image in &stack.images {
@@ -317,10 +320,7 @@ impl PageBuilder<'_> {
             self.field("last deploy", format!("{at} by {user}, {}", unfinished.summary()));
         }
         for service in &drift.services {
-            let by = match service.causes.as_slice() {
-                [] => "by an unknown user".to_owned(),
-                by => by.join(", "),
-            };
+            let by = service.causes.last().map_or("by an unknown user", String::as_str);
             let message = format!(
                 "{}; {by}, {}",
                 service.differences.join("; "),

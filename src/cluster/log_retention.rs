@@ -1,0 +1,49 @@
+//! Infers which parts of the tasks' logs no longer exist. Docker keeps no record of that.
+
+use std::time::Duration;
+
+use hashbrown::HashMap;
+use serde_json::Value;
+
+use super::{Store, Task, Timestamp, running_since};
+
+/// The number of ended tasks per slot under Docker's default history limit.
+const DEFAULT_RETAINED_TASKS: usize = 4;
+/// Swarm creates the first tasks of a service within this time.
+const FIRST_TASK_DELAY: Duration = Duration::from_secs(1);
+/// A program usually logs its first line within this time.
+const MAX_INITIAL_SILENCE: Duration = Duration::from_secs(60);
+/// Replaces [`MAX_INITIAL_SILENCE`] for a log of a few kilobytes, which fills up much sooner.
+const MAX_INITIAL_SILENCE_IF_TINY: Duration = Duration::from_secs(3);
+
+impl Store {
+    /// Returns the time before which Swarm has pruned predecessors of `tasks`, with their logs.
+    pub fn pruned_before<'t>(&self, tasks: impl Iterator<Item = &'t Task>) -> Option<Timestamp> {
+        let retained = self.info().terminated_tasks_per_slot().unwrap_or(DEFAULT_RETAINED_TASKS);
+        let mut slots: HashMap<_, Vec<&Task>> = HashMap::new();
+        for task in tasks {
+            slots.entry((&task.service, task.slot_key())).or_default().push(task);
+        }
+        let full = slots
+            .values()
+            .filter(|tasks| tasks.iter().filter(|task| !task.is_wanted()).count() >= retained);
+        let oldest = full.filter_map(|tasks| tasks.iter().min_by_key(|task| task.created));
+        let replacements = oldest.filter_map(|task| {
+            let service_created = self.service(&task.service)?.created?;
+            task.created.filter(|at| service_created.age(*at) > FIRST_TASK_DELAY)
+        });
+        replacements.max()
+    }
+
+    /// Returns the time after which a first line suggests that the engine has rotated the log.
+    pub fn first_line_expected_by(&self, task: &Task) -> Option<Timestamp> {
+        let service = self.service(&task.service).filter(|service| service.log_driver.is_some());
+        let spec: Value = service
+            .and_then(|service| serde_json::from_str(&service.spec).ok())
+            .unwrap_or_default();
+        let max_size = spec["TaskTemplate"]["LogDriver"]["Options"]["max-size"].as_str();
+        let is_tiny = max_size.is_some_and(|size| size.contains(['k', 'K']));
+        let silence = if is_tiny { MAX_INITIAL_SILENCE_IF_TINY } else { MAX_INITIAL_SILENCE };
+        Some(running_since(task, MAX_INITIAL_SILENCE)?.saturating_add(silence))
+    }
+}

@@ -1,0 +1,93 @@
+//! Parses the times that users type, on the command line and in the UI.
+
+use jiff::{
+    Zoned,
+    civil::{DateTime, Time},
+    tz::TimeZone,
+};
+
+use super::{Since, Timestamp};
+use crate::text::parse_ago;
+
+/// A shorter number is more likely a duration without its unit than a time before 1973.
+const MIN_UNIX_DIGITS: usize = 9;
+
+impl Since {
+    /// Parses an age, Unix seconds, a date, a time or both. A time without an offset is in `zone`.
+    pub fn parse(text: &str, now: Timestamp, zone: &TimeZone) -> Option<Self> {
+        let text = text.trim();
+        if let Some(age) = parse_ago(text) {
+            return Some(Self::Ago(age));
+        }
+        let now = now.jiff().to_zoned(zone.clone());
+        let at = unix_time(text)
+            .or_else(|| time_with_offset(text))
+            .or_else(|| Some(zone.to_zoned(civil_time(text, &now)?).ok()?.timestamp()))?;
+        Some(Self::At(Timestamp::from_nanos(at.as_nanosecond().try_into().ok()?)))
+    }
+}
+
+fn unix_time(text: &str) -> Option<jiff::Timestamp> {
+    let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let is_number = seconds.chars().chain(fraction.chars()).all(|c| c.is_ascii_digit());
+    if !is_number || seconds.len() < MIN_UNIX_DIGITS && text != "0" {
+        return None;
+    }
+    jiff::Timestamp::new(seconds.parse().ok()?, format!("{fraction:0<9.9}").parse().ok()?).ok()
+}
+
+/// Parses RFC 3339, or Docker's date with an offset, such as `2026-12-29+01:00`.
+fn time_with_offset(text: &str) -> Option<jiff::Timestamp> {
+    let (date, offset) = text.split_at_checked("2026-12-29".len())?;
+    text.parse().or_else(|_| format!("{date}T00:00{offset}").parse()).ok()
+}
+
+/// Parses a time without an offset. A day starts at midnight, and a time of day is its last occurrence.
+fn civil_time(text: &str, now: &Zoned) -> Option<DateTime> {
+    let (today, yesterday) = (now.date(), now.date().yesterday().ok()?);
+    if let Some(time) = time_of_day(text) {
+        return Some(if time <= now.time() { today } else { yesterday }.to_datetime(time));
+    }
+    match text.split_once(' ').unwrap_or((text, "00:00")) {
+        ("today", time) => Some(today.to_datetime(time_of_day(time)?)),
+        ("yesterday", time) => Some(yesterday.to_datetime(time_of_day(time)?)),
+        _ => text.parse().ok(),
+    }
+}
+
+fn time_of_day(text: &str) -> Option<Time> {
+    ["%H:%M", "%H:%M:%S"].iter().find_map(|format| Time::strptime(format, text).ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_without_an_offset_are_in_the_given_zone() {
+        let now = Timestamp::parse("2026-11-21T14:03:12Z").unwrap();
+        let parse = |text| {
+            Some(Since::parse(text, now, &TimeZone::fixed(jiff::tz::offset(2)))?.resolve(now))
+        };
+        for (text, expected) in [
+            ("-1h30m", "21T12:33:12"),
+            ("9:32", "21T07:32:00"),
+            ("16:32:05", "20T14:32:05"),
+            ("yesterday", "19T22:00:00"),
+            ("yesterday 14:00", "20T12:00:00"),
+            ("2026-11-20", "19T22:00:00"),
+            ("2026-11-20T14", "20T12:00:00"),
+            ("2026-11-20 14:00", "20T12:00:00"),
+            ("2026-11-20T14:00Z", "20T14:00:00"),
+            ("2026-11-20-01:00", "20T01:00:00"),
+            ("1795269792.5", "21T14:03:12.5"),
+        ] {
+            assert_eq!(parse(text), Timestamp::parse(&format!("2026-11-{expected}Z")), "{text}");
+        }
+        for invalid in
+            ["25:00", "14", "-5", "-xm", "1:2:3:4", "2026-02-30", "1000-01-01", "1795269792000", ""]
+        {
+            assert_eq!(parse(invalid), None, "{invalid}");
+        }
+    }
+}

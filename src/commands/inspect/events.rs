@@ -1,0 +1,204 @@
+//! `skep events`: prints the timeline of the Events view.
+
+use std::{
+    io::{self, Write},
+    time::Duration,
+};
+
+use anyhow::{Context, Result, anyhow};
+use serde_json::json;
+
+use crate::{
+    cli::EventsArgs,
+    cluster::{Entry, EntryLevel, Period, ServiceId, Store, Subject, Timestamp},
+    commands::{
+        monitor::watching_session,
+        parse_time,
+        shared::{
+            error::{UNKNOWN, USAGE, WithExitCode},
+            output::{check_write, flush_stdout, print_notices},
+            read_swarms::{now, read_swarms, single_cluster},
+        },
+    },
+    connect::ClusterSelection,
+    grant::ClusterNo,
+    session::{Budget, SessionEvent, Sessions},
+    state::History,
+    terminal::ExitSignals,
+    text::{clean, format_duration, sanitize_json},
+    triage::{Thresholds, evidence::Depth},
+    watcher::Watcher,
+};
+
+const PRINT_INTERVAL: Duration = Duration::from_millis(500);
+
+pub async fn run(
+    choice: ClusterSelection,
+    thresholds: Thresholds,
+    history: History,
+    budget: Budget,
+    args: &EventsArgs,
+) -> Result<u8> {
+    let since = parse_time("--since", &args.since)?;
+    if since.resolve(now()) > now() {
+        return Err(anyhow!("--since is in the future")).exit_code(USAGE);
+    }
+    print_notices(&choice.notices);
+    let cluster = single_cluster(choice.clusters, "events")?;
+    let read = read_swarms(vec![cluster.clone()], &thresholds, &history, &|_| Depth::Light).await;
+    print_notices(&read.notices);
+    let snapshot = read.into_single("events")?;
+    let (store, incomplete) = (&snapshot.store, snapshot.incomplete_reason());
+    if let Some(name) = args
+        .names
+        .iter()
+        .find(|name| incomplete.is_none() && !Name::new(name, store).is_known(store))
+    {
+        return Err(anyhow!(
+            "No object or event has the name {name}.{}",
+            store.full_name_hint(name)
+        ))
+        .exit_code(USAGE);
+    }
+
+    let period = Period { from: since.resolve(snapshot.at), to: snapshot.at };
+    check_write(print_entries(store, args, |entry| entry.at >= period.from))?;
+    print_notices(&Vec::from_iter(
+        incomplete.clone().into_iter().chain(describe_gaps(store, period)),
+    ));
+    if !args.follow {
+        return Ok(if incomplete.is_some() { UNKNOWN } else { 0 });
+    }
+    let sessions = Sessions::start(vec![watching_session(cluster, history, budget)], Vec::new());
+    let watcher = Watcher::new(snapshot.endpoint.clone(), thresholds, now());
+    let mut signals = ExitSignals::new()?;
+    tokio::select! {
+        result = follow(sessions, watcher, period.to, args) => result.map(|()| 0),
+        _ = signals.next() => Ok(signals.failure_exit_code().unwrap_or(0)),
+    }
+}
+
+/// Prints the entries that are later than `after` as they arrive, until the output is closed.
+async fn follow(
+    mut sessions: Sessions,
+    mut watcher: Watcher,
+    after: Timestamp,
+    args: &EventsArgs,
+) -> Result<()> {
+    let (mut ticks, mut next_seq) = (tokio::time::interval(PRINT_INTERVAL), 0);
+    loop {
+        tokio::select! {
+            event = sessions.events.recv() => {
+                if let SessionEvent::Cluster(_, event) = event.context("the session ended unexpectedly")? {
+                    watcher.set_now(now());
+                    watcher.handle_event(event);
+                }
+                continue;
+            }
+            _ = ticks.tick() => watcher.set_now(now()),
+        }
+        watcher.update_problems();
+        watcher
+            .take_commands()
+            .into_iter()
+            .for_each(|command| sessions.send(ClusterNo(0), command));
+        let printed =
+            print_entries(watcher.store(), args, |entry| entry.seq >= next_seq && entry.at > after);
+        if printed.is_err() {
+            return check_write(printed);
+        }
+        next_seq = watcher.store().journal().next_seq();
+    }
+}
+
+fn describe_gaps(store: &Store, period: Period) -> Option<String> {
+    let unwatched: Duration = store.unobserved(period).into_iter().map(Period::duration).sum();
+    (unwatched.as_secs() > 0).then(|| format!(
+        "Events may be missing. skep was not watching for {} of this period, and the manager retains only 256 events and a few tasks.",
+        format_duration(unwatched)
+    ))
+}
+
+/// A name on the command line. Its object may have been removed.
+struct Name<'n> {
+    text: &'n str,
+    services: Vec<ServiceId>,
+    is_service: bool,
+}
+
+impl<'n> Name<'n> {
+    fn new(text: &'n str, store: &Store) -> Self {
+        Self {
+            text,
+            services: store.services_named(text),
+            is_service: store.service_by_name(text).is_some(),
+        }
+    }
+
+    fn is_known(&self, store: &Store) -> bool {
+        let names = store
+            .nodes()
+            .map(|node| &node.hostname)
+            .chain(store.networks().map(|network| &network.name));
+        let mut names = names
+            .chain(store.secrets().map(|secret| &secret.name))
+            .chain(store.configs().map(|config| &config.name));
+        !self.services.is_empty()
+            || names.any(|name| **name == *self.text)
+            || store.journal().iter().any(|entry| self.matches(entry))
+    }
+
+    fn matches(&self, entry: &Entry) -> bool {
+        let has_name =
+            entry.name.strip_prefix(self.text).is_some_and(|rest| match rest.chars().next() {
+                None => true,
+                Some('.') => matches!(entry.subject, Subject::Task(..)),
+                // The objects of a stack have its name as their prefix.
+                Some('_') => !self.is_service,
+                Some(_) => false,
+            });
+        has_name || entry.subject.service().is_some_and(|id| self.services.contains(id))
+    }
+}
+
+fn print_entries(
+    store: &Store,
+    args: &EventsArgs,
+    is_due: impl Fn(&Entry) -> bool,
+) -> io::Result<()> {
+    let names = Vec::from_iter(args.names.iter().map(|name| Name::new(name, store)));
+    for entry in store.journal().iter().filter(|entry| is_due(entry)) {
+        // A lost connection or a gap in the record concerns every object.
+        let is_named = names.is_empty()
+            || &*entry.kind == "skep"
+            || names.iter().any(|name| name.matches(entry));
+        if is_named && entry.gravity != EntryLevel::Quiet && (entry.is_change() || !args.changes) {
+            writeln!(
+                io::stdout(),
+                "{}",
+                if args.json { to_json(entry, store) } else { to_text(entry) }
+            )?;
+        }
+    }
+    flush_stdout()
+}
+
+fn to_text(entry: &Entry) -> String {
+    let at = entry.at.format_date_time();
+    clean(&format!("{at} {:<7} {}: {}", entry.kind, entry.name, entry.description())).into_owned()
+}
+
+/// Returns an entry as JSON. Fields may be added but never renamed.
+fn to_json(entry: &Entry, store: &Store) -> String {
+    let service = entry.subject.service().and_then(|id| store.service(id));
+    let object = json!({
+        "at": entry.at.to_string(),
+        "kind": entry.kind,
+        "name": entry.name,
+        "service": service.map(|service| &service.name),
+        "message": entry.text,
+        "failure": entry.gravity == EntryLevel::Bad,
+        "user": entry.who,
+    });
+    sanitize_json(&object.to_string()).to_string()
+}
