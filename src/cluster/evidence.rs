@@ -8,7 +8,7 @@ use super::{
     DataKind, Service, ServiceId, SocketCheck, Store, Task, TaskId, Timestamp,
     secret_detection::{SECRET_PLACEHOLDER, secret_parts},
 };
-use crate::logs::{StatedError, crash_reason, mask_credentials};
+use crate::logs::{LabeledObject, StatedError, crash_reason, mask_credentials};
 use serde_json::Value;
 
 /// How long evidence about something that runs is used if it is not read again.
@@ -63,6 +63,8 @@ pub struct RunningError {
     pub new_since: Option<Timestamp>,
     /// The only node that logs the error, although replicas on other nodes were read.
     pub only_on: Option<String>,
+    /// What the last occurrence was about, if it is an error of Traefik.
+    pub proxy_object: Option<LabeledObject>,
 }
 
 /// The errors that a service has logged recently.

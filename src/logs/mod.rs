@@ -27,7 +27,7 @@ pub use format::{compact, expand, leading_timestamp_len, passes_as_shown};
 pub use groups::{ErrorGroup, ErrorGrouper, ErrorGroups, MAX_GROUPS, TREND_CELLS};
 pub use histogram::{Histogram, LineCount};
 pub use pattern::error_pattern;
-pub use proxy_error::ProxyError;
+pub use proxy_error::{LabeledObject, ProxyError};
 pub use request::Request;
 pub use select::{Criteria, MAX_CONTEXT_LINES, SelectedLine, Selector};
 pub use severity::LogLevel;

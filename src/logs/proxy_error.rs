@@ -16,31 +16,55 @@ pub struct ProxyError<'l> {
     pub provider: Option<&'l str>,
 }
 
+/// A router, or all the labels of a service, by the name that Traefik uses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LabeledObject {
+    Router(String),
+    Service(String),
+}
+
+impl LabeledObject {
+    /// Returns true if the object is or includes the `router` in the labels of `service`.
+    pub fn includes(&self, router: &str, service: &str) -> bool {
+        match self {
+            Self::Router(name) => name == router,
+            Self::Service(name) => name == service,
+        }
+    }
+}
+
 impl<'l> ProxyError<'l> {
     /// Parses a line without escape sequences. A client can put any text into an access log line,
     /// so those never count.
     pub fn parse(line: &'l str) -> Option<Self> {
-        (LogLevel::detect(line) == LogLevel::Error && Request::parse(line).is_none())
-            .then(|| Self::from_fields(line))
-    }
-
-    /// Reads the fields of a line that is known to be an error.
-    pub fn from_fields(line: &'l str) -> Self {
+        if LogLevel::detect(line) != LogLevel::Error || Request::parse(line).is_some() {
+            return None;
+        }
         // The container is the name of the service, followed by the ID of a task.
         let service =
             value_of(line, &["container"]).and_then(|name| Some(name.rsplit_once('-')?.0));
-        Self {
+        Some(Self {
             line,
             router: value_of(line, &["routerName"]),
             service,
             provider: value_of(line, &["providerName"]),
+        })
+    }
+
+    /// Returns the object in the labels of a service that the error is about.
+    pub fn labeled_object(&self) -> Option<LabeledObject> {
+        let router = self.router.map(|name| name.split_once('@').unwrap_or((name, "swarm")));
+        match router {
+            Some((name, "swarm" | "docker")) => Some(LabeledObject::Router(name.to_owned())),
+            _ => {
+                self.provider.and(self.service).map(|name| LabeledObject::Service(name.to_owned()))
+            }
         }
     }
 
-    /// Returns true if the error is about the `router` in the labels of `service`.
-    pub fn concerns(&self, router: &str, service: &str) -> bool {
-        let suffix = self.router.and_then(|name| name.strip_prefix(router));
-        matches!(suffix, Some("" | "@swarm" | "@docker")) || self.service == Some(service)
+    /// Returns true if the error quotes a rule with a host name.
+    pub fn names_any_host(&self) -> bool {
+        self.line.contains("Host(")
     }
 
     pub fn names_host(&self, host: &str) -> bool {

@@ -88,6 +88,8 @@ pub fn hostname_is_sanitized(lab: &Lab) {
         tui.wait_for_exit(LONG_TIMEOUT);
         let text = String::from_utf8(tui.raw()).expect("UTF-8");
         assert!(text.contains("evil"), "{args:?}: {text}");
+        // The progress line of the report ends by erasing itself.
+        let text = text.replace("\rReading logs", "").replace("\r\x1b[K", "").replace("\x1b[K", "");
         assert_eq!(find_unsafe_output(&text), None, "{args:?}");
     }
     let mut tui = open_tui(lab, 1);

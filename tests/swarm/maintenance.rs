@@ -48,7 +48,11 @@ fn count_on(lab: &Lab, node: &str) -> usize {
 fn run_and_poll(lab: &Lab, args: &str) -> (Option<i32>, usize) {
     let (mut child, mut lowest) = (confirmed_command(lab, args).spawn().unwrap(), usize::MAX);
     loop {
-        lowest = lowest.min(running(lab).len());
+        let count = running(lab).len();
+        if count < lowest.min(REPLICAS) {
+            println!("        during {args}:\n{}", lab.docker(1, &["service", "ps", SERVICE]));
+        }
+        lowest = lowest.min(count);
         if let Some(status) = child.try_wait().unwrap() {
             return (status.code(), lowest);
         }

@@ -16,6 +16,7 @@ fn opened_by(query: &str) -> Option<String> {
         Answer::Page(topic) => return Some(topic.name.into()),
         Answer::Section(section, _) => section,
         Answer::Definitions(tables) => tables[0].0,
+        Answer::Key(_) => return Some("keys".into()),
         Answer::Mentions(_) => return None,
     };
     Some(format!("{}#{}", section.topic.name, section.anchor()))

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeSet, ops::RangeInclusive, sync::Arc, t
 use super::{Baseline, BaselineGap, Novelty};
 use crate::{
     cluster::{RecentErrors, RunningError, ServiceId, TaskId, Timestamp},
-    logs::{Histogram, Request, StatedError, TREND_CELLS},
+    logs::{Histogram, ProxyError, Request, StatedError, TREND_CELLS},
     order::Order,
     text::sparkline,
 };
@@ -105,7 +105,13 @@ impl ServiceErrors {
         errors.order_by_cached_key(|error| {
             (!keeps_occurring(error), Request::parse(&error.example).is_some())
         });
-        let errors = errors.into_iter().take(MAX_ERRORS_AS_EVIDENCE).map(|error| RunningError {
+        // A proxy has errors for many sites, and logs most of them only once.
+        let proxy_object =
+            |error: &LoggedError| ProxyError::parse(&error.example)?.labeled_object();
+        let rare = errors.split_off(MAX_ERRORS_AS_EVIDENCE.min(errors.len()));
+        errors.extend(rare.into_iter().filter(|error| proxy_object(error).is_some()));
+        let errors = errors.into_iter().map(|error| RunningError {
+            proxy_object: proxy_object(error),
             error: StatedError::parse(&error.example).into(),
             task: error.example_task.clone(),
             count: error.count,

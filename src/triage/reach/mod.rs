@@ -17,6 +17,9 @@ use crate::{
     text::pluralize,
 };
 
+/// The fault of a step that quotes the proxy's own error about the request's router.
+pub const PROXY_ERROR: &str = "proxy-error";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Yes,

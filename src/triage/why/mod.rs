@@ -18,11 +18,10 @@ use super::{
     Context, Problem, Severity,
     preceding_change::attribution,
     rank,
-    reach::{ReachReport, Verdict},
+    reach::{PROXY_ERROR, ReachReport, Verdict},
 };
 use crate::{
     cluster::{RunningError, Service, Since, Store, Subject, Timestamp, traefik_name},
-    logs::ProxyError,
     order::Order,
 };
 
@@ -125,7 +124,9 @@ impl Explanation {
                 self.errors.extend((!self.errors.contains(&error)).then_some(error));
             }
         }
-        self.errors.order_by_key(|(_, error)| (!error.keeps_occurring, Reverse(error.count)));
+        self.errors.order_by_key(|(_, error)| {
+            (error.proxy_object.is_none(), !error.keeps_occurring, Reverse(error.count))
+        });
         self.errors.truncate(MAX_LEADS);
     }
 
@@ -133,6 +134,10 @@ impl Explanation {
     pub fn severity(&self) -> Option<Severity> {
         let has_failed = self.request.as_ref().is_some_and(|report| report.verdict == Verdict::No);
         let severities = self.chains.iter().map(|chain| chain.root.severity);
+        // Traefik's error about a certificate is a warning, because the request itself succeeds.
+        let mut steps = self.request.iter().flat_map(|report| &report.steps);
+        let severities = severities
+            .chain(steps.any(|step| step.fault == Some(PROXY_ERROR)).then_some(Severity::Warning));
         severities.chain(has_failed.then_some(Severity::Critical)).max()
     }
 
@@ -161,7 +166,7 @@ fn proxy_errors(store: &Store, service: &Service) -> Vec<(Arc<str>, RunningError
             .running_errors(&proxy.id)
             .filter(|logged| Some(logged.last) >= store.spec_changed_at(service));
         let own = errors.find(|logged| {
-            ProxyError::from_fields(&logged.error.line).concerns(&router.name, &name)
+            logged.proxy_object.as_ref().is_some_and(|object| object.includes(&router.name, &name))
         });
         found.extend(own.map(|logged| (proxy.name.clone(), logged.clone())));
     }

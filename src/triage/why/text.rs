@@ -81,6 +81,12 @@ impl Explanation {
         let target = self.target.as_ref().map(|name| format!(" with {name}")).unwrap_or_default();
         let logging = self.services_with_ongoing_errors();
         let (severity, headline) = match (logging.is_empty(), self.is_complete()) {
+            _ if self.errors.iter().any(|(_, error)| error.proxy_object.is_some()) => (
+                Some(Severity::Advice),
+                format!(
+                    "No problem confirmed{target}, but Traefik has logged an error. Test the site with why URL."
+                ),
+            ),
             (true, true) => (None, format!("No problem found{target}.")),
             (true, false) => (
                 Some(Severity::Warning),

@@ -204,7 +204,7 @@ fn error_of_the_proxy_decides_only_if_it_is_current_and_about_the_router() {
         ("shop.example", console("routerName=web@swarm"), 5, cause),
         (
             "shop.example",
-            r#"{"level":"error","container":"shop-web-x1","error":"it broke"}"#.into(),
+            r#"{"level":"error","providerName":"swarm","container":"shop-web-x1","error":"it broke"}"#.into(),
             5,
             cause,
         ),
@@ -231,4 +231,53 @@ fn error_of_the_proxy_decides_only_if_it_is_current_and_about_the_router() {
         let quote = report.steps.iter().find(|step| step.text.contains("it broke"));
         assert_eq!((report.verdict, quote.map(|step| step.kind)), expected, "{line}");
     }
+}
+
+#[test]
+fn dummy_port_is_ignored_only_if_the_redirect_covers_every_host() {
+    for (rule, port) in
+        [("Host(`www.test`)", None), ("Host(`www.test`) || Host(`shop.test`)", Some(8080))]
+    {
+        let labels = [
+            (RULE, rule),
+            ("http.routers.web.middlewares", "www"),
+            ("http.middlewares.www.redirectregex.regex", "^https?://www.test/(.*)"),
+        ];
+        assert_eq!(
+            swarm(&[traefik_3(), web(&labels)]).store().wiring().routes()[0].tcp_port(),
+            port
+        );
+    }
+}
+
+#[test]
+fn plan_warns_if_a_host_loses_https_but_not_if_it_gains_it() {
+    let proxy =
+        traefik("v3.7", &[SWARM, "--entrypoints.a.address=:80", "--entrypoints.b.address=:443"]);
+    let on = |entry_point, tls| {
+        web(&[("http.routers.web.entrypoints", entry_point), ("http.routers.web.tls", tls)])
+    };
+    for (old, new, count) in [
+        (on("b", "true"), on("a", "true"), 1),
+        (on("b", "true"), on("b", "false"), 1),
+        (on("b", "true"), on("a,b", "true"), 0),
+        (on("a", "false"), on("b", "true"), 0),
+    ] {
+        let risks = super::wiring::plan_risks(
+            &[proxy.clone(), old.clone()],
+            &old,
+            &Change::Spec(new.into()),
+        );
+        assert_eq!(
+            new_faults(risks),
+            vec![("shop_web".into(), "route-removed", Severity::Danger); count]
+        );
+    }
+}
+
+#[test]
+fn error_about_another_file_router_is_not_the_answer() {
+    let report =
+        trace_with_log("a.example", r#"level=error msg="it broke" routerName=nas@file"#, 5);
+    assert_eq!(report.decisive_step().unwrap().kind, StepKind::Request);
 }

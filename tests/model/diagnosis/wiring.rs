@@ -150,7 +150,7 @@ pub fn alerts(store: &Store) -> Vec<(RuleId, Option<RuleId>, String)> {
         .collect()
 }
 
-fn plan_risks(specs: &[Value], target: &Value, change: &Change) -> Vec<Risk> {
+pub fn plan_risks(specs: &[Value], target: &Value, change: &Change) -> Vec<Risk> {
     let documents = [Document::from_service(&document(target)).unwrap()];
     let plan = Plan::new(ClusterNo(0), &documents, change, &swarm(specs).store());
     assert!(!plan.is_empty(), "{:?}", plan.skipped);

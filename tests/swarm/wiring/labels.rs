@@ -153,7 +153,7 @@ pub fn compare(site: &mut Site<'_>) {
         let spec = json!({ "Name": format!("set{index:02}"), "TaskTemplate": template, "EndpointSpec": { "Mode": "dnsrr" } });
         assert_eq!(site.lab.request(1, "POST", "/services/create", &spec).0, 201);
     }
-    (0..SERVICES).for_each(|index| site.lab.wait_for_replicas(&format!("set{index:02}"), "1/1"));
+    (0..SERVICES).for_each(|index| site.lab.wait_for_replicas(&format!("set{index:02}"), "1"));
 
     let mut rng = Rng::with_seed(crate::seed());
     let rounds = crate::setting("SKEP_CASES").unwrap_or(DEFAULT_SETS).div_ceil(SERVICES);

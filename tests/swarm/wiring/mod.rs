@@ -187,6 +187,10 @@ fn judge(site: &mut Site<'_>, stacks: Stacks, expected: Expected) {
         let cause = report["failed"]["message"].as_str().unwrap();
         assert!(warnings.iter().any(|text| text.contains(cause)), "the plan had {warnings:#?}");
     }
+    if fault == Some("proxy-error") {
+        let (_, why) = site.skep_json(&["why", "shop_app"]);
+        assert_eq!(why["errors"][0]["service"], "edge_traefik", "{why:#}");
+    }
     if let Some(step) = step {
         return assert_eq!(report["failed"]["step"], step, "{report:#}");
     }

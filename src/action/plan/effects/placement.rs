@@ -205,8 +205,23 @@ pub(super) fn with_placement_of(service: &Service, after: &Value) -> Service {
         published: p["PublishedPort"].as_u64().and_then(|n| n.try_into().ok()).unwrap_or(0),
         mode: PublishMode::Host,
     };
-    updated.ports = host.map(port).collect();
+    if !keeps_allocated_ports(service, after) {
+        updated.ports = host.map(port).collect();
+    }
     updated
+}
+
+/// Returns true if the spec only drops the numbers of host ports. Swarm doesn't allocate the ports
+/// again for that, so new tasks still get the old numbers.
+fn keeps_allocated_ports(service: &Service, after: &Value) -> bool {
+    let ports = crate::cluster::spec::items(&after["EndpointSpec"]["Ports"]);
+    ports.len() == service.ports.len()
+        && ports.iter().zip(&service.ports).all(|(new, old)| {
+            old.mode == PublishMode::Host
+                && new["PublishMode"] == "host"
+                && new["TargetPort"] == old.target
+                && new["PublishedPort"].as_u64().unwrap_or(0) == 0
+        })
 }
 
 /// Like [`with_placement_of`], but also takes the image and the labels from `after`.

@@ -1,6 +1,9 @@
 //! Predicts the routes and dependencies that a change breaks, also in other stacks.
 
-use std::{collections::HashSet, mem::discriminant};
+use std::{
+    collections::{HashMap, HashSet},
+    mem::discriminant,
+};
 
 use serde_json::Value;
 
@@ -9,8 +12,8 @@ use crate::{
     action::plan::{Risk, document::replicas},
     cluster::{
         ContainerWiring, Effect, Fault, FaultKind, FaultStage, Mode, NetworkFacts, NetworkId, Node,
-        NodeQuery, Port, PublishMode, Request, Route, Router, STACK_LABEL, Service, ServiceId,
-        Store, Timestamp, Topology, Wiring, may_run, spec::items,
+        NodeQuery, Port, Protocol, PublishMode, Request, Route, Router, STACK_LABEL, Service,
+        ServiceId, Store, Timestamp, Topology, Wiring, may_run, spec::items,
     },
     order::Order,
     text::name_list,
@@ -25,6 +28,8 @@ pub(in crate::action::plan) struct WiringChange<'a> {
     pub keeping_tasks: Vec<&'a str>,
     /// The specs of the networks that are created.
     pub networks: Vec<&'a Value>,
+    /// The ID by which the specs refer to the host network, if they don't use its name.
+    pub host_network: Option<&'a str>,
     /// See [`Topology::container_names`].
     pub container_names: Vec<(&'a str, &'a str)>,
 }
@@ -66,6 +71,14 @@ impl WiringChange<'_> {
             return Vec::new();
         }
         let mut topology = Topology::of(store);
+        // The store knows the host network only while a service uses it.
+        let host = NetworkFacts {
+            name: "host".into(),
+            is_internal: false,
+            is_host: true,
+            is_swarm_scoped: false,
+        };
+        topology.networks.insert(self.host_network.unwrap_or("host").into(), host);
         for spec in &self.networks {
             let name = spec["Name"].as_str().unwrap_or_default();
             let is_internal = spec["Internal"] == true;
@@ -203,7 +216,10 @@ fn lost_hosts(
     let remaining = after.routes().iter().filter(|route| active.contains(&route.service));
     let remaining: Vec<_> =
         remaining.filter_map(|route| Some((&route.service, serving_router(route)?))).collect();
-    let named: HashSet<&str> = remaining.iter().flat_map(|(_, router)| router.hosts()).collect();
+    let mut named: HashMap<&str, Vec<&Router>> = HashMap::new();
+    for (_, router) in &remaining {
+        router.hosts().into_iter().for_each(|host| named.entry(host).or_default().push(router));
+    }
     let mut faults = Vec::new();
     for route in
         before.routes().iter().filter(|route| active.contains(&route.service) && !route.is_down())
@@ -211,25 +227,47 @@ fn lost_hosts(
         let service =
             store.service(&route.service).filter(|service| store.tally(&service.id).running > 0);
         let Some((service, router)) = service.zip(serving_router(route)) else { continue };
-        for host in router.hosts().into_iter().filter(|host| !named.contains(host)) {
+        for host in router.hosts() {
+            let mut successors = named.get(host).cloned().unwrap_or_default();
+            if successors.iter().any(|new| !drops_https(router, new, topology)) {
+                continue;
+            }
             let request =
                 Request { host: &host.to_ascii_lowercase(), path: router.path().unwrap_or("/") };
             // The catch-all of another service typically serves an error page.
-            let is_matched = remaining.iter().any(|(id, other)| {
+            let by_pattern = remaining.iter().filter(|(id, other)| {
                 other.matches(request) != Some(false)
                     && (**id == service.id || !other.is_catch_all())
             });
-            if !is_matched {
+            successors.extend(by_pattern.map(|(_, other)| *other));
+            if successors.iter().all(|new| drops_https(router, new, topology)) {
+                let site =
+                    if successors.is_empty() { host.to_owned() } else { format!("https://{host}") };
                 add_site(
                     &mut faults,
                     Fault::new(service, FaultKind::RouteRemoved, Effect::Down),
-                    host.to_owned(),
+                    site,
                     true,
                 );
             }
         }
     }
     faults
+}
+
+/// Returns true if `new` certainly doesn't serve the HTTPS requests that `old` has served.
+fn drops_https(old: &Router, new: &Router, topology: &Topology<'_>) -> bool {
+    if !old.has_tls || new.has_tls && old.entry_points == new.entry_points {
+        return false;
+    }
+    let mut proxies = topology.services.iter().chain(&topology.standalone_proxies);
+    let proxy = proxies.find(|service| Some(&service.id) == new.proxy.as_ref());
+    let mut entry_points =
+        proxy.and_then(|service| service.wiring.proxy.as_ref()?.entry_points()).unwrap_or_default();
+    entry_points.retain(|entry| old.uses(entry));
+    // Nothing is certain if the entry points are unknown or have been renamed.
+    !entry_points.is_empty()
+        && !entry_points.iter().any(|entry| new.uses(entry) && (new.has_tls || entry.has_tls))
 }
 
 /// Compares the ports that routers newly lead to with the sockets of a service that keeps its tasks.
@@ -240,10 +278,13 @@ fn closed_ports(
     query: &mut NodeQuery,
 ) -> Vec<NewFault> {
     let [old, mut new] = [store.wiring(), after].map(|wiring| {
-        let routes = wiring.routes_to(&service.id).filter(|route| !route.is_down());
-        Vec::from_iter(
-            routes.filter_map(|route| Some((serving_router(route)?.address(), route.tcp_port()?))),
-        )
+        let routes = wiring
+            .routes_to(&service.id)
+            .filter(|route| !route.is_down() && !route.is_disabled() && !route.may_be_unused());
+        Vec::from_iter(routes.filter_map(|route| {
+            let router = route.router().filter(|router| router.protocol != Protocol::Udp)?;
+            Some((router.address(), route.target_port?, router.only_redirects))
+        }))
     });
     new.retain(|route| !old.contains(route));
     // A plan has no clock, so the task never counts as starting.
@@ -252,13 +293,19 @@ fn closed_ports(
     let check = store.node_facts().sockets_of(&sockets);
     query.sockets.push(sockets);
     let mut faults = Vec::new();
-    for (site, port) in new {
+    for (site, port, only_redirects) in new {
         if let Some(check) = check
             && let Some(fault) = check.fault_on(port)
         {
-            let works_now = old
-                .iter()
-                .any(|(old_site, port)| *old_site == site && check.fault_on(*port).is_none());
+            let works_now = old.iter().any(|(old_site, port, was_redirect)| {
+                *old_site == site
+                    && *was_redirect == only_redirects
+                    && check.fault_on(*port).is_none()
+            });
+            // A redirect needs its port only behind a load balancer that ends TLS. An open port suggests that.
+            if only_redirects && !works_now {
+                continue;
+            }
             add_site(
                 &mut faults,
                 Fault::new(service, FaultKind::PortClosed(fault), Effect::Down),

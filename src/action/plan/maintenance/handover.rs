@@ -151,12 +151,15 @@ impl<'s> Handover<'s> {
         }
     }
 
+    /// Returns the node of a drain, once its availability has been set.
+    fn drained_node(&self) -> Option<&'s NodeId> {
+        let node = self.store.node(self.marker.settings.drain.as_ref()?)?;
+        (node.availability == Availability::Drain).then_some(&node.id)
+    }
+
     fn finish_scaling(&self) -> HandoverStep {
         let drain = self.marker.settings.drain.as_ref();
-        let is_drained = |id: &&NodeId| {
-            self.store.node(id).is_some_and(|node| node.availability == Availability::Drain)
-        };
-        if let Some(node) = drain.filter(is_drained) {
+        if let Some(node) = self.drained_node() {
             return self.finish_after_drain(node);
         }
         if !self.is_scaled_up() {
@@ -232,6 +235,15 @@ impl<'s> Handover<'s> {
                 Some(_) => return HandoverStep::Stuck(Failure::UpdatePaused(self.name())),
                 None if self.is_placing() => return HandoverStep::Wait,
                 None => {}
+            }
+            // After the drain, the replacements share their nodes with the tasks that must keep running.
+            // Excluding those nodes is riskier than a scale-down that is already safe.
+            match self.drained_node() {
+                Some(node) if self.has_task_on(node) => return HandoverStep::Wait,
+                Some(_) if self.can_scale_down() => {
+                    return HandoverStep::Write(MaintenanceWrite::Restore);
+                }
+                _ => {}
             }
         }
         let mut nodes = self.nodes_of_unready_replacements();

@@ -67,7 +67,9 @@ pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, sto
 
 /// Returns the routes and dependencies that the deploy breaks.
 fn wiring_risks(plan: &mut StackPlan, recording: &Recording, store: &Store) -> Vec<Risk> {
-    let mut wiring = WiringChange::default();
+    let host_network =
+        recording.known_objects.by_name(StackObject::Network, "host").map(super::recording::id_of);
+    let mut wiring = WiringChange { host_network, ..WiringChange::default() };
     for change in plan.changes.iter().filter(|change| change.action != StackAction::Unchanged) {
         match (change.kind, change.action) {
             (StackObject::Service, _) => {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     Configuration, Definition, LabelError, Protocol, Router,
     backend::{Backend, ProxyService},
+    expression::matches_regex,
     labels::{self, Kind, Object, PORT},
     rule::{self, Syntax},
 };
@@ -148,7 +149,11 @@ impl<'a> RouterCheck<'_, 'a> {
         names.flat_map(|name| self.definitions(Kind::Middleware, name)).any(|(_, middleware)| {
             let is_to_https = middleware.option("redirectscheme.scheme") == Some("https");
             is_to_https && (is_plain || is_on_proxy)
-                || is_on_proxy && middleware.option("redirectregex.regex").is_some()
+                || middleware.option("redirectregex.regex").is_some_and(|pattern| {
+                    is_on_proxy
+                        || matches_whole_site(pattern, "https", router)
+                        || is_plain && matches_whole_site(pattern, "http", router)
+                })
         })
     }
 
@@ -201,6 +206,15 @@ impl<'a> RouterCheck<'_, 'a> {
         }
         !rivals.is_empty()
     }
+}
+
+/// Returns true if `pattern` matches an arbitrary URL of each of the router's hosts.
+fn matches_whole_site(pattern: &str, scheme: &str, router: &Router) -> bool {
+    let (hosts, path) = (router.hosts(), router.path().unwrap_or_default());
+    !hosts.is_empty()
+        && hosts.iter().all(|host| {
+            matches_regex(pattern, &format!("{scheme}://{host}{path}/any/page")) == Some(true)
+        })
 }
 
 /// Returns the reason that Traefik can't create a middleware. It checks only the common mistakes.

@@ -44,8 +44,8 @@ pub struct UrlTrace<'s> {
     /// True if one successful response does not disprove a failed step.
     may_succeed_wrongly: bool,
     exchange: Option<Exchange>,
-    /// Errors of the proxy that may be about another site, or outdated. The likeliest comes first.
-    leads: Vec<String>,
+    /// An error of the proxy that probably explains the response, but may be outdated.
+    lead: Option<String>,
 }
 
 impl<'s> UrlTrace<'s> {
@@ -63,7 +63,7 @@ impl<'s> UrlTrace<'s> {
             uses_mesh: false,
             may_succeed_wrongly: false,
             exchange: None,
-            leads: Vec::new(),
+            lead: None,
         };
         let request = Request { host: &url.host, path: url.path() };
         let routes = store.wiring().routes().iter();

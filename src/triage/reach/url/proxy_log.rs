@@ -4,10 +4,10 @@ use super::UrlTrace;
 use crate::{
     cluster::{Node, Service, Timestamp, traefik_name},
     logs::ProxyError,
-    triage::reach::{Step, StepKind, StepState},
+    triage::reach::{PROXY_ERROR, Step, StepKind, StepState},
 };
 
-const MAX_LEADS: usize = 3;
+const MAX_UNATTRIBUTED_ERRORS: usize = 3;
 
 type Logged<'l> = (Timestamp, ProxyError<'l>);
 
@@ -55,7 +55,8 @@ impl<'s> UrlTrace<'s> {
                 .iter()
                 .find(|(_, error)| self.is_own(error) || error.names_host(&self.url.host))
         {
-            self.note(StepKind::Certificate, StepState::Warning, self.quote(logged));
+            let step = Step::new(StepKind::Certificate, StepState::Warning, self.quote(logged));
+            self.steps.push(Step { fault: Some(PROXY_ERROR), ..step });
         }
     }
 
@@ -63,24 +64,34 @@ impl<'s> UrlTrace<'s> {
         if let Some(logged @ (at, _)) = errors.iter().find(|(_, error)| self.is_own(error)) {
             // The last change may have fixed an earlier error.
             if self.backend().and_then(|service| self.store.spec_changed_at(service)) > Some(*at) {
-                self.leads.push(self.quote(logged));
+                self.lead = Some(self.quote(logged));
             } else {
-                let step = Step::failed(StepKind::Router, self.quote(logged), "");
+                let caveat = if self.route.is_none() {
+                    "If its file has changed since then, the error may be outdated."
+                } else {
+                    ""
+                };
+                let step = Step::failed(StepKind::Router, self.quote(logged), caveat);
                 self.steps.retain(|step| step.kind != StepKind::Router || step.has_failed());
-                self.steps.push(Step { fault: Some("proxy-error"), ..step });
+                self.steps.push(Step { fault: Some(PROXY_ERROR), ..step });
             }
         }
-        // A router that is named after the host is the likeliest one.
-        let (named, others): (Vec<_>, Vec<_>) =
-            errors.iter().filter(|(_, error)| self.may_be_own(error)).partition(|(_, error)| {
-                error.router.and_then(|name| name.split('@').next())
-                    == self.url.host.split('.').next()
-            });
         let mut quoted = Vec::new();
-        for logged @ (_, error) in named.into_iter().chain(others) {
-            if !quoted.contains(&(error.router, error.provider)) && self.leads.len() < MAX_LEADS {
-                quoted.push((error.router, error.provider));
-                self.leads.push(self.quote(logged));
+        for logged @ (_, error) in errors {
+            if !self.may_be_own(error) || quoted.contains(&(error.router, error.provider)) {
+                continue;
+            }
+            quoted.push((error.router, error.provider));
+            let router = error.router.and_then(|name| name.split('@').next());
+            let is_named_after_host = router == self.url.host.split('.').next();
+            if is_named_after_host {
+                self.lead = Some(self.quote(logged));
+            } else if quoted.len() <= MAX_UNATTRIBUTED_ERRORS {
+                self.note(
+                    StepKind::Proxy,
+                    StepState::NotTested,
+                    format!("possibly unrelated: {}", self.quote(logged)),
+                );
             }
         }
     }
@@ -88,7 +99,9 @@ impl<'s> UrlTrace<'s> {
     /// Returns true if `error` is about the request's router. Only its host identifies a router in a file.
     fn is_own(&self, error: &ProxyError<'_>) -> bool {
         match self.route.and_then(|route| route.router()).zip(self.backend()) {
-            Some((router, service)) => error.concerns(&router.name, &traefik_name(&service.name)),
+            Some((router, service)) => error
+                .labeled_object()
+                .is_some_and(|object| object.includes(&router.name, &traefik_name(&service.name))),
             None => is_outside_labels(error) && error.names_host(&self.url.host),
         }
     }
@@ -97,7 +110,11 @@ impl<'s> UrlTrace<'s> {
     fn may_be_own(&self, error: &ProxyError<'_>) -> bool {
         let is_about_provider =
             error.provider.is_some() && error.router.or(error.service).is_none();
-        is_about_provider || self.route.is_none() && !self.has_failed() && is_outside_labels(error)
+        is_about_provider
+            || self.route.is_none()
+                && !self.has_failed()
+                && is_outside_labels(error)
+                && !error.names_any_host()
     }
 
     fn quote(&self, (at, error): &Logged<'_>) -> String {
@@ -114,9 +131,9 @@ impl<'s> UrlTrace<'s> {
         )
     }
 
-    /// Adds the leads, so that the likeliest is the last step and explains an open verdict.
-    pub(super) fn add_leads(&mut self) {
-        for text in std::mem::take(&mut self.leads).into_iter().rev() {
+    /// Adds the lead as the last step, where it explains an open verdict.
+    pub(super) fn add_lead(&mut self) {
+        if let Some(text) = self.lead.take() {
             let fix =
                 "That may be why the request failed, unless it is outdated or about another site."
                     .into();

@@ -149,7 +149,7 @@ impl<'s> UrlTrace<'s> {
         self.warn_about_ambiguous_names();
         self.warn_about_certificate();
         let verdict = self.add_request();
-        self.add_leads();
+        self.add_lead();
         ReachReport { verdict, steps: self.steps }
     }
 
