@@ -68,7 +68,7 @@ pub struct EventsArgs {
     /// Leave out the events of tasks
     #[arg(long)]
     pub changes: bool,
-    /// Keep printing new events
+    /// Keep printing new events, except for the audit records of other skep processes
     #[arg(long, short)]
     pub follow: bool,
     /// Print one JSON object per line

@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use serde_json::Value;
 
-use super::{Store, Task, Timestamp, running_since};
+use super::{ServiceId, Store, Task, Timestamp, running_since};
 
 /// The number of ended tasks per slot under Docker's default history limit.
 const DEFAULT_RETAINED_TASKS: usize = 4;
 /// Swarm creates the first tasks of a service within this time.
 const FIRST_TASK_DELAY: Duration = Duration::from_secs(1);
+/// A service whose oldest task is this much younger than itself has had other tasks.
+const MIN_REMOVED_HISTORY: Duration = Duration::from_secs(5);
 /// A program usually logs its first line within this time.
 const MAX_INITIAL_SILENCE: Duration = Duration::from_secs(60);
 /// Replaces [`MAX_INITIAL_SILENCE`] for a log of a few kilobytes, which fills up much sooner.
@@ -32,7 +34,15 @@ impl Store {
             let service_created = self.service(&task.service)?.created?;
             task.created.filter(|at| service_created.age(*at) > FIRST_TASK_DELAY)
         });
-        replacements.max()
+        let services: HashSet<&ServiceId> = slots.keys().map(|(service, _)| *service).collect();
+        replacements.chain(services.into_iter().filter_map(|id| self.restarted_from_zero(id))).max()
+    }
+
+    /// Returns when a service got tasks again, after a stop or a scale to 0 had removed all of them.
+    fn restarted_from_zero(&self, id: &ServiceId) -> Option<Timestamp> {
+        let service = self.service(id).filter(|service| service.previous.is_some())?;
+        let oldest = self.tasks_of(id).filter_map(|task| task.created).min()?;
+        (service.created?.age(oldest) > MIN_REMOVED_HISTORY).then_some(oldest)
     }
 
     /// Returns the time after which a first line suggests that the engine has rotated the log.

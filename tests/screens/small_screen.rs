@@ -142,7 +142,7 @@ fn every_view_is_named_next_to_the_key_for_all_views() {
 }
 
 #[test]
-fn problems_list_keeps_its_height_when_the_selection_moves() {
+fn problems_list_gets_the_rows_that_the_details_do_not_need() {
     let many = (0..12).fold(shop(), |c, n| {
         let name = format!("extra-{n}");
         c.node(&name).down(&name, "heartbeat failure")
@@ -151,10 +151,9 @@ fn problems_list_keeps_its_height_when_the_selection_moves() {
     driver.keys("7");
     let list_end = |driver: &Driver| driver.screen(80, 29).lines().position(|l| l.starts_with('╰'));
     let first = list_end(&driver);
-    for _ in 0..14 {
-        driver.keys("j");
-        assert_eq!(list_end(&driver), first, "{}", driver.screen(80, 29));
-    }
+    driver.keys("jj");
+    let screen = driver.screen(80, 29);
+    assert!(list_end(&driver) > first && !screen.contains("more lines"), "{screen}");
 }
 
 #[test]

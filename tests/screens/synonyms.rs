@@ -27,6 +27,7 @@ fn synonym_does_the_same_as_its_command() {
     for (synonym, command) in [
         ("restart", "force"),
         ("redep", "force"),
+        ("service scale shop_api=5", "scale shop_api 5"),
         ("redeploy shop_api", "force shop_api"),
         ("rm shop_api", "remove shop_api"),
         ("ps shop_web", "tasks shop_web"),

@@ -229,6 +229,13 @@ pub fn reports_pruned_tasks_and_rotated_logs(lab: &Lab) {
     });
     assert_eq!(search("whole", "absent"), "");
     assert!(search("cut", "first").contains("rotated"));
+    lab.docker(1, &["service", "scale", "--detach", "whole=0"]);
+    wait(LONG_TIMEOUT, "the task is gone", || {
+        lab.docker(1, &["service", "ps", "-q", "whole"]).is_empty()
+    });
+    lab.docker(1, &["service", "scale", "--detach", "whole=1"]);
+    lab.wait_for_replicas("whole", "1");
+    assert!(search("whole", "absent").contains("Swarm has pruned"));
     wait(LONG_TIMEOUT * 3, "the notice", || {
         search("pruned", "absent").contains("Swarm has pruned")
     });

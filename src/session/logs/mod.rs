@@ -420,7 +420,7 @@ impl LogContext {
                 .filter(|at| Some(at.nanos()) > criteria.since)?;
             let (name, before) = (&self.store.service(id)?.name, before.format_date_time());
             Some(LogEvent::Warning(format!(
-                "Logs of {name} before {before} are missing, because Swarm has pruned older tasks."
+                "Logs of {name} before {before} may be missing, because Swarm has pruned older tasks."
             )))
         };
         self.ids.iter().filter(|_| is_search).filter_map(warning).collect()

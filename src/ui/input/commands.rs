@@ -78,6 +78,16 @@ impl Workspace<'_> {
         match verb {
             "drift" => return self.drift_command(name),
             "export" => return self.export_command(name),
+            // The key works only in Nodes and Images. Elsewhere, the command covers all nodes.
+            "prune"
+                if name.is_none()
+                    && self.screens.focus() != View::Nodes
+                    && !self.cluster.is_read_only() =>
+            {
+                self.popups.pop();
+                self.operator().prune(&[]);
+                return Ok(());
+            }
             "changes" => {
                 self.popups.pop();
                 self.act(ActionKind::GoTo(View::Events));
@@ -228,7 +238,7 @@ impl Workspace<'_> {
 
     /// Handles `scale web 5`, or `scale 5` for the selection. Returns `None` if no count is given.
     fn scale_command(&mut self, arguments: &str) -> Option<Result<(), String>> {
-        let (name, number) = match arguments.rsplit_once(' ') {
+        let (name, number) = match arguments.rsplit_once([' ', '=']) {
             Some((name, number)) => (Some(name.trim()), number),
             None => (None, arguments),
         };

@@ -309,10 +309,12 @@ impl Workspace<'_> {
             ActionKind::Demote => self.operator().plan(selection, role(Role::Worker)),
             ActionKind::Labels => self.operator().prompt_for_labels(selection),
             ActionKind::Remove => self.operator().remove(selection),
-            ActionKind::Prune if self.screens.focus() == View::Nodes => {
-                self.operator().prune(selection)
+            ActionKind::Prune if matches!(self.screens.focus(), View::Nodes | View::Images) => {
+                self.operator().prune(selection);
             }
-            ActionKind::Prune => self.operator().prune(&[]),
+            ActionKind::Prune => {
+                self.cluster.show_toast("Open Nodes or :images to prune images.");
+            }
             ActionKind::MeasureVolumes if self.screens.view == View::Volumes => {
                 self.cluster.measure_volumes();
             }

@@ -325,6 +325,8 @@ impl Palette {
             return results;
         }
         let is_alias = |action: &Action| match action.kind {
+            // `skep top` shows usage, but `top` is already the ID of another action.
+            ActionKind::GoTo(View::Usage) if verb == "top" => true,
             ActionKind::GoTo(view) => view.kind().aliases.contains(&verb),
             ActionKind::Contexts => verb == "ctx",
             act => MultiClusterView::from_alias(verb).is_some_and(|view| view.action() == act),

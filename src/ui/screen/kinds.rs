@@ -25,7 +25,7 @@ macro_rules! kinds {
             Volumes: volumes, "Volumes", ["vol", "volume"], [];
             Containers: containers, "Containers", ["co", "container"], [];
             Forwards: forwards, "Forwards", ["pf", "forward"], [];
-            Usage: usage, "Usage", ["top"], ["%"];
+            Usage: usage, "Usage", [], ["%"];
             Map: map, "Map", [], ["M"];
             All: all, "All kinds", ["kinds"], ["0"];
             #[cfg(test)]

@@ -154,7 +154,7 @@ fn differences_are_described_and_restarts_are_counted() {
     assert!(!shown.contains("=y") && shown.contains("(changed)"), "{shown}");
 
     let port = changed(|spec| spec["EndpointSpec"]["Ports"][1]["PublishedPort"] = 9000.into());
-    assert_eq!(port.descriptions, ["port 8081 removed", "port 9000 added"]);
+    assert_eq!(port.descriptions, ["port 8081:81 → 9000:81"]);
     assert_eq!(port.restarts, Some(2));
 
     let policy = changed(|spec| spec["UpdateConfig"]["Parallelism"] = 2.into());

@@ -103,13 +103,20 @@ impl StackPlan {
                 set_policy(&mut after, policy);
             }
             let mut row = ServiceRow::of_specs(&change.name, [&before, &after], networks);
-            if let Some(drift) = drifted.iter().find(|drift| *drift.name == *change.name) {
+            if let Some(drift) = drifted.iter().find(|drift| *drift.name == *change.name)
+                && change.reverted_drift().is_some()
+            {
                 let reverted = ServiceRow::of_specs("", [&before, &drift.specs[0]], networks);
                 row.changes.order_by_key(|text| reverted.changes.contains(text));
                 if row.changes.iter().all(|text| reverted.changes.contains(text))
                     && row.removals == reverted.removals
                 {
                     only_reverted.insert(change.name.clone());
+                }
+                for text in row.changes.iter_mut().chain(&mut row.removals) {
+                    if reverted.changes.contains(text) || reverted.removals.contains(text) {
+                        text.insert_str(0, "revert: ");
+                    }
                 }
             }
             if let Some(rotated) = rotated {

@@ -637,7 +637,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             ActionKind::Prune,
             "prune",
             &["K"],
-            "remove unused images (Nodes: on the selected ones)",
+            "remove unused images (Nodes and Images)",
             &[Table],
             Nothing,
         ))),
