@@ -24,7 +24,13 @@ struct Scene {
 
 const SCENES: &[Scene] = &[
     Scene { keys: "", expected: "update is paused", caption: "An update has failed", frames: 5 },
-    Scene { keys: "7", expected: "cause", caption: "7 shows the problem and its cause", frames: 7 },
+    Scene { keys: ":why shop_api\r", expected: "Next", caption: ":why finds the cause", frames: 8 },
+    Scene {
+        keys: "\x1b~~7",
+        expected: "actions",
+        caption: "7 shows the keys that fix it",
+        frames: 5,
+    },
     Scene {
         keys: "l",
         expected: "Logs of shop_api",

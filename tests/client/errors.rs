@@ -82,7 +82,7 @@ async fn invalid_arguments_are_rejected_before_any_write() {
         ("service update shop_web --force --yes --verify 0s", 64),
         ("service update shop_web --force --yes --verify soon", 64),
         ("stack deploy shop -c shop.yml --yes --verify 5s --detach", 64),
-        ("errors --since yesterday", 64),
+        ("errors --since soon", 64),
         ("errors --since 2999-01-01T00:00:00Z", 64),
         ("errors no_such_service", 1),
     ] {

@@ -37,6 +37,12 @@ pub fn rolls_back_to_older_spec(lab: &Lab) {
         deploy(version);
         tui.select_service("past_web");
         tui.wait_for_line(LONG_TIMEOUT, &["past_web", &format!("app:{version}")]);
+        // A rollout that is still in progress would change the rollback's plan while it is open.
+        wait(LONG_TIMEOUT, "both tasks run the version", || {
+            let tasks = lab
+                .docker(1, &["service", "ps", "--format={{.Image}} {{.CurrentState}}", "past_web"]);
+            tasks.matches(&format!(":{version} Running")).count() == 2
+        });
     }
     deploy("1.2");
     let previous = "{{.PreviousSpec.TaskTemplate.ContainerSpec.Image}}";

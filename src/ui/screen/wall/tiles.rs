@@ -243,8 +243,7 @@ impl Grid<'_> {
             None => Line::styled(fit(width), bold).centered().render(name_area, buf),
         }
         let y = name_area.bottom().min(inner.bottom() - 1);
-        Line::raw(tile.caption(glyph, width))
-            .centered()
-            .render(Rect { y, height: 1, ..inner }, buf);
+        // A long state, such as `SITE DOWN`, may need the padding of a narrow tile.
+        Line::raw(tile.caption(glyph, width)).centered().render(Rect { y, height: 1, ..body }, buf);
     }
 }
