@@ -412,7 +412,10 @@ mod tests {
                 "port 82/tcp unpublished added",
             ]
         );
-        assert_eq!(describe(json!([tcp]), json!([port(54, 18053, "tcp")])), ["port 18053 changed"]);
+        assert_eq!(
+            describe(json!([tcp]), json!([port(54, 18053, "tcp")])),
+            ["port 18053:53 → 18053:54"]
+        );
     }
 
     #[test]
