@@ -33,7 +33,9 @@ async fn bad_release_fails_verification_again_on_a_retry_and_is_listed_first() {
     let update = format!("{UPDATE} --image shop/blog:1.5 --verify 14s");
     for attempt in [update.clone(), format!("{update} --rollback-on-failure")] {
         let (code, out, err) = skep_at(&host(&demo), &attempt).await;
-        assert!(code == 1 && out.contains("TypeError"), "{attempt}: {out}{err}");
+        // Each failed request logs two new errors, and a check can fall between the two lines.
+        let names_error = out.contains("TypeError") || out.contains("/comments 500");
+        assert!(code == 1 && names_error, "{attempt}: {out}{err}");
         assert_eq!(image(&demo).await, "shop/blog:1.5", "a retry has nothing to roll back");
     }
     let report = json(&demo, "errors shop_db").await;
