@@ -44,7 +44,7 @@ const SCREENSHOTS: &[Screenshot] = &[
     screenshot("overview", (120, 36), 31.0, "", 0.5),
     screenshot("small", (80, 24), 31.0, "", 0.5),
     screenshot("plan", (100, 34), 4.0, "/web\r~ushop/web:2.4\r", 1.0),
-    screenshot("following", (120, 36), 10.0, "/db\r~f~~y", 3.0),
+    screenshot("following", (120, 36), 10.0, "/db\r~f~~~~~~y", 3.0),
     screenshot("logs", (120, 30), 30.0, "2/worker\r~l", 2.0),
     screenshot("describe", (100, 44), 31.0, "2/shop_api\r~d", 1.0),
     screenshot("drain", (100, 30), 6.0, "3jjj~D", 1.0),

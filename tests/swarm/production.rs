@@ -289,7 +289,7 @@ pub fn no_alarms_for_ten_minutes(lab: &Lab) {
     let started_at = Instant::now();
     let mut samples = Samples::default();
     set_up(lab, &mut samples);
-    for image in ["lab/app:1.1", "lab/app:1.2"].iter().cycle() {
+    for (round, image) in ["lab/app:1.1", "lab/app:1.2"].iter().cycle().enumerate() {
         rolling_update(lab, &mut samples, image);
         drain(lab, &mut samples);
         for (name, description) in [("checked", "health checks of 30 s"), ("single", "one replica")]
@@ -302,7 +302,10 @@ pub fn no_alarms_for_ten_minutes(lab: &Lab) {
         samples.sample_for(lab, 10);
         lab.docker(1, &["service", "update", "--detach", "--replicas", "0", "autoscaled"]);
         samples.sample_until(lab, "a scale to 3 and back to 0", || true);
-        engine_restart(lab, &mut samples);
+        // A third restart within 15 minutes is rightly reported as a flapping node.
+        if round < 2 {
+            engine_restart(lab, &mut samples);
+        }
         samples.sample_for(lab, 45);
         if started_at.elapsed() >= Duration::from_secs(600) {
             break;
