@@ -218,6 +218,6 @@ pub fn recognizes_a_manager_with_a_new_address() {
     hosts.lab.crash(3);
     assert!(hosts.lab.run_in_network(3, &format!("ip address del {old}/24 dev eth0")));
     assert!(hosts.lab.run_in_network(3, &format!("ip address add {new}/24 dev eth0")));
-    hosts.lab.run(&["start", "3"]);
+    hosts.lab.start_moved_manager(3);
     hosts.wait_for_problem("why", "quorum-risk", &format!("--advertise-addr {new}"));
 }

@@ -126,22 +126,24 @@ impl Lab {
             _lock: lock,
             vm_lock: None,
         };
-        lab.remove_leftovers();
+        lab.clear().expect("failed to remove what a killed test run has left");
         lab.start_swarm();
         lab
     }
 
-    /// Removes the nodes and files that a killed test run has left in this lab's directory.
-    fn remove_leftovers(&self) {
+    /// Removes the lab's nodes and files. The lock file stays, because another scenario could
+    /// otherwise create it again and take the directory while this one is still emptying it.
+    fn clear(&self) -> std::io::Result<()> {
         self.run(&["down"]);
-        let entries = std::fs::read_dir(&self.dir).expect("failed to read the lab directory");
-        for entry in entries.flatten().filter(|entry| entry.file_name() != LOCK_FILE) {
-            let removed = match entry.file_type() {
-                Ok(kind) if kind.is_dir() => std::fs::remove_dir_all(entry.path()),
-                _ => std::fs::remove_file(entry.path()),
-            };
-            removed.unwrap_or_else(|error| panic!("failed to remove {:?}: {error}", entry.path()));
+        for entry in std::fs::read_dir(&self.dir)? {
+            let entry = entry?;
+            if entry.file_type()?.is_dir() {
+                std::fs::remove_dir_all(entry.path())?;
+            } else if entry.file_name() != LOCK_FILE {
+                std::fs::remove_file(entry.path())?;
+            }
         }
+        Ok(())
     }
 
     /// Starts the nodes, and returns once all of them are ready.
@@ -320,6 +322,23 @@ impl Lab {
                 return;
             }
             println!("        node{node} is still down after its engine restarted");
+        }
+        panic!("node{node} did not rejoin the Swarm");
+    }
+
+    /// Powers on a manager whose address has changed, and waits until it is reported as ready.
+    ///
+    /// The node's agent registers only if it dials another manager before its own manager has
+    /// started. Otherwise it uses its own manager, which the leader can't reach, and the node stays
+    /// down until it boots again.
+    pub fn start_moved_manager(&self, node: u32) {
+        for _ in 0..8 {
+            self.start_with(node, "");
+            if self.rejoins(node) {
+                return;
+            }
+            println!("        node{node} has not registered from its new address");
+            self.crash(node);
         }
         panic!("node{node} did not rejoin the Swarm");
     }
@@ -515,8 +534,7 @@ impl Lab {
 
 impl Drop for Lab {
     fn drop(&mut self) {
-        self.run(&["down"]);
-        let _ = std::fs::remove_dir_all(&self.dir);
+        let _ = self.clear();
     }
 }
 
