@@ -10,9 +10,9 @@
 //! ```
 
 use serde_json::{Map, Value};
-use similar::{Algorithm, DiffTag, capture_diff_slices};
+use similar::DiffTag;
 
-use super::{DiffLine, Mark, all_lines};
+use super::{DiffLine, Mark, all_lines, edits};
 use crate::{
     action::spec::yaml::to_yaml,
     cluster::spec::{Field, Kind, Unit, child_path, field_names, items},
@@ -74,11 +74,11 @@ fn diff_objects(
 }
 
 fn diff_lists(field: &Field, before: &[Value], after: &[Value]) -> Vec<DiffLine> {
-    let yaml = |items: &[Value]| items.iter().map(item_yaml).collect::<Vec<_>>();
-    let (old, new) = (yaml(before), yaml(after));
+    let yaml = [before, after].map(|items| Vec::from_iter(items.iter().map(item_yaml)));
+    let [old, new] = yaml.each_ref().map(|items| Vec::from_iter(items.iter().map(String::as_str)));
     let has_objects = before.iter().chain(after).any(Value::is_object);
     let mut lines = Vec::new();
-    for op in capture_diff_slices(Algorithm::Myers, &old, &new) {
+    for op in edits(&old, &new, None) {
         if op.tag() == DiffTag::Equal {
             continue;
         }

@@ -2,10 +2,14 @@
 
 mod by_field;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use similar::{ChangeTag, TextDiff};
+use similar::{
+    ChangeTag, DiffOp, DiffableStr,
+    algorithms::{Capture, Compact, Replace, myers},
+    group_diff_ops,
+};
 
 use super::{
     mask::{collect_secrets, mask_document, mask_known_in_document},
@@ -72,14 +76,15 @@ pub fn masked(before: &Value, after: &Value) -> (Value, Value) {
 ///
 /// The diff may not be minimal if finding the minimal one takes longer than `timeout`.
 pub fn texts(old: &str, new: &str, timeout: Duration) -> Vec<DiffLine> {
-    let diff = TextDiff::configure().timeout(timeout).diff_lines(old, new);
+    let (old, new) = (old.tokenize_lines(), new.tokenize_lines());
+    let edits = edits(&old, &new, Instant::now().checked_add(timeout));
     let mut lines = Vec::new();
-    for group in diff.grouped_ops(CONTEXT_LINES) {
+    for group in group_diff_ops(edits, CONTEXT_LINES) {
         let first = group.first().map_or(0, |op| op.old_range().start);
         if first > 0 {
             lines.push(DiffLine { mark: Mark::Gap, text: format!("line {}", first + 1) });
         }
-        for change in group.iter().flat_map(|op| diff.iter_changes(op)) {
+        for change in group.iter().flat_map(|op| op.iter_changes(&old, &new)) {
             let mut line = diff_line(&change);
             if line.mark != Mark::Same && change.missing_newline() {
                 line.text += " (no newline at the end)";
@@ -92,7 +97,20 @@ pub fn texts(old: &str, new: &str, timeout: Duration) -> Vec<DiffLine> {
 
 /// Returns every line of both texts, including the unchanged ones.
 fn all_lines(old: &str, new: &str) -> Vec<DiffLine> {
-    TextDiff::from_lines(old, new).iter_all_changes().map(|change| diff_line(&change)).collect()
+    let (old, new) = (old.tokenize_lines(), new.tokenize_lines());
+    let edits = edits(&old, &new, None);
+    let changes = edits.iter().flat_map(|op| op.iter_changes(&old, &new));
+    changes.map(|change| diff_line(&change)).collect()
+}
+
+/// Returns the operations that turn `old` into `new`.
+///
+/// This names one algorithm and one type, because `similar`'s shortcuts compile all of its
+/// algorithms for several types, which takes a noticeable part of the build time.
+fn edits<'t>(old: &[&'t str], new: &[&'t str], deadline: Option<Instant>) -> Vec<DiffOp> {
+    let mut hook = Compact::new(Replace::new(Capture::new()), old, new);
+    let Ok(()) = myers::diff_deadline(&mut hook, old, 0..old.len(), new, 0..new.len(), deadline);
+    hook.into_inner().into_inner().into_ops()
 }
 
 fn diff_line(change: &similar::Change<&str>) -> DiffLine {
