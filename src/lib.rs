@@ -28,10 +28,12 @@
 //! | `https` | TLS, credentials and proxies for requests to web servers |
 //! | [`text`] | Sanitizing untrusted text, and formatting durations and sizes |
 //! | `order` | Sorts that share one copy of the algorithm |
+//! | `background` | Asynchronous work that shares one copy of Tokio's task code |
 //! | [`demo`] | A simulated Swarm that serves the Engine API |
 
 pub mod access;
 pub mod action;
+mod background;
 pub mod cli;
 pub mod cluster;
 pub mod commands;

@@ -12,6 +12,7 @@ use tokio::{sync::mpsc, task::AbortHandle};
 
 use crate::{
     access::backoff::Backoff,
+    background,
     engine::{Engine, EngineError, TaskExit},
 };
 
@@ -29,7 +30,7 @@ pub struct ExitFeed(AbortHandle);
 impl ExitFeed {
     /// Starts sending the exits on `engine` to `exits`.
     pub fn start(engine: Engine, exits: mpsc::Sender<TaskExit>) -> Self {
-        Self(tokio::spawn(follow(engine, exits)).abort_handle())
+        Self(background::spawn(follow(engine, exits)).abort_handle())
     }
 }
 

@@ -37,7 +37,8 @@ impl<T: Send + 'static> WorkSet<T> {
     }
 
     pub fn spawn(&mut self, job: impl Future<Output = T> + Send + 'static) {
-        self.running.spawn(job);
+        // See `crate::background` for why the job is boxed.
+        self.running.spawn(job.boxed());
     }
 
     /// Waits for the next job to finish. Returns `None` if no job is running. Cancel safe.

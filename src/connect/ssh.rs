@@ -26,7 +26,10 @@ use super::{
     ssh_config::accepts_new_host_keys,
     ssh_holder::{CONTROL_SOCKET, HOLDER_SUBCOMMAND, START_FAILED, read_socket_dir},
 };
-use crate::text::{clean, shell_quote};
+use crate::{
+    background,
+    text::{clean, shell_quote},
+};
 
 /// Timeout for a non-interactive login.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(12);
@@ -482,7 +485,7 @@ fn capture_stderr(
     pipe: tokio::process::ChildStderr,
     prompts: SshPrompts,
 ) -> JoinHandle<Vec<String>> {
-    tokio::spawn(async move {
+    background::spawn(async move {
         let mut lines = BufReader::new(pipe).lines();
         let mut stderr_lines = Vec::new();
         while let Ok(Some(line)) = lines.next_line().await {

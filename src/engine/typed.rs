@@ -24,7 +24,7 @@ use super::{
     error::{EngineError, Result},
     gate::{Limits, bare_path, strip_api_version},
 };
-use crate::text::truncate_message;
+use crate::{background, text::truncate_message};
 
 /// bollard's own timeout. It is longer than any timeout of the gate, so it never fires.
 const BOLLARD_TIMEOUT_SECS: u64 = 3_600;
@@ -119,7 +119,7 @@ async fn into_incoming(body: Bytes) -> hyper::Result<Response<Incoming>> {
     let server =
         hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(server), respond);
     let (mut sender, client) = hyper::client::conn::http1::handshake(TokioIo::new(client)).await?;
-    tokio::spawn(futures_util::future::join(server, client));
+    background::spawn(futures_util::future::join(server, client));
     sender.send_request(Request::new(Empty::<Bytes>::new())).await
 }
 

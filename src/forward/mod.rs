@@ -24,6 +24,7 @@ use self::{destination::Destination, relay::Counters};
 use crate::{
     access::shell::ShellStarter,
     action::plan::{ApprovalError, ApprovedForward, ForwardPlan, PortMapping},
+    background,
 };
 
 /// The maximum number of open connections. Further clients wait until one closes.
@@ -131,7 +132,7 @@ pub fn start_forward(
 ) -> mpsc::Receiver<ForwardEvent> {
     let (events, receiver) = mpsc::channel(EVENT_CAPACITY);
     let (plan, approved) = (approved.plan().clone(), approved.clone());
-    tokio::spawn(async move {
+    background::spawn(async move {
         let mut forward = Forward {
             starter,
             plan,

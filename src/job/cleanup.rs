@@ -14,6 +14,7 @@ use crate::{
         cleanup::CleanupExecutor,
         plan::cleanup::{NeededImages, RemovalOutcome, RemovalReport, StoredObject},
     },
+    background,
     cluster::NodeId,
     engine::{Engine, ServiceReader},
 };
@@ -26,7 +27,7 @@ pub fn start_cleanup(
     engines: NodeEngines,
 ) -> mpsc::UnboundedReceiver<RemovalReport> {
     let (reports, receiver) = mpsc::unbounded_channel();
-    tokio::spawn(async move {
+    background::spawn(async move {
         let needed = catch_panic("manager", read_needed_images(&manager)).await;
         let needed = needed.unwrap_or_else(|error| Err(error.to_string()));
         let batches = batches(&executor);
@@ -34,7 +35,7 @@ pub fn start_cleanup(
         let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_NODES));
         for (node, indexes) in batches {
             let (run, permits) = (Arc::clone(&run), Arc::clone(&permits));
-            tokio::spawn(async move {
+            background::spawn(async move {
                 let _permit = permits.acquire_owned().await;
                 run.clean_node(node, indexes).await;
             });

@@ -31,6 +31,7 @@ use crate::{
         ApprovalError,
         task::{ApprovedTaskPlan, TaskOperation, TaskPlan},
     },
+    background,
 };
 
 /// The number of events to buffer for a slow terminal.
@@ -66,7 +67,7 @@ impl Job {
     pub fn start(self, canceled: watch::Receiver<bool>) -> mpsc::Receiver<JobEvent> {
         let (sender, events) = mpsc::channel(CHANNEL_CAPACITY);
         let Self { services, approved } = self;
-        tokio::spawn(async move {
+        background::spawn(async move {
             let _running = RUNNING.read().await;
             let command = approved.plan().command.clone();
             let context = JobContext::new(services, command, sender, canceled);

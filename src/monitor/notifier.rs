@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::metrics::{Exposition, Family, labels};
 use crate::{
+    background,
     cluster::Timestamp,
     config::TargetKind,
     notify::{
@@ -128,7 +129,7 @@ impl Notifier {
             let cluster = self.clusters[route.cluster].clone();
             let message = Message { cluster, notices, sent_at: now };
             let title = message.title();
-            let task = tokio::spawn(route.target.clone().send(message));
+            let task = background::spawn(route.target.clone().send(message));
             self.deliveries.push(Box::pin(async move {
                 let result =
                     task.await.unwrap_or_else(|error| Err(DeliveryError::temporary(error)));

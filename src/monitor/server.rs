@@ -14,7 +14,7 @@ use tokio::{
     sync::{mpsc, oneshot},
 };
 
-use crate::text::clean;
+use crate::{background, text::clean};
 
 const METRICS_CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -33,7 +33,7 @@ pub(super) fn start(listener: TcpListener) -> mpsc::Receiver<Request> {
         .route("/metrics", get(metrics))
         .route("/healthz", get(health))
         .with_state(monitor);
-    tokio::spawn(axum::serve(listener, router).into_future());
+    background::spawn(axum::serve(listener, router).into_future());
     requests
 }
 

@@ -8,7 +8,7 @@ use std::{
 
 use tokio::{io::AsyncWriteExt, process::Command};
 
-use crate::text::truncate_middle;
+use crate::{background, text::truncate_middle};
 
 /// How long the command may run before it is killed.
 const HOOK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,7 +29,7 @@ pub enum HookError {
 
 /// Runs `command` in the background. Failures are only logged.
 pub fn spawn(command: Vec<String>, env: Vec<(&'static str, String)>) {
-    tokio::spawn(async move {
+    background::spawn(async move {
         if let Err(error) = run(&command, &env, &[]).await {
             tracing::warn!(program = ?command.first(), %error, "on_critical failed");
         }

@@ -21,6 +21,7 @@ use super::{
 };
 use crate::{
     action::compose::ATTACHMENT_DIR_VARIABLE,
+    background,
     text::{clean, format_duration_exact, shell_quote, truncate_message},
 };
 
@@ -133,7 +134,7 @@ impl DeployOptions {
         let mut child = command.spawn().map_err(|error| CliError::Missing(error.to_string()))?;
         let group = ProcessGroup::led_by(&child);
         if let (Some(mut pipe), Some(input)) = (child.stdin.take(), stdin) {
-            tokio::spawn(async move {
+            background::spawn(async move {
                 // The CLI may exit before it has read everything.
                 let _ = pipe.write_all(&input).await;
             });

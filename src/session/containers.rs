@@ -10,6 +10,7 @@ use crate::{
         nodes::{NodeAccessError, NodeEngines},
         panics::catch_panic,
     },
+    background,
     cluster::{ContainerId, NodeId},
     session::{
         outbox::EventSender,
@@ -51,7 +52,7 @@ impl ContainerPoller {
         self.stop();
         self.running = node.map(|node| {
             let poll = list(node.clone(), engines.clone(), budget, out.clone());
-            (node, tokio::spawn(poll).abort_handle())
+            (node, background::spawn(poll).abort_handle())
         });
     }
 
@@ -122,7 +123,7 @@ pub(in crate::session) fn inspect_container(
     (node, id): (NodeId, ContainerId),
 ) {
     let (engines, out) = (engines.clone(), out.clone());
-    tokio::spawn(async move {
+    background::spawn(async move {
         let result = async {
             let engine = engines.engine(&node).await.map_err(|error| error.reason)?;
             let body = engine.inspect_container(&id).await.map_err(|e| e.to_string())?;

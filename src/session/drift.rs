@@ -15,6 +15,7 @@ use super::{outbox::EventSender, protocol::Event};
 use crate::{
     access::clock::wall_clock,
     action::plan::{SpecHistorySource, detect_drift},
+    background,
     cluster::{
         Delta, Drift, Service, ServiceId, SpecVersion, Stack, Store, Timestamp, UnfinishedDeploy,
     },
@@ -45,11 +46,11 @@ impl DriftWatch {
     pub fn start(versions: &SpecHistory, out: &EventSender) -> Self {
         if !versions.is_enabled() {
             let out = out.clone();
-            tokio::spawn(async move { drop(out.send(Event::Drifts(Vec::new())).await) });
+            background::spawn(async move { drop(out.send(Event::Drifts(Vec::new())).await) });
             return Self(None);
         }
         let (sender, receiver) = watch::channel(ServicesSnapshot::default());
-        tokio::spawn(run_checks(receiver, DriftDetector::new(versions.clone()), out.clone()));
+        background::spawn(run_checks(receiver, DriftDetector::new(versions.clone()), out.clone()));
         Self(Some(sender))
     }
 

@@ -13,6 +13,7 @@ use super::{
 use crate::{
     access::panics::catch_panic,
     action::{compose::StackSource, plan::name_of, spec::StackObject},
+    background,
     cluster::{STACK_LABEL, spec::select},
     engine::Engine,
 };
@@ -65,7 +66,7 @@ async fn read_each(
 /// Reads `stacks` in the background and sends them as an event.
 pub(super) fn fetch_stacks(engine: &Engine, out: &EventSender, token: Token, stacks: Vec<String>) {
     let (engine, out) = (engine.clone(), out.clone());
-    tokio::spawn(async move {
+    background::spawn(async move {
         let read = async {
             let mut sources = Vec::new();
             for stack in &stacks {

@@ -18,6 +18,7 @@ use crate::{
         execute::{self, Executor, Outcome, StepEvent},
         plan::{self, ApprovedPlan, ApprovedStack, ReadBack, ServiceHistory, Step, Target},
     },
+    background,
     cluster::{Delta, Service, ServiceId, Store},
     engine::Engine,
     session::{
@@ -37,7 +38,7 @@ pub(super) fn fetch_documents(
     targets: Vec<Target>,
 ) {
     let (engine, out) = (engine.clone(), out.clone());
-    tokio::spawn(async move {
+    background::spawn(async move {
         let result = async {
             let mut documents = Vec::with_capacity(targets.len());
             for target in &targets {
@@ -67,7 +68,7 @@ pub(super) fn versions(
     (spec_store, swarm): (SpecHistory, String),
 ) {
     let (engine, out) = (engine.clone(), out.clone());
-    tokio::spawn(async move {
+    background::spawn(async move {
         let target = Target::Service(service.clone());
         let stored = tokio::task::spawn_blocking(move || match spec_store.is_enabled() {
             true => spec_store.load(&swarm, &service).map_err(|error| error.to_string()),
@@ -97,7 +98,7 @@ pub(super) fn past_deploys(
     (spec_store, swarm): (SpecHistory, String),
 ) {
     let out = out.clone();
-    tokio::spawn(async move {
+    background::spawn(async move {
         let result = tokio::task::spawn_blocking(move || {
             if !spec_store.is_enabled() {
                 return Err(SPEC_HISTORY_DISABLED.to_owned());
@@ -116,7 +117,7 @@ pub(super) fn past_deploys(
 /// Reads each object back. A failure to read one object does not affect the others.
 pub(super) fn read_back(engine: &Engine, out: &EventSender, token: Token, targets: Vec<Target>) {
     let (engine, out) = (engine.clone(), out.clone());
-    tokio::spawn(async move {
+    background::spawn(async move {
         let endpoint = engine.endpoint().to_string();
         let mut results = Vec::with_capacity(targets.len());
         for target in targets {
@@ -137,7 +138,7 @@ pub(super) fn fetch_raw_document(
     id: String,
 ) {
     let (engine, out) = (engine.clone(), out.clone());
-    tokio::spawn(async move {
+    background::spawn(async move {
         let result = engine.inspect_raw(kind.path(), &id);
         let result =
             catch_panic(&engine.endpoint().to_string(), result).await.and_then(|result| result);
@@ -190,7 +191,7 @@ impl PlanRunner {
     /// exited.
     pub fn resolve_pending_writes(&self, history: History, swarm: String) {
         let (executor, out) = (Arc::clone(&self.executor), self.out.clone());
-        tokio::spawn(async move {
+        background::spawn(async move {
             let started_at = wall_clock();
             let load_pending = async || {
                 let (history, swarm) = (history.clone(), swarm.clone());
@@ -247,7 +248,7 @@ impl PlanRunner {
                 outcome = Outcome::Rejected(format!("nothing was sent: {error}"));
             }
         };
-        tokio::spawn(async move {
+        background::spawn(async move {
             let forward = async {
                 while let Some((target, step_event)) = receiver.recv().await {
                     let event = match step_event {

@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 use crate::{
     access::shell::{OpenShells, ShellWarning},
     action::plan::ApprovedPlugin,
+    background,
     grant::ClusterNo,
     session::{
         actor::{Actor, SessionConfig},
@@ -74,10 +75,10 @@ impl Sessions {
             if is_spare {
                 spares.push(actor.join_sender());
             }
-            tokio::spawn(actor.run());
+            background::spawn(actor.run());
         }
         sessions.initial_count = sessions.commands.len() - spares.len();
-        tokio::spawn(SwarmClaims::serve(requests, spares));
+        background::spawn(SwarmClaims::serve(requests, spares));
         sessions
     }
 
@@ -102,7 +103,7 @@ impl Sessions {
     /// Starts a deferred session.
     pub fn open(&mut self, cluster_no: ClusterNo) {
         if let Some(config) = self.deferred.remove(&cluster_no) {
-            tokio::spawn(self.actor(cluster_no, config).run());
+            background::spawn(self.actor(cluster_no, config).run());
         }
     }
 
@@ -110,7 +111,7 @@ impl Sessions {
     pub fn probe(&self, cluster_no: ClusterNo) {
         let Some(config) = self.deferred.get(&cluster_no) else { return };
         let (out, managers) = (self.out.clone(), config.managers.clone());
-        tokio::spawn(async move {
+        background::spawn(async move {
             let mut result = Err("no endpoints configured".to_owned());
             // Stop at the first manager that responds.
             for connector in managers {
@@ -129,7 +130,7 @@ impl Sessions {
         let Some(commands) = self.commands.get(&cluster_no) else { return };
         if let Err(mpsc::error::TrySendError::Full(command)) = commands.try_send(command) {
             let commands = commands.clone();
-            tokio::spawn(async move { commands.send(command).await });
+            background::spawn(async move { commands.send(command).await });
         }
     }
 

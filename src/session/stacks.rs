@@ -14,6 +14,7 @@ use crate::{
         },
         spec::StackObject,
     },
+    background,
     cluster::STACK_LABEL,
     engine::{Engine, EngineError},
     recorder::{CliError, DeployOptions, record},
@@ -283,7 +284,7 @@ const MAX_DIR_ENTRIES: usize = 10_000;
 /// Lists a local directory in the background and sends the names as an event.
 pub(super) fn list_dir(out: &EventSender, token: Token, dir: PathBuf) {
     let out = out.clone();
-    tokio::spawn(async move {
+    background::spawn(async move {
         let listed = tokio::task::spawn_blocking(move || {
             let files =
                 std::fs::read_dir(dir).into_iter().flatten().flatten().take(MAX_DIR_ENTRIES);

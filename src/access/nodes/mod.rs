@@ -17,6 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use self::pool::{NodePool, NodeRequest, PoolTimings};
 use crate::{
+    background,
     cluster::{Machine, NodeId},
     connect::{NodeSettings, SshPrompts, Transport},
     engine::{Engine, TaskExit},
@@ -123,7 +124,7 @@ impl NodeEngines {
         let login = move |manager, node, prompts| {
             login::log_in(Arc::clone(&settings), manager, node, prompts)
         };
-        tokio::spawn(NodePool::new(login, update_tx, PoolTimings::default()).run(request_rx));
+        background::spawn(NodePool::new(login, update_tx, PoolTimings::default()).run(request_rx));
         (Self(requests), update_rx)
     }
 

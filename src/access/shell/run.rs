@@ -17,6 +17,7 @@ use crate::{
         audit::{Audit, ShellRecord},
         plan::ShellPlan,
     },
+    background,
     engine::{DebugContainer, Engine, EngineError, Exec, ExecState, ShellWriter, TerminalSize},
 };
 
@@ -74,7 +75,7 @@ impl RunningCommand {
         let (output_tx, output) = mpsc::channel(CHANNEL_CAPACITY);
         let (resize, sizes) = watch::channel(size);
         let name = self.shell.name.clone();
-        tokio::spawn(self.run(input_rx, output_tx, sizes));
+        background::spawn(self.run(input_rx, output_tx, sizes));
         ShellHandle { input, output, size: resize, name }
     }
 

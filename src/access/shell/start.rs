@@ -16,6 +16,7 @@ use crate::{
         audit::{Audit, ShellRecord},
         plan::{ApprovalError, ApprovedShell, ShellPlan},
     },
+    background,
     cluster::{AuditResult, NodeId},
     connect::SshPrompts,
     engine::{Engine, EngineError, Exec, ExecSpec, Image, ShellStream, ShellWriter, TerminalSize},
@@ -70,7 +71,8 @@ impl ShellStarter {
         let guard =
             self.open_shells.open(shell.cluster(), &shell.name).ok_or_else(shutting_down)?;
         let (starter, shell) = (self.clone(), shell.clone());
-        let startup = tokio::spawn(async move { starter.launch(engine, shell, io, guard).await });
+        let startup =
+            background::spawn(async move { starter.launch(engine, shell, io, guard).await });
         startup.await.unwrap_or_else(|_| Err(shutting_down()))
     }
 
@@ -121,7 +123,9 @@ impl ShellStarter {
         let end_record = ShellRecord { result, exit: None, detail: shell_error.to_string() };
         record(Some(&end_record)).unwrap_or_else(report_audit_error);
         if let Some(shell_record) = leftover {
-            tokio::spawn(self.cleaner().clean_up(TrackedShell { record: shell_record, guard }));
+            background::spawn(
+                self.cleaner().clean_up(TrackedShell { record: shell_record, guard }),
+            );
         }
         Err(shell_error)
     }
@@ -150,7 +154,7 @@ impl ShellStarter {
         let message = format!(
             "a shell from an earlier skep session may still be running in {task}: {reason}"
         );
-        tokio::spawn(self.cleaner().retry_until_done(shell_record, reporter));
+        background::spawn(self.cleaner().retry_until_done(shell_record, reporter));
         Some(message)
     }
 

@@ -10,6 +10,7 @@ use anyhow::{Result, anyhow};
 use serde_json::json;
 
 use crate::{
+    background,
     cli::{LogsArgs, MinLevel, SelectArgs},
     cluster::{TaskId, Timestamp},
     commands::{
@@ -93,7 +94,7 @@ pub async fn run(choice: ClusterSelection, args: &LogsArgs) -> Result<u8> {
         let (event, mut lines) = tokio::sync::mpsc::channel(256);
         let (connector, nodes) =
             (Connector::new(endpoints.remove(index)), node_settings.remove(index));
-        let reader = tokio::spawn(read_logs(connector, nodes.clone(), query.clone(), event));
+        let reader = background::spawn(read_logs(connector, nodes.clone(), query.clone(), event));
         let mut out = std::io::BufWriter::new(std::io::stdout().lock());
         // When following, buffer lines briefly so that different tasks can be sorted by time.
         let mut flush_interval = tokio::time::interval(Duration::from_millis(250));

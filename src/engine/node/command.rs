@@ -9,6 +9,7 @@ use tokio::{
 };
 
 use crate::{
+    background,
     connect::Connector,
     engine::{EngineError, Result},
 };
@@ -85,7 +86,7 @@ impl HostCommand {
         };
         let input = format!("{reads}{PRELUDE} {script} {WAIT}\n{values}");
         stdin.write_all(input.as_bytes()).await.map_err(start_error)?;
-        let (stderr, _connector) = (tokio::spawn(read_stderr(stderr)), connector.clone());
+        let (stderr, _connector) = (background::spawn(read_stderr(stderr)), connector.clone());
         Ok(Self { child, _stdin: stdin, stdout, stderr, partial: Vec::new(), _connector })
     }
 

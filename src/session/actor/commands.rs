@@ -4,6 +4,7 @@ use super::{Actor, registry::unresolved};
 use crate::{
     access::shell::{ShellError, ShellStarter},
     action::{audit::Audit, follow::ResolvedOutcome, plan::ReadBack},
+    background,
     cluster::NodeId,
     engine::Engine,
     forward::{ForwardError, ForwardEvent},
@@ -60,7 +61,7 @@ impl Actor {
             Command::UserActive => watch.record_keypress(),
             Command::Usage => {
                 let (out, usage) = (self.out.clone(), Box::new(watch.usage()));
-                tokio::spawn(async move { out.send(Event::Usage(usage)).await });
+                background::spawn(async move { out.send(Event::Usage(usage)).await });
             }
             Command::Documents(token, ids) => {
                 operations::fetch_documents(engine, &self.out, token, ids)
@@ -87,7 +88,7 @@ impl Actor {
                     Some(writes) => writes.apply(approved),
                     None => {
                         let out = self.out.clone();
-                        tokio::spawn(async move {
+                        background::spawn(async move {
                             let reason = "this cluster is read-only";
                             operations::reject_steps(&out, &approved.plan().steps, reason).await
                         });
@@ -98,7 +99,7 @@ impl Actor {
                 Some(writes) => writes.deploy(*approved),
                 None => {
                     let out = self.out.clone();
-                    tokio::spawn(async move {
+                    background::spawn(async move {
                         let reason = "this cluster is read-only";
                         operations::reject_steps(&out, &approved.steps(), reason).await
                     });
@@ -131,7 +132,7 @@ impl Actor {
             Command::Shell(token, approved, means) => {
                 let starter = starter.filter(|_| self.config.shell.is_some()).cloned();
                 let out = self.out.clone();
-                tokio::spawn(async move {
+                background::spawn(async move {
                     let started = match &starter {
                         Some(starter) => starter.start(&approved, means).await,
                         None => Err(ShellError::NotStarted("this cluster is read-only".into())),
@@ -160,7 +161,7 @@ impl Actor {
         }
         let audit = Audit::new(self.config.history.audit.clone(), self.config.user.clone());
         let (out, cluster) = (self.out.clone(), self.swarm.clone().unwrap_or_default());
-        tokio::spawn(async move {
+        background::spawn(async move {
             let target = outcome.step.target.clone();
             let append = move || {
                 let ResolvedOutcome { step, result, detail, .. } = &outcome;

@@ -6,6 +6,7 @@ use super::Actor;
 use crate::{
     access::shell::ShellStarter,
     action::plan::{ApprovalError, ApprovedForward},
+    background,
     cluster::NodeId,
     forward::{ForwardEvent, start_forward},
     session::protocol::{Event, Token},
@@ -47,7 +48,7 @@ impl Actor {
     /// Reads the ports that a container exposes. Nothing is reported if that fails.
     pub(super) fn read_exposed_ports(&self, token: Token, node: NodeId, container: Arc<str>) {
         let (nodes, out) = (self.nodes.clone(), self.out.clone());
-        tokio::spawn(async move {
+        background::spawn(async move {
             let engine = nodes.engine(&node).await.ok()?;
             let network = engine.container_network(&container).await.ok()??;
             out.send(Event::ExposedPorts(token, network.exposed_ports)).await.ok()

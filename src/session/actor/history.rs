@@ -2,6 +2,7 @@
 
 use crate::{
     access::clock::wall_clock,
+    background,
     cluster::{Period, Timestamp},
     engine::Engine,
     session::{protocol::Event, watch::Watch},
@@ -21,7 +22,7 @@ impl Actor {
         let (history, out) = (self.config.history.clone(), self.out.clone());
         let Some(swarm) = self.swarm.clone() else { return };
         let (engine, retention) = (engine.clone(), history.retention);
-        tokio::spawn(async move {
+        background::spawn(async move {
             let load = tokio::task::spawn_blocking(move || {
                 (
                     history.load(&swarm, wall_clock()),
@@ -49,7 +50,7 @@ impl Actor {
     pub(super) fn read_deployed_files(&self) {
         let (history, out) = (self.config.history.clone(), self.out.clone());
         let Some(swarm) = self.swarm.clone() else { return };
-        tokio::spawn(async move {
+        background::spawn(async move {
             let read = tokio::task::spawn_blocking(move || history.deployed_files(&swarm)).await;
             if let Ok(Ok(files)) = read
                 && !files.is_empty()

@@ -6,6 +6,7 @@ use super::Actor;
 use crate::{
     access::shell::ShellStarter,
     action::plan::task::ApprovedTaskPlan,
+    background,
     engine::Engine,
     job::{Job, JobEvent, JobOutcome, JobServices},
     session::protocol::{Event, Token},
@@ -27,7 +28,7 @@ impl Actor {
             Job::new(JobServices { manager: manager.clone(), grant, shells, credentials }, approved)
         });
         let out = self.out.clone();
-        tokio::spawn(async move {
+        background::spawn(async move {
             let Some(job) = job else {
                 let outcome = JobOutcome::NotStarted("this cluster is read-only".into());
                 return out.send(Event::Job(token, JobEvent::Finished(outcome))).await;

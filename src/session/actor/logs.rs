@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use super::Actor;
 use crate::{
+    background,
     engine::Engine,
     session::{
         Collector,
@@ -32,7 +33,7 @@ impl Actor {
 
     pub(super) fn read_errors(&mut self, token: Token, queries: Vec<ErrorQuery>) {
         let (Some(access), out) = (self.last_log_access.clone(), self.out.clone()) else { return };
-        let reader = tokio::spawn(async move {
+        let reader = background::spawn(async move {
             let mut results = std::pin::pin!(read_errors(access, queries));
             while let Some(result) = results.next().await {
                 let Ok(()) = out.send(Event::Errors(token, result.into())).await else { return };
@@ -57,7 +58,7 @@ impl Actor {
         let skipped = Vec::from_iter(skipped.map(|request| (request.key(), None)));
         let searches_logs = requests.iter().any(is_search);
         let collector = Collector::new(access, Default::default(), started_at + time_limit);
-        tokio::spawn(async move {
+        background::spawn(async move {
             let mut responses = stream::iter(skipped).chain(collector.collect(requests));
             while let Some(response) = responses.next().await {
                 let Ok(()) = out.send(Event::Evidence(response.into())).await else { return };

@@ -33,6 +33,7 @@ use crate::{
         shell::{OpenShells, ShellStarter},
     },
     action::{audit::Audit, execute::Executor},
+    background,
     cluster::{Leaderless, NodeId, ServiceId},
     connect::{Connector, CredentialStore, NodeSettings, SshPrompts},
     engine::{Engine, EngineError, Probe, TaskExit},
@@ -194,7 +195,7 @@ impl Actor {
         let node_settings = Arc::new(config.nodes.clone());
         let (nodes, updates) = NodeEngines::start(std::mem::take(&mut config.nodes));
         let sampler = Sampler::new(SampleSources { nodes: nodes.clone(), prometheus }, out.clone());
-        tokio::spawn(forward_node_updates(updates, out.clone()));
+        background::spawn(forward_node_updates(updates, out.clone()));
         let (exit_sender, exits) = mpsc::channel(MAX_QUEUED_EXITS);
         nodes.report_exits(exit_sender.clone());
         let history_writer = HistoryWriter::new(config.history.clone(), move |reason| {
@@ -372,7 +373,7 @@ impl Actor {
         let Some(starter) = starter.filter(|_| !self.shells_cleaned_up).cloned() else { return };
         self.shells_cleaned_up = true;
         let out = self.out.clone();
-        tokio::spawn(async move {
+        background::spawn(async move {
             let messages = starter.clean_up().await;
             if !messages.is_empty() {
                 let _ = out.send(Event::OrphanedShells(messages)).await;

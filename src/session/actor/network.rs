@@ -6,6 +6,7 @@ use crate::{
         clock::wall_clock, nodes::sockets::read_sockets, panics::catch_panic, shell::ShellStarter,
     },
     action::plan::ApprovedProbes,
+    background,
     cluster::{NetworkId, SocketQuery},
     engine::Engine,
     session::{
@@ -43,7 +44,7 @@ impl Actor {
                 .trace(&query)
                 .await
         };
-        tokio::spawn(async move {
+        background::spawn(async move {
             let result = catch_panic(&endpoint, trace).await;
             out.send(Event::Reached(token, result.unwrap_or_else(|error| Err(error.to_string()))))
                 .await
@@ -52,7 +53,7 @@ impl Actor {
 
     pub(super) fn read_sockets(&self, token: Token, queries: Vec<SocketQuery>, waits: bool) {
         let (out, checks) = (self.out.clone(), read_sockets(self.nodes.clone(), queries, waits));
-        tokio::spawn(async move { out.send(Event::Sockets(token, checks.await)).await });
+        background::spawn(async move { out.send(Event::Sockets(token, checks.await)).await });
     }
 
     /// Checks `network` in the background, after running the probes if there are any.
@@ -76,7 +77,7 @@ impl Actor {
             let report = check_networks(manager, &nodes, &[network], runs).await;
             report.map(Box::new).map_err(|error| error.to_string())
         };
-        tokio::spawn(async move {
+        background::spawn(async move {
             let result = catch_panic(&endpoint, check).await;
             let result = result.unwrap_or_else(|error| Err(error.to_string()));
             out.send(Event::NetworkChecked(token, result)).await

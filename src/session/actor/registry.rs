@@ -4,6 +4,7 @@ use super::Actor;
 use crate::{
     access::panics::catch_panic,
     action::plan::{ImageQuery, ResolvedImage},
+    background,
     cluster::RegistryError,
     engine::Engine,
     session::{
@@ -17,7 +18,7 @@ impl Actor {
     pub(super) fn resolve_image(&self, token: Token, image: String, engine: &Engine) {
         let (engine, out) = (engine.clone(), self.out.clone());
         let credentials = self.config.credentials.clone();
-        tokio::spawn(async move {
+        background::spawn(async move {
             let resolve = resolve_image(&engine, &credentials, image.clone());
             let event = match catch_panic(&engine.endpoint().to_string(), resolve).await {
                 Ok(resolved) => Event::ImageResolved(token, Box::new(resolved)),
@@ -31,7 +32,7 @@ impl Actor {
     pub(super) fn check_tags(&self, token: Token, query: ImageQuery, engine: &Engine) {
         let (engine, nodes, out) = (engine.clone(), self.nodes.clone(), self.out.clone());
         let credentials = self.config.credentials.clone();
-        tokio::spawn(async move {
+        background::spawn(async move {
             let read = read_image_facts(&engine, &nodes, &credentials, query);
             let facts = catch_panic(&engine.endpoint().to_string(), read).await;
             let facts = facts.map(Box::new).map_err(|error| error.to_string());

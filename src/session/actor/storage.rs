@@ -14,6 +14,7 @@ use crate::{
         cleanup::CleanupExecutor,
         plan::cleanup::{ApprovedCleanup, RemovalOutcome, RemovalReport},
     },
+    background,
     cluster::{DiskScope, NodeId},
     engine::Engine,
     job::cleanup::start_cleanup,
@@ -38,7 +39,7 @@ impl Actor {
                 let mut reads = read_images(&self.nodes, nodes);
                 let (history, swarm) = self.spec_history();
                 let load = load_retained_images(history, swarm, services, self.debug_image.clone());
-                tokio::spawn(async move {
+                background::spawn(async move {
                     send(&out, token, StorageEvent::Retained(load.await)).await?;
                     let mut responsive = Vec::new();
                     while let Some(read) = reads.join_next().await {
@@ -53,11 +54,17 @@ impl Actor {
                 });
             }
             StorageRequest::DiskUsage(node) => {
-                tokio::spawn(measure(self.nodes.clone(), vec![node], DiskScope::Full, out, token));
+                background::spawn(measure(
+                    self.nodes.clone(),
+                    vec![node],
+                    DiskScope::Full,
+                    out,
+                    token,
+                ));
             }
             StorageRequest::Volumes { nodes, with_sizes } => {
                 let mut reads = read_volumes(&self.nodes, nodes, with_sizes);
-                tokio::spawn(async move {
+                background::spawn(async move {
                     while let Some(read) = reads.join_next().await {
                         let Ok((node, volumes)) = read else { continue };
                         send(&out, token, StorageEvent::Volumes(node, volumes)).await?;
@@ -67,9 +74,9 @@ impl Actor {
             }
             StorageRequest::Facts(query) => {
                 let facts = read_node_facts(self.nodes.clone(), query);
-                tokio::spawn(
-                    async move { send(&out, token, StorageEvent::Facts(facts.await)).await },
-                );
+                background::spawn(async move {
+                    send(&out, token, StorageEvent::Facts(facts.await)).await
+                });
             }
             StorageRequest::Apply(approved) => match manager {
                 // Another configured cluster may have turned out to be the same Swarm and read-only.
@@ -88,7 +95,7 @@ impl Actor {
         let executor = CleanupExecutor::new(approved, audit, swarm);
         let mut reports = start_cleanup(executor, manager.clone(), self.nodes.clone());
         let out = self.out.clone();
-        tokio::spawn(async move {
+        background::spawn(async move {
             while let Some(report) = reports.recv().await {
                 send(&out, token, StorageEvent::Removal(report)).await?;
             }
@@ -116,7 +123,7 @@ async fn measure(
 /// Reports that none of the plan's removals was sent.
 fn reject(out: EventSender, token: Token, approved: &ApprovedCleanup, reason: &'static str) {
     let count = approved.plan().removals.len();
-    tokio::spawn(async move {
+    background::spawn(async move {
         for index in 0..count {
             let outcome = RemovalOutcome::Rejected(format!("not sent: {reason}"));
             let report = RemovalReport { index, outcome, audit_error: None };

@@ -8,6 +8,7 @@ use crate::{
         plan::{ApprovedSwarmChange, Outcome, SwarmChange, SwarmReport},
         swarm::{apply, read_settings},
     },
+    background,
     engine::{Engine, EngineError},
     session::protocol::Event,
 };
@@ -17,7 +18,7 @@ impl Actor {
     pub(super) fn read_swarm(&self, engine: &Engine) {
         let (engine, out) = (engine.clone(), self.out.clone());
         let is_read_only = self.config.grant.is_none();
-        tokio::spawn(async move {
+        background::spawn(async move {
             let read = catch_panic(&engine.endpoint().to_string(), read_settings(&engine)).await;
             let mut settings = read.and_then(|read| read).map_err(|error| error.brief());
             if is_read_only && let Ok(settings) = &mut settings {
@@ -32,7 +33,7 @@ impl Actor {
         let engine = self.engine_for(&approved, manager);
         let audit = Audit::new(self.config.history.audit.clone(), self.config.user.clone());
         let (swarm, out) = (self.swarm.clone(), self.out.clone());
-        tokio::spawn(async move {
+        background::spawn(async move {
             let change = approved.change().clone();
             let result = match engine {
                 Ok(engine) => {

@@ -16,6 +16,7 @@ use tokio::{sync::Mutex, task::AbortHandle};
 
 use crate::{
     access::panics::catch_panic,
+    background,
     cluster::Timestamp,
     engine::{EngineError, LogFrame, LogRequest, LogStream, Output},
     logs::{LineKind, SelectedLine, SourceError},
@@ -205,7 +206,7 @@ impl Tails {
                     start: self.start,
                     state,
                 };
-                tokio::spawn(tail.follow()).abort_handle()
+                background::spawn(tail.follow()).abort_handle()
             });
         }
     }
@@ -233,7 +234,7 @@ pub(in crate::session) fn load_older_lines(
 ) {
     for (source, before, loaded_count) in logs {
         let (access, out) = (access.clone(), out.clone());
-        tokio::spawn(async move {
+        background::spawn(async move {
             let request = LogRequest {
                 follow: false,
                 tail: Some(loaded_count + INITIAL_TAIL * 2),

@@ -17,6 +17,7 @@ use super::{
     follow::{Tails, load_older_lines},
 };
 use crate::{
+    background,
     cluster::{TaskId, Timestamp},
     connect::{Connector, Endpoint},
     engine::Engine,
@@ -67,7 +68,7 @@ impl ScriptedEngine {
         let listener = tokio::net::UnixListener::from_std(listener).expect("register listener");
         let requests: Arc<Mutex<Vec<String>>> = Arc::default();
         let log = Arc::clone(&requests);
-        tokio::spawn(async move {
+        background::spawn(async move {
             let mut responses = responses.into_iter();
             let mut open = Vec::new();
             while let Ok((mut stream, _)) = listener.accept().await {

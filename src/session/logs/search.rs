@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     access::panics::catch_panic,
+    background,
     cluster::{ContainerId, NodeId, Store, Task, Timestamp},
     engine::{EngineError, LogFrame, LogRequest, LogStream, Output, RequiredText},
     logs::{Criteria, LineKind, RawLine, SelectedLine, Selector},
@@ -129,7 +130,7 @@ impl Searches {
     pub fn set(&mut self, access: &LogAccess, out: &EventSender, desired: Vec<(Token, LogSearch)>) {
         let mut previous = Self(std::mem::take(&mut self.0));
         for (token, search) in desired {
-            let start = || tokio::spawn(run(access.clone(), out.clone(), token, search));
+            let start = || background::spawn(run(access.clone(), out.clone(), token, search));
             let handle = previous.0.remove(&token).unwrap_or_else(|| start().abort_handle());
             self.0.insert(token, handle);
         }

@@ -17,6 +17,7 @@ use self::{node::NodeSampler, prometheus::Prometheus};
 use super::{outbox::EventSender, protocol::Event};
 use crate::{
     access::{NodeEngines, panics::catch_panic},
+    background,
     cluster::{
         MAX_SAMPLED_NODES, Sample, SampleBatch, SampleError, SamplePace, SampleSource,
         SampleTarget, TaskId,
@@ -161,7 +162,8 @@ impl Sampler {
             self.pollers.entry(source.clone()).or_insert_with(|| {
                 let (targets, receiver) = watch::channel(Vec::new());
                 let reader = self.sources.reader(source);
-                let task = tokio::spawn(poll(source.clone(), reader, receiver, self.out.clone()));
+                let task =
+                    background::spawn(poll(source.clone(), reader, receiver, self.out.clone()));
                 Poller { targets, task, last_used: Instant::now() }
             });
         }

@@ -18,6 +18,7 @@ use crate::{
         audit::Audit,
         plan::{ShellPlan, task::find_task},
     },
+    background,
     cluster::NodeId,
     commands::{
         apply::{PlanOutput, Reviewer},
@@ -117,7 +118,7 @@ async fn exec_in_cluster(
     let starter = shell_starter(&cluster, engine, &probe, grant, history, open_shells);
     // In the background, terminate any commands that an earlier run left behind.
     let cleaner = starter.clone();
-    let cleanup = tokio::spawn(async move { cleaner.clean_up().await });
+    let cleanup = background::spawn(async move { cleaner.clean_up().await });
     let planned = find_task(&store, options.task).map_err(Error::new).and_then(|task| {
         ShellPlan::new(&starter.grant, task, options.command.to_vec(), &store).map_err(Error::from)
     });
