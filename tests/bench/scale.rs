@@ -14,6 +14,8 @@ use super::{
 const MB: f64 = 1_048_576.0;
 /// Number of times that skep's load time is compared with curl's.
 const PAIRS: usize = 15;
+/// Number of times that the key latencies of two builds are compared. Each pair takes half a minute.
+const LATENCY_PAIRS: usize = 5;
 const LARGEST: &[&str] = &["--nodes", "5000", "--services", "2000", "--tasks", "100000"];
 
 /// Returns true once all tasks have loaded. Until then, the header shows an ellipsis.
@@ -61,9 +63,7 @@ pub fn largest() {
     print_row("resident memory with 100,000 tasks / 90 MiB", resident as f64 / MB / 90.0, &detail);
     drop(server);
 
-    let mut args = LARGEST.to_vec();
-    args.extend(["--churn", "500"]);
-    let server = DemoServer::start(&args);
+    let server = churning_server();
     let mut skep = Skep::start(&server.socket, &["--view", "tasks"]);
     skep.wait_for(skep.started_at, "all tasks to load", all_tasks_loaded);
     // Let the engine and skep settle after startup.
@@ -78,19 +78,7 @@ pub fn largest() {
         format!("{:.1}% of a core (simulated Swarm: {:.0}%)", used * 100.0, engine * 100.0);
     print_row("500 task changes per second: CPU / 25%", used / 0.25, &detail);
 
-    let cursor_row = |s: &str| s.lines().position(|l| l.contains('›'));
-    let mut times = Vec::new();
-    for i in 0..400 {
-        let before = cursor_row(&skep.screen());
-        let started_at = Instant::now();
-        skep.keys(if i % 20 < 10 { "j" } else { "k" });
-        times.push(skep.wait_for(started_at, "the cursor to move", |s| cursor_row(s) != before));
-        // Vary the delay so that keys don't synchronize with frames or polling.
-        std::thread::sleep(Duration::from_millis(17 + (i * 7) % 23));
-    }
-    times.sort();
-    let (p50, p99) = (times[times.len() / 2], times[times.len() * 99 / 100]);
-    let worst = times[times.len() - 1];
+    let [p50, p99, worst] = key_latency(&mut skep);
     let detail =
         format!("p99 {:.1} ms, median {:.1} ms, max {:.1} ms", ms(p99), ms(p50), ms(worst));
     print_row(
@@ -104,7 +92,29 @@ pub fn largest() {
     println!("| 500 task changes per second: terminal output | | {bytes_per_sec:.0} B/s |");
 }
 
-/// Compares the binary in `SKEP_BINARY` with this build, on the load in [`largest`]. Both read from
+/// Moves the cursor 400 times, and returns the median, the 99th percentile and the maximum of the
+/// time from the key to its frame.
+fn key_latency(skep: &mut Skep) -> [Duration; 3] {
+    let cursor_row = |s: &str| s.lines().position(|l| l.contains('›'));
+    let mut times = Vec::new();
+    for i in 0..400 {
+        let before = cursor_row(&skep.screen());
+        let started_at = Instant::now();
+        skep.keys(if i % 20 < 10 { "j" } else { "k" });
+        times.push(skep.wait_for(started_at, "the cursor to move", |s| cursor_row(s) != before));
+        // Vary the delay so that keys don't synchronize with frames or polling.
+        std::thread::sleep(Duration::from_millis(17 + (i * 7) % 23));
+    }
+    times.sort();
+    [times.len() / 2, times.len() * 99 / 100, times.len() - 1].map(|rank| times[rank])
+}
+
+/// Starts the largest Swarm with 500 task changes per second.
+fn churning_server() -> DemoServer {
+    DemoServer::start(&[LARGEST, &["--churn", "500"]].concat())
+}
+
+/// Compares the binary in `SKEP_BINARY` with this build, on the loads in [`largest`]. Both read from
 /// the same server, because the simulated Swarm's own speed also depends on the build.
 pub fn compare_builds() {
     let Some(other) = std::env::var_os("SKEP_BINARY") else {
@@ -112,23 +122,42 @@ pub fn compare_builds() {
     };
     let other = std::fs::canonicalize(other).expect("SKEP_BINARY must name a file");
     let binaries = [other.as_path(), Path::new(env!("CARGO_BIN_EXE_skep"))];
-    let server = DemoServer::start(LARGEST);
-    let endpoint = format!("unix://{}", server.socket.display());
-    let measure = |binary: &Path| {
+    let load = |binary: &Path, server: &DemoServer| {
+        let endpoint = format!("unix://{}", server.socket.display());
         let skep = Skep::with_binary(binary, &["-H", &endpoint, "--view", "tasks"]);
         let load_time = skep.wait_for(skep.started_at, "all tasks to load", all_tasks_loaded);
         std::thread::sleep(Duration::from_secs(2));
+        (skep, load_time)
+    };
+
+    let server = DemoServer::start(LARGEST);
+    let measure = |binary: &Path| {
+        let (skep, load_time) = load(binary, &server);
         [ms(load_time), ms(cpu_time(skep.pid())), memory(skep.pid(), "VmHWM") as f64 / MB]
     };
-    let mut pairs: Vec<_> = (0..PAIRS).map(|_| binaries.map(measure)).collect();
-    let metrics = [("load time", "ms"), ("CPU time", "ms"), ("peak memory", "MiB")];
+    let pairs = (0..PAIRS).map(|_| binaries.map(measure)).collect();
+    print_pairs(pairs, [("load time", "ms"), ("CPU time", "ms"), ("peak memory", "MiB")]);
+    drop(server);
+
+    let server = churning_server();
+    let measure = |binary: &Path| {
+        let [median, p99, _] = key_latency(&mut load(binary, &server).0);
+        [ms(median), ms(p99)]
+    };
+    let pairs = (0..LATENCY_PAIRS).map(|_| binaries.map(measure)).collect();
+    print_pairs(pairs, [("median key latency", "ms"), ("p99 key latency", "ms")]);
+}
+
+/// Prints the median ratio of each metric. A pair has the values of the other build, then of this one.
+fn print_pairs<const N: usize>(mut pairs: Vec<[[f64; N]; 2]>, metrics: [(&str, &str); N]) {
+    let count = pairs.len();
     for (index, (metric, unit)) in metrics.into_iter().enumerate() {
-        let ratio_of = |[other, this]: &[[f64; 3]; 2]| other[index] / this[index];
+        let ratio_of = |[other, this]: &[[f64; N]; 2]| other[index] / this[index];
         pairs.sort_by(|a, b| ratio_of(a).total_cmp(&ratio_of(b)));
-        let [min, median, max] = [0, PAIRS / 2, PAIRS - 1].map(|rank| ratio_of(&pairs[rank]));
-        let [other, this] = pairs[PAIRS / 2].map(|values| values[index]);
+        let [min, median, max] = [0, count / 2, count - 1].map(|rank| ratio_of(&pairs[rank]));
+        let [other, this] = pairs[count / 2].map(|values| values[index]);
         let detail = format!(
-            "{other:.0} {unit} / {this:.0} {unit}, median of {PAIRS} pairs (ratios {min:.2} to {max:.2})"
+            "{other:.1} {unit} / {this:.1} {unit}, median of {count} pairs (ratios {min:.2} to {max:.2})"
         );
         print_row(&format!("{metric} of SKEP_BINARY / of this build"), median, &detail);
     }
