@@ -281,3 +281,51 @@ fn error_about_another_file_router_is_not_the_answer() {
         trace_with_log("a.example", r#"level=error msg="it broke" routerName=nas@file"#, 5);
     assert_eq!(report.decisive_step().unwrap().kind, StepKind::Request);
 }
+
+#[test]
+fn plain_tcp_catch_all_takes_a_site_down_unless_it_has_its_own_entry_point() {
+    let proxy =
+        traefik("v3.7", &[SWARM, "--entrypoints.a.address=:80", "--entrypoints.db.address=:5432"]);
+    let (rule, port) = ("tcp.routers.db.rule", "tcp.services.db.loadbalancer.server.port");
+    for (db_label, web_tls, is_down) in [
+        (("enable", "true"), "false", true),
+        (("enable", "true"), "true", false),
+        (("tcp.routers.db.entrypoints", "db"), "false", false),
+        (("tcp.routers.db.tls", "true"), "false", false),
+        ((rule, "HostSNI(`*`) && ClientIP(`10.0.0.0/8`)"), "false", false),
+    ] {
+        let labels = [(rule, "HostSNI(`*`)"), (port, "5432"), db_label];
+        let db = with_labels(spec("shop_db", &["proxy"]), &labels);
+        let store = swarm(&[proxy.clone(), web(&[("http.routers.web.tls", web_tls)]), db]).store();
+        let expected = Vec::from_iter(is_down.then_some(("taken-by-tcp-router", Down)));
+        assert_eq!(route_faults(&store), expected, "{db_label:?} {web_tls}");
+    }
+}
+
+#[test]
+fn new_redirect_to_https_is_a_danger_only_if_the_host_had_a_tls_router() {
+    let on = |tls| web(&[("http.routers.web.entrypoints", "a"), ("http.routers.web.tls", tls)]);
+    let redirect = [
+        ("http.routers.web.middlewares", "secure"),
+        ("http.middlewares.secure.redirectscheme.scheme", "https"),
+    ];
+    for (old, fault, severity) in [
+        (on("false"), "no-https", Severity::Caution),
+        (on("true"), "route-removed", Severity::Danger),
+    ] {
+        let specs = [traefik("v3.7", &[SWARM, "--entrypoints.a.address=:80"]), old.clone()];
+        let change = Change::Spec(with_labels(on("false"), &redirect).into());
+        let risks = super::wiring::plan_risks(&specs, &old, &change);
+        assert_eq!(new_faults(risks), [("shop_web".into(), fault, severity)]);
+    }
+}
+
+#[test]
+fn certificate_error_from_before_the_last_change_has_a_caveat() {
+    let line = r#"level=error msg="it broke" certificateResolver=le routerName=web@swarm"#;
+    for (age, has_caveat) in [(5, false), (99 * 86_400, true)] {
+        let report = trace_with_log("shop.example", line, age);
+        let quote = report.steps.iter().find(|step| step.text.contains("it broke")).unwrap();
+        assert_eq!(!quote.fix.is_empty(), has_caveat);
+    }
+}

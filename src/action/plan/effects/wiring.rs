@@ -240,7 +240,13 @@ fn lost_hosts(
                     && (**id == service.id || !other.is_catch_all())
             });
             successors.extend(by_pattern.map(|(_, other)| *other));
-            if successors.iter().all(|new| drops_https(router, new, topology)) {
+            let redirect = https_redirect(after, service, host);
+            if let Some(redirect) = redirect.filter(|_| successors.is_empty() && !router.has_tls) {
+                // Behind a load balancer that ends TLS, the middleware passes the requests on.
+                let kind = FaultKind::NoHttps { router: redirect.name.clone() };
+                let fault = Fault::new(service, kind, Effect::Degraded);
+                add_site(&mut faults, fault, host.to_owned(), false);
+            } else if successors.iter().all(|new| drops_https(router, new, topology)) {
                 let site =
                     if successors.is_empty() { host.to_owned() } else { format!("https://{host}") };
                 add_site(
@@ -253,6 +259,15 @@ fn lost_hosts(
         }
     }
     faults
+}
+
+/// Returns the router of `service` that only redirects the requests for `host` to HTTPS.
+fn https_redirect<'w>(wiring: &'w Wiring, service: &Service, host: &str) -> Option<&'w Router> {
+    let routes = wiring.routes().iter().filter(|route| route.service == service.id);
+    let mut routers = routes.filter(|route| !route.is_disabled()).filter_map(Route::router);
+    routers.find(|router| {
+        router.only_redirects && router.redirects_to_https && router.hosts().contains(&host)
+    })
 }
 
 /// Returns true if `new` certainly doesn't serve the HTTPS requests that `old` has served.

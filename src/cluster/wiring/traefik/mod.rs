@@ -147,6 +147,7 @@ impl<'a> Configuration<'a> {
             check.settings(&router);
             target = check.references(target);
             router.only_redirects = check.only_redirects(&router);
+            router.redirects_to_https = check.middlewares().any(router_check::redirects_to_https);
             faults = check.faults;
         }
         if router.may_be_unused {

@@ -24,6 +24,8 @@ pub struct Router {
     pub has_middlewares: bool,
     /// True if a middleware answers every request, so that the port is only a placeholder.
     pub only_redirects: bool,
+    /// True if a `redirectScheme` middleware sends plain requests to HTTPS.
+    pub redirects_to_https: bool,
     /// True if Traefik has added the router with its built-in default rule. Such a router is often
     /// just the side effect of a dummy port.
     pub may_be_unused: bool,
@@ -63,6 +65,7 @@ impl Router {
             has_tls,
             has_middlewares: !object.list("middlewares").is_empty(),
             only_redirects: false,
+            redirects_to_https: false,
             may_be_unused: false,
             expression,
         }
@@ -104,6 +107,14 @@ impl Router {
     /// Returns true if the rule singles out neither a host nor a path.
     pub fn is_catch_all(&self) -> bool {
         self.matches(Request { host: "any.invalid", path: "/" }) != Some(false)
+    }
+
+    /// Returns true if the router gets every connection without TLS on its entry points. Traefik
+    /// tries TCP routers before HTTP routers, whatever their priorities.
+    pub(super) fn takes_plain_connections(&self) -> bool {
+        let matches_all = matches!(&self.expression, Expression::Call(name, hosts)
+            if name.eq_ignore_ascii_case("hostsni") && *hosts == ["*"]);
+        self.protocol == Protocol::Tcp && !self.has_tls && matches_all
     }
 
     pub fn uses(&self, entry_point: &EntryPoint) -> bool {

@@ -139,16 +139,20 @@ impl<'a> RouterCheck<'_, 'a> {
         Some(target)
     }
 
+    /// Returns the middlewares that the router names, without the members of chains.
+    pub fn middlewares(&self) -> impl Iterator<Item = &'a Object> {
+        let names =
+            self.object.list("middlewares").into_iter().filter_map(|name| name.split('@').next());
+        names.flat_map(|name| self.definitions(Kind::Middleware, name)).map(|(_, object)| object)
+    }
+
     pub fn only_redirects(&self, router: &Router) -> bool {
         // The proxy has no application of its own to which a request could be passed on.
         let is_on_proxy = self.backend.service.id == self.proxy.0.id;
         // One of several entry points may add TLS, and its requests are not redirected.
         let is_plain = !router.has_tls && router.entry_points.len() == 1;
-        let names =
-            self.object.list("middlewares").into_iter().filter_map(|name| name.split('@').next());
-        names.flat_map(|name| self.definitions(Kind::Middleware, name)).any(|(_, middleware)| {
-            let is_to_https = middleware.option("redirectscheme.scheme") == Some("https");
-            is_to_https && (is_plain || is_on_proxy)
+        self.middlewares().any(|middleware| {
+            redirects_to_https(middleware) && (is_plain || is_on_proxy)
                 || middleware.option("redirectregex.regex").is_some_and(|pattern| {
                     is_on_proxy
                         || matches_whole_site(pattern, "https", router)
@@ -206,6 +210,10 @@ impl<'a> RouterCheck<'_, 'a> {
         }
         !rivals.is_empty()
     }
+}
+
+pub(super) fn redirects_to_https(middleware: &Object) -> bool {
+    middleware.option("redirectscheme.scheme") == Some("https")
 }
 
 /// Returns true if `pattern` matches an arbitrary URL of each of the router's hosts.

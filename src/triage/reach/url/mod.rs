@@ -345,6 +345,7 @@ impl<'s> UrlTrace<'s> {
     /// Returns the step for a URL that no router matches.
     fn no_route(&self) -> Step {
         let routers = self.store.wiring().routes().iter().filter_map(Route::router);
+        let has_routers = self.store.wiring().routes().iter().any(|route| route.router().is_some());
         let mut sites = BTreeSet::new();
         for router in routers.filter(|router| !router.only_redirects) {
             let path = router.path().unwrap_or_default();
@@ -361,6 +362,7 @@ impl<'s> UrlTrace<'s> {
             (sites.len() > MAX_HOSTS).then(|| format!("and {} more", sites.len() - MAX_HOSTS)),
         );
         let fix = match listed.is_empty() {
+            true if has_routers => "skep routes lists the routers and the published ports.".into(),
             true => {
                 "No service has a Traefik router. skep routes lists the published ports.".into()
             }

@@ -55,15 +55,18 @@ impl<'s> UrlTrace<'s> {
                 .iter()
                 .find(|(_, error)| self.is_own(error) || error.names_host(&self.url.host))
         {
-            let step = Step::new(StepKind::Certificate, StepState::Warning, self.quote(logged));
+            let mut step = Step::new(StepKind::Certificate, StepState::Warning, self.quote(logged));
+            if self.has_changed_since(logged.0) {
+                step.fix =
+                    "The service has changed since then, so the error may be outdated.".into();
+            }
             self.steps.push(Step { fault: Some(PROXY_ERROR), ..step });
         }
     }
 
     fn explain_missing_router(&mut self, errors: &[Logged<'_>]) {
         if let Some(logged @ (at, _)) = errors.iter().find(|(_, error)| self.is_own(error)) {
-            // The last change may have fixed an earlier error.
-            if self.backend().and_then(|service| self.store.spec_changed_at(service)) > Some(*at) {
+            if self.has_changed_since(*at) {
                 self.lead = Some(self.quote(logged));
             } else {
                 let caveat = if self.route.is_none() {
@@ -94,6 +97,11 @@ impl<'s> UrlTrace<'s> {
                 );
             }
         }
+    }
+
+    /// Returns true if the backend's last change may have fixed an error that was logged `at`.
+    fn has_changed_since(&self, at: Timestamp) -> bool {
+        self.backend().and_then(|service| self.store.spec_changed_at(service)) > Some(at)
     }
 
     /// Returns true if `error` is about the request's router. Only its host identifies a router in a file.

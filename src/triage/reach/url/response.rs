@@ -247,6 +247,7 @@ impl<'s> UrlTrace<'s> {
         };
         let text = format!("GET {} through {place} returned {status}", self.url);
         let not_tested = |fix: String| Step { fix, ..Step::new(kind, StepState::NotTested, &text) };
+        let has_router = self.route.is_some_and(|route| route.router().is_some());
         match status {
             500.. if self.route.is_none() => {
                 Step::failed(kind, text, format!("See the logs of {front} and of {backend}."))
@@ -254,6 +255,18 @@ impl<'s> UrlTrace<'s> {
             502 | 504 => {
                 let fix =
                     format!("Check the scheme that {front} uses for {backend}, and their logs.");
+                Step::failed(kind, text, fix)
+            }
+            503 if has_router => {
+                let fix = format!(
+                    "See the logs of {backend}. {front} also sends that response if its own health check of the tasks fails."
+                );
+                Step::failed(kind, text, fix)
+            }
+            500.. if has_router => {
+                let fix = format!(
+                    "See the logs of {backend}. If no request arrived there, check the scheme, the middlewares and the logs of {front}."
+                );
                 Step::failed(kind, text, fix)
             }
             500.. => Step::failed(kind, text, format!("See the logs of {backend}.")),
