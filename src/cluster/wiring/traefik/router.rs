@@ -109,14 +109,6 @@ impl Router {
         self.matches(Request { host: "any.invalid", path: "/" }) != Some(false)
     }
 
-    /// Returns true if the router gets every connection without TLS on its entry points. Traefik
-    /// tries TCP routers before HTTP routers, whatever their priorities.
-    pub(super) fn takes_plain_connections(&self) -> bool {
-        let matches_all = matches!(&self.expression, Expression::Call(name, hosts)
-            if name.eq_ignore_ascii_case("hostsni") && *hosts == ["*"]);
-        self.protocol == Protocol::Tcp && !self.has_tls && matches_all
-    }
-
     pub fn uses(&self, entry_point: &EntryPoint) -> bool {
         match self.entry_points.is_empty() {
             true => entry_point.is_default,
