@@ -1,12 +1,14 @@
 //! Tests `skep why` against the simulated Swarm.
 
-use crate::{host, serve, skep, support::leading_json};
+use crate::{host, serve, skep, skep_at, support::leading_json};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn healthy_swarm_is_fully_examined_in_read_only_mode() {
     let (demo, _dir) = serve("calm", &[]);
+    // Generating and reading the default period takes a second of CPU time in a debug build. On a busy
+    // machine, that can exceed the investigation's time limit.
     let (code, out, err) =
-        skep(&["-H", &host(&demo), "--read-only", "why", "shop_web", "--json"]).await;
+        skep_at(&host(&demo), "--read-only why shop_web --since 30s --json").await;
     assert_eq!(code, 0, "{out}{err}");
     assert!(leading_json(&out)["coverage"]["services"].as_u64() > Some(0), "{out}");
 }
