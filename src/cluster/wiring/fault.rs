@@ -136,6 +136,11 @@ pub enum FaultKind {
     SameRule {
         other: String,
     },
+    /// The TCP `router` of `other` gets every connection on the router's entry points.
+    TakenByTcpRouter {
+        router: String,
+        other: String,
+    },
     /// Traefik redirects the router's requests to HTTPS, which the router does not serve.
     NoHttps {
         router: String,
@@ -234,6 +239,7 @@ impl Fault {
             K::NameConflict { .. } => ("name-conflict", Router),
             K::MergedService { .. } => ("merged-service", Router),
             K::SameRule { .. } => ("same-rule", Router),
+            K::TakenByTcpRouter { .. } => ("taken-by-tcp-router", Router),
             K::NoHttps { .. } => ("no-https", Router),
             K::ProxyNetworkMissing { .. } => ("proxy-network-missing", Network),
             K::ArbitraryNetwork { .. } => ("arbitrary-network", Network),
@@ -301,6 +307,9 @@ impl Fault {
             K::SameRule { other } => {
                 format!("{service} and {other} have the same rule, so only one gets the requests")
             }
+            K::TakenByTcpRouter { router, other } => {
+                format!("the TCP router {router} sends the requests for {service} to {other}")
+            }
             K::NoHttps { router } => {
                 format!("Traefik redirects to HTTPS, which router {router} does not serve")
             }
@@ -366,13 +375,13 @@ impl Fault {
                 protocol.as_str()
             ),
             K::InvalidRule { error, .. } => error.fix(),
-K::InvalidMiddleware { error: MiddlewareError::TypeCount(_), .. } => "Give each middleware exactly one type.".into(),
-K::InvalidMiddleware { .. } => "Correct its value, and check it for an unset variable.".into(),
-K::HostNetwork => "Use an overlay network, or define the route in Traefik's file provider.".into(),
-K::RouteRemoved => "If that is unintended, check the rule and the other Traefik labels.".into(),
-K::PortClosed(fault) => fault.fix().into(),
-K::UnknownObject { kind: "TLS options", .. } => "Define them in a file, and add @file to their name.".into(),
-K::UnknownObject { name, .. } if name == "api@internal" => "Start Traefik with --api.".into(),
+            K::InvalidMiddleware { error: MiddlewareError::TypeCount(_), .. } => "Give each middleware exactly one type.".into(),
+            K::InvalidMiddleware { .. } => "Correct its value, and check it for an unset variable.".into(),
+            K::HostNetwork => "Use an overlay network, or define the route in Traefik's file provider.".into(),
+            K::RouteRemoved => "If that is unintended, check the rule and the other Traefik labels.".into(),
+            K::PortClosed(fault) => fault.fix().into(),
+            K::UnknownObject { kind: "TLS options", .. } => "Define them in a file, and add @file to their name.".into(),
+            K::UnknownObject { name, .. } if name == "api@internal" => "Start Traefik with --api.".into(),
             K::NoServiceChosen { .. } => "Add the router's service label.".into(),
             K::UnknownObject { kind, .. } => {
                 format!("Correct the name and its case, or start the service that defines the {kind}.")
@@ -385,6 +394,9 @@ K::UnknownObject { name, .. } if name == "api@internal" => "Start Traefik with -
                 "Rename one. Traefik's names are shared by all stacks.".into()
             }
             K::SameRule { .. } => "Change one rule, or set a priority.".into(),
+            K::TakenByTcpRouter { other, .. } => {
+                format!("Give that router an entry point of its own, because any visitor can reach {other}.")
+            }
             K::NoHttps { .. } => "Give the router tls=true and the HTTPS entry point, unless a load balancer ends TLS.".into(),
             K::ProxyNetworkMissing { network: Some(_), .. } => {
                 "Name a network that both are on, or attach the proxy.".into()

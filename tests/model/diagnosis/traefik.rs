@@ -283,6 +283,26 @@ fn error_about_another_file_router_is_not_the_answer() {
 }
 
 #[test]
+fn plain_tcp_catch_all_takes_a_site_down_unless_it_has_its_own_entry_point() {
+    let proxy =
+        traefik("v3.7", &[SWARM, "--entrypoints.a.address=:80", "--entrypoints.db.address=:5432"]);
+    let (rule, port) = ("tcp.routers.db.rule", "tcp.services.db.loadbalancer.server.port");
+    for (db_label, web_tls, is_down) in [
+        (("enable", "true"), "false", true),
+        (("enable", "true"), "true", false),
+        (("tcp.routers.db.entrypoints", "db"), "false", false),
+        (("tcp.routers.db.tls", "true"), "false", false),
+        ((rule, "HostSNI(`*`) && ClientIP(`10.0.0.0/8`)"), "false", false),
+    ] {
+        let labels = [(rule, "HostSNI(`*`)"), (port, "5432"), db_label];
+        let db = with_labels(spec("shop_db", &["proxy"]), &labels);
+        let store = swarm(&[proxy.clone(), web(&[("http.routers.web.tls", web_tls)]), db]).store();
+        let expected = Vec::from_iter(is_down.then_some(("taken-by-tcp-router", Down)));
+        assert_eq!(route_faults(&store), expected, "{db_label:?} {web_tls}");
+    }
+}
+
+#[test]
 fn new_redirect_to_https_is_a_danger_only_if_the_host_had_a_tls_router() {
     let on = |tls| web(&[("http.routers.web.entrypoints", "a"), ("http.routers.web.tls", tls)]);
     let redirect = [

@@ -109,6 +109,16 @@ impl Router {
         self.matches(Request { host: "any.invalid", path: "/" }) != Some(false)
     }
 
+    /// Returns true if the router gets every connection without TLS on its entry points. Traefik
+    /// tries TCP routers before HTTP routers, whatever their priorities.
+    pub(super) fn takes_plain_connections(&self) -> bool {
+        let wildcard = |function: &str, hosts: &[String]| {
+            (function == "hostsni" && hosts == ["*"]).then_some(true)
+        };
+        let matches_all = self.expression.evaluate(&wildcard) == Some(true);
+        self.protocol == Protocol::Tcp && !self.has_tls && matches_all
+    }
+
     pub fn uses(&self, entry_point: &EntryPoint) -> bool {
         match self.entry_points.is_empty() {
             true => entry_point.is_default,

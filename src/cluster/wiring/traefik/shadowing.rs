@@ -7,7 +7,9 @@ use crate::cluster::wiring::{Effect, FaultKind, Route};
 
 /// Adds the faults to `routes`, each of which comes with the service that defines its router.
 pub(super) fn add_faults(routes: &mut [(&Backend<'_>, Route)]) {
-    for (index, kind, effect) in find(routes) {
+    let mut faults = find(routes);
+    faults.extend(taken_by_tcp_routers(routes));
+    for (index, kind, effect) in faults {
         let (backend, route) = &mut routes[index];
         route.faults.push(backend.fault(kind, effect));
     }
@@ -18,8 +20,7 @@ fn find(routes: &[(&Backend<'_>, Route)]) -> Vec<(usize, FaultKind, Effect)> {
     let mut by_rule: HashMap<_, Vec<(usize, &Router)>> = HashMap::new();
     let (mut redirected, mut served) = (Vec::new(), HashSet::new());
     for (index, (backend, route)) in routes.iter().enumerate() {
-        let is_active =
-            backend.is_certain && !route.may_be_unused() && backend.is_loaded() && !route.is_down();
+        let is_active = is_active(backend, route);
         let router = route.router().filter(|r| r.proxy.is_some() && !r.hosts().is_empty());
         let Some(router) = router else { continue };
         if is_active && is_only_redirected(backend, router) {
@@ -60,6 +61,37 @@ fn find(routes: &[(&Backend<'_>, Route)]) -> Vec<(usize, FaultKind, Effect)> {
             if let Some((other, _)) = group.iter().find(is_rival) {
                 let other = routes[*other].0.service.name.to_string();
                 faults.push((index, FaultKind::SameRule { other }, Effect::Degraded));
+            }
+        }
+    }
+    faults
+}
+
+/// Returns true if Traefik certainly has the route's router.
+fn is_active(backend: &Backend<'_>, route: &Route) -> bool {
+    backend.is_certain && !route.may_be_unused() && backend.is_loaded() && !route.is_down()
+}
+
+/// Returns a fault for each plain HTTP router whose connections all go to a TCP router.
+fn taken_by_tcp_routers(routes: &[(&Backend<'_>, Route)]) -> Vec<(usize, FaultKind, Effect)> {
+    let active = routes.iter().enumerate().filter_map(|(index, (backend, route))| {
+        let is_served = is_active(backend, route) && backend.service.wants_tasks();
+        Some((index, *backend, route.router().filter(|_| is_served)?))
+    });
+    let mut faults = Vec::new();
+    for (_, owner, tcp) in active.clone().filter(|(.., router)| router.takes_plain_connections()) {
+        let entry_points = entry_points(owner, tcp);
+        for (index, _, http) in active.clone() {
+            let is_exposed =
+                http.protocol == Protocol::Http && !http.has_tls && http.proxy == tcp.proxy;
+            // A router that names no entry point also uses that of a database, and still works on
+            // the others. It is therefore down only if it has none left.
+            let used = Vec::from_iter(entry_points.iter().filter(|entry| http.uses(entry)));
+            let has_none_left =
+                !used.is_empty() && used.iter().all(|entry| tcp.uses(entry) && !entry.has_tls);
+            if is_exposed && has_none_left {
+                let (router, other) = (tcp.name.clone(), owner.service.name.to_string());
+                faults.push((index, FaultKind::TakenByTcpRouter { router, other }, Effect::Down));
             }
         }
     }
