@@ -8,7 +8,11 @@ use std::{
 use serde_json::Value;
 
 use super::{
-    lab::Lab, logs::create_logging_service, node_reach::config, reach::Ssh, support::wait,
+    lab::Lab,
+    logs::create_logging_service,
+    node_reach::config,
+    reach::Ssh,
+    support::{leading_json, wait},
     tui::LONG_TIMEOUT,
 };
 
@@ -229,6 +233,11 @@ pub fn reports_pruned_tasks_and_rotated_logs(lab: &Lab) {
     });
     assert_eq!(search("whole", "absent"), "");
     assert!(search("cut", "first").contains("rotated"));
+    let error_gaps = |name: &str| {
+        let report = leading_json(&lab.skep(1, &["errors", name, "--since=1h", "--json"]).1);
+        report["coverage"]["gaps"].as_array().unwrap().len()
+    };
+    assert_eq!(error_gaps("whole"), 0);
     lab.docker(1, &["service", "scale", "--detach", "whole=0"]);
     wait(LONG_TIMEOUT, "the task is gone", || {
         lab.docker(1, &["service", "ps", "-q", "whole"]).is_empty()
@@ -236,6 +245,7 @@ pub fn reports_pruned_tasks_and_rotated_logs(lab: &Lab) {
     lab.docker(1, &["service", "scale", "--detach", "whole=1"]);
     lab.wait_for_replicas("whole", "1");
     assert!(search("whole", "absent").contains("Swarm has pruned"));
+    assert_eq!(error_gaps("whole"), 1);
     wait(LONG_TIMEOUT * 3, "the notice", || {
         search("pruned", "absent").contains("Swarm has pruned")
     });

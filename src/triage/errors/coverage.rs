@@ -33,6 +33,11 @@ impl Coverage {
             for log in &service.unread {
                 add("Can't read the logs on", log.reason.clone(), &*log.host);
             }
+            let pruned_before = store.pruned_before(store.tasks_of(&service.service));
+            if pruned_before.is_some_and(|at| at > *service.period.start()) {
+                let reason = "Swarm has pruned older tasks".to_owned();
+                add("Earlier errors may be missing in", reason, &service.name);
+            }
             if service.ungrouped > 0 {
                 let rest = pluralize(service.ungrouped, "more error", "more errors");
                 add(
