@@ -130,6 +130,15 @@ async fn docker_cli_with_compose_deploys_in_order_from_the_ui() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn export_has_a_notice_only_if_it_prints_a_password() {
+    let (demo, _dir) = serve("calm", &[]);
+    for (stack, has_password) in [("shop", true), ("mon", false)] {
+        let (code, _, err) = skep(&["-H", &host(&demo), "stack", "export", stack]).await;
+        assert_eq!((code, err.contains("clear text")), (0, has_password), "{stack}: {err}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn export_to_a_dash_prints_the_file() {
     let (demo, dir) = serve("calm", &[]);
     let args = ["-H", &host(&demo), "stack", "export", "shop"];

@@ -4,7 +4,7 @@ use anyhow::Result;
 use serde_json::{Value, json};
 
 use super::{
-    EXIT_CHANGES,
+    CLEAR_TEXT_NOTICE, EXIT_CHANGES,
     list::{report_unreadable, stack_not_found},
 };
 use crate::{
@@ -52,7 +52,7 @@ pub(super) async fn run(
             let notice = format!("{edits} an edit of the stack's file. See the comments.");
             print_notices(&drift.warnings);
             if text != DriftOverride::new(drift, &store, false).text {
-                print_notices(&["The output has passwords or tokens in clear text. Check it before you commit or share it.".into()]);
+                print_notices(&[CLEAR_TEXT_NOTICE.into()]);
             }
             print_notices(&Vec::from_iter((!manual_edits.is_empty()).then_some(notice)));
             text

@@ -8,6 +8,7 @@ use std::{
 
 use anyhow::{Context, Error, Result, bail};
 
+use super::CLEAR_TEXT_NOTICE;
 use crate::{
     action::{
         compose::{ConfigStyle, Export},
@@ -32,8 +33,8 @@ pub(super) async fn run(cluster: &ClusterTarget, name: &str, dir: Option<&Path>)
     let read = async |engine: &Engine| read_stack(engine, name).await;
     let (loaded, source) = load_cluster(cluster, read).await.map_err(Error::msg)?;
     let source = source?;
-    let export =
-        source.export(if dir.is_some() { ConfigStyle::Files } else { ConfigStyle::External });
+    let style = if dir.is_some() { ConfigStyle::Files } else { ConfigStyle::External };
+    let export = source.export(style);
     let mut deploy = DeployOptions::from_text(name, export.text.clone());
     let mut notices = Vec::new();
     if let Some(dir) = dir {
@@ -49,6 +50,9 @@ pub(super) async fn run(cluster: &ClusterTarget, name: &str, dir: Option<&Path>)
         if !source.export(ConfigStyle::Files).configs.is_empty() {
             notices.push("configs are external. Use -o DIR to export their content.".into());
         }
+    }
+    if export.text != source.masked().export(style).text {
+        notices.push(CLEAR_TEXT_NOTICE.into());
     }
     if !export.secrets.is_empty() {
         notices.push(format!(
