@@ -120,6 +120,25 @@ fn identical_deploy_writes_nothing() {
 }
 
 #[test]
+fn image_that_was_set_by_hand_is_reported_if_the_deploy_keeps_it() {
+    for (in_file, current, sent, is_reported) in [
+        ("web:1", "web:2", "web:2", true),
+        ("web:1", "web:2", "web:1", false),
+        ("web", "web:latest@sha256:aa", "web:latest@sha256:aa", false),
+        ("docker.io/library/web:1", "web:1@sha256:aa", "web:1@sha256:aa", false),
+    ] {
+        let [body, stored] = [(sent_spec(), sent), (stored(), current)].map(|(mut spec, image)| {
+            spec["Labels"]["com.docker.stack.image"] = in_file.into();
+            spec["TaskTemplate"]["ContainerSpec"]["Image"] = image.into();
+            spec
+        });
+        let warnings = plan(&recording(body, stored)).changes.remove(0).warnings;
+        let kept = warnings.iter().any(|warning| matches!(warning, StackWarning::ImageKept { .. }));
+        assert_eq!(kept, is_reported, "{in_file} {current} {sent}");
+    }
+}
+
+#[test]
 fn unchanged_service_with_missing_tasks_is_reported_and_awaited() {
     let recording = recording(sent_spec(), stored());
     let plan = |swarm: Cluster| StackPlan::new(ClusterNo(0), &recording, &swarm.store());

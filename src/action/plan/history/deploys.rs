@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::{
     cluster::{
         IMAGE_LABEL, STACK_LABEL, Service, SpecVersion, StackDeploy, Timestamp, UnfinishedDeploy,
-        without_scale,
+        reference_key, without_scale,
     },
     order::Order,
 };
@@ -290,9 +290,9 @@ fn matches_image_label(spec: &Value) -> bool {
     image_label(spec).as_str().is_none_or(|label| is_same_image(label, image))
 }
 
-/// Returns true if `image` is the image that a Compose file names, ignoring digests.
-pub(super) fn is_same_image(label: &str, image: &str) -> bool {
-    let tag = |image: &str| image.split('@').next().unwrap_or_default().to_owned();
-    let (label, image) = (tag(label), tag(image));
-    label == image || format!("{label}:latest") == image
+/// Returns true if `image` is the image that a Compose file names, ignoring digests. The Docker CLI
+/// shortens a name such as `docker.io/library/nginx` when it adds the digest.
+pub(in crate::action::plan) fn is_same_image(label: &str, image: &str) -> bool {
+    let key = |image: &str| reference_key(image.split('@').next().unwrap_or_default());
+    key(label) == key(image)
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use self::deploys::DEPLOY_WINDOW;
+pub(super) use self::deploys::is_same_image;
 pub use self::{
     drift::detect_drift,
     stack::{PastDeploy, PastService, past_deploys},

@@ -282,6 +282,7 @@ impl StackPlan {
                 change.warnings.extend(plan_risks::undone_rotations(change, store));
                 let overwritten = drift.and_then(|drift| plan_risks::reverted_drift(change, drift));
                 change.warnings.extend(overwritten);
+                change.warnings.extend(plan_risks::kept_image(change));
                 if recording.is_from_compose_spec() {
                     change.warnings.extend(plan_risks::reparsed_variables(change));
                 }

@@ -14,11 +14,12 @@ use crate::{
             Risk,
             document::replicas,
             effects::{WiringChange, subnets, volumes::split_risks},
+            history::is_same_image,
         },
         spec::{StackObject, VolumeChange, image::image_of},
     },
     cluster::{
-        Drift, FieldDiff, ServiceDrift, Store, field_label,
+        Drift, FieldDiff, IMAGE_LABEL, ServiceDrift, Store, field_label,
         rotation::{is_truncated_version, rotation_family},
         spec::{TRANSFER_LABEL, is_stopped_spec, items, variables},
     },
@@ -211,6 +212,16 @@ pub(super) fn reverted_drift(change: &StackChange, drift: &Drift) -> Option<Stac
         _ => lost.iter().map(|field| field_label(&field.path)).collect(),
     };
     Some(StackWarning::RevertsDrift { changes, by: drift.causes.last().cloned() })
+}
+
+/// Warns if a service keeps an image that was set by hand. Unless the Docker CLI resolves every image,
+/// it keeps the current one for as long as the file's image equals the label of the last deploy.
+pub(super) fn kept_image(change: &StackChange) -> Option<StackWarning> {
+    let (image, in_file) =
+        (image_of(&change.after)?, change.after["Labels"][IMAGE_LABEL].as_str()?);
+    let is_kept = image_of(&change.before) == Some(image) && !is_same_image(in_file, image);
+    let tag = |image: &str| image.split('@').next().unwrap_or_default().to_owned();
+    is_kept.then(|| StackWarning::ImageKept { image: tag(image), in_file: tag(in_file) })
 }
 
 /// Warns about variables whose new value is the old one with its quotes, variable references or

@@ -125,6 +125,8 @@ pub enum StackWarning {
     NoDigest { images: Vec<String>, cause: Option<String> },
     /// An image keeps its digest, because the registry could not be queried.
     DigestKept { image: String, digest: String, cause: String },
+    /// A service keeps an image that was set by hand, instead of the one in the Compose files.
+    ImageKept { image: String, in_file: String },
     /// Unchanged services are written to refresh their registry credentials.
     CredentialsRefreshed { services: Vec<String> },
     /// Unchanged services keep their old credentials, because a write would run them again.
@@ -271,6 +273,7 @@ impl StackWarning {
             | Self::UpdateInProgress
             | Self::NoDigest { .. }
             | Self::DigestKept { .. }
+            | Self::ImageKept { .. }
             | Self::CredentialsSkipped { .. }
             | Self::RefreshResumesUpdate { .. }
             | Self::CredentialsLost { .. }
@@ -462,6 +465,11 @@ impl fmt::Display for StackWarning {
                 f,
                 "{image} stays at {}…, because the registry returned no digest ({cause}).",
                 digest.get(..19).unwrap_or(digest)
+            ),
+            Self::ImageKept { image, in_file } => write!(
+                f,
+                "Stays on {image}, although the file has {in_file}. Use --resolve-image=always to \
+                 revert it."
             ),
             Self::CredentialsRefreshed { services } => write!(
                 f,
