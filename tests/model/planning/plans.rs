@@ -571,6 +571,14 @@ fn update_warns_when_new_tasks_are_unschedulable() {
         spec["UpdateConfig"]["Order"] = "start-first".into();
     });
     assert_eq!(start_first.steps[0].task_summary, "no task can be replaced; 2 tasks keep running");
+    let excluded = plan_of(&c, &|spec| {
+        spec["TaskTemplate"]["Placement"]["Constraints"] = json!(["node.labels.zone==none"]);
+        spec["UpdateConfig"]["Order"] = "start-first".into();
+    });
+    assert_eq!(
+        excluded.steps[0].task_summary,
+        "no task can be replaced; 2 tasks may stop when Swarm rechecks the constraints"
+    );
 
     // The tasks of a global service do not wait for each other.
     let mut global = c.clone();

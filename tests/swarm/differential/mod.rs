@@ -35,6 +35,8 @@ struct Outcome {
     is_accepted: bool,
     /// Running tasks that were replaced or stopped.
     restarts: u64,
+    /// Those of the `restarts` that a change to the task's node has caused, instead of the update.
+    evictions: u64,
     /// Slots with a task that found no node.
     unplaced: u64,
     /// Those of the unplaced slots in which no old task is still running.
@@ -146,7 +148,9 @@ fn compare(attempt: &Attempt, outcome: &Outcome, next_plan: &Value) -> Option<&'
     let unplaced = service["unplaced"].as_u64();
 
     let is_upper_bound = service["restarts_is_upper_bound"] == true;
-    if outcome.restarts > restarts || outcome.restarts < restarts && !is_upper_bound {
+    // Whether a node changes is a matter of chance, because other cases attach networks to it.
+    let by_update = outcome.restarts - outcome.evictions;
+    if by_update > restarts || outcome.restarts < restarts && !is_upper_bound {
         return Some("wrong number of replaced tasks");
     }
     // A stalled update has not yet created all of the tasks that would find no node. With
@@ -170,9 +174,12 @@ impl Outcome {
         let slots: BTreeSet<&str> = unplaced.map(|(_, task)| task.slot.as_str()).collect();
         let running = after.tasks.values().filter(|task| task.is_running());
         let occupied: BTreeSet<&str> = running.map(|task| task.slot.as_str()).collect();
+        let evicted =
+            stopped.clone().filter(|(id, _)| after.tasks.get(*id).is_some_and(Task::is_evicted));
         Self {
             is_accepted: attempt.deploy.status.success(),
             restarts: stopped.count() as u64,
+            evictions: evicted.count() as u64,
             unplaced: slots.len() as u64,
             vacant: slots.difference(&occupied).count() as u64,
             is_stalled: after.is_updating,

@@ -46,6 +46,11 @@ impl Task {
         self.is_desired() && self.state == "pending" && !self.error.is_empty()
     }
 
+    /// Returns true if Swarm stopped the task because its node violates the service's constraints.
+    pub fn is_evicted(&self) -> bool {
+        self.error == "assigned node no longer meets constraints"
+    }
+
     /// The desired state of a job's task is `complete`.
     fn is_desired(&self) -> bool {
         matches!(self.desired_state.as_str(), "running" | "complete")

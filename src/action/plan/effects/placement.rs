@@ -6,6 +6,7 @@ use super::{
     Prediction, SpecUpdate, Starts, Turnover,
     reruns::count_outdated_in_unfinished_update,
     scaling::{running, scale_up_summary},
+    turnover::running_tasks,
 };
 use crate::{
     action::{
@@ -14,7 +15,8 @@ use crate::{
     },
     cluster::{
         EndpointMode, Mode, OldTasks, PlacementCapacity, Platform, Port, PublishMode, Resources,
-        Service, ServiceId, StartFirstConflict, Store, placement_capacity, start_first_conflict,
+        Service, ServiceId, StartFirstConflict, Store, Task, placement_capacity,
+        start_first_conflict, unmet_constraint,
     },
     text::pluralize,
 };
@@ -73,7 +75,8 @@ pub(super) fn predict(
         }
         outcome.stalled_after = Some(0);
         outcome.unplaced = (outcome.unplaced + outdated).min(space.desired);
-        outcome.summary = Some(format!("no task can be replaced; {}", keep_running(surviving)));
+        let rest = keep_running(surviving, &updated, store);
+        outcome.summary = Some(format!("no task can be replaced; {rest}"));
     } else if space.tasks == 0 && outdated > 0 {
         let first_batch = match policy["Parallelism"].as_u64() {
             Some(0) => outdated,
@@ -82,7 +85,7 @@ pub(super) fn predict(
         let mut summary = stop_without_replacement(first_batch);
         match surviving - first_batch {
             0 => outcome.risks.push(Risk::UpdateCausesOutage),
-            rest => summary += &format!("; {}", keep_running(rest)),
+            rest => summary += &format!("; {}", keep_running(rest, &updated, store)),
         }
         outcome.stalled_after = Some(first_batch);
         // The updater takes slots in any order, so it may stall on slots without a running task.
@@ -109,8 +112,17 @@ fn stop_without_replacement(tasks: u64) -> String {
     format!("{stops} and no replacement can start")
 }
 
-fn keep_running(tasks: u64) -> String {
-    pluralize(tasks, "task keeps running", "tasks keep running")
+/// Describes the old tasks that a stalled update leaves. After any change to a node, and after an
+/// election, Swarm stops those whose node violates the constraints of the `updated` service.
+fn keep_running(tasks: u64, updated: &Service, store: &Store) -> String {
+    let is_excluded = |task: &Task| {
+        let node = task.node.as_ref().and_then(|id| store.node(id));
+        node.is_some_and(|node| unmet_constraint(&updated.constraints, node).is_some())
+    };
+    match running_tasks(updated, store).into_iter().any(is_excluded) {
+        true => pluralize(tasks, "task", "tasks") + " may stop when Swarm rechecks the constraints",
+        false => pluralize(tasks, "task keeps running", "tasks keep running"),
+    }
 }
 
 /// Returns the service that `spec` creates, with the fields that decide where its tasks run.
