@@ -161,6 +161,13 @@ impl Store {
     }
 
     pub(super) fn record_sockets(&mut self, check: SocketCheck, at: Timestamp) {
+        let known = self.evidence.get_mut(&check.query.service).and_then(|e| e.sockets.as_mut());
+        if let Some((known, read_at)) = known
+            && *known == check
+            && read_at.age(at) < EVIDENCE_VALIDITY
+        {
+            return *read_at = at;
+        }
         // Sockets also decide about the routes to the service, and about its clients.
         self.dirty.swarm = true;
         let with_errors = self.evidence.iter().filter(|(_, evidence)| {

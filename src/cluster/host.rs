@@ -205,7 +205,8 @@ impl Store {
         }
         self.hosts.insert(id.clone(), Host { read_at: at, reading, leftovers, proxies });
         self.bump_revision(DataKind::Nodes);
-        self.dirty.nodes.insert(id);
+        // A round reads many nodes, so the cluster-wide rules are throttled as they are for tasks.
+        self.dirty.node_tasks.insert(id);
     }
 
     /// Returns the service of a container that runs although its task has ended.

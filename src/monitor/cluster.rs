@@ -44,9 +44,7 @@ impl MonitoredCluster {
         config: &MonitorConfig,
         log: fn(String),
     ) -> Self {
-        if !config.host_interval.is_zero() {
-            watcher.read_connected_nodes();
-        }
+        watcher.watch(|list| list.connected_nodes = !config.host_interval.is_zero());
         Self {
             metrics: ClusterMetrics::new(&name, watcher.now()),
             name,

@@ -19,12 +19,12 @@ use super::{
 use crate::{
     access::{clock::wall_clock, nodes::sockets::read_sockets, panics::catch_panic},
     cluster::{
-        Delta, HostQuery, HostReading, Liveness, Login, NodeId, SocketCheck, SocketQuery, Store,
-        Task, TaskOutput, Timestamp,
+        Delta, HostQuery, HostReading, Liveness, Login, NodeId, SocketCheck, SocketQuery, Task,
+        TaskOutput,
     },
     connect::{Connector, Endpoint},
     engine::Engine,
-    triage::evidence::{EvidenceKey, EvidenceRequest, entrance_evidence},
+    triage::evidence::{EvidenceKey, EvidenceRequest},
 };
 
 /// The number of requests that run at once on one node. sshd allows ten sessions per connection.
@@ -34,8 +34,6 @@ const MAX_CONCURRENT_READS: usize = 32;
 const MAX_CONCURRENT_JOURNALS: usize = 4;
 /// How long the host of a node that is down gets to respond.
 const LOST_HOST_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time allowed for reading the nodes before routes are judged.
-const ENTRANCE_TIMEOUT: Duration = Duration::from_secs(6);
 const NO_ACCESS: &str = "node access is not configured";
 
 /// The response to one request. It has no delta if nothing was learned.
@@ -43,12 +41,12 @@ pub type Collected = (EvidenceKey, Option<Delta>);
 
 /// Reads evidence from one cluster until a deadline. It never prompts and never writes.
 pub struct Collector {
-    access: LogAccess,
+    pub(super) access: LogAccess,
     /// The endpoints of the cluster's other managers, each with its node once it has responded.
     managers: Vec<(Endpoint, OnceCell<Option<EngineOfNode>>)>,
     /// The nodes that may be behind those endpoints.
     manager_nodes: Vec<NodeId>,
-    deadline: Instant,
+    pub(super) deadline: Instant,
     permits: NodePermits,
     journal_permits: Semaphore,
     errors: ErrorReader,
@@ -245,14 +243,5 @@ async fn liveness(host: Connector, node: &NodeId, deadline: Instant) -> Liveness
         Ok(Ok(info)) if info.node.as_ref() == Some(node) => Liveness::EngineResponds,
         Ok(Ok(_)) => Liveness::LeftSwarm,
         Ok(Err(_)) | Err(_) => Liveness::EngineStopped,
-    }
-}
-
-/// Reads the nodes into `store` if its routes depend on a standalone proxy or on the routing mesh.
-pub async fn add_entrances(store: &mut Store, access: LogAccess, at: Timestamp) {
-    let collector = Collector::new(access, Default::default(), Instant::now() + ENTRANCE_TIMEOUT);
-    let mut responses = collector.collect(entrance_evidence(store, at));
-    while let Some((_, delta)) = responses.next().await {
-        delta.into_iter().for_each(|delta| store.apply(delta, at));
     }
 }

@@ -12,6 +12,7 @@ mod drift;
 mod driver;
 mod evidence;
 mod export;
+mod investigate;
 mod load;
 mod logs;
 mod network;
@@ -41,8 +42,9 @@ pub use connection::{
 };
 pub use content::read_content;
 pub use driver::{Driver, start_deploy, unchanged_records};
-pub use evidence::{Collected, Collector, add_entrances};
+pub use evidence::{Collected, Collector};
 pub use export::read_stack;
+pub use investigate::add_route_evidence;
 pub use logs::{
     LogEvent, LogLine, LogQuery, LogSelection, ReadLogsError,
     access::LogAccess,

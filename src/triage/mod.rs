@@ -1,13 +1,14 @@
 //! Problem detection: what is wrong, why, since when, what changed beforehand, and how to fix it.
 //!
 //! A [`rule::Rule`] is a pure function that inspects the model ([`context::Context`]) and may
-//! return a finding. `grouping` merges findings with a common cause into one [`Problem`], and
-//! problems are ranked by user impact. [`Triage`] updates the problems incrementally as the model
+//! return a finding. `grouping` merges the findings of one object into a [`Problem`], and `causes`
+//! groups the problems along their [`CauseEdge`]s. Problems are ranked by user impact. [`Triage`] updates the problems incrementally as the model
 //! changes, and tracks which of them recur, are resolved, or have been acknowledged.
 //!
 //! This module has no clock and does no I/O. Parsing of engine errors belongs in `error_class`.
 
 mod blast_radius;
+mod causes;
 mod context;
 mod detection;
 mod error_class;
@@ -31,9 +32,11 @@ mod tracker;
 mod upstream;
 mod urgency;
 pub mod why;
+mod wording;
 
 pub use crate::text::pluralize;
 pub use blast_radius::{BlastRadius, ServiceImpact, blast_radius};
+pub use causes::{CauseEdge, ServerFault};
 pub use context::{Context, ServiceContext};
 pub use next_steps::{NextStep, next_steps};
 pub use onset::Onset;
@@ -45,6 +48,7 @@ pub use thresholds::{GRACE, Thresholds};
 pub use tracker::{Quiet, SuppressedProblem, Triage};
 pub use urgency::Urgency;
 pub(crate) use urgency::rank;
+pub use wording::{Statement, Wording};
 
 use std::sync::Arc;
 
@@ -129,10 +133,10 @@ pub struct Problem {
     pub subject: Subject,
     /// The display name of the affected object.
     pub object: String,
+    /// The parts from which `message` and `brief` are rendered.
+    pub wording: Wording,
     /// A one-line summary that includes the relevant numbers.
     pub message: String,
-    /// The start of the message, without its cause and the consequences for other objects.
-    pub summary: String,
     /// A short summary to append to the object's name, such as ` is crash-looping: exit 3`.
     /// Empty if the message does not start with that name.
     pub brief: String,
@@ -140,10 +144,8 @@ pub struct Problem {
     pub since: Onset,
     /// The ID of the rule that identified the cause.
     pub cause: Option<RuleId>,
-    /// The cause as a clause, such as `exit 3, 8 failures`. Empty if there is no separate cause.
-    pub cause_summary: String,
     /// Another object that caused the problem, such as a drained node or a server that is down.
-    pub caused_by: Option<Subject>,
+    pub caused_by: Option<CauseEdge>,
     /// The nodes on which the fault lies, if neither the subject nor the evidence shows them.
     pub nodes: Vec<NodeId>,
     /// The error from a log that explains the problem. No other field contains log text, so a front
@@ -208,8 +210,16 @@ impl Problem {
 
     /// Returns true if the affected service is down, even if another symptom leads the problem.
     pub fn is_service_down(&self) -> bool {
-        let own = self.related.iter().filter(|related| related.subject == self.subject);
-        own.map(|related| related.rule).chain([self.rule]).any(|rule| rule == RuleId::ServiceDown)
+        self.own_findings().any(|own| own.rule == RuleId::ServiceDown)
+    }
+
+    /// Returns this problem, followed by the grouped problems of the same object.
+    fn own_findings(&self) -> impl Iterator<Item = &Self> {
+        self.with_related().filter(|other| other.subject == self.subject)
+    }
+
+    pub fn is_caused_by(&self, subject: &Subject) -> bool {
+        self.caused_by.as_ref().is_some_and(|edge| edge.subject() == *subject)
     }
 
     /// Returns a key that identifies the problem over time.

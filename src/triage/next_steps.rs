@@ -3,7 +3,7 @@
 use crate::{
     cluster::{Mount, NodeId, Overlap, Repin, Service, Store, Subject, without_temporary_changes},
     text::is_valid_host,
-    triage::{Family, Problem, Remedy, RuleId},
+    triage::{CauseEdge, Family, Problem, Remedy, RuleId},
 };
 
 const MAX_NEXT_STEPS: usize = 3;
@@ -66,8 +66,8 @@ fn command(store: &Store, problem: &Problem, remedy: Remedy) -> Option<String> {
 
 /// Returns the node that causes `problem` only because it is drained or paused.
 fn inactive_node<'p>(store: &Store, problem: &'p Problem) -> Option<&'p NodeId> {
-    let Some(Subject::Node(id)) = &problem.caused_by else { return None };
-    (problem.cause == Some(RuleId::NoNodeAvailable) && store.node(id)?.is_up()).then_some(id)
+    let Some(CauseEdge::OnlyNode(id)) = &problem.caused_by else { return None };
+    store.node(id)?.is_up().then_some(id)
 }
 
 /// Returns the command that starts the stopped service behind `problem` again.

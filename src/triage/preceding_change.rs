@@ -4,7 +4,8 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    Family, GRACE, Onset, PrecedingChange, Problem, Remedy, RuleId, Severity, context::nanos,
+    CauseEdge, Family, GRACE, Onset, PrecedingChange, Problem, Remedy, RuleId, Severity,
+    context::nanos,
 };
 use crate::cluster::{
     Disruption, DisruptionKind, EntryCategory, Mode, PastChange, Service, ServiceId, Store,
@@ -207,7 +208,7 @@ fn disruption<'s>(store: &'s Store, problem: &Problem, since: Onset) -> Option<&
         let is_named = problem
             .caused_by
             .as_ref()
-            .and_then(Subject::service)
+            .and_then(CauseEdge::service)
             .is_none_or(|id| *id == event.service);
         is_named
             && event.may_affect(service)
@@ -424,11 +425,7 @@ pub(super) fn annotate_with_changes(
     note_later_change(store, problem, since);
     let after = other.filter(|event| event.kind != DisruptionKind::Updated);
     if let Some(after) = after.as_ref().filter(|event| event.until.is_none()) {
-        let description = format!(", after {} was {}", after.name, describe_disruption(after));
-        problem.message += &description;
-        if !problem.brief.is_empty() {
-            problem.brief += &description;
-        }
+        problem.wording.after = Some(format!("{} was {}", after.name, describe_disruption(after)));
         let is_scaled_to_zero = |service: &Service| service.mode == Mode::Replicated(0);
         match after.kind {
             DisruptionKind::Stopped(from)

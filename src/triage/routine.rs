@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{
-    Family, Problem, RuleId,
+    CauseEdge, Family, Problem, RuleId,
     preceding_change::{is_after, may_be_caused_by_dependency},
     rules::{service::STARTUP_GRACE, transfer::is_planned_stop},
 };
@@ -74,7 +74,7 @@ impl Problem {
         };
         let wiring = store.wiring();
         let in_spec = wiring.dependencies_of(&client.id).flat_map(|dependency| &dependency.servers);
-        let in_log = self.caused_by.as_ref().and_then(Subject::service);
+        let in_log = self.caused_by.as_ref().and_then(CauseEdge::service);
         let mut changes =
             in_spec.chain(in_log).filter_map(|id| store.spec_changed_at(store.service(id)?));
         changes.any(|at| at.age(changed_at).max(changed_at.age(at)) <= DEPLOY_SPREAD)

@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
-use super::{Context, Onset, Remedy, RuleId, ServiceContext, Severity};
+use super::{
+    CauseEdge, Context, Onset, Remedy, RuleId, ServiceContext, Severity, Statement, Wording,
+};
 use crate::{
     cluster::{Node, NodeId, Subject, Task, TaskId, Timestamp},
     logs::StatedError,
+    text::pluralize,
 };
 
 /// Determines how a rule's findings are grouped into problems.
@@ -111,14 +114,8 @@ impl Rule {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     pub severity: Severity,
-    /// A one-line summary with the relevant numbers. For a cause, this is a lowercase clause that
-    /// is appended to the symptom's message.
-    pub message: String,
-    /// A shorter form of `message`. For a symptom, this is the text after the object's name. For a
-    /// cause, it is a clause such as `exit 3, 8 failures`.
-    pub brief: Option<String>,
-    /// The byte offset in `message` where consequences are inserted, ahead of any details.
-    pub consequences_offset: usize,
+    /// The text. For a cause, the statement is a lowercase clause that follows the symptom's.
+    pub wording: Wording,
     /// When the condition started.
     pub since: Onset,
     /// An explanation of the probable cause, in full sentences.
@@ -130,13 +127,15 @@ pub struct Finding {
     /// The affected object, if it differs from the one that was checked.
     pub about: Option<Subject>,
     /// Another object that caused the finding, such as a node that went down with its tasks.
-    pub caused_by: Option<Subject>,
+    pub caused_by: Option<CauseEdge>,
     /// Overrides the rule's impact with a lower value.
     pub impact: Option<u8>,
     /// True if the finding has no ongoing effect. Such a finding ranks below current symptoms.
     pub is_resolved: bool,
     /// True for a symptom whose message already has its cause, so that none is appended.
     pub names_cause: bool,
+    /// True for a symptom that needs no cause, because a replacement task is starting.
+    pub is_recovering: bool,
     /// The nodes on which the fault lies, if neither the subject nor the evidence shows them.
     pub nodes: Vec<NodeId>,
     /// The error from a log that supports the finding.
@@ -155,13 +154,10 @@ pub struct Evidence {
 }
 
 impl Finding {
-    pub fn new(severity: Severity, message: impl Into<String>, since: impl Into<Onset>) -> Self {
-        let message = message.into();
+    pub fn new(severity: Severity, message: impl Into<Statement>, since: impl Into<Onset>) -> Self {
         Self {
             severity,
-            consequences_offset: message.len(),
-            message,
-            brief: None,
+            wording: message.into().into(),
             since: since.into(),
             explanation: String::new(),
             evidence: Vec::new(),
@@ -171,31 +167,51 @@ impl Finding {
             impact: None,
             is_resolved: false,
             names_cause: false,
+            is_recovering: false,
             nodes: Vec::new(),
             logged_error: None,
         }
     }
 
-    pub fn critical(message: impl Into<String>, since: impl Into<Onset>) -> Self {
+    pub fn critical(message: impl Into<Statement>, since: impl Into<Onset>) -> Self {
         Self::new(Severity::Critical, message, since)
     }
 
-    pub fn warning(message: impl Into<String>, since: impl Into<Onset>) -> Self {
+    pub fn warning(message: impl Into<Statement>, since: impl Into<Onset>) -> Self {
         Self::new(Severity::Warning, message, since)
     }
 
-    pub fn advice(message: impl Into<String>) -> Self {
+    pub fn advice(message: impl Into<Statement>) -> Self {
         Self::new(Severity::Advice, message, Onset::Unknown)
     }
 
     /// Creates a finding that explains a symptom and is reported together with it.
-    pub fn cause(message: impl Into<String>) -> Self {
+    pub fn cause(message: impl Into<Statement>) -> Self {
         Self::new(Severity::Warning, message, Onset::Unknown)
     }
 
-    /// Appends `details` to the message, after the point where consequences are inserted.
-    pub fn details(mut self, details: &str) -> Self {
-        self.message += details;
+    /// Extends the statement, but not its short form.
+    pub fn elaborate(mut self, more: &str) -> Self {
+        self.wording.statement.extend(more);
+        self
+    }
+
+    /// Extends the statement and its short form.
+    pub fn suffix(mut self, more: &str) -> Self {
+        self.wording.brief.iter_mut().for_each(|brief| *brief += more);
+        self.elaborate(more)
+    }
+
+    /// Sets [`Wording::condition`].
+    pub fn condition(mut self, condition: &'static str) -> Self {
+        self.wording.condition = Some(condition);
+        self
+    }
+
+    /// Mentions the number of affected tasks at the end of the message, unless it is zero.
+    pub fn affected_tasks(mut self, count: usize) -> Self {
+        self.wording.details =
+            (count > 0).then(|| format!("{} affected", pluralize(count, "task", "tasks")));
         self
     }
 
@@ -207,7 +223,7 @@ impl Finding {
 
     /// Sets the short summary, which is used when the full message does not fit.
     pub fn brief(mut self, brief: impl Into<String>) -> Self {
-        self.brief = Some(brief.into());
+        self.wording.brief = Some(brief.into());
         self
     }
 
@@ -223,13 +239,17 @@ impl Finding {
         self
     }
 
-    /// Adds up to five of `tasks` as evidence.
+    /// Adds up to five of `tasks` as evidence. The logged reason for the exit of the first one
+    /// belongs to that failure, whichever rule reports it.
     pub fn tasks<'t>(
         mut self,
         cx: &Context<'_>,
         tasks: impl IntoIterator<Item = &'t Task>,
     ) -> Self {
-        self.evidence.extend(tasks.into_iter().take(5).map(|t| Evidence::task(cx, t)));
+        let tasks = Vec::from_iter(tasks.into_iter().take(5));
+        let reason = || cx.store.crash_reason(tasks.first()?).cloned();
+        self.logged_error = self.logged_error.or_else(reason);
+        self.evidence.extend(tasks.iter().map(|task| Evidence::task(cx, task)));
         self
     }
 

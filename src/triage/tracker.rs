@@ -189,6 +189,11 @@ impl Triage {
         false
     }
 
+    /// Makes the next update run the swarm-wide rules if a change is waiting for them.
+    pub fn expedite_swarm_check(&mut self) {
+        self.swarm_checked_at = None;
+    }
+
     /// Evaluates only the swarm-wide rules. Used when no other data is arriving.
     pub fn evaluate_swarm(&mut self, store: &Store, now: Timestamp) -> bool {
         self.evaluate(store, now, Subject::Other);

@@ -2,11 +2,10 @@
 
 use std::net::IpAddr;
 
-use super::{Context, ServiceContext};
+use super::{Context, ServerFault, ServiceContext};
 use crate::{
     cluster::{
-        EVIDENCE_VALIDITY, Fault, FaultStage, HostReference, ListenFault, Origin, Service, Store,
-        Topology,
+        EVIDENCE_VALIDITY, Fault, FaultStage, HostReference, Origin, Service, Store, Topology,
     },
     logs::{ErrorKind, StatedError},
 };
@@ -22,10 +21,7 @@ pub(super) struct Server<'s> {
 /// The confirmed reason that a client can't connect to a server.
 pub(super) enum Obstacle<'s> {
     Unresolvable(Fault),
-    /// The server is stopped or scaled to 0.
-    Stopped(&'s Service),
-    Down(&'s Service),
-    NotListening(&'s Service, ListenFault),
+    Server(&'s Service, ServerFault),
     /// The server has a virtual IP, which doesn't work on the client's node of this name.
     NoIpvs(&'s str),
 }
@@ -129,38 +125,27 @@ impl<'s> Server<'s> {
             return Some(Obstacle::Unresolvable(fault));
         }
         if !service.wants_tasks() {
-            return Some(Obstacle::Stopped(service));
+            let fault =
+                if service.is_stopped() { ServerFault::Stopped } else { ServerFault::ScaledToZero };
+            return Some(Obstacle::Server(service, fault));
         }
         if ServiceContext::new(cx, service).stable_count() == 0 {
-            return Some(Obstacle::Down(service));
+            return Some(Obstacle::Server(service, ServerFault::Down));
         }
         let (check, read_at) =
             cx.store.sockets(service).filter(|_| kind != ErrorKind::NameNotResolved)?;
-        let fault = check.fault_on(self.port?.into())?;
-        cx.is_recent(read_at, EVIDENCE_VALIDITY).then_some(Obstacle::NotListening(service, fault))
+        let fault = ServerFault::NotListening(check.fault_on(self.port?.into())?);
+        cx.is_recent(read_at, EVIDENCE_VALIDITY).then_some(Obstacle::Server(service, fault))
     }
 }
 
-impl<'s> Obstacle<'s> {
-    /// Returns the server, if the obstacle lies there.
-    pub fn server(&self) -> Option<&'s Service> {
-        match self {
-            Self::Unresolvable(_) | Self::NoIpvs(_) => None,
-            Self::Stopped(server) | Self::Down(server) | Self::NotListening(server, _) => {
-                Some(server)
-            }
-        }
-    }
-
+impl Obstacle<'_> {
     /// Describes the obstacle in a clause without a final period.
     pub fn cause(&self) -> String {
         match self {
             Self::Unresolvable(fault) => fault.cause(),
-            Self::Stopped(server) if server.is_stopped() => format!("{} is stopped", server.name),
-            Self::Stopped(server) => format!("{} is scaled to 0", server.name),
             Self::NoIpvs(node) => format!("{node} has no IPVS"),
-            Self::Down(server) => format!("{} is down", server.name),
-            Self::NotListening(server, fault) => format!("{} {fault}", server.name),
+            Self::Server(server, fault) => format!("{} {fault}", server.name),
         }
     }
 }

@@ -11,15 +11,12 @@
 //! A one-shot command instead starts from a loaded store and calls [`Watcher::evaluate_all`].
 
 mod connection;
-mod host_requests;
 mod investigation;
-mod request_limits;
-mod volume_requests;
 
 use std::{borrow::Cow, collections::HashMap, sync::Arc, time::Duration};
 
+use self::connection::ConnectionHistory;
 pub use self::connection::{Connection, ConnectionState};
-use self::{connection::ConnectionHistory, investigation::Investigation};
 use crate::{
     access::NodeAccessStatus,
     cluster::{
@@ -28,7 +25,10 @@ use crate::{
     },
     session::{Command, ConnectionStatus, Event, Generation, Record},
     text::format_duration_exact,
-    triage::{ActiveSilences, Problem, Quiet, RuleId, Severity, Thresholds, Triage, rank},
+    triage::{
+        ActiveSilences, Problem, Quiet, RuleId, Severity, Thresholds, Triage,
+        evidence::Investigation, rank,
+    },
 };
 
 /// The time without updates after which the data is stale. Nodes are polled every three seconds.
@@ -36,6 +36,9 @@ const STALE_AFTER: Duration = Duration::from_secs(6);
 
 /// How often the period in which skep has been watching is stored.
 const STORE_WATCHED_INTERVAL: Duration = Duration::from_secs(30);
+
+/// How often the stays are derived from the tasks.
+const STAYS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The overall health of a cluster, ordered from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -78,12 +81,11 @@ pub struct Watcher {
     node_status: HashMap<NodeId, NodeAccessStatus>,
     node_status_revision: u64,
     investigation: Investigation,
-    host_requests: host_requests::HostRequests,
     /// The engine's stored events, until the lists have loaded and show which of them are new.
     past_events: Vec<EngineEvent>,
     /// The end of the last watched period that was stored.
     watched_until: Option<Timestamp>,
-    volume_requests: volume_requests::VolumeRequests,
+    stays_updated_at: Option<Timestamp>,
     commands: Vec<Command>,
 }
 
@@ -99,11 +101,10 @@ impl Watcher {
             history: ConnectionHistory::default(),
             node_status: HashMap::new(),
             node_status_revision: 0,
-            investigation: Investigation::default(),
-            host_requests: Default::default(),
+            investigation: Investigation::continuous(),
             past_events: Vec::new(),
             watched_until: None,
-            volume_requests: Default::default(),
+            stays_updated_at: None,
             commands: Vec::new(),
         }
     }
@@ -236,7 +237,7 @@ impl Watcher {
         if let Some(machine) = status.machine.clone() {
             self.store.apply(Delta::Machine(node.clone(), machine), self.manager_now());
         }
-        self.investigation.is_outdated = true;
+        self.investigation.reconsider();
         if self.node_status.get(&node) != Some(&status) {
             self.node_status.insert(node, status);
             self.node_status_revision += 1;
@@ -252,20 +253,31 @@ impl Watcher {
         if !self.is_live() {
             let lacks_quorum = self.leaderless().is_some() || self.is_connected_without_quorum();
             let changed = lacks_quorum && self.triage.evaluate_swarm(&self.store, now);
-            self.investigation.is_outdated |= changed;
+            if changed {
+                self.investigation.reconsider();
+            }
             return changed;
         }
-        self.track_volumes(now);
+        self.record_stays(now);
         self.record_watching(now);
         let changed = self.triage.update(&mut self.store, now);
-        self.investigation.is_outdated |= changed;
+        if changed {
+            self.investigation.reconsider();
+        }
         self.request_evidence();
-        self.track_hosts(now);
         if !self.store.info().id.is_empty() {
             let onsets = self.triage.take_onsets(&self.store, now);
             self.commands.extend(onsets.map(Record::Onsets).map(Command::Store));
         }
         changed
+    }
+
+    /// Stores where the services use their local volumes, because Swarm prunes the tasks that show it.
+    fn record_stays(&mut self, now: Timestamp) {
+        if self.stays_updated_at.is_none_or(|at| now < at || at.age(now) >= STAYS_INTERVAL) {
+            self.stays_updated_at = Some(now);
+            self.commands.extend(self.store.update_stays().map(Record::Stays).map(Command::Store));
+        }
     }
 
     /// Records that the data is current at `now`, once the earlier periods have been loaded.

@@ -10,7 +10,7 @@ use skep::{
     commands::{ClusterSnapshot, check},
     triage::{
         Thresholds,
-        evidence::{Depth, EvidenceRequest, Scope, needed_evidence},
+        evidence::{Depth, EvidenceRequest, Scope},
     },
 };
 
@@ -222,7 +222,11 @@ fn report_omits_old_and_transient_events_and_escapes_markdown() {
 /// Returns the tasks whose last lines a report asks for.
 fn quoted_tasks(snapshot: &ClusterSnapshot) -> Vec<Task> {
     let depth = Depth::Full(Scope::default());
-    let requests = needed_evidence(&snapshot.store, &snapshot.problems, &depth, NOW, &|_| false);
+    let requests = crate::support::evidence_fixture::investigate(
+        &mut snapshot.store.clone(),
+        &depth,
+        |_, _| None,
+    );
     let task = |request| match request {
         EvidenceRequest::TaskOutput(task) => Some(task),
         _ => None,

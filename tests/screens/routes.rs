@@ -2,9 +2,12 @@
 
 use serde_json::json;
 use skep::{
-    cluster::{ContainerWiring, NetworkId, SocketCheck},
+    cluster::{ContainerWiring, Delta, NetworkId, SocketCheck},
     session::{Command, Event},
-    triage::reach::{Exchange, ReachQuery, Response, UrlTrace},
+    triage::{
+        evidence::EvidenceRequest,
+        reach::{Exchange, ReachQuery, Response, UrlTrace},
+    },
     ui::Effect,
 };
 
@@ -48,14 +51,11 @@ fn routes_show_faults_first_and_enter_traces_the_selected_site() {
     let c = sites();
     let mut driver = Driver::new(&c, true);
     driver.keys(":routes<enter>");
-    let (token, queries) = last_command(&driver, |command| match command {
-        Command::ReadSockets { token, queries, .. } => Some((*token, queries.clone())),
-        _ => None,
-    });
-    let listeners = Ok(vec!["0.0.0.0:80".parse().unwrap()]);
-    let checks =
-        queries.into_iter().map(|query| SocketCheck { query, listeners: listeners.clone() });
-    driver.send(Event::Sockets(token, checks.collect()));
+    for request in driver.take_evidence_requests() {
+        let EvidenceRequest::Sockets(query) = request.clone() else { continue };
+        let check = SocketCheck { query, listeners: Ok(vec!["0.0.0.0:80".parse().unwrap()]) };
+        driver.send(Event::Evidence((request.key(), Some(Delta::Sockets(check.into()))).into()));
+    }
     insta::assert_snapshot!("routes", driver.screen(80, 24));
 
     driver.keys("<enter>");

@@ -1,13 +1,20 @@
 //! Answers requests for evidence, as the collector would.
 
 use skep::{
-    cluster::{Delta, HostReading, LogTail, Task, TaskOutput},
+    cluster::{Delta, HostReading, LogTail, Store, Task, TaskOutput},
     session::{Command, Event},
-    triage::evidence::EvidenceRequest,
+    triage::{
+        Thresholds,
+        evidence::{Depth, EvidenceRequest, Investigation, Situation},
+        problems,
+    },
     ui::Effect,
 };
 
-use super::{cluster_fixture::ago, driver::Driver};
+use super::{
+    cluster_fixture::{NOW, ago},
+    driver::Driver,
+};
 
 /// Returns the requests for evidence in `command`.
 pub fn requests_in(command: &Command) -> Vec<EvidenceRequest> {
@@ -15,6 +22,27 @@ pub fn requests_in(command: &Command) -> Vec<EvidenceRequest> {
         Command::Collect(requests, _) => requests.clone(),
         _ => Vec::new(),
     }
+}
+
+/// Runs a round as a command does, with `respond` in place of the collector. Returns its requests.
+pub fn investigate(
+    store: &mut Store,
+    depth: &Depth,
+    mut respond: impl FnMut(&Store, &EvidenceRequest) -> Option<Delta>,
+) -> Vec<EvidenceRequest> {
+    let (mut investigation, mut requests) = (Investigation::default(), Vec::new());
+    investigation.start(depth.clone(), depth.time_limit(), NOW);
+    while investigation.progress(NOW).is_some() {
+        let problems = &problems(store, NOW, &Thresholds::default());
+        let situation = Situation { store, problems, now: NOW, is_accessible: &|_| false };
+        for request in investigation.next_requests(&situation).into_iter().flat_map(|b| b.requests)
+        {
+            investigation.record(&request.key());
+            respond(store, &request).into_iter().for_each(|delta| store.apply(delta, NOW));
+            requests.push(request);
+        }
+    }
+    requests
 }
 
 /// Returns the evidence that the log of `task` ends with `lines`.

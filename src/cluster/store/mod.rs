@@ -42,6 +42,8 @@ pub struct Store {
     pub(super) tasks: TaskSlab,
     pub(super) by_service: HashMap<ServiceId, TaskGroup>,
     pub(super) by_node: HashMap<NodeId, TaskGroup>,
+    /// The end time and the slab index of each task that has failed or has exited unexpectedly.
+    abnormal_ends: std::collections::BTreeSet<(Timestamp, u32)>,
     pub(super) total: Tally,
     pub(super) health: SwarmHealth,
     /// Services whose contribution to `health` needs to be recalculated.
@@ -95,7 +97,7 @@ pub struct DirtySet {
     pub services: HashSet<ServiceId>,
     /// Nodes that changed.
     pub nodes: HashSet<NodeId>,
-    /// Nodes whose tasks changed.
+    /// Nodes whose tasks or containers changed.
     pub node_tasks: HashSet<NodeId>,
     /// True if cluster-wide rules need to run again.
     pub swarm: bool,

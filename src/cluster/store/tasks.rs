@@ -6,6 +6,10 @@ use crate::cluster::{
     TaskState, Timestamp,
 };
 
+fn abnormal_end(task: &Task) -> Option<Timestamp> {
+    task.since.filter(|_| task.state.is_failure() || task.completed_unexpectedly())
+}
+
 impl Store {
     pub(super) fn upsert_task(&mut self, list: ListId, task: Task, at: Timestamp) {
         let Some(index) = self.tasks.find(&task.id) else {
@@ -37,6 +41,10 @@ impl Store {
             self.remove_from_node(before.node.as_ref(), in_node, old_tally);
             self.add_to_node(task.node.as_ref(), index, new_tally);
         }
+        if let Some(at) = abnormal_end(&before) {
+            self.abnormal_ends.remove(&(at, index));
+        }
+        self.abnormal_ends.extend(abnormal_end(&task).map(|at| (at, index)));
         self.mark_dirty(&before);
         self.mark_dirty(&task);
         if before.state != task.state {
@@ -67,7 +75,8 @@ impl Store {
         let (service, node, tally) =
             (task.service.clone(), task.node.clone(), self.tally_task(&task));
         self.total.add(tally, true);
-        let index = self.tasks.insert(task, list);
+        let (ended_at, index) = (abnormal_end(&task), self.tasks.insert(task, list));
+        self.abnormal_ends.extend(ended_at.map(|at| (at, index)));
         self.add_to_service(&service, index, tally);
         self.add_to_node(node.as_ref(), index, tally);
     }
@@ -150,7 +159,16 @@ impl Store {
         self.remove_from_node(task.node.as_ref(), in_node, tally);
         self.mark_dirty(&task);
         self.container_exits.remove(&task.id);
+        if let Some(at) = abnormal_end(&task) {
+            self.abnormal_ends.remove(&(at, index));
+        }
         self.tasks.remove(index);
+    }
+
+    /// Returns the tasks that have failed or have exited unexpectedly since `since`, oldest first.
+    pub fn abnormal_ends_since(&self, since: Timestamp) -> impl Iterator<Item = &Task> {
+        let ends = self.abnormal_ends.range((since, 0)..);
+        ends.filter_map(|(_, index)| Some(&self.tasks.row(*index)?.task))
     }
 
     /// Stores the exit details that a node reported for a task's container.

@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use hashbrown::HashMap;
-
 use super::{Effect, Entrance, Route, SocketCheck};
 use crate::{
-    cluster::{PublishMode, Service, ServiceId, Store},
+    cluster::{PublishMode, Service, Store},
     text::name_list,
 };
 
@@ -76,15 +74,11 @@ impl RouteStatus {
 }
 
 impl Store {
-    /// Returns the state of every route. `sockets` may be incomplete or describe earlier tasks.
-    pub fn route_statuses(&self, sockets: &[SocketCheck]) -> Vec<RouteStatus> {
-        let sockets: HashMap<&ServiceId, &SocketCheck> =
-            sockets.iter().map(|check| (&check.query.service, check)).collect();
+    /// Returns the state of every route, with the sockets that have been read.
+    pub fn route_statuses(&self) -> Vec<RouteStatus> {
         let status = |route: &Route| {
             let service = self.service(&route.service)?;
-            let container = self.representative_task(service).and_then(|t| t.container.as_ref());
-            let check = sockets.get(&service.id).filter(|c| Some(&c.query.container) == container);
-            Some(self.route_status(route, service, check.copied()))
+            Some(self.route_status(route, service, self.sockets(service).map(|(check, _)| check)))
         };
         self.wiring().routes().iter().filter_map(status).collect()
     }

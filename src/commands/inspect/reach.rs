@@ -20,7 +20,10 @@ use crate::{
     state::History,
     terminal::ExitSignals,
     text::clean,
-    triage::reach::{ReachQuery, ReachReport, Step, Verdict},
+    triage::{
+        evidence::Depth,
+        reach::{ReachQuery, ReachReport, Step, Verdict},
+    },
 };
 
 /// The exit code if the answer is no.
@@ -52,7 +55,7 @@ pub(super) async fn trace(
 ) -> Result<ReachReport> {
     let mut session = NodeSession::open(cluster).await?;
     if matches!(query, ReachQuery::Url(_)) {
-        session = session.with_entrances().await;
+        session = session.with_evidence(Depth::Entrances).await;
     }
     let grant = shell_grant(ClusterNo(0), cluster.read_only, cluster.production);
     let shells = grant.map(|grant| session.shells(grant, cluster, history));

@@ -6,7 +6,6 @@ use anyhow::Result;
 use serde_json::{Value, json};
 
 use crate::{
-    access::nodes::sockets::read_sockets,
     cluster::{Entrance, RouteFault, RouteStatus},
     commands::shared::{
         error::{UNKNOWN, WithExitCode},
@@ -17,6 +16,7 @@ use crate::{
     },
     connect::ClusterSelection,
     text::clean,
+    triage::evidence::Depth,
 };
 
 /// The exit code if a route has a fault.
@@ -25,10 +25,8 @@ const BROKEN: u8 = 2;
 pub async fn run(choice: ClusterSelection, as_json: bool) -> Result<u8> {
     print_notices(&choice.notices);
     let cluster = single_cluster(choice.clusters, "routes")?;
-    let NodeSession { loaded, nodes, .. } =
-        NodeSession::open(&cluster).await?.with_entrances().await;
-    let queries = loaded.store.route_socket_queries(loaded.at, |_| true);
-    let routes = loaded.store.route_statuses(&read_sockets(nodes, queries, false).await);
+    let session = NodeSession::open(&cluster).await?.with_evidence(Depth::Routes).await;
+    let routes = session.loaded.store.route_statuses();
     if as_json {
         print(&json_text(&json!({ "routes": routes.iter().map(to_json).collect::<Vec<_>>() })))
     } else if routes.is_empty() {

@@ -17,8 +17,9 @@ use crate::{
     connect::{ClusterTarget, SshPrompts},
     engine::Engine,
     grant::ShellGrant,
-    session::{LogAccess, add_entrances, missing_lists},
+    session::{LogAccess, add_route_evidence, missing_lists},
     state::History,
+    triage::evidence::Depth,
 };
 
 /// How long to wait for the commands in tasks to stop, and for their containers to be removed.
@@ -57,8 +58,9 @@ impl NodeSession {
     }
 
     /// Adds what only the nodes know about the ways into the Swarm.
-    pub async fn with_entrances(mut self) -> Self {
-        add_entrances(&mut self.loaded.store, self.access.clone(), self.loaded.at).await;
+    pub async fn with_evidence(mut self, depth: Depth) -> Self {
+        add_route_evidence(&mut self.loaded.store, self.loaded.at, self.access.clone(), depth)
+            .await;
         self
     }
 

@@ -200,8 +200,9 @@ async fn read_cluster(
         snapshots.notices.extend(add_history(&mut watcher, &manager.engine, history.clone()).await);
         let age = started_at.elapsed();
         let depth = depth(watcher.store());
-        investigate(&mut watcher, &manager.engine, cluster, &depth).await;
-        let snapshot = ClusterSnapshot::from_watcher(watcher, name, age);
+        let problems = investigate(&mut watcher, &manager.engine, cluster, depth).await;
+        let snapshot =
+            ClusterSnapshot { problems, ..ClusterSnapshot::from_watcher(watcher, name, age) };
         snapshots.results.push(Ok(snapshot));
     }
     // If only one Swarm responded, assume that the failed endpoints are its managers. With several

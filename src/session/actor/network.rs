@@ -10,11 +10,12 @@ use crate::{
     cluster::{NetworkId, SocketQuery},
     engine::Engine,
     session::{
-        Tracer, add_entrances,
+        Tracer, add_route_evidence,
         load::load,
         network::{check_networks, missing_lists, run_probes},
         protocol::{Event, Token},
     },
+    triage::evidence::Depth,
     triage::reach::ReachQuery,
 };
 
@@ -37,7 +38,7 @@ impl Actor {
                 load(&manager, &probe).await.map_err(|error| error.to_string())?;
             missing_lists(&store).map_or(Ok(()), Err)?;
             if matches!(query, ReachQuery::Url(_)) {
-                add_entrances(&mut store, access.clone(), at).await;
+                add_route_evidence(&mut store, at, access.clone(), Depth::Entrances).await;
             }
             let (manager, starter) = (manager.connector(), starter.as_ref());
             Tracer { store: &store, at, manager, nodes: &nodes, logs: &access, starter }

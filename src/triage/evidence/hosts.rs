@@ -1,18 +1,19 @@
 //! Decides which nodes to read, and which of them are worth a login.
 
 use std::{
+    cell::LazyCell,
     cmp::Reverse,
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeSet, HashMap},
     sync::Arc,
     time::Duration,
 };
 
-use super::EvidenceRequest;
+use super::{EvidenceKey, EvidenceRequest, Situation, investigation::Plan, needs::open_problems};
 use crate::{
-    cluster::{HostQuery, Login, Node, NodeId, Store, Subject, Task, Timestamp},
+    cluster::{HostQuery, Login, NodeId, Since, Subject},
     order::Order,
     triage::{
-        Problem, RuleId,
+        RuleId,
         rules::containers::{has_faulty_container, taken_port},
     },
 };
@@ -22,76 +23,82 @@ const MAX_NODES: usize = 200;
 /// How long the end of a task gives reason to read its node.
 const SUSPICION_PERIOD: Duration = Duration::from_secs(10 * 60);
 
-impl From<HostQuery> for EvidenceRequest {
-    fn from(query: HostQuery) -> Self {
-        Self::Host(query.into())
-    }
+/// The reasons to read one node.
+#[derive(Default)]
+struct Suspicion {
+    /// True if the node itself has a problem.
+    is_troubled: bool,
+    /// The ports that its tasks could not bind.
+    ports: BTreeSet<u32>,
 }
 
-/// Returns a query for each node. `login` applies unless the node gives reason for more effort.
-pub fn host_queries(
-    store: &Store,
-    problems: &[Arc<Problem>],
+/// Reads the nodes for which `is_wanted` holds. `login` applies unless a node is worth more effort.
+pub(super) fn read_hosts(
+    plan: &mut Plan<'_>,
     login: Login,
-    now: Timestamp,
-) -> Vec<HostQuery> {
-    let open = problems.iter().filter(|problem| problem.resolved_at.is_none());
-    let open = Vec::from_iter(open.flat_map(|problem| problem.with_related()));
-    let troubled: HashSet<&NodeId> = open.iter().copied().filter_map(node_to_explain).collect();
+    is_wanted: impl Fn(&NodeId, Login) -> bool,
+) {
+    let (store, mut suspects) = (plan.cx.store, suspects(&plan.cx));
     // Only the other nodes can show whether a stopped proxy was the only one.
-    let has_stopped_proxy = open.iter().any(|problem| problem.rule == RuleId::ProxyStopped);
+    let has_stopped_proxy = open_problems(&plan.cx).any(|p| p.rule == RuleId::ProxyStopped);
     let mut nodes = Vec::new();
-    for node in store
-        .nodes()
-        .filter(|node| troubled.contains(&node.id) || node.is_up() && !node.never_joined())
-    {
-        let ports: BTreeSet<u32> =
-            recently_ended(store, node, now).filter_map(|task| taken_port(store, task)).collect();
-        let needs_facts = troubled.contains(&node.id) || !ports.is_empty();
-        let is_suspect = needs_facts
-            || has_stopped_proxy
-            || recently_ended(store, node, now).any(Task::may_have_been_restarted)
-            || has_faulty_container(store, node);
-        nodes.push((node, is_suspect, needs_facts, ports));
+    for node in store.nodes() {
+        let suspicion = suspects.remove(&node.id);
+        let is_suspect =
+            suspicion.is_some() || has_stopped_proxy || has_faulty_container(store, node);
+        let suspicion = suspicion.unwrap_or_default();
+        let effort = if is_suspect { login.max(Login::IfExpected) } else { login };
+        if suspicion.is_troubled || node.is_up() && !node.never_joined() {
+            nodes.push((Reverse((is_suspect, node.manager.is_some())), node, effort, suspicion));
+        }
     }
-    nodes.order_by_key(|(node, is_suspect, ..)| {
-        (Reverse((*is_suspect, node.manager.is_some())), &node.id)
+    nodes.order_by_key(|(priority, node, ..)| (*priority, &node.id));
+
+    let overlay_networks = LazyCell::new(|| {
+        let attachable = store.networks().filter(|n| n.attachable && n.is_overlay());
+        Arc::new(attachable.flat_map(|n| [n.name.clone(), n.id.as_str().into()]).collect())
     });
-
-    let attachable = store.networks().filter(|network| network.attachable && network.is_overlay());
-    let overlay_networks =
-        Arc::new(attachable.flat_map(|n| [n.name.clone(), n.id.as_str().into()]).collect());
-    let queries =
-        nodes.into_iter().take(MAX_NODES).map(|(node, is_suspect, needs_facts, ports)| HostQuery {
-            node: node.clone(),
-            login: if is_suspect { login.max(Login::IfExpected) } else { login },
-            reads_facts: needs_facts || login == Login::Always,
-            ports,
-            overlay_networks: Arc::clone(&overlay_networks),
+    let nodes = nodes.into_iter().take(MAX_NODES);
+    for (_, node, login, suspicion) in nodes.filter(|(_, n, login, _)| is_wanted(&n.id, *login)) {
+        plan.add_with_login(EvidenceKey::Host(node.id.clone()), login, || {
+            let Suspicion { is_troubled, ports } = suspicion;
+            Some(EvidenceRequest::Host(Box::new(HostQuery {
+                node: node.clone(),
+                login,
+                reads_facts: is_troubled || !ports.is_empty() || login == Login::Always,
+                ports,
+                overlay_networks: Arc::clone(&overlay_networks),
+            })))
         });
-    queries.collect()
-}
-
-/// Returns the requests that routes need if they depend on a standalone proxy or the routing mesh.
-pub fn entrance_evidence(store: &Store, now: Timestamp) -> Vec<EvidenceRequest> {
-    let mut routes = store.wiring().routes().iter();
-    if !routes.any(|route| store.lacks_proxy_service(route) || store.enters_through_mesh(route)) {
-        return Vec::new();
     }
-    host_queries(store, &[], Login::Always, now).into_iter().map(EvidenceRequest::from).collect()
 }
 
-fn node_to_explain(problem: &Problem) -> Option<&NodeId> {
-    let Subject::Node(id) = &problem.subject else { return None };
-    matches!(problem.rule, RuleId::NodeDown | RuleId::ManagerUnreachable | RuleId::PeerMissing)
-        .then_some(id)
+/// Reads all nodes if a route depends on a standalone proxy or on the routing mesh.
+pub(super) fn read_entrances(plan: &mut Plan<'_>) {
+    let store = plan.cx.store;
+    let mut routes = store.wiring().routes().iter();
+    if routes.any(|route| store.lacks_proxy_service(route) || store.enters_through_mesh(route)) {
+        read_hosts(plan, Login::Always, |_, _| true);
+    }
 }
 
-fn recently_ended<'s>(
-    store: &'s Store,
-    node: &Node,
-    now: Timestamp,
-) -> impl Iterator<Item = &'s Task> {
-    let ended = store.tasks_on(&node.id).filter(|task| task.state.is_terminal());
-    ended.filter(move |task| task.since.is_some_and(|at| at.age(now) < SUSPICION_PERIOD))
+fn suspects<'s>(cx: &Situation<'s>) -> HashMap<&'s NodeId, Suspicion> {
+    let mut suspects: HashMap<&NodeId, Suspicion> = HashMap::new();
+    for problem in open_problems(cx) {
+        let needs_host = [RuleId::NodeDown, RuleId::ManagerUnreachable, RuleId::PeerMissing];
+        if let Subject::Node(id) = &problem.subject
+            && needs_host.contains(&problem.rule)
+        {
+            suspects.entry(id).or_default().is_troubled = true;
+        }
+    }
+    for task in cx.store.abnormal_ends_since(Since::Ago(SUSPICION_PERIOD).resolve(cx.now)) {
+        let port = taken_port(cx.store, task);
+        if let Some(node) = &task.node
+            && (port.is_some() || task.may_have_been_restarted())
+        {
+            suspects.entry(node).or_default().ports.extend(port);
+        }
+    }
+    suspects
 }

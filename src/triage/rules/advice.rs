@@ -3,7 +3,7 @@
 use crate::{
     cluster::{Overlap, Service},
     text::format_duration,
-    triage::{Remedy, ServiceContext, rule::Finding},
+    triage::{Remedy, ServiceContext, rule::Finding, wording::predicate},
 };
 
 /// Returns true if the service publishes a port or has a router.
@@ -15,7 +15,7 @@ fn is_published(service: &Service) -> bool {
 /// API does not expose that.
 pub fn no_health_check(s: &ServiceContext<'_>) -> Option<Finding> {
     (is_published(s.service) && !s.service.health_check && !s.service.mode.is_job()).then(|| {
-        Finding::advice(format!("{} has no health check in its spec", s.service.name))
+        Finding::advice(predicate("has no health check in its spec"))
             .explanation("Unless the image defines a health check, a hung task counts as running and updates can't detect a bad image.")
             .remedy(Remedy::Edit, "add a health check (Healthcheck)")
     })
@@ -24,7 +24,7 @@ pub fn no_health_check(s: &ServiceContext<'_>) -> Option<Finding> {
 /// Reports a service that has no memory limit.
 pub fn no_limits(s: &ServiceContext<'_>) -> Option<Finding> {
     (s.service.limits.memory == 0 && !s.service.mode.is_job()).then(|| {
-        Finding::advice(format!("{} has no memory limit", s.service.name))
+        Finding::advice(predicate("has no memory limit"))
             .explanation("A memory leak in one task can take down its node and everything on it.")
             .remedy(Remedy::Update, "set a memory limit")
     })
@@ -41,7 +41,7 @@ pub fn image_latest(s: &ServiceContext<'_>) -> Option<Finding> {
         return None;
     }
     Some(
-        Finding::advice(format!("{} has run {tag} without an update for {}", s.service.name, format_duration(changed.age(s.cx.now))))
+        Finding::advice(predicate(format!("has run {tag} without an update for {}", format_duration(changed.age(s.cx.now)))))
         .explanation("The tag may now point to a newer image, so a task on another node could run a different version.")
         .remedy(Remedy::Update, "pin a version"),
     )
@@ -55,7 +55,7 @@ pub fn start_first_with_data(s: &ServiceContext<'_>) -> Option<Finding> {
     let mount =
         service.exclusive_mounts().next().filter(|_| overlaps && !service.is_disposable())?;
     Some(
-        Finding::advice(format!("{} updates start-first, so two copies write to {} at once", service.name, mount.source))
+        Finding::advice(predicate(format!("updates start-first, so two copies write to {} at once", mount.source)))
             .explanation("Two database servers on the same files corrupt them. If sharing is safe, add the label skep.overlap=allow.")
             .remedy(Remedy::Edit, "set the update order to stop-first (UpdateConfig)"),
     )
@@ -77,11 +77,8 @@ pub fn frequent_updates(s: &ServiceContext<'_>) -> Option<Finding> {
             || s.service.labels.iter().any(|(key, _)| key.starts_with("swarm.cronjob."))
     };
     (updates >= MIN_UPDATES && !is_job()).then(|| {
-        Finding::advice(format!(
-            "{} was updated at least {updates} times in the last hour",
-            s.service.name
-        ))
-        .explanation("A script may be updating it. Each update can replace its tasks.")
-        .remedy(Remedy::Events, "see the updates")
+        Finding::advice(predicate(format!("was updated at least {updates} times in the last hour")))
+            .explanation("A script may be updating it. Each update can replace its tasks.")
+            .remedy(Remedy::Events, "see the updates")
     })
 }

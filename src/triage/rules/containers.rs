@@ -12,6 +12,7 @@ use crate::{
         Context, Onset, Remedy, Severity,
         error_class::{ErrorClass, classify},
         rule::Finding,
+        wording::predicate,
     },
 };
 
@@ -53,7 +54,7 @@ pub fn leftover(cx: &Context<'_>) -> Vec<Finding> {
             ),
         };
         let count = pluralize(containers.len(), "container", "containers");
-        let message = format!("{} has {count} on {} that Swarm no longer manages", service.name, hostnames(&containers));
+        let message = predicate(format!("has {count} on {} that Swarm no longer manages", hostnames(&containers)));
         let since = container.task.as_ref().and_then(|task| cx.store.task(task)?.since);
         let finding = Finding::new(severity, message, since)
             .explanation(format!("{consequence} After docker restart or docker start, Swarm replaces the task, but the old container runs on."));
@@ -71,12 +72,12 @@ pub fn paused(cx: &Context<'_>) -> Vec<Finding> {
         }
     }
     let findings = by_service.into_iter().filter_map(|(id, containers)| {
-        let (service, (node, container)) = (cx.store.service(id)?, *containers.first()?);
+        let (node, container) = *containers.first()?;
         let (count, running) = (containers.len() as u64, cx.store.tally(id).running);
         let severity = if count >= running { Severity::Critical } else { Severity::Warning };
         let tasks = pluralize(running, "task", "tasks");
         let message =
-            format!("{} has {count} of {tasks} paused on {}", service.name, hostnames(&containers));
+            predicate(format!("has {count} of {tasks} paused on {}", hostnames(&containers)));
         let finding = Finding::new(severity, message, Onset::Unknown).explanation(
             "Swarm counts a paused container as running, so the requests that it gets hang.",
         );

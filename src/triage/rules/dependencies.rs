@@ -7,10 +7,10 @@ use super::{
     nodes::has_other_active_node,
 };
 use crate::{
-    cluster::{Subject, Task, TaskState},
+    cluster::{Task, TaskState},
     text::pluralize,
     triage::{
-        Remedy, ServiceContext,
+        CauseEdge, Remedy, ServiceContext,
         error_class::{ErrorClass, ReferenceKind},
         rule::Finding,
     },
@@ -120,7 +120,7 @@ pub fn address_exhaustion(s: &ServiceContext<'_>) -> Option<Finding> {
         let nodes = store.nodes().len() as u64;
         (used + nodes >= addresses).then_some((network, addresses))
     });
-    let caused_by = full.map(|(network, _)| Subject::Network(network.id.clone()));
+    let caused_by = full.map(|(network, _)| CauseEdge::NoAddress(network.id.clone()));
     let (detail, network) = match full {
         Some((network, n)) => {
             let subnets = network.format_subnets();
@@ -159,7 +159,7 @@ pub fn disk_full(s: &ServiceContext<'_>) -> Option<Finding> {
             format!("free up space on the node (docker system df, skep prune){drain}"),
         )
         .tasks(s.cx, tasks);
-    finding.caused_by = node.filter(|_| is_single_node).map(Subject::Node);
+    finding.caused_by = node.filter(|_| is_single_node).map(CauseEdge::NodeFailure);
     Some(finding)
 }
 

@@ -13,6 +13,7 @@ use crate::{
         Onset, Remedy, ServiceContext, Severity,
         error_class::{ErrorClass, classify},
         rule::Finding,
+        wording::predicate,
     },
 };
 
@@ -83,7 +84,7 @@ fn unconfirmed_recovery(s: &ServiceContext<'_>) -> Option<Finding> {
     let (failed, verdict, reason) =
         candidates.into_iter().find(|(failed, ..)| !failed.is_empty())?;
     let since = failed.iter().filter_map(|task| task.since).min()?;
-    let message = format!("{} {} now, {verdict}", s.service.name, s.format_counts());
+    let message = predicate(format!("{} now, {verdict}", s.format_counts()));
     let finding = Finding::new(Severity::Warning, message, Onset::By(since))
         .explanation(format!("{reason}. It is too early to tell whether the new tasks stay up."));
     Some(finding.tasks(s.cx, failed).remedy(Remedy::Tasks, "inspect the tasks"))
@@ -139,17 +140,16 @@ pub fn crash_loop(s: &ServiceContext<'_>) -> Option<Finding> {
     let qualifier = if full { "at least " } else { "" };
     Some(
         Finding::warning(
-            format!(
-                "{} ({}) had {qualifier}{} in {}{exits}{same}",
-                s.service.name,
+            predicate(format!(
+                "({}) had {qualifier}{} in {}{exits}{same}",
                 s.format_running(),
                 if recent.iter().any(|t| t.state.is_failure()) {
                     pluralize(recent.len(), "failure", "failures")
                 } else {
                     pluralize(recent.len(), "exit", "exits")
                 },
-                format_duration(duration.max(Duration::from_secs(1))) + &interval_suffix(s),
-            ),
+                format_duration(duration.max(Duration::from_secs(1))) + &interval_suffix(s)
+            )),
             if full { Onset::By(since) } else { Onset::At(since) },
         )
         .tasks(s.cx, recent.iter().copied())
@@ -240,7 +240,7 @@ pub fn oom_repeated(s: &ServiceContext<'_>) -> Option<Finding> {
     let since = kills.last()?.since?;
     let span = format_duration(since.age(kills.first()?.since?).max(Duration::from_secs(1)));
     let count = short_count(s, kills.len());
-    let message = format!("{} {event} {count} times in {span} ({limit_text})", s.service.name);
+    let message = predicate(format!("{event} {count} times in {span} ({limit_text})"));
     Some(
         Finding { names_cause: true, ..Finding::warning(message, Onset::By(since)) }
             .explanation("Each task was replaced, but its work in progress was lost. Regular kills suggest a memory leak.")

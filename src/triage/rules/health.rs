@@ -2,7 +2,7 @@
 
 use super::{
     exits::{short_count_suffix, times},
-    spec_faults::{Stage, with_fix, with_spec_faults, with_suffix},
+    spec_faults::{Stage, with_fix, with_spec_faults},
 };
 use crate::{
     cluster::{ContainerExit, HealthCheck, Task, TaskHealthCheck},
@@ -119,7 +119,7 @@ pub(super) fn with_check_diagnosis(
 ) -> Finding {
     let output = output(s, tasks);
     if let Some(output) = output {
-        finding = with_suffix(finding, &format!("; check output: {output}"));
+        finding = finding.suffix(&format!("; check output: {output}"));
     }
     let failure = output.map_or(HealthFailure::Other, HealthFailure::from_output);
     if failure != HealthFailure::Other {

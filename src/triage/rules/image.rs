@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use crate::{
     cluster::{Platform, Task, supports_platform},
     text::pluralize,
-    triage::{Onset, Remedy, ServiceContext, error_class::ErrorClass, rule::Finding},
+    triage::{
+        Onset, Remedy, ServiceContext, error_class::ErrorClass, rule::Finding, wording::predicate,
+    },
 };
 
 /// Explains `No such image: X`, which means that the node could not pull the image.
@@ -153,11 +155,7 @@ pub fn digest_drift(s: &ServiceContext<'_>) -> Option<Finding> {
         .collect();
     Some(
         Finding::warning(
-            format!(
-                "{} runs different images under {tag}: {}",
-                s.service.name,
-                summaries.join(", ")
-            ),
+            predicate(format!("runs different images under {tag}: {}", summaries.join(", "))),
             Onset::Unknown,
         )
         .explanation("The tag was pushed again, and only some tasks have started since then.")

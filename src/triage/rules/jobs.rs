@@ -7,6 +7,7 @@ use crate::{
         Remedy, ServiceContext,
         error_class::{ErrorClass, classify},
         rule::Finding,
+        wording::predicate,
     },
 };
 
@@ -34,12 +35,12 @@ pub fn failed(s: &ServiceContext<'_>) -> Option<Finding> {
     let shown = failures.iter().copied().chain(s.waiting.iter().copied());
     Some(
         Finding::warning(
-            format!(
-                "job {} {}: {}, {retry_status}",
-                s.service.name,
+            predicate(format!(
+                "{}: {}, {retry_status}",
                 s.format_counts(),
                 pluralize(failures.len(), "failed task", "failed tasks")
-            ),
+            ))
+            .with_noun("job"),
             since,
         )
         .tasks(s.cx, shown)

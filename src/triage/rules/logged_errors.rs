@@ -11,6 +11,7 @@ use crate::{
         Evidence, Onset, Remedy, ServiceContext, Severity,
         rule::Finding,
         upstream::{obstacle, servers_of},
+        wording::predicate,
     },
 };
 
@@ -29,8 +30,9 @@ enum Distinction {
 
 /// Reports a running service that keeps failing to connect to a service that is unreachable.
 pub fn dependency_failing(s: &ServiceContext<'_>) -> Option<Finding> {
+    const CONDITION: &str = "keeps failing to connect";
     let logged = leading_error(s, Distinction::UnreachableServer)?;
-    Some(finding(s, logged, Severity::Warning, "keeps failing to connect", ""))
+    Some(finding(s, logged, Severity::Warning, CONDITION, "").condition(CONDITION))
 }
 
 /// Reports an error that came with a recent deploy.
@@ -56,14 +58,8 @@ pub fn errors_on_one_node(s: &ServiceContext<'_>) -> Option<Finding> {
         Some(logged) => (logged, Severity::Warning),
         None => (leading_error(s, Distinction::OneNode)?, Severity::Advice),
     };
-    let predicate = format!("logs an error only on {}", logged.only_on.as_ref()?);
-    Some(finding(
-        s,
-        logged,
-        severity,
-        &predicate,
-        "The replicas on other nodes don't log this error.",
-    ))
+    let text = format!("logs an error only on {}", logged.only_on.as_ref()?);
+    Some(finding(s, logged, severity, &text, "The replicas on other nodes don't log this error."))
 }
 
 /// Returns the service's most telling error, if it has the distinction `expected`. One fault often
@@ -111,13 +107,12 @@ fn finding(
     s: &ServiceContext<'_>,
     logged: &RunningError,
     severity: Severity,
-    predicate: &str,
+    text: &str,
     explanation: &str,
 ) -> Finding {
-    let mut finding =
-        Finding::new(severity, format!("{} {predicate}", s.service.name), Onset::By(logged.first))
-            .explanation(explanation)
-            .remedy(Remedy::Logs, "read the error in its context");
+    let mut finding = Finding::new(severity, predicate(text), Onset::By(logged.first))
+        .explanation(explanation)
+        .remedy(Remedy::Logs, "read the error in its context");
     let text = format!("logged {} times since {}", logged.count, logged.first.format_time());
     finding.evidence.push(Evidence {
         at: Some(logged.last),

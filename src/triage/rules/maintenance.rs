@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::{
     cluster::Node,
-    triage::{Context, Remedy, ServiceContext, rule::Finding},
+    triage::{Context, Remedy, ServiceContext, rule::Finding, wording::predicate},
 };
 
 /// How long an operation may go without a write before it is reported. A replacement can take
@@ -40,7 +40,7 @@ pub fn move_unfinished(s: &ServiceContext<'_>) -> Option<Finding> {
     let drained = s.service.handover_marker()?.settings.drain;
     let is_covered = drained.and_then(|id| s.cx.store.node(&id)).is_some_and(Node::has_drain_label);
     (!is_covered && s.cx.has_elapsed(s.service.updated, MAX_IDLE_TIME)).then(|| {
-        let message = format!("{} has a temporary spec from a rebalance or drain", s.service.name);
+        let message = predicate("has a temporary spec from a rebalance or drain");
         Finding::warning(message, s.service.updated).explanation(format!(
             "{EXPLANATION} See 'skep help maintenance' for how to finish or undo it."
         ))

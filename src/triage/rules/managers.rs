@@ -13,6 +13,7 @@ use crate::{
         Context, Remedy,
         context::{format_names, nanos},
         rule::Finding,
+        wording::predicate,
     },
 };
 
@@ -39,7 +40,7 @@ pub fn role_pending(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let (desired_role, current_role) =
         if should_be_manager { ("manager", "worker") } else { ("worker", "manager") };
     let finding = Finding::warning(
-        format!("{} should be a {desired_role} but is still a {current_role}", node.hostname),
+        predicate(format!("should be a {desired_role} but is still a {current_role}")),
         node.updated,
     );
     if !should_be_manager {
@@ -193,11 +194,7 @@ pub fn load(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         (percent(tally.nano_cpus, node.nano_cpus), percent(tally.memory, node.memory));
     let limit = cx.thresholds.manager_load_percent;
     (cpu >= limit || memory >= limit).then(|| {
-        Finding::advice(format!(
-            "manager {} also runs {}, reserving {cpu}% of its CPU and {memory}% of its memory",
-            node.hostname,
-            pluralize(tally.running as usize, "task", "tasks"),
-        ))
+        Finding::advice(predicate(format!("also runs {}, reserving {cpu}% of its CPU and {memory}% of its memory", pluralize(tally.running as usize, "task", "tasks"))).with_noun("manager"))
         .explanation("A busy manager responds late to heartbeats, which triggers elections and slows down scheduling.")
         .remedy(
             Remedy::Describe,

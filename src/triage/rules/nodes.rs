@@ -17,6 +17,7 @@ use crate::{
             nanos,
         },
         rule::Finding,
+        wording::predicate,
     },
 };
 
@@ -31,13 +32,13 @@ fn status_suffix(node: &Node) -> String {
 /// Creates the finding for a node that is down or disconnected. Draining a node first suggests
 /// planned maintenance, so that is a warning. Grouping makes it critical if quorum or a service
 /// suffers.
-fn node_loss(node: &Node, state: &str, since: Option<Timestamp>) -> Finding {
-    let message =
-        format!("{} {} is {state}{}", role_label(node), node.hostname, status_suffix(node));
-    match node.availability {
-        Availability::Drain => Finding::warning(format!("drained {message}"), since),
-        _ => Finding::critical(message, since),
-    }
+fn node_loss(node: &Node, condition: &'static str, since: Option<Timestamp>) -> Finding {
+    let (text, role) = (predicate(format!("{condition}{}", status_suffix(node))), role_label(node));
+    let finding = match node.availability {
+        Availability::Drain => Finding::warning(text.with_noun(format!("drained {role}")), since),
+        _ => Finding::critical(text.with_noun(role), since),
+    };
+    finding.brief(format!(" {condition}")).condition(condition)
 }
 
 /// Returns true if the host has rejoined under a new node ID, which makes this entry stale.
@@ -62,12 +63,7 @@ pub fn down(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     }
     let since = cx.state_since(node);
     let tasks = stranded_tasks(cx, node);
-    let tasks_suffix = match tasks.len() {
-        0 => String::new(),
-        1 => "; 1 task affected".to_owned(),
-        n => format!("; {n} tasks affected"),
-    };
-    let finding = node_loss(node, "down", since).details(&tasks_suffix);
+    let finding = node_loss(node, "is down", since).affected_tasks(tasks.len());
     // A former manager does not need to be demoted after `--force-new-cluster`.
     let was_manager = node.role == Role::Manager && node.manager.is_none();
     let finding = if was_manager {
@@ -150,15 +146,12 @@ pub fn disconnected(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let since = cx.state_since(node);
     if node.state == NodeState::Unknown && !node.never_joined() && !is_stale_entry(cx, node) {
         return cx.has_elapsed(since, REPORT_TIMEOUT).then(|| {
-            Finding::warning(
-                format!("{} {} is not reporting", role_label(node), node.hostname),
-                since,
-            )
-            .explanation(
-                "Nodes normally report to a new leader within seconds, but this one has not.",
-            )
-            .tasks(cx, stranded_tasks(cx, node))
-            .remedy(Remedy::Describe, "see what is running there")
+            Finding::warning(predicate("is not reporting").with_noun(role_label(node)), since)
+                .explanation(
+                    "Nodes normally report to a new leader within seconds, but this one has not.",
+                )
+                .tasks(cx, stranded_tasks(cx, node))
+                .remedy(Remedy::Describe, "see what is running there")
         });
     }
     if let NodeState::Other(state) = &node.state
@@ -169,7 +162,7 @@ pub fn disconnected(cx: &Context<'_>, node: &Node) -> Option<Finding> {
             state => format!("is in an unrecognized state: {state}"),
         };
         return cx.has_elapsed(since, REPORT_TIMEOUT).then(|| {
-            Finding::warning(format!("{} {} {description}", role_label(node), node.hostname), since)
+            Finding::warning(predicate(description).with_noun(role_label(node)), since)
                 .explanation(
                     "The manager does not report the node as ready, so its tasks may not be running.",
                 )
@@ -179,7 +172,7 @@ pub fn disconnected(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     }
     let is_lost = node.state == NodeState::Disconnected && !is_stale_entry(cx, node);
     (is_lost && cx.has_elapsed(since, cx.thresholds.grace)).then(|| {
-        node_loss(node, "disconnected", since)
+        node_loss(node, "is disconnected", since)
             .explanation("The node lost its connection to the manager. Its tasks may still be running but can't be changed.")
             .tasks(cx, stranded_tasks(cx, node))
             .remedy(Remedy::Describe, "see what is running there")
@@ -198,7 +191,7 @@ pub fn disk_full(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         return None;
     }
     Some(
-        Finding::warning(format!("{} {} has no disk space left", role_label(node), node.hostname), since)
+        Finding::warning(predicate("has no disk space left").with_noun(role_label(node)), since)
             .explanation("The node is out of disk space or inodes. New tasks can't start, and running tasks can't write to disk.")
             .tasks(cx, failed)
             .remedy(Remedy::Node, "free up space on the node (docker system df, skep prune)")
@@ -215,13 +208,12 @@ pub fn flapping(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         memory.losses.iter().copied().filter(|at| cx.is_recent(*at, within)).collect();
     (lost.len() >= limit).then(|| {
         let mut finding = Finding::warning(
-            format!(
-                "{} {} went down {} in {}",
-                role_label(node),
-                node.hostname,
+            predicate(format!(
+                "went down {} in {}",
                 pluralize(lost.len(), "time", "times"),
                 format_duration(within)
-            ),
+            ))
+            .with_noun(role_label(node)),
             lost[0],
         )
         .explanation("The network is unstable, or the engine keeps restarting.")
@@ -300,11 +292,10 @@ pub fn task_on_drained(cx: &Context<'_>, node: &Node) -> Option<Finding> {
 pub fn paused(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     (node.availability == Availability::Pause && node.state == NodeState::Ready).then(|| {
         let running = cx.store.node_tally(&node.id).running;
-        Finding::advice(format!(
-            "{} is paused: it keeps its {} but gets no new ones",
-            node.hostname,
+        Finding::advice(predicate(format!(
+            "is paused: it keeps its {} but gets no new ones",
             pluralize(running as usize, "task", "tasks")
-        ))
+        )))
         .remedy(Remedy::Activate, "let it accept tasks again")
     })
 }

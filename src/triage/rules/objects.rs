@@ -14,6 +14,7 @@ use crate::{
     text::pluralize,
     triage::{
         Context, Onset, Remedy, ServiceContext, Severity, context::format_names, rule::Finding,
+        wording::predicate,
     },
 };
 
@@ -43,7 +44,7 @@ fn dangling_reference<'n>(
     let missing_names = format_names(absent.iter().map(|(name, _)| *name));
     Some(
         Finding::warning(
-            format!("{} refers to {noun} {missing_names}, which {verb} not exist", s.service.name),
+            predicate(format!("refers to {noun} {missing_names}, which {verb} not exist")),
             since,
         )
         .explanation(DANGLING_EXPLANATION)

@@ -5,11 +5,12 @@ use std::{collections::BTreeMap, time::Duration};
 use crate::{
     cluster::{Absence, Node, NodeId, NodeState, PeerList, Subject, Task},
     order::Order,
-    text::{name_list, pluralize},
+    text::name_list,
     triage::{
         Context, Onset, Remedy,
         network_check::{IssueKind, describe_wrong_address},
         rule::Finding,
+        wording::predicate,
     },
 };
 
@@ -84,7 +85,6 @@ fn overlay_tasks<'a>(cx: &Context<'a>, node: &Node) -> Vec<&'a Task> {
 }
 
 fn cut_off(cx: &Context<'_>, node: &Node, absence: &Absence, fact: String) -> Finding {
-    let name = &node.hostname;
     let manager = cx.store.node(&NodeId::from(&*cx.store.info().manager_id));
     let misaddressed = [node]
         .into_iter()
@@ -93,13 +93,9 @@ fn cut_off(cx: &Context<'_>, node: &Node, absence: &Absence, fact: String) -> Fi
     let cause = misaddressed.map_or("port 7946 may be blocked".to_owned(), |(end, address)| {
         describe_wrong_address(&end.hostname, address)
     });
-    let message = format!("{name} is cut off from the overlay networks: {cause}");
-    let details = match overlay_tasks(cx, node).len() {
-        0 => String::new(),
-        count => format!("; {} affected", pluralize(count, "task", "tasks")),
-    };
+    let message = predicate(format!("is cut off from the overlay networks: {cause}"));
     let finding = Finding::warning(message, Onset::By(absence.since))
-        .details(&details)
+        .affected_tasks(overlay_tasks(cx, node).len())
         .about(Subject::Node(node.id.clone()))
         .fact(absence.since, fact);
     if misaddressed.is_some() {
@@ -124,10 +120,7 @@ pub fn no_ipvs(cx: &Context<'_>, node: &Node) -> Option<Finding> {
             || overlay_tasks(cx, node).iter().any(has_vip)
     };
     (store.lacks_ipvs(&node.id) && is_needed()).then(|| {
-        let message = format!(
-            "{} has no IPVS, so virtual IPs and the routing mesh fail there",
-            node.hostname
-        );
+        let message = predicate("has no IPVS, so virtual IPs and the routing mesh fail there");
         Finding::advice(message).explanation(IssueKind::NoIpvs.hint())
     })
 }

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use super::placement_diagnosis::{PlacementDiagnosis, host_ports, is_available};
 use crate::{
     cluster::{
-        Availability, Node, NodeState, Resource, Subject, blocked_replacement,
-        constraint_key_and_value, format_resource, supports_platform, unmet_constraint,
+        Availability, Node, NodeState, Resource, blocked_replacement, constraint_key_and_value,
+        format_resource, supports_platform, unmet_constraint,
     },
     order::Order,
     text::pluralize,
     triage::{
-        Remedy, ServiceContext, context::format_names, error_class::PlacementFailure, rule::Finding,
+        CauseEdge, Remedy, ServiceContext, context::format_names, error_class::PlacementFailure,
+        rule::Finding,
     },
 };
 
@@ -427,7 +428,7 @@ pub fn unavailable(s: &ServiceContext<'_>) -> Option<Finding> {
         found = found.remedy(Remedy::Update, "change the constraint");
     }
     if let [only] = candidates.as_slice() {
-        found.caused_by = Some(Subject::Node(only.id.clone()));
+        found.caused_by = Some(CauseEdge::OnlyNode(only.id.clone()));
     }
     Some(found)
 }

@@ -8,10 +8,12 @@ use std::{
 use crate::{
     cluster::{
         Leaderless, MAX_ELECTION_TIME, MAX_LEADER_FAILOVER_TIME, Node, NodeState, Quorum, Role,
-        Subject, Timestamp, VoteLoss, Voter,
+        Timestamp, VoteLoss, Voter,
     },
     text::format_duration,
-    triage::{Context, Onset, Remedy, context::format_names, rule::Finding},
+    triage::{
+        CauseEdge, Context, Onset, Remedy, context::format_names, rule::Finding, wording::predicate,
+    },
 };
 
 /// A manager that stays unreachable this long, across two polls, has missed more than one message.
@@ -242,7 +244,7 @@ pub fn risk(cx: &Context<'_>) -> Option<Finding> {
         finding.remedy(Remedy::Node, format!("demote {}, then remove it", voter_names(&old)))
     };
     if let [only] = lost.as_slice() {
-        finding.caused_by = Some(Subject::Node(only.node.id.clone()));
+        finding.caused_by = Some(CauseEdge::NodeFailure(only.node.id.clone()));
     }
     Some(finding)
 }
@@ -268,12 +270,12 @@ pub fn unreachable(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         .remedy(Remedy::Demote, "demote the stale entry, then remove it"),
         VoteLoss::Unreachable if node.state == NodeState::Ready => {
             let (explanation, step) = explain_running_manager(cx, node);
-            Finding::warning(format!("manager {} is unreachable: {left}", node.hostname), since)
+            Finding::warning(predicate(format!("is unreachable: {left}")).with_noun("manager"), since)
                 .explanation(explanation)
                 .remedy(Remedy::Node, step)
         }
         VoteLoss::Down | VoteLoss::Unreachable => {
-            Finding::warning(format!("manager {} is unreachable: {left}", node.hostname), since)
+            Finding::warning(predicate(format!("is unreachable: {left}")).with_noun("manager"), since)
                 .explanation(
                     "Its engine is down, its network is disconnected, or port 2377 is blocked between managers.",
                 )

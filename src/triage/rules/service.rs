@@ -4,16 +4,16 @@ use std::{collections::HashSet, time::Duration};
 
 use crate::{
     cluster::{
-        Mode, Node, NodeId, NodeState, RestartCondition, Subject, Task, TaskState, Timestamp,
-        is_eligible,
+        Mode, Node, NodeId, NodeState, RestartCondition, Task, TaskState, Timestamp, is_eligible,
     },
     order::Order,
     text::pluralize,
     triage::{
-        Onset, Remedy, ServiceContext, Severity,
+        CauseEdge, Onset, Remedy, ServiceContext, Severity, Statement,
         context::format_names,
         error_class::{ErrorClass, classify},
         rule::Finding,
+        wording::predicate,
     },
 };
 
@@ -67,7 +67,7 @@ fn add_context(s: &ServiceContext<'_>, mut finding: Finding) -> Finding {
         && s.looping.is_empty()
         && let Some(node) = s.lost_node()
     {
-        finding.caused_by = Some(Subject::Node(node.clone()));
+        finding.caused_by = Some(CauseEdge::NodeFailure(node.clone()));
     }
     if waits_for_unscheduled_task(s) {
         finding = finding.explanation(
@@ -91,16 +91,16 @@ fn waits_for_unscheduled_task(s: &ServiceContext<'_>) -> bool {
     delayed.any(|t| s.history.tasks.slot(t.slot_key()).tasks().any(is_unplaced))
 }
 
-/// Formats a summary such as `web 1/3`, or `web is crash-looping (1/3 running)` if `status` is set.
-fn summary(s: &ServiceContext<'_>, status: Option<String>) -> String {
-    match status {
-        None => format!("{} {}", s.service.name, s.format_counts()),
-        Some(status) => format!("{} {status} ({})", s.service.name, s.format_running()),
-    }
+/// Returns a summary such as `1/3`, or `is crash-looping (1/3 running)` if `status` is set.
+fn summary(s: &ServiceContext<'_>, status: Option<&str>) -> Statement {
+    predicate(match status {
+        None => s.format_counts(),
+        Some(status) => format!("{status} ({})", s.format_running()),
+    })
 }
 
-/// Like [`summary`], but omits the service name and any counts that fluctuate.
-fn short_summary(s: &ServiceContext<'_>, status: Option<String>) -> String {
+/// Like [`summary`], but omits any counts that fluctuate.
+fn short_summary(s: &ServiceContext<'_>, status: Option<&str>) -> String {
     status.map_or_else(|| format!(" {}", s.format_counts()), |status| format!(" {status}"))
 }
 
@@ -109,14 +109,13 @@ fn is_available(s: &ServiceContext<'_>) -> bool {
     s.stable_count() > 0 || s.missing.idle.done + s.missing.idle.waiting > 0
 }
 
-/// The message suffix for a service whose replacement task is starting.
-pub const REPLACEMENT_STARTING: &str = ": last task failed, replacement is starting";
+const IS_SHORT: &str = "is missing replicas";
 
 /// Reports a service that has no stable task. This is critical because the service is unavailable.
 /// A service that is scaled to 0 is not reported.
 pub fn down(s: &ServiceContext<'_>) -> Option<Finding> {
     if only_exits_cleanly(s) {
-        let message = format!("{} keeps exiting", s.service.name);
+        let message = predicate("keeps exiting");
         return Some(add_context(s, Finding::warning(message, s.degraded_since())));
     }
     if !is_degraded(s) || is_available(s) || s.missing.desired == 0 {
@@ -126,21 +125,22 @@ pub fn down(s: &ServiceContext<'_>) -> Option<Finding> {
     let has_started = |task: &&Task| task.state != TaskState::Rejected && !task.never_started();
     let failure =
         if s.looping.iter().any(has_started) { "is crash-looping" } else { "can't start" };
-    let status = s.is_unstable().then_some(failure).or(stopping).map(str::to_owned);
-    let mut finding = Finding::critical(summary(s, status.clone()), s.degraded_since());
+    let status = s.is_unstable().then_some(failure).or(stopping);
+    let mut finding = Finding::critical(summary(s, status), s.degraded_since())
+        .brief(short_summary(s, status))
+        .condition(status.unwrap_or("is down"));
     if is_failing_at_startup(s) || is_still_pulling(s) {
         finding.severity = Severity::Warning;
     }
-    let mut brief = short_summary(s, status);
     if s.task_errors.is_empty() && s.down_since().is_some() {
         finding =
             finding.explanation("The last task failed, and its replacement is not running yet.");
         if !s.is_overdue() {
-            finding = finding.details(REPLACEMENT_STARTING);
-            brief += REPLACEMENT_STARTING;
+            finding = finding.suffix(": last task failed, replacement is starting");
+            finding.is_recovering = true;
         }
     }
-    let mut finding = add_context(s, finding.brief(brief));
+    let mut finding = add_context(s, finding);
     if let Some(affected) = s.cx.store.affected_by([&s.service.id]) {
         finding.explanation =
             format!("This affects {affected}. {}", finding.explanation).trim_end().into();
@@ -153,13 +153,14 @@ fn never_stable(s: &ServiceContext<'_>) -> Option<Finding> {
     if s.missing.desired == 0 || !s.looping.is_empty() || !s.has_exceeded_startup_allowance() {
         return None;
     }
-    let status = Some("has no stable task".to_owned());
+    let status = Some("has no stable task");
     let since = s.tasks().iter().filter_map(|task| task.created).max();
     let may_be_work =
         !s.service.is_server() && s.tasks().iter().any(|task| task.completed_unexpectedly());
     let severity = if may_be_work { Severity::Warning } else { Severity::Critical };
-    let finding = Finding::new(severity, summary(s, status.clone()), Onset::by(since))
+    let finding = Finding::new(severity, summary(s, status), Onset::by(since))
         .brief(short_summary(s, status))
+        .condition("has no stable task")
         .tasks(s.cx, s.tasks().iter().rev().copied());
     Some(finding.remedy(Remedy::Tasks, "inspect the tasks"))
 }
@@ -225,7 +226,8 @@ pub fn below(s: &ServiceContext<'_>) -> Option<Finding> {
         n => format!("has {n} of {} tasks stable", s.missing.desired),
     };
     let status = s.is_unstable().then(stable_summary);
-    let finding = Finding::warning(summary(s, status.clone()), s.degraded_since());
+    let status = status.as_deref();
+    let finding = Finding::warning(summary(s, status), s.degraded_since()).condition(IS_SHORT);
     Some(add_context(s, finding.brief(short_summary(s, status))))
 }
 
@@ -254,7 +256,8 @@ pub fn global_missing(s: &ServiceContext<'_>) -> Option<Finding> {
         return None;
     }
     let nodes = format_names(lacking.iter().map(|n| &*n.hostname));
-    let finding = Finding::warning(format!("{} is missing on {nodes}", s.service.name), since);
+    let finding =
+        Finding::warning(predicate(format!("is missing on {nodes}")), since).condition(IS_SHORT);
     Some(add_context(s, finding))
 }
 
@@ -293,7 +296,7 @@ pub fn orphaned(s: &ServiceContext<'_>) -> Option<Finding> {
     let oldest = orphans.iter().map(|t| t.since).min()?;
     Some(
         Finding::warning(
-            format!("{} has {}", s.service.name, pluralize(orphans.len(), "orphaned task", "orphaned tasks")),
+            predicate(format!("has {}", pluralize(orphans.len(), "orphaned task", "orphaned tasks"))),
             oldest,
         )
         .explanation("The manager gave up on these tasks after their node was down for a day. They may still be running there as duplicates.")

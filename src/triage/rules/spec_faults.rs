@@ -19,11 +19,6 @@ pub(super) enum Stage {
     HealthCheck,
 }
 
-/// Appends `suffix` to both forms of the message.
-pub(super) fn with_suffix(finding: Finding, suffix: &str) -> Finding {
-    Finding { brief: finding.brief.clone().map(|brief| brief + suffix), ..finding.details(suffix) }
-}
-
 /// Makes `fix` the first step, in place of any other edit.
 pub(super) fn with_fix(mut finding: Finding, fix: &str) -> Finding {
     finding.remedies.retain(|(remedy, _)| *remedy != Remedy::Edit);
@@ -53,7 +48,7 @@ pub(super) fn with_spec_faults(
     // While another task is healthy, the name resolves.
     faults.retain(|f| !is_own_name(f) || stage == Stage::HealthCheck && s.running.is_empty());
     if let Some(fault) = faults.first() {
-        finding = with_suffix(finding, &format!("; possible cause: {fault}"));
+        finding = finding.suffix(&format!("; possible cause: {fault}"));
         finding = with_fix(finding, fault.fix());
         if is_own_name(fault) {
             finding.explanation = "Swarm publishes a service's name only after a task has passed its health check. No start period fixes that.".to_owned();

@@ -15,6 +15,7 @@ use crate::{
         Context, Remedy, ServiceContext,
         context::{RECENT_WINDOW, format_names},
         rule::Finding,
+        wording::predicate,
     },
 };
 
@@ -66,11 +67,7 @@ pub fn unbalanced(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let average = tasks.checked_div(nodes)?;
     let running = cx.store.node_tally(&node.id).running;
     (average >= 4 && running * 4 <= average).then(|| {
-        Finding::advice(format!(
-            "{} is back but runs {}, while other nodes average {average}",
-            node.hostname,
-            pluralize(running as usize, "task", "tasks")
-        ))
+        Finding::advice(predicate(format!("is back but runs {}, while other nodes average {average}", pluralize(running as usize, "task", "tasks"))))
         .explanation("The scheduler puts new tasks on the least loaded node but does not move running tasks.")
         .remedy(Remedy::Tasks, "force an update (f) of services that are safe to move")
     })
@@ -89,12 +86,11 @@ pub fn pinned(s: &ServiceContext<'_>) -> Option<Finding> {
         && !s.service.constraints.is_empty()
     {
         return Some(
-            Finding::advice(format!(
-                "{} can only run on {}: {}",
-                s.service.name,
+            Finding::advice(predicate(format!(
+                "can only run on {}: {}",
                 only.hostname,
                 s.service.constraints.join(", ")
-            ))
+            )))
             .remedy(Remedy::Describe, "check the placement"),
         );
     }
@@ -104,7 +100,7 @@ pub fn pinned(s: &ServiceContext<'_>) -> Option<Finding> {
         *tasks_per_node.entry(task.node.as_ref()?).or_default() += 1;
     }
     (nodes > 1).then(|| {
-        Finding::advice(format!("{} uses the local volume {} and starts empty if it moves", s.service.name, volume.source))
+        Finding::advice(predicate(format!("uses the local volume {} and starts empty if it moves", volume.source)))
         .explanation("Each node has its own copy of a local volume, so the data does not move with the task. 'skep service move' takes it along.")
         .remedy(Remedy::Describe, "check the mounts and placement")
     })
@@ -129,10 +125,10 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
     };
     let Some(home) = stray.home() else {
         let caveat = if stray.may_have_gaps { " and possibly other nodes" } else { "" };
-        let message = format!(
-            "{name} is running without its data: its task is on {current_host}, but volume {source} was used on {}{caveat}",
+        let message = predicate(format!(
+            "is running without its data: its task is on {current_host}, but volume {source} was used on {}{caveat}",
             format_stays(None)
-        );
+        ));
         return Some(
             Finding::warning(message, since)
                 .explanation("Each node has its own copy of a local volume. skep can't tell which copy has the data.")
@@ -146,9 +142,9 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
     if others.len() > 1 {
         reason += &format!(" The same happened earlier on {}.", format_stays(Some(home)));
     }
-    let message = format!(
-        "{name} is running without its data: volume {source} is on {data_host}, but its task is on {current_host}"
-    );
+    let message = predicate(format!(
+        "is running without its data: volume {source} is on {data_host}, but its task is on {current_host}"
+    ));
     let finding = Finding::warning(message, since);
     let Some(repin) = Repin::to_data(s.service, s.cx.store) else {
         reason += " The node with the data has left the Swarm. Restore a backup.";
@@ -187,9 +183,9 @@ fn older_copy(s: &ServiceContext<'_>) -> Option<Finding> {
         let created = copy.created.map(|at| at.format_date_time()).unwrap_or_default();
         format!("{} (created {created})", copy.host)
     });
-    let (name, volume) = (&s.service.name, &copies[0].volume);
+    let volume = &copies[0].volume;
     Some(
-        Finding::advice(format!("{name} uses volume {volume} on {current}, and an older copy is idle on {older}"))
+        Finding::advice(predicate(format!("uses volume {volume} on {current}, and an older copy is idle on {older}")))
             .explanation("Unless someone has copied the data, it is still in the older copy. 'skep volume ls' shows the sizes.")
             .remedy(Remedy::Describe, "check the mounts and placement"),
     )
@@ -204,13 +200,9 @@ pub fn half_on_one(s: &ServiceContext<'_>) -> Option<Finding> {
     }
     let loss = worst_node_loss(s.cx.store, s.service).filter(|loss| !loss.is_total())?;
     Some(
-        Finding::advice(format!(
-            "{} drops to {} of {} replicas if {} fails",
-            s.service.name,
-            loss.remaining,
+        Finding::advice(predicate(format!("drops to {} of {} replicas if {} fails", loss.remaining,
             loss.desired,
-            s.cx.store.hostname(&loss.node)
-        ))
+            s.cx.store.hostname(&loss.node))))
         .explanation("Fewer than half of the replicas would carry the full load until the rest are rescheduled.")
         .remedy(Remedy::Force, "rebalance the tasks")
         .remedy(Remedy::Scale, "add replicas if other nodes can run them"),
@@ -261,7 +253,7 @@ pub fn global_nowhere(s: &ServiceContext<'_>) -> Option<Finding> {
         }
     };
     Some(
-        Finding::advice(format!("{} is not running on any node: {reason}", s.service.name))
+        Finding::advice(predicate(format!("is not running on any node: {reason}")))
         .explanation("A global service only gets tasks on nodes that meet its constraints, so no task shows as pending.")
         .remedy(Remedy::Node, "add the required label to a node (labels)")
         .remedy(Remedy::Update, "change the constraint"),

@@ -6,13 +6,12 @@ use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 use serde_json::Value;
 
-use super::spec_faults::with_suffix;
 use crate::{
-    cluster::{Service, Subject, Task, Timestamp},
+    cluster::{Service, Task, Timestamp},
     logs::{ErrorKind, StatedError},
     text::name_list,
     triage::{
-        Remedy, ServiceContext,
+        CauseEdge, Remedy, ServerFault, ServiceContext,
         network_check::IssueKind,
         rule::Finding,
         upstream::{Obstacle, obstacle, servers_of},
@@ -45,7 +44,7 @@ pub(super) fn with_stated_error(
 ) -> Finding {
     finding.logged_error = Some(Arc::clone(error));
     let Some(kind) = error.kind else { return finding };
-    let finding = with_suffix(finding, &format!(" ({})", kind.label()));
+    let finding = finding.suffix(&format!(" ({})", kind.label()));
     match obstacle(s.cx, s.service, error) {
         Some(obstacle) => with_obstacle(finding, &obstacle),
         None => finding.explanation(explain(s, error, kind)),
@@ -53,7 +52,9 @@ pub(super) fn with_stated_error(
 }
 
 fn with_obstacle(mut finding: Finding, obstacle: &Obstacle<'_>) -> Finding {
-    finding.caused_by = obstacle.server().map(|server| Subject::Service(server.id.clone()));
+    if let Obstacle::Server(server, fault) = obstacle {
+        finding.caused_by = Some(CauseEdge::Server(server.id.clone(), fault.clone()));
+    }
     let suffix = format!("; {}", obstacle.cause());
     let explanation = format!("The process can't connect, because {}.", obstacle.cause());
     let (fix, remedy) = match obstacle {
@@ -62,17 +63,17 @@ fn with_obstacle(mut finding: Finding, obstacle: &Obstacle<'_>) -> Finding {
             IssueKind::NoIpvs.hint().to_owned(),
             "load ip_vs, or give the server endpoint mode dnsrr",
         ),
-        Obstacle::NotListening(_, fault) => {
+        Obstacle::Server(_, ServerFault::NotListening(fault)) => {
             (fault.fix().to_owned(), "correct the port or the address")
         }
-        Obstacle::Stopped(_) | Obstacle::Down(_) => {
+        Obstacle::Server(..) => {
             // The client's own spec is not at fault, and grouping names the server.
             finding.remedies.retain(|(remedy, _)| *remedy != Remedy::Rollback);
             return finding.explanation(explanation);
         }
     };
     finding.remedies.insert(0, (Remedy::Update, remedy.to_owned()));
-    finding.details(&suffix).explanation(format!("{explanation} {fix}"))
+    finding.elaborate(&suffix).explanation(format!("{explanation} {fix}"))
 }
 
 fn explain(s: &ServiceContext<'_>, error: &StatedError, kind: ErrorKind) -> String {

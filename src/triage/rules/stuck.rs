@@ -3,9 +3,9 @@
 
 use super::health::with_check_diagnosis;
 use crate::{
-    cluster::{NodeState, Subject, Task, TaskHealthCheck, TaskState},
+    cluster::{NodeState, Task, TaskHealthCheck, TaskState},
     text::pluralize,
-    triage::{Remedy, ServiceContext, rule::Finding},
+    triage::{CauseEdge, Remedy, ServiceContext, rule::Finding},
 };
 
 /// Returns the tasks without an error that have been in one of `states` for too long.
@@ -83,7 +83,7 @@ pub fn assigned(s: &ServiceContext<'_>) -> Option<Finding> {
     let explanation =
         "The node has not started the task. It is offline, or its engine is busy or hung.";
     let mut finding = stuck_finding(s, tasks, "assigned", explanation)?;
-    finding.caused_by = offline_node.map(Subject::Node);
+    finding.caused_by = offline_node.map(CauseEdge::NodeFailure);
     Some(finding)
 }
 

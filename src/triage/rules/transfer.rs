@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::{
     cluster::{Service, SplitVolume, Subject, Timestamp, split_volumes},
     text::name_list,
-    triage::{Context, Remedy, ServiceContext, rule::Finding},
+    triage::{Context, Remedy, ServiceContext, rule::Finding, wording::predicate},
 };
 
 /// How long a transfer may keep a service stopped before that is reported.
@@ -25,10 +25,8 @@ pub fn stale_volume(s: &ServiceContext<'_>) -> Option<Finding> {
         Some((task, volumes.find_map(|mount| store.stale_copy(&mount.source, node))?))
     })?;
     let (host, state) = (store.hostname(&copy.node), copy.staleness.as_str());
-    let message = format!(
-        "{} is running on stale data: volume {} on {host} is {state}",
-        s.service.name, copy.volume
-    );
+    let message =
+        predicate(format!("is running on stale data: volume {} on {host} is {state}", copy.volume));
     let explanation = format!(
         "New writes go to the wrong copy. 'skep volume ls' shows the others. If this copy is the right one, remove the config {}.",
         copy.config

@@ -8,7 +8,10 @@ use crate::{
         UpdateStatus, running_since, stalled_update, unmet_constraint,
     },
     text::{format_duration, pluralize},
-    triage::{Remedy, ServiceContext, Severity, context::RECENT_WINDOW, rule::Finding},
+    triage::{
+        Remedy, ServiceContext, Severity, Statement, context::RECENT_WINDOW, rule::Finding,
+        wording::predicate,
+    },
 };
 
 /// How long an automatic rollback is reported as a warning before it becomes advice.
@@ -270,12 +273,11 @@ fn paused_by_completed_task(
 ) -> Finding {
     let verb = if remaining == 1 { "has" } else { "have" };
     Finding::warning(
-        format!(
-            "{} {}: update paused, {remaining} of {} {verb} not run the new spec",
-            s.service.name,
+        predicate(format!(
+            "{}: update paused, {remaining} of {} {verb} not run the new spec",
             s.format_counts(),
             s.missing.desired
-        ),
+        )),
         stopped_at(s, update),
     )
     .explanation(format!("{ANY_EXIT_EXPLANATION} The failure action is pause."))
@@ -331,12 +333,10 @@ pub fn rolled_back(s: &ServiceContext<'_>) -> Option<Finding> {
         (false, false) => "update rolled back although its tasks exited with code 0",
     };
     // Omit the counts if replicas are missing for a reason unrelated to the rollback.
-    let counts = if s.has_problem_after_rollback {
-        String::new()
-    } else {
-        format!(" {}", s.format_counts())
+    let message = match s.has_problem_after_rollback {
+        true => Statement::from(format!("{}: {summary}", s.service.name)),
+        false => predicate(format!("{}: {summary}", s.format_counts())),
     };
-    let message = format!("{}{counts}: {summary}", s.service.name);
     // Date the problem from the first failure, not from the end of the rollback.
     let started_at = if failed_tasks(s, update).is_empty() {
         stopped_at(s, update)
@@ -395,14 +395,13 @@ pub fn slow(s: &ServiceContext<'_>) -> Option<Finding> {
     s.cx.has_elapsed(started, limit).then(|| {
         let new = s.running.iter().filter(|t| s.cx.store.is_up_to_date(t, s.service)).count();
         Finding::warning(
-            format!(
-                "{} {}: {} for {}, {} updated so far",
-                s.service.name,
+            predicate(format!(
+                "{}: {} for {}, {} updated so far",
                 s.format_counts(),
                 update.state,
                 format_duration(started.age(s.cx.now)),
-                pluralize(new, "task", "tasks"),
-            ),
+                pluralize(new, "task", "tasks")
+            )),
             started,
         )
         .explanation(format!(
@@ -422,7 +421,7 @@ pub fn stuck(s: &ServiceContext<'_>) -> Option<Finding> {
     let brief = stall.conflict.map_or_else(|| stall.explain(), StartFirstConflict::label);
     s.cx.has_elapsed(stall.started_at(), s.cx.thresholds.grace).then(|| {
         Finding::warning(
-            format!("{} {}: update stuck: {}", s.service.name, s.format_counts(), stall.explain()),
+            predicate(format!("{}: update stuck: {}", s.format_counts(), stall.explain())),
             stall.started_at(),
         )
         .brief(format!(" {}: update stuck: {brief}", s.format_counts()))
@@ -451,7 +450,7 @@ fn blocked_by_error(s: &ServiceContext<'_>) -> Option<Finding> {
         .collect();
     let since = blocked.first()?.created;
     s.cx.has_elapsed(since, s.cx.thresholds.grace * 2).then(|| {
-        Finding::warning(format!("{} {}: update stuck", s.service.name, s.format_counts()), since)
+        Finding::warning(predicate(format!("{}: update stuck", s.format_counts())), since)
             .explanation("The new tasks can't start.")
             .tasks(s.cx, blocked)
             .remedy(Remedy::Rollback, "undo the update")
@@ -494,7 +493,7 @@ pub fn continuing_despite_failures(s: &ServiceContext<'_>) -> Option<Finding> {
     };
     Some(
         Finding::critical(
-            format!("{} {}: update {summary}", s.service.name, s.format_counts()),
+            predicate(format!("{}: update {summary}", s.format_counts())),
             update.started,
         )
         .explanation(format!("The failure action is continue, so the engine {explanation}."))

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::{
     cluster::{HostUsage, Metric, Node, Task, TaskUsage},
     text::{format_bytes, format_cpus, format_duration},
-    triage::{Context, Onset, Remedy, ServiceContext, rule::Finding},
+    triage::{Context, Onset, Remedy, ServiceContext, rule::Finding, wording::predicate},
 };
 
 /// How long a sample supports a finding. Sampling stops when the user opens the Problems view, and
@@ -81,7 +81,7 @@ pub fn node_memory_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let (free, total) = (host.machine.available_memory?, host.machine.memory?);
     is_nearly_full(cx, free, total).then(|| {
         let amount = format!("{} of {} available", format_bytes(free), format_bytes(total));
-        Finding::warning(format!("{} is low on memory ({amount})", node.hostname), Onset::Unknown)
+        Finding::warning(predicate(format!("is low on memory ({amount})")), Onset::Unknown)
             .explanation("When memory runs out, the kernel kills processes, including tasks that are within their limits.")
             .fact(host.at, amount)
             .remedy(Remedy::Tasks, "find the tasks that use the most memory")
@@ -93,7 +93,7 @@ pub fn node_disk_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     host.machine.disks().into_iter().zip(DISK_CONTENTS).find_map(|(disk, directory)| {
         let disk = disk.filter(|d| d.free < ENOUGH_FREE_DISK && is_nearly_full(cx, d.free, d.total))?;
         let amount = format!("{} of {} free", format_bytes(disk.free), format_bytes(disk.total));
-        let finding = Finding::warning(format!("{} is low on disk space ({amount})", node.hostname), Onset::Unknown)
+        let finding = Finding::warning(predicate(format!("is low on disk space ({amount})")), Onset::Unknown)
             .explanation(format!("Image pulls and new tasks fail when the disk with {directory} is full. Old images and container logs are the usual cause."))
             .fact(host.at, amount)
             .remedy(Remedy::Describe, "see what uses the space");
@@ -114,7 +114,7 @@ pub fn node_disk_filling(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         let time_left = format_duration(Duration::from_secs(time_left.as_secs().max(60) / 60 * 60));
         let hourly = format_bytes((growth * 3_600.0) as u64);
         let amount = format!("{} free, growing by {hourly} per hour", format_bytes(free));
-        Finding::warning(format!("{} runs out of disk space in about {time_left} ({amount})", node.hostname), Onset::Unknown)
+        Finding::warning(predicate(format!("runs out of disk space in about {time_left} ({amount})")), Onset::Unknown)
             .explanation(format!("The disk with {directory} has been filling steadily. A container log without rotation is the usual cause."))
             .fact(host.at, amount)
             .remedy(Remedy::Describe, "see what uses the space")

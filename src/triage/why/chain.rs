@@ -7,8 +7,8 @@ use crate::{
     cluster::{Availability, EntryCategory, Node, Route, Store, Subject},
     logs::StatedError,
     triage::{
-        Context, NextStep, Onset, Problem, RuleId, next_steps, preceding_change::attribution,
-        upstream::obstacle,
+        CauseEdge, Context, NextStep, Onset, Problem, RuleId, next_steps,
+        preceding_change::attribution, wording::optional,
     },
 };
 
@@ -43,9 +43,7 @@ impl Chain {
         let path = longest_path(cx.store, root, target);
         let mut links = Vec::from_iter(site_link(cx.store, path[0], target));
         links.extend(path.iter().map(|problem| problem_link(cx, problem)));
-        links.extend(
-            cause_link(cx, root).filter(|cause| links.iter().all(|l| l.object != cause.object)),
-        );
+        links.extend(cause_link(cx, root));
 
         let headline = match links.as_slice() {
             [effect, .., cause] => format!("{}, because {}.", effect.as_effect, cause.as_cause),
@@ -72,105 +70,97 @@ impl Chain {
     }
 }
 
-/// Returns the path to `root` from the target's problem that is closest to the users.
+/// Returns the path to `root` that involves the target and starts closest to the users.
 fn longest_path<'p>(store: &Store, root: &'p Problem, target: &Target) -> Vec<&'p Problem> {
-    let starts =
+    let effects =
         root.related.iter().filter(|p| p.subject != root.subject && p.subject.service().is_some());
-    let paths = starts.filter(|start| target.has(store, start)).map(|start| path_to(root, start));
+    let paths = effects.map(|effect| root.path_from(effect));
+    let paths = paths.filter(|path| path.iter().any(|problem| target.has(store, problem)));
     // The last of equal paths wins, and the worst problem is listed first.
     let longest =
         paths.rev().max_by_key(|path| (site_link(store, path[0], target).is_some(), path.len()));
     longest.unwrap_or_else(|| vec![root])
 }
 
-fn path_to<'p>(root: &'p Problem, start: &'p Problem) -> Vec<&'p Problem> {
-    let (mut path, mut current) = (vec![start], start);
-    while let Some(cause) = current.caused_by.as_ref().filter(|cause| **cause != root.subject)
-        && let Some(next) = root.related.iter().find(|problem| problem.subject == *cause)
-        && path.iter().all(|visited| visited.subject != *cause)
-    {
-        current = next;
-        path.push(current);
-    }
-    path.push(root);
-    path
-}
-
-/// Returns the site that is down because of `problem`, unless the user has asked about a service.
+/// Returns the site that is down because of `problem`.
 fn site_link(store: &Store, problem: &Problem, target: &Target) -> Option<Link> {
     let service = problem.subject.service().filter(|_| problem.is_service_down())?;
     let is_asked_for = |route: &&Route| match target {
         Target::Site { host, .. } => serves_host(route, host),
-        Target::Services { .. } => false,
-        Target::Cluster | Target::Node(_) => true,
+        _ => true,
     };
     // With a fault, the route either has its own problem or is also served by another service.
     let routes = store.wiring().routes_to(service).filter(|route| route.faults.is_empty());
     let site = routes.filter(is_asked_for).find_map(Route::router)?.address();
     let text = format!("Traefik has no stable task of {} to send requests to", problem.object);
-    Some(Link::new(&site, format!("{site} is down"), text))
+    Some(Link::new(&site, "is down", text))
 }
 
 fn problem_link(cx: &Context<'_>, problem: &Problem) -> Link {
-    let name = &problem.object;
-    let as_effect = match problem.rule {
-        _ if problem.is_service_down() => format!("{name} is down"),
-        RuleId::NodeDown => format!("{name} is down"),
-        RuleId::ServiceBelow | RuleId::GlobalMissing => format!("{name} is missing replicas"),
-        RuleId::DependencyFailing => format!("{name} keeps failing to connect"),
-        _ => problem.summary.clone(),
+    let (name, wording) = (&problem.object, &problem.wording);
+    // An update problem can lead a service that is down, and the outage matters more.
+    let outage = problem.own_findings().find(|own| own.rule == RuleId::ServiceDown);
+    let as_effect = match outage.unwrap_or(problem).wording.condition {
+        Some(condition) => format!("{name} {condition}"),
+        None => problem.summary(),
     };
-    let (as_cause, state) = match problem.cause_summary.as_str() {
-        "" if problem.rule == RuleId::NodeDown => (as_effect.clone(), problem.summary.clone()),
-        "" => (problem.summary.clone(), problem.summary.clone()),
-        cause => (format!("{as_effect}: {cause}"), format!("{}: {cause}", problem.summary)),
+    let as_cause = match &wording.cause {
+        Some(cause) => format!("{as_effect}: {cause}"),
+        None if problem.rule == RuleId::NodeDown => as_effect.clone(),
+        None => problem.summary(),
     };
     let since = match problem.since {
         Onset::At(at) => format!(", since {}", format_moment(at, cx.now)),
         Onset::By(at) => format!(", since {} or earlier", format_moment(at, cx.now)),
         Onset::Unknown => String::new(),
     };
-    let link = Link::new(name, as_cause, state + &since);
-    Link { as_effect, logged_error: problem.logged_error.clone(), ..link }
+    let text = format!(
+        "{}{}{}{since}",
+        wording.statement.text(),
+        optional(": ", wording.cause.as_ref()),
+        optional("; ", wording.details.as_ref())
+    );
+    let logged_error = problem.logged_error.clone();
+    Link { object: name.clone(), text, logged_error, as_effect, as_cause }
 }
 
 /// Returns the object that causes `root` without having a problem itself, such as a drained node.
 fn cause_link(cx: &Context<'_>, root: &Problem) -> Option<Link> {
-    let store = cx.store;
-    if let Subject::Node(id) = root.caused_by.as_ref()? {
-        return inactive_node_link(cx, store.node(id)?);
+    let edge = root.caused_by.as_ref()?;
+    match edge {
+        // The edge would close a cycle.
+        _ if root.with_related().any(|problem| problem.subject == edge.subject()) => None,
+        CauseEdge::NodeFailure(id) | CauseEdge::OnlyNode(id) => {
+            inactive_node_link(cx, cx.store.node(id)?)
+        }
+        CauseEdge::Server(id, fault) => {
+            let condition = fault.to_string();
+            Some(Link::new(&cx.store.service(id)?.name, &condition, condition.clone()))
+        }
+        CauseEdge::NoAddress(_) | CauseEdge::Stop { .. } | CauseEdge::Quorum => None,
     }
-    let client = store.service(root.subject.service()?)?;
-    let obstacle = obstacle(cx, client, root.logged_error.as_ref()?)?;
-    Some(Link::new(&obstacle.server()?.name, obstacle.cause(), obstacle.cause()))
 }
 
 fn inactive_node_link(cx: &Context<'_>, node: &Node) -> Option<Link> {
-    let state = match node.availability {
-        Availability::Drain => "drained",
-        Availability::Pause => "paused",
+    let condition = match node.availability {
+        Availability::Drain => "is drained",
+        Availability::Pause => "is paused",
         _ => return None,
     };
     let subject = Subject::Node(node.id.clone());
     let mut changes = cx.store.observations().changes(&subject);
     let changed_at = changes.rfind(|change| change.category == EntryCategory::Change).map(|c| c.at);
-    let clause = format!("{} is {state}", node.hostname);
-    let text = changed_at.max(node.updated).map_or(clause.clone(), |at| {
+    let text = changed_at.max(node.updated).map_or(condition.to_owned(), |at| {
         let author = attribution(cx.store, &subject, at);
-        format!("{clause}, and was last changed at {}{author}", format_moment(at, cx.now))
+        format!("{condition}, and was last changed at {}{author}", format_moment(at, cx.now))
     });
-    Some(Link::new(&node.hostname, clause, text))
+    Some(Link::new(&node.hostname, condition, text))
 }
 
 impl Link {
-    fn new(object: &str, clause: String, text: String) -> Self {
-        // The object has its own column.
-        let prefixes = [format!("{object} "), format!("node {object} ")];
-        let text = prefixes
-            .iter()
-            .find_map(|prefix| text.strip_prefix(prefix))
-            .unwrap_or(&text)
-            .to_owned();
+    /// Creates the link of an object without a problem. `condition` follows its name in a headline.
+    fn new(object: &str, condition: &str, text: String) -> Self {
+        let clause = format!("{object} {condition}");
         Self {
             object: object.to_owned(),
             text,

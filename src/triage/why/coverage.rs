@@ -7,7 +7,7 @@ use crate::{
     text::name_list,
     triage::{
         Context,
-        evidence::{Scope, has_tcp_route},
+        evidence::{Scope, has_tcp_route, running_services},
     },
 };
 
@@ -37,7 +37,7 @@ struct Gaps<'s> {
 impl Coverage {
     pub(super) fn new(cx: &Context<'_>, scope: &Scope) -> Self {
         let (store, mut gaps, mut services) = (cx.store, Gaps::default(), 0);
-        for service in scope.running_services(store) {
+        for service in running_services(store).filter(|service| scope.includes(&service.id)) {
             services += usize::from(gaps.check_logs(cx, service));
             gaps.check_sockets(cx, service);
         }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use crate::{
     cluster::{Availability, NodeId, Route, ServiceId, Since, Store, Subject},
     triage::{
-        Family, Problem, RuleId, Severity,
+        CauseEdge, Family, Problem, RuleId, Severity,
         evidence::Scope,
         reach::{QueryError, ReachQuery, TargetUrl, UrlTrace},
     },
@@ -116,16 +116,17 @@ impl Target {
             }
             _ => self.services().map(|services| with_dependencies(store, services)),
         };
-        Scope { services, since, reads_nodes: true }
+        Scope { services, since, is_cluster_wide: true }
     }
 
-    /// Returns true if `problem` is one of the target's own.
+    /// Returns true if the target has `problem` or causes it.
     pub(super) fn has(&self, store: &Store, problem: &Problem) -> bool {
         match self {
             Self::Cluster => true,
             Self::Services { services, .. } | Self::Site { services, .. } => {
                 let mut routes = services.iter().flat_map(|id| store.wiring().routes_to(id));
-                problem.subject.service().is_some_and(|id| services.contains(id))
+                let server = problem.caused_by.as_ref().and_then(CauseEdge::service);
+                problem.subject.service().into_iter().chain(server).any(|id| services.contains(id))
                     || problem.rule == RuleId::ProxyStopped
                         && routes.any(|route| store.stopped_proxy_of(route).is_some())
             }
@@ -135,7 +136,7 @@ impl Target {
                     problem.evidence.iter().filter_map(|e| store.task(e.task.as_ref()?));
                 problem.subject == node
                     || problem.nodes.contains(id)
-                    || problem.caused_by == Some(node)
+                    || problem.is_caused_by(&node)
                     || tasks.any(|task| task.node.as_ref() == Some(id))
             }
         }

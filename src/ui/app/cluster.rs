@@ -88,7 +88,8 @@ pub struct Cluster {
     last_derived: (u64, bool),
     subscriptions: Subscriptions,
     pub(in crate::ui) sampling: Sampling,
-    pub(in crate::ui) sockets: super::sockets::Sockets,
+    /// The finished rollouts whose ports have been checked, by service and start time.
+    pub(super) checked_rollouts: std::collections::HashSet<(crate::cluster::ServiceId, Timestamp)>,
     pub(super) follow_ups: super::investigations::FollowUps,
     pub(in crate::ui) operations: Operations,
     pub(in crate::ui) forwards: Vec<OpenForward>,
@@ -125,7 +126,7 @@ impl Cluster {
             last_derived: (0, false),
             subscriptions: Subscriptions::default(),
             sampling,
-            sockets: super::sockets::Sockets::default(),
+            checked_rollouts: Default::default(),
             follow_ups: super::investigations::FollowUps::default(),
             operations: Operations::default(),
             forwards: Vec::new(),

@@ -71,7 +71,7 @@ impl Cluster {
         if !services.is_empty() {
             self.investigate(Scope {
                 services: Some(services),
-                reads_nodes: false,
+                is_cluster_wide: false,
                 ..Scope::default()
             });
         }

@@ -348,6 +348,8 @@ impl App {
             // The errors of running tasks need a person's judgment, so they never reach the wall.
             self.clusters[index].model.live_mut().forget_recent_errors();
         }
+        let shows_routes = is_shown && self.layers[index].screens.view == View::Routes;
+        self.clusters[index].model.watcher.watch(|list| list.routes = shows_routes);
         self.clusters[index].derive(now);
         if is_shown {
             self.clusters[index].follow_up();
@@ -390,9 +392,6 @@ impl App {
         }
         self.clusters[index].sample(sampled);
         self.clusters[index].set_visible(is_shown || is_on_wall);
-        if is_shown && self.layers[index].screens.view == View::Routes {
-            self.clusters[index].refresh_route_sockets();
-        }
     }
 
     /// Returns true if any deferred work remains. Pending table rows count only once the previous

@@ -107,10 +107,7 @@ impl Workspace<'_> {
                     *result = Some(report);
                 }
             }
-            Event::Sockets(token, checks) => {
-                self.cluster.handle_sockets(token, checks);
-                self.screens.routes.table.invalidate();
-            }
+            Event::Sockets(_, checks) => self.cluster.handle_sockets(checks),
             Event::Shell(token, started) => self.operator().handle_shell_start(token, *started),
             Event::Forward(token, event) => self.operator().handle_forward_event(token, event),
             Event::ExposedPorts(token, ports) => self.operator().handle_exposed_ports(token, ports),

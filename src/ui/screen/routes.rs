@@ -79,7 +79,7 @@ impl ListKind for RouteKind {
     ]);
 
     fn rows(cluster: &Cluster) -> Vec<RouteStatus> {
-        cluster.model.store().route_statuses(&cluster.sockets.checks)
+        cluster.model.store().route_statuses()
     }
 
     fn draw_details(

@@ -231,7 +231,8 @@ fn failures_after_a_dependency_is_scaled_to_zero_become_one_problem() {
     w.cluster.tasks.push(running_task);
     let reported = w.advance(3).iter().find(|p| p.needs_attention()).cloned();
     assert!(
-        reported.is_some_and(|p| p.summary == "shop_db is running again" && p.remedies.is_empty()),
+        reported
+            .is_some_and(|p| p.summary() == "shop_db is running again" && p.remedies.is_empty()),
         "the dependent services should get time to recover"
     );
     let reported = w.advance(30);

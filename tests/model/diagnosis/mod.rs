@@ -8,6 +8,7 @@ pub mod crash_reasons;
 pub mod current_state;
 pub mod false_alarms;
 pub mod hosts;
+mod investigation;
 pub mod logged_errors;
 pub mod new_problems;
 pub mod node_evidence;

@@ -9,7 +9,11 @@ use skep::{
         HostReading, Login, Period, Proxy, Reachability, RouteState, Store, TaskState, Timestamp,
     },
     engine::decode_containers,
-    triage::{Problem, Remedy, RuleId, Severity, Thresholds, evidence::host_queries, problems},
+    triage::{
+        Problem, Remedy, RuleId, Severity, Thresholds,
+        evidence::{Depth, EvidenceRequest},
+        problems,
+    },
 };
 
 use super::{
@@ -17,6 +21,7 @@ use super::{
     wiring::{site, spec, swarm, traefik_3, with_container},
 };
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
+use crate::support::evidence_fixture::investigate;
 
 /// A cluster, and what runs on its first node.
 pub struct Setup(pub Cluster, HostContents);
@@ -42,6 +47,15 @@ impl Setup {
 
 fn problem(store: &Store, rule: RuleId) -> Option<Arc<Problem>> {
     find(&problems(store, NOW, &Thresholds::default()), rule).cloned()
+}
+
+/// Returns the effort with which `check` reads each node that has not been read yet.
+fn logins(mut store: Store) -> Vec<Login> {
+    let login = |request| match request {
+        EvidenceRequest::Host(query) => Some(query.login),
+        _ => None,
+    };
+    investigate(&mut store, &Depth::Light, |_, _| None).into_iter().filter_map(login).collect()
 }
 
 fn container(state: &str) -> Container {
@@ -122,7 +136,7 @@ fn container_without_a_listed_task_is_left_over_unless_it_is_new() {
 
 #[test]
 fn task_that_was_stopped_from_outside_makes_its_node_worth_a_login() {
-    let login = |c: Cluster| host_queries(&c.store(), &[], Login::IfConfigured, NOW)[0].login;
+    let login = |c: Cluster| logins(c.store())[0];
     assert_eq!(
         [login(restarted(60).0), login(one_node())],
         [Login::IfExpected, Login::IfConfigured]
@@ -143,7 +157,7 @@ fn stopped_proxy_is_critical_only_if_no_other_can_exist() {
     let Setup(c, mut contents) = rule_scenario(rule).unwrap();
     let alone = Setup(c.clone(), contents.clone());
     assert_eq!(alone.severity(rule), Some(Severity::Critical));
-    assert_eq!(alone.store().route_statuses(&[])[0].state, RouteState::Broken);
+    assert_eq!(alone.store().route_statuses()[0].state, RouteState::Broken);
     assert_eq!(
         Setup(c.clone().node("unread"), contents.clone()).severity(rule),
         Some(Severity::Advice)
@@ -153,10 +167,7 @@ fn stopped_proxy_is_critical_only_if_no_other_can_exist() {
 
     contents.standalone[0].container.state = ContainerState::Running;
     let running = Setup(c, contents);
-    assert_eq!(
-        (running.severity(rule), &*running.store().route_statuses(&[])[0].via),
-        (None, "edge")
-    );
+    assert_eq!((running.severity(rule), &*running.store().route_statuses()[0].via), (None, "edge"));
 }
 
 #[test]
@@ -230,8 +241,7 @@ fn past_events_show_flapping_elections_and_frequent_updates() {
 fn stopped_proxy_makes_the_other_nodes_worth_a_login() {
     let Setup(c, contents) = rule_scenario(RuleId::ProxyStopped).unwrap();
     let store = Setup(c.node("unread"), contents).store();
-    let found = problems(&store, NOW, &Thresholds::default());
-    assert_eq!(host_queries(&store, &found, Login::IfConfigured, NOW)[1].login, Login::IfExpected);
+    assert_eq!(logins(store), [Login::IfExpected]);
 }
 
 #[test]

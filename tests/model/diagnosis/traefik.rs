@@ -123,13 +123,14 @@ fn closed_port_breaks_a_default_router_only_with_a_custom_default_rule() {
             RouteState::Broken,
         ),
     ] {
-        let store = swarm(&[
+        let mut store = swarm(&[
             traefik("v3.7", &[flag]),
             with_labels(spec("shop_web", &["proxy"]), &[(PORT, "9999")]),
         ])
         .store();
         let query = store.socket_query(store.service_by_name("shop_web").unwrap(), NOW).unwrap();
-        let status = &store.route_statuses(&[SocketCheck { query, listeners: Ok(Vec::new()) }])[0];
+        store.apply(Delta::Sockets(SocketCheck { query, listeners: Ok(Vec::new()) }.into()), NOW);
+        let status = &store.route_statuses()[0];
         assert_eq!((&*status.address, status.state), (address, state));
     }
 }

@@ -1,6 +1,6 @@
 //! Tests investigations: the evidence that the rules ask for, and the chains that result from it.
 
-use std::{collections::HashSet, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use serde_json::json;
 use skep::{
@@ -12,7 +12,7 @@ use skep::{
     logs::ErrorKind,
     triage::{
         Context, RuleId, Severity, Thresholds,
-        evidence::{Depth, EvidenceRequest, Scope, needed_evidence},
+        evidence::{Depth, EvidenceRequest, Scope},
         problems,
         why::{Explanation, Target, TargetError},
     },
@@ -22,7 +22,7 @@ use super::wiring::{client, site, spec, swarm, traefik_3, with_labels};
 use crate::support::{
     cluster_fixture::{Cluster, NOW, ago, cluster},
     errors_fixture::{Log, answer, is_new_task, released, repeated, startup},
-    evidence_fixture::output_of,
+    evidence_fixture::{investigate, output_of},
 };
 
 const NO_DB: &str = "Error: getaddrinfo ENOTFOUND db";
@@ -85,23 +85,13 @@ impl World {
 
     /// Answers the rules' requests until they have no more. Returns the store and the evidence.
     fn investigate(&self, depth: &Depth) -> (Store, Vec<(Delta, Timestamp)>) {
-        let (mut store, mut requested, mut evidence) =
-            (self.cluster.store(), HashSet::new(), Vec::new());
-        loop {
-            let found = problems(&store, NOW, &Thresholds::default());
-            let requests =
-                needed_evidence(&store, &found, depth, NOW, &|key| requested.contains(key));
-            if requests.is_empty() {
-                return (store, evidence);
-            }
-            for request in requests {
-                requested.insert(request.key());
-                if let Some(delta) = self.respond(&store, request) {
-                    store.apply(delta.clone(), NOW);
-                    evidence.push((delta, NOW));
-                }
-            }
-        }
+        let (mut store, mut evidence) = (self.cluster.store(), Vec::new());
+        investigate(&mut store, depth, |store, request| {
+            let delta = self.respond(store, request.clone())?;
+            evidence.push((delta.clone(), NOW));
+            Some(delta)
+        });
+        (store, evidence)
     }
 
     pub fn evidence(&self) -> Vec<(Delta, Timestamp)> {
@@ -123,6 +113,13 @@ impl World {
         chains
             .map(|chain| Vec::from_iter(chain.links.into_iter().map(|link| link.object)).join(" "))
             .collect()
+    }
+
+    fn assert_same_chain_for_each_object(&self) {
+        let chain = &self.chains(None)[..1];
+        for object in chain[0].split(' ') {
+            assert_eq!(self.chains(Some(object)), chain, "asked about {object}");
+        }
     }
 
     fn rules(&self) -> Vec<RuleId> {
@@ -214,12 +211,8 @@ fn site_whose_database_is_on_a_drained_node() -> World {
 #[test]
 fn chain_leads_from_the_site_through_its_database_to_the_drained_node() {
     let world = site_whose_database_is_on_a_drained_node();
-    for name in [None, Some("shop.example"), Some("node3")] {
-        assert!(
-            world.chains(name)[0].ends_with("shop_db node3") && world.chains(name).len() == 1,
-            "{name:?}"
-        );
-    }
+    assert_eq!(world.chains(None), ["shop.example shop_api shop_db node3"]);
+    world.assert_same_chain_for_each_object();
     assert_eq!(world.chains(Some("shop_worker")), ["shop_worker shop_db node3"]);
     let explanation = world.why(Some("shop.example"));
     assert_eq!(explanation.chains[0].next_steps[0].1, "skep node activate node3");
@@ -266,6 +259,28 @@ fn server_is_blamed_for_a_refused_connection_only_if_it_listens_elsewhere() {
 }
 
 #[test]
+fn server_gets_the_chain_that_only_the_log_of_its_client_shows() {
+    let line = "Connection to db:5433 refused";
+    for world in [backend().logging(line), backend().crashing("shop_api", line)] {
+        assert_eq!(world.chains(None), ["shop_api shop_db"]);
+        world.assert_same_chain_for_each_object();
+        assert_eq!(world.why(Some("shop_worker")).severity(), None);
+    }
+}
+
+#[test]
+fn service_without_restart_attempts_keeps_the_reason_for_its_exit() {
+    let mut world = backend().crashing("shop_api", "FATAL bad setting");
+    world.cluster.last().restart.max_attempts = 2;
+    for task in world.cluster.tasks.iter_mut().filter(|task| task.failed()) {
+        Arc::make_mut(&mut task.spec).restart.max_attempts = 2;
+    }
+    let root = &world.why(None).chains[0].root;
+    assert_eq!(root.cause, Some(RuleId::AttemptsUsedUp));
+    assert_eq!(root.logged_error.as_ref().map(|error| &*error.line), Some("FATAL bad setting"));
+}
+
+#[test]
 fn unused_name_in_the_spec_is_not_blamed_if_the_log_states_another_reason() {
     let cause = |line| {
         let specs = [spec("shop_db", &["shop_back"]), client("shop_api", &["proxy"], "DB_HOST=db")];
@@ -300,10 +315,13 @@ fn task_that_was_killed_is_not_explained_by_its_log() {
 }
 
 #[test]
-fn check_quotes_the_reason_without_a_pipe_and_reads_nothing_else() {
+fn check_quotes_the_reason_without_a_pipe_and_searches_no_logs() {
     let world = backend().crashing("shop_api", "fatal: MODE must be a|b");
     let (store, evidence) = world.investigate(&Depth::Light);
-    assert!(matches!(evidence[..], [(Delta::TaskOutput(_), _)]), "{evidence:?}");
+    assert!(
+        matches!(evidence[..], [(Delta::Host(..), _), (Delta::TaskOutput(_), _)]),
+        "{evidence:?}"
+    );
     let snapshot = [Ok(ClusterSnapshot::new(
         store,
         NOW,

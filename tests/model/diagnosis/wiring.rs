@@ -463,12 +463,14 @@ fn closed_port_is_a_fault_only_after_the_startup_time() {
     let state = |now, listeners: &[&str]| {
         let query = store.socket_query(store.service_by_name("shop_web").unwrap(), now).unwrap();
         let listeners = Ok(listeners.iter().map(|socket| socket.parse().unwrap()).collect());
-        store.route_statuses(&[SocketCheck { query, listeners }])[0].state
+        let mut store = store.clone();
+        store.apply(Delta::Sockets(SocketCheck { query, listeners }.into()), now);
+        store.route_statuses()[0].state
     };
     assert_eq!(state(NOW, &["[::]:8080"]), RouteState::Ok);
     assert_eq!(state(NOW, &["127.0.0.1:8080"]), RouteState::Broken);
     assert_eq!(state(ago(12 * 86_400 - 5), &[]), RouteState::Starting);
-    assert_eq!(store.route_statuses(&[])[0].state, RouteState::Unchecked);
+    assert_eq!(store.route_statuses()[0].state, RouteState::Unchecked);
 }
 
 /// Returns the verdict and its step, if the response has this status and body length.

@@ -5,7 +5,7 @@
 use serde_json::Value;
 
 use self::Expected::{Crash, Harmless, Logged, Warning};
-use super::{FAILURE_TIMEOUT, site::Site};
+use super::{FAILURE_TIMEOUT, assert_quiet, check_each_object, site::Site};
 use crate::support::poll;
 
 #[derive(Clone, Copy)]
@@ -58,7 +58,7 @@ pub fn judge(site: &Site<'_>, (_, expected, quote, options, script): ProgramFaul
         if matches!(expected, Logged | Harmless) { &["why", "worker"] } else { &["why"] };
     poll(FAILURE_TIMEOUT, || {
         let (_, why) = site.skep_json(args);
-        let (problem, error) = (first_problem(&why), &why["errors"][0]);
+        let (problem, error) = (&why["problems"][0], &why["errors"][0]);
         let is_found = match expected {
             Crash(object) => problem["object"] == object && quotes(problem),
             Warning(rule) => {
@@ -66,18 +66,14 @@ pub fn judge(site: &Site<'_>, (_, expected, quote, options, script): ProgramFaul
             }
             Logged | Harmless => quotes(error) && error["count"].as_u64() >= Some(4),
         };
-        is_found.then_some(()).ok_or_else(|| format!("for the cause: {why:#}"))
+        is_found.then_some(()).ok_or_else(|| format!("for the cause: {why:#}"))?;
+        if matches!(expected, Logged | Harmless) {
+            Ok(())
+        } else {
+            check_each_object(site, problem)
+        }
     });
     if matches!(expected, Harmless) {
-        poll(FAILURE_TIMEOUT, || {
-            let (_, why) = site.skep_json(&["why"]);
-            first_problem(&why).is_null().then_some(()).ok_or_else(|| format!("for quiet: {why:#}"))
-        });
+        assert_quiet(site);
     }
-}
-
-/// Skips the errors that earlier faults have left in the log of the shared database.
-fn first_problem(why: &Value) -> &Value {
-    let mut problems = why["problems"].as_array().unwrap().iter();
-    problems.find(|p| p["object"] != "shop_db" || p["rule"] != "errors-new").unwrap_or(&Value::Null)
 }

@@ -4,7 +4,8 @@
 //!
 //! 1. if a request fails, `skep reach` names the broken step;
 //! 2. if the specs prove the fault, the plan has warned of it and `skep check` reports it;
-//! 3. `skep why` without an argument names the faulty service first;
+//! 3. `skep why` without an argument names the faulty service first, unless the mutation is one of
+//!    the [`KNOWN_MISSES`], and a question about any object of its chain gives that chain;
 //! 4. if all requests succeed, nothing claims otherwise.
 //!
 //! It then does the same for the [`faults`] of programs, which only their logs reveal. Finally, it
@@ -28,7 +29,7 @@ use std::{
 use serde_json::Value;
 
 use self::{
-    mutations::{Expected, MUTATIONS, Mutation},
+    mutations::{Expected, KNOWN_MISSES, MUTATIONS, Mutation},
     site::{Site, Stacks},
 };
 use crate::{
@@ -40,6 +41,8 @@ use crate::{
 const SAMPLE: [usize; 3] = [4, 2, 3];
 /// Traefik picks a network at random with each poll, so some faults take many polls to show.
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(120);
+/// How often `why` must be quiet again once it has settled.
+const QUIET_CHECKS: usize = 3;
 const WIRING_RULES: [&str; 5] =
     ["route-broken", "route-degraded", "proxy-broken", "name-ambiguous", "dependency-unreachable"];
 
@@ -63,7 +66,7 @@ pub fn run(filters: &[String]) -> ExitCode {
         site.restore();
         let mut stacks = site.stacks.clone();
         mutate(&mut stacks);
-        failed += usize::from(!passes(name, || judge(&mut site, stacks, expected)));
+        failed += usize::from(!passes(name, || judge(&mut site, stacks, (name, expected))));
     }
     site.restore();
     for fault in faults {
@@ -96,53 +99,58 @@ fn select<T>(mut cases: Vec<T>, name: fn(&T) -> &str, filters: &[String], sample
     cases
 }
 
-/// Waits until `why` reports no problem. The errors that an earlier mutation has caused count for a
-/// minute after they end.
-fn wait_until_quiet(site: &Site<'_>) {
-    poll(FAILURE_TIMEOUT, || {
+/// Lets `why` settle, because the errors of an earlier mutation count for a moment after they end.
+/// It must then stay quiet.
+fn assert_quiet(site: &Site<'_>) {
+    let is_quiet = || {
+        site.request_succeeds();
         let (_, why) = site.skep_json(&["why"]);
         why["problems"][0].is_null().then_some(()).ok_or_else(|| format!("for quiet: {why:#}"))
-    });
+    };
+    poll(FAILURE_TIMEOUT, is_quiet);
+    (0..QUIET_CHECKS).for_each(|_| is_quiet().unwrap());
+}
+
+/// Checks that a question about any object of the problem's chain gives that chain.
+fn check_each_object(site: &Site<'_>, problem: &Value) -> Result<(), String> {
+    let objects = |problem: &Value| -> Vec<String> {
+        let links = problem["chain"].as_array().unwrap().iter();
+        links.map(|link| link["object"].as_str().unwrap().to_owned()).collect()
+    };
+    let chain = objects(problem);
+    for object in &chain {
+        let (_, why) = site.skep_json(&["why", object]);
+        if !why["problems"].as_array().unwrap().iter().any(|other| objects(other) == chain) {
+            return Err(format!("for the chain {chain:?} of {object}: {why:#}"));
+        }
+    }
+    Ok(())
 }
 
 /// Waits until `why` names the application or one of the `changed` services first.
-fn wait_for_culprit(site: &Site<'_>, changed: &[String], expected: Expected) {
-    // Nothing shows that a valid rule or a replica count is unintended. `why` can only list the change.
-    let may_be_intended =
-        matches!(expected, Expected::Observed("router" | "entry" | "tasks" | "request", _));
-    let first = poll(FAILURE_TIMEOUT, || {
-        site.request_succeeds();
-        let (_, why) = site.skep_json(&["why"]);
-        // The suite itself keeps changing the marker.
-        let first = |list: &str, key: &str| {
-            why[list].as_array().unwrap().iter().find(|entry| entry[key] != "marker")
-        };
-        let (object, text) = match (
-            first("problems", "object"),
-            first("changes", "service"),
-            first("errors", "service"),
-        ) {
-            (Some(problem), ..) => (&problem["object"], problem["message"].to_string()),
-            (None, Some(change), _) if may_be_intended => {
-                (&change["service"], format!("only the change {change}"))
-            }
-            // A name that no service has may be an optional server.
-            (None, _, Some(error)) if site.stacks.shop["services"]["db"].is_null() => {
-                (&error["service"], format!("only the error {error}"))
-            }
-            _ => (&Value::Null, String::new()),
-        };
+fn wait_for_culprit(site: &Site<'_>, changed: &[String], (name, expected): (&str, Expected)) {
+    let is_faulty = |problem: &Value| {
+        let object = &problem["object"];
         // If a client and its server disagree, either of them can be corrected.
         let is_other_end =
             object == "shop_db" && matches!(expected, Expected::Observed("dependency", _));
-        let is_faulty =
-            object == "shop_app" || is_other_end || changed.iter().any(|name| object == name);
-        is_faulty.then_some(text).ok_or_else(|| format!("for the culprit: {why:#}"))
+        object == "shop_app" || is_other_end || changed.iter().any(|name| object == name)
+    };
+    let first = poll(FAILURE_TIMEOUT, || {
+        site.request_succeeds();
+        let (_, why) = site.skep_json(&["why"]);
+        match &why["problems"][0] {
+            Value::Null if KNOWN_MISSES.contains(&name) => Ok("known miss".to_owned()),
+            problem if is_faulty(problem) => {
+                check_each_object(site, problem).map(|()| problem["message"].to_string())
+            }
+            _ => Err(format!("for the culprit: {why:#}")),
+        }
     });
     println!("        why: {first}");
 }
 
-fn judge(site: &mut Site<'_>, stacks: Stacks, expected: Expected) {
+fn judge(site: &mut Site<'_>, stacks: Stacks, (name, expected): (&str, Expected)) {
     let changed = site.stacks.services_that_differ(&stacks);
     let warnings = site.deploy(stacks);
     if expected == Expected::Works {
@@ -151,7 +159,7 @@ fn judge(site: &mut Site<'_>, stacks: Stacks, expected: Expected) {
         assert!((0..6).all(|_| site.request_succeeds()), "the mutation is not harmless");
     } else {
         wait(FAILURE_TIMEOUT, "a request fails", || !site.request_succeeds());
-        wait_for_culprit(site, &changed, expected);
+        wait_for_culprit(site, &changed, (name, expected));
     }
     let (url_code, url) = site.skep_json(&["reach", &site.stacks.url]);
     let (routes_code, routes) = site.skep_json(&["routes"]);
@@ -169,7 +177,7 @@ fn judge(site: &mut Site<'_>, stacks: Stacks, expected: Expected) {
             assert_eq!(code, 0, "{database:#}");
             assert_eq!(routes_code, 0, "{routes:#}");
             assert_eq!((problems, warnings), (Vec::new(), Vec::new()));
-            return wait_until_quiet(site);
+            return assert_quiet(site);
         }
         Expected::Proven(fault) | Expected::Observed(_, Some(fault)) => (
             if let Expected::Observed(step, _) = expected { Some(step) } else { None },

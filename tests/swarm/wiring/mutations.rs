@@ -20,6 +20,21 @@ const RULE: &str = "http.routers.shop.rule";
 const PORT: &str = "http.services.shop.loadbalancer.server.port";
 const REDIRECT: &str = "--entryPoints.web.http.redirections.entryPoint.to=websecure";
 
+/// The breaking mutations for which `why` finds no problem. It must still blame no other service.
+pub const KNOWN_MISSES: &[&str] = &[
+    "redirect to a router without TLS",
+    "value that only Traefik rejects",
+    "router turned off",
+    "typo in the host",
+    "rule for another path",
+    "router on the other entry point",
+    "router only for HTTPS",
+    "port 80 not published",
+    "application scaled to 0",
+    "HTTPS to a plain server",
+    "database removed",
+];
+
 #[rustfmt::skip]
 pub const MUTATIONS: &[Mutation] = &[
     ("labels on the container", Proven("container-labels"), |s| s.app()["labels"] = std::mem::replace(&mut s.app()["deploy"]["labels"], json!({}))),

@@ -12,8 +12,9 @@ use crate::{
     config::ConfigFile,
     connect::{ClusterTarget, Connector, Endpoint},
     engine::{Engine, EngineError},
-    session::{LogAccess, add_entrances, connect_and_probe},
+    session::{LogAccess, add_route_evidence, connect_and_probe},
     text::{format_elapsed, name_list, pluralize},
+    triage::evidence::Depth,
     triage::{RuleId, network_check::IssueKind, problems},
 };
 
@@ -63,7 +64,7 @@ async fn check_cluster(cluster: &ClusterTarget, file: &ConfigFile) -> Vec<Check>
             clocks(&loaded, file),
             node_access(&loaded, cluster, &access.nodes).await,
         ]);
-        add_entrances(&mut loaded.store, access, loaded.at).await;
+        add_route_evidence(&mut loaded.store, loaded.at, access, Depth::Entrances).await;
         checks.extend(ipvs(&loaded));
     }
     checks

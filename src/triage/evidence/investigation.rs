@@ -1,0 +1,291 @@
+//! The state machine that decides what to request next, records the responses, and knows when it
+//! is done. It reads no clock and does no I/O. Commands, watchers and tests all drive it.
+
+use std::{
+    collections::HashMap,
+    mem::{Discriminant, discriminant},
+    sync::Arc,
+    time::Duration,
+};
+
+use super::{
+    Depth, EvidenceKey, EvidenceRequest, needs,
+    request::{Limit, MAX_OUTAGE_AGE, Quota},
+};
+use crate::{
+    cluster::{Login, NodeId, Store, Timestamp},
+    triage::Problem,
+};
+
+/// The time limit for the requests that a watcher sends by itself. Nobody waits for them.
+pub const BACKGROUND_TIME_LIMIT: Duration = Duration::from_secs(30);
+/// How long a response may take to arrive after its time limit.
+const DELIVERY_TIME: Duration = Duration::from_secs(1);
+/// How often a watcher checks which regular readings are due.
+const SCAN_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The facts from which an investigation chooses its requests.
+#[derive(Clone, Copy)]
+pub struct Situation<'a> {
+    pub store: &'a Store,
+    pub problems: &'a [Arc<Problem>],
+    /// The current time on the manager's clock.
+    pub now: Timestamp,
+    /// Returns true if reading a node needs no login that may fail.
+    pub is_accessible: &'a dyn Fn(&NodeId) -> bool,
+}
+
+/// The evidence that a watcher reads regularly, although no problem needs it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Watchlist {
+    /// The containers of the connected nodes, which may be paused.
+    pub connected_nodes: bool,
+    /// The entrances and the sockets of all routes.
+    pub routes: bool,
+}
+
+/// Requests that share a time limit.
+#[derive(Debug)]
+pub struct Batch {
+    pub requests: Vec<EvidenceRequest>,
+    pub time_limit: Duration,
+}
+
+/// Chooses the evidence to request, in rounds that have a deadline and, for a watcher, in between.
+#[derive(Debug, Default)]
+pub struct Investigation {
+    /// The latest request for each key.
+    sent: HashMap<EvidenceKey, Sent>,
+    round: Option<Round>,
+    /// `None` for a command, which only runs a round.
+    background: Option<Background>,
+    /// True if the problems or the evidence have changed since the last requests.
+    is_outdated: bool,
+}
+
+#[derive(Debug)]
+struct Sent {
+    at: Timestamp,
+    /// The time limit, until the response has arrived.
+    pending: Option<Duration>,
+}
+
+#[derive(Debug)]
+struct Round {
+    depth: Depth,
+    started_at: Timestamp,
+    time_limit: Duration,
+    /// The keys of the round, each with the greatest effort with which it was requested.
+    keys: HashMap<EvidenceKey, Login>,
+    counts: HashMap<Discriminant<EvidenceKey>, usize>,
+}
+
+#[derive(Debug, Default)]
+struct Background {
+    watchlist: Watchlist,
+    scanned_at: Option<Timestamp>,
+    /// The requests that count toward each quota.
+    spent: HashMap<Quota, Vec<(EvidenceKey, Timestamp)>>,
+}
+
+/// Returns true if `now` lies in the `period` that follows `start`. A clock that has been set back
+/// ends the period, because it would otherwise last for an arbitrary time.
+fn is_within(start: Timestamp, period: Duration, now: Timestamp) -> bool {
+    start.age(now) < period && now.age(start) <= DELIVERY_TIME
+}
+
+impl Investigation {
+    /// Creates an investigation that also follows the problems between its rounds.
+    pub fn continuous() -> Self {
+        Self { background: Some(Background::default()), ..Self::default() }
+    }
+
+    /// Starts a round that ends within `time_limit`. It takes over the scope of an unfinished one.
+    pub fn start(&mut self, mut depth: Depth, time_limit: Duration, now: Timestamp) {
+        if let (Depth::Full(new), Some(Depth::Full(old))) =
+            (&mut depth, self.round.take().map(|round| round.depth))
+        {
+            new.services = new.services.take().zip(old.services).map(|(new, old)| &new | &old);
+            new.is_cluster_wide |= old.is_cluster_wide;
+        }
+        let (keys, counts) = Default::default();
+        self.round = Some(Round { depth, started_at: now, time_limit, keys, counts });
+        self.is_outdated = true;
+    }
+
+    /// Changes the evidence that a continuous investigation reads regularly.
+    pub fn watch(&mut self, change: impl FnOnce(&mut Watchlist)) {
+        let Some(background) = &mut self.background else { return };
+        let before = background.watchlist;
+        change(&mut background.watchlist);
+        background.scanned_at.take_if(|_| background.watchlist != before);
+    }
+
+    /// Records that the problems or the connections to the nodes have changed.
+    pub fn reconsider(&mut self) {
+        self.is_outdated = true;
+    }
+
+    /// Returns the requests that are due, and expects a response to each.
+    pub fn next_requests(&mut self, cx: &Situation<'_>) -> Vec<Batch> {
+        let is_outdated = std::mem::take(&mut self.is_outdated);
+        let follows_problems = self.background.is_some();
+        let mut batches = Vec::from_iter(self.background_requests(cx, is_outdated));
+        let Some(round) = self.round.as_mut().filter(|_| is_outdated) else { return batches };
+        if is_within(round.started_at, round.time_limit, cx.now) {
+            let time_limit = round.time_limit - round.started_at.age(cx.now);
+            let depth = round.depth.clone();
+            let mut plan = Plan::new(cx, &mut self.sent, Budget::Round(round), time_limit);
+            needs::of_round(&mut plan, &depth, follows_problems);
+            batches.extend(plan.into_batch());
+        }
+        if self.progress(cx.now).is_none_or(|(finished, all)| finished == all) {
+            self.round = None;
+        }
+        batches
+    }
+
+    fn background_requests(&mut self, cx: &Situation<'_>, is_outdated: bool) -> Option<Batch> {
+        let background = self.background.as_mut()?;
+        let is_scan_due =
+            background.scanned_at.is_none_or(|at| !is_within(at, SCAN_INTERVAL, cx.now));
+        if !is_outdated && !is_scan_due {
+            return None;
+        }
+        self.sent.retain(|key, sent| match key.task() {
+            Some(task) => cx.store.task(task).is_some() || sent.is_pending(cx.now),
+            None => is_within(sent.at, MAX_OUTAGE_AGE, cx.now),
+        });
+        background.spent.retain(|quota, requests| {
+            requests.retain(|(key, at)| quota.counts(key, at.age(cx.now), cx));
+            !requests.is_empty()
+        });
+        let budget = Budget::Quotas(&mut background.spent);
+        let mut plan = Plan::new(cx, &mut self.sent, budget, BACKGROUND_TIME_LIMIT);
+        if is_outdated {
+            needs::of_problems(&mut plan);
+        }
+        if is_scan_due {
+            background.scanned_at = Some(cx.now);
+            needs::of_watchlist(&mut plan, background.watchlist);
+        }
+        plan.into_batch()
+    }
+
+    /// Returns a request that a user has asked for, regardless of the limits, unless it is pending.
+    pub fn demand(&mut self, request: EvidenceRequest, now: Timestamp) -> Option<Batch> {
+        let (key, time_limit) = (request.key(), BACKGROUND_TIME_LIMIT);
+        (!self.is_pending(&key, now)).then(|| {
+            self.sent.insert(key, Sent { at: now, pending: Some(time_limit) });
+            Batch { requests: vec![request], time_limit }
+        })
+    }
+
+    /// Records the response to the request `key`. The caller applies its content to the store.
+    pub fn record(&mut self, key: &EvidenceKey) {
+        if let Some(sent) = self.sent.get_mut(key) {
+            sent.pending = None;
+        }
+        self.is_outdated = true;
+    }
+
+    /// Returns true while a response to the request `key` is expected.
+    pub fn is_pending(&self, key: &EvidenceKey, now: Timestamp) -> bool {
+        self.sent.get(key).is_some_and(|sent| sent.is_pending(now))
+    }
+
+    /// Returns the numbers of finished and of all requests of the round, or `None` once it is done.
+    pub fn progress(&self, now: Timestamp) -> Option<(usize, usize)> {
+        let round = self.round.as_ref();
+        let round = round.filter(|r| is_within(r.started_at, r.time_limit + DELIVERY_TIME, now))?;
+        let finished = round.keys.keys().filter(|key| !self.is_pending(key, now)).count();
+        Some((finished, round.keys.len()))
+    }
+}
+
+impl Sent {
+    fn is_pending(&self, now: Timestamp) -> bool {
+        self.pending.is_some_and(|limit| is_within(self.at, limit + DELIVERY_TIME, now))
+    }
+}
+
+/// The limits that apply to a [`Plan`].
+enum Budget<'a> {
+    Round(&'a mut Round),
+    Quotas(&'a mut HashMap<Quota, Vec<(EvidenceKey, Timestamp)>>),
+}
+
+/// Collects the next batch. A request is built only after it has passed its limits.
+pub(super) struct Plan<'a> {
+    pub cx: Situation<'a>,
+    sent: &'a mut HashMap<EvidenceKey, Sent>,
+    budget: Budget<'a>,
+    batch: Batch,
+}
+
+impl<'a> Plan<'a> {
+    fn new(
+        cx: &Situation<'a>,
+        sent: &'a mut HashMap<EvidenceKey, Sent>,
+        budget: Budget<'a>,
+        time_limit: Duration,
+    ) -> Self {
+        Self { cx: *cx, sent, budget, batch: Batch { requests: Vec::new(), time_limit } }
+    }
+
+    fn into_batch(self) -> Option<Batch> {
+        Some(self.batch).filter(|batch| !batch.requests.is_empty())
+    }
+
+    /// Adds the request for `key`, unless it is pending or exceeds a limit.
+    pub fn add(&mut self, key: EvidenceKey, build: impl FnOnce() -> Option<EvidenceRequest>) {
+        self.add_with_login(key, Login::IfConfigured, build);
+    }
+
+    /// Like [`Self::add`]. A round repeats a request if its node has become worth more effort.
+    pub fn add_with_login(
+        &mut self,
+        key: EvidenceKey,
+        login: Login,
+        build: impl FnOnce() -> Option<EvidenceRequest>,
+    ) {
+        let now = self.cx.now;
+        if self.sent.get(&key).is_some_and(|sent| sent.is_pending(now)) {
+            // The round waits for the response, and then decides whether its own effort is needed.
+            if let Budget::Round(round) = &mut self.budget {
+                round.keys.entry(key).or_insert(Login::IfConfigured);
+            }
+            return;
+        }
+        let limit = key.limit(login, &self.cx);
+        let Some(request) = self.allows(&key, login, &limit).then(build).flatten() else { return };
+        match &mut self.budget {
+            Budget::Round(round) => {
+                *round.counts.entry(discriminant(&key)).or_default() += 1;
+                round.keys.insert(key.clone(), login);
+            }
+            Budget::Quotas(spent) => {
+                for (quota, _) in limit.quotas {
+                    spent.entry(quota).or_default().push((key.clone(), now));
+                }
+            }
+        }
+        self.sent.insert(key, Sent { at: now, pending: Some(self.batch.time_limit) });
+        self.batch.requests.push(request);
+    }
+
+    fn allows(&self, key: &EvidenceKey, login: Login, limit: &Limit) -> bool {
+        match &self.budget {
+            Budget::Round(round) => {
+                round.keys.get(key).is_none_or(|tried| *tried < login)
+                    && round.counts.get(&discriminant(key)).is_none_or(|n| *n < limit.per_round)
+            }
+            Budget::Quotas(spent) => {
+                let has_room =
+                    |(quota, size): &(Quota, usize)| spent.get(quota).map_or(0, Vec::len) < *size;
+                self.sent.get(key).is_none_or(|sent| !is_within(sent.at, limit.pause, self.cx.now))
+                    && limit.quotas.iter().all(has_room)
+            }
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! Names the evidence that the rules need, most important first. The [`Plan`] applies the limits.
+
+use std::{cmp::Reverse, collections::HashSet, time::Duration};
+
+use super::{
+    Depth, EvidenceKey, EvidenceRequest, MAX_TASK_OUTPUTS, Scope, Situation, Watchlist,
+    hosts::{read_entrances, read_hosts},
+    investigation::Plan,
+    request::MAX_OUTAGE_AGE,
+    running_services,
+};
+use crate::{
+    cluster::{
+        Host, Login, NodeId, Service, ServiceId, Since, Store, Subject, Task, TaskState, Timestamp,
+    },
+    order::Order,
+    triage::{Problem, RuleId, Severity, errors::ErrorQuery, upstream::servers_of},
+};
+
+/// The maximum number of logs that one round searches for errors.
+const MAX_SEARCHED_LOGS: usize = 2_000;
+const MAX_OUTAGES: usize = 16;
+/// In a crash loop, the log of a newer task is read after this time.
+const CRASH_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Adds the needs of a round. `follows_problems` is true for a watcher.
+pub(super) fn of_round(plan: &mut Plan<'_>, depth: &Depth, follows_problems: bool) {
+    let Situation { store, now, is_accessible, .. } = plan.cx;
+    match depth {
+        Depth::Entrances => read_entrances(plan),
+        Depth::Routes => read_routes(plan),
+        // A check that runs every minute must not read the same journals each time, so it looks up
+        // no outages.
+        Depth::Light => {
+            read_volumes(plan, is_accessible);
+            let is_unread = |node: &NodeId, _| store.host(node).and_then(Host::contents).is_none();
+            read_hosts(plan, Login::IfConfigured, is_unread);
+            read_log_tails(plan, false);
+            inspect_containers(plan);
+        }
+        Depth::Full(scope) => {
+            if scope.is_cluster_wide {
+                read_volumes(plan, &|_| true);
+                read_hosts(plan, Login::Always, |_, _| true);
+                plan.add(EvidenceKey::OldestEvent, || Some(EvidenceRequest::OldestEvent(now)));
+            }
+            read_log_tails(plan, true);
+            // A watcher keeps to its quotas, because a crash loop keeps offering new tasks.
+            if !follows_problems {
+                inspect_containers(plan);
+            }
+            explain_outages(plan, scope.since.resolve(now));
+            read_services(plan, scope);
+        }
+    }
+}
+
+/// Adds what a watcher needs to explain its current problems.
+pub(super) fn of_problems(plan: &mut Plan<'_>) {
+    read_log_tails(plan, false);
+    inspect_containers(plan);
+    explain_outages(plan, plan.cx.now);
+}
+
+/// Adds a watcher's regular readings. A node is read only for a reason, so that an idle watcher
+/// causes no additional load.
+pub(super) fn of_watchlist(plan: &mut Plan<'_>, watchlist: Watchlist) {
+    let Situation { store, is_accessible, .. } = plan.cx;
+    read_volumes(plan, is_accessible);
+    if watchlist.routes {
+        read_routes(plan);
+    }
+    // Nothing in the Swarm changes when a standalone proxy stops.
+    let reads_connected = watchlist.connected_nodes
+        || store.wiring().routes().iter().any(|route| store.lacks_proxy_service(route));
+    read_hosts(plan, Login::IfConfigured, |node, login| {
+        login > Login::IfConfigured || reads_connected && is_accessible(node)
+    });
+}
+
+/// Returns the open problems, each followed by those that are grouped under it.
+pub(super) fn open_problems<'a>(cx: &Situation<'a>) -> impl Iterator<Item = &'a Problem> + use<'a> {
+    let open = cx.problems.iter().filter(|problem| problem.resolved_at.is_none());
+    open.flat_map(|problem| problem.with_related())
+}
+
+/// Lists the volumes of the nodes on which a service may have left its data.
+fn read_volumes(plan: &mut Plan<'_>, is_comparable: &dyn Fn(&NodeId) -> bool) {
+    let Situation { store, now, .. } = plan.cx;
+    let decisive = store.nodes_of_moved_services(now);
+    for node in &decisive | &store.nodes_to_compare(is_comparable) {
+        let login = if decisive.contains(&node) { Login::Always } else { Login::IfConfigured };
+        let key = EvidenceKey::Volumes(node.clone());
+        plan.add_with_login(key, login, || Some(EvidenceRequest::Volumes(node)));
+    }
+}
+
+fn read_routes(plan: &mut Plan<'_>) {
+    read_entrances(plan);
+    let store = plan.cx.store;
+    let routes = store.wiring().routes().iter().filter(|route| route.tcp_port().is_some());
+    routes.filter_map(|route| store.service(&route.service)).for_each(|s| read_sockets(plan, s));
+}
+
+fn read_sockets(plan: &mut Plan<'_>, service: &Service) {
+    let Situation { store, now, .. } = plan.cx;
+    let request = || store.socket_query(service, now).map(EvidenceRequest::Sockets);
+    plan.add(EvidenceKey::Sockets(service.id.clone()), request);
+}
+
+/// Reads the sockets and searches the logs of the running services.
+fn read_services(plan: &mut Plan<'_>, scope: &Scope) {
+    let Situation { store, now, .. } = plan.cx;
+    let services = by_priority(&plan.cx, scope);
+    servers_to_check(&plan.cx, &services).into_iter().for_each(|s| read_sockets(plan, s));
+    let mut logs = 0;
+    for service in services {
+        logs += store.tally(&service.id).running as usize;
+        if logs > MAX_SEARCHED_LOGS {
+            return;
+        }
+        plan.add(EvidenceKey::RecentErrors(service.id.clone()), || {
+            let query = ErrorQuery::recent(service, store, scope.since.resolve(now), now);
+            Some(EvidenceRequest::RecentErrors(query.into()))
+        });
+    }
+}
+
+fn inspect_containers(plan: &mut Plan<'_>) {
+    let cx = plan.cx;
+    for task in open_problems(&cx).flat_map(|problem| failed_tasks(cx.store, problem)) {
+        let request = || Some(EvidenceRequest::ContainerExit(task.clone()));
+        plan.add(EvidenceKey::container_exit(task), request);
+    }
+}
+
+/// Returns the first task whose log is evidence for `problem`. Skips pruned tasks, whose logs are
+/// gone, and node problems, whose tasks were healthy until the node was lost.
+pub fn evidence_task<'s>(store: &'s Store, problem: &Problem) -> Option<&'s Task> {
+    cited_tasks(store, problem).next().filter(|_| !matches!(problem.subject, Subject::Node(_)))
+}
+
+fn cited_tasks<'s>(store: &'s Store, problem: &Problem) -> impl Iterator<Item = &'s Task> {
+    problem.evidence.iter().filter_map(|evidence| store.task(evidence.task.as_ref()?))
+}
+
+/// Returns the cited tasks that have failed, have exited unexpectedly or are stuck in their health
+/// check, as far as their nodes are up.
+fn failed_tasks<'s>(store: &'s Store, problem: &Problem) -> impl Iterator<Item = &'s Task> {
+    let is_stuck = problem.cause == Some(RuleId::StuckStarting);
+    cited_tasks(store, problem).filter(|task| store.is_up(task.node.as_ref())).filter(move |task| {
+        task.state.is_failure()
+            || task.completed_unexpectedly()
+            || is_stuck && task.state == TaskState::Starting
+    })
+}
+
+/// Reads the end of the log of one task for each service that has a problem. Unless the reading
+/// `is_thorough`, that is only a task that has failed.
+fn read_log_tails(plan: &mut Plan<'_>, is_thorough: bool) {
+    let store = plan.cx.store;
+    let problems = open_problems(&plan.cx).filter(|problem| problem.severity > Severity::Advice);
+    let tasks = problems.filter_map(|problem| match is_thorough {
+        false => failed_tasks(store, problem).next(),
+        true => evidence_task(store, problem).filter(|task| store.is_up(task.node.as_ref())),
+    });
+    let is_known = |task: &Task| {
+        store.task_output(task).is_some_and(|output| match is_thorough {
+            false => {
+                output.task.since.map(|at| at.saturating_add(CRASH_REFRESH_INTERVAL)) >= task.since
+            }
+            true => output.task.id == task.id && output.tail.is_ok() && !task.is_live(),
+        })
+    };
+    let mut services = HashSet::new();
+    let tasks = tasks.filter(|task| services.insert(&task.service)).take(MAX_TASK_OUTPUTS);
+    for task in tasks.filter(|task| !is_known(task)) {
+        plan.add(EvidenceKey::task_output(task), || {
+            Some(EvidenceRequest::TaskOutput(task.clone()))
+        });
+    }
+}
+
+/// Looks up the causes of the outages that have ended recently or after `since`, newest first.
+fn explain_outages(plan: &mut Plan<'_>, since: Timestamp) {
+    let since = since.min(Since::Ago(MAX_OUTAGE_AGE).resolve(plan.cx.now));
+    let mut outages = plan.cx.store.unexplained_outages(since);
+    outages.order_by_key(|outage| Reverse(outage.lost_at));
+    for request in outages.into_iter().take(MAX_OUTAGES).map(EvidenceRequest::OutageCause) {
+        plan.add(request.key(), || Some(request));
+    }
+}
+
+/// Returns the services to read: first those in question, then those with problems, and then those
+/// that have changed last.
+fn by_priority<'s>(cx: &Situation<'s>, scope: &Scope) -> Vec<&'s Service> {
+    let problems = open_problems(cx).filter(|problem| problem.severity > Severity::Advice);
+    let troubled: HashSet<&ServiceId> = problems.filter_map(|p| p.subject.service()).collect();
+    let services = running_services(cx.store);
+    let mut services =
+        Vec::from_iter(services.filter(|s| scope.is_cluster_wide || scope.includes(&s.id)));
+    services.order_by_key(|s| {
+        (!scope.includes(&s.id), !troubled.contains(&s.id), Reverse(s.updated), &s.name)
+    });
+    services
+}
+
+/// Returns the servers to which a client has failed to connect, and the services that have routes.
+fn servers_to_check<'s>(cx: &Situation<'s>, services: &[&'s Service]) -> Vec<&'s Service> {
+    let store = cx.store;
+    let crashes = open_problems(cx).filter_map(|problem| {
+        Some((store.service(problem.subject.service()?)?, problem.logged_error.as_ref()?))
+    });
+    let running = services.iter().flat_map(|service| {
+        let errors = store.running_errors(&service.id).filter(|logged| logged.keeps_occurring);
+        errors.map(|logged| (*service, &logged.error))
+    });
+    let failures = crashes.chain(running).filter(|(_, error)| error.is_connection_failure());
+    let named = failures.flat_map(|(client, error)| servers_of(store, client, error));
+    let routed = services.iter().copied().filter(|service| has_tcp_route(store, service));
+    named.map(|server| server.service).chain(routed).collect()
+}
+
+pub(in crate::triage) fn has_tcp_route(store: &Store, service: &Service) -> bool {
+    store.wiring().routes_to(&service.id).any(|route| route.tcp_port().is_some())
+}

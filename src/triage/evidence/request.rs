@@ -1,0 +1,167 @@
+//! The kinds of evidence that can be requested, and the table of their limits and pauses.
+
+use std::time::Duration;
+
+use super::Situation;
+use crate::{
+    cluster::{
+        HostQuery, HostReading, Liveness, Login, NodeId, Outage, ServiceId, SocketQuery, Task,
+        TaskId, Timestamp,
+    },
+    triage::errors::ErrorQuery,
+};
+
+/// The maximum number of tasks whose last lines are read. The worst problems take priority.
+pub const MAX_TASK_OUTPUTS: usize = 40;
+/// The age up to which the cause of an outage is always looked up. No other pause is longer.
+pub(super) const MAX_OUTAGE_AGE: Duration = Duration::from_secs(3_600);
+/// The time before a failed login is tried again. Hosts ban clients that fail often.
+const LOGIN_PAUSE: Duration = Duration::from_secs(15 * 60);
+/// The pause for evidence that decides about a problem.
+const SUSPECT_PAUSE: Duration = Duration::from_secs(30);
+
+/// One piece of evidence to collect.
+#[derive(Clone, Debug)]
+pub enum EvidenceRequest {
+    /// The exit details and the health check output of a task's container.
+    ContainerExit(Task),
+    /// The end of a task's log.
+    TaskOutput(Task),
+    OutageCause(Outage),
+    Host(Box<HostQuery>),
+    /// How far back the manager's events reach at the given time.
+    OldestEvent(Timestamp),
+    /// The volumes on a node, without their sizes.
+    Volumes(NodeId),
+    Sockets(SocketQuery),
+    RecentErrors(Box<ErrorQuery>),
+}
+
+/// Identifies a request and its response.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum EvidenceKey {
+    ContainerExit { task: TaskId, has_stopped: bool },
+    TaskOutput { task: TaskId, has_stopped: bool },
+    OutageCause(NodeId, Timestamp),
+    Host(NodeId),
+    OldestEvent,
+    Volumes(NodeId),
+    Sockets(ServiceId),
+    RecentErrors(ServiceId),
+}
+
+impl EvidenceRequest {
+    pub fn key(&self) -> EvidenceKey {
+        match self {
+            Self::ContainerExit(task) => EvidenceKey::container_exit(task),
+            Self::TaskOutput(task) => EvidenceKey::task_output(task),
+            Self::OutageCause(outage) => {
+                EvidenceKey::OutageCause(outage.node.clone(), outage.lost_at)
+            }
+            Self::Volumes(node) => EvidenceKey::Volumes(node.clone()),
+            Self::Host(query) => EvidenceKey::Host(query.node.id.clone()),
+            Self::OldestEvent(_) => EvidenceKey::OldestEvent,
+            Self::Sockets(query) => EvidenceKey::Sockets(query.service.clone()),
+            Self::RecentErrors(query) => EvidenceKey::RecentErrors(query.service.clone()),
+        }
+    }
+}
+
+/// How often one kind of evidence may be requested.
+pub(super) struct Limit {
+    /// The maximum number of requests of this kind in one round.
+    pub per_round: usize,
+    /// The time before a watcher repeats the request by itself.
+    pub pause: Duration,
+    /// The quotas that such a request counts toward, each with its size.
+    pub quotas: Vec<(Quota, usize)>,
+}
+
+/// A budget that several of a watcher's requests share, so that a crash loop causes little load.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Quota {
+    Inspections(ServiceId),
+    LogTails,
+    Logins(NodeId),
+}
+
+impl EvidenceKey {
+    pub fn task_output(task: &Task) -> Self {
+        Self::TaskOutput { task: task.id.clone(), has_stopped: task.state.is_terminal() }
+    }
+
+    pub(super) fn container_exit(task: &Task) -> Self {
+        Self::ContainerExit { task: task.id.clone(), has_stopped: task.state.is_terminal() }
+    }
+
+    pub(super) fn task(&self) -> Option<&TaskId> {
+        match self {
+            Self::ContainerExit { task, .. } | Self::TaskOutput { task, .. } => Some(task),
+            _ => None,
+        }
+    }
+
+    /// Returns the limits of this request. `login` is the effort that its node is worth.
+    pub(super) fn limit(&self, login: Login, cx: &Situation<'_>) -> Limit {
+        let task = self.task().and_then(|id| cx.store.task(id));
+        let (per_round, pause, quotas) = match self {
+            Self::ContainerExit { .. } => {
+                (128, Duration::MAX, task.map(|t| inspection_quotas(t, cx)).unwrap_or_default())
+            }
+            Self::TaskOutput { .. } => {
+                // Known crash loops get half of the quota, which leaves room for new ones.
+                let is_known = task.is_some_and(|task| cx.store.task_output(task).is_some());
+                let size = if is_known { MAX_TASK_OUTPUTS / 2 } else { MAX_TASK_OUTPUTS };
+                (usize::MAX, Duration::MAX, vec![(Quota::LogTails, size)])
+            }
+            Self::OutageCause(..) => (usize::MAX, MAX_OUTAGE_AGE, Vec::new()),
+            Self::Host(node) => (usize::MAX, host_pause(node, login, cx), Vec::new()),
+            Self::Volumes(node) if login == Login::Always && (cx.is_accessible)(node) => {
+                (usize::MAX, SUSPECT_PAUSE, Vec::new())
+            }
+            Self::Volumes(_) => (usize::MAX, LOGIN_PAUSE, Vec::new()),
+            Self::Sockets(_) => (usize::MAX, Duration::from_secs(15), Vec::new()),
+            // Only a round requests these.
+            Self::OldestEvent | Self::RecentErrors(_) => (usize::MAX, Duration::MAX, Vec::new()),
+        };
+        Limit { per_round, pause, quotas }
+    }
+}
+
+/// The tasks of a crash loop tend to exit in the same way, so a few inspections are enough.
+fn inspection_quotas(task: &Task, cx: &Situation<'_>) -> Vec<(Quota, usize)> {
+    let unconnected = task.node.clone().filter(|node| !(cx.is_accessible)(node));
+    let logins = unconnected.map(|node| (Quota::Logins(node), task.needs_exit_details().into()));
+    [(Quota::Inspections(task.service.clone()), 3)].into_iter().chain(logins).collect()
+}
+
+fn host_pause(id: &NodeId, login: Login, cx: &Situation<'_>) -> Duration {
+    let changed_at = cx.store.node(id).and_then(|node| node.updated);
+    let host = cx.store.host(id).filter(|host| Some(host.read_at) >= changed_at);
+    match host.map(|host| &host.reading) {
+        // The node has gone down or come back since it was read.
+        None => Duration::from_secs(5),
+        Some(HostReading::Unreadable(_) | HostReading::Lost(Liveness::HostResponds))
+            if !(cx.is_accessible)(id) =>
+        {
+            LOGIN_PAUSE
+        }
+        Some(HostReading::Contents(_)) if login > Login::IfConfigured => SUSPECT_PAUSE,
+        Some(_) => Duration::from_secs(60),
+    }
+}
+
+impl Quota {
+    /// Returns true if the request `key`, which was sent `age` ago, still counts toward the quota.
+    pub(super) fn counts(&self, key: &EvidenceKey, age: Duration, cx: &Situation<'_>) -> bool {
+        const WINDOW: Duration = Duration::from_secs(120);
+        match self {
+            // The details of a task are gone once the manager has pruned it.
+            Self::Inspections(_) => {
+                age < WINDOW && key.task().is_some_and(|task| cx.store.task(task).is_some())
+            }
+            Self::LogTails => age < WINDOW,
+            Self::Logins(node) => age < LOGIN_PAUSE && !(cx.is_accessible)(node),
+        }
+    }
+}
