@@ -56,6 +56,7 @@ fn routes_show_faults_first_and_enter_traces_the_selected_site() {
         let check = SocketCheck { query, listeners: Ok(vec!["0.0.0.0:80".parse().unwrap()]) };
         driver.send(Event::Evidence((request.key(), Some(Delta::Sockets(check.into()))).into()));
     }
+    driver.advance_secs(1);
     insta::assert_snapshot!("routes", driver.screen(80, 24));
 
     driver.keys("<enter>");

@@ -76,10 +76,16 @@ impl Driver {
         requests
     }
 
-    /// Answers all requests with [`response`]. Returns the number of logs that were read.
+    /// Answers all requests with [`response`], including those that follow from the responses.
+    /// Returns the number of logs that were read.
     pub fn respond_with_log(&mut self, lines: &[&str]) -> usize {
-        let requests = self.take_evidence_requests();
-        requests.iter().for_each(|request| self.send(response(request, lines)));
-        requests.iter().filter(|request| matches!(request, EvidenceRequest::TaskOutput(_))).count()
+        let mut logs = 0;
+        while let requests @ [_, ..] = &self.take_evidence_requests()[..] {
+            for request in requests {
+                logs += usize::from(matches!(request, EvidenceRequest::TaskOutput(_)));
+                self.send(response(request, lines));
+            }
+        }
+        logs
     }
 }

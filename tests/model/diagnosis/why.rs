@@ -260,7 +260,7 @@ fn server_is_blamed_for_a_refused_connection_only_if_it_listens_elsewhere() {
 
 #[test]
 fn server_gets_the_chain_that_only_the_log_of_its_client_shows() {
-    let line = "Connection to db:5433 refused";
+    let line = "ERROR Connection to db:5433 refused";
     for world in [backend().logging(line), backend().crashing("shop_api", line)] {
         assert_eq!(world.chains(None), ["shop_api shop_db"]);
         world.assert_same_chain_for_each_object();
@@ -277,7 +277,7 @@ fn service_without_restart_attempts_keeps_the_reason_for_its_exit() {
     }
     let root = &world.why(None).chains[0].root;
     assert_eq!(root.cause, Some(RuleId::AttemptsUsedUp));
-    assert_eq!(root.logged_error.as_ref().map(|error| &*error.line), Some("FATAL bad setting"));
+    assert_eq!(root.logged_error.as_ref().map(|error| &*error.line), Some("bad setting"));
 }
 
 #[test]
