@@ -5,11 +5,9 @@ use std::{sync::Arc, time::Duration};
 use hashbrown::HashMap;
 
 use super::{
-    DataKind, Service, ServiceId, SocketCheck, Store, Task, TaskId, Timestamp,
-    secret_detection::{SECRET_PLACEHOLDER, secret_parts},
+    DataKind, Service, ServiceId, SocketCheck, SpecSecrets, Store, Task, TaskId, Timestamp,
 };
-use crate::logs::{LabeledObject, StatedError, crash_reason, mask_credentials};
-use serde_json::Value;
+use crate::logs::{LabeledObject, Quote, StatedError, crash_reason, mask_credentials};
 
 /// How long evidence about something that runs is used if it is not read again.
 pub const EVIDENCE_VALIDITY: Duration = Duration::from_secs(10 * 60);
@@ -20,7 +18,7 @@ const MAX_TAILS_PER_SERVICE: usize = 4;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogTail {
     /// The last lines, preceded by the line that states the reason if that is further back.
-    pub lines: Vec<(Timestamp, String)>,
+    pub lines: Vec<(Timestamp, Quote)>,
     /// The error that would explain an exit, and its index in `lines`.
     pub reason: Option<(usize, Arc<StatedError>)>,
 }
@@ -37,6 +35,11 @@ impl LogTail {
         });
         let lines = quoted.into_iter().map(|index| (log[index].0, mask_credentials(&log[index].1)));
         Self { lines: lines.collect(), reason }
+    }
+
+    pub fn quotes_mut(&mut self) -> impl Iterator<Item = &mut Quote> {
+        let reason = self.reason.as_mut().map(|(_, error)| &mut Arc::make_mut(error).line);
+        self.lines.iter_mut().map(|(_, line)| line).chain(reason)
     }
 }
 
@@ -149,9 +152,7 @@ impl Store {
 
     pub(super) fn record_task_output(&mut self, mut output: TaskOutput) {
         if let Ok(tail) = &mut output.tail {
-            let reason = tail.reason.as_mut().map(|(_, error)| &mut Arc::make_mut(error).line);
-            let lines = tail.lines.iter_mut().map(|(_, line)| line).chain(reason);
-            self.mask_variables(&output.task.service, lines.collect());
+            self.secrets_of(&output.task.service).hide_in(tail.quotes_mut());
         }
         let Some(evidence) = self.evidence_to_update(&output.task.service) else { return };
         let outputs = &mut evidence.outputs;
@@ -175,27 +176,15 @@ impl Store {
     pub(super) fn record_recent_errors(&mut self, mut errors: RecentErrors) {
         let lines =
             errors.errors.iter_mut().map(|logged| &mut Arc::make_mut(&mut logged.error).line);
-        self.mask_variables(&errors.service, lines.collect());
+        self.secrets_of(&errors.service).hide_in(lines);
         if let Some(evidence) = self.evidence_to_update(&errors.service) {
             evidence.errors = Some(errors);
         }
     }
 
-    /// Masks the values of the service's secret variables in `lines`.
-    fn mask_variables(&self, service: &ServiceId, mut lines: Vec<&mut String>) {
-        let Some(service) = self.service(service).filter(|_| !lines.is_empty()) else { return };
-        // After a rollback, the failed tasks belong to the previous spec.
-        for spec in service.previous.iter().chain([&service.spec]) {
-            let spec: Value = serde_json::from_str(spec).unwrap_or_default();
-            let entries =
-                spec["TaskTemplate"]["ContainerSpec"]["Env"].as_array().into_iter().flatten();
-            let variables = entries.filter_map(|entry| entry.as_str()?.split_once('='));
-            for secret in variables.flat_map(|(name, value)| secret_parts(name, value)) {
-                for line in &mut lines {
-                    **line = line.replace(secret, SECRET_PLACEHOLDER);
-                }
-            }
-        }
+    /// Returns the secrets of `service`, or none if it has been removed.
+    pub fn secrets_of(&self, service: &ServiceId) -> SpecSecrets {
+        self.service(service).map(SpecSecrets::of).unwrap_or_default()
     }
 
     /// Returns the evidence of a service that still exists, and has its rules run again.

@@ -106,7 +106,7 @@ pub use scheduling::{
     stopped_by_scaling, supports_platform, task_predating_previous_spec, unmet_constraint,
     unschedulable_task, violates_constraints, worst_node_loss,
 };
-pub use secret_detection::{SECRET_PLACEHOLDER, looks_secret};
+pub use secret_detection::{SECRET_PLACEHOLDER, SpecSecrets, looks_secret};
 pub use silence::{
     MAX_SILENCE_DURATION, MAX_SILENCE_FIELD_BYTES, SILENCE_LABEL, Silence, SilenceScope,
 };

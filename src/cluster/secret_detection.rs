@@ -1,5 +1,12 @@
 //! Detects values that look like secrets, so that they can be masked before display.
 
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::Service;
+use crate::logs::Quote;
+
 /// The placeholder that is shown instead of a secret value.
 pub const SECRET_PLACEHOLDER: &str = "<hidden>";
 
@@ -89,12 +96,39 @@ fn url_password(value: &str) -> Option<&str> {
     (!user.contains('/') && !is_port).then_some(password)
 }
 
+/// The specs whose secret variables must not appear in a quote from a service's log.
+#[derive(Clone, Debug, Default)]
+pub struct SpecSecrets(Vec<Arc<str>>);
+
+impl SpecSecrets {
+    pub fn of(service: &Service) -> Self {
+        // After a rollback, the failed tasks belong to the previous spec.
+        Self(service.previous.iter().chain([&service.spec]).cloned().collect())
+    }
+
+    /// Masks the values of the variables in `quotes`.
+    pub fn hide_in<'q>(&self, quotes: impl Iterator<Item = &'q mut Quote>) {
+        let mut quotes = Vec::from_iter(quotes);
+        if quotes.is_empty() {
+            return;
+        }
+        for spec in &self.0 {
+            let spec: Value = serde_json::from_str(spec).unwrap_or_default();
+            let entries =
+                spec["TaskTemplate"]["ContainerSpec"]["Env"].as_array().into_iter().flatten();
+            let variables = entries.filter_map(|entry| entry.as_str()?.split_once('='));
+            for secret in variables.flat_map(|(name, value)| secret_parts(name, value)) {
+                for quote in quotes.iter_mut().filter(|quote| quote.contains(secret)) {
+                    **quote = quote.map(|text| text.replace(secret, SECRET_PLACEHOLDER));
+                }
+            }
+        }
+    }
+}
+
 /// Returns the parts of a variable that must not appear in a quoted log line. A parser that rejects
 /// a URL often quotes its password up to the first special character.
-pub(super) fn secret_parts<'v>(
-    name: &str,
-    value: &'v str,
-) -> impl Iterator<Item = &'v str> + use<'v> {
+fn secret_parts<'v>(name: &str, value: &'v str) -> impl Iterator<Item = &'v str> + use<'v> {
     let secret = match value.split_once("://") {
         Some((_, rest)) => {
             rest.rsplit_once('@').and_then(|(login, _)| Some(login.split_once(':')?.1))

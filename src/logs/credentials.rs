@@ -1,8 +1,37 @@
 //! Masks the credentials in a log line that skep quotes outside the log view.
 
-use std::sync::LazyLock;
+use std::{fmt, ops::Deref, sync::LazyLock};
 
-use regex::Regex;
+use regex::{Captures, Regex};
+use serde::Serialize;
+
+/// Log text without the credentials that skep recognizes. Only [`mask_credentials`] creates a quote.
+/// The text is still untrusted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Quote(String);
+
+impl Quote {
+    /// Returns an edited quote. Shorten text here and not before masking, because a credential that
+    /// has been cut can't be recognized.
+    #[must_use]
+    pub fn map(&self, edit: impl FnOnce(&str) -> String) -> Self {
+        mask_credentials(&edit(&self.0))
+    }
+}
+
+impl Deref for Quote {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for Quote {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self)
+    }
+}
 
 /// The forms of a credential. The two groups match the text to keep before and after it.
 static FORMS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
@@ -32,10 +61,21 @@ static FORMS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
 
 /// Replaces the passwords, tokens and keys in `line` with `<hidden>`. A credential that has neither
 /// a name nor a known prefix can't be recognized.
-pub fn mask_credentials(line: &str) -> String {
-    FORMS.iter().fold(line.to_owned(), |line, form| {
-        form.replace_all(&line, "${1}<hidden>${2}").into_owned()
-    })
+pub fn mask_credentials(line: &str) -> Quote {
+    let mut line = line.to_owned();
+    for form in FORMS.iter() {
+        if form.is_match(&line) {
+            line = form.replace_all(&line, hide_value).into_owned();
+        }
+    }
+    Quote(line)
+}
+
+/// Replaces the text between the two groups. Its quotation marks stay, so that JSON stays valid.
+fn hide_value(found: &Captures<'_>) -> String {
+    let value = &found[0][found[1].len()..];
+    let mark = ["\"", "\\\""].into_iter().find(|mark| value.starts_with(mark)).unwrap_or_default();
+    format!("{}{mark}<hidden>{mark}{}", &found[1], &found[2])
 }
 
 #[cfg(test)]
@@ -62,6 +102,9 @@ mod tests {
         ] {
             let masked = mask_credentials(line);
             assert!(!masked.contains("hunter2") && masked.contains("<hidden>"), "{masked}");
+            assert_eq!(mask_credentials(&masked), masked);
+            let is_json = |text: &str| serde_json::from_str::<serde_json::Value>(text).is_ok();
+            assert_eq!(is_json(&masked), is_json(line), "{masked}");
         }
     }
 
@@ -73,7 +116,7 @@ mod tests {
             "Access denied for user 'app'@'10.0.1.4' (using password: YES)",
             "GET http://api:8080/users failed",
         ] {
-            assert_eq!(mask_credentials(line), line);
+            assert_eq!(&*mask_credentials(line), line);
         }
     }
 }

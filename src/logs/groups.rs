@@ -3,7 +3,7 @@
 use std::{collections::HashMap, ops::RangeInclusive};
 
 use super::{
-    Histogram, LineKind, LogLevel, SelectedLine, ansi, error_pattern,
+    Histogram, LineKind, LogLevel, Quote, SelectedLine, ansi, error_pattern, mask_credentials,
     trace::{announces_chained_trace, is_stack_trace_start, stated_exception},
 };
 use crate::text::truncate_message;
@@ -20,8 +20,8 @@ const MAX_FRAME_DELAY: i64 = 1_000_000_000;
 /// The occurrences of one error. Times are nanoseconds since the Unix epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ErrorGroup {
-    /// The line that states the last occurrence. It is untrusted.
-    pub example: String,
+    /// The line that states the last occurrence.
+    pub example: Quote,
     pub count: u64,
     pub first: i64,
     pub last: i64,
@@ -107,7 +107,7 @@ impl ErrorGrouper {
         }
         let mut trend = [0; TREND_CELLS];
         trend[Histogram::cell_of(at, &self.period, TREND_CELLS)] = 1;
-        let example = truncate_message(line.trim_start()).into_owned();
+        let example = mask_credentials(line.trim_start()).map(|line| truncate_message(line).into());
         let occurrence = ErrorGroup { example, count: 1, first: at, last: at, trend };
         groups.entry(pattern).or_default().merge(occurrence);
     }

@@ -22,7 +22,7 @@ pub use buffer::{
     Buffer, Line, LineKind, MAX_LINE_BYTES, MAX_LINES, RawLine, SourceError, entry_count,
 };
 pub use crash_reason::{CRASH_LOG_LINES, crash_reason};
-pub use credentials::mask_credentials;
+pub use credentials::{Quote, mask_credentials};
 pub use format::{compact, expand, leading_timestamp_len, passes_as_shown};
 pub use groups::{ErrorGroup, ErrorGrouper, ErrorGroups, MAX_GROUPS, TREND_CELLS};
 pub use histogram::{Histogram, LineCount};

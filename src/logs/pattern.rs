@@ -8,7 +8,7 @@ use super::{
     Request,
     fields::value_of,
     format::{ERROR_KEYS, MESSAGE_KEYS, parse_object},
-    leading_timestamp_len,
+    leading_timestamp_len, mask_credentials,
     request::parse_status,
     severity::text_after_level,
 };
@@ -83,7 +83,7 @@ fn mask(text: &str) -> String {
     // The end of the last placeholder, if only separators have followed it.
     let mut run_end = None;
     let mut follows_status_label = false;
-    for chunk in text.split_inclusive(is_separator) {
+    for chunk in mask_credentials(text).split_inclusive(is_separator) {
         let word = chunk.trim_end_matches(is_separator);
         let is_status = follows_status_label && parse_status(word).is_some();
         if !is_status && word.contains(|c: char| c.is_ascii_digit() || c == '@') {

@@ -1,6 +1,6 @@
 //! Reads an error in Traefik's log, in its console, JSON or logfmt format.
 
-use super::{LogLevel, Request, fields::value_of, mask_credentials, pattern::message};
+use super::{LogLevel, Quote, Request, fields::value_of, mask_credentials, pattern::message};
 use crate::text::truncate_middle;
 
 const MAX_MESSAGE_BYTES: usize = 400;
@@ -78,8 +78,7 @@ impl<'l> ProxyError<'l> {
             || value_of(self.line, &["certificateResolver"]).is_some()
     }
 
-    /// Returns the message with its credentials masked.
-    pub fn message(&self) -> String {
+    pub fn message(&self) -> Quote {
         let text = message(self.line).unwrap_or(self.line.into());
         // The console format has the message, then the error, and then the other fields.
         let text = match text.split_once("error=").zip(value_of(&text, &["error"])) {
@@ -87,7 +86,7 @@ impl<'l> ProxyError<'l> {
             Some(((summary, _), error)) => format!("{}: {error}", summary.trim()),
             None => text.trim().to_owned(),
         };
-        truncate_middle(&mask_credentials(&text.replace("\\\"", "\"")), MAX_MESSAGE_BYTES)
-            .into_owned()
+        mask_credentials(&text.replace("\\\"", "\""))
+            .map(|text| truncate_middle(text, MAX_MESSAGE_BYTES).into())
     }
 }

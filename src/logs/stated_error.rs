@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use regex::{Regex, RegexSet, RegexSetBuilder};
 
-use super::{credentials::mask_credentials, pattern::message};
+use super::{Quote, mask_credentials, pattern::message};
 use crate::text::truncate_middle;
 
 /// The maximum length of a quoted line, in bytes.
@@ -169,7 +169,7 @@ impl ErrorKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatedError {
     /// The line without its time, its level and any credentials.
-    pub line: String,
+    pub line: Quote,
     pub kind: Option<ErrorKind>,
     /// The lowercase name or the address of the server that the error is about.
     pub host: Option<String>,
@@ -193,8 +193,9 @@ impl StatedError {
         let short = message(&line).filter(|message| ErrorKind::of(message) == kind);
         // The message starts with the punctuation that closed the level.
         let short = short.as_deref().map(|text| text.trim_start_matches([':', ']', ')', '|', ' ']));
-        let line = truncate_middle(short.unwrap_or(&line).trim(), MAX_QUOTE_BYTES);
-        Self { line: line.into_owned(), kind, host, port: port.flatten(), path }
+        let line =
+            line.map(|line| truncate_middle(short.unwrap_or(line).trim(), MAX_QUOTE_BYTES).into());
+        Self { line, kind, host, port: port.flatten(), path }
     }
 }
 

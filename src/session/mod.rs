@@ -8,6 +8,7 @@ mod actor;
 mod connection;
 pub(crate) mod containers;
 mod content;
+mod deadline;
 mod drift;
 mod driver;
 mod evidence;
@@ -40,6 +41,7 @@ pub use connection::{
     selector::{Loader, Manager, Rating, Selected, SwarmScope},
 };
 pub use content::read_content;
+pub use deadline::evidence_deadline;
 pub use driver::{Driver, start_deploy, unchanged_records};
 pub use evidence::{Collected, Collector, add_entrances};
 pub use export::read_stack;

@@ -32,7 +32,7 @@ const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
     // The pure logic that tracks an applied plan. The UI uses it to show progress.
     ("action/follow", &["cluster", "action::spec", "action::plan", "text"]),
     ("action", &["cluster", "engine", "action", "grant", "state", "text"]),
-    ("engine", &["connect", "cluster", "grant", "text"]),
+    ("engine", &["connect", "cluster", "grant", "logs", "text"]),
     ("recorder", &["action::spec", "action::compose", "action::plan", "connect", "engine", "text"]),
     ("access", &["engine", "connect", "cluster", "action", "grant", "state", "text"]),
     ("job", &["access", "engine", "connect", "cluster", "action", "grant", "text"]),

@@ -107,7 +107,7 @@ pub struct ContainerExit {
     /// The engine's error message, or empty if there was none.
     pub error: Arc<str>,
     /// The output of the last failed health check, or empty if none failed.
-    pub health_output: Arc<str>,
+    pub health_output: crate::logs::Quote,
     /// The number of consecutive health checks that failed last.
     pub failed_checks: u32,
     /// The user that the container ran as, from the spec or the image. Empty means root.

@@ -154,8 +154,9 @@ impl Store {
     }
 
     /// Stores the exit details that a node reported for a task's container.
-    pub(super) fn set_container_exit(&mut self, id: TaskId, exit: ContainerExit) {
+    pub(super) fn set_container_exit(&mut self, id: TaskId, mut exit: ContainerExit) {
         let Some(task) = self.task(&id).cloned() else { return };
+        self.secrets_of(&task.service).hide_in([&mut exit.health_output].into_iter());
         self.container_exits.insert(id, exit);
         self.bump_revision(DataKind::Tasks);
         self.mark_dirty(&task);

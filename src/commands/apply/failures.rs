@@ -3,21 +3,36 @@
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use tokio::time::Instant;
 
 use crate::{
-    cluster::{Delta, LogTail, NodeId, Task},
+    cluster::{Delta, LogTail, NodeId, SpecSecrets, Store, Task},
     commands::shared::{output::print_notices, read_swarms::first_manager},
     connect::ClusterTarget,
-    session::{Collector, LogAccess},
+    session::{Collector, LogAccess, evidence_deadline},
     triage::{HealthFailure, evidence::EvidenceRequest},
 };
 
 const TIME_LIMIT: Duration = Duration::from_secs(8);
 
-/// Prints the last log lines, the reason and the health check output of tasks, each of which is
-/// given with its service's name.
-pub(super) async fn print_failures(cluster: &ClusterTarget, failed: &[(String, Task)]) {
+/// A task that made a rollout fail.
+pub(super) struct FailedTask {
+    service: String,
+    task: Task,
+    secrets: SpecSecrets,
+}
+
+impl FailedTask {
+    pub fn new(service: &str, task: &Task, store: &Store) -> Self {
+        Self {
+            service: service.into(),
+            task: task.clone(),
+            secrets: store.secrets_of(&task.service),
+        }
+    }
+}
+
+/// Prints the last log lines, the reason and the health check output of tasks.
+pub(super) async fn print_failures(cluster: &ClusterTarget, failed: &[FailedTask]) {
     if failed.is_empty() {
         return;
     }
@@ -25,21 +40,23 @@ pub(super) async fn print_failures(cluster: &ClusterTarget, failed: &[(String, T
     let access =
         LogAccess::new(engine, NodeId::from(&*probe.info.manager_id), cluster.nodes.clone());
     let mut requests = Vec::new();
-    for (_, task) in failed.iter().filter(|(_, task)| task.container.is_some()) {
+    for task in failed.iter().map(|failed| &failed.task).filter(|task| task.container.is_some()) {
         requests.push(EvidenceRequest::TaskOutput(task.clone()));
         let may_be_unhealthy = task.needs_exit_details() && !task.exited_with_error();
         requests.extend(may_be_unhealthy.then(|| EvidenceRequest::ContainerExit(task.clone())));
     }
-    let collector = Collector::new(access, Default::default(), Instant::now() + TIME_LIMIT);
-    let evidence: Vec<_> = collector.collect(requests).collect().await;
-    for (service, task) in failed {
+    let collector = Collector::new(access, Default::default(), evidence_deadline(TIME_LIMIT));
+    let mut evidence: Vec<_> = collector.collect(requests).collect().await;
+    for FailedTask { service, task, secrets } in failed {
         let name = format!("{service} (task {})", task.id.short());
-        for (_, delta) in &evidence {
+        for (_, delta) in &mut evidence {
             match delta {
                 Some(Delta::ContainerExited(id, exit)) if *id == task.id => {
+                    secrets.hide_in([&mut exit.health_output].into_iter());
                     print_health_output(&name, &exit.health_output)
                 }
                 Some(Delta::TaskOutput(output)) if output.task.id == task.id => {
+                    secrets.hide_in(output.tail.iter_mut().flat_map(LogTail::quotes_mut));
                     output.tail.iter().for_each(|tail| print_log_tail(&name, task, tail));
                 }
                 _ => {}

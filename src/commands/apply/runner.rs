@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::{
+    failures::FailedTask,
     progress::{ProgressLog, describe_unconverged},
     session::Session,
 };
@@ -13,7 +14,7 @@ use crate::{
         follow::{ActionTracker, PlanStatus, PlanTracker, StopCause},
         plan::{Dependency, Step},
     },
-    cluster::{Store, Task, TaskState},
+    cluster::{Store, TaskState},
     commands::shared::{error::FAILED, output::print_notices, read_swarms::now},
     session::{Command, Event, SessionConfig, SessionEvent, start_deploy},
     terminal::ExitSignals,
@@ -81,7 +82,7 @@ pub(in crate::commands) struct Runner {
     pub(super) converged_store: Option<Store>,
     /// After a failure, the latest failed or starting task of each unconverged service,
     /// with the service's name.
-    pub failed_tasks: Vec<(String, Task)>,
+    pub(super) failed_tasks: Vec<FailedTask>,
     log: ProgressLog,
 }
 
@@ -140,14 +141,14 @@ impl Runner {
         Ok(outcome)
     }
 
-    fn find_failed_tasks(&self, store: &Store) -> Vec<(String, Task)> {
+    fn find_failed_tasks(&self, store: &Store) -> Vec<FailedTask> {
         let latest = |service: &ActionTracker| {
             // If the wait timed out during the start period, no task has failed yet.
             let tasks = service.services().flat_map(|id| store.tasks_of(id));
             let starting = tasks.filter(|task| task.state == TaskState::Starting);
             let failed = service.failing().and_then(|(id, _)| store.task(id));
             let task = failed.or_else(|| starting.min_by_key(|task| task.created))?;
-            Some((service.name.clone(), task.clone()))
+            Some(FailedTask::new(&service.name, task, store))
         };
         self.tracker.unconverged().filter_map(latest).collect()
     }

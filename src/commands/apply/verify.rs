@@ -4,10 +4,12 @@ use std::{ops::RangeInclusive, time::Duration};
 
 use anyhow::{Result, bail};
 
-use super::{ApplyOutcome, NOT_APPLIED, progress::ProgressLog, session::Session};
+use super::{
+    ApplyOutcome, NOT_APPLIED, failures::FailedTask, progress::ProgressLog, session::Session,
+};
 use crate::{
     action::plan::Step,
-    cluster::{Service, ServiceId, Store, Task, Timestamp},
+    cluster::{Service, ServiceId, Store, Timestamp},
     commands::shared::output::print_notices,
     session::{Command, Driver, Event, SessionConfig, Token},
     text::{format_duration_exact, name_list, pluralize},
@@ -27,8 +29,8 @@ pub(in crate::commands) struct Verifier {
     checks: Vec<ReleaseCheck>,
     /// The period of the verification, once it has started.
     period: Option<RangeInclusive<Timestamp>>,
-    /// The new tasks that failed, with the names of their services.
-    pub(super) failed_tasks: Vec<(String, Task)>,
+    /// The new tasks that failed.
+    pub(super) failed_tasks: Vec<FailedTask>,
     log: ProgressLog,
 }
 
@@ -199,7 +201,7 @@ impl Verifier {
                 self.log.print_line(&format!("✗ {}: {fault}", check.name));
                 if let ReleaseFault::TaskFailed { task, .. } = fault {
                     self.failed_tasks.extend(
-                        store.task(&task).map(|task| (check.name.to_string(), task.clone())),
+                        store.task(&task).map(|task| FailedTask::new(&check.name, task, store)),
                     );
                 }
             }

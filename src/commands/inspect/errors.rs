@@ -74,7 +74,7 @@ fn table(results: &[ServiceErrors], now: Timestamp) -> String {
     let mut rows = vec![["SERVICE", "COUNT", "LAST", "TREND", "ERROR"].map(str::to_owned).to_vec()];
     for ((service, error), note) in errors.into_iter().zip(notes) {
         let message = match note_width {
-            0 => error.pattern.clone(),
+            0 => error.pattern.to_string(),
             _ => format!("{note:note_width$}  {}", error.pattern),
         };
         rows.push(vec![

@@ -18,6 +18,7 @@ use crate::{
         probe::PROBE_TIMEOUT,
         wire::{DecodedList, decode_containers},
     },
+    logs::mask_credentials,
     text::truncate_middle,
 };
 
@@ -41,8 +42,8 @@ fn exit_details(container: ContainerInspectResponse) -> ContainerExit {
     ContainerExit {
         out_of_memory: state.oom_killed.unwrap_or_default(),
         error: single_line(&state.error.unwrap_or_default()).into(),
-        health_output: single_line(&failed.and_then(|check| check.output).unwrap_or_default())
-            .into(),
+        health_output: mask_credentials(&failed.and_then(|check| check.output).unwrap_or_default())
+            .map(single_line),
         failed_checks: health
             .failing_streak
             .unwrap_or(0)

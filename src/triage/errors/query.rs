@@ -11,7 +11,10 @@ use serde_json::Value;
 
 use super::{Baseline, BaselineGap, baseline::Requirement};
 use crate::{
-    cluster::{NodeId, Service, ServiceId, Since, Store, Task, TaskId, Timestamp, running_since},
+    cluster::{
+        NodeId, Service, ServiceId, Since, SpecSecrets, Store, Task, TaskId, Timestamp,
+        running_since,
+    },
     logs::ErrorGroups,
 };
 
@@ -72,6 +75,7 @@ pub struct ErrorQuery {
     /// True if the baseline is the purpose of the query.
     pub(super) is_for_baseline: bool,
     pub(super) name: Arc<str>,
+    pub(super) secrets: SpecSecrets,
     pub(super) template: u64,
     pub(super) release: String,
     pub(super) released_at: Option<Timestamp>,
@@ -113,6 +117,7 @@ impl ErrorQuery {
             baseline: Baseline::default(),
             is_for_baseline: false,
             name: service.name.clone(),
+            secrets: SpecSecrets::of(service),
             template: service.template,
             release,
             released_at,

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeSet, ops::RangeInclusive, sync::Arc, t
 use super::{Baseline, BaselineGap, Novelty};
 use crate::{
     cluster::{RecentErrors, RunningError, ServiceId, TaskId, Timestamp},
-    logs::{Histogram, ProxyError, Request, StatedError, TREND_CELLS},
+    logs::{Histogram, ProxyError, Quote, Request, StatedError, TREND_CELLS},
     order::Order,
     text::sparkline,
 };
@@ -21,9 +21,9 @@ const MAX_ERRORS_AS_EVIDENCE: usize = 20;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoggedError {
     /// The message, with `…` for the parts that vary.
-    pub pattern: String,
+    pub pattern: Quote,
     /// The line that states the last occurrence.
-    pub example: String,
+    pub example: Quote,
     pub example_task: TaskId,
     /// The time of the example in its log.
     pub example_at: Timestamp,

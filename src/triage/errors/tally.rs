@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     cluster::{TaskId, Timestamp},
-    logs::{ErrorGroup, MAX_GROUPS},
+    logs::{ErrorGroup, MAX_GROUPS, mask_credentials},
     order::Order,
 };
 
@@ -91,7 +91,7 @@ impl<'q> ErrorTally<'q> {
 
     pub fn finish(self) -> ServiceErrors {
         let errors = self.errors.iter().map(|(pattern, error)| LoggedError {
-            pattern: pattern.clone(),
+            pattern: mask_credentials(pattern),
             example: error.group.example.clone(),
             example_task: error.example.0.clone(),
             example_at: error.example.1,
@@ -107,8 +107,9 @@ impl<'q> ErrorTally<'q> {
             only_on: self.only_on(error).map(str::to_owned),
         });
         let mut errors: Vec<LoggedError> = errors.collect();
-        errors.order_by(|a, b| a.rank().cmp(&b.rank()));
         let query = self.query;
+        query.secrets.hide_in(errors.iter_mut().flat_map(|e| [&mut e.pattern, &mut e.example]));
+        errors.order_by(|a, b| a.rank().cmp(&b.rank()));
         ServiceErrors {
             service: query.service.clone(),
             name: query.name.clone(),

@@ -45,7 +45,7 @@ pub(in crate::ui) struct ErrorRow {
 impl Row for ErrorRow {
     type Id = (ServiceId, String);
     fn id(&self) -> Self::Id {
-        (self.service.clone(), self.error.pattern.clone())
+        (self.service.clone(), self.error.pattern.to_string())
     }
 }
 
@@ -235,7 +235,9 @@ impl Screen for Errors {
         let (total, table) = (rows.len(), &mut self.table);
         rows.retain(|ErrorRow { name, note, error, .. }| {
             table.filter.passes(
-                [name, note, &error.pattern, &error.example].into_iter().chain(&error.hosts),
+                [&**name, note, &error.pattern, &error.example]
+                    .into_iter()
+                    .chain(error.hosts.iter().map(String::as_str)),
             )
         });
         let key = COLUMNS[table.sort].key;

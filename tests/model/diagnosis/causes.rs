@@ -460,8 +460,10 @@ fn container_exit_details_are_added_to_the_finding() {
         "OOM kills can go unreported: {reported:?}"
     );
     let unhealthy = "task: non-zero exit (137): dockerexec: unhealthy container";
-    let check =
-        ContainerExit { health_output: "db unreachable".into(), ..ContainerExit::default() };
+    let check = ContainerExit {
+        health_output: skep::logs::mask_credentials("db unreachable"),
+        ..ContainerExit::default()
+    };
     let reported = problem_with_exit_details(unhealthy, 0, &check);
     assert!(reported.message.contains("2 failures; check output: db unreachable"), "{reported:?}");
     let error = ContainerExit { error: "no device".into(), ..ContainerExit::default() };

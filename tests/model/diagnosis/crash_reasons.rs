@@ -57,7 +57,7 @@ fn quoted_line_is_short_and_has_no_credentials() {
 
 #[test]
 fn quote_starts_after_the_level_and_prefers_the_detail_to_a_summary() {
-    assert_eq!(StatedError::parse("[7] ERROR:  no table carts").line, "no table carts");
+    assert_eq!(&*StatedError::parse("[7] ERROR:  no table carts").line, "no table carts");
     let log = ["LOG:  unrecognized configuration parameter", "FATAL:  the file contains errors"];
     assert_eq!(crash_reason(&log).unwrap().0, 0);
 }

@@ -345,3 +345,20 @@ fn failed_task_fails_a_release_unless_its_node_is_down() {
     verification.cluster = verification.cluster.down("n1", "heartbeat failure");
     assert_eq!(verification.faults(), []);
 }
+
+#[test]
+fn patterns_and_examples_contain_no_credentials() {
+    let mut c = api();
+    let spec = r#"{"TaskTemplate":{"ContainerSpec":{"Env":["DB_PASSWORD=CorrectHorse"]}}}"#;
+    c.last().spec = spec.into();
+    let lines = [
+        "ERROR cannot connect: postgres://app:hunter/x@db:5432/shop",
+        r#"{"level":"error","msg":"login failed, password=hunter","token":"hunter"}"#,
+        "ERROR the server rejected CorrectHorse",
+    ];
+    let errors = recent(&c, |_| Some(lines.map(|line| (5, line.to_owned())).into())).errors;
+    assert_eq!(errors.len(), lines.len());
+    for quote in errors.iter().flat_map(|error| [&error.pattern, &error.example]) {
+        assert!(!quote.contains("hunter") && !quote.contains("Horse"), "{quote}");
+    }
+}

@@ -384,7 +384,7 @@ fn part_of_a_password_from_the_spec_is_masked_but_a_plain_word_is_kept() {
             .as_ref()
             .unwrap()
             .line
-            .clone()
+            .to_string()
     };
     assert_eq!(
         quote("URL=postgres://app:Hunter2#1@db/shop", "ValueError: bad port 'Hunter2'"),

@@ -45,7 +45,11 @@ fn problem(c: &Cluster, exit: ContainerExit) -> Arc<Problem> {
 }
 
 fn failed_checks(count: u32, output: &str) -> ContainerExit {
-    ContainerExit { failed_checks: count, health_output: output.into(), ..ContainerExit::default() }
+    ContainerExit {
+        failed_checks: count,
+        health_output: skep::logs::mask_credentials(output),
+        ..ContainerExit::default()
+    }
 }
 
 #[test]
