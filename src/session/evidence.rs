@@ -98,7 +98,7 @@ impl Collector {
                 self.on_node(task.node.as_ref(), self.container_exit(&task)).await.ok()?
             }
             EvidenceRequest::TaskOutput(task) => {
-                let read = read_log_tail(&self.access.manager, &task.id);
+                let read = read_log_tail(&self.access.manager, &task.id, self.deadline);
                 let tail = self.on_node(task.node.as_ref(), read).await.and_then(|tail| tail);
                 Some(Delta::TaskOutput(TaskOutput { task, tail }.into()))
             }

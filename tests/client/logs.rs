@@ -1,8 +1,10 @@
 //! `skep logs`, especially when a node that runs tasks doesn't respond.
 
+use std::time::Duration;
+
 use futures_util::StreamExt;
 use skep::{
-    cluster::Delta,
+    cluster::{Delta, Node, Task},
     connect::{Connector, Endpoint},
     session::{Collector, LogAccess, connect_and_probe, load_once},
     triage::evidence::EvidenceRequest,
@@ -151,26 +153,28 @@ async fn log_tails_are_read_although_a_node_does_not_respond() {
     let (store, ..) = load_once(connector.clone()).await.unwrap();
     let (engine, probe) = connect_and_probe(connector).await.unwrap();
     let access = LogAccess::new(engine, (&*probe.info.manager_id).into(), Default::default());
-    let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(8);
-    // One task for each node keeps the healthy reads within their timeout on a busy machine.
-    let running = store
-        .nodes()
-        .filter_map(|node| store.tasks_on(&node.id).find(|task| store.is_running(task)).cloned());
-    let requests: Vec<_> = running.map(EvidenceRequest::TaskOutput).collect();
-    let responses = Collector::new(access, Default::default(), deadline).collect(requests.clone());
-    let responses: Vec<_> = tokio::time::timeout(LONG_TIMEOUT, responses.collect()).await.unwrap();
-    assert_eq!(responses.len(), requests.len());
-    let mut hanging = 0;
-    for (_, delta) in responses {
-        let Some(Delta::TaskOutput(output)) = delta else { panic!("{delta:?}") };
-        let hangs = store.hostname(output.task.node.as_ref().unwrap()) == faulty_node;
-        hanging += usize::from(hangs);
-        match output.tail {
-            Ok(tail) => assert!(!hangs && (1..=10).contains(&tail.lines.len()), "{tail:?}"),
-            Err(reason) => assert!(hangs && reason == "the node is not responding", "{reason}"),
-        }
+    let first_task = |node: &Node| store.tasks_on(&node.id).find(|task| store.is_running(task));
+    let (hanging, healthy): (Vec<_>, Vec<_>) = (store.nodes().filter_map(first_task))
+        .partition(|task| store.hostname(task.node.as_ref().unwrap()) == faulty_node);
+    assert!(hanging.len() == 1 && !healthy.is_empty());
+    let read = |tasks: &[&Task], time_limit: Duration| {
+        let requests = tasks.iter().map(|task| EvidenceRequest::TaskOutput((*task).clone()));
+        let deadline = tokio::time::Instant::now() + time_limit;
+        let collector = Collector::new(access.clone(), Default::default(), deadline);
+        collector.collect(requests.collect()).map(|(_, delta)| match delta {
+            Some(Delta::TaskOutput(output)) => output.tail,
+            _ => panic!("{delta:?}"),
+        })
+    };
+
+    // The log that hangs is requested first, and outlasts the test.
+    let tails = read(&[&hanging[..], &healthy].concat(), 100 * LONG_TIMEOUT).take(healthy.len());
+    for tail in tokio::time::timeout(LONG_TIMEOUT, tails.collect::<Vec<_>>()).await.unwrap() {
+        assert!((1..=10).contains(&tail.unwrap().lines.len()));
     }
-    assert!((1..requests.len()).contains(&hanging));
+    let tails = read(&hanging, Duration::from_millis(100)).collect::<Vec<_>>();
+    let tails = tokio::time::timeout(LONG_TIMEOUT, tails).await.unwrap();
+    assert_eq!(tails, [Err("the node is not responding".to_owned())]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -88,9 +88,17 @@ pub fn host(demo: &Demo) -> String {
     format!("unix://{}", demo.socket().display())
 }
 
-/// Runs skep, and returns its exit code, stdout and stderr.
+/// Runs skep, and returns its exit code, stdout and stderr. It waits for evidence for longer than
+/// the slowest machine needs.
 pub async fn skep(args: &[&str]) -> (i32, String, String) {
-    run(support::binary(), args).await
+    skep_with_evidence_timeout("10m", args).await
+}
+
+/// Like [`skep`], for a test in which some evidence never arrives.
+pub async fn skep_with_evidence_timeout(timeout: &str, args: &[&str]) -> (i32, String, String) {
+    let mut command = support::skep_command();
+    command.env("SKEP_EVIDENCE_TIMEOUT", timeout).args(args);
+    support::output(command).await
 }
 
 /// Runs skep against `host`, with the arguments in `line` separated by spaces.

@@ -1,14 +1,11 @@
 //! Tests `skep why` against the simulated Swarm.
 
-use crate::{host, serve, skep, skep_at, support::leading_json};
+use crate::{host, serve, skep, skep_at, skep_with_evidence_timeout, support::leading_json};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn healthy_swarm_is_fully_examined_in_read_only_mode() {
     let (demo, _dir) = serve("calm", &[]);
-    // Generating and reading the default period takes a second of CPU time in a debug build. On a busy
-    // machine, that can exceed the investigation's time limit.
-    let (code, out, err) =
-        skep_at(&host(&demo), "--read-only why shop_web --since 30s --json").await;
+    let (code, out, err) = skep_at(&host(&demo), "--read-only why shop_web --json").await;
     assert_eq!(code, 0, "{out}{err}");
     assert!(leading_json(&out)["coverage"]["services"].as_u64() > Some(0), "{out}");
 }
@@ -22,4 +19,12 @@ async fn bad_input_and_an_unreachable_manager_have_their_own_exit_codes() {
         assert_eq!(skep(&["-H", &host(&demo), "why", argument]).await.0, 64, "{argument}");
     }
     assert_eq!(skep(&["-H", "unix:///nowhere/docker.sock", "why"]).await.0, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn logs_that_miss_the_deadline_make_the_result_unknown() {
+    let (demo, _dir) = serve("calm", &[]);
+    let args = ["-H", &host(&demo), "why", "shop_web", "--json"];
+    let (code, out, err) = skep_with_evidence_timeout("0s", &args).await;
+    assert_eq!(code, 3, "{out}{err}");
 }

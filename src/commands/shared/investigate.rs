@@ -31,7 +31,7 @@ pub async fn investigate(
     cluster: &ClusterTarget,
     depth: &Depth,
 ) {
-    let deadline = Instant::now() + depth.time_limit();
+    let deadline = crate::session::evidence_deadline(depth.time_limit());
     let managers = watcher.store().nodes().filter(|node| node.manager.is_some());
     let managers = (&cluster.endpoints[..], managers.map(|node| node.id.clone()).collect());
     let collector =

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::follow::NODE_NOT_RESPONDING;
 use crate::{
     cluster::{LogTail, TaskId, Timestamp},
@@ -9,7 +11,10 @@ use crate::{
     logs::{CRASH_LOG_LINES, ansi::plain_text},
 };
 
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// The usual time for reading the end of a log.
+pub(in crate::session) const TAIL_TIMEOUT: Duration = Duration::from_secs(5);
+/// A distant deadline extends that time. It leaves time for this many logs that hang in turn.
+const MAX_HANGING_TAILS: u32 = 6;
 /// The rest of a longer line is ignored.
 const MAX_LINE_BYTES: usize = 4_096;
 
@@ -17,9 +22,11 @@ const MAX_LINE_BYTES: usize = 4_096;
 pub(in crate::session) async fn read_log_tail(
     engine: &Engine,
     task: &TaskId,
+    deadline: Instant,
 ) -> Result<LogTail, String> {
     let request = LogRequest { follow: false, tail: Some(CRASH_LOG_LINES), since: None };
-    read_last_lines(engine.task_logs(task, request), CRASH_LOG_LINES)
+    let timeout = TAIL_TIMEOUT.max((deadline - Instant::now()) / MAX_HANGING_TAILS);
+    read_last_lines(engine.task_logs(task, request), CRASH_LOG_LINES, timeout)
         .await
         .map(|lines| LogTail::new(&lines))
 }
@@ -28,6 +35,7 @@ pub(in crate::session) async fn read_log_tail(
 pub(in crate::session) async fn read_last_lines(
     open: impl Future<Output = Result<LogStream, EngineError>>,
     count: usize,
+    timeout: Duration,
 ) -> Result<Vec<(Timestamp, String)>, String> {
     let read = async {
         let mut lines = Vec::new();
@@ -42,6 +50,6 @@ pub(in crate::session) async fn read_last_lines(
         }
         Ok::<_, EngineError>(lines)
     };
-    let lines = tokio::time::timeout(TIMEOUT, read).await.map_err(|_| NODE_NOT_RESPONDING)?;
+    let lines = tokio::time::timeout(timeout, read).await.map_err(|_| NODE_NOT_RESPONDING)?;
     lines.map_err(|error| error.to_string())
 }

@@ -190,7 +190,8 @@ async fn last_lines_are_limited_to_ten_with_timestamps() {
     let mut lines: Vec<_> = (1..=12).map(|n| (n, "l")).collect();
     lines.push((0, "no time"));
     let engine = ScriptedEngine::new(vec![(lines, ResponseEnd::Clean)]);
-    let tail = ends::read_log_tail(&engine.engine, &TaskId::from("t1")).await.unwrap();
-    assert_eq!(Vec::from_iter(tail.lines.iter().map(|(_, line)| line)), ["l"; 10]);
+    let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(600);
+    let tail = ends::read_log_tail(&engine.engine, &TaskId::from("t1"), deadline).await.unwrap();
+    assert_eq!(Vec::from_iter(tail.lines.iter().map(|(_, line)| &**line)), ["l"; 10]);
     assert!(engine.requests(0).contains("tail=200"));
 }

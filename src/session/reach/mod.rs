@@ -2,7 +2,11 @@
 
 mod request;
 
-use super::{LogAccess, LogSourceId, logs::ends::read_last_lines, network::run_script};
+use super::{
+    LogAccess, LogSourceId,
+    logs::ends::{TAIL_TIMEOUT, read_last_lines},
+    network::run_script,
+};
 use crate::{
     access::{
         nodes::{NodeEngines, sockets::read_sockets},
@@ -125,7 +129,7 @@ impl<'a> Tracer<'a> {
             None => LogSourceId::Container(node.id.clone(), proxy.id.as_str().into()),
         };
         let request = LogRequest { follow: false, tail: Some(PROXY_LOG_LINES), since: None };
-        read_last_lines(self.logs.open(&source, request), PROXY_LOG_LINES).await
+        read_last_lines(self.logs.open(&source, request), PROXY_LOG_LINES, TAIL_TIMEOUT).await
     }
 
     /// Reads the sockets of `service` on its node, or else inside its task.
