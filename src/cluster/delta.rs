@@ -3,9 +3,8 @@
 use std::{net::IpAddr, sync::Arc};
 
 use super::{
-    Config, ContainerExit, Drift, HostReading, Leaderless, Machine, Network, NetworkId, Node,
-    NodeFacts, NodeId, OutageCause, RecentErrors, SampleBatch, Secret, Service, ServiceId,
-    SocketCheck, StatePart, Task, TaskId, TaskOutput, Timestamp, VolumeCopy,
+    Config, Drift, Leaderless, Machine, Network, NetworkId, Node, NodeFacts, NodeId, Reading,
+    SampleBatch, Secret, Service, ServiceId, StatePart, Task, Timestamp,
 };
 
 /// Identifies one task list request. Later requests have larger IDs.
@@ -121,22 +120,8 @@ pub enum Delta {
     TasksEnd(ListId),
     /// The task list was interrupted.
     TasksAbort(ListId),
-    /// Exit details of a task's container, fetched from its node.
-    ContainerExited(TaskId, ContainerExit),
-    /// What a node's own logs show about one of its outages.
-    OutageExplained(NodeId, OutageCause),
-    /// The end of a task's log.
-    TaskOutput(Box<TaskOutput>),
-    /// The volumes on a node.
-    Volumes(NodeId, Vec<VolumeCopy>),
-    /// What a node shows about its containers and its host.
-    Host(NodeId, Box<HostReading>),
-    /// The time of the oldest event that the manager has stored.
-    OldestEvent(Timestamp),
-    /// The listening sockets of a service.
-    Sockets(Box<SocketCheck>),
-    /// The errors that a service has logged recently.
-    RecentErrors(RecentErrors),
+    /// Evidence that was collected on demand.
+    Evidence(Reading),
     /// Usage samples from one source, or the reason that it has none.
     Samples(SampleBatch),
     /// The host metrics of a node, read from the node itself.

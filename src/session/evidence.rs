@@ -19,8 +19,8 @@ use super::{
 use crate::{
     access::{clock::wall_clock, nodes::sockets::read_sockets, panics::catch_panic},
     cluster::{
-        Delta, HostQuery, HostReading, Liveness, Login, NodeId, SocketCheck, SocketQuery, Task,
-        TaskOutput,
+        Delta, HostQuery, HostReading, Liveness, Login, NodeId, Reading, SocketCheck, SocketQuery,
+        Task, TaskOutput,
     },
     connect::{Connector, Endpoint},
     engine::Engine,
@@ -84,50 +84,51 @@ impl Collector {
             let collector = Arc::clone(self);
             responses.push(async move {
                 let (key, endpoint) = (request.key(), collector.access.endpoint());
-                (key, catch_panic(&endpoint, collector.read(request).boxed()).await.ok().flatten())
+                let reading = catch_panic(&endpoint, collector.read(request).boxed()).await;
+                (key, reading.ok().flatten().map(Delta::Evidence))
             });
         }
         responses.boxed()
     }
 
-    async fn read(&self, request: EvidenceRequest) -> Option<Delta> {
+    async fn read(&self, request: EvidenceRequest) -> Option<Reading> {
         match request {
             EvidenceRequest::ContainerExit(task) => {
                 self.on_node(task.node.as_ref(), self.container_exit(&task)).await.ok()?
             }
             EvidenceRequest::TaskOutput(task) => {
-                let read = read_log_tail(&self.access.manager, &task.id);
+                let read = read_log_tail(&self.access.manager, &task.id, self.deadline);
                 let tail = self.on_node(task.node.as_ref(), read).await.and_then(|tail| tail);
-                Some(Delta::TaskOutput(TaskOutput { task, tail }.into()))
+                Some(Reading::TaskOutput(TaskOutput { task, tail }.into()))
             }
             EvidenceRequest::OutageCause(outage) => {
                 let _permit = self.journal_permits.acquire().await;
                 let cause =
                     timeout_at(self.deadline, self.access.explain_outage(&outage)).await.ok()?;
-                Some(Delta::OutageExplained(outage.node, cause))
+                Some(Reading::OutageExplained(outage.node, cause))
             }
             EvidenceRequest::Volumes(node) => {
                 let read = async {
                     self.engine(&node, Login::Always).await.ok()?.volume_copies().await.ok()
                 };
                 let volumes = self.on_node(Some(&node), read).await.ok()??;
-                Some(Delta::Volumes(node, volumes))
+                Some(Reading::Volumes(node, volumes))
             }
             EvidenceRequest::Host(query) => {
                 let reading = self.host(&query).await.unwrap_or_else(HostReading::Unreadable);
-                Some(Delta::Host(query.node.id, reading.into()))
+                Some(Reading::Host(query.node.id, reading.into()))
             }
             EvidenceRequest::OldestEvent(now) => {
                 timeout_at(self.deadline, self.access.manager.oldest_event(now))
                     .await
                     .ok()?
-                    .map(Delta::OldestEvent)
+                    .map(Reading::OldestEvent)
             }
             EvidenceRequest::Sockets(query) => {
-                Some(Delta::Sockets(self.sockets(query).await?.into()))
+                Some(Reading::Sockets(self.sockets(query).await?.into()))
             }
             EvidenceRequest::RecentErrors(query) => {
-                Some(Delta::RecentErrors(self.errors.read_service(&query).await.to_evidence()))
+                Some(Reading::RecentErrors(self.errors.read_service(&query).await.to_evidence()))
             }
         }
     }
@@ -145,12 +146,12 @@ impl Collector {
         timeout_at(self.deadline, read_in_turn).await.map_err(|_| NODE_NOT_RESPONDING.to_owned())
     }
 
-    async fn container_exit(&self, task: &Task) -> Option<Delta> {
+    async fn container_exit(&self, task: &Task) -> Option<Reading> {
         let (node, container) = task.node.as_ref().zip(task.container.as_ref())?;
         let login = if task.needs_exit_details() { Login::Always } else { Login::IfConfigured };
         let engine = self.engine(node, login).await.ok()?;
         let exit = engine.container_exit_details(container).await.ok()?;
-        Some(Delta::ContainerExited(task.id.clone(), exit))
+        Some(Reading::ContainerExited(task.id.clone(), exit))
     }
 
     async fn sockets(&self, query: SocketQuery) -> Option<SocketCheck> {

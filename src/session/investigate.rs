@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{StreamExt, stream::SelectAll};
 use tokio::time::{Instant, timeout_at};
 
-use super::{Collector, LogAccess};
+use super::{Collector, LogAccess, evidence_deadline};
 use crate::{
     cluster::{Store, Timestamp},
     triage::{
@@ -60,6 +60,7 @@ impl Collector {
 
 /// Adds the evidence of a `depth` that depends only on the routes, and not on any problem.
 pub async fn add_route_evidence(store: &mut Store, at: Timestamp, access: LogAccess, depth: Depth) {
-    let collector = Collector::new(access, Default::default(), Instant::now() + depth.time_limit());
+    let collector =
+        Collector::new(access, Default::default(), evidence_deadline(depth.time_limit()));
     collector.investigate((store, at), depth, |_| Vec::new(), drop).await;
 }

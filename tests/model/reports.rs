@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use skep::{
     cluster::{
-        Delta, Entry, EntryCategory, EntryLevel, LogTail, Since, StatePart, Store, Subject, Task,
-        TaskOutput, TaskState, Timestamp, failures_after,
+        Delta, Entry, EntryCategory, EntryLevel, LogTail, Reading, Since, StatePart, Store,
+        Subject, Task, TaskOutput, TaskState, Timestamp, failures_after,
     },
     commands::{ClusterSnapshot, check},
     triage::{
@@ -111,7 +111,9 @@ fn finding_includes_its_remedy_and_last_log_lines() {
         render(&snapshot)
     );
     let lines = vec![(ago(11), "no \u{1b}[31mdatabase`".to_owned()), (ago(10), "bye".to_owned())];
-    let read = |tail| Delta::TaskOutput(TaskOutput { task: tasks[0].clone(), tail }.into());
+    let read = |tail| {
+        Delta::Evidence(Reading::TaskOutput(TaskOutput { task: tasks[0].clone(), tail }.into()))
+    };
     snapshot.store.apply(read(Ok(LogTail::new(&lines))), NOW);
     let output = render(&snapshot);
     assert!(

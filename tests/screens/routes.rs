@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use skep::{
-    cluster::{ContainerWiring, Delta, NetworkId, SocketCheck},
+    cluster::{ContainerWiring, Delta, NetworkId, Reading, SocketCheck},
     session::{Command, Event},
     triage::{
         evidence::EvidenceRequest,
@@ -54,7 +54,9 @@ fn routes_show_faults_first_and_enter_traces_the_selected_site() {
     for request in driver.take_evidence_requests() {
         let EvidenceRequest::Sockets(query) = request.clone() else { continue };
         let check = SocketCheck { query, listeners: Ok(vec!["0.0.0.0:80".parse().unwrap()]) };
-        driver.send(Event::Evidence((request.key(), Some(Delta::Sockets(check.into()))).into()));
+        driver.send(Event::Evidence(
+            (request.key(), Some(Delta::Evidence(Reading::Sockets(check.into())))).into(),
+        ));
     }
     driver.advance_secs(1);
     insta::assert_snapshot!("routes", driver.screen(80, 24));

@@ -1,7 +1,7 @@
 //! Tests `:why`, and when the UI investigates by itself.
 
 use skep::{
-    cluster::{Delta, TaskState},
+    cluster::{Delta, Reading, TaskState},
     session::Event,
     triage::evidence::EvidenceRequest,
 };
@@ -34,7 +34,9 @@ fn run_for(driver: &mut Driver, c: &Cluster, secs: i64) -> usize {
             let log =
                 |is_new| if is_new { repeated("ERROR no table carts", 9, 0) } else { startup() };
             let errors = answer(query, |task| Some(log(is_new_task(c, task)))).to_evidence();
-            driver.send(Event::Evidence((request.key(), Some(Delta::RecentErrors(errors))).into()));
+            driver.send(Event::Evidence(
+                (request.key(), Some(Delta::Evidence(Reading::RecentErrors(errors)))).into(),
+            ));
             searches += 1;
         }
     }

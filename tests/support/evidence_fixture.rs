@@ -1,7 +1,7 @@
 //! Answers requests for evidence, as the collector would.
 
 use skep::{
-    cluster::{Delta, HostReading, LogTail, Store, Task, TaskOutput},
+    cluster::{Delta, HostReading, LogTail, Reading, Store, Task, TaskOutput},
     session::{Command, Event},
     triage::{
         Thresholds,
@@ -48,17 +48,19 @@ pub fn investigate(
 /// Returns the evidence that the log of `task` ends with `lines`.
 pub fn output_of(task: &Task, lines: &[&str]) -> Delta {
     let lines = Vec::from_iter(lines.iter().map(|line| (ago(12), (*line).to_owned())));
-    Delta::TaskOutput(TaskOutput { task: task.clone(), tail: Ok(LogTail::new(&lines)) }.into())
+    Delta::Evidence(Reading::TaskOutput(
+        TaskOutput { task: task.clone(), tail: Ok(LogTail::new(&lines)) }.into(),
+    ))
 }
 
 /// Responds with `lines` to a request for the end of a log, and with no finding to any other.
 pub fn response(request: &EvidenceRequest, lines: &[&str]) -> Event {
     let delta = match request {
         EvidenceRequest::TaskOutput(task) => Some(output_of(task, lines)),
-        EvidenceRequest::Host(query) => Some(Delta::Host(
+        EvidenceRequest::Host(query) => Some(Delta::Evidence(Reading::Host(
             query.node.id.clone(),
             HostReading::Contents(Default::default()).into(),
-        )),
+        ))),
         _ => None,
     };
     Event::Evidence((request.key(), delta).into())

@@ -54,14 +54,7 @@ impl Store {
             Delta::TasksAbort(list) => {
                 self.lists.remove(&list);
             }
-            Delta::ContainerExited(task, exit) => self.set_container_exit(task, exit),
-            Delta::OutageExplained(node, cause) => self.record_outage_cause(node, cause),
-            Delta::TaskOutput(output) => self.record_task_output(*output),
-            Delta::Volumes(node, volumes) => self.record_volumes(node, volumes, at),
-            Delta::Host(node, reading) => self.record_host(node, *reading, at),
-            Delta::OldestEvent(at) => self.observations.oldest_event = Some(at),
-            Delta::Sockets(check) => self.record_sockets(*check, at),
-            Delta::RecentErrors(errors) => self.record_recent_errors(errors),
+            Delta::Evidence(reading) => self.record_reading(reading, at),
             Delta::Samples(batch) => self.record_samples(batch, at),
             Delta::Machine(node, machine) => self.record_machine(node, machine, at),
             Delta::Drifts(drifts) => self.replace_drifts(drifts),

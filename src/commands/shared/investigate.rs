@@ -5,13 +5,11 @@ use std::{
     sync::Arc,
 };
 
-use tokio::time::Instant;
-
 use crate::{
     cluster::{NodeId, Store},
     connect::ClusterTarget,
     engine::Engine,
-    session::{Collector, LogAccess},
+    session::{Collector, LogAccess, evidence_deadline},
     triage::{Problem, evidence::Depth, problems},
     watcher::Watcher,
 };
@@ -30,7 +28,7 @@ pub async fn investigate(
     let access = LogAccess::new(manager, manager_node, cluster.nodes.clone());
     let managers = store.nodes().filter(|node| node.manager.is_some());
     let managers = (&cluster.endpoints[..], managers.map(|node| node.id.clone()).collect());
-    let collector = Collector::new(access, managers, Instant::now() + depth.time_limit());
+    let collector = Collector::new(access, managers, evidence_deadline(depth.time_limit()));
 
     let shows_progress = depth != Depth::Light && io::stderr().is_terminal();
     let rewrite_line = |text: &str| {

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use crate::{
     action::follow::{ActionTracker, Phase},
-    cluster::{Delta, ServiceId, SocketCheck},
+    cluster::{Delta, Reading, ServiceId, SocketCheck},
     session::Command,
     ui::app::cluster::Cluster,
 };
@@ -36,7 +36,7 @@ impl Cluster {
         warnings.into_iter().for_each(|warning| self.show_warning(warning));
         // The rules must not contradict the warnings.
         for check in checks {
-            self.model.live_mut().apply(Delta::Sockets(check.into()), now);
+            self.model.live_mut().apply(Delta::Evidence(Reading::Sockets(check.into())), now);
         }
     }
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use skep::{
     action::plan::{Document, ServiceHistory},
     cluster::{
-        ContainerExit, Delta, Entry, EntryCategory, EntryLevel, Leaderless, ManagerReport,
+        ContainerExit, Delta, Entry, EntryCategory, EntryLevel, Leaderless, ManagerReport, Reading,
         SpecVersion, Store, Subject, TaskState, UpdateState, consequences, failures_after,
         spec::{HandoverSettings, with_handover},
     },
@@ -111,7 +111,7 @@ fn after_old_oom_kill(error: &str, is_reboot: bool) -> (Cluster, Store) {
         c.nodes[0].updated = Some(ago(19));
     }
     let mut store = c.store();
-    store.apply(Delta::ContainerExited(c.tasks[0].id.clone(), exit(true)), NOW);
+    store.apply(Delta::Evidence(Reading::ContainerExited(c.tasks[0].id.clone(), exit(true))), NOW);
     (c, store)
 }
 
@@ -129,7 +129,7 @@ fn outage_after_a_reboot_is_not_blamed_on_an_earlier_oom_kill() {
 #[test]
 fn earlier_oom_kill_does_not_confirm_a_kill_that_the_engine_denies() {
     let (c, mut store) = after_old_oom_kill(KILLED, false);
-    store.apply(Delta::ContainerExited(c.tasks[1].id.clone(), exit(false)), NOW);
+    store.apply(Delta::Evidence(Reading::ContainerExited(c.tasks[1].id.clone(), exit(false))), NOW);
     let problem = first_problem(&store);
     assert!(problem.message.contains("killed (exit 137)"), "{problem:#?}");
 }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use skep::{
     cluster::{
-        Availability, ContainerExit, Delta, Mode, Node, Platform, Port, PublishMode, Resources,
-        Service, Task, TaskId, TaskState, UpdateState,
+        Availability, ContainerExit, Delta, Mode, Node, Platform, Port, PublishMode, Reading,
+        Resources, Service, Task, TaskId, TaskState, UpdateState,
     },
     engine::{TaskReader, decode_nodes, decode_service},
     triage::{Problem, RuleId, Severity, Thresholds, problems},
@@ -428,14 +428,14 @@ fn problem_with_exit_details(err: &str, limit: u64, end: &ContainerExit) -> Prob
         Arc::make_mut(&mut task.spec).limits.memory = limit;
     }
     let mut store = c.store();
-    store.apply(Delta::ContainerExited(TaskId::from("gone"), end.clone()), NOW);
+    store.apply(Delta::Evidence(Reading::ContainerExited(TaskId::from("gone"), end.clone())), NOW);
     assert!(
         store.container_exit(&TaskId::from("gone")).is_none(),
         "unknown tasks should be ignored"
     );
     let before = problems(&store, NOW, &Thresholds::default());
     // Exit details for the oldest task are enough, even if the newest task has none yet.
-    store.apply(Delta::ContainerExited(c.tasks[0].id.clone(), end.clone()), NOW);
+    store.apply(Delta::Evidence(Reading::ContainerExited(c.tasks[0].id.clone(), end.clone())), NOW);
     let after = problems(&store, NOW, &Thresholds::default());
     assert_eq!(before.len(), after.len(), "exit details should not add or remove problems");
     assert_eq!(before[0].key(), after[0].key(), "exit details should not change the key");
@@ -460,8 +460,10 @@ fn container_exit_details_are_added_to_the_finding() {
         "OOM kills can go unreported: {reported:?}"
     );
     let unhealthy = "task: non-zero exit (137): dockerexec: unhealthy container";
-    let check =
-        ContainerExit { health_output: "db unreachable".into(), ..ContainerExit::default() };
+    let check = ContainerExit {
+        health_output: skep::logs::mask_credentials("db unreachable"),
+        ..ContainerExit::default()
+    };
     let reported = problem_with_exit_details(unhealthy, 0, &check);
     assert!(reported.message.contains("2 failures; check output: db unreachable"), "{reported:?}");
     let error = ContainerExit { error: "no device".into(), ..ContainerExit::default() };
@@ -486,7 +488,7 @@ fn earlier_exit_details_explain_why_the_newest_task_was_killed() {
     }
     let mut store = c.store();
     let oom = ContainerExit { out_of_memory: true, ..ContainerExit::default() };
-    store.apply(Delta::ContainerExited(c.tasks[0].id.clone(), oom), NOW);
+    store.apply(Delta::Evidence(Reading::ContainerExited(c.tasks[0].id.clone(), oom)), NOW);
     let reported = problems(&store, NOW, &Thresholds::default());
     assert!(reported[0].message.contains("out of memory at its limit"), "{reported:?}");
 }

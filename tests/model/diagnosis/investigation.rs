@@ -4,7 +4,7 @@ use std::{collections::HashMap, time::Duration};
 
 use proptest::prelude::*;
 use skep::{
-    cluster::{Delta, HostReading, Login, Store, TaskState},
+    cluster::{Delta, HostReading, Login, Reading, Store, TaskState},
     triage::{
         RuleId, Thresholds,
         evidence::{Depth, EvidenceKey, EvidenceRequest, Investigation, Scope, Situation},
@@ -33,9 +33,10 @@ fn troubled() -> (Store, Delta) {
 fn respond(request: &EvidenceRequest, manager: &Delta) -> Option<Delta> {
     match request {
         EvidenceRequest::Host(query) if query.node.manager.is_some() => Some(manager.clone()),
-        EvidenceRequest::Host(query) => {
-            Some(Delta::Host(query.node.id.clone(), HostReading::Unreadable("no".into()).into()))
-        }
+        EvidenceRequest::Host(query) => Some(Delta::Evidence(Reading::Host(
+            query.node.id.clone(),
+            HostReading::Unreadable("no".into()).into(),
+        ))),
         EvidenceRequest::TaskOutput(task) => Some(output_of(task, &["FATAL bad setting"])),
         _ => None,
     }

@@ -6,7 +6,8 @@ use serde_json::json;
 use skep::{
     cluster::{
         Container, ContainerDetails, ContainerState, Delta, EngineEvent, HostContents, HostFacts,
-        HostReading, Login, Period, Proxy, Reachability, RouteState, Store, TaskState, Timestamp,
+        HostReading, Login, Period, Proxy, Reachability, Reading, RouteState, Store, TaskState,
+        Timestamp,
     },
     engine::decode_containers,
     triage::{
@@ -29,7 +30,10 @@ pub struct Setup(pub Cluster, HostContents);
 impl Setup {
     pub fn evidence(&self) -> Vec<(Delta, Timestamp)> {
         vec![(
-            Delta::Host(self.0.nodes[0].id.clone(), HostReading::Contents(self.1.clone()).into()),
+            Delta::Evidence(Reading::Host(
+                self.0.nodes[0].id.clone(),
+                HostReading::Contents(self.1.clone()).into(),
+            )),
             NOW,
         )]
     }

@@ -7,7 +7,7 @@ use skep::{
     cluster::{
         Delta,
         Effect::{Degraded, Down, Uncertain},
-        NodeFacts, RouteState, SocketCheck, Store,
+        NodeFacts, Reading, RouteState, SocketCheck, Store,
     },
     grant::ClusterNo,
     triage::{
@@ -129,7 +129,12 @@ fn closed_port_breaks_a_default_router_only_with_a_custom_default_rule() {
         ])
         .store();
         let query = store.socket_query(store.service_by_name("shop_web").unwrap(), NOW).unwrap();
-        store.apply(Delta::Sockets(SocketCheck { query, listeners: Ok(Vec::new()) }.into()), NOW);
+        store.apply(
+            Delta::Evidence(Reading::Sockets(
+                SocketCheck { query, listeners: Ok(Vec::new()) }.into(),
+            )),
+            NOW,
+        );
         let status = &store.route_statuses()[0];
         assert_eq!((&*status.address, status.state), (address, state));
     }

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use serde_json::json;
 use skep::{
     cluster::{
-        Availability, Delta, HostReading, Mode, SocketCheck, Store, TaskState, Timestamp,
+        Availability, Delta, HostReading, Mode, Reading, SocketCheck, Store, TaskState, Timestamp,
         UpdateState,
     },
     commands::{ClusterSnapshot, check},
@@ -54,7 +54,9 @@ impl World {
             EvidenceRequest::Sockets(query) => {
                 let listeners =
                     ["0.0.0.0:80", "0.0.0.0:5432"].map(|socket| socket.parse().unwrap());
-                Delta::Sockets(SocketCheck { query, listeners: Ok(listeners.into()) }.into())
+                Delta::Evidence(Reading::Sockets(
+                    SocketCheck { query, listeners: Ok(listeners.into()) }.into(),
+                ))
             }
             EvidenceRequest::RecentErrors(query) => {
                 let errors = answer(&query, |log| {
@@ -74,11 +76,12 @@ impl World {
                 let mut errors = errors.to_evidence();
                 // A real error names the request, and so the task.
                 errors.unread.iter_mut().for_each(|(task, reason)| reason.push_str(task.as_str()));
-                Delta::RecentErrors(errors)
+                Delta::Evidence(Reading::RecentErrors(errors))
             }
-            EvidenceRequest::Host(query) => {
-                Delta::Host(query.node.id, HostReading::Contents(Default::default()).into())
-            }
+            EvidenceRequest::Host(query) => Delta::Evidence(Reading::Host(
+                query.node.id,
+                HostReading::Contents(Default::default()).into(),
+            )),
             _ => return None,
         })
     }
@@ -319,7 +322,10 @@ fn check_quotes_the_reason_without_a_pipe_and_searches_no_logs() {
     let world = backend().crashing("shop_api", "fatal: MODE must be a|b");
     let (store, evidence) = world.investigate(&Depth::Light);
     assert!(
-        matches!(evidence[..], [(Delta::Host(..), _), (Delta::TaskOutput(_), _)]),
+        matches!(
+            evidence[..],
+            [(Delta::Evidence(Reading::Host(..)), _), (Delta::Evidence(Reading::TaskOutput(_)), _)]
+        ),
         "{evidence:?}"
     );
     let snapshot = [Ok(ClusterSnapshot::new(
@@ -402,7 +408,7 @@ fn part_of_a_password_from_the_spec_is_masked_but_a_plain_word_is_kept() {
             .as_ref()
             .unwrap()
             .line
-            .clone()
+            .to_string()
     };
     assert_eq!(
         quote("URL=postgres://app:Hunter2#1@db/shop", "ValueError: bad port 'Hunter2'"),

@@ -13,8 +13,8 @@ use skep::{
         spec::StackObject,
     },
     cluster::{
-        Affected, ConnectResult, Delta, Effect, NodeId, ProbeOutput, RestartCondition, RouteState,
-        SocketCheck, Store, TaskState,
+        Affected, ConnectResult, Delta, Effect, NodeId, ProbeOutput, Reading, RestartCondition,
+        RouteState, SocketCheck, Store, TaskState,
     },
     engine::decode_service,
     grant::ClusterNo,
@@ -464,7 +464,8 @@ fn closed_port_is_a_fault_only_after_the_startup_time() {
         let query = store.socket_query(store.service_by_name("shop_web").unwrap(), now).unwrap();
         let listeners = Ok(listeners.iter().map(|socket| socket.parse().unwrap()).collect());
         let mut store = store.clone();
-        store.apply(Delta::Sockets(SocketCheck { query, listeners }.into()), now);
+        store
+            .apply(Delta::Evidence(Reading::Sockets(SocketCheck { query, listeners }.into())), now);
         store.route_statuses()[0].state
     };
     assert_eq!(state(NOW, &["[::]:8080"]), RouteState::Ok);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use skep::{
-    cluster::{ClusterInfo, Delta, OutageCause, OutageVerdict},
+    cluster::{ClusterInfo, Delta, OutageCause, OutageVerdict, Reading},
     session::{Command, ConnectionStatus, Event, Generation},
     triage::{Quiet, RuleId, Thresholds, evidence::EvidenceRequest},
     watcher::{ClusterHealth, Notification, Watcher},
@@ -84,7 +84,7 @@ fn outage_is_looked_up_once_after_the_node_is_back_and_explains_its_problem() {
     };
     let key = EvidenceRequest::OutageCause(outage.clone()).key();
     watcher.handle_event(Event::Evidence(
-        (key, Some(Delta::OutageExplained(outage.node, cause))).into(),
+        (key, Some(Delta::Evidence(Reading::OutageExplained(outage.node, cause)))).into(),
     ));
     for (generation, secs) in [(4, -6), (5, -8)] {
         watcher.set_now(ago(secs));

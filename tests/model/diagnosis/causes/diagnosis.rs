@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use serde_json::json;
 use skep::{
     cluster::{
-        ContainerExit, Delta, HealthCheck, Platform, TaskHealthCheck, TaskState, UpdateState,
-        spec::SpecFault,
+        ContainerExit, Delta, HealthCheck, Platform, Reading, TaskHealthCheck, TaskState,
+        UpdateState, spec::SpecFault,
     },
     session::{ConnectionStatus, Event, Generation},
     triage::{
@@ -40,12 +40,16 @@ fn ending(state: TaskState, err: &str) -> Cluster {
 /// Returns the worst problem once the node has reported `exit` for the oldest task.
 fn problem(c: &Cluster, exit: ContainerExit) -> Arc<Problem> {
     let mut store = c.store();
-    store.apply(Delta::ContainerExited(c.tasks[0].id.clone(), exit), NOW);
+    store.apply(Delta::Evidence(Reading::ContainerExited(c.tasks[0].id.clone(), exit)), NOW);
     problems(&store, NOW, &Thresholds::default()).remove(0)
 }
 
 fn failed_checks(count: u32, output: &str) -> ContainerExit {
-    ContainerExit { failed_checks: count, health_output: output.into(), ..ContainerExit::default() }
+    ContainerExit {
+        failed_checks: count,
+        health_output: skep::logs::mask_credentials(output),
+        ..ContainerExit::default()
+    }
 }
 
 #[test]
