@@ -133,8 +133,10 @@ fn image_that_was_set_by_hand_is_reported_if_the_deploy_keeps_it() {
             spec
         });
         let warnings = plan(&recording(body, stored)).changes.remove(0).warnings;
-        let kept = warnings.iter().any(|warning| matches!(warning, StackWarning::ImageKept { .. }));
-        assert_eq!(kept, is_reported, "{in_file} {current} {sent}");
+        let kept =
+            warnings.iter().find(|warning| matches!(warning, StackWarning::ImageKept { .. }));
+        let expected = is_reported.then_some(skep::action::plan::Severity::Note);
+        assert_eq!(kept.map(StackWarning::severity), expected, "{in_file} {current} {sent}");
     }
 }
 

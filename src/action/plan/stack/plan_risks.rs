@@ -214,7 +214,7 @@ pub(super) fn reverted_drift(change: &StackChange, drift: &Drift) -> Option<Stac
     Some(StackWarning::RevertsDrift { changes, by: drift.causes.last().cloned() })
 }
 
-/// Warns if a service keeps an image that was set by hand. Unless the Docker CLI resolves every image,
+/// Notes if a service keeps an image that was set by hand. Unless the Docker CLI resolves every image,
 /// it keeps the current one for as long as the file's image equals the label of the last deploy.
 pub(super) fn kept_image(change: &StackChange) -> Option<StackWarning> {
     let (image, in_file) =

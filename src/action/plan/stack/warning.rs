@@ -246,6 +246,7 @@ impl StackWarning {
             | Self::Rotated { .. }
             | Self::OneServiceAtATime
             | Self::UnchangedJob
+            | Self::ImageKept { .. }
             | Self::UnfinishedDeploy(_)
             | Self::CredentialsRefreshed { .. }
             | Self::CanaryContinues { .. }
@@ -273,7 +274,6 @@ impl StackWarning {
             | Self::UpdateInProgress
             | Self::NoDigest { .. }
             | Self::DigestKept { .. }
-            | Self::ImageKept { .. }
             | Self::CredentialsSkipped { .. }
             | Self::RefreshResumesUpdate { .. }
             | Self::CredentialsLost { .. }
