@@ -50,20 +50,31 @@ pub enum PullFailure {
 }
 
 impl PullFailure {
+    /// Returns the registry's own sentence in an error from the containerd image store.
+    pub fn registry_answer(message: &str) -> Option<&str> {
+        let (_, answer) = message.split_once("error from registry: ")?;
+        Some(answer.lines().next().unwrap_or_default().trim())
+    }
+
     /// Classifies an engine's message. Returns `None` unless it is a known registry error.
     pub fn from_message(message: &str) -> Option<Self> {
         let message = message.to_ascii_lowercase();
         let contains_any = |phrases: &[&str]| phrases.iter().any(|phrase| message.contains(phrase));
         let is_request = contains_any(REGISTRY_PHRASES);
+        let answer = Self::registry_answer(&message);
+        let answers_with = |phrases: &[&str]| {
+            answer.is_some_and(|answer| phrases.iter().any(|phrase| answer.contains(phrase)))
+        };
         // Common words count only in a registry's response, and not as part of an image's name.
         let responds_with = |responses: &[&str]| {
             let mut clauses = message.lines().flat_map(|line| line.split(": "));
-            (is_request || contains_any(&["error from registry: "]))
-                && clauses.any(|clause| responses.contains(&clause))
+            (is_request || answer.is_some()) && clauses.any(|clause| responses.contains(&clause))
         };
         if is_request && contains_any(NO_RESPONSE_PHRASES) {
             Some(Self::Unreachable)
-        } else if contains_any(&["toomanyrequests", "too many requests", "pull rate limit"]) {
+        } else if contains_any(&["toomanyrequests", "too many requests", "pull rate limit"])
+            || answers_with(RATE_LIMIT_ANSWERS)
+        {
             Some(Self::RateLimited)
         } else if contains_any(DENIAL_PHRASES)
             || message.starts_with("denied: ")
@@ -73,6 +84,11 @@ impl PullFailure {
         } else if contains_any(NOT_FOUND_PHRASES) || responds_with(&["not found", "404 not found"])
         {
             Some(Self::NotFound)
+        } else if answers_with(OUTAGE_ANSWERS) {
+            Some(Self::Unreachable)
+        } else if answer.is_some() {
+            // Each registry words a refusal in its own way, and the engine drops the status.
+            Some(Self::Denied)
         } else if contains_any(&["no such image"]) {
             Some(Self::Unexplained)
         } else {
@@ -91,6 +107,21 @@ const DENIAL_PHRASES: &[&str] = &[
     "authorization failed",
     "401 unauthorized",
     "403 forbidden",
+];
+
+const RATE_LIMIT_ANSWERS: &[&str] =
+    &["rate limit", "rate exceeded", "limit exceeded", "quota exceeded", "throttl", "retry-after"];
+
+const OUTAGE_ANSWERS: &[&str] = &[
+    "unavailable",
+    "internal server error",
+    "internal error",
+    "unknown error",
+    "bad gateway",
+    "timeout",
+    "timed out",
+    "maintenance",
+    "try again later",
 ];
 
 const NOT_FOUND_PHRASES: &[&str] =

@@ -178,11 +178,14 @@ pub fn classify(task: &Task) -> Option<ErrorClass> {
     {
         return Some(ErrorClass::Command(task.exit_code.unwrap_or(127)));
     }
-    if let Some(object_kind) = parse_not_found(&lower) {
-        return Some(ErrorClass::Missing(object_kind));
-    }
-    if let Some((class, _)) = PHRASES.iter().find(|(_, phrases)| contains_any(phrases)) {
-        return Some(class.clone());
+    // A registry's sentence is never about the node or the spec, whichever words it uses.
+    if PullFailure::registry_answer(err).is_none() {
+        if let Some(object_kind) = parse_not_found(&lower) {
+            return Some(ErrorClass::Missing(object_kind));
+        }
+        if let Some((class, _)) = PHRASES.iter().find(|(_, phrases)| contains_any(phrases)) {
+            return Some(class.clone());
+        }
     }
     Some(match PullFailure::from_message(err) {
         Some(PullFailure::Unexplained) => ErrorClass::PullFailed,

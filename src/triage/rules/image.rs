@@ -3,12 +3,26 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    cluster::{Platform, Task, supports_platform},
-    text::pluralize,
+    cluster::{Platform, PullFailure, Task, supports_platform},
+    text::{pluralize, truncate_end},
     triage::{
         Onset, Remedy, ServiceContext, error_class::ErrorClass, rule::Finding, wording::predicate,
     },
 };
+
+/// The maximum length of a quoted answer from a registry.
+const MAX_ANSWER_CHARS: usize = 200;
+
+/// Puts the registry's own sentence before `explanation`, if a task has reported one.
+fn with_answer(tasks: &[&Task], explanation: &str) -> String {
+    match tasks.iter().find_map(|task| PullFailure::registry_answer(&task.err)) {
+        Some(answer) => {
+            let answer = truncate_end(answer.trim_end_matches('.'), MAX_ANSWER_CHARS);
+            format!("The registry responded: \"{answer}\". {explanation}")
+        }
+        None => explanation.to_owned(),
+    }
+}
 
 /// Explains `No such image: X`, which means that the node could not pull the image.
 ///
@@ -68,7 +82,7 @@ pub fn registry_auth(s: &ServiceContext<'_>) -> Option<Finding> {
     let hosts = s.hosts(&tasks);
     Some(
         Finding::cause(format!("the registry denied access to {image} on {hosts}"))
-        .explanation("The service's registry credentials are missing, expired or lack pull access, or the repository does not exist.")
+        .explanation(with_answer(&tasks, "The service's registry credentials are missing, expired or lack pull access, or the repository does not exist."))
         .remedy(Remedy::Describe, "run docker login, then skep service update --with-registry-auth")
             .tasks(s.cx, tasks),
     )
@@ -79,7 +93,7 @@ pub fn registry_limit(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::RateLimit);
     (!tasks.is_empty()).then(|| {
         Finding::cause("registry rate limit reached")
-        .explanation("The nodes are pulling from this registry too often. This usually happens with anonymous pulls.")
+        .explanation(with_answer(&tasks, "The nodes are pulling from this registry too often. This usually happens with anonymous pulls."))
             .remedy(Remedy::Describe, "log in with --with-registry-auth, or use a mirror")
             .tasks(s.cx, tasks)
     })
@@ -90,7 +104,7 @@ pub fn registry_unreachable(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::RegistryUnreachable);
     (!tasks.is_empty()).then(|| {
         Finding::cause(format!("{} can't reach the registry", s.hosts(&tasks)))
-            .explanation("The registry is down, or there is a problem with DNS, routing, a proxy or the registry's certificate.")
+            .explanation(with_answer(&tasks, "The registry is down, or there is a problem with DNS, routing, a proxy or the registry's certificate."))
             .remedy(Remedy::Describe, "try docker pull on that node")
             .tasks(s.cx, tasks)
     })

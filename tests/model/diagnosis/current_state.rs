@@ -121,6 +121,11 @@ fn registry_response_in_a_task_is_explained_and_is_no_crash() {
         (head("dial tcp 10.0.0.9:443: connect: permission denied"), RuleId::RegistryUnreachable),
         (relayed("unauthorized\nunauthorized"), RuleId::RegistryAuth),
         (relayed("access forbidden"), RuleId::RegistryAuth),
+        (relayed("Your authorization token has expired."), RuleId::RegistryAuth),
+        (relayed("Unauthenticated request."), RuleId::RegistryAuth),
+        (relayed("secret robot$ci not found"), RuleId::RegistryAuth),
+        (relayed("Rate exceeded"), RuleId::RegistryLimit),
+        (relayed("Service Unavailable"), RuleId::RegistryUnreachable),
         (relayed("You have reached your pull rate limit"), RuleId::RegistryLimit),
         (
             "failed to resolve reference \"r.test/denied:1\": failed to do request: EOF".into(),
@@ -133,5 +138,8 @@ fn registry_response_in_a_task_is_explained_and_is_no_crash() {
         let problem = &problems(&c.store(), NOW, &Thresholds::default())[0];
         assert_eq!(problem.cause, Some(cause), "{error}");
         assert!(!problem.message.contains("crash"), "{}", problem.message);
+        if let Some(answer) = error.strip_prefix(&relayed("")).and_then(|e| e.lines().next()) {
+            assert!(problem.explanation.contains(answer.trim_end_matches('.')), "{error}");
+        }
     }
 }
