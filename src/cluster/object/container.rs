@@ -55,8 +55,12 @@ pub struct Container {
     pub exit_code: Option<i64>,
     pub health: ContainerHealth,
     pub ports: Vec<ContainerPort>,
-    /// The names of the networks that the container is attached to.
+    /// The names of the networks that the container is attached to. If it has lost them, this holds
+    /// the name or the ID of the network that it was created with.
     pub networks: Vec<Arc<str>>,
+    /// True if the container would start without its networks. From Engine 29, a failed start
+    /// removes them.
+    pub has_lost_networks: bool,
     /// The task ID from the container's labels.
     pub task: Option<TaskId>,
     /// The task name without the ID suffix, such as `web.2`.

@@ -17,6 +17,7 @@ pub struct StandaloneProxy {
     pub service: Service,
     /// The reason that the engine could not start the container, or an empty string.
     error: std::sync::Arc<str>,
+    has_lost_networks: bool,
 }
 
 impl StandaloneProxy {
@@ -43,7 +44,8 @@ impl StandaloneProxy {
             ..Service::unreadable(container.id.as_str().into(), container.name.clone(), None)
         };
         let (state, error) = (container.state.clone(), details.error.clone());
-        Some(Self { node: node.clone(), state, stopped_at: details.stopped_at, service, error })
+        let (stopped_at, has_lost_networks) = (details.stopped_at, container.has_lost_networks);
+        Some(Self { node: node.clone(), state, stopped_at, service, error, has_lost_networks })
     }
 
     pub fn is_running(&self) -> bool {
@@ -68,13 +70,20 @@ impl StandaloneProxy {
 
     /// Returns instructions for starting the container.
     pub fn fix(&self, store: &Store) -> String {
+        let (host, name) = (store.hostname(&self.node), shell_quote(&self.service.name));
+        if self.has_lost_networks {
+            let first = if self.error.is_empty() { "" } else { "fix that error and " };
+            return format!(
+                "On {host}, {first}recreate {name}. With docker start, it would run without its networks."
+            );
+        }
         let step = match self.state {
             ContainerState::Paused => "run docker unpause",
             ContainerState::Restarting => "run docker logs",
             _ if self.error.is_empty() => "run docker start",
             _ => "fix that error and run docker start",
         };
-        format!("On {}, {step} {}.", store.hostname(&self.node), shell_quote(&self.service.name))
+        format!("On {host}, {step} {name}.")
     }
 }
 

@@ -50,6 +50,15 @@ struct WireContainerSummary<'a> {
     status: Text<'a>,
     #[serde(deserialize_with = "or_default")]
     network_settings: WireNetworks,
+    #[serde(borrow, deserialize_with = "or_default")]
+    host_config: WireHostConfig<'a>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(rename_all = "PascalCase", default)]
+struct WireHostConfig<'a> {
+    #[serde(borrow)]
+    network_mode: Text<'a>,
 }
 
 #[derive(Deserialize, Default)]
@@ -95,6 +104,14 @@ impl WireContainerSummary<'_> {
         let mut ports: Vec<ContainerPort> = self.ports.iter().map(WireBinding::to_model).collect();
         ports.order();
         ports.dedup();
+        let mut networks =
+            Vec::from_iter(self.network_settings.networks.keys().map(|name| truncated(name)));
+        let mode = &*self.host_config.network_mode;
+        let has_lost_networks = networks.is_empty()
+            && matches!(&*self.state, "created" | "exited")
+            && !mode.is_empty()
+            && !mode.starts_with("container:");
+        networks.extend(has_lost_networks.then(|| truncated(mode)));
         Container {
             id: ContainerId::from(&*self.id),
             name: truncated(if name.is_empty() { &self.id } else { name }),
@@ -105,7 +122,8 @@ impl WireContainerSummary<'_> {
             status: truncated(&self.status),
             exit_code: exit_code(&self.status),
             health: health(&self.status),
-            networks: self.network_settings.networks.keys().map(|name| truncated(name)).collect(),
+            networks,
+            has_lost_networks,
             ports,
             task: task.map(TaskId::from),
             task_name: truncated(task_name),

@@ -191,10 +191,14 @@ pub fn failed(cx: &Context<'_>) -> Vec<Finding> {
         let first = failed.first()?;
         let names = name_list(failed.iter().map(|details| &*details.container.name));
         let message = format!("container {names} on {} failed to start: {}", node.hostname, first.error);
+        let step = match first.container.has_lost_networks {
+            true => format!("on {}, recreate {}. With docker start, it would run without its networks", node.hostname, first.container.name),
+            false => on_node(node, "start", &first.container),
+        };
         let finding = Finding::warning(message, first.stopped_at)
             .about(Subject::Node(node.id.clone()))
             .explanation("The container is on an overlay network and has a restart policy, but the engine does not retry a failed start.")
-            .remedy(Remedy::Describe, format!("fix that error. Then, {}", on_node(node, "start", &first.container)));
+            .remedy(Remedy::Describe, format!("fix that error. Then, {step}"));
         Some(failed.iter().fold(finding, |finding, details| {
             finding.fact(details.stopped_at, format!("{}: {}", details.container.name, details.error))
         }))

@@ -257,3 +257,28 @@ fn leftover_that_shares_data_is_never_shut_down_cleanly() {
         problem(&with_task_container(c, "running").store(), RuleId::ContainerLeftover).unwrap();
     assert!(problem.remedies[0].1.ends_with("docker kill c0ffee00c0ff"), "{problem:?}");
 }
+
+#[test]
+fn container_that_lost_its_networks_in_a_failed_start_must_be_recreated() {
+    let listed = |state: &str, networks| {
+        let list = json!([{
+            "Id": "c0ffee00c0ffee00", "Names": ["/edge"], "State": state,
+            "HostConfig": { "NetworkMode": "proxy" }, "NetworkSettings": { "Networks": networks },
+        }]);
+        decode_containers(list.to_string().as_bytes()).unwrap().items.remove(0)
+    };
+    assert_eq!(listed("running", json!({})).networks, []);
+    for (image, rule) in
+        [("traefik:v3.7", RuleId::ProxyStopped), ("redis:7", RuleId::ContainerFailed)]
+    {
+        for (networks, is_lost) in [(json!({}), true), (json!({ "proxy": {} }), false)] {
+            let (mut setup, container) =
+                (with_standalone(image, "port is already allocated"), listed("exited", networks));
+            assert_eq!(container.networks, [Arc::from("proxy")]);
+            assert_eq!(container.has_lost_networks, is_lost);
+            setup.1.standalone[0].container = container;
+            let (_, step) = problem(&setup.store(), rule).unwrap().remedies[0].clone();
+            assert_eq!(step.contains("recreate"), is_lost, "{step}");
+        }
+    }
+}
