@@ -24,7 +24,7 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 use super::{
-    Endpoint, Transport,
+    Endpoint, NodeRoute, Transport,
     ssh::{Channel, NodeLogin, ProcessChannel, Ssh, SshError, SshPrompts},
     tls::{ErrorRecordingStream, LastTlsError, TlsError},
 };
@@ -69,12 +69,16 @@ impl Connector {
         Self::with_node_login(endpoint, None, SHARED_STREAMS)
     }
 
-    /// Creates a connector for a node's engine. If `manager` is set, SSH tunnels through the
-    /// manager's existing connection.
+    /// Creates a connector for a node's engine. If the route says so, SSH tunnels through the
+    /// existing connection of `manager`.
     ///
     /// The connector logs in only once, because the node's identity is verified after that login.
-    pub fn to_node(endpoint: Endpoint, manager: Option<Self>) -> Self {
-        Self::with_node_login(endpoint, Some(NodeLogin { manager }), SHARED_STREAMS)
+    pub fn to_node(route: &NodeRoute, manager: &Self) -> Self {
+        let login = NodeLogin {
+            manager: route.jump.then(|| manager.clone()),
+            login_of: route.login_of.clone(),
+        };
+        Self::with_node_login(route.endpoint.clone(), Some(login), SHARED_STREAMS)
     }
 
     /// Creates a connector to the same endpoint that has its own SSH connection. Like that of

@@ -50,6 +50,28 @@ pub struct SshTarget {
     pub socket: Option<String>,
 }
 
+impl SshTarget {
+    /// Returns the arguments that name this host to ssh. They end with `--` and the host.
+    pub(super) fn ssh_args(&self) -> Vec<String> {
+        let mut args = Vec::new();
+        if let Some(user) = &self.user {
+            args.extend(["-l".into(), user.clone()]);
+        }
+        if let Some(port) = self.port {
+            args.extend(["-p".into(), port.to_string()]);
+        }
+        args.extend(["--".into(), self.host.clone()]);
+        args
+    }
+
+    /// Returns `[USER@]HOST[:PORT]`, as `ssh -J` takes it.
+    pub(super) fn authority(&self) -> String {
+        let user = self.user.as_ref().map(|user| format!("{user}@")).unwrap_or_default();
+        let port = self.port.map(|port| format!(":{port}")).unwrap_or_default();
+        format!("{user}{}{port}", Bracketed(&self.host))
+    }
+}
+
 /// An error from parsing an endpoint.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum EndpointError {
@@ -262,14 +284,7 @@ impl fmt::Display for Endpoint {
                 write!(f, "tcp://{}:{port}", Bracketed(host))
             }
             Self::Ssh(target) => {
-                f.write_str("ssh://")?;
-                if let Some(user) = &target.user {
-                    write!(f, "{user}@")?;
-                }
-                write!(f, "{}", Bracketed(&target.host))?;
-                if let Some(port) = target.port {
-                    write!(f, ":{port}")?;
-                }
+                write!(f, "ssh://{}", target.authority())?;
                 f.write_str(target.socket.as_deref().unwrap_or(""))
             }
         }

@@ -44,6 +44,8 @@ pub struct NodeRoute {
     pub endpoint: Endpoint,
     /// Whether to tunnel through the manager's SSH connection.
     pub jump: bool,
+    /// The manager, if the node has no configured login and so shares the manager's.
+    pub login_of: Option<SshTarget>,
 }
 
 /// An error from deriving a node's endpoint.
@@ -70,20 +72,22 @@ pub fn node_route(
     if let Some(text) = &config.endpoint {
         let endpoint = Endpoint::parse(text, settings.tls.as_ref())?;
         let jump = config.jump.unwrap_or(false) && is_ssh(&endpoint) && is_ssh(manager);
-        return Ok(NodeRoute { endpoint, jump });
+        return Ok(NodeRoute { endpoint, jump, login_of: None });
     }
-    let (template, jump_by_default) = match (&config.ssh, manager) {
-        (Some(template), _) => (template.clone(), false),
-        (None, Endpoint::Ssh(target)) => (template_from_manager(target, node), true),
-        (None, _) => (address_placeholder(node).to_owned(), false),
+    let (template, login_of) = match (&config.ssh, manager) {
+        (Some(template), _) => (template.clone(), None),
+        (None, Endpoint::Ssh(target)) => {
+            (template_from_manager(target, node), Some(target.clone()))
+        }
+        (None, _) => (address_placeholder(node).to_owned(), None),
     };
     let mut text = expand_template(template.strip_prefix("ssh://").unwrap_or(&template), node)?;
     if let Some(socket) = config.socket.as_deref().filter(|_| !text.contains('/')) {
         text += &expand_template(socket, node)?;
     }
     let endpoint = format!("ssh://{text}").parse::<Endpoint>()?;
-    let jump = config.jump.unwrap_or(jump_by_default) && is_ssh(manager);
-    Ok(NodeRoute { endpoint, jump })
+    let jump = config.jump.unwrap_or(login_of.is_some()) && is_ssh(manager);
+    Ok(NodeRoute { endpoint, jump, login_of })
 }
 
 fn is_ssh(endpoint: &Endpoint) -> bool {

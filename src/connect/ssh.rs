@@ -23,7 +23,7 @@ use super::{
     Connector, Transport,
     endpoint::{DEFAULT_SOCKET, SshTarget},
     socket_dir::current_executable,
-    ssh_config::accepts_new_host_keys,
+    ssh_config::SshConfig,
     ssh_holder::{CONTROL_SOCKET, HOLDER_SUBCOMMAND, START_FAILED, read_socket_dir},
 };
 use crate::{
@@ -84,6 +84,8 @@ pub struct SshError {
     message: String,
     /// Whether an interactive login might succeed.
     pub needs_prompt: bool,
+    /// True if sshd rejected the user or the keys.
+    is_denied: bool,
 }
 
 impl SshError {
@@ -112,10 +114,12 @@ pub(super) struct Ssh {
 }
 
 /// Options for logging in to a node.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct NodeLogin {
     /// The manager to use as a jump host, or `None` to connect directly.
     pub manager: Option<Connector>,
+    /// The host whose user and keys apply, unless the SSH config has others for the node.
+    pub login_of: Option<SshTarget>,
 }
 
 #[derive(Debug)]
@@ -156,7 +160,7 @@ impl Ssh {
 
     /// Returns the options for another login to the same host.
     pub fn node_login(&self) -> NodeLogin {
-        self.node.clone().unwrap_or(NodeLogin { manager: None })
+        self.node.clone().unwrap_or_default()
     }
 
     /// Returns true if the SSH ControlMaster is running.
@@ -168,7 +172,7 @@ impl Ssh {
     pub async fn start_heartbeat(&self) -> Option<Child> {
         let (dir, _) = self.ensure_master(SshPrompts::Never).await.ok()?;
         let mut ssh = self.multiplexed_command(&dir);
-        ssh.arg("-T").args(self.destination_args());
+        ssh.arg("-T").args(self.target.ssh_args());
         ssh.arg("exec sh -c 'while echo; do sleep 2; done'");
         ssh.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
         ssh.spawn().ok()
@@ -180,7 +184,7 @@ impl Ssh {
         let mut ssh = self.multiplexed_command(&dir);
         // Quote the command so that any login shell passes it to `sh` as a single argument.
         ssh.arg("-T")
-            .args(self.destination_args())
+            .args(self.target.ssh_args())
             .arg(format!("exec sh -c {}", shell_quote(command)));
         Ok(ssh)
     }
@@ -295,11 +299,33 @@ impl Ssh {
 
     /// Starts the master and waits until it is logged in.
     async fn start(&self, prompts: SshPrompts) -> Result<Master, SshError> {
+        let config = SshConfig::read(&self.target).await;
         let host_key_checking = match prompts {
-            _ if accepts_new_host_keys(&self.destination_args()).await => "accept-new",
+            _ if config.as_ref().is_some_and(SshConfig::accepts_new_host_keys) => "accept-new",
             SshPrompts::Terminal => "ask",
             SshPrompts::Never => "yes",
         };
+        let inherited = match config.zip(self.node_login().login_of) {
+            Some((config, manager)) => config.inherit_login(&self.target, &manager).await,
+            None => Vec::new(),
+        };
+        match self.start_with(prompts, host_key_checking, &inherited).await {
+            // The node may accept only the settings of all hosts. An entry that repeats those
+            // settings looks like no entry.
+            Err(error) if error.is_denied && !inherited.is_empty() => {
+                self.start_with(prompts, host_key_checking, &[]).await.or(Err(error))
+            }
+            result => result,
+        }
+    }
+
+    /// Makes one attempt to log in, with the `inherited` options of the manager's login.
+    async fn start_with(
+        &self,
+        prompts: SshPrompts,
+        host_key_checking: &str,
+        inherited: &[String],
+    ) -> Result<Master, SshError> {
         let proxy = self.proxy().await?;
         let executable = current_executable().map_err(|e| ssh_error(e.to_string()))?;
         let mut command = Command::new(executable);
@@ -320,7 +346,7 @@ impl Ssh {
         if let Some(proxy) = proxy {
             command.arg("-o").arg(proxy);
         }
-        command.args(self.destination_args());
+        command.args(inherited).args(self.target.ssh_args());
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut holder =
             command.spawn().map_err(|e| ssh_error(format!("cannot start ssh: {e}")))?;
@@ -348,7 +374,7 @@ impl Ssh {
                 let start_failed = status.is_ok_and(|status| status.code() == Some(START_FAILED.into()));
                 Err(match stderr_lines.last() {
                     Some(reason) if start_failed => ssh_error(reason.clone()),
-                    _ => error_from_stderr(&stderr_lines, &self.target),
+                    _ => error_from_stderr(&stderr_lines, &self.target, &self.login_command(inherited)),
                 })
             }
             Some(dir) = logged_in => Ok(Master { dir, holder, _lifeline: lifeline }),
@@ -361,8 +387,7 @@ impl Ssh {
     /// Returns the `ProxyCommand` option that tunnels through the manager's connection, if the
     /// manager is the jump host. ssh prefixes the command with `exec`, so no shell stays running.
     async fn proxy(&self) -> Result<Option<String>, SshError> {
-        let manager = self.node.as_ref().and_then(|node| node.manager.as_ref());
-        let Some(manager) = manager.and_then(Connector::ssh) else { return Ok(None) };
+        let Some(manager) = self.jump_host() else { return Ok(None) };
         // Only the session logs in to the manager. If each node tried as well, their attempts would
         // queue up in front of it and delay a reconnection.
         let mut master = manager.master.lock().await;
@@ -372,7 +397,7 @@ impl Ssh {
         let control = dir.join(CONTROL_SOCKET).display().to_string();
         let mut args = vec!["ssh".to_owned(), "-S".into(), control];
         args.extend(MULTIPLEX_OPTIONS.map(str::to_owned));
-        args.extend(manager.destination_args());
+        args.extend(manager.target.ssh_args());
         let line: Vec<String> = args.iter().map(|w| shell_quote(w).replace('%', "%%")).collect();
         // `-W` is an option, so it must come before the host.
         let (options, host) = line.split_at(line.len() - 2);
@@ -431,14 +456,14 @@ impl Ssh {
         // would clear our `-L` too. The request only talks to the master, so it needs no config.
         let mut command = Command::new("ssh");
         command.args(["-F", "/dev/null"]).args(self.control_socket_args(dir));
-        command.args(["-O", "forward", "-L", &forward]).args(self.destination_args());
+        command.args(["-O", "forward", "-L", &forward]).args(self.target.ssh_args());
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         dir.join("engine").exists() || command.status().await.is_ok_and(|status| status.success())
     }
 
     fn spawn_stdio(&self, dir: &Path, stderr: Stdio) -> Result<ProcessChannel, SshError> {
         let mut command = self.multiplexed_command(dir);
-        command.arg("-T").args(self.destination_args()).arg("docker");
+        command.arg("-T").args(self.target.ssh_args()).arg("docker");
         if let Some(socket) = &self.target.socket {
             // The remote shell interprets this path. Its characters were validated during parsing.
             command.arg("-H").arg(format!("unix://{socket}"));
@@ -463,21 +488,28 @@ impl Ssh {
         ["-S".into(), dir.join(CONTROL_SOCKET).into()]
     }
 
-    fn destination_args(&self) -> Vec<String> {
-        let mut args = Vec::new();
-        if let Some(user) = &self.target.user {
-            args.extend(["-l".into(), user.clone()]);
+    /// Returns a command with which the user can try the login that has the `inherited` options.
+    fn login_command(&self, inherited: &[String]) -> String {
+        let mut words = vec!["ssh".to_owned()];
+        if let Some(manager) = self.jump_host() {
+            words.extend(["-J".into(), manager.target.authority()]);
         }
+        words.extend_from_slice(inherited);
         if let Some(port) = self.target.port {
-            args.extend(["-p".into(), port.to_string()]);
+            words.extend(["-p".into(), port.to_string()]);
         }
-        args.extend(["--".into(), self.target.host.clone()]);
-        args
+        let user = self.target.user.as_ref().map(|user| format!("{user}@")).unwrap_or_default();
+        words.push(user + &self.target.host);
+        Vec::from_iter(words.iter().map(|word| shell_quote(word))).join(" ")
+    }
+
+    fn jump_host(&self) -> Option<&Self> {
+        self.node.as_ref()?.manager.as_ref()?.ssh()
     }
 }
 
 fn ssh_error(message: String) -> SshError {
-    SshError { message, needs_prompt: false }
+    SshError { message, needs_prompt: false, is_denied: false }
 }
 
 /// Captures ssh's stderr. During an interactive login, also echoes it to the user.
@@ -502,16 +534,10 @@ fn capture_stderr(
 }
 
 /// Turns ssh's stderr into a one-line error with a hint.
-fn error_from_stderr(stderr_lines: &[String], target: &SshTarget) -> SshError {
+fn error_from_stderr(stderr_lines: &[String], target: &SshTarget, login: &str) -> SshError {
     let has = |needle: &str| stderr_lines.iter().any(|w| w.contains(needle));
     let find = |needle: &str| {
         stderr_lines.iter().find(|w| w.contains(needle)).map(|w| w.trim().to_owned())
-    };
-    let login = match (&target.user, target.port) {
-        (Some(user), Some(port)) => format!("ssh -p {port} {user}@{}", target.host),
-        (Some(user), None) => format!("ssh {user}@{}", target.host),
-        (None, Some(port)) => format!("ssh -p {port} {}", target.host),
-        (None, None) => format!("ssh {}", target.host),
     };
     if has("REMOTE HOST IDENTIFICATION HAS CHANGED") {
         let fix =
@@ -529,12 +555,14 @@ fn error_from_stderr(stderr_lines: &[String], target: &SshTarget) -> SshError {
             message: format!(
                 "unknown host key{detail}. Run '{login}' once and verify the fingerprint"
             ),
+            is_denied: false,
             needs_prompt: true,
         };
     }
     if let Some(message) = find("Permission denied") {
         return SshError {
             message: format!("{message}: load the key with ssh-add, or try '{login}'"),
+            is_denied: true,
             needs_prompt: true,
         };
     }
@@ -557,4 +585,20 @@ async fn responds_to_ping(stream: impl tokio::io::AsyncRead + tokio::io::AsyncWr
         io::Result::Ok(first)
     };
     matches!(tokio::time::timeout(PING_TIMEOUT, ping).await, Ok(Ok(first)) if &first == b"HTTP/")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::connect::Endpoint;
+
+    #[test]
+    fn login_command_reaches_a_node_through_the_manager() {
+        let Ok(Endpoint::Ssh(node)) = "ssh://10.0.0.2".parse() else { panic!() };
+        let manager = Some(Connector::new("ssh://prod:2222".parse().unwrap()));
+        let behind = Ssh::new(node.clone(), Some(NodeLogin { manager, login_of: None }));
+        let inherited = ["-l", "ops"].map(str::to_owned);
+        assert_eq!(behind.login_command(&inherited), "ssh -J prod:2222 -l ops 10.0.0.2");
+        assert_eq!(Ssh::new(node, None).login_command(&[]), "ssh 10.0.0.2");
+    }
 }

@@ -4,18 +4,94 @@ use std::{process::Stdio, time::Duration};
 
 use tokio::process::Command;
 
+use super::SshTarget;
+
 /// Evaluating the config can run `Match exec` commands and DNS lookups, which may hang.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// A name that no entry lists, so that it gets the settings of all hosts.
+const UNLISTED_HOST: &str = "unlisted.invalid";
+/// The settings that select the keys for a login.
+const KEY_SETTINGS: [&str; 4] =
+    ["identityfile", "certificatefile", "identityagent", "identitiesonly"];
 
-/// Returns true if the user configured `StrictHostKeyChecking accept-new` for `destination`, given
-/// as ssh arguments. Returns false if the config can't be read.
-///
-/// skep overrides every other value, because `no` would also connect after a host key has changed.
-pub(super) async fn accepts_new_host_keys(destination: &[String]) -> bool {
-    let mut ssh = Command::new("ssh");
-    ssh.arg("-G").args(destination).stdin(Stdio::null()).kill_on_drop(true);
-    let Ok(Ok(output)) = tokio::time::timeout(TIMEOUT, ssh.output()).await else { return false };
-    String::from_utf8_lossy(&output.stdout)
-        .lines()
-        .any(|line| line == "stricthostkeychecking accept-new")
+/// The effective settings for one destination, as `ssh -G` prints them.
+#[derive(Debug)]
+pub(super) struct SshConfig(String);
+
+impl SshConfig {
+    /// Evaluates the config without connecting. Returns `None` if that fails.
+    pub async fn read(target: &SshTarget) -> Option<Self> {
+        let mut ssh = Command::new("ssh");
+        ssh.arg("-G").args(target.ssh_args()).stdin(Stdio::null()).kill_on_drop(true);
+        let output = tokio::time::timeout(TIMEOUT, ssh.output()).await.ok()?.ok()?;
+        output.status.success().then(|| Self(String::from_utf8_lossy(&output.stdout).into_owned()))
+    }
+
+    fn values(&self, key: &str) -> Vec<&str> {
+        self.0.lines().filter_map(|line| line.strip_prefix(key)?.strip_prefix(' ')).collect()
+    }
+
+    /// Returns true for `StrictHostKeyChecking accept-new`. skep overrides every other value,
+    /// because `no` would also connect after a host key has changed.
+    pub fn accepts_new_host_keys(&self) -> bool {
+        self.values("stricthostkeychecking") == ["accept-new"]
+    }
+
+    /// Returns the ssh options that give `node`, whose config this is, the login of `manager`.
+    pub async fn inherit_login(&self, node: &SshTarget, manager: &SshTarget) -> Vec<String> {
+        let unlisted = SshTarget { host: UNLISTED_HOST.into(), ..node.clone() };
+        match tokio::join!(Self::read(manager), Self::read(&unlisted)) {
+            (Some(manager), Some(defaults)) => self.options_from(&manager, &defaults),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns the settings of `manager` that differ, except where the node has its own entry.
+    fn options_from(&self, manager: &Self, defaults: &Self) -> Vec<String> {
+        let differs = |other: &Self, key: &str| self.values(key) != other.values(key);
+        let mut options = Vec::new();
+        if differs(manager, "user") {
+            // The manager's keys don't belong to the node's own user.
+            if differs(defaults, "user") {
+                return options;
+            }
+            let user = manager.values("user").into_iter();
+            options.extend(user.flat_map(|user| ["-l".to_owned(), user.to_owned()]));
+        }
+        if KEY_SETTINGS.iter().any(|key| differs(defaults, key)) {
+            return options;
+        }
+        for key in KEY_SETTINGS.into_iter().filter(|key| differs(manager, key)) {
+            for value in manager.values(key) {
+                let quote = if value.contains(' ') { "\"" } else { "" };
+                options.extend(["-o".to_owned(), format!("{key}={quote}{value}{quote}")]);
+            }
+        }
+        options
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_gets_the_login_of_the_manager_unless_it_has_its_own() {
+        let config = |user: &str, key: &str| {
+            SshConfig(format!("user {user}\nuserknownhostsfile x\nidentityfile {key}\n"))
+        };
+        let defaults = config("laptop", "id_rsa");
+        for (manager, node, expected) in [
+            (("ops", "a b"), ("laptop", "id_rsa"), "-l ops -o identityfile=\"a b\""),
+            (("ops", "id_rsa"), ("laptop", "id_rsa"), "-l ops"),
+            (("laptop", "prod"), ("laptop", "id_rsa"), "-o identityfile=prod"),
+            (("ops", "prod"), ("laptop", "own"), "-l ops"),
+            (("ops", "prod"), ("own", "id_rsa"), ""),
+            (("laptop", "id_rsa"), ("laptop", "id_rsa"), ""),
+        ] {
+            let options =
+                config(node.0, node.1).options_from(&config(manager.0, manager.1), &defaults);
+            assert_eq!(options.join(" "), expected, "{manager:?} {node:?}");
+        }
+    }
 }

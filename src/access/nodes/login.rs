@@ -104,8 +104,7 @@ async fn connect(
     let mut attempts = 0;
     loop {
         attempts += 1;
-        let jump_host = route.jump.then(|| manager.clone());
-        let connector = Connector::to_node(route.endpoint.clone(), jump_host);
+        let connector = Connector::to_node(route, manager);
         match connector.log_in(prompts).await {
             Ok(()) => return Ok(connector),
             Err(error) if error.is_throttled() && attempts < MAX_LOGIN_ATTEMPTS => {}

@@ -87,9 +87,8 @@ impl LogAccess {
     /// Returns a connector to the host of `node`, which works even while its engine is down.
     pub(in crate::session) fn ssh_host(&self, node: &Node) -> Option<Connector> {
         let route = route_to(&self.settings, node, &self.manager).ok()?;
-        let jump_host = route.jump.then(|| self.manager.connector().clone());
         (matches!(route.endpoint, Endpoint::Ssh(_)) && !node.is_embedded())
-            .then(|| Connector::to_node(route.endpoint, jump_host))
+            .then(|| Connector::to_node(&route, self.manager.connector()))
     }
 
     async fn is_simulated(&self, engine: &Engine, node: &NodeId) -> bool {
