@@ -29,6 +29,9 @@ pub const HELPER_MOUNT: &str = "skep-volume";
 const HELPER_LABEL: &str = "skep.helper";
 /// The image of helper containers. It has no files, because a helper is never started.
 const HELPER_IMAGE: &str = "skep-helper:empty";
+/// The maximum number of imports for one helper. Until a container uses the image, any other
+/// transfer that ends on the node removes it.
+const MAX_HELPER_IMPORTS: usize = 8;
 /// A tar archive without entries.
 const EMPTY_ARCHIVE: [u8; 1024] = [0; 1024];
 
@@ -191,16 +194,17 @@ impl Engine {
         let name = format!("skep-helper-{:016x}", fastrand::u64(..));
         let path = format!("/containers/create?name={name}");
         let create = || self.post(&path, body.to_string().into(), REQUEST_TIMEOUT);
-        match create().await {
-            Err(EngineError::NotFound { .. }) => {
-                let import = format!("/images/create?fromSrc=-&repo={HELPER_IMAGE}");
-                let archive = Bytes::from_static(&EMPTY_ARCHIVE);
-                check_progress(&self.post(&import, archive, REQUEST_TIMEOUT).await?)?;
-                create().await?
+        let mut created = create().await;
+        for _ in 0..MAX_HELPER_IMPORTS {
+            if !matches!(created, Err(EngineError::NotFound { .. })) {
+                break;
             }
-            created => created?,
-        };
-        Ok(name)
+            let import = format!("/images/create?fromSrc=-&repo={HELPER_IMAGE}");
+            let archive = Bytes::from_static(&EMPTY_ARCHIVE);
+            check_progress(&self.post(&import, archive, REQUEST_TIMEOUT).await?)?;
+            created = create().await;
+        }
+        created.map(|_| name)
     }
 
     /// Removes the image of the helper containers.
