@@ -102,9 +102,24 @@ impl Lineage {
         self.origins.iter().any(|origin| origin.is_same_copy(&other.source))
     }
 
+    /// Returns the creation time of the oldest local copy that the data has passed through, unless
+    /// any of those times is unknown.
+    pub fn first_created(&self) -> Option<Timestamp> {
+        let origins = self.origins.iter().filter(|origin| origin.volume == self.source.volume);
+        // The data on a device can be older than the volume that points to it.
+        let created = |copy: &Source| copy.created.filter(|_| copy.device.is_none());
+        origins.chain([&self.source]).map(created).min().flatten()
+    }
+
     /// Removes the origins from `labels`, unless they include the data of this copy.
     pub fn remove_unrelated_origins(&self, labels: &mut BTreeMap<String, String>) {
-        if !includes(&read_origins(labels), &self.source) {
+        let origins = read_origins(labels);
+        // A restore gives the new volume and the safety volume the same record of the old copy.
+        let is_safety_copy = self
+            .origins
+            .first()
+            .is_some_and(|saved| saved.volume != self.source.volume && origins.contains(saved));
+        if !is_safety_copy && !includes(&origins, &self.source) {
             labels.remove(ORIGIN_LABEL);
         }
     }

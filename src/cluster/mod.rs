@@ -124,7 +124,7 @@ pub use store::{
     Absence, DataKind, DirtySet, PeerList, ServiceProgress, StackProgress, Store, SwarmHealth,
     Tally, TaskRef,
 };
-pub use stray::{Repin, Stray, older_idle_copy};
+pub use stray::{Repin, Stray, idle_copies, older_idle_copy};
 pub use swarm::{InvalidUnlockKey, JoinRole, JoinTokens, SwarmSettings, UnlockKey};
 pub use time::{Since, Timestamp, describe_clock_skew};
 pub use transfer::{

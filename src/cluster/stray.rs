@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    Lineage, Mount, NodeId, Service, Source, StaleCopy, Stay, Store, Timestamp, VolumeCopy,
+    Lineage, Node, NodeId, Service, Source, StaleCopy, Stay, Store, Timestamp, VolumeCopy,
     locate_data, pin_constraint, unmet_constraint,
 };
 use crate::text::shell_quote;
@@ -101,9 +101,14 @@ impl Repin {
     /// Returns the change for a service that has strayed from a known node of the Swarm.
     pub fn to_data(service: &Service, store: &Store) -> Option<Self> {
         let home = store.node(Stray::of_service(service, store)?.home()?)?;
+        Some(Self::to_node(service, home, store))
+    }
+
+    /// Returns the change that ties `service` to `home`.
+    pub fn to_node(service: &Service, home: &Node, store: &Store) -> Self {
         let mut remove = service.constraints.clone();
         remove.retain(|old| unmet_constraint(std::slice::from_ref(old), home).is_some());
-        Some(Self { remove, add: pin_constraint(home, store) })
+        Self { remove, add: pin_constraint(home, store) }
     }
 
     /// Returns the command that shows the plan for this change.
@@ -115,17 +120,26 @@ impl Repin {
     }
 }
 
-/// Returns the copy of `volume` on `node` and an older one that nothing uses, if there is one.
-pub fn older_idle_copy(volume: &Mount, node: &NodeId, store: &Store) -> Option<[Source; 2]> {
-    let name = &*volume.source;
+/// Returns the local copies of the volume `name` on other nodes than `node` that nothing uses and
+/// that are not marked as stale.
+pub fn idle_copies(name: &str, node: &NodeId, store: &Store) -> Vec<Lineage> {
+    let is_idle = |copy: &VolumeCopy| {
+        copy.storage.is_none() && copy.users.iter().all(|user| !user.is_running)
+    };
+    let others = store.volumes.listings.keys().filter(|id| *id != node && store.node(id).is_some());
+    others
+        .filter(|id| listed_copy(name, id, store).is_some_and(is_idle))
+        .filter(|id| store.stale_copy(name, id).is_none())
+        .filter_map(|id| listed_lineage(name, id, store))
+        .collect()
+}
+
+/// Returns the copy of the volume `name` on `node` and an older one that nothing uses, if any.
+pub fn older_idle_copy(name: &str, node: &NodeId, store: &Store) -> Option<[Source; 2]> {
     let current = listed_lineage(name, node, store).filter(|l| l.origins.is_empty())?.source;
-    let older = store.volumes.listings.keys().find_map(|id| {
-        let is_idle = listed_copy(name, id, store)?.users.iter().all(|user| !user.is_running);
-        let other = listed_lineage(name, id, store)?.source;
-        (is_idle && other.vacated_by.is_none() && other.created? < current.created?)
-            .then_some(other)
-    })?;
-    Some([current, older])
+    let created = current.created?;
+    let mut others = idle_copies(name, node, store).into_iter().map(|other| other.source);
+    Some([current, others.find(|other| other.created.is_some_and(|at| at < created))?])
 }
 
 fn listed_copy<'s>(name: &str, node: &NodeId, store: &'s Store) -> Option<&'s VolumeCopy> {

@@ -170,6 +170,15 @@ pub fn backup_of_a_stray_keeps_the_archive(lab: &Lab) {
     session.expect(1, &nightly);
     assert!(fs::read(&file).unwrap() == good && second.exists());
 
+    // Doubt about the copy fails the command, but only after the backup.
+    let dated = session.ssh.path("dated.tgz");
+    fs::remove_file(&second).unwrap();
+    for (output, written) in [(&file, &second), (&dated, &dated)] {
+        let flags = format!("--stop --fail-on warning -o {}", output.display());
+        session.expect(1, &format!("volume backup stray {flags}"));
+        assert!(written.exists());
+    }
+
     repin(3, 1);
     session.assert_runs_with("stray", 1, &original);
     session.expect(0, &nightly);

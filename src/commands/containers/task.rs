@@ -11,7 +11,7 @@ use super::{
 use crate::{
     access::OpenShells,
     action::plan::{
-        task::{CopyDirection, TaskOperation, TaskPlan, TaskRequest},
+        task::{CopyDirection, TaskOperation, TaskPlan, TaskRequest, TaskWarning},
         transfer::{Transfer, TransferRequest},
     },
     cli::ConfirmArgs,
@@ -26,6 +26,7 @@ use crate::{
         },
         shell_grant, write_grant,
     },
+    config::FailOn,
     connect::{ClusterSelection, CredentialStore},
     grant::ClusterNo,
     job::{Job, JobOutcome, JobServices, archive_source, inspect_archive, review_output},
@@ -98,10 +99,13 @@ pub async fn run(
         }
     }
     let (preview, grant) = (plan.preview(&store), grants.as_ref().map(|(grant, _)| grant));
+    let doubt = defer_doubt(&mut reviewer, &plan, &store);
     let approved = reviewer
         .review(&preview, grant, |grant, answer| plan.clone().approve(grant, answer))
         .await?;
-    let Some((approved, (grant, shell_grant))) = approved.zip(grants) else { return Ok(0) };
+    let Some((approved, (grant, shell_grant))) = approved.zip(grants) else {
+        return doubt.map(|()| 0);
+    };
 
     let (open_shells, shell_warnings) = OpenShells::new();
     let shells =
@@ -116,7 +120,7 @@ pub async fn run(
     match (outcome, write_error) {
         (JobOutcome::Done(message), _) => {
             print_notices(&[message]);
-            Ok(0)
+            doubt.map(|()| 0)
         }
         (JobOutcome::NotStarted(reason), _) => Err(anyhow!(reason)).exit_code(codes.not_started),
         (JobOutcome::Unknown(reason), _) => Err(anyhow!(reason)).exit_code(codes.unknown),
@@ -165,6 +169,25 @@ async fn check_files(plan: &mut TaskPlan, args: ConfirmArgs) -> Result<()> {
     let contents = tokio::task::spawn_blocking(move || inspect_archive(&transfer)).await??;
     plan.details.extend(contents.map(|contents| ("archive", contents)));
     Ok(())
+}
+
+/// Lets a backup start if `--fail-on` rejects only the doubt about its copy.
+///
+/// # Errors
+/// Returns that rejection, which the command reports after the backup.
+fn defer_doubt(reviewer: &mut Reviewer, plan: &TaskPlan, store: &Store) -> Result<()> {
+    let mut undoubted = plan.clone();
+    undoubted
+        .warnings
+        .retain(|w| !matches!(w, TaskWarning::Transfer(w) if w.is_doubt_about_copy()));
+    if undoubted.warnings.len() == plan.warnings.len()
+        || reviewer.check_warnings(&undoubted.preview(store)).is_err()
+    {
+        return Ok(());
+    }
+    let (refusal, fail_on) = ("the copy may be the wrong one".into(), reviewer.fail_on);
+    reviewer.fail_on = FailOn::Never;
+    Reviewer { refusal, fail_on, ..*reviewer }.check_warnings(&plan.preview(store))
 }
 
 /// Returns true for the operations that, like `skep exec`, need confirmation only in production.

@@ -19,8 +19,8 @@ use tokio::task::spawn_blocking;
 
 use super::{
     Run,
-    archive::{Manifest, Root, read_info},
-    restore::decompress,
+    archive::{Manifest, Root},
+    restore::read_file_info,
     stream::{CHUNK_LEN, HELPER_ROOT, Pipes},
 };
 use crate::{
@@ -84,7 +84,7 @@ fn read_existing(path: &Path) -> io::Result<Option<ArchiveInfo>> {
     let info = path.symlink_metadata().and_then(|metadata| match metadata.len() {
         _ if !metadata.is_file() => Ok(Some(ArchiveInfo::default())),
         0 => Ok(None),
-        _ => read_info(decompress(File::open(path)?)?).map(Some),
+        _ => read_file_info(File::open(path)?).map(Some),
     });
     info.or_else(|error| match error.kind() {
         io::ErrorKind::NotFound => Ok(None),
@@ -104,8 +104,7 @@ async fn find_second_file(backup: &Backup, has_files: bool) -> Result<Option<Sec
 pub fn review_output(backup: &Backup, plan: &mut TaskPlan) -> Result<()> {
     let TaskPlan { warnings, details, command, .. } = plan;
     let Some(path) = &backup.output else { return Ok(()) };
-    // The archive is either protected or accepted by the user, so `--fail-on danger` has no reason
-    // to leave the new writes without a backup.
+    // The archive is either protected or accepted by the user, so the backup is no danger to it.
     if read_existing(path)?.is_some_and(|old| backup.is_of_same_volume(&old)) {
         for warning in warnings.iter_mut() {
             if let TaskWarning::Transfer(TransferWarning::DataLeftBehind {

@@ -3,6 +3,7 @@
 use std::{
     fs::File,
     io::{self, BufRead, BufReader, Read, Seek},
+    os::unix::fs::MetadataExt,
     path::Path,
     sync::Arc,
 };
@@ -18,8 +19,10 @@ use super::{
     stream::{CHUNK_LEN, HELPER_ROOT, Pipes},
 };
 use crate::{
-    action::plan::transfer::{Destination, Existing, Restore, TransferRefusal, TransferWarning},
-    cluster::{StaleCopy, Staleness},
+    action::plan::transfer::{
+        ArchiveInfo, Destination, Existing, Restore, TransferRefusal, TransferWarning,
+    },
+    cluster::{StaleCopy, Staleness, Timestamp},
     text::{clean, name_list, truncate_message},
 };
 
@@ -38,13 +41,21 @@ fn open_input(path: Option<&Path>) -> io::Result<File> {
 }
 
 /// Returns the tar archive in `file`, which may be compressed.
-pub(super) fn decompress(mut file: File) -> io::Result<Box<dyn Read>> {
+fn decompress(mut file: File) -> io::Result<Box<dyn Read>> {
     file.rewind()?;
     let mut input = BufReader::with_capacity(CHUNK_LEN, file);
     Ok(match input.fill_buf()?.starts_with(&GZIP_MAGIC) {
         true => Box::new(MultiGzDecoder::new(input)),
         false => Box::new(input),
     })
+}
+
+/// Describes the archive in `file`, and the file itself.
+pub(super) fn read_file_info(file: File) -> io::Result<ArchiveInfo> {
+    let metadata = file.metadata()?;
+    let modified = Timestamp::from_secs(metadata.mtime()).add_nanos(metadata.mtime_nsec());
+    let info = read_info(decompress(file)?)?;
+    Ok(ArchiveInfo { len: metadata.len(), modified: Some(modified), ..info })
 }
 
 /// Fails if the archive with this manifest is empty, or too large for the node.
@@ -78,7 +89,7 @@ pub(super) fn inspect(restore: &Restore) -> Result<String> {
 
 /// Describes the copy that the archive at `path` came from, if the archive records it.
 pub fn archive_source(path: &Path) -> Option<String> {
-    let source = File::open(path).and_then(decompress).and_then(read_info).ok()?.lineage?.source;
+    let source = File::open(path).and_then(read_file_info).ok()?.lineage?.source;
     let text =
         format!("{} on {}, backed up {}", source.volume, source.host, source.at.format_date_time());
     Some(clean(&truncate_message(&text)).into_owned())
@@ -191,9 +202,9 @@ impl Run<'_> {
             Existing::Nothing | Existing::Leftover => None,
         };
         let input = file.try_clone()?;
-        let archive = spawn_blocking(move || read_info(decompress(input)?)).await??;
+        let archive = spawn_blocking(move || read_file_info(input)).await??;
         self.stop_all(&restore.holds, Vec::from_iter(&old).as_slice()).await?;
-        self.prepare_destination(&restore.destination_for(archive.lineage)).await?;
+        self.prepare_destination(&restore.destination_for(archive)).await?;
         let helper = self.open_for_writing(volume, site).await?;
         helper.require_unused(&[]).await?;
         self.status(format!("writing {volume} on {}", site.name)).await;

@@ -96,8 +96,6 @@ impl Run<'_> {
         for id in leftovers {
             self.remove_helper(&engine, site, &id).await?;
         }
-        // Removing the image fails while another helper uses it, which is harmless.
-        let _ = engine.remove_helper_image().await;
         Ok(())
     }
 
@@ -118,9 +116,16 @@ impl Run<'_> {
         removed.with_context(|| format!("can't remove a helper container from {}", site.name))
     }
 
-    /// Removes this process's helpers from `site` at the end of a transfer.
+    /// Removes this process's helpers and their image from `site` at the end of a transfer.
     pub(super) async fn clean_up_helpers(self, site: &Site) {
-        let removed = self.uncancelable().remove_helpers(site, &[]).await;
+        let run = self.uncancelable();
+        let remove = async {
+            run.remove_helpers(site, &[]).await?;
+            // Removing the image fails while another helper uses it, which is harmless.
+            let _ = run.engine(site).await?.remove_helper_image().await;
+            anyhow::Ok(())
+        };
+        let removed = remove.await;
         let hint = || format!("the next transfer on {} removes the helper containers", site.name);
         self.warn_on_error(removed.with_context(hint)).await;
     }
@@ -175,9 +180,11 @@ impl Run<'_> {
             Existing::Leftover => {
                 self.remove_incomplete(volume, site).await?;
             }
-            Existing::Data { safety, size, containers } => {
+            Existing::Data { safety, safety_labels, size, containers } => {
                 let old = self.open(volume, site).await?;
-                if let Err(error) = self.create_safety_copy(&old, site, safety, *size).await {
+                let saved =
+                    self.create_safety_copy(&old, site, safety, safety_labels.clone(), *size);
+                if let Err(error) = saved.await {
                     self.warn_on_error(self.uncancelable().discard(safety, site).await).await;
                     return Err(error);
                 }
@@ -203,11 +210,12 @@ impl Run<'_> {
         old: &Helper,
         site: &Site,
         safety: &str,
+        mut labels: BTreeMap<String, String>,
         size: Option<u64>,
     ) -> Result<()> {
         let before = old.users().await?;
         old.require_unused(&before).await?;
-        let labels = BTreeMap::from([(SAFETY_LABEL.to_owned(), old.volume.clone())]);
+        labels.insert(SAFETY_LABEL.to_owned(), old.volume.clone());
         self.create(safety, site, &labels).await?;
         let copy = self.open_for_writing(safety, site).await?;
         self.copy_volume(old, &copy, size).await?;

@@ -178,7 +178,8 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
 /// have copied the data by hand.
 fn older_copy(s: &ServiceContext<'_>) -> Option<Finding> {
     let node = s.running.first()?.node.as_ref()?;
-    let copies = s.service.sole_volumes().find_map(|v| older_idle_copy(v, node, s.cx.store))?;
+    let copies =
+        s.service.sole_volumes().find_map(|v| older_idle_copy(&v.source, node, s.cx.store))?;
     let [current, older] = copies.each_ref().map(|copy| {
         let created = copy.created.map(|at| at.format_date_time()).unwrap_or_default();
         format!("{} (created {created})", copy.host)

@@ -12,7 +12,7 @@ use skep::{
     action::plan::{
         Change, Document, Plan,
         task::{TaskOperation, TaskPlan, TaskRequest},
-        transfer::{ArchiveInfo, BackupMode, Transfer, TransferRequest},
+        transfer::{ArchiveInfo, Backup, BackupMode, Transfer, TransferRequest},
     },
     cluster::{
         Availability, DataLocation, Delta, Lineage, Mode, NodeFacts, NodeId, NodeState, NodeSurvey,
@@ -253,11 +253,37 @@ impl History {
         self.schedule();
     }
 
-    fn transfer(&self, request: TransferRequest) -> Option<Transfer> {
-        let request = TaskRequest::Transfer(request);
+    /// Lets things happen and writes a row. Returns the service's node if it can be backed up.
+    fn next_night(&mut self) -> Option<NodeId> {
+        self.step();
+        if self.rng.u8(..3) == 0 {
+            self.fault();
+        }
+        self.age -= 1;
+        let node =
+            self.written_last.clone().filter(|node| self.running() && self.is_readable(node))?;
+        self.copies.get_mut(&node).unwrap().rows.insert(self.age);
+        Some(node)
+    }
+
+    fn is_readable(&self, id: &NodeId) -> bool {
+        self.unreadable.as_ref() != Some(id)
+            && self.swarm.nodes.iter().any(|node| node.id == *id && node.is_up())
+    }
+
+    /// Returns the copies on the readable nodes other than `node`.
+    fn other_copies(&self, node: &NodeId) -> Vec<&DataCopy> {
+        let others = self.copies.iter().filter(|(id, _)| *id != node && self.is_readable(id));
+        others.map(|(_, copy)| copy).collect()
+    }
+
+    fn backup(&self, mode: BackupMode, output: &Path) -> Option<Backup> {
+        let (copy, output) = (transfers::choice(None, false), Some(output.into()));
+        let request = TaskRequest::Transfer(TransferRequest::Backup { copy, mode, output });
         let plan = TaskPlan::new(ClusterNo(0), &request, &self.store(true), ago(self.age)).ok()?;
         let TaskOperation::Transfer(plan) = plan.operation else { return None };
-        plan.transfer.ok()
+        let Ok(Transfer::Backup(backup)) = plan.transfer else { return None };
+        Some(backup)
     }
 }
 
@@ -301,31 +327,22 @@ fn backup_to_one_file_loses_no_rows_and_works_whenever_the_service_has_them() {
         let mut history = History::new(seed);
         let mut files: BTreeMap<PathBuf, (ArchiveInfo, Rows)> = BTreeMap::new();
         for _ in 0..25 {
-            history.step();
-            if history.rng.u8(..3) == 0 {
-                history.fault();
-            }
-            history.age -= 1;
-            let node = history.written_last.clone().filter(|_| history.running());
-            let Some(node) = node.filter(|_| history.unreadable != history.written_last) else {
-                continue;
-            };
-            history.copies.get_mut(&node).unwrap().rows.insert(history.age);
+            let Some(node) = history.next_night() else { continue };
             let rows = history.copies[&node].rows.clone();
             let context = format!("seed {seed}: {:?}", history.steps);
 
-            let (copy, output) = (transfers::choice(None, false), Some(nightly.into()));
-            let request = TransferRequest::Backup { copy, mode: BackupMode::Live, output };
-            let Some(Transfer::Backup(backup)) = history.transfer(request) else {
-                panic!("{context}")
-            };
+            let backup = history.backup(BackupMode::Live, nightly).expect(&context);
             let read = |path: &Path| Ok(files.get(path).map(|(info, _)| info.clone()));
             let second = backup.second_file(true, read).unwrap();
             let is_on_its_data = files.get(nightly).is_none_or(|(_, old)| old.is_subset(&rows));
             assert_eq!(second.is_none(), is_on_its_data, "{context}");
             diverted += usize::from(second.is_some());
 
-            let info = ArchiveInfo { lineage: Some(*backup.lineage), has_files: true };
+            let info = ArchiveInfo {
+                lineage: Some(*backup.lineage),
+                has_files: true,
+                ..Default::default()
+            };
             let path = second.map_or(nightly.into(), |second| second.path);
             if let Some((_, old)) = files.insert(path, (info, rows.clone())) {
                 assert!(old.is_subset(&rows), "{context}");
@@ -334,4 +351,69 @@ fn backup_to_one_file_loses_no_rows_and_works_whenever_the_service_has_them() {
         }
     }
     assert!(replaced > 500 && diverted > 500, "{replaced} {diverted}");
+}
+
+#[test]
+fn archive_without_a_source_loses_no_rows_while_any_evidence_remains() {
+    let (nightly, mut replaced, mut saved) = (Path::new("nightly.tgz"), 0, 0);
+    for seed in 0..500 {
+        let (mut history, mut last) = (History::new(seed), None::<(ArchiveInfo, Rows)>);
+        for _ in 0..25 {
+            let Some(node) = history.next_night() else { continue };
+            let (here, others) = (&history.copies[&node], history.other_copies(&node));
+            let context = format!("seed {seed}: {:?}", history.steps);
+            let backup = history.backup(BackupMode::Live, nightly).expect(&context);
+            if let Some((info, rows)) = &last {
+                let read = |path: &Path| Ok((path == nightly).then(|| info.clone()));
+                let is_kept = backup.second_file(true, read).unwrap().is_some();
+                let is_new = here.volume.labels.is_empty() && here.volume.created > info.modified;
+                let is_elsewhere = others.iter().any(|copy| rows.is_subset(&copy.rows));
+                let is_alone = others.is_empty()
+                    && history.swarm.nodes.iter().all(|n| history.is_readable(&n.id));
+                if !rows.is_subset(&here.rows) && (is_new || is_elsewhere) {
+                    assert!(is_kept, "{context}");
+                    saved += 1;
+                } else if rows.is_subset(&here.rows) && is_alone {
+                    assert!(!is_kept, "{context}");
+                    replaced += 1;
+                }
+            }
+            // An earlier release writes the next archive, or someone copies the last one.
+            let rows = here.rows.clone();
+            let rows = last.filter(|_| history.rng.bool()).map_or(rows, |(_, old)| old);
+            let modified = Some(ago(history.age));
+            last = Some((ArchiveInfo { modified, has_files: true, ..Default::default() }, rows));
+        }
+    }
+    assert!(replaced > 500 && saved > 500, "{replaced} {saved}");
+}
+
+#[test]
+fn backup_to_dated_files_never_pins_a_service_that_has_left_older_rows_behind() {
+    let (mut pinned, mut unpinned) = (0, 0);
+    for seed in 0..500 {
+        let mut history = History::new(seed);
+        for night in 0..25 {
+            let Some(node) = history.next_night() else { continue };
+            let output = PathBuf::from(format!("{night}.tgz"));
+            let context = format!("seed {seed}: {:?}", history.steps);
+            let backup = history.backup(BackupMode::Stop, &output).expect(&context);
+            let Some(hold) = backup.holds.iter().find(|hold| hold.pin.is_some()) else { continue };
+            let (here, others) = (&history.copies[&node], history.other_copies(&node));
+            let has_older_rows = |copy: &&DataCopy| {
+                let mut written = copy.rows.iter().map(|age| Some(ago(*age)));
+                here.volume.labels.is_empty() && written.any(|at| at < here.volume.created)
+            };
+            if others.iter().any(has_older_rows) {
+                assert!(hold.is_pin_temporary, "{context}");
+                unpinned += 1;
+            } else if history.copies.len() == 1
+                && history.swarm.nodes.iter().all(|n| history.is_readable(&n.id))
+            {
+                assert!(!hold.is_pin_temporary, "{context}");
+                pinned += 1;
+            }
+        }
+    }
+    assert!(pinned > 100 && unpinned > 100, "{pinned} {unpinned}");
 }

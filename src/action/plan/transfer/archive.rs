@@ -8,11 +8,12 @@ use super::{
     Backup, BackupMode, CopyChoice, Hold, Restore, Site, Transfer, TransferRefusal,
     TransferWarning,
     draft::{Draft, Planned, reject_foreign_containers, site_names, with_size},
+    output::RESTORED_FILE_LABEL,
 };
 use crate::{
     cluster::{
-        IdleState, Mount, Node, Service, Staleness, Storage, Store, Task, VolumeCopy, VolumeUse,
-        VolumeUser, locate_data, may_run, spec::items,
+        IdleState, Lineage, Mount, Node, Service, Staleness, Storage, Store, Task, VolumeCopy,
+        VolumeUse, VolumeUser, idle_copies, locate_data, may_run, spec::items,
     },
     order::Order,
     text::{name_list, pluralize, shell_quote, truncate_message},
@@ -38,6 +39,11 @@ pub(super) fn backup(
     request_path_checks(draft, volume);
     let missing = || TransferRefusal::NoSuchObject { kind: "volume", name: volume.to_owned() };
     let site = locate(draft, volume, node)?.ok_or_else(missing)?;
+    let owner = sole_user(draft.store, volume);
+    if owner.is_some() {
+        // A recreated service has no history, so its data may be on any node.
+        draft.extend_survey(draft.store.nodes().filter(|node| node.is_up()).map(|n| n.id.clone()));
+    }
     let (name, host) = (volume.to_owned(), site.name.clone());
     let Some(copy) = draft.copy_on(volume, &site)? else {
         return Err(TransferRefusal::NotOnNode { volume: name, node: host });
@@ -46,6 +52,11 @@ pub(super) fn backup(
         return Err(TransferRefusal::StaleSource { volume: name, node: host, staleness });
     }
     let may_lack_data = check_other_copies(draft, volume, &site);
+    let idle_copies = match owner {
+        Some(_) if copy.storage.is_none() => idle_copies(volume, &site.id, draft.store),
+        _ => Vec::new(),
+    };
+    let has_older_copies = check_older_copies(draft, copy, &site, &idle_copies);
     let is_old = |node: &Node| {
         node.engine_major().is_some_and(|major| major < FIRST_ENGINE_TO_LIST_UNREADABLE)
     };
@@ -74,13 +85,18 @@ pub(super) fn backup(
             return Err(TransferRefusal::InUse { volume: name, users: name_list(users) });
         }
     }
+    if has_older_copies {
+        // A lasting pin would tie the service to a copy that may be the wrong one.
+        holds.iter_mut().for_each(|hold| hold.is_pin_temporary = true);
+        draft.warnings.retain(|warning| !matches!(warning, TransferWarning::Pinned { .. }));
+    }
     draft.summary = match output {
         Some(_) => "The archive is verified. It replaces no archive of another copy.",
         None => "The archive is written to standard output.",
     }
     .to_owned();
     draft.command = backup_command(volume, output);
-    let mounting = draft.store.services().filter(|service| service.volume(volume).is_some());
+    let (other_copies, unread) = list_other_copies(draft, volume, &site);
     Ok(Transfer::Backup(Backup {
         volume: name,
         lineage: draft.lineage(copy, &site).into(),
@@ -88,8 +104,12 @@ pub(super) fn backup(
         size: copy.size,
         is_live: mode == BackupMode::Live,
         may_omit_directories,
+        restored_file: copy.labels.get(RESTORED_FILE_LABEL).cloned(),
         may_lack_data,
-        service: mounting.map(|service| service.name.to_string()).min(),
+        idle_copies,
+        other_copies,
+        unread,
+        service: owner.map(|service| service.name.to_string()),
         holds,
         output: output.map(Path::to_owned),
     }))
@@ -141,6 +161,48 @@ fn check_other_copies(draft: &mut Draft<'_>, volume: &str, site: &Site) -> bool 
         draft.warnings.push(TransferWarning::MayLackData(site_names(&unread)));
     }
     may_lack_data
+}
+
+/// Returns a service whose only task keeps its data in `volume`.
+fn sole_user<'s>(store: &'s Store, volume: &str) -> Option<&'s Service> {
+    let is_user = |service: &&Service| service.sole_volumes().any(|m| &*m.source == volume);
+    store.services().filter(is_user).min_by_key(|service| &service.name)
+}
+
+/// Notes the idle copies that may be older than `copy`, and returns true if there are any. Unlike
+/// [`check_other_copies`], this needs no history of the service.
+fn check_older_copies(
+    draft: &mut Draft<'_>,
+    copy: &VolumeCopy,
+    site: &Site,
+    idle: &[Lineage],
+) -> bool {
+    let here = draft.lineage(copy, site);
+    // Before Engine 23, the reported time is that of the last change, so the copy is no newer.
+    let created_by = here.first_created().or(copy.created);
+    let is_newer = |other: &Lineage| {
+        other.first_created().zip(created_by).is_some_and(|(other, here)| other > here)
+    };
+    let older = idle.iter().filter(|other| !here.descends_from(other) && !is_newer(other));
+    let older: Vec<Site> = older.map(|other| draft.site(&other.source.node)).collect();
+    let is_named = |w: &TransferWarning| matches!(w, TransferWarning::DataLeftBehind { .. });
+    if !older.is_empty() && !draft.warnings.iter().any(is_named) {
+        draft.warnings.push(TransferWarning::OlderCopy(site_names(&older)));
+    }
+    !older.is_empty()
+}
+
+/// Returns the copies on other nodes that are not marked as stale, and the nodes that weren't read.
+fn list_other_copies(draft: &Draft<'_>, volume: &str, site: &Site) -> (Vec<Lineage>, Vec<Site>) {
+    let (mut copies, mut unread) = (Vec::new(), Vec::new());
+    for other in draft.all_sites().into_iter().filter(|other| other != site) {
+        match draft.survey(&other) {
+            _ if draft.store.stale_copy(volume, &other.id).is_some() => {}
+            Ok(survey) => copies.extend(survey.volume(volume).map(|c| draft.lineage(c, &other))),
+            Err(_) => unread.push(other),
+        }
+    }
+    (copies, unread)
 }
 
 /// Warns about the services that mount `volume` and don't use `site`. Returns true if there are any.

@@ -79,12 +79,20 @@ impl<'s> Draft<'s> {
         self.query.survey = Some(SurveyQuery { nodes, image: image.map(str::to_owned) });
     }
 
+    pub(super) fn extend_survey(&mut self, further: impl Iterator<Item = NodeId>) {
+        let nodes = &mut self.query.survey.get_or_insert_default().nodes;
+        for id in further {
+            if !nodes.contains(&id) {
+                nodes.push(id);
+            }
+        }
+    }
+
     /// Extends the survey to the nodes on which `volume` was used, and returns those nodes.
     pub(super) fn survey_earlier_nodes(&mut self, volume: &str) -> Vec<Site> {
         let earlier = self.store.nodes_that_used(volume);
-        let nodes = &mut self.query.survey.get_or_insert_default().nodes;
-        nodes.retain(|id| !earlier.contains(id));
-        nodes.extend(earlier.iter().filter(|id| self.store.node(id).is_some()).cloned());
+        let store = self.store;
+        self.extend_survey(earlier.iter().filter(|id| store.node(id).is_some()).cloned());
         earlier.iter().map(|id| self.site(id)).collect()
     }
 
@@ -162,7 +170,11 @@ impl<'s> Draft<'s> {
         self.details
             .extend(tasks.iter().map(|task| ("remove", format!("container {}", task.name))));
         let containers = tasks.iter().map(|task| task.id.clone()).collect();
-        Ok(Existing::Data { safety, size: copy.size, containers })
+        let safety_labels = match is_partial {
+            true => BTreeMap::new(),
+            false => self.lineage(copy, site).pass_on(BTreeMap::new()),
+        };
+        Ok(Existing::Data { safety, safety_labels, size: copy.size, containers })
     }
 
     /// Checks that `site` has room for `needed` more bytes.

@@ -111,6 +111,8 @@ pub enum TransferWarning {
     DataLeftBehind { nodes: String, is_certain: bool },
     #[error("This copy may lack the data on {0}, where the service ran before.")]
     MayLackData(String),
+    #[error("An idle copy on {0} may be older, and may have data that this copy lacks.")]
+    OlderCopy(String),
     #[error("{0}.")]
     SecondFile(SecondFile),
     #[error("The data of {volume} on {nodes} is not moved. To move that copy instead, use --from.")]
@@ -156,6 +158,12 @@ pub enum TransferWarning {
 }
 
 impl TransferWarning {
+    /// Returns true for a warning that a backup may read the wrong copy. That is no reason to leave
+    /// the copy without a backup.
+    pub fn is_doubt_about_copy(&self) -> bool {
+        matches!(self, Self::DataLeftBehind { .. } | Self::MayLackData(_) | Self::Superseded)
+    }
+
     #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     pub fn severity(&self) -> Severity {
         match self {
@@ -167,7 +175,6 @@ impl TransferWarning {
             | Self::TagReplaced(_) => Severity::Danger,
             Self::Inconsistent(_)
             | Self::MayLackData(_)
-            | Self::SecondFile(_)
             | Self::RestoredElsewhere { .. }
             | Self::Superseded
             | Self::Unused
@@ -180,9 +187,12 @@ impl TransferWarning {
             | Self::BindMountStays(_)
             | Self::UpdateComposeFile(_)
             | Self::NodeSkipped(_) => Severity::Caution,
-            Self::Pinned { .. } | Self::AclsLost | Self::ImagePulled(_) | Self::SpaceUnknown(_) => {
-                Severity::Note
-            }
+            Self::Pinned { .. }
+            | Self::OlderCopy(_)
+            | Self::SecondFile(_)
+            | Self::AclsLost
+            | Self::ImagePulled(_)
+            | Self::SpaceUnknown(_) => Severity::Note,
         }
     }
 }

@@ -26,7 +26,7 @@ pub use self::{
         Backup, BackupMode, CopyChoice, Destination, Existing, ImageCopy, Move, MovedVolume,
         Restore, Site, Transfer, TransferRequest,
     },
-    output::{ArchiveInfo, Protection, SecondFile},
+    output::{ArchiveInfo, Protection, Recovery, SecondFile},
 };
 use crate::cluster::{
     NodeQuery, StatePart, Store, Timestamp,

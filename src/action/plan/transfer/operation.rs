@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use super::Hold;
+use super::{ArchiveInfo, Hold, output::RESTORED_FILE_LABEL};
 use crate::cluster::{ImageBuild, Lineage, NodeId, Timestamp};
 
 /// A transfer as the user requested it. A path of `None` stands for a standard stream.
@@ -75,10 +75,18 @@ pub struct Backup {
     pub may_omit_directories: bool,
     /// The identity of the copy, which the archive records.
     pub lineage: Box<Lineage>,
+    /// The stamp of the file without a source that the copy was restored from, if any.
+    pub restored_file: Option<String>,
     /// True if the service has or may have left another copy behind, so that an archive without a
     /// source may have data that this copy lacks.
     pub may_lack_data: bool,
-    /// A service that mounts the volume.
+    /// The copies on other nodes that nothing uses, if a service may have lost track of them.
+    pub idle_copies: Vec<Lineage>,
+    /// The copies on other nodes that are not marked as stale, whether in use or not.
+    pub other_copies: Vec<Lineage>,
+    /// The nodes whose volumes are unknown.
+    pub unread: Vec<Site>,
+    /// A service whose only task keeps its data in the volume.
     pub service: Option<String>,
     pub holds: Vec<Hold>,
     pub output: Option<PathBuf>,
@@ -104,14 +112,17 @@ pub struct Restore {
 
 impl Restore {
     /// Returns the destination, labeled with the origin of the archive's data.
-    pub fn destination_for(&self, archive: Option<Lineage>) -> Destination {
+    pub fn destination_for(&self, archive: ArchiveInfo) -> Destination {
         let mut destination = self.destination.clone();
-        if let Some(mut lineage) = archive {
+        destination.labels.remove(RESTORED_FILE_LABEL);
+        if let Some(mut lineage) = archive.lineage {
             // Only a return to its own past lets the volume stand for the copy that it replaces.
             lineage.remove_unrelated_origins(&mut destination.labels);
             lineage.source.at =
                 lineage.source.at.max(self.takes_over_at.unwrap_or(lineage.source.at));
             destination.labels = lineage.pass_on(destination.labels);
+        } else if let Some(stamp) = archive.stamp() {
+            destination.labels.insert(RESTORED_FILE_LABEL.to_owned(), stamp);
         }
         destination
     }
@@ -153,6 +164,8 @@ pub enum Existing {
     /// Data that is copied to the volume `safety` before it is removed.
     Data {
         safety: String,
+        /// The labels of `safety`, which let a restore of that volume continue the replaced copy.
+        safety_labels: BTreeMap<String, String>,
         size: Option<u64>,
         /// The IDs of the task containers that are removed with the volume.
         containers: Vec<String>,

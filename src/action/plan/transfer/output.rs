@@ -6,8 +6,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::Backup;
-use crate::{cluster::Lineage, text::truncate_message};
+use super::{Backup, Site};
+use crate::{
+    cluster::{Lineage, Source, Timestamp},
+    text::{name_list, shell_quote, truncate_message},
+};
+
+/// The label of a volume that was restored from a file without a source. It holds the file's stamp.
+pub(super) const RESTORED_FILE_LABEL: &str = "skep.origin.file";
 
 /// The maximum number of names that are tried next to a protected archive.
 const MAX_ALTERNATIVES: usize = 100;
@@ -21,6 +27,17 @@ pub struct ArchiveInfo {
     pub lineage: Option<Lineage>,
     /// True if the archive has anything but directories.
     pub has_files: bool,
+    /// The size of the file in bytes.
+    pub len: u64,
+    /// The time at which the file was written or copied.
+    pub modified: Option<Timestamp>,
+}
+
+impl ArchiveInfo {
+    /// Identifies the file for as long as it is neither changed nor copied.
+    pub(super) fn stamp(&self) -> Option<String> {
+        Some(format!("{}@{}", self.len, self.modified?.nanos()))
+    }
 }
 
 /// The reason why an archive is not replaced.
@@ -28,10 +45,23 @@ pub struct ArchiveInfo {
 pub enum Protection {
     #[error("came from another copy of the volume, on {0}")]
     OtherCopy(String),
+    #[error("was written before the volume was recreated or its directory was changed")]
+    Recreated,
     #[error("may have data that stayed on another node")]
     UnknownSource,
     #[error("has files, and the volume has none")]
     HasFiles,
+}
+
+/// Where the data of a protected archive may still be.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Recovery {
+    /// In a copy on another node.
+    OtherCopy,
+    /// On these nodes, which were not read.
+    Unread(Vec<String>),
+    /// Only in the archive, unless the volume still has the data.
+    Archive,
 }
 
 /// The file that takes a backup in place of a protected archive.
@@ -43,21 +73,34 @@ pub enum Protection {
 pub struct SecondFile {
     pub protected: PathBuf,
     pub reason: Protection,
+    pub recovery: Recovery,
     pub path: PathBuf,
 }
 
 impl Backup {
     /// Reports that the backup was written to `second`, and what the user can do next.
     pub fn describe_diversion(&self, second: &SecondFile) -> String {
-        let (path, protected) = (second.path.display(), second.protected.display());
-        let command = match &self.service {
-            Some(service) => format!("skep why {service}"),
-            None => "skep volume ls".to_owned(),
+        let [new, old] = [&second.path, &second.protected].map(|path| path.to_string_lossy());
+        let (node, file) = (shell_quote(&self.site.name), shell_quote(&old));
+        let restore = format!("skep volume restore {} --node {node} --replace {file}", self.volume);
+        let advice = match (&second.recovery, &self.service) {
+            (Recovery::OtherCopy, Some(service)) => {
+                format!("Run 'skep why {service}' to see how to return to the earlier data")
+            }
+            (Recovery::OtherCopy, None) => "Run 'skep volume ls' to see the other copies".into(),
+            (Recovery::Unread(nodes), _) => format!(
+                "A copy may remain on {}. To replace the volume's data with the archive instead, \
+                 run '{restore}'",
+                name_list(nodes.iter().map(String::as_str))
+            ),
+            (Recovery::Archive, _) => format!(
+                "No other copy has the earlier data. To replace the volume's data with the \
+                 archive, run '{restore}'"
+            ),
         };
         format!(
-            "the backup was written to {path}. {protected} is not replaced, because it {}. Run \
-             '{command}' to see how to recover the earlier data. Only if you no longer need that \
-             data, rename the new file to {protected}",
+            "the backup was written to {new}. {old} is not replaced, because it {}. {advice}. If \
+             the volume has all the data that you need, accept it by renaming {new} to {old}",
             second.reason
         )
     }
@@ -73,8 +116,8 @@ impl Backup {
         read: impl Fn(&Path) -> io::Result<Option<ArchiveInfo>>,
     ) -> io::Result<Option<SecondFile>> {
         let Some(protected) = self.output.clone() else { return Ok(None) };
-        let reason = read(&protected)?.and_then(|old| self.protection(&old, has_files));
-        let Some(reason) = reason else { return Ok(None) };
+        let Some(archive) = read(&protected)? else { return Ok(None) };
+        let Some(reason) = self.protection(&archive, has_files) else { return Ok(None) };
         for number in 1..=MAX_ALTERNATIVES {
             let path = alternative(&protected, &self.site.name, number);
             // The user has not named this file, so only a backup of the same copy is replaced.
@@ -82,7 +125,8 @@ impl Backup {
                 self.is_of_same_volume(&old) && self.protection(&old, has_files).is_none()
             });
             if is_replaceable {
-                return Ok(Some(SecondFile { protected, reason, path }));
+                let recovery = self.recovery(&archive, &reason);
+                return Ok(Some(SecondFile { protected, reason, recovery, path }));
             }
         }
         Err(io::Error::other(format!("{} {reason}. Choose another file name", protected.display())))
@@ -94,13 +138,56 @@ impl Backup {
     }
 
     fn protection(&self, old: &ArchiveInfo, has_files: bool) -> Option<Protection> {
-        match old.lineage.as_ref().map(|lineage| &lineage.source) {
-            Some(source) if source.volume != self.volume => None,
-            Some(source) if !self.lineage.continues(source) => {
-                Some(Protection::OtherCopy(truncate_message(&source.host).into_owned()))
-            }
-            None if self.may_lack_data => Some(Protection::UnknownSource),
-            _ => (old.has_files && !has_files).then_some(Protection::HasFiles),
+        let doubt = match old.lineage.as_ref().map(|lineage| &lineage.source) {
+            Some(source) if source.volume != self.volume => return None,
+            Some(source) => self.compare_with_source(source),
+            None => self.compare_without_source(old),
+        };
+        doubt.or((old.has_files && !has_files).then_some(Protection::HasFiles))
+    }
+
+    fn compare_with_source(&self, source: &Source) -> Option<Protection> {
+        let here = &self.lineage.source;
+        if self.lineage.continues(source) {
+            None
+        } else if source.node == here.node {
+            // The engine reports the change time of the volume's directory as its creation time.
+            Some(Protection::Recreated)
+        } else {
+            Some(Protection::OtherCopy(truncate_message(&source.host).into_owned()))
+        }
+    }
+
+    /// Copying a file resets its time. The time can therefore show that a copy is too new to be the
+    /// file's source, but never that a copy is the source.
+    fn compare_without_source(&self, old: &ArchiveInfo) -> Option<Protection> {
+        let is_too_new = |copy: &Lineage| {
+            old.modified.zip(copy.first_created()).is_some_and(|(file, copy)| copy > file)
+        };
+        if self.restored_file.is_some() && self.restored_file == old.stamp() {
+            None
+        } else if self.may_lack_data || !self.idle_copies.iter().all(is_too_new) {
+            Some(Protection::UnknownSource)
+        } else {
+            is_too_new(&self.lineage).then_some(Protection::Recreated)
+        }
+    }
+
+    fn recovery(&self, old: &ArchiveInfo, reason: &Protection) -> Recovery {
+        let source = old.lineage.as_ref().map(|lineage| &lineage.source);
+        let has_data = |copy: &Lineage| match source {
+            Some(source) => copy.continues(source),
+            None => *reason == Protection::UnknownSource,
+        };
+        let may_have_data = |site: &&Site| source.is_none_or(|source| source.node == site.id);
+        let unread = self.unread.iter().filter(may_have_data);
+        let unread: Vec<String> = unread.map(|site| site.name.clone()).collect();
+        if self.other_copies.iter().any(has_data) {
+            Recovery::OtherCopy
+        } else if unread.is_empty() {
+            Recovery::Archive
+        } else {
+            Recovery::Unread(unread)
         }
     }
 }
