@@ -65,6 +65,9 @@ pub async fn run(
         for (_, command) in explanation.chains.iter_mut().flat_map(|chain| &mut chain.next_steps) {
             options.add_options(command, Some(&snapshot.endpoint));
         }
+        for copy in &mut explanation.idle_copies {
+            options.add_options(&mut copy.command, Some(&snapshot.endpoint));
+        }
     }
     let text = if args.json { json_text(&to_json(&explanation)) } else { to_text(&explanation) };
     print(&text).exit_code(UNKNOWN)?;
@@ -114,6 +117,16 @@ fn to_json(explanation: &Explanation) -> Value {
             "change": change.description,
         })
     });
+    let idle_copies = explanation.idle_copies.iter().map(|copy| {
+        json!({
+            "service": &*copy.service,
+            "volume": &*copy.volume,
+            "node": copy.node,
+            "created": copy.created.map(|at| at.to_string()),
+            "node_available": copy.is_available,
+            "command": copy.command,
+        })
+    });
     let (verdict, coverage) = (verdict(explanation), &explanation.coverage);
     json!({
         "status": verdict.label(),
@@ -122,6 +135,7 @@ fn to_json(explanation: &Explanation) -> Value {
         "problems": Vec::from_iter(explanation.chains.iter().map(chain_json)),
         "request": explanation.request.as_ref().map(reach::to_json),
         "notes": explanation.notes,
+        "idle_copies": Vec::from_iter(idle_copies),
         "errors": Vec::from_iter(errors),
         "changes": Vec::from_iter(changes),
         "coverage": {

@@ -3,6 +3,7 @@
 
 mod chain;
 mod coverage;
+mod idle_copies;
 mod target;
 mod text;
 
@@ -11,6 +12,7 @@ use std::{cmp::Reverse, collections::BTreeSet, sync::Arc, time::Duration};
 pub use self::{
     chain::{Chain, Link},
     coverage::Coverage,
+    idle_copies::IdleCopy,
     target::{Target, TargetError},
     text::LineStyle,
 };
@@ -40,6 +42,7 @@ pub struct Explanation {
     pub request: Option<ReachReport>,
     /// Facts that are not problems, but may be what the user is looking for.
     pub notes: Vec<String>,
+    pub idle_copies: Vec<IdleCopy>,
     /// Without a problem, the most frequent errors, each with the name of its service.
     pub errors: Vec<(Arc<str>, RunningError)>,
     /// Without a problem, the last changes, newest first.
@@ -82,6 +85,7 @@ impl Explanation {
             chains: Vec::new(),
             request,
             notes: target.notes(store, &open),
+            idle_copies: IdleCopy::find(store, target, &own),
             errors: Vec::new(),
             changes: Vec::new(),
             coverage: Coverage::new(cx, &scope),

@@ -152,6 +152,10 @@ impl Explanation {
             .iter()
             .take(MAX_NOTES)
             .for_each(|note| page.add(LineStyle::Text, "Note: ", note));
+        for copy in self.idle_copies.iter().take(MAX_NOTES) {
+            page.add(LineStyle::Text, "Note: ", &copy.describe());
+            page.add(LineStyle::Text, "      ", &copy.command);
+        }
         page.end_paragraph();
         let errors = self.errors.iter().map(|(service, logged)| {
             let (times, last) =

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use skep::{
     action::plan::{
-        Change, ConfirmMode, Document, NodeChange, Plan, Refusal, Risk, Target,
+        self, Change, ConfirmMode, Document, NodeChange, Plan, Refusal, Risk, Target,
         cleanup::{CleanupPlan, CleanupWarning},
         task::{TaskOperation, TaskPlan, TaskRefusal, TaskRequest, TaskWarning},
         transfer::{
-            ArchiveInfo, Backup, BackupMode, CopyChoice, Existing, Protection, StaleUse, Transfer,
-            TransferRefusal, TransferRequest, TransferWarning,
+            ArchiveInfo, Backup, BackupMode, CopyChoice, Existing, Protection, Recovery, StaleUse,
+            Transfer, TransferRefusal, TransferRequest, TransferWarning,
         },
     },
     cluster::{
@@ -19,7 +19,12 @@ use skep::{
         Storage, Store, StoredVolume, Stray, TaskState, VolumeCopy, VolumeUser,
     },
     grant::ClusterNo,
-    triage::{RuleId, Severity, Thresholds, problems},
+    triage::{
+        Context, RuleId, Severity, Thresholds,
+        evidence::Scope,
+        problems,
+        why::{self, Explanation},
+    },
 };
 
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
@@ -476,7 +481,7 @@ fn backup_keeps_an_earlier_archive_if_the_service_has_left_its_data_behind() {
     let strayed = strayed();
     assert!(!may_write(&strayed, "old.tgz"));
     assert!(may_write(&strayed, "new.tgz"));
-    assert!(may_write(&swarm(), "old.tgz"));
+    assert!(may_write(&with_record(swarm(), "n2", Staleness::Superseded), "old.tgz"));
 }
 
 #[test]
@@ -725,12 +730,12 @@ fn archive_is_protected_by_its_source_or_else_by_the_history() {
         ..stopped_backup(store, choice(None, false)).unwrap().0
     };
     let protection = |backup: &Backup, lineage, has_files| {
-        let old = ArchiveInfo { lineage, has_files: true };
+        let old = ArchiveInfo { lineage, has_files: true, ..Default::default() };
         let second =
             backup.second_file(has_files, |path| Ok(path.ends_with("a.tgz").then(|| old.clone())));
         second.unwrap().map(|second| second.reason)
     };
-    let settled = backup_of(&store_with(&swarm(), [in_use(), idle()]));
+    let settled = backup_of(&store_with(&swarm(), [in_use(), survey(vec![])]));
     let mut lineage = *settled.lineage.clone();
     assert_eq!(protection(&settled, None, true), None);
     assert_eq!(protection(&settled, Some(lineage.clone()), false), Some(Protection::HasFiles));
@@ -765,7 +770,7 @@ fn restored_volume_continues_the_replaced_copy_only_with_an_archive_of_its_past(
         let (Transfer::Restore(restore), _) = planned.unwrap() else { panic!() };
         for (archive, is_own) in [(&nightly, true), (&before_move, true), (&stray, false)] {
             let mut restored = aged(in_use(), 0);
-            restored.volumes[0].labels = restore.destination_for(Some(archive.clone())).labels;
+            restored.volumes[0].labels = restore.destination_for(with_source(archive)).labels;
             let restored = archived(&restored, "n1", &store);
             assert_eq!(restored.continues(&nightly.source), is_own, "{engine}");
             assert_eq!(restored.continues(&stray.source), !is_own, "{engine}");
@@ -785,4 +790,145 @@ fn leaving_a_restored_copy_for_its_source_is_reported() {
     assert_eq!(volume_left(&store_with(&strayed(), on_source), 0), Some(Severity::Warning));
     let on_restored = [restored_from("n2", in_use()), aged(idle(), 9)];
     assert_eq!(volume_left(&store_with(&strayed(), on_restored), 0), None);
+}
+
+fn with_source(lineage: &Lineage) -> ArchiveInfo {
+    ArchiveInfo { lineage: Some(lineage.clone()), has_files: true, ..Default::default() }
+}
+
+fn without_source(days: i64) -> ArchiveInfo {
+    ArchiveInfo { lineage: None, has_files: true, len: 512, modified: Some(ago(days * DAY)) }
+}
+
+/// Returns a Swarm in which the unpinned `db` runs on n1, and has no history.
+fn recreated() -> Cluster {
+    let mut swarm = swarm();
+    swarm.last().constraints.clear();
+    swarm
+}
+
+fn diversion(store: &Store, old: &ArchiveInfo) -> Option<(Protection, Recovery)> {
+    let (backup, _) = stopped_backup(store, choice(None, false)).unwrap();
+    let backup = Backup { output: Some("a.tgz".into()), ..backup };
+    let second = backup.second_file(true, |path| Ok(path.ends_with("a.tgz").then(|| old.clone())));
+    second.unwrap().map(|second| (second.reason, second.recovery))
+}
+
+#[test]
+fn archive_without_a_source_is_replaced_only_if_no_other_copy_can_be_its_source() {
+    let (old, alone) = (without_source(3), || survey(vec![]));
+    let elsewhere = Some((Protection::UnknownSource, Recovery::OtherCopy));
+    for (engine, here, other, expected) in [
+        ("28.5.2", 1, aged(idle(), 9), elsewhere.clone()),
+        ("28.5.2", 5, aged(idle(), 9), elsewhere.clone()),
+        ("28.5.2", 9, aged(idle(), 5), elsewhere.clone()),
+        ("28.5.2", 1, alone(), Some((Protection::Recreated, Recovery::Archive))),
+        ("28.5.2", 9, aged(idle(), 1), None),
+        ("28.5.2", 9, alone(), None),
+        ("20.10.24", 9, aged(idle(), 1), elsewhere),
+        ("20.10.24", 1, alone(), None),
+    ] {
+        let mut swarm = recreated();
+        swarm.nodes.iter_mut().for_each(|node| node.engine = engine.into());
+        let store = store_with(&swarm, [aged(in_use(), here), other.clone()]);
+        assert_eq!(diversion(&store, &old), expected, "{engine} {here} {other:?}");
+    }
+}
+
+#[test]
+fn diversion_names_where_the_earlier_data_is() {
+    let store = |other| store_with(&recreated(), [aged(in_use(), 1), other]);
+    let from = |host| with_source(&archived(&aged(idle(), 9), host, &recreated().store()));
+    let other = || Protection::OtherCopy("n2".into());
+    let (mut kept, removed) = (store(aged(idle(), 9)), store(survey(vec![])));
+    assert_eq!(diversion(&kept, &from("n2")), Some((other(), Recovery::OtherCopy)));
+    assert_eq!(diversion(&removed, &from("n2")), Some((other(), Recovery::Archive)));
+    assert_eq!(diversion(&kept, &from("n1")), Some((Protection::Recreated, Recovery::Archive)));
+    let mut facts = kept.node_facts().clone();
+    facts.surveys.insert(node("n2"), Err("down".into()));
+    kept.apply(Delta::NodeFacts(facts.into()), NOW);
+    assert_eq!(diversion(&kept, &from("n2")), Some((other(), Recovery::Unread(vec!["n2".into()]))));
+}
+
+#[test]
+fn backup_leaves_no_pin_while_an_older_copy_lies_idle() {
+    let note = TransferWarning::OlderCopy("n2".into());
+    assert_eq!(note.severity(), plan::Severity::Note);
+    let moved = with_record(recreated(), "n2", Staleness::Superseded);
+    for (swarm, other, is_doubtful) in [
+        (recreated(), aged(idle(), 9), true),
+        (recreated(), aged(idle(), 1), false),
+        (recreated(), survey(vec![]), false),
+        (moved, aged(idle(), 9), false),
+    ] {
+        let store = store_with(&swarm, [aged(in_use(), 5), other]);
+        let (backup, warnings) = stopped_backup(&store, choice(None, false)).unwrap();
+        let is_pinned = warnings.iter().any(|w| matches!(w, TransferWarning::Pinned { .. }));
+        assert!(backup.holds[0].pin.is_some());
+        let found = [backup.holds[0].is_pin_temporary, warnings.contains(&note), !is_pinned];
+        assert_eq!(found, [is_doubtful; 3]);
+    }
+}
+
+/// Restores `archive` over `copy` at the age of `days`. Returns the new and the safety volume.
+fn restore_over(copy: &NodeSurvey, archive: ArchiveInfo, days: i64) -> [NodeSurvey; 2] {
+    let store = store_with(&swarm(), [copy.clone(), survey(vec![])]);
+    let request = TaskRequest::Transfer(restore(true));
+    let plan = TaskPlan::new(ClusterNo(0), &request, &store, ago(days * DAY)).unwrap();
+    let TaskOperation::Transfer(plan) = plan.operation else { panic!() };
+    let Ok(Transfer::Restore(restore)) = plan.transfer else { panic!() };
+    let destination = restore.destination_for(archive);
+    let Existing::Data { safety, safety_labels, .. } = destination.existing else { panic!() };
+    let [mut restored, mut saved] = [in_use(), idle()].map(|copy| aged(copy, days));
+    restored.volumes[0].labels = destination.labels;
+    (saved.volumes[0].name, saved.volumes[0].labels) = (safety, safety_labels);
+    [restored, saved]
+}
+
+#[test]
+fn undone_restore_keeps_the_origin_of_the_volume() {
+    let (original, store) = (aged(in_use(), 9), swarm().store());
+    let backup = |copy: &NodeSurvey, host, days: i64| {
+        with_source(&Lineage::of(&copy.volumes[0], &node(host), &store, ago(days * DAY)))
+    };
+    let (nightly, foreign) = (backup(&original, "n1", 6), backup(&aged(idle(), 8), "n2", 7));
+    for (archive, is_own) in [(backup(&original, "n1", 7), true), (foreign, false)] {
+        let [restored, saved] = restore_over(&original, archive, 5);
+        let [undone, _] = restore_over(&restored, backup(&saved, "n1", 3), 2);
+        let store = store_with(&swarm(), [undone, survey(vec![])]);
+        assert_eq!(diversion(&store, &nightly), None);
+        assert_eq!(diversion(&store, &backup(&restored, "n1", 4)).is_none(), is_own);
+    }
+}
+
+#[test]
+fn archive_without_a_source_is_replaced_once_it_has_been_restored() {
+    let [restored, _] = restore_over(&aged(in_use(), 2), without_source(3), 1);
+    let store = store_with(&swarm(), [restored.clone(), aged(idle(), 9)]);
+    assert_eq!(diversion(&store, &without_source(3)), None);
+    assert!(diversion(&store, &without_source(4)).is_some());
+    let [replaced, _] = restore_over(&restored, without_source(4), 0);
+    let store = store_with(&swarm(), [replaced, aged(idle(), 9)]);
+    assert!(diversion(&store, &without_source(3)).is_some());
+}
+
+#[test]
+fn why_lists_the_idle_copies_of_a_service_unless_a_problem_leads_back_to_them() {
+    let listed = |swarm: &Cluster, other| {
+        let store = store_with(swarm, [aged(in_use(), 2), other]);
+        let (thresholds, since) = (Thresholds::default(), Scope::default().since);
+        let (cx, target) =
+            (Context::new(&store, NOW, &thresholds), why::Target::find(&store, "db"));
+        let found = problems(&store, NOW, &thresholds);
+        let copies = Explanation::new(&cx, &found, &target.unwrap(), since, None).idle_copies;
+        Vec::from_iter(copies.into_iter().map(|copy| (copy.command, copy.is_available)))
+    };
+    let repin = Repin { remove: vec!["node.hostname==n1".into()], add: "node.hostname==n2".into() };
+    assert_eq!(listed(&swarm(), aged(idle(), 5)), [(repin.command("db"), true)]);
+    let mut drained = swarm();
+    drained.nodes[1].availability = Availability::Drain;
+    assert_eq!(listed(&drained, aged(idle(), 5)), [(repin.command("db"), false)]);
+    assert_eq!(listed(&swarm(), survey(vec![])), []);
+    assert_eq!(listed(&with_record(swarm(), "n2", Staleness::Superseded), idle()), []);
+    assert_eq!(listed(&strayed(), aged(idle(), 5)), []);
 }
