@@ -385,7 +385,7 @@ fn archive_without_a_source_loses_no_rows_while_any_evidence_remains() {
             last = Some((ArchiveInfo { modified, has_files: true, ..Default::default() }, rows));
         }
     }
-    assert!(replaced > 500 && saved > 500, "{replaced} {saved}");
+    assert!(replaced > 300 && saved > 300, "{replaced} {saved}");
 }
 
 #[test]

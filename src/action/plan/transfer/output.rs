@@ -82,21 +82,21 @@ impl Backup {
     pub fn describe_diversion(&self, second: &SecondFile) -> String {
         let [new, old] = [&second.path, &second.protected].map(|path| path.to_string_lossy());
         let (node, file) = (shell_quote(&self.site.name), shell_quote(&old));
-        let restore = format!("skep volume restore {} --node {node} --replace {file}", self.volume);
+        let restore = format!(
+            "If the volume has lost data, replace it with 'skep volume restore {} --node {node} \
+             --replace {file}'",
+            self.volume
+        );
         let advice = match (&second.recovery, &self.service) {
             (Recovery::OtherCopy, Some(service)) => {
                 format!("Run 'skep why {service}' to see how to return to the earlier data")
             }
             (Recovery::OtherCopy, None) => "Run 'skep volume ls' to see the other copies".into(),
-            (Recovery::Unread(nodes), _) => format!(
-                "A copy may remain on {}. To replace the volume's data with the archive instead, \
-                 run '{restore}'",
-                name_list(nodes.iter().map(String::as_str))
-            ),
-            (Recovery::Archive, _) => format!(
-                "No other copy has the earlier data. To replace the volume's data with the \
-                 archive, run '{restore}'"
-            ),
+            (Recovery::Unread(nodes), _) => {
+                let nodes = name_list(nodes.iter().map(String::as_str));
+                format!("A copy may remain on {nodes}. {restore}")
+            }
+            (Recovery::Archive, _) => format!("No other node has a copy of that data. {restore}"),
         };
         format!(
             "the backup was written to {new}. {old} is not replaced, because it {}. {advice}. If \
