@@ -86,6 +86,9 @@ pub enum CliCommand {
         /// Print JSON
         #[arg(long)]
         json: bool,
+        /// Also send one request to each site
+        #[arg(long)]
+        sites: bool,
         /// Check only this rule (can be repeated)
         #[arg(long, value_name = "RULE")]
         only: Vec<String>,
@@ -368,6 +371,9 @@ pub struct MonitorArgs {
     /// IP address and port for /metrics and /healthz [default: 127.0.0.1:9675]
     #[arg(long, value_name = "ADDRESS")]
     pub listen: Option<SocketAddr>,
+    /// Also send one request to each site every minute
+    #[arg(long)]
+    pub sites: bool,
     /// Send a sample message to each notification target and exit
     #[arg(long, conflicts_with = "listen")]
     pub test: bool,

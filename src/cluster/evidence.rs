@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use hashbrown::HashMap;
 
 use super::{
-    ContainerExit, DataKind, HostReading, NodeId, OutageCause, Service, ServiceId, SocketCheck,
-    SpecSecrets, Store, Task, TaskId, Timestamp, VolumeCopy,
+    ContainerExit, DataKind, HostReading, NodeId, OutageCause, RequestResult, Service, ServiceId,
+    SocketCheck, SpecSecrets, Store, Task, TaskId, Timestamp, VolumeCopy,
 };
 use crate::logs::{LabeledObject, Quote, StatedError, crash_reason, mask_credentials};
 
@@ -34,6 +34,8 @@ pub enum Reading {
     Sockets(Box<SocketCheck>),
     /// The errors that a service has logged recently.
     RecentErrors(RecentErrors),
+    /// The response of the site with this address.
+    Site(String, RequestResult),
 }
 
 /// The end of a task's log, with its credentials masked.
@@ -133,6 +135,7 @@ impl Store {
             Reading::Host(node, reading) => self.record_host(node, *reading, at),
             Reading::OldestEvent(at) => self.observations.oldest_event = Some(at),
             Reading::Sockets(check) => self.record_sockets(*check, at),
+            Reading::Site(address, result) => self.record_site(address, result, at),
             Reading::RecentErrors(errors) => self.record_recent_errors(errors),
         }
     }

@@ -30,6 +30,7 @@ mod relations;
 mod scheduling;
 mod secret_detection;
 mod silence;
+mod site_checks;
 pub mod spec;
 mod stays;
 mod storage;
@@ -110,6 +111,9 @@ pub use secret_detection::{SECRET_PLACEHOLDER, SpecSecrets, looks_secret};
 pub use silence::{
     MAX_SILENCE_DURATION, MAX_SILENCE_FIELD_BYTES, SILENCE_LABEL, Silence, SilenceScope,
 };
+pub use site_checks::{
+    RequestError, RequestResult, Response, SiteCheck, SiteState, SiteTally, is_failure,
+};
 pub use spec::{
     AUTO_ROLLBACK_ACTION, CurrentSpec, FieldDiff, ROLLBACK_ACTION, SpecStart, SpecVersion,
     TemplateParts, align_notation, changes, detect_identical_deploy, differences,
@@ -142,7 +146,7 @@ pub use versions::{
 pub use wiring::{
     Affected, ContainerWiring, Dependency, Effect, Entrance, EntryPoint, Fault, FaultKind,
     FaultStage, HostReference, LabelError, ListenFault, MiddlewareError, NetworkFacts, Origin,
-    Protocol, Proxy, Request, Resolution, Route, RouteFault, RouteState, RouteStatus, Router,
-    RuleError, SocketCheck, SocketQuery, StandaloneProxy, Topology, Wiring, listen_fault,
-    traefik_name,
+    PROBE_LABEL, Probe, Protocol, Proxy, Request, Resolution, Route, RouteFault, RouteState,
+    RouteStatus, Router, RuleError, Site, SiteEntry, SocketCheck, SocketQuery, StandaloneProxy,
+    Topology, Wiring, listen_fault, traefik_name,
 };

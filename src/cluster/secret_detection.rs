@@ -96,6 +96,9 @@ fn url_password(value: &str) -> Option<&str> {
     (!user.contains('/') && !is_port).then_some(password)
 }
 
+/// The length from which a lowercase value is a passphrase rather than a word.
+const MIN_PASSPHRASE_BYTES: usize = 16;
+
 /// The specs whose secret variables must not appear in a quote from a service's log.
 #[derive(Clone, Debug, Default)]
 pub struct SpecSecrets(Vec<Arc<str>>);
@@ -138,8 +141,8 @@ fn secret_parts<'v>(name: &str, value: &'v str) -> impl Iterator<Item = &'v str>
     let parts = secret.into_iter().flat_map(|secret| secret.split(['#', '/', '?', '@', ':']));
     // Masking a plain word such as `postgres` wherever it occurs would reveal that it is the password.
     secret.into_iter().chain(parts).filter(|part| {
-        part.len() >= MIN_DISTINCTIVE_BYTES
-            && part.contains(|c: char| c.is_ascii_digit() || c.is_ascii_uppercase())
+        let is_mixed = part.contains(|c: char| c.is_ascii_digit() || c.is_ascii_uppercase());
+        part.len() >= if is_mixed { MIN_DISTINCTIVE_BYTES } else { MIN_PASSPHRASE_BYTES }
     })
 }
 

@@ -49,6 +49,7 @@ use self::{
 pub use crate::action::plan::task::find_task;
 use crate::{
     action::plan::{ContentKind, task::TaskRequest, transfer::TransferRequest},
+    cli::MonitorArgs,
     cli::{
         Cli, CliCommand, ConfirmArgs, ImageCommand, NetworkCommand, NodeCommand, StackCommand,
         TaskCommand, VolumeCommand,
@@ -61,6 +62,7 @@ use crate::{
     },
     demo, help,
     state::{self, History, Retention, SpecHistory},
+    triage::SiteRequests,
 };
 
 /// Runs the command given on the command line and returns its exit code.
@@ -133,7 +135,14 @@ fn run_cluster_command(cli: Cli) -> Result<u8> {
     code
 }
 
-async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
+async fn dispatch(cli: Cli, mut file: ConfigFile) -> Result<u8> {
+    if let Some(
+        CliCommand::Check { sites: true, .. }
+        | CliCommand::Monitor(MonitorArgs { sites: true, .. }),
+    ) = cli.command
+    {
+        file.triage.site_requests = SiteRequests::Always;
+    }
     let env = |name: &str| std::env::var(name).ok();
     let docker = DockerDir::find(env);
     if let Some(serve @ CliCommand::DemoServe { .. }) = &cli.command {
@@ -181,7 +190,7 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         task::run(choice, history(&file, demo), credential_store(demo), request, confirm)
     };
     match &cli.command {
-        Some(CliCommand::Check { json, only, ignore }) => {
+        Some(CliCommand::Check { json, only, ignore, .. }) => {
             check::run(choice, &history(&file, demo.as_ref()), thresholds, *json, only, ignore)
                 .await
         }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, de::Error};
 
 use crate::{
     text::parse_duration,
-    triage::{Thresholds, rule},
+    triage::{SiteRequests, Thresholds, rule},
 };
 
 /// Threshold overrides. Unset values come from [`Thresholds::default`].
@@ -16,6 +16,7 @@ pub struct TriageConfig {
     /// The IDs of rules to disable.
     #[serde(deserialize_with = "rules")]
     pub ignore: Vec<String>,
+    pub site_requests: SiteRequests,
     grace: Option<ConfigDuration>,
     #[serde(deserialize_with = "times")]
     loop_failures: Option<usize>,
@@ -96,6 +97,7 @@ impl TriageConfig {
         set!(loop_failures, flaps, leader_changes, full_percent, manager_load_percent);
         set!(span grace, loop_within, stuck, preparing, starting, update_slow, flaps_within,
             leader_changes_within, rotation, clock_skew, latest);
+        thresholds.site_requests = self.site_requests;
         thresholds.ignore = self.ignore.iter().cloned().collect::<BTreeSet<_>>();
         thresholds
     }

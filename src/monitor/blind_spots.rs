@@ -3,7 +3,7 @@
 use crate::{
     cluster::{StatePart, Store},
     config::MonitorConfig,
-    triage::Thresholds,
+    triage::{SiteRequests, Thresholds},
 };
 
 /// Returns a line for each group of rules that the settings disable.
@@ -12,6 +12,9 @@ pub(super) fn in_settings(config: &MonitorConfig, thresholds: &Thresholds) -> Ve
     if !thresholds.ignore.is_empty() {
         let rules: Vec<&str> = thresholds.ignore.iter().map(String::as_str).collect();
         lines.push(format!("{} can't fire: listed in ignore under [triage]", rules.join(", ")));
+    }
+    if thresholds.site_requests != SiteRequests::Always {
+        lines.push("site-failing can't fire: run the monitor with --sites".to_owned());
     }
     if !config.usage {
         let rules = "memory-near-limit and cpu-throttled";

@@ -13,7 +13,10 @@ use crate::{
     notify::{CommandTarget, Observation},
     session::{Command, Event},
     state::{DISK, History, Record},
-    triage::SuppressedProblem,
+    triage::{
+        SiteRequests, SuppressedProblem,
+        evidence::{SiteWatch, Watchlist},
+    },
     watcher::{Notification, Watcher},
 };
 
@@ -44,7 +47,12 @@ impl MonitoredCluster {
         config: &MonitorConfig,
         log: fn(String),
     ) -> Self {
-        watcher.watch(|list| list.connected_nodes = !config.host_interval.is_zero());
+        let sites = match watcher.thresholds().site_requests {
+            SiteRequests::Always => SiteWatch::All,
+            SiteRequests::Interactive | SiteRequests::Never => SiteWatch::None,
+        };
+        let connected_nodes = !config.host_interval.is_zero();
+        watcher.watch(Watchlist { connected_nodes, routes: false, sites });
         Self {
             metrics: ClusterMetrics::new(&name, watcher.now()),
             name,

@@ -15,6 +15,7 @@ use super::{
     LogAccess, connect_and_probe,
     logs::{ends::read_log_tail, errors::ErrorReader, follow::NODE_NOT_RESPONDING},
     node_permits::NodePermits,
+    sites::test_site,
 };
 use crate::{
     access::{clock::wall_clock, nodes::sockets::read_sockets, panics::catch_panic},
@@ -32,6 +33,7 @@ const MAX_READS_PER_NODE: usize = 4;
 const MAX_CONCURRENT_READS: usize = 32;
 /// The number of journals that are read at once.
 const MAX_CONCURRENT_JOURNALS: usize = 4;
+const MAX_CONCURRENT_SITES: usize = 16;
 /// How long the host of a node that is down gets to respond.
 const LOST_HOST_TIMEOUT: Duration = Duration::from_secs(5);
 const NO_ACCESS: &str = "node access is not configured";
@@ -49,6 +51,7 @@ pub struct Collector {
     pub(super) deadline: Instant,
     permits: NodePermits,
     journal_permits: Semaphore,
+    site_permits: Semaphore,
     errors: ErrorReader,
 }
 
@@ -69,6 +72,7 @@ impl Collector {
             deadline,
             permits: NodePermits::new(MAX_READS_PER_NODE, MAX_CONCURRENT_READS),
             journal_permits: Semaphore::new(MAX_CONCURRENT_JOURNALS),
+            site_permits: Semaphore::new(MAX_CONCURRENT_SITES),
             errors: ErrorReader::new(access.clone(), Some(deadline)),
             access,
         })
@@ -126,6 +130,14 @@ impl Collector {
             }
             EvidenceRequest::Sockets(query) => {
                 Some(Reading::Sockets(self.sockets(query).await?.into()))
+            }
+            EvidenceRequest::Site(query) => {
+                let test = async {
+                    let _permit = self.site_permits.acquire().await;
+                    test_site(&self.access.manager, &query).await
+                };
+                let result = timeout_at(self.deadline, test).await.ok()?;
+                Some(Reading::Site(query.site.address, result))
             }
             EvidenceRequest::RecentErrors(query) => {
                 Some(Reading::RecentErrors(self.errors.read_service(&query).await.to_evidence()))

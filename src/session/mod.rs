@@ -27,6 +27,7 @@ mod reach;
 mod registry;
 mod sampler;
 mod sessions;
+mod sites;
 mod stacks;
 pub(crate) mod swarm_claims;
 mod watch;

@@ -4,7 +4,7 @@ use std::{collections::HashMap, fmt, sync::Arc};
 
 use super::{Family, Problem, Remedy, RuleId, grouping::compare_by_impact};
 use crate::{
-    cluster::{ListenFault, NetworkId, NodeId, ServiceId, Subject},
+    cluster::{ListenFault, NetworkId, NodeId, ServiceId, Store, Subject},
     order::Order,
 };
 
@@ -21,6 +21,10 @@ pub enum CauseEdge {
     Server(ServiceId, ServerFault),
     /// The failures started after this service was stopped.
     Stop { service: ServiceId, is_planned: bool },
+    /// The failing requests go to this service.
+    Backend(ServiceId),
+    /// The failing requests pass through this proxy.
+    Proxy(ServiceId),
     /// The managers lack votes.
     Quorum,
 }
@@ -53,6 +57,7 @@ impl CauseEdge {
             Self::NodeFailure(id) | Self::OnlyNode(id) => Subject::Node(id.clone()),
             Self::NoAddress(id) => Subject::Network(id.clone()),
             Self::Server(id, _) | Self::Stop { service: id, .. } => Subject::Service(id.clone()),
+            Self::Backend(id) | Self::Proxy(id) => Subject::Service(id.clone()),
             Self::Quorum => Subject::Other,
         }
     }
@@ -61,21 +66,50 @@ impl CauseEdge {
         let (Self::Server(id, _) | Self::Stop { service: id, .. }) = self else { return None };
         Some(id)
     }
+
+    /// Returns true if the edge leads to `problem`, which is one of the problems of its object.
+    fn leads_to(&self, problem: &Problem) -> bool {
+        use RuleId as R;
+        match self {
+            Self::NodeFailure(_) | Self::OnlyNode(_) => {
+                matches!(problem.rule, R::NodeDown | R::NodeDisconnected | R::DiskFull)
+            }
+            Self::NoAddress(_) => false,
+            Self::Server(..) | Self::Stop { .. } => problem.is_service_down(),
+            Self::Proxy(_) => {
+                problem.is_service_down()
+                    || matches!(problem.rule, R::ProxyBroken | R::ContainerPaused)
+            }
+            Self::Backend(_) => {
+                let is_broken = matches!(
+                    problem.rule,
+                    R::RouteBroken
+                        | R::RouteDegraded
+                        | R::ContainerPaused
+                        | R::DependencyFailing
+                        | R::NameAmbiguous
+                );
+                is_broken || problem.is_service_down() || problem.is_about_requests()
+            }
+            Self::Quorum => problem.family() == Family::Quorum,
+        }
+    }
 }
 
 impl Problem {
-    /// Returns true if an edge to this problem's object leads to this problem.
-    fn can_be_cause(&self) -> bool {
-        matches!(self.rule, RuleId::NodeDown | RuleId::NodeDisconnected | RuleId::DiskFull)
-            || self.family() == Family::Quorum
-            || self.is_service_down()
+    /// Ranks the problems of one object that an edge leads to. Failing requests explain the least.
+    fn rank_as_cause(&self) -> (bool, u8) {
+        (!self.is_about_requests(), self.impact)
     }
 
     /// Returns the problems from the grouped problem `effect` to this one, along their edges.
     pub(super) fn path_from<'p>(&'p self, effect: &'p Self) -> Vec<&'p Self> {
         let cause_of = |problem: &&'p Self| {
-            let subject = problem.caused_by.as_ref()?.subject();
-            self.with_related().find(|other| other.subject == subject && other.can_be_cause())
+            let edge = problem.caused_by.as_ref()?;
+            let candidates = self.with_related().filter(|other| other.subject == edge.subject());
+            candidates
+                .filter(|other| edge.leads_to(other))
+                .max_by_key(|other| other.rank_as_cause())
         };
         let path = std::iter::successors(Some(effect), cause_of).take(self.related.len());
         path.take_while(|problem| problem.subject != self.subject).chain([self]).collect()
@@ -83,8 +117,8 @@ impl Problem {
 }
 
 /// Groups each problem under the root cause that its edges lead to.
-pub(super) fn group_by_cause(mut problems: Vec<Arc<Problem>>) -> Vec<Arc<Problem>> {
-    let parents = follow_edges(&mut problems);
+pub(super) fn group_by_cause(store: &Store, mut problems: Vec<Arc<Problem>>) -> Vec<Arc<Problem>> {
+    let parents = follow_edges(store, &mut problems);
     let mut effects: HashMap<usize, Vec<Arc<Problem>>> = HashMap::new();
     for (index, problem) in problems.iter().enumerate().filter(|(at, _)| parents[*at].is_some()) {
         effects.entry(root_of(index, &parents)).or_default().push(Arc::clone(problem));
@@ -100,22 +134,26 @@ pub(super) fn group_by_cause(mut problems: Vec<Arc<Problem>>) -> Vec<Arc<Problem
 }
 
 /// Returns the index of each problem's direct cause, and records in the problem which edge led there.
-fn follow_edges(problems: &mut [Arc<Problem>]) -> Vec<Option<usize>> {
+fn follow_edges(store: &Store, problems: &mut [Arc<Problem>]) -> Vec<Option<usize>> {
     let has_leader = problems.iter().all(|problem| problem.rule != RuleId::QuorumLost);
-    let mut causes: HashMap<Subject, usize> = HashMap::new();
-    for (index, problem) in problems.iter().enumerate().filter(|(_, p)| p.can_be_cause()) {
-        let known = causes.entry(problem.subject.clone()).or_insert(index);
-        *known = std::cmp::max_by_key(*known, index, |at| problems[*at].impact);
+    let mut by_subject: HashMap<Subject, Vec<usize>> = HashMap::new();
+    for (index, problem) in problems.iter().enumerate() {
+        by_subject.entry(problem.subject.clone()).or_default().push(index);
     }
-    let edges = problems.iter().map(|problem| edges_of(problem, has_leader)).enumerate();
+    let edges = problems.iter().map(|problem| edges_of(store, problem, has_leader)).enumerate();
     let mut edges = Vec::from_iter(edges.filter(|(_, edges)| !edges.is_empty()));
     // Services can wait for each other. The edge that would close such a cycle is dropped, and a
     // fixed order keeps the same service at the root.
     edges.order_by_key(|(index, _)| &problems[*index].object);
     let mut parents = vec![None; problems.len()];
     for (index, edges) in edges {
-        let mut targets = edges.into_iter().filter_map(|e| Some((*causes.get(&e.subject())?, e)));
-        if let Some((cause, edge)) = targets.find(|(cause, _)| root_of(*cause, &parents) != index) {
+        let cause = edges.into_iter().find_map(|edge| {
+            let candidates = by_subject.get(&edge.subject())?.iter().copied();
+            let causes = candidates.filter(|at| edge.leads_to(&problems[*at]));
+            let cause = causes.max_by_key(|at| problems[*at].rank_as_cause())?;
+            (root_of(cause, &parents) != index).then_some((cause, edge))
+        });
+        if let Some((cause, edge)) = cause {
             parents[index] = Some(cause);
             if problems[index].caused_by.as_ref() != Some(&edge) {
                 Arc::make_mut(&mut problems[index]).caused_by = Some(edge);
@@ -132,13 +170,19 @@ fn follow_edges(problems: &mut [Arc<Problem>]) -> Vec<Option<usize>> {
 }
 
 /// Returns the edge that the rule has named, followed by those that the kind of problem implies.
-fn edges_of(problem: &Problem, has_leader: bool) -> Vec<CauseEdge> {
+fn edges_of(store: &Store, problem: &Problem, has_leader: bool) -> Vec<CauseEdge> {
     let implied = match (problem.rule, &problem.subject) {
         (RuleId::ManagerUnreachable, Subject::Node(id)) => {
             vec![CauseEdge::NodeFailure(id.clone()), CauseEdge::Quorum]
         }
         (RuleId::CertExpiry | RuleId::NodeFlapping, Subject::Node(id)) => {
             vec![CauseEdge::NodeFailure(id.clone())]
+        }
+        (_, Subject::Service(id)) if problem.is_about_requests() => {
+            let routes = store.wiring().routes_to(id);
+            let proxies = routes.filter_map(|route| route.router()?.proxy.as_ref());
+            let proxies = proxies.cloned().map(CauseEdge::Proxy);
+            [CauseEdge::Backend(id.clone())].into_iter().chain(proxies).collect()
         }
         // No task starts without a leader.
         _ if !has_leader && is_waiting_without_cause(problem) => vec![CauseEdge::Quorum],

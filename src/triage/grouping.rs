@@ -219,7 +219,7 @@ pub(super) fn group_findings<'m>(
             advice.entry(*at).or_default().push(Arc::clone(problem));
         }
     }
-    let mut all = group_by_cause(add_stopped_services(store, heads, now));
+    let mut all = group_by_cause(store, add_stopped_services(store, heads, now));
     all.extend(advice.into_iter().map(|(at, problems)| merge_advice(at, problems)));
     all
 }

@@ -212,6 +212,9 @@ impl Incident<'_> {
         } else if let Some(running) = store.running() {
             row("tasks", format!("{running} running{count_note}{stale_note}"));
         }
+        if let Some(tally) = store.site_tally(self.now).describe() {
+            row("sites", tally);
+        }
         for (part, reason) in
             store.unavailable().iter().filter(|(part, _)| *part != StatePart::Nodes)
         {

@@ -44,7 +44,7 @@ pub use rule::{Evidence, Family, Role, Rule};
 pub use rules::{RULES, RuleId, health::HealthFailure, rule};
 pub use silences::ActiveSilences;
 pub use stored_onsets::describe_inexact_onset;
-pub use thresholds::{GRACE, Thresholds};
+pub use thresholds::{GRACE, SiteRequests, Thresholds};
 pub use tracker::{Quiet, SuppressedProblem, Triage};
 pub use urgency::Urgency;
 pub(crate) use urgency::rank;
@@ -211,6 +211,11 @@ impl Problem {
     /// Returns true if the affected service is down, even if another symptom leads the problem.
     pub fn is_service_down(&self) -> bool {
         self.own_findings().any(|own| own.rule == RuleId::ServiceDown)
+    }
+
+    /// Returns true if the problem only states that requests fail, and not why.
+    pub fn is_about_requests(&self) -> bool {
+        matches!(self.rule, RuleId::SiteFailing)
     }
 
     /// Returns this problem, followed by the grouped problems of the same object.

@@ -394,8 +394,12 @@ pub(super) fn annotate_with_changes(
     (since, previous_resolved_at): (Onset, Option<Timestamp>),
     previous_disruption: Option<&Disruption>,
 ) -> Option<Disruption> {
-    // No change in the Swarm explains what was done to a container on its node.
-    if problem.severity == Severity::Advice || problem.family() == Family::Container {
+    // No change in the Swarm explains what was done to a container on its node. Failing requests can
+    // have their cause in any service behind them, so the last change of this one proves nothing.
+    if problem.severity == Severity::Advice
+        || problem.family() == Family::Container
+        || problem.is_about_requests()
+    {
         return None;
     }
     // Look the disruption up again, because the service may have been scaled back up.

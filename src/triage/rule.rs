@@ -62,6 +62,8 @@ pub enum Family {
     Spread,
     /// Routes and the names by which services connect to each other.
     Wiring,
+    /// The responses to the requests that skep sends to sites.
+    Request,
     /// Errors that running tasks log. Only a full investigation finds them.
     Log,
     /// Containers that the managers know nothing about, and that need a command on their node.

@@ -7,6 +7,17 @@ use crate::cluster::CrashLimits;
 /// How long a service may be missing replicas by default before it is reported.
 pub const GRACE: Duration = CrashLimits::DEFAULT.grace;
 
+/// Which front ends send requests to the sites.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum SiteRequests {
+    Never,
+    /// All except `check` and the monitor, so that an upgrade starts no new alerts.
+    #[default]
+    Interactive,
+    Always,
+}
+
 /// The limits that rules compare against.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Thresholds {
@@ -42,6 +53,7 @@ pub struct Thresholds {
     pub manager_load_percent: u64,
     /// How long a service may run the `latest` tag without being updated.
     pub latest: Duration,
+    pub site_requests: SiteRequests,
     /// The IDs of disabled rules.
     pub ignore: BTreeSet<String>,
 }
@@ -72,6 +84,7 @@ impl Default for Thresholds {
             full_percent: 90,
             manager_load_percent: 50,
             latest: minutes(30 * 24 * 60),
+            site_requests: SiteRequests::default(),
             ignore: BTreeSet::new(),
         }
     }

@@ -405,8 +405,9 @@ impl Triage {
         // Also track grouped problems of other objects, which can outlast their parent. Advice is
         // skipped because its start time is never shown.
         let grouped = open.iter().flat_map(|head| {
-            let can_outlast_parent =
-                |p: &&Arc<Problem>| p.severity > Severity::Advice && p.subject != head.subject;
+            let can_outlast_parent = |p: &&Arc<Problem>| {
+                p.severity > Severity::Advice && p.subject != head.subject || p.is_about_requests()
+            };
             head.related.iter().filter(can_outlast_parent).map(Arc::clone)
         });
         let grouped: Vec<_> = grouped.collect();

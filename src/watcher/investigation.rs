@@ -4,12 +4,16 @@ use super::Watcher;
 use crate::{
     cluster::{NodeId, TaskId},
     session::{Collected, Command},
-    triage::evidence::{Batch, Depth, EvidenceKey, EvidenceRequest, Scope, Situation, Watchlist},
+    triage::{
+        SiteRequests,
+        evidence::{Batch, Depth, EvidenceKey, EvidenceRequest, Scope, Situation, Watchlist},
+    },
 };
 
 impl Watcher {
     /// Starts a full investigation. It includes the services of one that is still running.
-    pub fn investigate(&mut self, scope: Scope) {
+    pub fn investigate(&mut self, mut scope: Scope) {
+        scope.requests_sites = self.thresholds.site_requests != SiteRequests::Never;
         let depth = Depth::Full(scope);
         let (time_limit, now) = (depth.time_limit(), self.manager_now());
         self.investigation.start(depth, time_limit, now);
@@ -17,8 +21,8 @@ impl Watcher {
     }
 
     /// Changes the evidence that is read regularly.
-    pub fn watch(&mut self, change: impl FnOnce(&mut Watchlist)) {
-        self.investigation.watch(change);
+    pub fn watch(&mut self, watchlist: Watchlist) {
+        self.investigation.watch(watchlist);
     }
 
     /// Returns the numbers of finished and of all requests while a full investigation runs.

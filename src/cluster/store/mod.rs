@@ -82,6 +82,8 @@ pub struct Store {
     pub(super) outage_causes: HashMap<NodeId, Vec<super::OutageCause>>,
     pub(super) evidence: super::evidence::EvidenceByService,
     pub(super) hosts: std::collections::BTreeMap<NodeId, super::Host>,
+    /// The latest response of each site, by its address.
+    pub(super) site_checks: HashMap<String, super::SiteCheck>,
     usage: UsageSamples,
     pub(super) dirty: DirtySet,
     pub(super) observations: Observations,

@@ -8,6 +8,7 @@ mod container;
 mod fault;
 mod names;
 mod references;
+mod sites;
 mod sockets;
 mod standalone;
 mod status;
@@ -22,6 +23,7 @@ pub use self::{
     fault::{Effect, Fault, FaultKind, FaultStage, MiddlewareError},
     names::Resolution,
     references::{HostReference, Origin},
+    sites::{PROBE_LABEL, Probe, Site, SiteEntry},
     sockets::{ListenFault, SocketCheck, SocketQuery, listen_fault},
     standalone::StandaloneProxy,
     status::{RouteFault, RouteState, RouteStatus},
@@ -169,6 +171,7 @@ pub struct Dependency {
 pub struct Wiring {
     routes: Vec<Route>,
     dependencies: Vec<Dependency>,
+    sites: Vec<Site>,
     /// The indexes of the routes that lead to or through each service.
     routes_by_service: HashMap<ServiceId, Vec<usize>>,
     /// The indexes of the dependencies in which each service is the client or a server.
@@ -198,7 +201,8 @@ impl Wiring {
             Entrance::Router(_) => 0,
         });
         let dependencies = names::dependencies(topology, &services);
-        let mut wiring = Self { routes, dependencies, ..Self::default() };
+        let sites = sites::sites(topology, &routes);
+        let mut wiring = Self { routes, dependencies, sites, ..Self::default() };
         for (index, route) in wiring.routes.iter().enumerate() {
             let proxy = route.router().and_then(|router| router.proxy.as_ref());
             for id in [&route.service].into_iter().chain(proxy.filter(|id| **id != route.service)) {
@@ -216,6 +220,15 @@ impl Wiring {
     /// Returns the routers sorted by address, followed by the published ports.
     pub fn routes(&self) -> &[Route] {
         &self.routes
+    }
+
+    /// Returns the sites, sorted by address.
+    pub fn sites(&self) -> &[Site] {
+        &self.sites
+    }
+
+    pub fn site(&self, address: &str) -> Option<&Site> {
+        self.sites.get(self.sites.binary_search_by_key(&address, |site| &site.address).ok()?)
     }
 
     pub fn dependencies(&self) -> &[Dependency] {

@@ -52,6 +52,11 @@ impl StandaloneProxy {
         self.state == ContainerState::Running
     }
 
+    /// Returns true if the container should run, but keeps exiting or has failed to start.
+    pub fn is_failing(&self) -> bool {
+        self.state == ContainerState::Restarting || !self.is_running() && !self.error.is_empty()
+    }
+
     /// Describes the container's state in a clause without a final period.
     pub fn describe(&self, store: &Store) -> String {
         let state = match self.state {

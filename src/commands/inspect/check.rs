@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use serde_json::json;
 
 use crate::{
-    cluster::describe_clock_skew,
+    cluster::{Site, Store, Timestamp, describe_clock_skew},
     commands::{
         ClusterSnapshot,
         shared::{
@@ -19,7 +19,7 @@ use crate::{
     session::NoUsableManager,
     state::History,
     text::{clean, pluralize},
-    triage::{Problem, Severity, Thresholds, evidence::Depth, rule},
+    triage::{Problem, Severity, SiteRequests, Thresholds, evidence::Depth, rule},
 };
 
 /// Checks every Swarm, prints the verdict and returns it as the exit code.
@@ -35,7 +35,11 @@ pub async fn run(
         rule(id).with_context(|| format!("unknown rule '{id}'")).exit_code(USAGE)?;
     }
     thresholds.ignore.extend(ignore.iter().cloned());
-    let result = read_swarms(choice.clusters, &thresholds, history, &|_| Depth::Light).await;
+    let depth = match thresholds.site_requests {
+        SiteRequests::Always => Depth::Sites,
+        SiteRequests::Interactive | SiteRequests::Never => Depth::Light,
+    };
+    let result = read_swarms(choice.clusters, &thresholds, history, &|_| depth.clone()).await;
     print_notices(&result.notices);
     let mut snapshots = result.results;
     for snapshot in snapshots.iter_mut().flatten().filter(|_| !only.is_empty()) {
@@ -46,7 +50,7 @@ pub async fn run(
     let snapshots: Vec<_> = snapshots.chain(invalid).collect();
     let (verdict, mut text) = check(&snapshots, json);
     if !json && verdict != Verdict::Unknown && std::io::stdout().is_terminal() {
-        text += "Run skep why to also examine the logs, the ports and the nodes.\n";
+        text += "Run skep why to also examine the sites, the logs and the nodes.\n";
     }
     // If the verdict can't be printed, the status is UNKNOWN.
     print(&text).exit_code(UNKNOWN)?;
@@ -188,10 +192,17 @@ fn summary(snapshot: &CheckInput, has_multiple: bool) -> String {
         problems => format!("{} problems, worst: {}", problems.len(), describe(problems[0])),
     };
     let status = Some(status).filter(|status| !status.is_empty());
+    let sites = store.site_tally(snapshot.at).describe().map(|tally| {
+        match snapshot.thresholds.site_requests {
+            SiteRequests::Always => tally,
+            SiteRequests::Interactive | SiteRequests::Never => "sites not tested".to_owned(),
+        }
+    });
     let unavailable = store.unavailable().summary().map(|summary| clean(&summary).into_owned());
     let skew = describe_clock_skew(snapshot.skew)
         .map(|skew| format!("local clock is {skew} (relative to the manager)"));
-    let text = [status, unavailable, skew].into_iter().flatten().collect::<Vec<_>>().join("; ");
+    let text =
+        [status, sites, unavailable, skew].into_iter().flatten().collect::<Vec<_>>().join("; ");
     if has_multiple { format!("{}: {text}", clean(&snapshot.name)) } else { text }
 }
 
@@ -213,6 +224,18 @@ fn check_json(snapshots: &[CheckInput], verdict: Verdict) -> serde_json::Value {
         snapshots.iter().flatten().flat_map(super::snapshot::unknown_parts_json).collect();
     let mut out =
         json!({ "status": verdict.label(), "code": verdict.code(), "problems": problems });
+    let sites = snapshots.iter().flatten().flat_map(|snapshot| {
+        let sites = snapshot.store.wiring().sites().iter();
+        sites.map(|site| {
+            let mut site = site_json(site, &snapshot.store, snapshot.at);
+            site["cluster"] = snapshot.name.as_str().into();
+            site
+        })
+    });
+    let sites = Vec::from_iter(sites);
+    if !sites.is_empty() {
+        out["sites"] = sites.into();
+    }
     if !unknown.is_empty() {
         out["unknown"] = unknown.into();
     }
@@ -220,4 +243,19 @@ fn check_json(snapshots: &[CheckInput], verdict: Verdict) -> serde_json::Value {
         out["error"] = errors.join("; ").into();
     }
     out
+}
+
+/// Returns a site and its latest response as JSON. Fields may be added but never renamed.
+pub(super) fn site_json(site: &Site, store: &Store, now: Timestamp) -> serde_json::Value {
+    let check = store.site_check(site);
+    let response = check.and_then(|check| check.result.as_ref().ok());
+    json!({
+        "site": site.address,
+        "service": store.service(&site.service).map(|service| &*service.name),
+        "state": store.site_state(site, now).id(),
+        "message": check.map(ToString::to_string),
+        "status": response.map(|response| response.status),
+        "seconds": response.map(|response| response.duration.as_secs_f64()),
+        "bytes": response.and_then(|response| response.content_length),
+    })
 }

@@ -54,8 +54,9 @@ pub(super) async fn trace(
     query: &ReachQuery,
 ) -> Result<ReachReport> {
     let mut session = NodeSession::open(cluster).await?;
-    if matches!(query, ReachQuery::Url(_)) {
-        session = session.with_evidence(Depth::Entrances).await;
+    if let ReachQuery::Url(url) = query {
+        let depth = Depth::of_request(&session.loaded.store, url.port());
+        session = session.with_evidence(depth).await;
     }
     let grant = shell_grant(ClusterNo(0), cluster.read_only, cluster.production);
     let shells = grant.map(|grant| session.shells(grant, cluster, history));

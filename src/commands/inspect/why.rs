@@ -5,7 +5,11 @@ use std::io::IsTerminal;
 use anyhow::{Result, anyhow};
 use serde_json::{Value, json};
 
-use super::{check::Verdict, reach, snapshot::next_steps_json};
+use super::{
+    check::{Verdict, site_json},
+    reach,
+    snapshot::next_steps_json,
+};
 use crate::{
     cli::WhyArgs,
     cluster::Store,
@@ -69,7 +73,10 @@ pub async fn run(
             options.add_options(&mut copy.command, Some(&snapshot.endpoint));
         }
     }
-    let text = if args.json { json_text(&to_json(&explanation)) } else { to_text(&explanation) };
+    let text = match args.json {
+        true => json_text(&to_json(&explanation, &cx)),
+        false => to_text(&explanation),
+    };
     print(&text).exit_code(UNKNOWN)?;
     Ok(verdict(&explanation).code())
 }
@@ -100,7 +107,7 @@ fn to_text(explanation: &Explanation) -> String {
 }
 
 /// Returns the explanation as JSON. Fields may be added but never renamed.
-fn to_json(explanation: &Explanation) -> Value {
+fn to_json(explanation: &Explanation, cx: &Context<'_>) -> Value {
     let errors = explanation.errors.iter().map(|(service, logged)| {
         json!({
             "service": &**service,
@@ -134,6 +141,7 @@ fn to_json(explanation: &Explanation) -> Value {
         "target": explanation.target,
         "problems": Vec::from_iter(explanation.chains.iter().map(chain_json)),
         "request": explanation.request.as_ref().map(reach::to_json),
+        "sites": Vec::from_iter(explanation.sites.iter().map(|s| site_json(s, cx.store, cx.now))),
         "notes": explanation.notes,
         "idle_copies": Vec::from_iter(idle_copies),
         "errors": Vec::from_iter(errors),

@@ -10,7 +10,7 @@ use crate::{
     connect::ClusterTarget,
     engine::Engine,
     session::{Collector, LogAccess, evidence_deadline},
-    triage::{Problem, evidence::Depth, problems},
+    triage::{Problem, SiteRequests, evidence::Depth, problems},
     watcher::Watcher,
 };
 
@@ -19,9 +19,12 @@ pub async fn investigate(
     watcher: &mut Watcher,
     manager: &Engine,
     cluster: &ClusterTarget,
-    depth: Depth,
+    mut depth: Depth,
 ) -> Vec<Arc<Problem>> {
     let (at, thresholds) = (watcher.manager_now(), watcher.thresholds().clone());
+    if let Depth::Full(scope) = &mut depth {
+        scope.requests_sites = thresholds.site_requests != SiteRequests::Never;
+    }
     let (store, mut manager) = (watcher.store_mut(), manager.clone());
     manager.restart_overall_timeout();
     let manager_node = NodeId::from(&*store.info().manager_id);
@@ -30,7 +33,7 @@ pub async fn investigate(
     let managers = (&cluster.endpoints[..], managers.map(|node| node.id.clone()).collect());
     let collector = Collector::new(access, managers, evidence_deadline(depth.time_limit()));
 
-    let shows_progress = depth != Depth::Light && io::stderr().is_terminal();
+    let shows_progress = matches!(depth, Depth::Full(_)) && io::stderr().is_terminal();
     let rewrite_line = |text: &str| {
         if shows_progress {
             let _ = write!(io::stderr(), "\r{text}\x1b[K");

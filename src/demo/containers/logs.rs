@@ -1,9 +1,12 @@
 //! Generates logs for simulated containers. Lines are computed from the container's start and stop
 //! times, so every reader sees the same lines.
 
+use serde_json::json;
+
 use super::find_standalone;
 use crate::demo::{
-    sim::{Nanos, SECOND, Sim, SimTask},
+    objects::ObjectKind,
+    sim::{Nanos, SECOND, Sim, SimState, SimTask},
     story::DAY,
 };
 
@@ -110,9 +113,31 @@ fn log_script(image: &str) -> LogScript {
     }
 }
 
-/// Returns the log source ID of one of a node's own logs, if `name` is the name of such a log.
-pub(in crate::demo) fn journal_id(node: &str, name: &str) -> Option<String> {
-    matches!(name, "engine.journal" | "kernel.journal").then(|| format!("{name}@{node}"))
+/// Returns the log source ID if `name` is one of a node's own logs, or the status of a site.
+pub(in crate::demo) fn pseudo_log_id(node: &str, name: &str) -> Option<String> {
+    let is_known = matches!(name, "engine.journal" | "kernel.journal") || name.ends_with(".site");
+    is_known.then(|| format!("{name}@{node}"))
+}
+
+/// Returns the status with which the site of a service responds.
+fn site_status(sim: &Sim, service: &str) -> Option<u16> {
+    let service = sim.services.get(service)?;
+    let is_running = service.tasks.iter().any(|task| sim.tasks[task].state == SimState::Running);
+    // Traefik times out if the service is not on the network that its label names.
+    let is_unreachable =
+        service.spec["Labels"]["traefik.swarm.network"].as_str().is_some_and(|name| {
+            let network = json!(sim.object_id_by_name(ObjectKind::Network, name));
+            let attached =
+                service.spec["TaskTemplate"]["Networks"].as_array().into_iter().flatten();
+            attached
+                .map(|attachment| &attachment["Target"])
+                .all(|target| *target != network && target != name)
+        });
+    Some(match (is_running, is_unreachable) {
+        (false, _) => 404,
+        (true, true) => 504,
+        (true, false) => 200,
+    })
 }
 
 /// A container or a node that produces log lines.
@@ -123,8 +148,8 @@ pub(in crate::demo) struct LogSource {
     ended: Option<Nanos>,
     /// The labels prepended to each line when the request sets `details`.
     details: String,
-    /// The command line, if the container runs a one-off command.
-    command: Option<String>,
+    /// The only line of the log, such as the output of a one-off command.
+    only_line: Option<String>,
 }
 
 impl LogSource {
@@ -136,10 +161,11 @@ impl LogSource {
                 started,
                 ended,
                 details: String::new(),
-                command: None,
+                only_line: None,
             });
         }
         if let Some((name, node)) = id.split_once('@') {
+            let status = name.strip_suffix(".site").and_then(|service| site_status(sim, service));
             let node = sim.nodes.get(node)?;
             let (started, ended) =
                 (sim.now - sim.now % DAY - DAY, (!node.up).then_some(node.updated));
@@ -148,7 +174,7 @@ impl LogSource {
                 started,
                 ended,
                 details: String::new(),
-                command: None,
+                only_line: status.map(|status| status.to_string()),
             });
         }
         // Logs are unavailable while the node is down.
@@ -167,8 +193,10 @@ impl LogSource {
             task.id
         );
         let ended = task.is_terminal().then_some(task.since);
-        let command = sim.one_off_command(task).map(|words| words.join(" "));
-        Self { image: task.image.clone(), started: task.started, ended, details, command }
+        let only_line = sim
+            .one_off_command(task)
+            .map(|words| format!("simulated output of: {}", words.join(" ")));
+        Self { image: task.image.clone(), started: task.started, ended, details, only_line }
     }
 
     /// Returns true if the container has exited.
@@ -188,8 +216,7 @@ pub(in crate::demo) fn lines(
     if started == 0 {
         return Vec::new();
     }
-    if let Some(command) = &source.command {
-        let text = format!("simulated output of: {command}");
+    if let Some(text) = source.only_line.clone() {
         let line = ContainerLine { at: started, stderr: false, text };
         return if started >= since { vec![line] } else { Vec::new() };
     }

@@ -378,7 +378,9 @@ pub(super) fn stop(sim: &mut Sim, node: &str, container: &str) -> ApiResult {
 /// Returns the ID of a container's log source: the task ID, or the container ID if it has no task.
 pub(super) fn log_source_id(sim: &Sim, node: &str, name_or_id: &str) -> Option<String> {
     let all = all(sim, node);
-    let Some(container) = find(&all, name_or_id) else { return logs::journal_id(node, name_or_id) };
+    let Some(container) = find(&all, name_or_id) else {
+        return logs::pseudo_log_id(node, name_or_id);
+    };
     let task = container.labels["com.docker.swarm.task.id"].as_str();
     Some(task.unwrap_or(&container.id).to_owned())
 }

@@ -46,6 +46,7 @@ families! {
     NodesByState, gauge, "swarm_cluster_nodes_by_state", "Nodes by role, availability and status.";
     Problem, gauge, "skep_problem", "An open warning or critical problem that is not muted or silenced.";
     Problems, gauge, "skep_problems", "Open problems that are not muted or silenced, by severity.";
+    SiteUp, gauge, "skep_site_up", "1 if a site works, and 0 if it fails. An untested site has no series.";
     TaskRestarts, counter, "skep_task_restarts_total", "Tasks that have failed since the monitor started.";
     TaskCpu, gauge, "skep_task_cpu_cores", "CPU usage of a task.";
     TaskMemory, gauge, "skep_task_memory_bytes", "Memory usage of a task, without inactive page cache.";

@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, time::Duration};
 pub use self::exposition::{Exposition, Family, MAX_SERIES_PER_FAMILY, labels};
 use self::{nodes::NodeMetrics, services::ServiceMetrics};
 use crate::{
-    cluster::{Entry, EntryCategory, Store, Timestamp},
+    cluster::{Entry, EntryCategory, SiteState, Store, Timestamp},
     config::MonitorConfig,
     notify::{is_muted, stack_of},
     session::Reachability,
@@ -80,6 +80,7 @@ impl ClusterMetrics {
         }
         if store.services_known() {
             self.services.write(out, &self.cluster, store, config.zeros_up_to);
+            self.write_sites(out, store, watcher.manager_now());
             if config.usage {
                 self.services.write_usage(out, &self.cluster, store, watcher.manager_now());
             }
@@ -112,6 +113,16 @@ impl ClusterMetrics {
         for stats in connection.usage.iter().flat_map(|usage| &usage.stats) {
             let (request, time) = (labels(&[("request", stats.name)]), stats.time.as_secs_f64());
             out.add_summary(Family::RequestTime, &[cluster, &request], time, stats.requests);
+        }
+    }
+
+    fn write_sites(&self, out: &mut Exposition, store: &Store, now: Timestamp) {
+        for site in store.wiring().sites() {
+            let state = store.site_state(site, now);
+            let service = store.service(&site.service).filter(|_| state != SiteState::Untested);
+            let Some(service) = service else { continue };
+            let names = labels(&[("site", &site.address), ("service", &service.name)]);
+            out.add(Family::SiteUp, &[&self.cluster, &names], u8::from(state == SiteState::Works));
         }
     }
 

@@ -37,8 +37,9 @@ impl Actor {
             let (mut store, at) =
                 load(&manager, &probe).await.map_err(|error| error.to_string())?;
             missing_lists(&store).map_or(Ok(()), Err)?;
-            if matches!(query, ReachQuery::Url(_)) {
-                add_route_evidence(&mut store, at, access.clone(), Depth::Entrances).await;
+            if let ReachQuery::Url(url) = &query {
+                let depth = Depth::of_request(&store, url.port());
+                add_route_evidence(&mut store, at, access.clone(), depth).await;
             }
             let (manager, starter) = (manager.connector(), starter.as_ref());
             Tracer { store: &store, at, manager, nodes: &nodes, logs: &access, starter }

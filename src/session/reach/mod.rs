@@ -1,6 +1,6 @@
 //! Makes the observations that a trace of a connection or a request needs.
 
-mod request;
+pub(super) mod request;
 
 use super::{
     LogAccess, LogSourceId,

@@ -2,79 +2,96 @@
 //!
 //! The URL's host is never resolved. It only fills in the `Host` header and the TLS server name.
 
-use std::{io, net::SocketAddr, time::Duration};
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
 use bytes::Bytes;
-use http_body_util::Empty;
+use http_body_util::{BodyExt, Empty};
 use hyper::{
     Request,
+    body::Incoming,
     header::{ACCEPT, CONTENT_LENGTH, HOST, LOCATION, USER_AGENT},
 };
 use hyper_util::rt::TokioIo;
 use rustls::{CertificateError, pki_types::ServerName};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    time::timeout,
+    time::{Instant, timeout, timeout_at},
 };
 use tokio_rustls::TlsConnector;
 
 use super::Tracer;
 use crate::{
     action::plan::host_connection_command,
-    cluster::{ConnectResult, ProbeOutput},
+    cluster::{ConnectResult, Node, ProbeOutput, RequestResult},
     connect::{Connector, Endpoint, TlsFiles, Transport, Tunnel},
+    logs::{Quote, mask_credentials},
+    text::truncate_end,
     triage::reach::{Destination, Exchange, RequestError, Response, TargetUrl},
 };
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
+/// The limit for reading a body, whose status is known by then.
+const BODY_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_BODY_BYTES: usize = 64 << 10;
+const MAX_TITLE_CHARS: usize = 200;
 
+/// Sends the request. If the server's certificate is rejected, sends it without verification.
 pub(super) async fn get(
     tracer: &Tracer<'_>,
-    destination: Destination<'_>,
+    Destination { node, port }: Destination<'_>,
     url: &TargetUrl,
 ) -> Exchange {
     let mut certificate_error = None;
     let exchange = async {
-        let address = address_of(tracer, destination)?;
-        let mut verifies = url.is_https;
-        loop {
-            let Tunnel { reader, writer, lifeline: _lifeline } =
-                open(tracer.manager, address).await?;
-            let response = send(tokio::io::join(reader, writer), url, verifies);
-            match timeout(RESPONSE_TIMEOUT, response).await.map_err(|_| RequestError::TimedOut)? {
-                Ok(response) => return Ok(response),
-                // The handshake has failed, so the request has not been sent yet.
-                Err(error) => {
-                    match describe_certificate_error(&error, &url.host).filter(|_| verifies) {
-                        Some(text) => (certificate_error, verifies) = (Some(text), false),
-                        None => return Err(RequestError::Protocol(error.to_string())),
-                    }
+        let is_manager = node.id.as_str() == &*tracer.store.info().manager_id;
+        let address = SocketAddr::new(address_of(tracer.manager, node, is_manager)?, port);
+        let connect = |verifies| connect(tracer.manager, address, url, verifies);
+        let connection = match connect(true).await? {
+            Err(error) => match describe_certificate_error(&error, &url.host) {
+                Some(text) => {
+                    certificate_error = Some(text);
+                    connect(false).await?
                 }
-            }
-        }
+                None => Err(error),
+            },
+            connection => connection,
+        };
+        exchange(connection, url).await
     };
     let result = exchange.await;
     Exchange { result, certificate_error }
 }
 
-fn address_of(
-    tracer: &Tracer<'_>,
-    destination: Destination<'_>,
-) -> Result<SocketAddr, RequestError> {
-    let Destination { node, port } = destination;
+/// Sends the request, whatever certificate the server has. No credentials are sent.
+pub(in crate::session) async fn get_unverified(
+    manager: &Connector,
+    address: SocketAddr,
+    url: &TargetUrl,
+) -> RequestResult {
+    exchange(connect(manager, address, url, false).await?, url).await
+}
+
+pub(in crate::session) fn address_of(
+    manager: &Connector,
+    node: &Node,
+    is_manager: bool,
+) -> Result<IpAddr, RequestError> {
     if node.is_embedded() {
         return Err(RequestError::NotSent(
             "the simulated Swarm has no network to send a request to".into(),
         ));
     }
-    let is_own_host = node.id.as_str() == &*tracer.store.info().manager_id
-        && matches!(tracer.manager.endpoint(), Endpoint::Ssh(_) | Endpoint::Unix(_));
+    let is_own_host =
+        is_manager && matches!(manager.endpoint(), Endpoint::Ssh(_) | Endpoint::Unix(_));
     let addresses = node.ip_addresses().filter(|ip| !ip.is_unspecified());
     let address =
         addresses.filter(|ip| is_own_host || !ip.is_loopback()).min_by_key(|ip| ip.is_loopback());
-    let no_address = || RequestError::NotSent(format!("{} has no usable address", node.hostname));
-    Ok(SocketAddr::new(address.ok_or_else(no_address)?, port))
+    address.ok_or_else(|| RequestError::NotSent(format!("{} has no usable address", node.hostname)))
 }
 
 /// Connects to `address`, and tells a closed port from a path that only skep can't use.
@@ -104,45 +121,89 @@ async fn open(manager: &Connector, address: SocketAddr) -> Result<Tunnel, Reques
     })
 }
 
-async fn send(
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// A connection that is ready for a request, and what keeps its tunnel open.
+type Connection = (Box<dyn Stream>, Box<dyn Send>);
+
+/// Connects to `address`. The inner error is that of the TLS handshake.
+async fn connect(
+    manager: &Connector,
+    address: SocketAddr,
     url: &TargetUrl,
     verifies: bool,
-) -> io::Result<Response> {
-    if !url.is_https {
-        return send_request(stream, url).await;
-    }
-    let config = TlsFiles { dir: None, verify: verifies }.load().map_err(|_| {
-        // Without the system's CAs, no issuer is known.
-        io::Error::other(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer))
-    })?;
-    let name = ServerName::try_from(url.host.clone()).map_err(io::Error::other)?;
-    send_request(TlsConnector::from(config).connect(name, stream).await?, url).await
+) -> Result<io::Result<Connection>, RequestError> {
+    let Tunnel { reader, writer, lifeline } = open(manager, address).await?;
+    let stream = tokio::io::join(reader, writer);
+    let handshake = async {
+        if !url.is_https {
+            return Ok(Box::new(stream) as Box<dyn Stream>);
+        }
+        let config = TlsFiles { dir: None, verify: verifies }.load().map_err(|_| {
+            // Without the system's CAs, no issuer is known.
+            io::Error::other(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer))
+        })?;
+        let name = ServerName::try_from(url.host.clone()).map_err(io::Error::other)?;
+        let connecting = TlsConnector::from(config).connect(name, stream);
+        Ok(Box::new(timeout(RESPONSE_TIMEOUT, connecting).await??))
+    };
+    Ok(handshake.await.map(|stream| (stream, Box::new(lifeline) as Box<dyn Send>)))
 }
 
-/// Sends the request and reads the head of the response. The body is never read.
-async fn send_request(
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    url: &TargetUrl,
-) -> io::Result<Response> {
+/// Sends the request, and reads the head of the response and the start of its body.
+async fn exchange(connection: io::Result<Connection>, url: &TargetUrl) -> RequestResult {
+    fn invalid(error: impl ToString) -> RequestError {
+        RequestError::Protocol(error.to_string())
+    }
+    let (stream, _lifeline) = connection.map_err(invalid)?;
     let request = Request::get(&url.target)
         .header(HOST, url.authority())
         .header(USER_AGENT, concat!("skep/", env!("CARGO_PKG_VERSION")))
         .header(ACCEPT, "*/*")
         .body(Empty::<Bytes>::new())
-        .map_err(io::Error::other)?;
+        .map_err(invalid)?;
     let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream));
-    let (mut sender, connection) = handshake.await.map_err(io::Error::other)?;
+    let (mut sender, connection) = handshake.await.map_err(invalid)?;
     // Dropping the set closes the connection.
     let mut driver = tokio::task::JoinSet::new();
     driver.spawn(connection);
-    let response = sender.send_request(request).await.map_err(io::Error::other)?;
-    let header = |name| response.headers().get(name)?.to_str().ok();
+    let sent_at = Instant::now();
+    let response = timeout(RESPONSE_TIMEOUT, sender.send_request(request)).await;
+    let (head, body) = response.map_err(|_| RequestError::TimedOut)?.map_err(invalid)?.into_parts();
+    let (duration, body) = (sent_at.elapsed(), read_start(body).await);
+    let header = |name| head.headers.get(name)?.to_str().ok();
+    let stated_length = header(CONTENT_LENGTH).and_then(|length| length.parse().ok());
     Ok(Response {
-        status: response.status().as_u16(),
-        location: header(LOCATION).filter(|_| response.status().is_redirection()).map(Into::into),
-        content_length: header(CONTENT_LENGTH).and_then(|length| length.parse().ok()),
+        status: head.status.as_u16(),
+        location: header(LOCATION).filter(|_| head.status.is_redirection()).map(Into::into),
+        content_length: stated_length.or(Some(body.len() as u64)),
+        duration,
+        title: head.status.is_server_error().then(|| title_of(&body)).flatten(),
     })
+}
+
+async fn read_start(mut body: Incoming) -> Vec<u8> {
+    let (mut start, deadline) = (Vec::new(), Instant::now() + BODY_TIMEOUT);
+    while start.len() < MAX_BODY_BYTES
+        && let Ok(Some(Ok(frame))) = timeout_at(deadline, body.frame()).await
+    {
+        start.extend(frame.into_data().unwrap_or_default());
+    }
+    start.truncate(MAX_BODY_BYTES);
+    start
+}
+
+/// Returns the title of an HTML page.
+fn title_of(body: &[u8]) -> Option<Quote> {
+    let page = String::from_utf8_lossy(body);
+    let lowercase = page.to_ascii_lowercase();
+    let tag = lowercase.find("<title")?;
+    let start = tag + lowercase[tag..].find('>')? + 1;
+    let text = &page[start..start + lowercase[start..].find("</title")?];
+    let text = Vec::from_iter(text.split_whitespace()).join(" ");
+    let title = mask_credentials(&text).map(|text| truncate_end(text, MAX_TITLE_CHARS).into());
+    Some(title).filter(|title| !title.is_empty())
 }
 
 fn describe_certificate_error(error: &io::Error, host: &str) -> Option<String> {

@@ -38,10 +38,21 @@ pub struct Situation<'a> {
 /// The evidence that a watcher reads regularly, although no problem needs it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Watchlist {
-    /// The containers of the connected nodes, which may be paused.
+    /// The containers of the nodes that `check` reads. They may be paused or left over.
     pub connected_nodes: bool,
     /// The entrances and the sockets of all routes.
     pub routes: bool,
+    pub sites: SiteWatch,
+}
+
+/// The sites that a watcher requests by itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SiteWatch {
+    #[default]
+    None,
+    /// Each site once, and again for as long as it fails.
+    Failing,
+    All,
 }
 
 /// Requests that share a time limit.
@@ -66,6 +77,7 @@ pub struct Investigation {
 #[derive(Debug)]
 struct Sent {
     at: Timestamp,
+    login: Login,
     /// The time limit, until the response has arrived.
     pending: Option<Duration>,
 }
@@ -114,11 +126,10 @@ impl Investigation {
     }
 
     /// Changes the evidence that a continuous investigation reads regularly.
-    pub fn watch(&mut self, change: impl FnOnce(&mut Watchlist)) {
-        let Some(background) = &mut self.background else { return };
-        let before = background.watchlist;
-        change(&mut background.watchlist);
-        background.scanned_at.take_if(|_| background.watchlist != before);
+    pub fn watch(&mut self, watchlist: Watchlist) {
+        if let Some(background) = self.background.as_mut().filter(|b| b.watchlist != watchlist) {
+            (background.watchlist, background.scanned_at) = (watchlist, None);
+        }
     }
 
     /// Records that the problems or the connections to the nodes have changed.
@@ -176,7 +187,10 @@ impl Investigation {
     pub fn demand(&mut self, request: EvidenceRequest, now: Timestamp) -> Option<Batch> {
         let (key, time_limit) = (request.key(), BACKGROUND_TIME_LIMIT);
         (!self.is_pending(&key, now)).then(|| {
-            self.sent.insert(key, Sent { at: now, pending: Some(time_limit) });
+            self.sent.insert(
+                key,
+                Sent { at: now, login: Login::IfConfigured, pending: Some(time_limit) },
+            );
             Batch { requests: vec![request], time_limit }
         })
     }
@@ -242,7 +256,7 @@ impl<'a> Plan<'a> {
         self.add_with_login(key, Login::IfConfigured, build);
     }
 
-    /// Like [`Self::add`]. A round repeats a request if its node has become worth more effort.
+    /// Like [`Self::add`]. A request is repeated at once if its node has become worth more effort.
     pub fn add_with_login(
         &mut self,
         key: EvidenceKey,
@@ -270,7 +284,7 @@ impl<'a> Plan<'a> {
                 }
             }
         }
-        self.sent.insert(key, Sent { at: now, pending: Some(self.batch.time_limit) });
+        self.sent.insert(key, Sent { at: now, login, pending: Some(self.batch.time_limit) });
         self.batch.requests.push(request);
     }
 
@@ -283,8 +297,10 @@ impl<'a> Plan<'a> {
             Budget::Quotas(spent) => {
                 let has_room =
                     |(quota, size): &(Quota, usize)| spent.get(quota).map_or(0, Vec::len) < *size;
-                self.sent.get(key).is_none_or(|sent| !is_within(sent.at, limit.pause, self.cx.now))
-                    && limit.quotas.iter().all(has_room)
+                let is_due = |sent: &Sent| {
+                    sent.login < login || !is_within(sent.at, limit.pause, self.cx.now)
+                };
+                self.sent.get(key).is_none_or(is_due) && limit.quotas.iter().all(has_room)
             }
         }
     }

@@ -8,14 +8,16 @@ mod hosts;
 mod investigation;
 mod needs;
 mod request;
+mod sites;
 
 use std::{collections::BTreeSet, time::Duration};
 
 pub(super) use self::needs::has_tcp_route;
 pub use self::{
-    investigation::{BACKGROUND_TIME_LIMIT, Batch, Investigation, Situation, Watchlist},
+    investigation::{BACKGROUND_TIME_LIMIT, Batch, Investigation, SiteWatch, Situation, Watchlist},
     needs::evidence_task,
     request::{EvidenceKey, EvidenceRequest, MAX_TASK_OUTPUTS},
+    sites::SiteQuery,
 };
 use crate::cluster::{Service, ServiceId, Since, Store};
 
@@ -27,10 +29,14 @@ pub const RECENT_PERIOD: Duration = Duration::from_secs(15 * 60);
 pub enum Depth {
     /// The nodes, if a route depends on a standalone proxy or on the routing mesh.
     Entrances,
+    /// All nodes, because a standalone container may publish a port.
+    Nodes,
     /// The entrances, and the sockets that the routes lead to.
     Routes,
     /// Only evidence about the existing problems.
     Light,
+    /// Also one request to each site.
+    Sites,
     /// Also the sockets and the recent errors of the services.
     Full(Scope),
 }
@@ -44,11 +50,17 @@ pub struct Scope {
     /// True to also read the nodes and, after the services in question, all others. The fault of a
     /// server often shows only in the log of a client.
     pub is_cluster_wide: bool,
+    pub requests_sites: bool,
 }
 
 impl Default for Scope {
     fn default() -> Self {
-        Self { services: None, since: Since::Ago(RECENT_PERIOD), is_cluster_wide: true }
+        Self {
+            services: None,
+            since: Since::Ago(RECENT_PERIOD),
+            is_cluster_wide: true,
+            requests_sites: true,
+        }
     }
 }
 
@@ -59,12 +71,21 @@ impl Scope {
 }
 
 impl Depth {
+    /// Returns the depth for tracing a request to `port`.
+    pub fn of_request(store: &Store, port: u16) -> Self {
+        let mut ports = store.services().flat_map(|service| &service.ports);
+        match ports.any(|published| published.published == u32::from(port)) {
+            true => Self::Entrances,
+            false => Self::Nodes,
+        }
+    }
+
     /// Returns the time after which the rules run with the evidence that has arrived.
     pub fn time_limit(&self) -> Duration {
         Duration::from_secs(match self {
             Self::Light => 3,
-            Self::Entrances => 6,
-            Self::Full(_) => 15,
+            Self::Entrances | Self::Nodes => 6,
+            Self::Sites | Self::Full(_) => 15,
             Self::Routes => 20,
         })
     }

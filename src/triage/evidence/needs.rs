@@ -3,15 +3,17 @@
 use std::{cmp::Reverse, collections::HashSet, time::Duration};
 
 use super::{
-    Depth, EvidenceKey, EvidenceRequest, MAX_TASK_OUTPUTS, Scope, Situation, Watchlist,
+    Depth, EvidenceKey, EvidenceRequest, MAX_TASK_OUTPUTS, Scope, SiteWatch, Situation, Watchlist,
     hosts::{read_entrances, read_hosts},
     investigation::Plan,
     request::MAX_OUTAGE_AGE,
     running_services,
+    sites::{may_repeat, request_sites},
 };
 use crate::{
     cluster::{
-        Host, Login, NodeId, Service, ServiceId, Since, Store, Subject, Task, TaskState, Timestamp,
+        Host, Login, NodeId, Service, ServiceId, Since, Site, Store, Subject, Task, TaskState,
+        Timestamp, is_failure,
     },
     order::Order,
     triage::{Problem, RuleId, Severity, errors::ErrorQuery, upstream::servers_of},
@@ -28,7 +30,17 @@ pub(super) fn of_round(plan: &mut Plan<'_>, depth: &Depth, follows_problems: boo
     let Situation { store, now, is_accessible, .. } = plan.cx;
     match depth {
         Depth::Entrances => read_entrances(plan),
+        Depth::Nodes => read_hosts(plan, Login::Always, |_, _| true),
         Depth::Routes => read_routes(plan),
+        // Cron repeats a check, so its requests count as periodic.
+        Depth::Sites => {
+            request_sites(plan, |_| false, |site| may_repeat(site, store));
+            // A standalone proxy is known only once its node has been read.
+            if store.wiring().routes().iter().any(|route| store.lacks_proxy_service(route)) {
+                read_hosts(plan, Login::IfExpected, |_, _| true);
+            }
+            of_round(plan, &Depth::Light, follows_problems);
+        }
         // A check that runs every minute must not read the same journals each time, so it looks up
         // no outages.
         Depth::Light => {
@@ -39,6 +51,9 @@ pub(super) fn of_round(plan: &mut Plan<'_>, depth: &Depth, follows_problems: boo
             inspect_containers(plan);
         }
         Depth::Full(scope) => {
+            if scope.requests_sites {
+                request_sites_of(plan, scope);
+            }
             if scope.is_cluster_wide {
                 read_volumes(plan, &|_| true);
                 read_hosts(plan, Login::Always, |_, _| true);
@@ -74,7 +89,31 @@ pub(super) fn of_watchlist(plan: &mut Plan<'_>, watchlist: Watchlist) {
     let reads_connected = watchlist.connected_nodes
         || store.wiring().routes().iter().any(|route| store.lacks_proxy_service(route));
     read_hosts(plan, Login::IfConfigured, |node, login| {
-        login > Login::IfConfigured || reads_connected && is_accessible(node)
+        // The collector reads a new node only if the user has configured access to it.
+        let is_new = watchlist.connected_nodes && store.host(node).is_none();
+        login > Login::IfConfigured || is_new || reads_connected && is_accessible(node)
+    });
+    let is_unsettled = |site: &Site| store.site_check(site).is_none_or(|c| is_failure(&c.result));
+    if watchlist.sites != SiteWatch::None {
+        let is_watched = |site: &Site| watchlist.sites == SiteWatch::All || is_unsettled(site);
+        request_sites(plan, |_| false, |site| is_watched(site) && may_repeat(site, store));
+    }
+}
+
+/// Requests every site if a user has asked. The rounds that follow a change repeat, so they request
+/// only the sites that the services in scope may affect.
+fn request_sites_of(plan: &mut Plan<'_>, scope: &Scope) {
+    let store = plan.cx.store;
+    let stack_of = |id: &ServiceId| store.service(id)?.stack.as_ref();
+    let stacks: HashSet<_> = scope.services.iter().flatten().filter_map(stack_of).collect();
+    let is_affected = |site: &Site| {
+        scope.includes(&site.service)
+            || site.entry.as_ref().is_some_and(|entry| scope.includes(&entry.front))
+            || stack_of(&site.service).is_some_and(|stack| stacks.contains(stack))
+    };
+    let is_in_question = |id: &ServiceId| scope.services.is_some() && scope.includes(id);
+    request_sites(plan, is_in_question, |site| {
+        scope.is_cluster_wide || is_affected(site) && may_repeat(site, store)
     });
 }
 

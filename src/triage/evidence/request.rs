@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::Situation;
+use super::{SiteQuery, Situation};
 use crate::{
     cluster::{
         HostQuery, HostReading, Liveness, Login, NodeId, Outage, ServiceId, SocketQuery, Task,
-        TaskId, Timestamp,
+        TaskId, Timestamp, is_failure,
     },
     triage::errors::ErrorQuery,
 };
@@ -15,6 +15,8 @@ use crate::{
 pub const MAX_TASK_OUTPUTS: usize = 40;
 /// The age up to which the cause of an outage is always looked up. No other pause is longer.
 pub(super) const MAX_OUTAGE_AGE: Duration = Duration::from_secs(3_600);
+/// The maximum number of sites that are requested in one round, and by a watcher in one minute.
+const MAX_SITES: usize = 60;
 /// The time before a failed login is tried again. Hosts ban clients that fail often.
 const LOGIN_PAUSE: Duration = Duration::from_secs(15 * 60);
 /// The pause for evidence that decides about a problem.
@@ -35,6 +37,7 @@ pub enum EvidenceRequest {
     Volumes(NodeId),
     Sockets(SocketQuery),
     RecentErrors(Box<ErrorQuery>),
+    Site(Box<SiteQuery>),
 }
 
 /// Identifies a request and its response.
@@ -48,6 +51,7 @@ pub enum EvidenceKey {
     Volumes(NodeId),
     Sockets(ServiceId),
     RecentErrors(ServiceId),
+    Site(String),
 }
 
 impl EvidenceRequest {
@@ -61,6 +65,7 @@ impl EvidenceRequest {
             Self::Volumes(node) => EvidenceKey::Volumes(node.clone()),
             Self::Host(query) => EvidenceKey::Host(query.node.id.clone()),
             Self::OldestEvent(_) => EvidenceKey::OldestEvent,
+            Self::Site(query) => EvidenceKey::Site(query.site.address.clone()),
             Self::Sockets(query) => EvidenceKey::Sockets(query.service.clone()),
             Self::RecentErrors(query) => EvidenceKey::RecentErrors(query.service.clone()),
         }
@@ -83,6 +88,7 @@ pub(super) enum Quota {
     Inspections(ServiceId),
     LogTails,
     Logins(NodeId),
+    Sites,
 }
 
 impl EvidenceKey {
@@ -121,6 +127,9 @@ impl EvidenceKey {
             }
             Self::Volumes(_) => (usize::MAX, LOGIN_PAUSE, Vec::new()),
             Self::Sockets(_) => (usize::MAX, Duration::from_secs(15), Vec::new()),
+            Self::Site(address) => {
+                (MAX_SITES, site_pause(address, cx), vec![(Quota::Sites, MAX_SITES)])
+            }
             // Only a round requests these.
             Self::OldestEvent | Self::RecentErrors(_) => (usize::MAX, Duration::MAX, Vec::new()),
         };
@@ -151,6 +160,11 @@ fn host_pause(id: &NodeId, login: Login, cx: &Situation<'_>) -> Duration {
     }
 }
 
+fn site_pause(address: &str, cx: &Situation<'_>) -> Duration {
+    let check = cx.store.wiring().site(address).and_then(|site| cx.store.site_check(site));
+    Duration::from_secs(if check.is_some_and(|check| is_failure(&check.result)) { 15 } else { 60 })
+}
+
 impl Quota {
     /// Returns true if the request `key`, which was sent `age` ago, still counts toward the quota.
     pub(super) fn counts(&self, key: &EvidenceKey, age: Duration, cx: &Situation<'_>) -> bool {
@@ -160,6 +174,7 @@ impl Quota {
             Self::Inspections(_) => {
                 age < WINDOW && key.task().is_some_and(|task| cx.store.task(task).is_some())
             }
+            Self::Sites => age < Duration::from_secs(60),
             Self::LogTails => age < WINDOW,
             Self::Logins(node) => age < LOGIN_PAUSE && !(cx.is_accessible)(node),
         }

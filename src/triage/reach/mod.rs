@@ -10,8 +10,9 @@ mod url;
 pub use self::{
     query::{QueryError, ReachQuery, TargetUrl},
     service::{ConnectionTest, ServiceTrace},
-    url::{Destination, Exchange, RequestError, Response, UrlTrace},
+    url::{Destination, Exchange, UrlTrace},
 };
+pub use crate::cluster::{RequestError, Response};
 use crate::{
     cluster::{Fault, FaultStage, ListenFault, Service, SocketCheck, StandaloneProxy, Store},
     text::pluralize,

@@ -144,6 +144,13 @@ fn stopped_proxies(store: &Store) -> BTreeMap<&str, (&StandaloneProxy, BTreeSet<
             sites.insert(route.address());
         }
     }
+    // A hosting panel keeps its routes in files, so no label shows that its proxy is needed.
+    let has_other = store.standalone_proxies().any(StandaloneProxy::is_running)
+        || store.services().any(|service| service.wiring.proxy.is_some() && service.wants_tasks());
+    if proxies.is_empty() && !has_other {
+        let failing = store.standalone_proxies().find(|proxy| proxy.is_failing());
+        proxies.extend(failing.map(|proxy| (proxy.service.id.as_str(), (proxy, BTreeSet::new()))));
+    }
     proxies
 }
 
@@ -159,11 +166,11 @@ pub fn proxy_stopped(cx: &Context<'_>) -> Vec<Finding> {
             (true, 1) => (Severity::Critical, "is down"),
             (true, _) => (Severity::Critical, "are down"),
         };
-        let message = format!(
-            "{} {state}: {}",
-            name_list(sites.iter().map(String::as_str)),
-            proxy.describe(store)
-        );
+        let sites = match sites.is_empty() {
+            true => "the sites".to_owned(),
+            false => name_list(sites.iter().map(String::as_str)),
+        };
+        let message = format!("{sites} {state}: {}", proxy.describe(store));
         Finding::new(severity, message, proxy.stopped_at)
             .about(Subject::Node(proxy.node.clone()))
             .explanation("Swarm does not manage this container, and skep has found no other proxy.")

@@ -18,6 +18,7 @@ pub mod placement;
 pub mod placement_diagnosis;
 pub mod quorum;
 pub mod service;
+pub mod sites;
 mod spec_faults;
 pub mod spread;
 mod stated_errors;
@@ -73,6 +74,7 @@ rules! {
     ProxyBroken = "proxy-broken", Wiring, Critical, Standalone, 94, Shared(wiring::proxy_broken), "Traefik can't list the Swarm's services, for example because it runs on a worker";
     ProxyStopped = "proxy-stopped", Container, Critical, Standalone, 94, Shared(containers::proxy_stopped), "a standalone Traefik container is not running, and no other proxy serves its routes; only advice unless every node was read";
     RouteBroken = "route-broken", Wiring, Critical, Standalone, 92, Shared(wiring::route_broken), "a site is down because Traefik drops its router or can't connect to its tasks";
+    SiteFailing = "site-failing", Request, Critical, Standalone, 91, Shared(sites::site_failing), "a site responds to two requests in a row with a 5xx status, or not within eight seconds";
     StaleVolume = "stale-volume", Dependency, Critical, Standalone, 90, Service(transfer::stale_volume), "a task runs on a copy of a volume that a move has superseded or that a transfer has left incomplete";
     ContainerPaused = "container-paused", Container, Critical, Standalone, 88, Shared(containers::paused), "a task's container is paused, although Swarm counts it as running";
     ContainerLeftover = "container-leftover", Container, Critical, Standalone, 86, Shared(containers::leftover), "a container still runs after its task has ended, for example after `docker restart`";
@@ -188,6 +190,7 @@ rules! {
     DependencyUnattached = "dependency-unattached", Wiring, Advice, Advice, 16, Shared(wiring::dependency_unattached), "services that name a service on another network";
     PortClosed = "port-closed", Wiring, Advice, Advice, 16, Shared(wiring::port_closed), "services that listen on only some of their published ports";
     RouteDoubtful = "route-doubtful", Wiring, Advice, Advice, 16, Shared(wiring::route_doubtful), "services whose Traefik labels may not work";
+    ProbeInvalid = "probe-invalid", Request, Advice, Advice, 16, Service(sites::probe_invalid), "services with an invalid skep.probe label";
     NoIpvs = "no-ipvs", Node, Advice, Advice, 21, Node(overlay::no_ipvs), "nodes without IPVS, which virtual IPs and the routing mesh need";
     UpdateFrequent = "update-frequent", Update, Advice, Advice, 16, Service(advice::frequent_updates), "services that were updated ten times or more in the last hour";
     SubnetCoversNodes = "subnet-covers-nodes", Dependency, Advice, Advice, 15, Shared(objects::subnet_covers_nodes), "overlay networks whose subnet contains a node's address";

@@ -4,11 +4,14 @@ use std::sync::Arc;
 
 use super::{Target, format_moment, target::serves_host};
 use crate::{
-    cluster::{Availability, EntryCategory, Node, Route, Store, Subject},
+    cluster::{Availability, EntryCategory, Node, Route, ServiceId, Store, Subject},
     logs::StatedError,
+    text::pluralize,
     triage::{
-        CauseEdge, Context, NextStep, Onset, Problem, RuleId, next_steps,
-        preceding_change::attribution, wording::optional,
+        CauseEdge, Context, Family, NextStep, Onset, Problem, RuleId, next_steps,
+        preceding_change::attribution,
+        rules::sites::{page_title, site_failure},
+        wording::optional,
     },
 };
 
@@ -40,12 +43,18 @@ pub struct Link {
 
 impl Chain {
     pub fn new(cx: &Context<'_>, root: &Arc<Problem>, target: &Target) -> Self {
-        let path = longest_path(cx.store, root, target);
-        let mut links = Vec::from_iter(site_link(cx.store, path[0], target));
-        links.extend(path.iter().map(|problem| problem_link(cx, problem)));
+        let path = longest_path(cx, root, target);
+        let mut links = Vec::from_iter(site_link(cx, path[0], target));
+        // A link shows the site of a problem about requests, and not the problem's own message.
+        let has_site = !links.is_empty();
+        links.extend(path.iter().map(|problem| match problem.rule {
+            RuleId::SiteFailing if has_site => serving_link(cx.store, problem),
+            _ => problem_link(cx, problem),
+        }));
         links.extend(cause_link(cx, root));
 
         let headline = match links.as_slice() {
+            [effect, ..] if root.is_about_requests() => format!("{}.", effect.as_cause),
             [effect, .., cause] => format!("{}, because {}.", effect.as_effect, cause.as_cause),
             _ => format!("{}.", links[0].as_cause),
         };
@@ -71,20 +80,25 @@ impl Chain {
 }
 
 /// Returns the path to `root` that involves the target and starts closest to the users.
-fn longest_path<'p>(store: &Store, root: &'p Problem, target: &Target) -> Vec<&'p Problem> {
+fn longest_path<'p>(cx: &Context<'_>, root: &'p Problem, target: &Target) -> Vec<&'p Problem> {
     let effects =
         root.related.iter().filter(|p| p.subject != root.subject && p.subject.service().is_some());
     let paths = effects.map(|effect| root.path_from(effect));
-    let paths = paths.filter(|path| path.iter().any(|problem| target.has(store, problem)));
+    let paths = paths.filter(|path| path.iter().any(|problem| target.has(cx.store, problem)));
     // The last of equal paths wins, and the worst problem is listed first.
     let longest =
-        paths.rev().max_by_key(|path| (site_link(store, path[0], target).is_some(), path.len()));
+        paths.rev().max_by_key(|path| (site_link(cx, path[0], target).is_some(), path.len()));
     longest.unwrap_or_else(|| vec![root])
 }
 
 /// Returns the site that is down because of `problem`.
-fn site_link(store: &Store, problem: &Problem, target: &Target) -> Option<Link> {
-    let service = problem.subject.service().filter(|_| problem.is_service_down())?;
+fn site_link(cx: &Context<'_>, problem: &Problem, target: &Target) -> Option<Link> {
+    let (store, service) = (cx.store, problem.subject.service()?);
+    if !problem.is_service_down() {
+        // The message about a faulty route already starts with its site.
+        let names_site = problem.family() == Family::Wiring;
+        return failing_site_link(cx, service, target).filter(|_| !names_site);
+    }
     let is_asked_for = |route: &&Route| match target {
         Target::Site { host, .. } => serves_host(route, host),
         _ => true,
@@ -94,6 +108,26 @@ fn site_link(store: &Store, problem: &Problem, target: &Target) -> Option<Link> 
     let site = routes.filter(is_asked_for).find_map(Route::router)?.address();
     let text = format!("Traefik has no stable task of {} to send requests to", problem.object);
     Some(Link::new(&site, "is down", text))
+}
+
+/// Returns a site of `service` that has failed skep's requests, preferably the one in question.
+fn failing_site_link(cx: &Context<'_>, service: &ServiceId, target: &Target) -> Option<Link> {
+    let sites = cx.store.wiring().sites().iter().filter(|site| site.service == *service);
+    let failures = sites.filter_map(|site| Some((site, site_failure(cx, site)?)));
+    let (site, check) = failures.min_by_key(|(site, _)| {
+        !matches!(target, Target::Site { host, .. } if site.host.as_ref() == Some(host))
+    })?;
+    let link = Link::new(&site.address, &check.to_string(), check.to_string());
+    let as_effect = format!("{} fails", site.address);
+    Some(Link { as_effect, logged_error: page_title(check), ..link })
+}
+
+/// Returns the link of a service about which nothing is known, except that its site fails.
+fn serving_link(store: &Store, problem: &Problem) -> Link {
+    let running = problem.subject.service().map_or(0, |id| store.tally(id).running);
+    let text =
+        format!("serves the site with {}", pluralize(running, "running task", "running tasks"));
+    Link::new(&problem.object, &text, text.clone())
 }
 
 fn problem_link(cx: &Context<'_>, problem: &Problem) -> Link {
@@ -137,7 +171,11 @@ fn cause_link(cx: &Context<'_>, root: &Problem) -> Option<Link> {
             let condition = fault.to_string();
             Some(Link::new(&cx.store.service(id)?.name, &condition, condition.clone()))
         }
-        CauseEdge::NoAddress(_) | CauseEdge::Stop { .. } | CauseEdge::Quorum => None,
+        CauseEdge::NoAddress(_)
+        | CauseEdge::Stop { .. }
+        | CauseEdge::Backend(_)
+        | CauseEdge::Proxy(_)
+        | CauseEdge::Quorum => None,
     }
 }
 

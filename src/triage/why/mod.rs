@@ -23,7 +23,9 @@ use super::{
     reach::{PROXY_ERROR, ReachReport, Verdict},
 };
 use crate::{
-    cluster::{RunningError, Service, Since, Store, Subject, Timestamp, traefik_name},
+    cluster::{
+        RunningError, Service, Since, Site, SiteTally, Store, Subject, Timestamp, traefik_name,
+    },
     order::Order,
 };
 
@@ -38,14 +40,17 @@ pub struct Explanation {
     pub target: Option<String>,
     /// The problems, most relevant first.
     pub chains: Vec<Chain>,
+    /// The sites of the target.
+    pub sites: Vec<Site>,
+    pub site_tally: SiteTally,
     /// The trace of a request, if the target is a URL.
     pub request: Option<ReachReport>,
     /// Facts that are not problems, but may be what the user is looking for.
     pub notes: Vec<String>,
     pub idle_copies: Vec<IdleCopy>,
-    /// Without a problem, the most frequent errors, each with the name of its service.
+    /// Without a cause, the most frequent errors, each with the name of its service.
     pub errors: Vec<(Arc<str>, RunningError)>,
-    /// Without a problem, the last changes, newest first.
+    /// Without a cause, the last changes, newest first.
     pub changes: Vec<LastChange>,
     pub coverage: Coverage,
     now: Timestamp,
@@ -80,7 +85,11 @@ impl Explanation {
                 nearby.push(Chain::new(cx, root, &Target::Cluster));
             }
         }
+        let sites = store.wiring().sites().iter().filter(|site| scope.includes(&site.service));
+        let sites = Vec::from_iter(sites.cloned());
         let mut explanation = Self {
+            site_tally: SiteTally::of(sites.iter().map(|site| store.site_state(site, cx.now))),
+            sites,
             target: target.name(store),
             chains: Vec::new(),
             request,
@@ -91,8 +100,17 @@ impl Explanation {
             coverage: Coverage::new(cx, &scope),
             now: cx.now,
         };
+        let unexplained = own.iter().filter(|chain| chain.root.is_about_requests());
+        let services =
+            Vec::from_iter(unexplained.filter_map(|c| c.root.subject.service().cloned()));
         if own.is_empty() {
             explanation.find_leads(store, target);
+        } else if !services.is_empty() {
+            // The cause of failing requests often lies in another service of the same stack.
+            let stacks = services.iter().filter_map(|id| store.service(id)?.stack.as_deref());
+            let siblings = stacks.flat_map(|stack| store.services_named(stack));
+            let services = services.iter().cloned().chain(siblings).collect();
+            explanation.find_leads(store, &Target::Services { name: String::new(), services });
         }
         explanation.chains = [own, nearby].concat();
         explanation

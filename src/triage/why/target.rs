@@ -1,6 +1,6 @@
 //! Finds the object that the user asks about, and the services and problems that concern it.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 use crate::{
     cluster::{Availability, NodeId, Route, ServiceId, Since, Store, Subject},
@@ -50,13 +50,20 @@ impl Target {
         if name.len() > MAX_NAME_BYTES {
             return Err(TargetError::TooLong);
         }
-        let services = store.services_named(name);
+        // People write a service as `shop_db:5432`, and complete a stack to `shop/`.
+        let without_port = name.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
+        let bare = without_port.map_or(name, |(bare, _)| bare).trim_end_matches('/');
+        let services = store.services_named(bare);
         if !services.is_empty() {
-            return Ok(Self::Services { name: name.to_owned(), services });
+            return Ok(Self::Services { name: bare.to_owned(), services });
         }
         // A host that has rejoined leaves a stale entry with the same name.
-        let nodes =
-            store.nodes().filter(|node| *node.hostname == *name || node.id.as_str() == name);
+        let nodes = store.nodes().filter(|node| {
+            let has_address = |ip: IpAddr| node.ip_addresses().any(|own| own == ip);
+            *node.hostname == *name
+                || node.id.as_str() == name
+                || name.parse().is_ok_and(has_address)
+        });
         if let Some(node) = nodes.max_by_key(|node| node.created) {
             return Ok(Self::Node(node.id.clone()));
         }
@@ -116,7 +123,7 @@ impl Target {
             }
             _ => self.services().map(|services| with_dependencies(store, services)),
         };
-        Scope { services, since, is_cluster_wide: true }
+        Scope { services, since, ..Scope::default() }
     }
 
     /// Returns true if the target has `problem` or causes it.
@@ -180,7 +187,13 @@ impl Target {
                 node.hostname, node.availability
             ));
         }
-        if let Self::Site { host, url: None, .. } = self {
+        if let Self::Site { host, url: None, .. } = self
+            && !store
+                .wiring()
+                .sites()
+                .iter()
+                .any(|site| site.host.as_ref() == Some(host) && store.site_check(site).is_some())
+        {
             notes.insert(format!(
                 "No request was sent. To send one, ask about a URL such as https://{host}/"
             ));
@@ -191,6 +204,7 @@ impl Target {
         let is_telling = |problem: &&Problem| match problem.family() {
             Family::Log | Family::Shortage | Family::Container => true,
             _ if matches!(problem.rule, RuleId::NoIpvs | RuleId::UpdateFrequent) => true,
+            Family::Request => true,
             Family::Wiring => *self != Self::Cluster,
             _ => false,
         };

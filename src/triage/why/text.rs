@@ -101,7 +101,9 @@ impl Explanation {
                 ),
             ),
         };
-        page.add(LineStyle::Headline(severity), "", &headline);
+        let tally =
+            self.site_tally.describe().map(|tally| format!(" {tally}.")).unwrap_or_default();
+        page.add(LineStyle::Headline(severity), "", &format!("{headline}{tally}"));
         page.end_paragraph();
     }
 
@@ -186,6 +188,10 @@ impl Explanation {
             format_moment(coverage.since, self.now),
         );
         page.add(LineStyle::Footnote, "", &text);
+        // A headline without a problem has the same numbers.
+        if let Some(tally) = self.site_tally.describe().filter(|_| self.severity().is_some()) {
+            page.add(LineStyle::Footnote, "", &format!("{tally}."));
+        }
         if let Some(at) = coverage.events_since {
             page.add(
                 LineStyle::Footnote,

@@ -28,6 +28,10 @@ use crate::{
     grant::ClusterNo,
     session::{Command, SessionEvent},
     triage::Severity,
+    triage::{
+        SiteRequests,
+        evidence::{SiteWatch, Watchlist},
+    },
     ui::{
         app::{
             cluster::Cluster,
@@ -349,7 +353,13 @@ impl App {
             self.clusters[index].model.live_mut().forget_recent_errors();
         }
         let shows_routes = is_shown && self.layers[index].screens.view == View::Routes;
-        self.clusters[index].model.watcher.watch(|list| list.routes = shows_routes);
+        let sites = match self.clusters[index].settings.thresholds.site_requests {
+            SiteRequests::Never => SiteWatch::None,
+            _ if is_on_wall => SiteWatch::All,
+            _ => SiteWatch::Failing,
+        };
+        let watchlist = Watchlist { connected_nodes: true, routes: shows_routes, sites };
+        self.clusters[index].model.watcher.watch(watchlist);
         self.clusters[index].derive(now);
         if is_shown {
             self.clusters[index].follow_up();

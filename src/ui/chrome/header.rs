@@ -9,9 +9,10 @@ use ratatui::{
 };
 
 use crate::{
-    cluster::{StatePart, describe_clock_skew},
+    cluster::{HostReading, StatePart, describe_clock_skew},
     config::Slot,
     session::{Reachability, Transport},
+    text::pluralize,
     ui::{
         app::cluster::Cluster,
         input::actions::ActionKind,
@@ -360,10 +361,25 @@ pub(in crate::ui) fn draw_strip(cluster: &Cluster, frame: &mut Frame<'_>, area: 
     frame.render_widget(line, area);
 }
 
+/// Describes the nodes that skep has failed to read. A paused or leftover container shows only there.
+fn unread_nodes(cluster: &Cluster) -> Option<String> {
+    let hosts = cluster.model.store().hosts().filter(|(node, _)| !node.is_embedded());
+    let mut reasons = hosts.filter_map(|(_, host)| match &host.reading {
+        HostReading::Unreadable(reason) => Some(reason),
+        HostReading::Contents(_) | HostReading::Lost(_) => None,
+    });
+    let reason = reasons.next()?;
+    Some(format!(
+        "containers not read on {}: {reason}",
+        pluralize(1 + reasons.count(), "node", "nodes")
+    ))
+}
+
 fn problem_line(cluster: &Cluster, available: usize) -> Line<'static> {
     let Some(worst) = cluster.active_problems().next() else {
         let unavailable = cluster.model.store().unavailable();
-        let message = text::clean(&unavailable.summary().unwrap_or_default()).into_owned();
+        let message = unavailable.summary().or_else(|| unread_nodes(cluster)).unwrap_or_default();
+        let message = text::clean(&message).into_owned();
         let slot = if unavailable.has_read_errors() { Slot::Warn } else { Slot::Dim };
         return Line::styled(
             format!(" {}", text::truncate(&message, available)),

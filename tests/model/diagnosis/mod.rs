@@ -22,6 +22,7 @@ pub mod resolved_failures;
 pub mod restart_policy;
 pub mod rollbacks;
 pub mod rules;
+pub mod sites;
 mod traefik;
 pub mod triage;
 pub mod updates;

@@ -175,6 +175,19 @@ fn stopped_proxy_is_critical_only_if_no_other_can_exist() {
 }
 
 #[test]
+fn proxy_without_route_labels_is_a_problem_only_if_it_is_the_only_one_and_fails() {
+    let severity = |state, others: &[serde_json::Value]| {
+        let Setup(_, mut contents) = rule_scenario(RuleId::ProxyStopped).unwrap();
+        let proxy = &mut contents.standalone[0];
+        (proxy.container.state, proxy.error) = (container(state).state, "".into());
+        Setup(swarm(others), contents).severity(RuleId::ProxyStopped)
+    };
+    assert_eq!(severity("restarting", &[]), Some(Severity::Critical));
+    assert_eq!(severity("exited", &[]), None, "it was stopped on purpose");
+    assert_eq!(severity("restarting", &[traefik_3()]), None);
+}
+
+#[test]
 fn missing_ipvs_is_not_reported_if_nothing_needs_it() {
     assert_eq!(
         Setup(one_node(), rule_scenario(RuleId::NoIpvs).unwrap().1).severity(RuleId::NoIpvs),

@@ -14,7 +14,7 @@ use skep::{
 
 use crate::{
     cluster_fixture::{Cluster, NOW, ago, cluster, drift, unfinished},
-    diagnosis::{node_evidence, overlay, usage, why},
+    diagnosis::{node_evidence, overlay, sites, usage, why},
     overlay_fixture::overlay_cluster,
 };
 
@@ -116,6 +116,7 @@ impl Scenario {
             return setup.evidence();
         }
         match rule {
+            RuleId::SiteFailing => sites::failure(),
             RuleId::PeerMissing => overlay::lost_peer().into(),
             RuleId::AddressExhaustion => {
                 vec![(Delta::Networks(cluster().network("back", "10.9.0.0/29").networks), NOW)]
@@ -188,6 +189,8 @@ pub fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
         (RuleId::QuorumLost, with(healthy_cluster(), |c| { set_reachability(c, 1, Reachability::Unreachable); set_reachability(c, 2, Reachability::Unreachable); }).into(), "1 of 3 managers reachable, 2 needed (lost: m2, m3)"),
         (RuleId::ProxyBroken, crate::diagnosis::wiring::rule_scenario(RuleId::ProxyBroken).into(), "swarmMode"),
         (RuleId::RouteBroken, crate::diagnosis::wiring::rule_scenario(RuleId::RouteBroken).into(), "shop.example"),
+        (RuleId::SiteFailing, sites::shop().into(), "shop.example returns 502"),
+        (RuleId::ProbeInvalid, sites::with_invalid_probe().into(), "skep.probe"),
         (RuleId::RouteDegraded, crate::diagnosis::wiring::rule_scenario(RuleId::RouteDegraded).into(), "shop.example"),
         (RuleId::RouteDoubtful, crate::diagnosis::wiring::rule_scenario(RuleId::RouteDoubtful).into(), "shop.example"),
         (RuleId::NameAmbiguous, crate::diagnosis::wiring::rule_scenario(RuleId::NameAmbiguous).into(), "shop_db, staging_db"),

@@ -418,6 +418,15 @@ fn part_of_a_password_from_the_spec_is_masked_but_a_plain_word_is_kept() {
 }
 
 #[test]
+fn lowercase_passphrase_from_the_spec_is_masked() {
+    let api = client("shop_api", &["shop_back"], "DB_PASSWORD=correcthorsebattery");
+    let world =
+        World::of(swarm(&[api])).crashing("shop_api", "fatal: rejected correcthorsebattery");
+    let root = &world.why(None).chains[0].root;
+    assert!(root.logged_error.as_ref().unwrap().line.ends_with("rejected <hidden>"));
+}
+
+#[test]
 fn errors_that_began_recently_are_leads_until_they_end() {
     let leads =
         |errors| World { errors, ..backend() }.why(None).services_with_ongoing_errors().len();

@@ -9,7 +9,7 @@
 //! 4. if all requests succeed, nothing claims otherwise.
 //!
 //! It then does the same for the [`faults`] of programs, which only their logs reveal. Finally, it
-//! compares the verdicts on generated [`labels`] with those of Traefik's API.
+//! sends requests to unusual [`sites`], and compares the verdicts on generated [`labels`] with those of Traefik's API.
 //!
 //! The arguments after `wiring` select the mutations whose names contain any of them. Without any,
 //! `SKEP_SWARM=full` runs all, and `SKEP_SWARM=1` runs the sample that `SKEP_SEED` selects. The
@@ -19,6 +19,7 @@ mod faults;
 mod labels;
 mod mutations;
 mod site;
+mod sites;
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -56,7 +57,8 @@ pub fn run(filters: &[String]) -> ExitCode {
     .concat();
     let faults = select(faults::FAULTS.to_vec(), |fault| fault.0, filters, SAMPLE[2]);
     let comparison = select(vec!["generated labels"], |name| *name, filters, 1);
-    let count = mutations.len() + faults.len() + comparison.len();
+    let requests = select(vec!["requests to sites"], |name| *name, filters, 1);
+    let count = mutations.len() + faults.len() + requests.len() + comparison.len();
     assert!(count > 0, "no mutation matches {filters:?}");
     let started_at = Instant::now();
     let lab = Lab::with_size([1, 1]);
@@ -72,6 +74,9 @@ pub fn run(filters: &[String]) -> ExitCode {
     for fault in faults {
         failed += usize::from(!passes(fault.0, || faults::judge(&site, fault)));
         lab.try_docker(1, &["service", "rm", "worker"]);
+    }
+    for name in requests {
+        failed += usize::from(!passes(name, || sites::judge(&mut site)));
     }
     for name in comparison {
         failed += usize::from(!passes(name, || labels::compare(&mut site)));

@@ -31,8 +31,6 @@ pub const KNOWN_MISSES: &[&str] = &[
     "router only for HTTPS",
     "port 80 not published",
     "application scaled to 0",
-    "HTTPS to a plain server",
-    "database removed",
 ];
 
 #[rustfmt::skip]

@@ -85,6 +85,7 @@ impl Stacks {
         db["command"] = json!(["sh", "-c", format!("{SEED}; exec /start")]);
         let mut app = app("shop", "shop");
         app["deploy"]["placement"] = json!({ "constraints": ["node.role==worker"] });
+        app["deploy"]["labels"]["skep.probe"] = "/cgi-bin/page".into();
         Self {
             edge: stack(json!({ "traefik": traefik })),
             shop: stack(json!({ "app": app, "db": db })),

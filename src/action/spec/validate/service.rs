@@ -8,7 +8,7 @@ use super::{ApiVersion, Rejection, network_targets, select, strings, template};
 use crate::{
     action::spec::image::{self, image_of},
     cluster::{
-        Constraint, Store,
+        Constraint, PROBE_LABEL, Probe, Store,
         spec::{Field, Kind, Quantity},
     },
 };
@@ -47,6 +47,9 @@ fn violations(spec: &Value, store: &Store) -> Vec<Rejection> {
     check_targets(container, &mut found);
     check_values(spec, ApiVersion::parse(&store.info().api), &mut found);
     check_ports(&spec["EndpointSpec"], &mut found);
+    let probe = spec["Labels"][PROBE_LABEL].as_str();
+    let invalid = probe.filter(|value| Probe::parse(value) == Probe::Invalid);
+    found.extend(invalid.map(|value| Rejection::InvalidProbe(value.to_owned())));
     let is_job = ["ReplicatedJob", "GlobalJob"].iter().any(|job| !spec["Mode"][job].is_null());
     if is_job && !spec["UpdateConfig"].is_null() {
         found.push(Rejection::JobWithUpdateConfig);

@@ -20,7 +20,7 @@ use hashbrown::HashMap;
 pub(super) use self::labels::is_label;
 use self::{
     backend::{Backend, ProxyService},
-    labels::{Kind, Labels, Object, PORT},
+    labels::{Kind, Labels, Object, PORT, URL},
     router_check::RouterCheck,
 };
 pub use self::{
@@ -131,8 +131,9 @@ impl<'a> Configuration<'a> {
             });
 
         if let Some(entry_points) = proxy.and_then(|(_, proxy)| proxy.entry_points()) {
-            let mut used = entry_points.iter().filter(|entry| router.uses(entry)).peekable();
-            router.has_tls |= used.peek().is_some() && used.all(|entry| entry.has_tls);
+            let used = Vec::from_iter(entry_points.iter().filter(|entry| router.uses(entry)));
+            router.has_entry_middlewares = used.iter().any(|entry| entry.has_middlewares);
+            router.has_tls |= !used.is_empty() && used.iter().all(|entry| entry.has_tls);
         }
 
         let mut own = backend.labels.of_kind(object.protocol, Kind::Service);
@@ -148,8 +149,13 @@ impl<'a> Configuration<'a> {
             target = check.references(target);
             router.only_redirects = check.only_redirects(&router);
             router.redirects_to_https = check.middlewares().any(router_check::redirects_to_https);
+            router.may_use_plugin = check.may_use_plugin(&router);
             faults = check.faults;
         }
+        router.uses_h2c = target.is_some_and(|(_, service)| {
+            let scheme = service.option(URL).or(service.option("loadbalancer.server.scheme"));
+            scheme.is_some_and(|scheme| scheme.starts_with("h2c"))
+        });
         if router.may_be_unused {
             // An invalid label may be the misspelled router that was meant to exist instead.
             let others = faults

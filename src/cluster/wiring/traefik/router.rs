@@ -22,6 +22,12 @@ pub struct Router {
     pub entry_points: Vec<String>,
     pub has_tls: bool,
     pub has_middlewares: bool,
+    /// True if an entry point adds middlewares to the router.
+    pub has_entry_middlewares: bool,
+    /// True unless the router's middlewares are known to include no plugin.
+    pub may_use_plugin: bool,
+    /// True if the backend speaks HTTP/2 without TLS, as gRPC servers do.
+    pub uses_h2c: bool,
     /// True if a middleware answers every request, so that the port is only a placeholder.
     pub only_redirects: bool,
     /// True if a `redirectScheme` middleware sends plain requests to HTTPS.
@@ -64,6 +70,9 @@ impl Router {
             entry_points: object.list("entrypoints").into_iter().map(str::to_owned).collect(),
             has_tls,
             has_middlewares: !object.list("middlewares").is_empty(),
+            has_entry_middlewares: false,
+            may_use_plugin: false,
+            uses_h2c: false,
             only_redirects: false,
             redirects_to_https: false,
             may_be_unused: false,

@@ -146,6 +146,22 @@ impl<'a> RouterCheck<'_, 'a> {
         names.flat_map(|name| self.definitions(Kind::Middleware, name)).map(|(_, object)| object)
     }
 
+    /// Returns true if a middleware is a plugin, or if one that skep can't see may be.
+    pub fn may_use_plugin(&self, router: &Router) -> bool {
+        let has_type = |kind| self.middlewares().any(|object| object.sections().contains(kind));
+        let is_defined = |reference: &&str| {
+            let name = reference.split('@').next().unwrap_or_default();
+            !reference.ends_with("@file") && self.definitions(Kind::Middleware, name).count() > 0
+        };
+        let has_unseen = router.has_entry_middlewares
+            || has_type("chain")
+            || !self.object.list("middlewares").iter().all(is_defined);
+        let may_have_plugins = ["experimental.plugins", "experimental.localplugins"]
+            .iter()
+            .any(|section| self.proxy.1.has_section(section) != Some(false));
+        has_type("plugin") || has_unseen && may_have_plugins
+    }
+
     pub fn only_redirects(&self, router: &Router) -> bool {
         // The proxy has no application of its own to which a request could be passed on.
         let is_on_proxy = self.backend.service.id == self.proxy.0.id;

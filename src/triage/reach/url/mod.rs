@@ -5,14 +5,15 @@ mod response;
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-pub use self::response::{Exchange, RequestError, Response};
+pub use self::response::Exchange;
 use super::{Step, StepKind, StepState, TargetUrl};
 use crate::{
     cluster::{
-        Effect, Entrance, EntryPoint, Fault, FaultKind, Node, NodeState, Port, Protocol, Proxy,
-        PublishMode, Request, Route, Router, RuleError, Service, SocketCheck, Store, Topology,
+        Effect, Entrance, EntryPoint, Fault, FaultKind, Node, Port, Protocol, Proxy, PublishMode,
+        Request, Route, Router, RuleError, Service, SocketCheck, Store, Topology,
     },
     order::Order,
+    text::name_list,
 };
 
 /// The maximum number of hosts that are listed if none matches.
@@ -134,6 +135,10 @@ impl<'s> UrlTrace<'s> {
         let Some((router, proxy)) = router.zip(proxy) else {
             self.route = routers.first().map(|(route, _)| *route);
             return match router {
+                _ if self.enter_container() => {}
+                None if store.wiring().routes().iter().all(|route| route.router().is_none()) => {
+                    self.steps.push(self.unpublished_port());
+                }
                 None => self.steps.push(self.no_route()),
                 Some(_) => {
                     let text = format!(
@@ -189,28 +194,48 @@ impl<'s> UrlTrace<'s> {
         }
     }
 
+    /// Sends the request to a standalone container that publishes the port. Returns false if there
+    /// is none.
+    fn enter_container(&mut self) -> bool {
+        let port = self.url.port();
+        let publisher = self.store.hosts().find_map(|(node, host)| {
+            let mut standalone = host.contents()?.containers.iter().filter(|c| c.task.is_none());
+            Some((node, standalone.find(|c| c.ports.iter().any(|p| p.published == Some(port)))?))
+        });
+        let Some((node, container)) = publisher else { return false };
+        let text =
+            format!("the container {} on {} publishes port {port}", container.name, node.hostname);
+        self.note(StepKind::Entry, StepState::Ok, text);
+        (self.destination, self.route) = (Some(Destination { node, port }), None);
+        true
+    }
+
+    /// Returns the step for a port that nothing is known to publish, on a Swarm without routers.
+    fn unpublished_port(&self) -> Step {
+        let (store, port) = (self.store, self.url.port());
+        let published = store.wiring().routes().iter().filter_map(|route| {
+            Some(format!("{}{}", store.service(&route.service)?.name, route.address()))
+        });
+        let published = Vec::from_iter(published);
+        let fix = match published.is_empty() {
+            true => String::new(),
+            false => format!("These are published: {}.", name_list(published.iter().map(|p| &**p))),
+        };
+        Step::failed(StepKind::Entry, format!("no service publishes port {port}"), fix)
+    }
+
     /// Follows the request from `port` into `front`.
     fn arrive(&mut self, front: &'s Service, port: &Port, routers: &[(&'s Route, &'s Router)]) {
         let store = self.store;
-        let is_candidate = |node: &&Node| {
-            let runs_here = |task| store.is_serving(task) && task.node.as_ref() == Some(&node.id);
-            node.state == NodeState::Ready
-                && (port.mode != PublishMode::Host || store.tasks_of(&front.id).any(runs_here))
-        };
-        let node = match store.standalone_proxy(&front.id) {
-            // The request is sent even to a stopped container's port, which another proxy may have taken.
-            Some(container) => {
-                self.steps.push(Step::standalone_proxy(container, store));
-                store.node(&container.node)
-            }
-            None => {
-                let kind =
-                    if front.wiring.proxy.is_some() { StepKind::Proxy } else { StepKind::Tasks };
-                self.steps.push(Step::tasks(kind, front, store));
-                let nodes = store.nodes().filter(is_candidate).filter(|_| !self.has_failed());
-                nodes.min_by_key(|n| (n.id.as_str() != &*store.info().manager_id, &n.hostname))
-            }
-        };
+        let container = store.standalone_proxy(&front.id);
+        let kind = if front.wiring.proxy.is_some() { StepKind::Proxy } else { StepKind::Tasks };
+        self.steps.push(match container {
+            Some(container) => Step::standalone_proxy(container, store),
+            None => Step::tasks(kind, front, store),
+        });
+        // The request is sent even to a stopped container's port, which another proxy may have taken.
+        let node =
+            store.entry_node(&front.id, port).filter(|_| container.is_some() || !self.has_failed());
         let number = u16::try_from(port.published).ok();
         self.destination = node.zip(number).map(|(node, port)| Destination { node, port });
         (self.front, self.uses_mesh) = (Some(front), port.mode != PublishMode::Host);

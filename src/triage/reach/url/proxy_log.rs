@@ -2,7 +2,7 @@
 
 use super::UrlTrace;
 use crate::{
-    cluster::{Node, Service, Timestamp, traefik_name},
+    cluster::{Node, RequestError, Service, Timestamp, traefik_name},
     logs::ProxyError,
     triage::reach::{PROXY_ERROR, Step, StepKind, StepState},
 };
@@ -25,7 +25,7 @@ impl<'s> UrlTrace<'s> {
         let is_rejected = self
             .exchange
             .as_ref()
-            .is_some_and(|e| matches!(e.result, Err(super::RequestError::Protocol(_))));
+            .is_some_and(|e| matches!(e.result, Err(RequestError::Protocol(_))));
         (self.may_be_unrouted() || is_rejected) && !self.has_failed()
     }
 

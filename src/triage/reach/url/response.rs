@@ -2,7 +2,7 @@
 
 use super::{Destination, UrlTrace};
 use crate::{
-    cluster::{FaultStage, ProbeOutput, Service},
+    cluster::{FaultStage, ProbeOutput, RequestError, Response, Service},
     triage::{
         network_check::IssueKind,
         reach::{ConnectionTest, ReachReport, Step, StepKind, StepState, TargetUrl, Verdict},
@@ -18,26 +18,6 @@ pub struct Exchange {
     pub result: Result<Response, RequestError>,
     /// The reason that a browser would reject the server's certificate.
     pub certificate_error: Option<String>,
-}
-
-/// The head of a response.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Response {
-    pub status: u16,
-    /// The target of a redirect.
-    pub location: Option<String>,
-    pub content_length: Option<u64>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RequestError {
-    /// skep could not send the request, for a reason that says nothing about the site.
-    NotSent(String),
-    Refused,
-    /// The connection was accepted, but no response arrived in time.
-    TimedOut,
-    /// The server closed the connection or doesn't speak the protocol.
-    Protocol(String),
 }
 
 impl<'s> UrlTrace<'s> {
@@ -252,7 +232,7 @@ impl<'s> UrlTrace<'s> {
             500.. if self.route.is_none() => {
                 Step::failed(kind, text, format!("See the logs of {front} and of {backend}."))
             }
-            502 | 504 => {
+            502 | 504 if has_router => {
                 let fix =
                     format!("Check the scheme that {front} uses for {backend}, and their logs.");
                 Step::failed(kind, text, fix)

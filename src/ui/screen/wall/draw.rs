@@ -16,6 +16,7 @@ use super::{
     usage,
 };
 use crate::{
+    cluster::SiteTally,
     config::{Slot, WallPage},
     ui::{
         app::cluster::Cluster,
@@ -178,10 +179,21 @@ fn draw_heading(
         return;
     }
     let when = if watcher.is_stale() { format!("{age} ago: ") } else { String::new() };
-    let counts =
-        format!("{when}nodes {}  services {}", nodes_ready(store), assessment.healthy_services());
-    let variants =
-        [format!("{counts}  tasks {}", tasks_running(store)), counts, when.replace(": ", "")];
+    let SiteTally { working, failing, untested } = store.site_tally(cluster.manager_now());
+    let (sites, untested) = match (working + failing, untested) {
+        (0, 0) => Default::default(),
+        (0, _) => ("sites ?  ".to_owned(), String::new()),
+        (tested, 0) => (format!("sites {working}/{tested}  "), String::new()),
+        (tested, _) => (format!("sites {working}/{tested} "), format!("+{untested}?  ")),
+    };
+    let (nodes, services) = (nodes_ready(store), assessment.healthy_services());
+    let start = format!("{when}{sites}{untested}");
+    let counts = format!("{start}nodes {nodes}  services {services}");
+    let variants = [
+        format!("{counts}  tasks {}", tasks_running(store)),
+        counts,
+        start.replace(": ", " ").trim_end().to_owned(),
+    ];
     if let Some(counts) = variants.into_iter().find(|counts| text::width(counts) <= free) {
         let counts = Span::styled(counts, cluster.style(Slot::Text));
         Line::from(counts).right_aligned().render(area, buf);

@@ -135,7 +135,7 @@ impl Status {
                 R::QuorumLost => "NO QUORUM",
                 R::QuorumRisk => "AT RISK",
                 R::ServiceDown | R::NodeDown | R::NodeDisconnected => "DOWN",
-                R::ProxyBroken | R::RouteBroken => "SITE DOWN",
+                R::ProxyBroken | R::RouteBroken | R::SiteFailing => "SITE DOWN",
                 R::StaleVolume => "OLD DATA",
                 R::UpdatePaused | R::RollbackPaused | R::UpdateEndless => "FAILING",
                 R::UpdateStuck | R::UpdateSlow => "STUCK",

@@ -1,0 +1,231 @@
+//! The responses to skep's requests, and whether they show that a site works.
+
+use std::{fmt, time::Duration};
+
+use super::{
+    DataKind, EVIDENCE_VALIDITY, Node, NodeState, Port, PublishMode, ServiceId, Site, Store, Task,
+    Timestamp,
+};
+use crate::{logs::Quote, text::pluralize};
+
+/// How long a proxy may keep sending requests to a task that has been replaced. Traefik reads the
+/// tasks every 15 seconds.
+const SETTLE_TIME: Duration = Duration::from_secs(30);
+
+/// What skep keeps of a response.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Response {
+    pub status: u16,
+    /// The target of a redirect.
+    pub location: Option<String>,
+    /// The length that the headers state, or else the number of bytes that were read.
+    pub content_length: Option<u64>,
+    /// The time until the headers arrived.
+    pub duration: Duration,
+    /// The title of an error page. Like a log line, it must stay off the wall, alerts and metrics.
+    pub title: Option<Quote>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RequestError {
+    /// skep could not send the request, for a reason that says nothing about the site.
+    NotSent(String),
+    Refused,
+    /// The connection was accepted, but no response arrived in time.
+    TimedOut,
+    /// The server closed the connection or doesn't speak the protocol.
+    Protocol(String),
+}
+
+pub type RequestResult = Result<Response, RequestError>;
+
+/// Returns true for a server error, and for a request that got no response in time.
+pub fn is_failure(result: &RequestResult) -> bool {
+    matches!(result, Ok(Response { status: 500.., .. }) | Err(RequestError::TimedOut))
+}
+
+/// The latest result for one site. A failure has been confirmed by a second request.
+#[derive(Clone, Debug)]
+pub struct SiteCheck {
+    pub result: RequestResult,
+    pub at: Timestamp,
+    /// True if the failure is of the kind that a replacement of tasks causes for a moment.
+    pub is_transient: bool,
+}
+
+impl SiteCheck {
+    /// Returns true if the site has turned skep away. Further requests could get the sender banned.
+    pub fn was_rejected(&self) -> bool {
+        matches!(self.result, Ok(Response { status: 401 | 403 | 429, .. }))
+    }
+
+    /// Returns true if the result shows that the site fails for its users.
+    pub fn shows_failure(&self, site: &Site) -> bool {
+        // A proxy such as HAProxy responds with 503 to a request for a host that it doesn't know.
+        let may_be_unknown_host =
+            site.is_assumed && matches!(self.result, Ok(Response { status: 503, .. }));
+        is_failure(&self.result) && !self.is_transient && !may_be_unknown_host
+    }
+}
+
+/// Formats the result as the text that follows the site's address.
+impl fmt::Display for SiteCheck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.result {
+            Ok(response) => write!(f, "returns {}", response.status),
+            Err(RequestError::TimedOut) => f.write_str("does not respond"),
+            Err(RequestError::Refused) => f.write_str("refuses skep's connection"),
+            Err(RequestError::Protocol(reason)) => write!(f, "sends no valid response ({reason})"),
+            Err(RequestError::NotSent(reason)) => write!(f, "was not requested ({reason})"),
+        }?;
+        f.write_str(if self.is_transient { " while its tasks are changing" } else { "" })
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SiteState {
+    Works,
+    Fails,
+    Untested,
+}
+
+impl SiteState {
+    /// Returns the value in JSON output.
+    pub fn id(self) -> &'static str {
+        match self {
+            Self::Works => "works",
+            Self::Fails => "fails",
+            Self::Untested => "untested",
+        }
+    }
+}
+
+/// The number of sites in each state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SiteTally {
+    pub working: usize,
+    pub failing: usize,
+    pub untested: usize,
+}
+
+impl SiteTally {
+    pub fn of(states: impl Iterator<Item = SiteState>) -> Self {
+        let mut tally = Self::default();
+        for state in states {
+            *match state {
+                SiteState::Works => &mut tally.working,
+                SiteState::Fails => &mut tally.failing,
+                SiteState::Untested => &mut tally.untested,
+            } += 1;
+        }
+        tally
+    }
+
+    /// Returns a clause such as `2 sites work, 1 is untested`, or `None` if there are no sites.
+    pub fn describe(self) -> Option<String> {
+        let counts = [
+            (self.working, "works", "work"),
+            (self.failing, "fails", "fail"),
+            (self.untested, "is untested", "are untested"),
+        ];
+        let present = counts.into_iter().filter(|(count, ..)| *count > 0).enumerate();
+        let parts = present.map(|(index, (count, one, many))| match index {
+            0 => pluralize(count, &format!("site {one}"), &format!("sites {many}")),
+            _ => pluralize(count, one, many),
+        });
+        Some(Vec::from_iter(parts).join(", ")).filter(|text| !text.is_empty())
+    }
+}
+
+impl Store {
+    /// Returns the latest result for `site`, however old it is.
+    pub fn site_check(&self, site: &Site) -> Option<&SiteCheck> {
+        self.site_checks.get(&site.address)
+    }
+
+    pub fn site_state(&self, site: &Site, now: Timestamp) -> SiteState {
+        let check = self.site_check(site).filter(|check| check.at.age(now) < EVIDENCE_VALIDITY);
+        match check.map(|check| (check, &check.result)) {
+            None => SiteState::Untested,
+            Some((_, Ok(Response { status: 200..300, .. }))) => SiteState::Works,
+            // Only the application can have sent this redirect.
+            Some((_, Ok(Response { status: 300..400, .. }))) if !site.has_middlewares => {
+                SiteState::Works
+            }
+            Some((check, _)) if check.shows_failure(site) || self.has_evident_fault(site) => {
+                SiteState::Fails
+            }
+            Some(_) => SiteState::Untested,
+        }
+    }
+
+    pub fn site_tally(&self, now: Timestamp) -> SiteTally {
+        SiteTally::of(self.wiring().sites().iter().map(|site| self.site_state(site, now)))
+    }
+
+    /// Returns true if the specs, the tasks or the sockets show that `site` can't work. Other rules
+    /// report such a fault, and it removes the doubt about a 404 or a failed connection.
+    fn has_evident_fault(&self, site: &Site) -> bool {
+        let front = site.entry.as_ref().and_then(|e| Some((self.service(&e.front)?, &e.port)));
+        site.is_down
+            || self.tally(&site.service).running == 0
+            || front.is_some_and(|(front, port)| {
+                self.tally(&front.id).running == 0
+                    || self.sockets(front).is_some_and(|(s, _)| s.fault_on(port.target).is_some())
+            })
+    }
+
+    /// Returns the node on which `front` accepts connections to `port`, preferably the manager.
+    pub fn entry_node(&self, front: &ServiceId, port: &Port) -> Option<&Node> {
+        if let Some(container) = self.standalone_proxy(front) {
+            return self.node(&container.node);
+        }
+        let nodes: Vec<&Node> = match port.mode {
+            PublishMode::Host => {
+                let tasks = self.tasks_of(front).filter(|task| self.is_serving(task));
+                tasks.filter_map(|task| self.node(task.node.as_ref()?)).collect()
+            }
+            _ => self.nodes().filter(|node| node.state == NodeState::Ready).collect(),
+        };
+        nodes.into_iter().min_by_key(|n| (n.id.as_str() != &*self.info().manager_id, &n.hostname))
+    }
+
+    pub(super) fn record_site(
+        &mut self,
+        address: String,
+        mut result: RequestResult,
+        at: Timestamp,
+    ) {
+        let Some(site) = self.wiring().site(&address).cloned() else { return };
+        if let (Ok(response), Some(service)) = (&mut result, self.service(&site.service)) {
+            super::SpecSecrets::of(service).hide_in(response.title.iter_mut());
+        }
+        let was_failing = self.site_check(&site).is_some_and(|check| check.shows_failure(&site));
+        let is_gateway_error =
+            matches!(result, Ok(Response { status: 502..=504, .. }) | Err(RequestError::TimedOut));
+        let is_transient = is_gateway_error && !was_failing && self.is_settling(&site, at);
+        let check = SiteCheck { result, at, is_transient };
+        self.dirty.swarm |= was_failing || check.shows_failure(&site);
+        self.bump_revision(DataKind::Swarm);
+        let mut checks = std::mem::take(&mut self.site_checks);
+        if checks.len() >= self.wiring().sites().len() && !checks.contains_key(&address) {
+            checks.retain(|address, _| self.wiring().site(address).is_some());
+        }
+        checks.insert(address, check);
+        self.site_checks = checks;
+    }
+
+    /// Returns true if the site's service or its proxy has changed so recently that the proxy may
+    /// not know yet.
+    fn is_settling(&self, site: &Site, now: Timestamp) -> bool {
+        let is_recent = |at: Option<Timestamp>| at.is_some_and(|at| at.age(now) < SETTLE_TIME);
+        let is_changing = |task: &Task| match self.is_running(task) {
+            true => is_recent(task.since) || !task.is_wanted(),
+            false => is_recent(task.since) && !task.failed(),
+        };
+        let front = site.entry.as_ref().map(|entry| &entry.front);
+        front.into_iter().chain([&site.service]).filter_map(|id| self.service(id)).any(|service| {
+            is_recent(self.spec_changed_at(service)) || self.tasks_of(&service.id).any(is_changing)
+        })
+    }
+}

@@ -1,0 +1,220 @@
+//! Derives the sites from the routes: the hosts and paths to which skep may send a request.
+
+use std::collections::BTreeMap;
+
+use super::{Entrance, EntryPoint, Protocol, Request, Route, Router, Topology};
+use crate::{
+    cluster::{Port, PublishMode, Service, ServiceId},
+    text::is_valid_host,
+};
+
+pub const PROBE_LABEL: &str = "skep.probe";
+const MAX_PATH_BYTES: usize = 1_024;
+/// The container ports of SSH and of common databases, which are sometimes published on 443 to pass
+/// a firewall.
+const NON_HTTP_PORTS: [u32; 6] = [22, 1433, 3306, 5432, 6379, 27017];
+
+/// A host and path that a route serves, or a published port that serves HTTP.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Site {
+    /// Identifies the site, as in `shop.example/api` or `shop_web:8080`.
+    pub address: String,
+    pub service: ServiceId,
+    /// The host name in lowercase, or `None` for a published port.
+    pub host: Option<String>,
+    /// The path and the query to request.
+    pub path: String,
+    /// Where the request is sent, or `None` if no published port is known to lead to the site.
+    pub entry: Option<SiteEntry>,
+    /// True if the proxy may respond to a request itself, for example with a redirect.
+    pub has_middlewares: bool,
+    /// True if a request may pass a Traefik plugin, which could wake a service or ban the sender.
+    pub may_use_plugin: bool,
+    /// True if the specs prove that all requests fail.
+    pub is_down: bool,
+    /// True if only the number of the port suggests that the site exists.
+    pub is_assumed: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SiteEntry {
+    /// The service or the standalone proxy that publishes the port.
+    pub front: ServiceId,
+    pub port: Port,
+    pub is_https: bool,
+}
+
+/// The value of the label `skep.probe`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Probe<'a> {
+    Off,
+    Path(&'a str),
+    /// A published port and a path.
+    Port(u32, &'a str),
+    /// The value is neither `off` nor `[:PORT]/PATH`, or its port is not published.
+    Invalid,
+}
+
+impl<'a> Probe<'a> {
+    pub fn parse(value: &'a str) -> Self {
+        let (before, path) = value.split_at(value.find('/').unwrap_or(value.len()));
+        match before.strip_prefix(':').and_then(|number| number.parse::<u16>().ok()) {
+            _ if value == "off" => Self::Off,
+            _ if !is_valid_path(path) => Self::Invalid,
+            Some(number) => Self::Port(number.into(), path),
+            None if before.is_empty() => Self::Path(path),
+            None => Self::Invalid,
+        }
+    }
+}
+
+impl Service {
+    pub fn probe(&self) -> Option<Probe<'_>> {
+        Some(match Probe::parse(self.label(PROBE_LABEL)?) {
+            Probe::Port(number, _) if tcp_ports(self).all(|port| port.published != number) => {
+                Probe::Invalid
+            }
+            probe => probe,
+        })
+    }
+}
+
+fn is_valid_path(path: &str) -> bool {
+    path.starts_with('/')
+        && path.len() <= MAX_PATH_BYTES
+        && path.bytes().all(|byte| byte.is_ascii_graphic() && !b"#<>`".contains(&byte))
+}
+
+fn tcp_ports(service: &Service) -> impl Iterator<Item = &Port> {
+    service.ports.iter().filter(|port| &*port.protocol == "tcp" && port.published > 0)
+}
+
+/// Returns the sites of `routes`, sorted by address.
+pub(super) fn sites(topology: &Topology<'_>, routes: &[Route]) -> Vec<Site> {
+    let services = topology.services.iter().chain(&topology.standalone_proxies);
+    let by_id: BTreeMap<&ServiceId, &Service> = services.map(|s| (&s.id, *s)).collect();
+    let mut best: BTreeMap<String, ((Option<bool>, i64), Site)> = BTreeMap::new();
+    for route in routes {
+        let Some(service) = by_id.get(&route.service).filter(|s| may_be_requested(s)) else {
+            continue;
+        };
+        let (sites, priority) = match &route.entrance {
+            Entrance::Port(port) => (Vec::from_iter(port_site(service, port)), 0),
+            Entrance::Router(router) => {
+                let proxy = router.proxy.as_ref().and_then(|id| by_id.get(id));
+                let entry = proxy.and_then(|proxy| entry_of(topology, proxy, router));
+                (router_sites(service, (route, router), entry.as_ref()), router.priority)
+            }
+        };
+        for site in sites {
+            // The plain router of a site often only redirects to its TLS router.
+            let rank = (site.entry.as_ref().map(|entry| entry.is_https), priority);
+            if best.get(&site.address).is_none_or(|(known, _)| *known < rank) {
+                best.insert(site.address.clone(), (rank, site));
+            }
+        }
+    }
+    best.into_values().map(|(_, site)| site).collect()
+}
+
+fn may_be_requested(service: &Service) -> bool {
+    service.wants_tasks()
+        && !service.mode.is_job()
+        && !matches!(service.probe(), Some(Probe::Off | Probe::Invalid))
+}
+
+/// Returns the site of a published port, if the port is known to serve HTTP.
+fn port_site(service: &Service, port: &Port) -> Option<Site> {
+    let is_web_port =
+        |port: &Port| matches!(port.published, 80 | 443) && !NON_HTTP_PORTS.contains(&port.target);
+    // Routers describe a service better than its ports do, and a proxy serves only its routers.
+    let has_routes = service.has_router_labels() || service.wiring.proxy.is_some();
+    let path = match service.probe() {
+        _ if &*port.protocol != "tcp" => None,
+        Some(Probe::Port(number, path)) => (number == port.published).then_some(path),
+        _ if has_routes => None,
+        Some(Probe::Path(path)) => {
+            (is_web_port(port) || tcp_ports(service).count() == 1).then_some(path)
+        }
+        _ => is_web_port(port).then_some("/"),
+    }?;
+    let is_https = port.published == 443 && port.target != 80 || port.target == 443;
+    Some(Site {
+        address: format!("{}:{}", service.name, port.published),
+        service: service.id.clone(),
+        host: None,
+        path: path.to_owned(),
+        entry: Some(SiteEntry { front: service.id.clone(), port: port.clone(), is_https }),
+        has_middlewares: false,
+        may_use_plugin: false,
+        is_down: false,
+        is_assumed: service.probe().is_none(),
+    })
+}
+
+/// Returns a site for each literal host for which a plain GET matches the router's rule.
+fn router_sites(
+    service: &Service,
+    (route, router): (&Route, &Router),
+    entry: Option<&SiteEntry>,
+) -> Vec<Site> {
+    let serves_pages = router.protocol == Protocol::Http && !router.uses_h2c;
+    if !serves_pages || router.only_redirects || router.may_be_unused || route.is_disabled() {
+        return Vec::new();
+    }
+    let labeled_path = match service.probe() {
+        Some(Probe::Path(path)) => Some(path),
+        _ => None,
+    };
+    let site = |host: &str| {
+        let host = host.trim_end_matches('.').to_ascii_lowercase();
+        let is_served = |target: &&str| {
+            let path = target.split('?').next().unwrap_or_default();
+            is_valid_path(target) && router.matches(Request { host: &host, path }) == Some(true)
+        };
+        let path = labeled_path.into_iter().chain(router.path()).chain(["/"]).find(is_served)?;
+        Some(Site {
+            address: format!("{host}{}", router.path().unwrap_or_default()),
+            service: service.id.clone(),
+            path: path.to_owned(),
+            host: Some(host),
+            entry: entry.cloned(),
+            has_middlewares: router.has_middlewares || router.has_entry_middlewares,
+            may_use_plugin: router.may_use_plugin,
+            is_down: route.is_down(),
+            is_assumed: false,
+        })
+    };
+    router.hosts().into_iter().filter(|host| is_valid_host(host)).filter_map(site).collect()
+}
+
+/// Chooses the port of `proxy` through which users most likely reach `router`.
+fn entry_of(topology: &Topology<'_>, proxy: &Service, router: &Router) -> Option<SiteEntry> {
+    let entry_points = proxy.wiring.proxy.as_ref()?.entry_points();
+    let standard_port = |is_https| if is_https { 443 } else { 80 };
+    let mut ports = Vec::from_iter(tcp_ports(proxy).cloned());
+    if topology.uses_host_network(proxy) {
+        let numbers = entry_points.iter().flatten().filter_map(|entry| entry.port);
+        ports.extend(numbers.chain([standard_port(router.has_tls)]).map(|number| Port {
+            protocol: "tcp".into(),
+            target: number,
+            published: number,
+            mode: PublishMode::Host,
+        }));
+    }
+    let scheme_of = |port: &Port| match &entry_points {
+        Some(all) => {
+            let entry = all.iter().find(|e| e.port == Some(port.target) && router.uses(e))?;
+            let EntryPoint { has_tls, https_redirect, .. } = entry;
+            https_redirect.is_none().then_some(router.has_tls || *has_tls)
+        }
+        None => [port.published, port.target]
+            .contains(&standard_port(router.has_tls))
+            .then_some(router.has_tls),
+    };
+    let entries = ports.into_iter().filter_map(|port| {
+        let is_https = scheme_of(&port).filter(|tls| port.published != standard_port(!tls))?;
+        Some(SiteEntry { front: proxy.id.clone(), port, is_https })
+    });
+    entries.max_by_key(|e| (e.port.published == standard_port(e.is_https), e.is_https))
+}

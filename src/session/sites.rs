@@ -1,0 +1,65 @@
+//! Asks a site whether it works, and confirms a failure with a second request.
+
+use std::{net::SocketAddr, time::Duration};
+
+use futures_util::{
+    FutureExt,
+    future::{Either, select},
+};
+use tokio::time::{sleep, timeout};
+
+use super::{
+    logs::ends::read_last_lines,
+    reach::request::{address_of, get_unverified},
+};
+use crate::{
+    cluster::{ContainerId, RequestError, RequestResult, Response, is_failure},
+    engine::{Engine, LogRequest},
+    triage::{evidence::SiteQuery, reach::TargetUrl},
+};
+
+/// The pause before a server error is confirmed, so that a single hiccup can pass.
+const CONFIRMATION_DELAY: Duration = Duration::from_millis(500);
+/// The time after which a second request overlaps a first one that hangs.
+const OVERLAP_DELAY: Duration = Duration::from_secs(2);
+
+/// Returns the site's response. It is a failure only if two requests have failed.
+pub(super) async fn test_site(manager: &Engine, query: &SiteQuery) -> RequestResult {
+    let mut first = request(manager, query).boxed();
+    let (result, other) = match timeout(OVERLAP_DELAY, &mut first).await {
+        Ok(result) => {
+            (result, sleep(CONFIRMATION_DELAY).then(|()| request(manager, query)).boxed())
+        }
+        Err(_) => match select(first, request(manager, query).boxed()).await {
+            Either::Left(both) | Either::Right(both) => both,
+        },
+    };
+    if is_failure(&result) { other.await } else { result }
+}
+
+async fn request(manager: &Engine, query: &SiteQuery) -> RequestResult {
+    let SiteQuery { site, node, port, is_https, is_manager } = query;
+    if node.is_embedded() {
+        return simulated_response(manager, query).await;
+    }
+    let address = SocketAddr::new(address_of(manager.connector(), node, *is_manager)?, *port);
+    let is_standard_port = *port == if *is_https { 443 } else { 80 };
+    let url = TargetUrl {
+        is_https: *is_https,
+        host: site.host.clone().unwrap_or_else(|| address.ip().to_string()),
+        // Users reach a routed host on the standard port, possibly through a load balancer.
+        explicit_port: (site.host.is_none() && !is_standard_port).then_some(*port),
+        target: site.path.clone(),
+    };
+    get_unverified(manager.connector(), address, &url).await
+}
+
+/// The simulated Swarm has no network, so its engine serves the status of each site as a log.
+async fn simulated_response(manager: &Engine, query: &SiteQuery) -> RequestResult {
+    let name = ContainerId::from(&*format!("{}.site", query.site.service));
+    let log = manager.container_logs(&name, LogRequest { follow: false, tail: None, since: None });
+    let lines = read_last_lines(log, 1, Duration::MAX).await.map_err(RequestError::NotSent)?;
+    let status = lines.first().and_then(|(_, line)| line.trim().parse().ok());
+    let status = status.ok_or(RequestError::NotSent("the site is not simulated".into()))?;
+    Ok(Response { status, ..Response::default() })
+}
