@@ -74,7 +74,8 @@ pub fn mask_credentials(line: &str) -> Quote {
 /// Replaces the text between the two groups. Its quotation marks stay, so that JSON stays valid.
 fn hide_value(found: &Captures<'_>) -> String {
     let value = &found[0][found[1].len()..];
-    let mark = ["\"", "\\\""].into_iter().find(|mark| value.starts_with(mark)).unwrap_or_default();
+    let mark =
+        ["'", "\"", "\\\""].into_iter().find(|mark| value.starts_with(mark)).unwrap_or_default();
     format!("{}{mark}<hidden>{mark}{}", &found[1], &found[2])
 }
 
