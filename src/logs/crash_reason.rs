@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-use super::{ErrorKind, LogLevel, Request, StatedError, trace::is_trace_detail};
+use super::{ErrorKind, LogLevel, ParsedLine, StatedError, trace::is_trace_detail};
 
 /// The number of lines at the end of a log that are searched.
 pub const CRASH_LOG_LINES: usize = 200;
@@ -68,15 +68,19 @@ pub fn crash_reason(lines: &[&str]) -> Option<(usize, StatedError)> {
     let usage_start = start_of_usage(lines);
     let (mut best, mut ordinary_lines) = (None, 0);
     for (index, line) in lines.iter().enumerate().rev().take(CRASH_LOG_LINES) {
+        let parsed = ParsedLine::parse(line);
+        let is_error = parsed.level == LogLevel::Error;
         // Some programs print the error after their usage text.
-        let is_usage = usage_start.is_some_and(|start| index >= start) && !is_error(line);
+        let is_usage = usage_start.is_some_and(|start| index >= start) && !is_error;
         if is_usage || is_trace_detail(line) {
             continue;
         }
-        if went_on_working(line) || ordinary_lines == MAX_ORDINARY_LINES {
+        // The errors before such a line did not end the program.
+        let went_on_working = !is_error && (parsed.request.is_some() || has(&RECOVERY, line));
+        if went_on_working || ordinary_lines == MAX_ORDINARY_LINES {
             break;
         }
-        match rank(line) {
+        match rank(&parsed) {
             None => ordinary_lines += 1,
             // The latest line wins a tie.
             Some(rank) if best.is_none_or(|(best, _)| rank > best) => best = Some((rank, index)),
@@ -99,17 +103,8 @@ fn start_of_usage(lines: &[&str]) -> Option<usize> {
     lines.iter().rposition(|line| starts.iter().any(|start| line.starts_with(start)))
 }
 
-fn is_error(line: &str) -> bool {
-    LogLevel::detect(line) == LogLevel::Error
-}
-
-/// Returns true if `line` shows that the errors before it did not end the program.
-fn went_on_working(line: &str) -> bool {
-    (Request::parse(line).is_some() || has(&RECOVERY, line)) && !is_error(line)
-}
-
-fn rank(line: &str) -> Option<Rank> {
-    let (level, kind) = (LogLevel::detect(line), ErrorKind::of(line));
+fn rank(&ParsedLine { text: line, level, .. }: &ParsedLine<'_>) -> Option<Rank> {
+    let kind = ErrorKind::of(line);
     let is_harmless = level != LogLevel::Error && has(&HARMLESS, line);
     match (level, kind) {
         _ if is_harmless => None,

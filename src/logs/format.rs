@@ -24,9 +24,18 @@ pub fn leading_timestamp_len(line: &str) -> usize {
     LEADING_TIMESTAMP.as_ref().and_then(|regex| regex.find(line)).map_or(0, |found| found.end())
 }
 
-const LEVEL_KEYS: &[&str] = &["level", "severity", "lvl", "levelname", "loglevel"];
-pub(super) const MESSAGE_KEYS: &[&str] = &["msg", "message", "@message", "event", "text"];
-pub(super) const ERROR_KEYS: &[&str] = &["error", "err", "exception", "error.message"];
+/// Returns `line` without the ISO time that a wrapper may have put in front of another log line.
+pub(super) fn after_timestamp(line: &str) -> &str {
+    let is_time = line.starts_with("20") && line.as_bytes().get(10) == Some(&b'T');
+    line.split_once(' ').filter(|_| is_time).map_or(line, |(_, rest)| rest).trim_start()
+}
+
+const LEVEL_KEYS: &[&str] =
+    &["level_name", "@l", "level", "severity", "lvl", "levelname", "loglevel"];
+pub(super) const MESSAGE_KEYS: &[&str] =
+    &["msg", "message", "Message", "@message", "@m", "@mt", "short_message", "event", "text"];
+pub(super) const ERROR_KEYS: &[&str] =
+    &["error", "err", "exception", "Exception", "error.message", "@x", "exc_info"];
 /// Keys that are hidden by default because the log view already shows the time and source.
 const HIDDEN_KEYS: [&str; 8] =
     ["time", "ts", "timestamp", "@timestamp", "t", "pid", "hostname", "v"];
@@ -65,7 +74,7 @@ pub fn compact(line: &str, keys: &[String]) -> Option<String> {
     parts.extend(take(LEVEL_KEYS).map(|(_, level)| value_to_string(&level).to_uppercase()));
     // Access logs have so many fields that the status would be off the screen.
     let status =
-        Request::parse(line).and_then(|request| Some((request.status_key?, request.status)));
+        Request::parse(line).and_then(|request| Some((request.status_key()?, request.status)));
     if let Some((name, status)) = status.filter(|(name, _)| is_shown(name)) {
         take(&[name]);
         parts.push(format!("{name}={status}"));

@@ -3,7 +3,8 @@
 use std::{collections::HashMap, ops::RangeInclusive};
 
 use super::{
-    Histogram, LineKind, LogLevel, Quote, SelectedLine, ansi, error_pattern, mask_credentials,
+    Histogram, LineKind, LogLevel, ParsedLine, Quote, SelectedLine, ansi, error_pattern,
+    mask_credentials,
     trace::{announces_chained_trace, is_stack_trace_start, stated_exception},
 };
 use crate::text::truncate_message;
@@ -100,7 +101,8 @@ impl ErrorGrouper {
     }
 
     fn count(&mut self, OpenError { at, line, .. }: OpenError) {
-        let (pattern, groups) = (error_pattern(&line), &mut self.groups.by_pattern);
+        let (pattern, groups) =
+            (error_pattern(&ParsedLine::parse(line.trim())), &mut self.groups.by_pattern);
         if groups.len() >= MAX_GROUPS && !groups.contains_key(&pattern) {
             self.groups.ungrouped += 1;
             return;

@@ -1,6 +1,6 @@
 //! Reads an error in Traefik's log, in its console, JSON or logfmt format.
 
-use super::{LogLevel, Quote, Request, fields::value_of, mask_credentials, pattern::message};
+use super::{LogLevel, ParsedLine, Quote, fields::value_of, mask_credentials};
 use crate::text::truncate_middle;
 
 const MAX_MESSAGE_BYTES: usize = 400;
@@ -37,7 +37,8 @@ impl<'l> ProxyError<'l> {
     /// Parses a line without escape sequences. A client can put any text into an access log line,
     /// so those never count.
     pub fn parse(line: &'l str) -> Option<Self> {
-        if LogLevel::detect(line) != LogLevel::Error || Request::parse(line).is_some() {
+        let parsed = ParsedLine::parse(line);
+        if parsed.level != LogLevel::Error || parsed.request.is_some() {
             return None;
         }
         // The container is the name of the service, followed by the ID of a task.
@@ -79,14 +80,7 @@ impl<'l> ProxyError<'l> {
     }
 
     pub fn message(&self) -> Quote {
-        let text = message(self.line).unwrap_or(self.line.into());
-        // The console format has the message, then the error, and then the other fields.
-        let text = match text.split_once("error=").zip(value_of(&text, &["error"])) {
-            Some(((summary, _), error)) if summary.trim().is_empty() => error.to_owned(),
-            Some(((summary, _), error)) => format!("{}: {error}", summary.trim()),
-            None => text.trim().to_owned(),
-        };
-        mask_credentials(&text.replace("\\\"", "\""))
-            .map(|text| truncate_middle(text, MAX_MESSAGE_BYTES).into())
+        let message = mask_credentials(&ParsedLine::parse(self.line).message());
+        message.map(|text| truncate_middle(text, MAX_MESSAGE_BYTES).into())
     }
 }

@@ -1,6 +1,6 @@
 //! Recognizes the lines of an access log.
 
-use std::ops::Range;
+use std::{ops::Range, time::Duration};
 
 use memchr::memmem;
 
@@ -13,32 +13,68 @@ const STATUS_KEYS: [&str; 6] =
 pub(super) const METHOD_KEYS: [&str; 4] =
     ["method", "RequestMethod", "request_method", "http.method"];
 pub(super) const PATH_KEYS: [&str; 5] = ["path", "RequestPath", "uri", "request_uri", "url"];
-/// The number of bytes of a line that are examined. Caddy logs all headers before the status.
-const MAX_EXAMINED_BYTES: usize = 16 << 10;
+const HOST_KEYS: [&str; 4] = ["RequestHost", "authority", "http_host", "host"];
+const UPSTREAM_KEYS: [&str; 4] = ["ServiceAddr", "ServiceURL", "upstream_host", "upstream_addr"];
+const USER_AGENT_KEYS: [&str; 6] = [
+    "request_User-Agent",
+    "User-Agent",
+    "user-agent",
+    "user_agent",
+    "http_user_agent",
+    "userAgent",
+];
 
-/// An HTTP request that a line reports.
+/// The layouts of an access log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Format<'l> {
+    /// `"GET /cart HTTP/1.1" 502 …`, and the formats that append to it.
+    Common,
+    /// `… shop/a 0/0/1/2/3 502 … "GET /cart HTTP/1.1"`
+    Haproxy,
+    /// `[GIN] … | 502 | 1.2ms | 10.0.1.4 | GET "/cart"`
+    Gin,
+    /// `GET /cart 502 12ms`
+    Words,
+    /// `Completed 502 Bad Gateway in 12ms`
+    Rails,
+    /// JSON or logfmt, with the key of the status.
+    Fields(&'l str),
+}
+
+/// An HTTP request that a line reports. All of its text is untrusted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request<'l> {
+    /// Empty for a line of Rails that [`super::RailsRequests`] has not completed.
     pub method: &'l str,
     pub status: u16,
     /// The offset at which the request starts, after the client's address and the time.
     pub start: usize,
     /// The bytes that show the status, including its key if it has one.
     pub status_span: Range<usize>,
-    /// The key of the status, in a JSON or logfmt line.
-    pub(super) status_key: Option<&'l str>,
-    /// The path, or for a line with fields, the text in which to look for it.
-    path_source: &'l str,
+    format: Format<'l>,
+    /// The path and the query, unless they are in a field.
+    target: &'l str,
+    line: &'l str,
+}
+
+/// The facts about a request that only some formats have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RequestDetails<'l> {
+    pub duration: Option<Duration>,
+    /// The host that the client asked for, possibly with a port.
+    pub host: Option<&'l str>,
+    /// The address to which a proxy passed the request. HAProxy logs `backend/server` instead.
+    pub upstream: Option<&'l str>,
+    pub user_agent: Option<&'l str>,
 }
 
 impl<'l> Request<'l> {
-    /// Parses a line without escape sequences.
-    pub fn parse(line: &'l str) -> Option<Self> {
-        let mut ends = (0..=line.len().min(MAX_EXAMINED_BYTES)).rev();
-        let line = &line[..ends.find(|end| line.is_char_boundary(*end))?];
-        Self::from_quoted(line)
+    pub(super) fn parse(line: &'l str) -> Option<Self> {
+        Self::from_gin(line)
+            .or_else(|| Self::from_quoted(line))
             .or_else(|| Self::from_words(line))
             .or_else(|| Self::from_fields(line))
+            .or_else(|| Self::from_rails(line))
     }
 
     pub fn is_server_error(&self) -> bool {
@@ -47,51 +83,218 @@ impl<'l> Request<'l> {
 
     /// Returns the path without its query, or an empty string if the line has none.
     pub fn path(&self) -> &'l str {
-        let path = match self.status_key {
-            Some(_) => value_of(self.path_source, &PATH_KEYS).unwrap_or_default(),
-            None => self.path_source,
+        let target = match self.format {
+            Format::Fields(_) => value_of(self.line, &PATH_KEYS).unwrap_or_default(),
+            _ => self.target,
         };
+        // For HTTP/2, HAProxy logs the whole URL.
+        let path = split_url(target).map_or(target, |(_, path)| path);
         path.split('?').next().unwrap_or(path)
     }
 
-    /// Parses the Common Log Format: `… "GET /cart HTTP/1.1" 502 …`.
-    fn from_quoted(line: &'l str) -> Option<Self> {
-        let protocol = memmem::find(line.as_bytes(), b" HTTP/")?;
-        let start = line[..protocol].rfind('"')?;
-        let (method, path) = line[start + 1..protocol].split_once(' ')?;
-        let (version, rest) = line[protocol + 1..].split_once(' ')?;
-        let status =
-            parse_status(rest.split([' ', '"']).next()?).filter(|_| version.ends_with('"'))?;
-        let offset = line.len() - rest.len();
-        let status_span = offset..offset + 3;
-        Some(Self { method, status, start, status_span, status_key: None, path_source: path })
+    /// Reads the optional facts, which takes longer than recognizing the request.
+    pub fn details(&self) -> RequestDetails<'l> {
+        let (before, after) =
+            (&self.line[..self.status_span.start], &self.line[self.status_span.end..]);
+        let mut details = RequestDetails::default();
+        match self.format {
+            Format::Common => details = details_after_status(after),
+            Format::Fields(_) => details = details_in_fields(self.line),
+            Format::Haproxy => {
+                let mut words = before.split_whitespace().rev();
+                let total = words.next().and_then(|timers| timers.rsplit('/').next());
+                details.duration = total.and_then(|total| duration(total, "ms"));
+                details.upstream = words.next().filter(|server| !server.ends_with("<NOSRV>"));
+                details.host = split_url(self.target).map(|(host, _)| host);
+            }
+            Format::Gin | Format::Words | Format::Rails => details.duration = first_duration(after),
+        }
+        let present = |text: Option<&'l str>| text.filter(|text| !["", "-"].contains(text));
+        let upstream = present(details.upstream);
+        RequestDetails {
+            duration: details.duration,
+            host: present(details.host),
+            upstream: upstream.map(|url| split_url(url).map_or(url, |(address, _)| address)),
+            user_agent: present(details.user_agent),
+        }
     }
 
-    /// Parses the short format of web frameworks: `GET /cart 502 …`.
+    /// Returns the key of the status, in a JSON or logfmt line.
+    pub(super) fn status_key(&self) -> Option<&'l str> {
+        match self.format {
+            Format::Fields(key) => Some(key),
+            _ => None,
+        }
+    }
+
+    /// Returns the part of `line` in which the server, and not the client, could state a level.
+    pub(super) fn own_text(&self, line: &'l str) -> &'l str {
+        if self.status_key().is_some() { line } else { &line[..self.start] }
+    }
+
+    /// Creates a request whose status is the first word of `at_status`, which is a part of `line`.
+    fn new(
+        format: Format<'l>,
+        line: &'l str,
+        start: usize,
+        (method, target): (&'l str, &'l str),
+        at_status: &str,
+    ) -> Option<Self> {
+        let status = parse_status(at_status.split([' ', '"']).next()?)?;
+        let offset = at_status.as_ptr() as usize - line.as_ptr() as usize;
+        let (start, status_span) = (start.min(offset), offset..offset + 3);
+        Some(Self { method, status, start, status_span, format, target, line })
+    }
+
+    /// Parses the formats that quote the request line.
+    fn from_quoted(line: &'l str) -> Option<Self> {
+        let Some(protocol) = memmem::find(line.as_bytes(), b" HTTP/") else {
+            return Self::from_php_fpm(line);
+        };
+        let start = line[..protocol].rfind('"')?;
+        let request = line[start + 1..protocol].split_once(' ')?;
+        let (_, rest) =
+            line[protocol..].split_once('"').filter(|(version, _)| version.len() < 12)?;
+        let Some(rest) = rest.strip_prefix(' ').filter(|rest| !rest.is_empty()) else {
+            // HAProxy's status follows five timers, and its request is last.
+            let is_timers =
+                |word: &&str| word.matches('/').count() == 4 && !word.contains(char::is_alphabetic);
+            let status = line[..start].split(' ').skip_while(|word| !is_timers(word)).nth(1)?;
+            return Self::new(Format::Haproxy, line, start, request, status);
+        };
+        Self::new(Format::Common, line, start, request, rest)
+    }
+
+    /// Parses the common format without a protocol: `… "GET /index.php" 500`.
+    fn from_php_fpm(line: &'l str) -> Option<Self> {
+        let start = memchr::memchr(b'"', line.as_bytes())?;
+        let (method, rest) = split_method(&line[start + 1..])?;
+        let (target, rest) = rest.split_once("\" ").filter(|_| rest.starts_with('/'))?;
+        Self::new(Format::Common, line, start, (method, target), rest)
+    }
+
+    fn from_gin(line: &'l str) -> Option<Self> {
+        let mut columns = line.strip_prefix("[GIN] ")?.splitn(5, '|').map(str::trim);
+        let (status, request) = (columns.nth(1)?, columns.nth(2)?);
+        let (method, target) = request.split_once(' ')?;
+        Self::new(Format::Gin, line, line.len(), (method, target.trim().trim_matches('"')), status)
+    }
+
     fn from_words(line: &'l str) -> Option<Self> {
-        let method = *METHODS.iter().find(|method| line.starts_with(**method))?;
-        let (path, rest) = line[method.len()..].strip_prefix(' ')?.split_once(' ')?;
-        let status = parse_status(rest.split(' ').next()?).filter(|_| path.starts_with('/'))?;
-        let offset = line.len() - rest.len();
-        let status_span = offset..offset + 3;
-        Some(Self { method, status, start: 0, status_span, status_key: None, path_source: path })
+        let (method, rest) = split_method(line)?;
+        let (target, rest) = rest.split_once(' ').filter(|_| rest.starts_with('/'))?;
+        Self::new(Format::Words, line, 0, (method, target), rest)
+    }
+
+    fn from_rails(line: &'l str) -> Option<Self> {
+        const COMPLETED: &str = "Completed ";
+        let start = memmem::find(line.as_bytes(), COMPLETED.as_bytes())?;
+        let rest = &line[start + COMPLETED.len()..];
+        // `Completed 500 jobs in 12ms` is no request.
+        let (status_and_reason, time) = rest.split_once(" in ")?;
+        let has_reason = status_and_reason.get(4..)?.starts_with(char::is_uppercase);
+        first_duration(time).filter(|_| has_reason)?;
+        let started = line[..start].strip_suffix("\" ").and_then(|head| head.rsplit_once(" \""));
+        let (start, request) = match started {
+            Some((head, target)) => (head.len(), (head.rsplit(' ').next()?, target)),
+            None => (start, ("", "")),
+        };
+        Self::new(Format::Rails, line, start, request, rest)
     }
 
     /// Parses JSON and logfmt. Without a method, a status could be that of a job or an order.
     fn from_fields(line: &'l str) -> Option<Self> {
-        let field = fields_containing(line, "tatus").find(|f| STATUS_KEYS.contains(&f.key))?;
+        let field = fields_containing(line, "tatus").find(|f| STATUS_KEYS.contains(&f.key));
+        let field = field.or_else(|| fields_containing(line, "response_code").next())?;
         let status = parse_status(field.value)?;
         let method = fields_containing(line, "ethod")
             .find(|f| METHOD_KEYS.contains(&f.key) && METHODS.contains(&f.value))?;
+        // Caddy repeats the request next to its error. Its access log has another line for it.
+        if memmem::find(line.as_bytes(), b"http.log.error").is_some_and(|at| at < method.span.start)
+        {
+            return None;
+        }
         Some(Self {
             method: method.value,
             status,
             start: method.span.start.min(field.span.start),
             status_span: field.span,
-            status_key: Some(field.key),
-            path_source: line,
+            format: Format::Fields(field.key),
+            target: "",
+            line,
         })
     }
+}
+
+/// Reads what the combined format, Traefik and Envoy append to the common format.
+fn details_after_status(text: &str) -> RequestDetails<'_> {
+    let parts = Vec::from_iter(text.split('"').take(12));
+    let quoted = |index: usize| parts.get(2 * index + 1).copied();
+    let words = Vec::from_iter(parts[0].split_whitespace());
+    let details = RequestDetails { user_agent: quoted(1), ..RequestDetails::default() };
+    match (&words[..], parts.len()) {
+        // Envoy logs its flags, two sizes and two times, and then five quoted fields.
+        ([_, .., _, _, total, _], 11) => RequestDetails {
+            duration: duration(total, "ms"),
+            host: quoted(3),
+            upstream: quoted(4),
+            ..details
+        },
+        // Traefik appends a count, the router, the server and the duration.
+        (_, 9) if parts[8].ends_with("ms") => {
+            RequestDetails { duration: first_duration(parts[8]), upstream: quoted(3), ..details }
+        }
+        _ => details,
+    }
+}
+
+fn details_in_fields(line: &str) -> RequestDetails<'_> {
+    // `duration` is in seconds in Caddy's log, and in milliseconds in those of Envoy and Rails.
+    let usual_unit = if line.contains("http.log.access") { "s" } else { "ms" };
+    let keys = [
+        ("Duration", "ns"),
+        ("request_time", "s"),
+        ("responseTime", "ms"),
+        ("duration", usual_unit),
+    ];
+    RequestDetails {
+        duration: keys.into_iter().find_map(|(key, unit)| duration(value_of(line, &[key])?, unit)),
+        host: value_of(line, &HOST_KEYS),
+        upstream: value_of(line, &UPSTREAM_KEYS),
+        user_agent: value_of(line, &USER_AGENT_KEYS),
+    }
+}
+
+/// Returns the first number that has a unit, as in `12ms` or `12.3 ms`.
+fn first_duration(text: &str) -> Option<Duration> {
+    let words = text.split(' ');
+    words.clone().zip(words.skip(1).chain([""])).find_map(|(word, next)| duration(word, next))
+}
+
+/// Parses a number with a unit, or else in the `default_unit`.
+fn duration(text: &str, default_unit: &str) -> Option<Duration> {
+    let number = text.trim_end_matches(char::is_alphabetic);
+    let unit = if number.len() == text.len() { default_unit } else { &text[number.len()..] };
+    let nanos = match unit {
+        "ns" => 1.0,
+        "µs" | "us" => 1e3,
+        "ms" => 1e6,
+        "s" => 1e9,
+        _ => return None,
+    };
+    let number: f64 = number.parse().ok().filter(|number| *number >= 0.0)?;
+    Some(Duration::from_nanos((number * nanos).round() as u64))
+}
+
+/// Splits `http://host/path` into its host and its path.
+fn split_url(text: &str) -> Option<(&str, &str)> {
+    let (_, rest) = text.split_once("://").filter(|_| !text.starts_with('/'))?;
+    Some(rest.split_at(rest.find('/').unwrap_or(rest.len())))
+}
+
+/// Splits `GET /cart` after its method.
+fn split_method(text: &str) -> Option<(&str, &str)> {
+    METHODS.iter().find_map(|method| Some((*method, text.strip_prefix(method)?.strip_prefix(' ')?)))
 }
 
 pub(super) fn parse_status(text: &str) -> Option<u16> {

@@ -1,8 +1,26 @@
-//! Detects the level of a log line in common formats: JSON, logfmt, klog, syslog, nginx, log4j, access
-//! logs, and plain text.
+//! Detects the level of a log line in common formats: JSON, logfmt, klog, syslog, nginx, log4j, and
+//! plain text.
 
-use super::{ErrorKind, Request};
+use super::{
+    ErrorKind, ParsedLine, fields::top_level_keys, format::after_timestamp, line::prefix_of,
+};
 
+/// The number of bytes in which the level of a line is looked for, unless the line is JSON.
+const MAX_HEAD_BYTES: usize = 400;
+/// The keys of a level field, in any case.
+const LEVEL_KEYS: [&str; 11] = [
+    "level",
+    "severity",
+    "lvl",
+    "loglevel",
+    "levelname",
+    "level_name",
+    "log.level",
+    "@l",
+    "@level",
+    "severitytext",
+    "severity_text",
+];
 /// The number of words, not counting numbers and times, in which a level keyword is looked for.
 const MAX_PREFIX_WORDS: usize = 6;
 
@@ -32,72 +50,127 @@ impl LogLevel {
         }
     }
 
-    /// Parses a level name, ignoring case.
-    fn from_name(name: &str) -> Option<Self> {
-        let is_any_of = |names: &[&str]| names.iter().any(|n| name.eq_ignore_ascii_case(n));
-        if is_any_of(&[
-            "error",
-            "err",
-            "fatal",
-            "panic",
-            "critical",
-            "crit",
-            "alert",
-            "emerg",
-            "emergency",
-            "severe",
-        ]) {
-            Some(Self::Error)
-        } else if is_any_of(&["warn", "warning"]) {
-            Some(Self::Warning)
-        } else if is_any_of(&["info", "information", "notice"]) {
-            Some(Self::Info)
-        } else if is_any_of(&["debug", "trace", "verbose", "fine", "finer", "finest"]) {
-            Some(Self::Debug)
-        } else {
-            None
-        }
+    /// Returns the level of a line without escape sequences.
+    pub fn detect(line: &str) -> Self {
+        ParsedLine::parse(line).level
     }
 
-    /// Parses a numeric level as used by pino and bunyan.
-    fn from_number(digits: &str) -> Option<Self> {
-        Some(match digits.parse::<u32>().ok()? {
-            50.. => Self::Error,
-            40..50 => Self::Warning,
-            30..40 => Self::Info,
-            10..30 => Self::Debug,
+    /// Parses a level name, ignoring case.
+    fn from_name(name: &str) -> Option<Self> {
+        let mut buffer = [0; "information".len()];
+        let lowercase = buffer.get_mut(..name.len())?;
+        lowercase.copy_from_slice(name.as_bytes());
+        lowercase.make_ascii_lowercase();
+        Some(match str::from_utf8(lowercase).ok()? {
+            "error" | "err" | "erro" | "eror" | "severe" | "fatal" | "fata" | "ftl" => Self::Error,
+            "panic" | "pani" | "dpanic" | "critical" | "crit" | "crt" => Self::Error,
+            "alert" | "emerg" | "emergency" => Self::Error,
+            "warning" | "warn" | "wrn" | "deprecated" => Self::Warning,
+            "info" | "inf" | "information" | "notice" | "noti" | "note" => Self::Info,
+            "debug" | "debu" | "dbug" | "dbg" | "trace" | "trac" | "trce" | "trc" => Self::Debug,
+            "verbose" | "vrb" | "fine" | "finer" | "finest" => Self::Debug,
             _ => return None,
         })
     }
 
-    /// Detects the level of `line` from its first 400 characters. A request with a 5xx status is an
-    /// error, whatever its level.
-    pub fn detect(line: &str) -> Self {
-        let line = match Request::parse(line) {
-            Some(request) if request.is_server_error() => return Self::Error,
-            // The client chooses the path and the headers, so they can't state a level.
-            Some(request) if request.status_key.is_none() => &line[..request.start],
-            _ => line,
-        };
-        let head = match line.char_indices().nth(400) {
-            Some((end, _)) => &line[..end],
-            None => line,
-        };
-        let trimmed = head.trim_start();
-        if trimmed.starts_with('{') {
-            return level_from_field(trimmed)
-                .or_else(|| level_from_mongodb(trimmed))
-                .unwrap_or_default();
-        }
-        level_from_klog(trimmed)
-            .or_else(|| level_from_syslog(trimmed))
-            .or_else(|| level_from_dotnet(trimmed))
-            .or_else(|| level_from_field(trimmed))
-            .or_else(|| is_crash(trimmed).then_some(Self::Error))
-            .or_else(|| find_keyword(trimmed).map(|keyword| keyword.level))
-            .or_else(|| is_system_error(trimmed).then_some(Self::Error))
-            .unwrap_or_default()
+    /// Parses a numeric level in `line`. Each logger has its own scale.
+    fn from_number(digits: &str, line: &str) -> Option<Self> {
+        Some(match digits.parse::<u32>().ok()? {
+            // Monolog
+            400.. => Self::Error,
+            300.. => Self::Warning,
+            200.. => Self::Info,
+            100.. => Self::Debug,
+            // pino and bunyan
+            50.. => Self::Error,
+            40.. => Self::Warning,
+            30.. => Self::Info,
+            10.. => Self::Debug,
+            // Small numbers rise with the severity in Nextcloud's log, and fall in GELF.
+            number if line.contains("\"reqId\":") => match number {
+                0 => Self::Debug,
+                1 => Self::Info,
+                2 => Self::Warning,
+                _ => Self::Error,
+            },
+            number if line.contains("\"short_message\":") => Self::from_syslog(number),
+            _ => return None,
+        })
     }
+
+    fn from_syslog(severity: u32) -> Self {
+        match severity {
+            0..=3 => Self::Error,
+            4 => Self::Warning,
+            5 | 6 => Self::Info,
+            _ => Self::Debug,
+        }
+    }
+}
+
+/// A level that a line states.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct StatedLevel {
+    pub level: LogLevel,
+    /// The offset after the level, if the level is a logger's label rather than a field or a part of
+    /// the message.
+    pub label_end: Option<usize>,
+}
+
+/// Returns the level that `line` states.
+pub(super) fn stated_level(line: &str) -> Option<StatedLevel> {
+    let unlabeled = |level| StatedLevel { level, label_end: None };
+    let rest = after_timestamp(line);
+    let head = prefix_of(rest, MAX_HEAD_BYTES);
+    if rest.starts_with('{') {
+        let level = level_from_mongodb(head).or_else(|| level_from_json(rest));
+        // The level may also be in a nested object.
+        return level.or_else(|| level_from_field(head)).map(unlabeled);
+    }
+    if let Some(level) = level_from_klog(head) {
+        let label_end = head.find("] ").map(|offset| line.len() - rest.len() + offset);
+        return Some(StatedLevel { level, label_end });
+    }
+    let is_dotnet_error = head.starts_with("fail: ");
+    if let Some(level) = level_from_syslog(head).or(is_dotnet_error.then_some(LogLevel::Error)) {
+        return Some(unlabeled(level));
+    }
+    // A field after the label is a part of the message, as in `INFO set level=error`.
+    let line = prefix_of(line, MAX_HEAD_BYTES);
+    let keyword = find_keyword(line);
+    let before_label = &line[..keyword.and_then(|keyword| keyword.label_end).unwrap_or(line.len())];
+    let level =
+        level_from_field(before_label).or_else(|| is_crash(head).then_some(LogLevel::Error));
+    level.map(unlabeled).or(keyword)
+}
+
+/// Returns the level of a line that states none. Command-line tools and Go's standard logger print
+/// errors such as `wget: bad address 'db'`.
+pub(super) fn implied_level(line: &str) -> LogLevel {
+    let head = prefix_of(after_timestamp(line), MAX_HEAD_BYTES);
+    let is_error = !head.starts_with('{') && head.contains(": ") && ErrorKind::of(head).is_some();
+    if is_error { LogLevel::Error } else { LogLevel::None }
+}
+
+/// Parses the level of a JSON object. A name is more reliable than a number next to it.
+fn level_from_json(object: &str) -> Option<LogLevel> {
+    let mut numeric = None;
+    for (_, rest) in top_level_keys(object).filter(|(key, _)| is_level_key(key)) {
+        match LogLevel::from_name(leading_value(rest)) {
+            Some(level) => return Some(level),
+            None => numeric = numeric.or(LogLevel::from_number(leading_value(rest), object)),
+        }
+    }
+    numeric
+}
+
+fn is_level_key(key: &str) -> bool {
+    LEVEL_KEYS.iter().any(|name| key.eq_ignore_ascii_case(name))
+}
+
+fn leading_value(text: &str) -> &str {
+    let value = text.trim_start_matches([' ', '"']);
+    &value[..value.find(|c: char| !c.is_ascii_alphanumeric()).unwrap_or(value.len())]
 }
 
 /// Parses MongoDB's `{"t":{"$date":…},"s":"E",…`.
@@ -106,18 +179,8 @@ fn level_from_mongodb(text: &str) -> Option<LogLevel> {
     level_from_initial(severity.bytes().next()?)
 }
 
-/// Parses the prefixes of ASP.NET Core that are no ordinary level names.
-fn level_from_dotnet(text: &str) -> Option<LogLevel> {
-    match text.get(..6)? {
-        "fail: " => Some(LogLevel::Error),
-        "dbug: " | "trce: " => Some(LogLevel::Debug),
-        _ => None,
-    }
-}
-
 /// Parses a level field such as `"level":"error"`, `level=warn`, or `"severity": 50`.
 fn level_from_field(text: &str) -> Option<LogLevel> {
-    const NAMES: [&str; 6] = ["level", "severity", "lvl", "loglevel", "levelname", "log.level"];
     let mut offset = 0;
     while let Some(found) = text[offset..].find(['=', ':']) {
         let end = offset + found;
@@ -127,13 +190,10 @@ fn level_from_field(text: &str) -> Option<LogLevel> {
             .char_indices()
             .rfind(|(_, c)| !(c.is_ascii_alphanumeric() || *c == '.' || *c == '_'))
             .map_or(0, |(i, c)| i + c.len_utf8());
-        if !NAMES.iter().any(|n| name[start..].eq_ignore_ascii_case(n)) {
-            continue;
+        if is_level_key(&name[start..]) {
+            let value = leading_value(&text[offset..]);
+            return LogLevel::from_name(value).or_else(|| LogLevel::from_number(value, text));
         }
-        let value = text[offset..].trim_start_matches([' ', '"']);
-        let end = value.find(|c: char| !c.is_ascii_alphanumeric()).unwrap_or(value.len());
-        let value = &value[..end];
-        return LogLevel::from_name(value).or_else(|| LogLevel::from_number(value));
     }
     None
 }
@@ -161,12 +221,7 @@ fn level_from_initial(letter: u8) -> Option<LogLevel> {
 /// Parses a syslog priority such as `<11>`, which encodes `facility * 8 + level`.
 fn level_from_syslog(text: &str) -> Option<LogLevel> {
     let (number, _) = text.strip_prefix('<')?.split_once('>')?;
-    Some(match number.parse::<u32>().ok().filter(|n| *n < 192)? % 8 {
-        0..=3 => LogLevel::Error,
-        4 => LogLevel::Warning,
-        5 | 6 => LogLevel::Info,
-        _ => LogLevel::Debug,
-    })
+    Some(LogLevel::from_syslog(number.parse::<u32>().ok().filter(|n| *n < 192)? % 8))
 }
 
 /// Returns true for the first line of an exception or a panic.
@@ -189,24 +244,9 @@ fn is_crash(text: &str) -> bool {
         || text.contains("http: panic serving ")
 }
 
-/// Returns true for a line such as `wget: bad address 'db'`. Command-line tools and Go's standard
-/// logger print errors without a level.
-fn is_system_error(text: &str) -> bool {
-    text.contains(": ") && ErrorKind::of(text).is_some()
-}
-
-/// A word that states the level of a line.
-struct Keyword<'l> {
-    level: LogLevel,
-    /// The text after the word, if the word is a logger's label rather than part of the message.
-    message: Option<&'l str>,
-}
-
 /// Finds a level keyword near the start of the line, such as `[error]`, `ERROR`, or `warn:`.
-///
-/// A keyword in the middle of a sentence counts only if it is uppercase.
-fn find_keyword(text: &str) -> Option<Keyword<'_>> {
-    let parts = text.split([' ', '\t', '[', ']', '(', ')', '|', ',', ':', '/']);
+fn find_keyword(text: &str) -> Option<StatedLevel> {
+    let parts = text.split([' ', '\t', '[', ']', '(', ')', '<', '>', '|', ',', ':', '/']);
     let words = parts.filter(|part| part.starts_with(char::is_alphabetic));
     words.take(MAX_PREFIX_WORDS).enumerate().find_map(|(index, word)| {
         let offset = word.as_ptr() as usize - text.as_ptr() as usize;
@@ -214,18 +254,35 @@ fn find_keyword(text: &str) -> Option<Keyword<'_>> {
         // Monolog puts its channel first: `production.ERROR:`.
         let channel_level = word.rsplit_once('.').filter(|_| after.starts_with(':'));
         let name = channel_level.map_or(word, |(_, name)| name);
-        // PostgreSQL and NestJS use `LOG` for their ordinary lines.
-        let level = LogLevel::from_name(name).or((name == "LOG").then_some(LogLevel::Info))?;
-        let is_label = name.bytes().all(|byte| byte.is_ascii_uppercase())
-            || before.ends_with(['[', '(', '|'])
-            // Apache httpd puts its module first: `[core:error]`.
-            || before.ends_with(':') && after.starts_with(']');
+        let level = match name.as_bytes() {
+            // PostgreSQL and NestJS use `LOG` for their ordinary lines.
+            b"LOG" => LogLevel::Info,
+            [initial] if before.ends_with(" [") && after.starts_with("] ") => {
+                level_from_initial(*initial)?
+            }
+            _ => LogLevel::from_name(name)?,
+        };
+        let is_label = is_label(before, name, after);
         let introduces_message = channel_level.is_none()
             && (index < 4 && after.starts_with(':') && !is_absent(&after[1..])
                 || offset == 0 && !after.starts_with([' ', ':']));
-        (is_label || introduces_message)
-            .then(|| Keyword { level, message: is_label.then_some(after) })
+        let label_end = is_label.then_some(offset + word.len());
+        (is_label || introduces_message).then_some(StatedLevel { level, label_end })
     })
+}
+
+/// Returns true if the name of a level is set apart from the text around it. In the middle of a
+/// sentence, it counts only if it is uppercase.
+fn is_label(before: &str, name: &str, after: &str) -> bool {
+    // zap puts its level into a column of its own.
+    let is_column = before.ends_with('\t') && after.starts_with('\t')
+        || before.ends_with("  ") && after.starts_with("  ") && !before.trim().is_empty();
+    name.bytes().all(|byte| byte.is_ascii_uppercase())
+        || is_column
+        || before.ends_with(['[', '(', '|'])
+        || before.ends_with(" <") && after.starts_with("> ")
+        // Apache httpd puts its module first: `[core:error]`.
+        || before.ends_with(':') && after.starts_with(']')
 }
 
 /// Returns true if the text after `error:` says that there is no error.
@@ -234,16 +291,6 @@ fn is_absent(value: &str) -> bool {
     ["null", "nil", "<nil>", "none", "false", "0"]
         .iter()
         .any(|word| value.eq_ignore_ascii_case(word))
-}
-
-/// Returns what follows the label that states a line's level, if it has such a label.
-pub(super) fn text_after_level(line: &str) -> Option<&str> {
-    if level_from_klog(line).is_some() {
-        return line.split_once("] ").map(|(_, message)| message);
-    }
-    find_keyword(line)
-        .filter(|keyword| keyword.level == LogLevel::Error && !is_crash(line))?
-        .message
 }
 
 #[cfg(test)]
@@ -259,7 +306,7 @@ mod tests {
             (r#"{"severity":"WARNING","message":"x"}"#, Warning),
             (r#"{"msg":"level of water"}"#, None),
             ("time=2026 level=warn msg=\"an error\"", Warning),
-            ("ts=1 lvl=dbug msg=x", None),
+            ("ts=1 lvl=dbug msg=x", Debug),
             ("E0102 15:04:05.678901       1 main.go:12] x", Error),
             ("I0102 15:04:05.678901       1 main.go:12] error", Info),
             ("<11>Oct 11 22:14:15 host app: x", Error),
@@ -313,6 +360,47 @@ mod tests {
             ("level=info method=GET path=/cart status=500", Error),
             ("level=info method=GET path=/orders?status=500 status=200", Info),
             (r#"{"level":30,"error":null,"failed":0,"msg":"batch done"}"#, Info),
+            (r#"{"message":"placed","level":200,"level_name":"INFO"}"#, Info),
+            (r#"{"context":{"level":"error"},"level":250}"#, Info),
+            (r#"{"message":"a level=info \\","level":400}"#, Error),
+            (&format!(r#"{{"message":"{}","level":500}}"#, "x".repeat(900)), Error),
+            (r#"{"level":40,"levelname":"ERROR"}"#, Error),
+            (r#"{"log":{"level":"warn"}}"#, Warning),
+            (r#"{"reqId":"a","level":3}"#, Error),
+            (r#"{"reqId":"a","level":1}"#, Info),
+            (r#"{"short_message":"a","level":3}"#, Error),
+            (r#"{"short_message":"a","level":6}"#, Info),
+            (r#"{"player":"ann","level":3}"#, None),
+            (r#"{"@t":"2026-01-05T10:00:00Z","@mt":"gone","@l":"Error"}"#, Error),
+            (r#"2026-01-05T10:00:00Z {"msg":"gone","level":"error"}"#, Error),
+            ("2026-01-05T10:00:00.123Z\terror\tworker/run.go:41\tgone", Error),
+            ("2026-01-05T10:00:00.123Z\tinfo\tretry: connection refused", Info),
+            ("2026-01-05T10:00:00.123Z alert sent to the team", None),
+            ("ERRO[0003] gone", Error),
+            ("2026-01-05 10:00:00.123456+00:00 [erro] <0.229.0> gone", Error),
+            ("[10:00:00 FTL] gone", Error),
+            ("10:00AM INF retrying: i/o timeout", Info),
+            ("10:00AM retrying: i/o timeout", Error),
+            ("2026.01.05 10:00:00.168802 [ 847 ] {} <Error> Shop: gone", Error),
+            ("response: <Error><Code>NoSuchKey</Code></Error>", None),
+            ("2026/01/05 10:00:00 repo.go:12:Open() [E] gone", Error),
+            ("press [E]dit to continue", None),
+            (
+                "2026-01-05 10:00:00 5 [Warning] Access denied for user 'a'@'b' (using password: NO)",
+                Warning,
+            ),
+            ("INFO set level=error", Info),
+            ("NOTICE: PHP message: PHP Fatal error:  gone in /a.php on line 3", Error),
+            ("NOTICE: PHP message: cache warmed", Info),
+            (r#"WARNING: [pool www] child 7 said into stderr: "ERROR gone""#, Error),
+            (r#"[error] 7#7: FastCGI sent in stderr: "PHP message: PHP Deprecated: old""#, Warning),
+            (
+                r#"[error] FastCGI sent in stderr: "PHP message: PHP Notice: a; PHP message: PHP Parse error: b""#,
+                Error,
+            ),
+            (r#"[error] 7#7: FastCGI sent in stderr: "Primary script unknown""#, Error),
+            (r#"[error] 7#7: refused, client: ::1, referrer: "PHP message: INFO a""#, Error),
+            (r#"::1 - - "GET / HTTP/1.1" 200 1 "-" "PHP message: PHP Fatal error: a""#, None),
             ("sync done errors=0 err=<nil>", None),
             ("2026/12/30 00:34:51 sync done, error: <nil>", None),
             ("Checking config: 0 errors", None),

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use regex::{Regex, RegexSet, RegexSetBuilder};
 
-use super::{Quote, mask_credentials, pattern::message};
+use super::{ParsedLine, Quote, mask_credentials};
 use crate::text::truncate_middle;
 
 /// The maximum length of a quoted line, in bytes.
@@ -111,7 +111,7 @@ static PORT: LazyLock<Option<Regex>> =
     LazyLock::new(|| Regex::new(r"^(?::|.{0,30}?port[ =])([0-9]{1,5})").ok());
 
 /// A source location such as `client.rb:1214` looks like a host and a port.
-const SOURCE_SUFFIXES: [&str; 9] =
+pub(super) const SOURCE_SUFFIXES: [&str; 9] =
     [".rb", ".py", ".js", ".ts", ".go", ".rs", ".php", ".java", ".c"];
 
 impl ErrorKind {
@@ -185,16 +185,14 @@ impl StatedError {
     }
 
     pub fn parse(line: &str) -> Self {
+        let message = mask_credentials(&ParsedLine::parse(line.trim()).message());
         let line = mask_credentials(line.trim());
         let kind = ErrorKind::of(&line);
         let (host, port) = kind.filter(|k| k.involves_server()).and_then(|_| server(&line)).unzip();
         let path = kind.filter(|kind| !kind.involves_server()).and_then(|_| path(&line));
         // The short form is used only if it still states the error.
-        let short = message(&line).filter(|message| ErrorKind::of(message) == kind);
-        // The message starts with the punctuation that closed the level.
-        let short = short.as_deref().map(|text| text.trim_start_matches([':', ']', ')', '|', ' ']));
-        let line =
-            line.map(|line| truncate_middle(short.unwrap_or(line).trim(), MAX_QUOTE_BYTES).into());
+        let quote = if ErrorKind::of(&message) == kind { message } else { line };
+        let line = quote.map(|text| truncate_middle(text, MAX_QUOTE_BYTES).into());
         Self { line, kind, host, port: port.flatten(), path }
     }
 }

@@ -439,7 +439,9 @@ fn check_text(input: &[u8]) {
     let plain = ansi::strip_escapes(&line);
     assert!(text::clean(&plain).chars().all(is_printable));
     let _ = (skep::logs::compact(&plain, &[]), skep::logs::expand(&plain));
-    let _ = (skep::logs::LogLevel::detect(&plain), skep::logs::error_pattern(&plain));
+    let parsed = skep::logs::ParsedLine::parse(&plain);
+    let _ = (skep::logs::error_pattern(&parsed), skep::logs::StatedError::parse(&plain));
+    let _ = parsed.request.map(|request| (request.path(), request.details()));
 }
 
 fn check_config(input: &[u8]) {

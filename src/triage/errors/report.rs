@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeSet, ops::RangeInclusive, sync::Arc, t
 use super::{Baseline, BaselineGap, Novelty};
 use crate::{
     cluster::{RecentErrors, RunningError, ServiceId, TaskId, Timestamp},
-    logs::{Histogram, ProxyError, Quote, Request, StatedError, TREND_CELLS},
+    logs::{Histogram, ParsedLine, ProxyError, Quote, StatedError, TREND_CELLS},
     order::Order,
     text::sparkline,
 };
@@ -103,7 +103,7 @@ impl ServiceErrors {
         let mut errors: Vec<&LoggedError> = self.errors.iter().collect();
         // An access log only shows that a request failed, whereas another line may show why.
         errors.order_by_cached_key(|error| {
-            (!keeps_occurring(error), Request::parse(&error.example).is_some())
+            (!keeps_occurring(error), ParsedLine::parse(&error.example).request.is_some())
         });
         // A proxy has errors for many sites, and logs most of them only once.
         let proxy_object =

@@ -2,7 +2,7 @@
 
 use skep::{
     cluster::{ServiceId, SocketCheck, Store, TaskState, Timestamp},
-    logs::{MAX_GROUPS, error_pattern},
+    logs::{MAX_GROUPS, ParsedLine, error_pattern},
     triage::errors::{
         BaselineGap, Coverage, ErrorQuery, Novelty, ReleaseCheck, ReleaseFault, ReleaseWatch,
         ServiceErrors, TaskLog,
@@ -79,12 +79,14 @@ fn pattern_keeps_the_message_and_drops_what_varies() {
         ),
         (
             r#"time=2026 level=error user=ann msg="sync \"a\" failed" err=<nil>"#,
-            r#"sync \"a\" failed"#,
+            r#"sync "a" failed"#,
         ),
     ] {
-        assert_eq!(error_pattern(line), pattern, "{line}");
+        assert_eq!(error_pattern(&ParsedLine::parse(line)), pattern, "{line}");
     }
-    assert!(error_pattern(&format!("ERROR {}", "é ".repeat(1 << 16))).len() < 400);
+    assert!(
+        error_pattern(&ParsedLine::parse(&format!("ERROR {}", "é ".repeat(1 << 16)))).len() < 400
+    );
 }
 
 #[test]
@@ -98,11 +100,11 @@ fn stack_trace_is_one_error_named_after_its_last_exception() {
         (
             "Traceback (most recent call last):\n  File \"a.py\"\nKeyError: 'id'\n\nDuring handling of the above \
              exception, another exception occurred:\n\nTraceback (most recent call last):\n  File \"a.py\"\nshop.Declined: no",
-            "shop.Declined: no",
+            "Declined: no",
         ),
         (
             "12:00:01 ERROR failed\njava.lang.IllegalStateException: pool\n\tat a.B(B.java:1)\nCaused by: java.io.IOException: closed\n\t... 1 more",
-            "java.io.IOException: closed",
+            "IOException: closed",
         ),
         (
             "panic: nil map\n\ngoroutine 1 [running]:\nmain.main()\n\t/app/main.go:8 +0x324",

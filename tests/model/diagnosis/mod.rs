@@ -9,6 +9,7 @@ pub mod current_state;
 pub mod false_alarms;
 pub mod hosts;
 mod investigation;
+pub mod log_lines;
 pub mod logged_errors;
 pub mod new_problems;
 pub mod node_evidence;

@@ -13,7 +13,7 @@ use crate::{
     cluster::{Mode, Timestamp},
     config::{ColorDepth, Slot, nearest_ansi256},
     logs::{
-        Line, LineKind, LogLevel, Request, SourceError,
+        Line, LineKind, LogLevel, ParsedLine, SourceError,
         ansi::{self, AnsiColor, TextStyle},
         compact, expand, leading_timestamp_len, stated_exception,
     },
@@ -440,7 +440,7 @@ fn fit_request<'a>(
     plain: &str,
     width: usize,
 ) -> Option<Vec<Span<'a>>> {
-    let request = Request::parse(plain)?;
+    let request = ParsedLine::parse(plain).request?;
     let column = |offset: usize| text::width(&clean(&plain[..offset]));
     let (status_start, status_end) =
         (column(request.status_span.start), column(request.status_span.end));
