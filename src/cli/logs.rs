@@ -51,6 +51,9 @@ pub struct ErrorsArgs {
     /// Search since this time (15m, 14:00, yesterday, 2026-11-21T14:00)
     #[arg(long, value_name = "TIME", default_value = "15m", allow_hyphen_values = true)]
     pub since: String,
+    /// Also list the distinct warnings
+    #[arg(long)]
+    pub warnings: bool,
     /// Print JSON
     #[arg(long)]
     pub json: bool,

@@ -5,7 +5,7 @@ use std::{
     hash::Hash,
 };
 
-use super::{LineRole, LogLevel, SelectedLine, TraceTracker, ansi};
+use super::{LineRole, LogLevel, ParsedLine, SelectedLine, TraceTracker, ansi};
 use crate::text::truncate_middle;
 
 /// The reason that a source can't be read.
@@ -149,7 +149,8 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
         for raw in incoming {
             let stream = usize::from(raw.kind == LineKind::Stderr);
             let text = decode_and_truncate(&raw.text);
-            let role = state.traces[stream].0.classify(&ansi::strip_escapes(&text));
+            let role =
+                state.traces[stream].0.classify(&ParsedLine::parse(&ansi::strip_escapes(&text)));
             let mut line = self.new_line(source, &mut state, (&raw, text), role);
             let previous_passes = &mut state.traces[stream].1;
             line.passes = filter(&line) || role.is_continuation && *previous_passes;

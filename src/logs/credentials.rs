@@ -15,7 +15,8 @@ impl Quote {
     /// has been cut can't be recognized.
     #[must_use]
     pub fn map(&self, edit: impl FnOnce(&str) -> String) -> Self {
-        mask_credentials(&edit(&self.0))
+        let edited = edit(&self.0);
+        if edited == self.0 { Self(edited) } else { mask_credentials(&edited) }
     }
 }
 

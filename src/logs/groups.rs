@@ -1,151 +1,123 @@
-//! Groups the errors of one log by their pattern, in bounded memory.
+//! Groups the errors, the warnings and the failed requests of one log.
 
-use std::{collections::HashMap, ops::RangeInclusive};
+use std::ops::RangeInclusive;
 
 use super::{
-    Histogram, LineKind, LogLevel, ParsedLine, Quote, SelectedLine, ansi, error_pattern,
+    ErrorGroup, GroupKind, GroupTable, Histogram, LineKind, LogLevel, ParsedLine, RailsRequests,
+    RawLine, Request, TREND_CELLS, TraceTracker, ansi, error_pattern,
+    fields::value_of,
+    line::{MAX_EXAMINED_BYTES, prefix_of},
     mask_credentials,
-    trace::{announces_chained_trace, is_stack_trace_start, stated_exception},
+    record::Record,
+    shorten,
 };
-use crate::text::truncate_message;
+use crate::text::truncate_end;
 
-/// The maximum number of groups for a log, and for a service. Further errors are only counted.
-pub const MAX_GROUPS: usize = 1_000;
-/// The number of spans into which a group's trend divides the period.
-pub const TREND_CELLS: usize = 8;
-/// The longest time between a message and the stack trace that was logged with it, in nanoseconds.
-const MAX_TRACE_DELAY: i64 = 50_000_000;
-/// The longest time between two lines of a stack trace, in nanoseconds.
-const MAX_FRAME_DELAY: i64 = 1_000_000_000;
+/// The maximum length of a group's example and of its message.
+const MAX_EXAMPLE_CHARS: usize = 1_000;
 
-/// The occurrences of one error. Times are nanoseconds since the Unix epoch.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ErrorGroup {
-    /// The line that states the last occurrence.
-    pub example: Quote,
-    pub count: u64,
-    pub first: i64,
-    pub last: i64,
-    pub trend: [u64; TREND_CELLS],
-}
-
-impl ErrorGroup {
-    /// Adds the occurrences of `other`.
-    pub fn merge(&mut self, other: Self) {
-        self.first = if self.count == 0 { other.first } else { self.first.min(other.first) };
-        self.count += other.count;
-        self.trend.iter_mut().zip(other.trend).for_each(|(cell, count)| *cell += count);
-        if other.last >= self.last {
-            (self.last, self.example) = (other.last, other.example);
-        }
-    }
-}
-
-/// The errors of a log.
+/// The groups of a log.
 #[derive(Clone, Debug, Default)]
 pub struct ErrorGroups {
-    pub by_pattern: HashMap<String, ErrorGroup>,
-    /// The number of errors that had no group once [`MAX_GROUPS`] was reached.
-    pub ungrouped: u64,
+    /// The errors, including the failed requests for each path.
+    pub errors: GroupTable,
+    pub warnings: GroupTable,
+    /// The failed requests for each status. They are complete, however many paths have failed.
+    pub failed_requests: GroupTable,
+    /// The number of requests with any status.
+    pub requests: u64,
 }
 
-/// An error whose stack trace may not have ended yet.
-#[derive(Debug)]
-struct OpenError {
-    at: i64,
-    last_line_at: i64,
-    /// The line that identifies the error: the last exception in its trace, or else its first line.
-    line: String,
-    /// True if a trace that starts now belongs to this error.
-    accepts_trace: bool,
-    /// True if the first line only names a place or a logger, and the message follows it.
-    awaits_message: bool,
-}
-
-/// Groups the lines that a [`super::Selector`] has selected for [`LogLevel::Error`].
+/// Groups the lines of one log, all of which must be passed in order.
 #[derive(Debug)]
 pub struct ErrorGrouper {
     period: RangeInclusive<i64>,
-    /// The latest error on stdout and on stderr.
-    open: [Option<OpenError>; 2],
+    /// For stdout and stderr, the trace state and the record that may not have ended yet.
+    streams: [(TraceTracker, Option<Record>); 2],
+    rails: RailsRequests,
     groups: ErrorGroups,
 }
 
 impl ErrorGrouper {
     /// Creates a grouper whose trends cover `period`.
     pub fn new(period: RangeInclusive<i64>) -> Self {
-        Self { period, open: [None, None], groups: ErrorGroups::default() }
+        let (streams, rails, groups) = Default::default();
+        Self { period, streams, rails, groups }
     }
 
     /// Processes the next line of the log.
-    pub fn push(&mut self, selected: &SelectedLine) {
-        let raw = String::from_utf8_lossy(&selected.line.text);
-        let (text, at) = (ansi::strip_escapes(raw.trim_end()), selected.line.at);
-        let is_continuation = selected.role.is_continuation;
-        let open = &mut self.open[usize::from(selected.line.kind == LineKind::Stderr)];
-        if let Some(error) = open.as_mut().filter(|e| e.includes(&text, at, is_continuation)) {
-            return error.extend(&text, at);
-        }
-        // An indented line can be an error by itself, but a frame without its first line is none.
-        if is_continuation && LogLevel::detect(&text) != LogLevel::Error {
+    pub fn push(&mut self, raw: &RawLine) {
+        let text = String::from_utf8_lossy(&raw.text);
+        let text = ansi::strip_escapes(prefix_of(text.trim_end(), MAX_EXAMINED_BYTES));
+        let completed = self.rails.complete(&text);
+        let line = ParsedLine::parse(completed.as_deref().unwrap_or(&text));
+        self.groups.requests += u64::from(line.request.is_some());
+
+        let (tracker, open) = &mut self.streams[usize::from(raw.kind == LineKind::Stderr)];
+        let role = tracker.classify(&line);
+        let failed_request = line.request.as_ref().filter(|request| request.is_server_error());
+        if failed_request.is_none() && open.as_mut().is_some_and(|r| r.absorb(&line, role, raw.at))
+        {
             return;
         }
-        let finished = open.replace(OpenError::new(text.into_owned(), at));
-        finished.into_iter().for_each(|error| self.count(error));
+        // An indented line can be an error by itself, but a frame without its first line is none.
+        let min_level = if role.is_continuation { LogLevel::Error } else { LogLevel::Warning };
+        if line.level < min_level {
+            return;
+        }
+        // An application may log the cause of a failed request in the same line.
+        let is_record = failed_request.is_none() || line.has_error_field();
+        let finished = std::mem::replace(open, is_record.then(|| Record::new(&line, raw.at)));
+        finished.into_iter().for_each(|record| self.count(&record));
+        if let Some(request) = failed_request {
+            self.count_failed_request(request, line.text, raw.at);
+        }
     }
 
     /// Ends the log.
     pub fn finish(mut self) -> ErrorGroups {
-        std::mem::take(&mut self.open).into_iter().flatten().for_each(|error| self.count(error));
+        for (_, open) in std::mem::take(&mut self.streams) {
+            open.into_iter().for_each(|record| self.count(&record));
+        }
+        self.groups.errors.compact();
+        self.groups.warnings.compact();
         self.groups
     }
 
-    fn count(&mut self, OpenError { at, line, .. }: OpenError) {
-        let (pattern, groups) =
-            (error_pattern(&ParsedLine::parse(line.trim())), &mut self.groups.by_pattern);
-        if groups.len() >= MAX_GROUPS && !groups.contains_key(&pattern) {
-            self.groups.ungrouped += 1;
-            return;
+    fn count(&mut self, record: &Record) {
+        let is_error = record.level == LogLevel::Error;
+        let kind = if is_error { GroupKind::Error } else { GroupKind::Warning };
+        let group = self.occurrence(kind, &record.line, &record.message, record.at);
+        let table = if is_error { &mut self.groups.errors } else { &mut self.groups.warnings };
+        let mut pattern = error_pattern(&record.message);
+        // Traefik logs the same message for each router that has the same mistake.
+        if let Some(router) = value_of(&record.line, &["routerName"]) {
+            pattern +=
+                &format!(" (router {})", error_pattern(router.split('@').next().unwrap_or(router)));
         }
+        table.add(pattern, group);
+    }
+
+    fn count_failed_request(&mut self, request: &Request<'_>, line: &str, at: i64) {
+        let (status, path) =
+            (request.status, error_pattern(&format!("{} {}", request.method, request.path())));
+        let group = self.occurrence(GroupKind::FailedPath(status), line, &path, at);
+        let all_paths = ErrorGroup { kind: GroupKind::FailedRequests(status), ..group.clone() };
+        self.groups.failed_requests.add(status.to_string(), all_paths);
+        self.groups.errors.add(format!("{status} {path}").trim_end().to_owned(), group);
+    }
+
+    fn occurrence(&self, kind: GroupKind, line: &str, message: &str, at: i64) -> ErrorGroup {
         let mut trend = [0; TREND_CELLS];
         trend[Histogram::cell_of(at, &self.period, TREND_CELLS)] = 1;
-        let example = mask_credentials(line.trim_start()).map(|line| truncate_message(line).into());
-        let occurrence = ErrorGroup { example, count: 1, first: at, last: at, trend };
-        groups.entry(pattern).or_default().merge(occurrence);
-    }
-}
-
-impl OpenError {
-    fn new(line: String, at: i64) -> Self {
-        let is_rust_panic = line.starts_with("thread '") && line.ends_with(':');
-        let is_dotnet_header = line.get(4..6) == Some(": ") && line.ends_with(']');
-        Self {
-            at,
-            last_line_at: at,
-            accepts_trace: !is_stack_trace_start(&line),
-            awaits_message: is_rust_panic || is_dotnet_header,
-            line,
-        }
-    }
-
-    /// Returns true if `line` belongs to this error.
-    fn includes(&self, line: &str, at: i64, is_continuation: bool) -> bool {
-        let delay = at.saturating_sub(self.last_line_at);
-        match is_continuation {
-            true => delay <= MAX_FRAME_DELAY,
-            false => self.accepts_trace && delay <= MAX_TRACE_DELAY && is_stack_trace_start(line),
-        }
-    }
-
-    fn extend(&mut self, line: &str, at: i64) {
-        self.last_line_at = at;
-        if line.is_empty() {
-            return;
-        }
-        self.accepts_trace = announces_chained_trace(line);
-        let is_message = std::mem::take(&mut self.awaits_message);
-        if let Some(statement) = stated_exception(line).or(is_message.then_some(line)) {
-            statement.clone_into(&mut self.line);
+        ErrorGroup {
+            kind,
+            example: mask_credentials(line).map(|line| truncate_end(line, MAX_EXAMPLE_CHARS)),
+            message: mask_credentials(message).map(|text| shorten(text, MAX_EXAMPLE_CHARS)),
+            count: 1,
+            first: at,
+            last: at,
+            trend,
         }
     }
 }

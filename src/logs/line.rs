@@ -4,7 +4,7 @@ use memchr::memmem;
 
 use super::{
     LogLevel, Request,
-    message::message_of,
+    message::{body_offset, has_error_field, message_of},
     severity::{StatedLevel, implied_level, stated_level},
 };
 
@@ -55,6 +55,16 @@ impl<'l> ParsedLine<'l> {
     /// structured line includes its error field. Credentials are not masked.
     pub fn message(&self) -> String {
         message_of(self.inner, self.label_end)
+    }
+
+    /// Returns true if the line is JSON or logfmt, and reports a request together with an error.
+    pub(super) fn has_error_field(&self) -> bool {
+        self.request.as_ref().and_then(Request::status_key).is_some() && has_error_field(self.inner)
+    }
+
+    /// Splits the line into the prefix that its logger has added, and the rest with its indentation.
+    pub(super) fn split_prefix(&self) -> Option<(&'l str, &'l str)> {
+        Some(self.inner.split_at(body_offset(self.inner, self.label_end?)))
     }
 }
 

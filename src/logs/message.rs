@@ -20,12 +20,13 @@ const ERROR_TEXT_KEYS: [&str; 4] = ["message", "Message", "errmsg", "msg"];
 /// The length above which text in brackets is taken for a part of the message.
 const MAX_TAG_BYTES: usize = 120;
 
-/// Matches the package of an exception, or of a class that introduces a message. The two pairs of
-/// groups match the text around it.
+/// Matches the package of an exception, or of a class that introduces a message. The groups
+/// match the text around it.
 static PACKAGE: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let exception = r"(^|[ (\[])(?:[A-Za-z0-9_]+[.\\])+([A-Z][A-Za-z0-9_$]*(?:Exception|Error))";
     let class = r"(^| )(?:[a-z][a-z0-9_]*\.)+([A-Z][A-Za-z0-9_$]*(?: *:| +- ))";
-    Regex::new(&format!("{exception}|{class}")).ok()
+    let logger = r"^(?:[a-z][a-z0-9_]*\.){2,}([A-Z])";
+    Regex::new(&format!("{exception}|{class}|{logger}")).ok()
 });
 
 /// Matches the start of the fields that follow the message in a console format.
@@ -42,9 +43,13 @@ pub(super) fn message_of(line: &str, label_end: Option<usize>) -> String {
     let message = message.unwrap_or_else(|| text_message(line, label_end));
     let message = if message.contains(char::is_alphabetic) { &message } else { line };
     match PACKAGE.as_ref() {
-        Some(package) => package.replace_all(message.trim(), "$1$2$3$4").into_owned(),
+        Some(package) => package.replace_all(message.trim(), "$1$2$3$4$5").into_owned(),
         None => message.to_owned(),
     }
+}
+
+pub(super) fn has_error_field(line: &str) -> bool {
+    value_of(line, ERROR_KEYS).is_some_and(is_informative)
 }
 
 fn json_message(object: &Map<String, Value>) -> Option<String> {
@@ -147,7 +152,7 @@ fn tag_len(text: &str) -> Option<usize> {
         // A tag without a number may be all that tells two components' messages apart.
         let len = bracketed_len(text)?;
         let is_last = !text[len..].contains(char::is_alphabetic);
-        return (has_digit(&text[..len]) && !is_last).then_some(len);
+        return ((len == 2 || has_digit(&text[..len])) && !is_last).then_some(len);
     }
     let is_separator = word.chars().all(|c| "->".contains(c));
     // nginx logs `7#7: *87`, and Spring `1 ---`.

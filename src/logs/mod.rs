@@ -8,6 +8,7 @@ mod crash_reason;
 mod credentials;
 mod fields;
 mod format;
+mod group_table;
 mod groups;
 mod histogram;
 mod line;
@@ -15,9 +16,11 @@ mod message;
 mod pattern;
 mod proxy_error;
 mod rails;
+mod record;
 mod request;
 mod select;
 mod severity;
+mod shorten;
 mod stated_error;
 mod trace;
 
@@ -27,7 +30,11 @@ pub use buffer::{
 pub use crash_reason::{CRASH_LOG_LINES, crash_reason};
 pub use credentials::{Quote, mask_credentials};
 pub use format::{compact, expand, leading_timestamp_len, passes_as_shown};
-pub use groups::{ErrorGroup, ErrorGrouper, ErrorGroups, MAX_GROUPS, TREND_CELLS};
+pub use group_table::{
+    ErrorGroup, Group, GroupKind, GroupTable, MAX_GROUPS, MIN_WORDS_WITH_VARIABLE, TREND_CELLS,
+    VARIABLE_WORD,
+};
+pub use groups::{ErrorGrouper, ErrorGroups};
 pub use histogram::{Histogram, LineCount};
 pub use line::ParsedLine;
 pub use pattern::error_pattern;
@@ -36,5 +43,6 @@ pub use rails::RailsRequests;
 pub use request::{Request, RequestDetails};
 pub use select::{Criteria, MAX_CONTEXT_LINES, SelectedLine, Selector};
 pub use severity::LogLevel;
+pub use shorten::shorten;
 pub use stated_error::{ErrorKind, StatedError};
 pub use trace::{LineRole, TraceTracker, stated_exception};

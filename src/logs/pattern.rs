@@ -1,28 +1,16 @@
-//! Reduces an error's line to a pattern that is the same for each occurrence of the error.
+//! Reduces an error's message to a pattern that is the same for each occurrence of the error.
 
-use super::{
-    ParsedLine, fields::value_of, format::ERROR_KEYS, mask_credentials, request::parse_status,
-};
+use super::{mask_credentials, request::parse_status, shorten};
 
 /// Stands for the parts of a message that vary.
 const PLACEHOLDER: char = '…';
-/// The length from which the rest of a message is ignored.
-const MAX_PATTERN_BYTES: usize = 300;
+const MAX_PATTERN_CHARS: usize = 240;
 
-/// Returns the message of `line`, with `…` for each word that contains a digit or an `@`.
+/// Returns `message` with `…` for each word that contains a digit or an `@`.
 ///
 /// The rule errs toward too many patterns, because merging two errors would hide one of them.
-pub fn error_pattern(line: &ParsedLine<'_>) -> String {
-    let Some(request) = line.request.as_ref().filter(|request| request.is_server_error()) else {
-        return mask(&line.message());
-    };
-    let pattern =
-        format!("{} {}", request.status, mask(&format!("{} {}", request.method, request.path())));
-    // An application may log the cause in the same line.
-    match value_of(line.text, ERROR_KEYS) {
-        Some(_) => format!("{}: {}", pattern.trim_end(), mask(&line.message())),
-        None => pattern,
-    }
+pub fn error_pattern(message: &str) -> String {
+    shorten(&mask(message), MAX_PATTERN_CHARS)
 }
 
 fn is_separator(c: char) -> bool {
@@ -45,7 +33,7 @@ fn mask(text: &str) -> String {
             }
             run_end = Some(pattern.len());
         } else if !word.is_empty() {
-            pattern.extend(word.chars().take(MAX_PATTERN_BYTES));
+            pattern.push_str(word);
             run_end = None;
         }
         if !word.is_empty() {
@@ -57,11 +45,8 @@ fn mask(text: &str) -> String {
             chunk[word.len()..].chars().map(|c| if c.is_whitespace() { ' ' } else { c });
         let is_padded = pattern.ends_with(' ');
         pattern.extend(separator.filter(|c| *c != ' ' || !is_padded));
-        if pattern.len() >= MAX_PATTERN_BYTES {
-            break;
-        }
     }
     // What precedes the message is a time, a process ID or the like.
-    let message = pattern.trim_start_matches([PLACEHOLDER, ' ', ':', '-', ']', '|']);
+    let message = pattern.trim_start_matches([PLACEHOLDER, ' ', ':', '-', ']', ')', '|', '*']);
     message.trim_start_matches("[…] ").trim_end().to_owned()
 }

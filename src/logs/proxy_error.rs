@@ -1,9 +1,8 @@
 //! Reads an error in Traefik's log, in its console, JSON or logfmt format.
 
-use super::{LogLevel, ParsedLine, Quote, fields::value_of, mask_credentials};
-use crate::text::truncate_middle;
+use super::{LogLevel, ParsedLine, Quote, fields::value_of, mask_credentials, shorten};
 
-const MAX_MESSAGE_BYTES: usize = 400;
+const MAX_MESSAGE_CHARS: usize = 400;
 
 /// An error, and the objects that it is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,6 +80,6 @@ impl<'l> ProxyError<'l> {
 
     pub fn message(&self) -> Quote {
         let message = mask_credentials(&ParsedLine::parse(self.line).message());
-        message.map(|text| truncate_middle(text, MAX_MESSAGE_BYTES).into())
+        message.map(|text| shorten(text, MAX_MESSAGE_CHARS))
     }
 }

@@ -2,7 +2,9 @@
 
 use std::collections::VecDeque;
 
-use super::{LineKind, LineRole, LogLevel, RawLine, TraceTracker, ansi, passes_as_shown};
+use super::{
+    LineKind, LineRole, LogLevel, ParsedLine, RawLine, TraceTracker, ansi, passes_as_shown,
+};
 use crate::text::filter::Filter;
 
 /// The maximum number of context lines on each side of a match.
@@ -30,6 +32,8 @@ pub struct Criteria {
     pub after: usize,
     /// If set, the only match is the first line at or after this time.
     pub anchor: Option<i64>,
+    /// If true, every line of the period is selected without a role. The receiver parses the lines.
+    pub skips_parsing: bool,
 }
 
 impl Criteria {
@@ -44,7 +48,10 @@ impl Criteria {
 
     /// Returns true if the selection depends on lines that don't match the pattern.
     pub fn needs_every_line(&self) -> bool {
-        self.has_context() || self.level > LogLevel::None || self.anchor.is_some()
+        self.has_context()
+            || self.level > LogLevel::None
+            || self.anchor.is_some()
+            || self.skips_parsing
     }
 
     /// Returns true if `at` is in the period. A line without a timestamp is in every period.
@@ -163,6 +170,9 @@ impl Selector {
         if let Some(anchor) = criteria.anchor {
             return (!self.has_matched && line.at >= anchor, LineRole::default());
         }
+        if criteria.skips_parsing {
+            return (true, LineRole::default());
+        }
         if criteria.stream.is_some_and(|stream| stream != line.kind) {
             return (false, LineRole::default());
         }
@@ -180,7 +190,7 @@ impl Selector {
             return (has_pattern, LineRole { level, is_continuation: false });
         }
         let (tracker, head_matched) = &mut self.traces[usize::from(line.kind == LineKind::Stderr)];
-        let role = tracker.classify(&text);
+        let role = tracker.classify(&ParsedLine::parse(&text));
         let is_match = has_pattern && role.level >= criteria.level;
         if !role.is_continuation {
             *head_matched = is_match;

@@ -1,14 +1,12 @@
 //! Recognizes what kind of error a log line states, and the host or path that it names.
 
-use std::sync::LazyLock;
+use std::{ops::Range, sync::LazyLock};
 
 use regex::{Regex, RegexSet, RegexSetBuilder};
 
-use super::{ParsedLine, Quote, mask_credentials};
-use crate::text::truncate_middle;
+use super::{ParsedLine, Quote, mask_credentials, shorten};
 
-/// The maximum length of a quoted line, in bytes.
-const MAX_QUOTE_BYTES: usize = 240;
+const MAX_QUOTE_CHARS: usize = 240;
 
 /// A class of errors that have the same remedy in any program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,6 +87,14 @@ static KINDS: LazyLock<Option<RegexSet>> = LazyLock::new(|| {
         .build()
         .ok()
 });
+
+/// Returns the position of the last words in `message` that state a known kind of error.
+pub(super) fn known_reason(message: &str) -> Option<Range<usize>> {
+    static ANY_KIND: LazyLock<Option<Regex>> =
+        LazyLock::new(|| Regex::new(&format!("(?i){}", KINDS.as_ref()?.patterns().join("|"))).ok());
+    let found = ANY_KIND.as_ref()?.find_iter(message).last()?;
+    Some(found.range())
+}
 
 /// The ways in which programs name a host, most reliable first.
 static HOSTS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
@@ -186,13 +192,19 @@ impl StatedError {
 
     pub fn parse(line: &str) -> Self {
         let message = mask_credentials(&ParsedLine::parse(line.trim()).message());
-        let line = mask_credentials(line.trim());
-        let kind = ErrorKind::of(&line);
-        let (host, port) = kind.filter(|k| k.involves_server()).and_then(|_| server(&line)).unzip();
-        let path = kind.filter(|kind| !kind.involves_server()).and_then(|_| path(&line));
-        // The short form is used only if it still states the error.
-        let quote = if ErrorKind::of(&message) == kind { message } else { line };
-        let line = quote.map(|text| truncate_middle(text, MAX_QUOTE_BYTES).into());
+        Self::with_message(&mask_credentials(line.trim()), &message)
+    }
+
+    /// Reads a line whose message is known. The line may have been cut before the end of the message.
+    pub fn with_message(line: &Quote, message: &Quote) -> Self {
+        let kind_in_message = ErrorKind::of(message);
+        let kind = ErrorKind::of(line).or(kind_in_message);
+        let find_server = |_| server(line).or_else(|| server(message));
+        let (host, port) = kind.filter(|kind| kind.involves_server()).and_then(find_server).unzip();
+        let path = kind.filter(|kind| !kind.involves_server()).and_then(|_| path(line));
+        // The message is quoted only if it still states the error.
+        let quote = if kind_in_message == kind { message } else { line };
+        let line = quote.map(|text| shorten(text, MAX_QUOTE_CHARS));
         Self { line, kind, host, port: port.flatten(), path }
     }
 }

@@ -1,6 +1,8 @@
 //! Groups the lines of a stack trace with the line that starts the trace.
 
-use super::LogLevel;
+use super::{LogLevel, ParsedLine};
+
+const CAUSE_PREFIXES: [&str; 4] = ["Caused by: ", "caused by: ", "[cause]: ", "---> "];
 
 /// The role of a line within its log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,9 +35,7 @@ pub struct TraceTracker {
 }
 
 impl TraceTracker {
-    /// Returns the role of `line`, which must not contain escape sequences.
-    pub fn classify(&mut self, line: &str) -> LineRole {
-        let level = LogLevel::detect(line);
+    pub fn classify(&mut self, &ParsedLine { text: line, level, .. }: &ParsedLine<'_>) -> LineRole {
         let (is_in_trace, trace) = match self.trace {
             Trace::Go if is_go_trace_line(line) => (true, Trace::Go),
             Trace::Python if line.starts_with(' ') => (true, Trace::Python),
@@ -113,11 +113,18 @@ pub(super) fn announces_chained_trace(line: &str) -> bool {
         || line.starts_with("The above exception was the")
 }
 
+/// Returns true for an unindented line that states another exception of the same chain.
+pub(super) fn is_chained_cause(line: &str) -> bool {
+    let has_prefix = CAUSE_PREFIXES.iter().chain(&["Next "]).any(|prefix| line.starts_with(prefix));
+    has_prefix && stated_exception(line).is_some() || line.starts_with("[previous exception] ")
+}
+
 /// Returns the exception that a line of a trace states, such as `KeyError: 'id'`. A frame has none.
 pub fn stated_exception(line: &str) -> Option<&str> {
     let text = line.trim_start();
-    let cause = ["Caused by: ", "[cause]: ", "---> "].iter().find_map(|p| text.strip_prefix(p));
-    let text = cause.unwrap_or(text);
+    let cause = CAUSE_PREFIXES.iter().find_map(|prefix| text.strip_prefix(prefix));
+    // PHP introduces the outer exceptions of a chain with `Next`.
+    let text = cause.or(text.strip_prefix("Next ")).unwrap_or(text);
     let name = text.split(": ").next()?;
     let class = name.rsplit(['.', '\\']).next()?;
     let is_class = name.chars().all(|c| c.is_ascii_alphanumeric() || "._$\\".contains(c))
@@ -138,6 +145,7 @@ fn follows_error(line: &str) -> bool {
         || is_goroutine(line)
         || is_php_frame
         || announces_chained_trace(line)
+        || is_chained_cause(line)
         || prefixes.iter().any(|p| line.starts_with(p))
 }
 
@@ -179,11 +187,22 @@ mod tests {
     fn every_line_of_a_trace_is_an_error_and_its_neighbors_are_not() {
         for trace in TRACES {
             let mut tracker = TraceTracker::default();
-            assert_eq!(tracker.classify("listening on :80"), LineRole::default());
+            assert_eq!(
+                tracker.classify(&ParsedLine::parse("listening on :80")),
+                LineRole::default()
+            );
             for line in trace.lines() {
-                assert_eq!(tracker.classify(line).level, LogLevel::Error, "{line:?} in {trace}");
+                assert_eq!(
+                    tracker.classify(&ParsedLine::parse(line)).level,
+                    LogLevel::Error,
+                    "{line:?} in {trace}"
+                );
             }
-            assert_eq!(tracker.classify("GET / (cached)"), LineRole::default(), "after {trace}");
+            assert_eq!(
+                tracker.classify(&ParsedLine::parse("GET / (cached)")),
+                LineRole::default(),
+                "after {trace}"
+            );
         }
     }
 
@@ -191,9 +210,9 @@ mod tests {
     fn ordinary_lines_are_not_continuations() {
         let mut tracker = TraceTracker::default();
         for line in ["  first", "at last", " one space", "", "main.main()", "2026 INFO x"] {
-            assert!(!tracker.classify(line).is_continuation, "{line}");
+            assert!(!tracker.classify(&ParsedLine::parse(line)).is_continuation, "{line}");
         }
-        let role = tracker.classify("  indented");
+        let role = tracker.classify(&ParsedLine::parse("  indented"));
         assert_eq!(role, LineRole { level: LogLevel::Info, is_continuation: true });
     }
 }

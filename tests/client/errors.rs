@@ -44,6 +44,18 @@ async fn bad_release_fails_verification_again_on_a_retry_and_is_listed_first() {
     assert_eq!(novelty, [Some(true), Some(true), Some(false)], "{report}");
     assert_eq!(errors[2]["pattern"], "no thumbnail for post …");
     assert_eq!(report["coverage"]["complete"], true);
+    let failed = &report["failed_requests"][0];
+    assert_eq!((&failed["status"], &failed["paths"][0]["count"]), (&500.into(), &failed["count"]));
+    assert!(failed["count"].as_u64() < failed["requests"].as_u64(), "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn warnings_are_listed_only_on_request() {
+    let (demo, _dir) = serve("calm", &[]);
+    assert_eq!(json(&demo, "errors shop_api --since 2m").await["warnings"], Value::Null);
+    let report = json(&demo, "errors shop_api --since 2m --warnings").await;
+    assert_eq!(report["errors"], serde_json::json!([]));
+    assert_eq!(report["warnings"][0]["pattern"], "slow query", "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

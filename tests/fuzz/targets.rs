@@ -440,7 +440,16 @@ fn check_text(input: &[u8]) {
     assert!(text::clean(&plain).chars().all(is_printable));
     let _ = (skep::logs::compact(&plain, &[]), skep::logs::expand(&plain));
     let parsed = skep::logs::ParsedLine::parse(&plain);
-    let _ = (skep::logs::error_pattern(&parsed), skep::logs::StatedError::parse(&plain));
+    let _ = (skep::logs::error_pattern(&parsed.message()), skep::logs::StatedError::parse(&plain));
+    let mut grouper = skep::logs::ErrorGrouper::new(0..=1);
+    for text in plain.lines() {
+        grouper.push(&skep::logs::RawLine {
+            at: 1,
+            kind: skep::logs::LineKind::Stdout,
+            text: text.into(),
+        });
+    }
+    assert!(grouper.finish().errors.by_pattern.len() <= skep::logs::MAX_GROUPS);
     let _ = parsed.request.map(|request| (request.path(), request.details()));
 }
 

@@ -181,3 +181,23 @@ fn narrow_log_keeps_statuses_marks_cut_lines_and_dims_frames() {
     assert_eq!(color("Traceback"), color("KeyError"));
     assert_ne!(color("Traceback"), color("cart.py"));
 }
+
+#[test]
+fn long_message_shows_its_reason_at_any_width_and_failed_requests_share_a_row() {
+    let c = shop();
+    let mut driver = Driver::new(&c, true);
+    driver.keys(":errors shop_api<enter>");
+    let wrapped = r#"{"level":"error","msg":"Operation failed with an internal error","error":"SaveOrder: cannot reach the store of the orders: connection refused"}"#;
+    let requests =
+        ["GET /cart/{} 502 1ms", "GET /cart/{} 502 1ms", "POST /pay 502 1ms", "GET / 200 1ms"];
+    let log = [
+        repeated(wrapped, 9, 1),
+        repeated(&requests.join("\n"), 30, 1),
+        repeated("WARN slow", 9, 1),
+    ];
+    assert_eq!(respond(&mut driver, |_| Some(log.concat())), 1);
+    insta::assert_snapshot!("errors_reasons_80", driver.screen(80, 12));
+    insta::assert_snapshot!("errors_reasons_120", driver.screen(120, 12));
+    driver.click(driver.find("502 for", (80, 24)), (80, 24));
+    assert!(driver.selected_row((80, 24)).contains(" 180 "), "{}", driver.screen(80, 24));
+}

@@ -19,20 +19,20 @@ impl Driver {
         self.effects.extend(effects);
     }
 
-    fn click(&mut self, position: (u16, u16), size: (u16, u16)) {
+    pub fn click(&mut self, position: (u16, u16), size: (u16, u16)) {
         self.mouse(MouseEventKind::Down(MouseButton::Left), position, size);
         self.mouse(MouseEventKind::Up(MouseButton::Left), position, size);
     }
 
     /// Returns the column and row of the first occurrence of `text`.
-    fn find(&self, text: &str, size: (u16, u16)) -> (u16, u16) {
+    pub fn find(&self, text: &str, size: (u16, u16)) -> (u16, u16) {
         let screen = self.screen(size.0, size.1);
         let (row, line) = screen.lines().enumerate().find(|(_, l)| l.contains(text)).expect(text);
         let before = &line[..line.find(text).unwrap()];
         (before.chars().count() as u16, row as u16)
     }
 
-    fn selected_row(&self, size: (u16, u16)) -> String {
+    pub fn selected_row(&self, size: (u16, u16)) -> String {
         let screen = self.screen(size.0, size.1);
         screen.lines().find(|l| l.contains('›')).unwrap_or("").to_owned()
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use skep::{
     cluster::{TaskState, Timestamp},
-    logs::{Criteria, ErrorGrouper, LineKind, LogLevel, RawLine, Selector},
+    logs::{ErrorGrouper, LineKind, RawLine},
     triage::errors::{ErrorQuery, ErrorTally, LogScan, ServiceErrors, TaskLog},
 };
 
@@ -43,18 +43,16 @@ pub fn released(mut c: Cluster, age: i64) -> Cluster {
 pub fn scan(mut log: Log, [since, until]: [Option<Timestamp>; 2]) -> LogScan {
     log.sort_by_key(|(age, _)| -age);
     log.retain(|(age, _)| Some(ago(*age)) >= since);
-    let until = until.map(Timestamp::nanos);
-    let mut selector =
-        Selector::new(Criteria { level: LogLevel::Error, until, ..Criteria::default() });
-    let mut selected = Vec::new();
-    for (age, entry) in &log {
+    let mut grouper = ErrorGrouper::new(ago(900).nanos()..=NOW.nanos());
+    for (age, entry) in log.iter().filter(|(age, _)| until.is_none_or(|until| ago(*age) <= until)) {
         for text in entry.split('\n') {
-            let line = RawLine { at: ago(*age).nanos(), kind: LineKind::Stdout, text: text.into() };
-            selector.push(line, &mut selected);
+            grouper.push(&RawLine {
+                at: ago(*age).nanos(),
+                kind: LineKind::Stdout,
+                text: text.into(),
+            });
         }
     }
-    let mut grouper = ErrorGrouper::new(ago(900).nanos()..=NOW.nanos());
-    selected.iter().for_each(|line| grouper.push(line));
     LogScan {
         groups: grouper.finish(),
         oldest: log.first().map(|(age, _)| ago(*age)),

@@ -20,9 +20,13 @@ use crate::{
     },
     connect::ClusterSelection,
     engine::Engine,
+    logs::GroupKind,
     session::{LogAccess, read_errors, resolve_log_services},
-    text::{clean, format_age, pluralize, truncate_end},
-    triage::errors::{Coverage, ErrorQuery, LoggedError, Novelty, ServiceErrors, ranked_errors},
+    text::{clean, format_age, pluralize},
+    triage::errors::{
+        Coverage, ErrorQuery, LoggedError, MAX_LISTED_PATHS, MIN_MESSAGE_COLUMNS, Novelty,
+        ServiceErrors, ranked,
+    },
 };
 
 pub async fn run(choice: ClusterSelection, args: &ErrorsArgs) -> Result<u8> {
@@ -44,9 +48,9 @@ pub async fn run(choice: ClusterSelection, args: &ErrorsArgs) -> Result<u8> {
 
     let coverage = Coverage::of(&results, &store);
     if args.json {
-        print(&json_text(&to_json(&results, &coverage, now)))?;
+        print(&json_text(&to_json(&results, &coverage, args.warnings, now)))?;
     } else {
-        print(&table(&results, now))?;
+        print(&table(&results, args.warnings, now))?;
         print_wrapped(&footer(&results, &coverage, now))?;
     }
     Ok(if coverage.is_complete { 0 } else { FAILED })
@@ -64,32 +68,54 @@ fn select_services<'s>(names: &[String], store: &'s Store) -> Result<Vec<&'s Ser
     Ok(store.services().filter(|service| names.is_empty() || ids.contains(&service.id)).collect())
 }
 
-fn table(results: &[ServiceErrors], now: Timestamp) -> String {
-    let errors = ranked_errors(results);
+fn table(results: &[ServiceErrors], with_warnings: bool, now: Timestamp) -> String {
+    const INDENT: &str = "    ";
+    let errors =
+        ranked(results, |s| s.rows().chain(s.warnings.iter().filter(move |_| with_warnings)));
     if errors.is_empty() {
         return String::new();
     }
-    let notes: Vec<String> = errors.iter().map(|(service, error)| service.note(error)).collect();
-    let note_width = notes.iter().map(|note| note.chars().count()).max().unwrap_or(0);
-    let mut rows = vec![["SERVICE", "COUNT", "LAST", "TREND", "ERROR"].map(str::to_owned).to_vec()];
-    for ((service, error), note) in errors.into_iter().zip(notes) {
-        let message = match note_width {
-            0 => error.pattern.to_string(),
-            _ => format!("{note:note_width$}  {}", error.pattern),
-        };
+    let mut rows = vec![["SERVICE", "COUNT", "LAST", "TREND", "NOTE"].map(str::to_owned).to_vec()];
+    for (service, error) in &errors {
         rows.push(vec![
             clean(&service.name).into_owned(),
             format!("{:>5}", error.count),
             format!("{:>4}", format_age(error.last.age(now))),
             service.trend(error),
-            clean(&message).into_owned(),
+            clean(&service.note(error)).into_owned(),
         ]);
     }
+    if errors.iter().all(|(service, error)| service.note(error).is_empty()) {
+        rows.iter_mut().for_each(|row| drop(row.pop()));
+    }
+    let messages =
+        errors.iter().map(|(service, error)| clean(&service.describe(error)).into_owned());
+    let messages = Vec::from_iter(messages);
+
     // In a pipe, the messages stay whole.
     let size = crossterm::terminal::size().ok().filter(|_| std::io::stdout().is_terminal());
     let columns = size.map(|(columns, _)| usize::from(columns)).filter(|columns| *columns > 0);
-    let fit = |line| truncate_end(line, columns.unwrap_or(usize::MAX)) + "\n";
-    format_columns(rows).lines().map(fit).collect::<String>() + "\n"
+    let columns = columns.unwrap_or(usize::MAX);
+    let facts = format_columns(rows);
+    let width = facts.lines().map(|line| line.chars().count()).max().unwrap_or(0) + 2;
+    let room = columns.saturating_sub(width);
+    let is_beside =
+        room >= MIN_MESSAGE_COLUMNS || messages.iter().all(|m| m.chars().count() <= room);
+
+    let mut lines = facts.lines();
+    let header = lines.next().unwrap_or_default();
+    let mut text =
+        if is_beside { format!("{header:width$}ERROR\n") } else { format!("{header}\n") };
+    for (line, ((_, error), message)) in lines.zip(errors.iter().zip(&messages)) {
+        text += &match is_beside {
+            true => format!("{line:width$}{}\n", error.fit(message, room)),
+            false => format!(
+                "{line}\n{INDENT}{}\n",
+                error.fit(message, columns.saturating_sub(INDENT.len()))
+            ),
+        };
+    }
+    text + "\n"
 }
 
 fn footer(results: &[ServiceErrors], coverage: &Coverage, now: Timestamp) -> String {
@@ -106,7 +132,12 @@ fn footer(results: &[ServiceErrors], coverage: &Coverage, now: Timestamp) -> Str
 }
 
 /// Returns the errors as JSON. Fields may be added but never renamed.
-fn to_json(results: &[ServiceErrors], coverage: &Coverage, now: Timestamp) -> Value {
+fn to_json(
+    results: &[ServiceErrors],
+    coverage: &Coverage,
+    with_warnings: bool,
+    now: Timestamp,
+) -> Value {
     let error = |(service, error): (&ServiceErrors, &LoggedError)| {
         json!({
             "service": &*service.name,
@@ -121,8 +152,24 @@ fn to_json(results: &[ServiceErrors], coverage: &Coverage, now: Timestamp) -> Va
             "only_on": error.only_on,
         })
     };
+    let status = |(service, requests): (&ServiceErrors, &LoggedError)| {
+        let GroupKind::FailedRequests(status) = requests.kind else { return None };
+        let paths = service.failed_paths(requests).into_iter().take(MAX_LISTED_PATHS);
+        let paths = paths.map(|path| json!({ "request": path.message, "count": path.count }));
+        Some(json!({
+            "service": &*service.name,
+            "status": status,
+            "count": requests.count,
+            "requests": service.requests,
+            "paths": Vec::from_iter(paths),
+        }))
+    };
+    let warnings = ranked(results, |service| service.warnings.iter()).into_iter().map(error);
+    let statuses = ranked(results, |service| service.failed_requests.iter()).into_iter();
     json!({
-        "errors": ranked_errors(results).into_iter().map(error).collect::<Vec<_>>(),
+        "errors": Vec::from_iter(ranked(results, |s| s.errors.iter()).into_iter().map(error)),
+        "warnings": with_warnings.then(|| Vec::from_iter(warnings)),
+        "failed_requests": Vec::from_iter(statuses.filter_map(status)),
         "coverage": {
             "complete": coverage.is_complete,
             "since": coverage.since.map(|at| at.to_string()),

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     cluster::Timestamp,
-    logs::{Criteria, ErrorGrouper, LogLevel},
+    logs::{Criteria, ErrorGrouper},
     session::{
         node_permits::NodePermits,
         outbox::EventSender,
@@ -80,8 +80,8 @@ impl ErrorReader {
         log: &'q TaskLog,
         time_limit: Duration,
     ) -> (&'q TaskLog, LogScan) {
-        if log.is_discarded {
-            let failure = Some("the log driver 'none' stores no logs".to_owned());
+        if let Some(driver) = &log.unreadable_driver {
+            let failure = Some(format!("the log driver '{driver}' stores no logs on the node"));
             return (log, LogScan { failure, ..LogScan::default() });
         }
         let _permit = self.permits.acquire(log.container.as_ref().map(|(node, _)| node)).await;
@@ -90,8 +90,7 @@ impl ErrorReader {
             return (log, LogScan { failure: Some(TOO_SLOW.to_owned()), ..LogScan::default() });
         }
         let [since, until] = [log.since, log.until].map(|at| at.map(Timestamp::nanos));
-        let criteria =
-            Criteria { level: LogLevel::Error, is_raw: true, since, until, ..Criteria::default() };
+        let criteria = Criteria { skips_parsing: true, since, until, ..Criteria::default() };
         let request =
             LogSearch { logs: vec![SearchedLog::from(log)], criteria, ..LogSearch::default() };
 
@@ -106,7 +105,7 @@ impl ErrorReader {
                 match update {
                     SearchUpdate::Progress { lines, oldest, .. } => {
                         first_line = (oldest != 0).then(|| Timestamp::from_nanos(oldest));
-                        lines.iter().for_each(|line| grouper.push(line));
+                        lines.iter().for_each(|selected| grouper.push(&selected.line));
                     }
                     SearchUpdate::Rotated(_) => {}
                     SearchUpdate::Finished(result) => failure = result.err(),

@@ -6,12 +6,13 @@ use std::{
 };
 
 use super::{LogScan, TaskLog};
-use crate::{cluster::Timestamp, logs::MAX_GROUPS};
+use crate::{
+    cluster::Timestamp,
+    logs::{MAX_GROUPS, MIN_WORDS_WITH_VARIABLE, VARIABLE_WORD},
+};
 
 /// The number of different words at one position that show the position to be a variable.
 const MIN_VARIANTS: usize = 3;
-/// The number of words below which one word is too much of a message to be a variable.
-const MIN_WORDS_WITH_VARIABLE: usize = 4;
 
 /// Whether an error came with the current spec.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,8 +87,8 @@ impl Baseline {
     /// Adds the errors of an old task.
     pub(super) fn add(&mut self, log: &TaskLog, scan: LogScan) {
         let mut gap = log.requirement.and_then(|requirement| requirement.gap(log, &scan));
-        self.patterns.extend(scan.groups.by_pattern.into_keys());
-        if scan.groups.ungrouped > 0 || self.patterns.len() > MAX_GROUPS {
+        self.patterns.extend(scan.groups.errors.by_pattern.into_keys());
+        if scan.groups.errors.ungrouped > 0 || self.patterns.len() > MAX_GROUPS {
             self.patterns = self.patterns.drain().take(MAX_GROUPS).collect();
             gap = Some(BaselineGap::TooManyErrors);
         }
@@ -115,18 +116,23 @@ impl Baseline {
         }
         let words: Vec<&str> = pattern.split(' ').collect();
         let mut variants = HashMap::new();
-        for position in self.patterns.iter().filter_map(|known| only_difference(&words, known)) {
+        for (position, known) in self.patterns.iter().filter_map(|p| only_difference(&words, p)) {
+            // A merged group stands for all of its variants.
+            if [words[position], known].contains(&VARIABLE_WORD) {
+                return true;
+            }
             *variants.entry(position).or_insert(0) += 1;
         }
         words.len() >= MIN_WORDS_WITH_VARIABLE && variants.values().any(|n| *n >= MIN_VARIANTS)
     }
 }
 
-/// Returns the position of the only word in which `other` differs from `words`.
-fn only_difference(words: &[&str], other: &str) -> Option<usize> {
+/// Returns the only word in which `other` differs from `words`, with its position.
+fn only_difference<'o>(words: &[&str], other: &'o str) -> Option<(usize, &'o str)> {
     let (mut others, mut difference) = (other.split(' '), None);
     for (position, word) in words.iter().enumerate() {
-        if others.next()? != *word && difference.replace(position).is_some() {
+        let other = others.next()?;
+        if other != *word && difference.replace((position, other)).is_some() {
             return None;
         }
     }

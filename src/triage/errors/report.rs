@@ -5,9 +5,8 @@ use std::{cmp::Reverse, collections::BTreeSet, ops::RangeInclusive, sync::Arc, t
 use super::{Baseline, BaselineGap, Novelty};
 use crate::{
     cluster::{RecentErrors, RunningError, ServiceId, TaskId, Timestamp},
-    logs::{Histogram, ParsedLine, ProxyError, Quote, StatedError, TREND_CELLS},
+    logs::{GroupKind, ProxyError, Quote, StatedError, TREND_CELLS},
     order::Order,
-    text::sparkline,
 };
 
 /// The number of occurrences from which an error can count as recurring.
@@ -20,10 +19,13 @@ const MAX_ERRORS_AS_EVIDENCE: usize = 20;
 /// One distinct error. All of its text is untrusted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoggedError {
+    pub kind: GroupKind,
     /// The message, with `…` for the parts that vary.
     pub pattern: Quote,
     /// The line that states the last occurrence.
     pub example: Quote,
+    /// The message of the example. For a request, it is the method and the pattern of the path.
+    pub message: Quote,
     pub example_task: TaskId,
     /// The time of the example in its log.
     pub example_at: Timestamp,
@@ -57,9 +59,21 @@ impl LoggedError {
         self.last.age(now) > interval.saturating_mul(MISSED_OCCURRENCES).max(MIN_ABSENCE)
     }
 
-    /// Returns the key that sorts new errors first, then those of one node, then frequent ones.
-    pub(super) fn rank(&self) -> (bool, bool, Reverse<u64>, &str) {
-        (!self.is_new(), self.only_on.is_none(), Reverse(self.count), &self.pattern)
+    /// Returns what the example states, in the form in which it is quoted.
+    pub fn stated(&self) -> StatedError {
+        match self.kind.is_request() {
+            true => StatedError::parse(&self.example),
+            false => StatedError::with_message(&self.example, &self.message),
+        }
+    }
+
+    /// Returns the key that sorts the most important error first.
+    pub(super) fn rank(&self, now: Timestamp) -> impl Ord {
+        let is_warning = self.kind == GroupKind::Warning;
+        // A failed request is a symptom, whereas another error may be its cause.
+        let is_symptom = self.kind.is_request();
+        let distinction = (!self.is_new(), is_symptom, self.only_on.is_none());
+        (is_warning, self.has_ceased(now), distinction, Reverse(self.count), &self.pattern)
     }
 }
 
@@ -83,6 +97,12 @@ pub struct ServiceErrors {
     pub released_at: Option<Timestamp>,
     /// The errors, most important first.
     pub errors: Vec<LoggedError>,
+    /// The warnings, most important first. They never count as errors.
+    pub warnings: Vec<LoggedError>,
+    /// The failed requests for each status. `errors` has those for each path.
+    pub failed_requests: Vec<LoggedError>,
+    /// The number of requests with any status.
+    pub requests: u64,
     /// The number of occurrences that are in no group, because there were too many groups.
     pub ungrouped: u64,
     /// The number of logs, including the unread ones.
@@ -102,9 +122,7 @@ impl ServiceErrors {
             |error: &LoggedError| error.keeps_occurring(&period) && !error.has_ceased(end);
         let mut errors: Vec<&LoggedError> = self.errors.iter().collect();
         // An access log only shows that a request failed, whereas another line may show why.
-        errors.order_by_cached_key(|error| {
-            (!keeps_occurring(error), ParsedLine::parse(&error.example).request.is_some())
-        });
+        errors.order_by_cached_key(|error| (!keeps_occurring(error), error.kind.is_request()));
         // A proxy has errors for many sites, and logs most of them only once.
         let proxy_object =
             |error: &LoggedError| ProxyError::parse(&error.example)?.labeled_object();
@@ -112,7 +130,7 @@ impl ServiceErrors {
         errors.extend(rare.into_iter().filter(|error| proxy_object(error).is_some()));
         let errors = errors.into_iter().map(|error| RunningError {
             proxy_object: proxy_object(error),
-            error: StatedError::parse(&error.example).into(),
+            error: error.stated().into(),
             task: error.example_task.clone(),
             count: error.count,
             first: error.first,
@@ -129,6 +147,15 @@ impl ServiceErrors {
         }
     }
 
+    /// Returns the paths that make up one of [`Self::failed_requests`], most frequent first.
+    pub fn failed_paths(&self, requests: &LoggedError) -> Vec<&LoggedError> {
+        let GroupKind::FailedRequests(status) = requests.kind else { return Vec::new() };
+        let paths = self.errors.iter().filter(|error| error.kind == GroupKind::FailedPath(status));
+        let mut paths = Vec::from_iter(paths);
+        paths.order_by_key(|path| Reverse(path.count));
+        paths
+    }
+
     pub fn new_errors(&self) -> impl Iterator<Item = &LoggedError> {
         self.errors.iter().filter(|error| error.is_new())
     }
@@ -137,34 +164,4 @@ impl ServiceErrors {
     pub fn novelty_gap(&self) -> Option<&BaselineGap> {
         self.baseline.gap().filter(|_| self.errors.iter().any(|e| e.novelty == Novelty::Unknown))
     }
-
-    /// Describes what sets `error` apart, such as `new since 1.9`. The text may be empty.
-    pub fn note(&self, error: &LoggedError) -> String {
-        match (error.is_new(), &error.only_on) {
-            (true, Some(host)) => format!("new, only on {host}"),
-            (true, None) => format!("new since {}", self.release),
-            (false, Some(host)) => format!("only on {host}"),
-            (false, None) => String::new(),
-        }
-    }
-
-    /// Draws the occurrences of `error` over the period. `▲` marks the rollout of the current spec.
-    pub fn trend(&self, error: &LoggedError) -> String {
-        let mut cells: Vec<char> = sparkline(&error.trend, TREND_CELLS).chars().collect();
-        if let Some(at) = self.released_at.filter(|at| self.period.contains(at)) {
-            let period = self.period.start().nanos()..=self.period.end().nanos();
-            cells.insert(Histogram::cell_of(at.nanos(), &period, TREND_CELLS), '▲');
-        }
-        cells.into_iter().collect()
-    }
-}
-
-/// Returns the errors of all `services`, most important first.
-pub fn ranked_errors(services: &[ServiceErrors]) -> Vec<(&ServiceErrors, &LoggedError)> {
-    let mut errors = Vec::new();
-    for service in services {
-        errors.extend(service.errors.iter().map(|error| (service, error)));
-    }
-    errors.order_by(|a, b| (a.1.rank(), &a.0.name).cmp(&(b.1.rank(), &b.0.name)));
-    errors
 }

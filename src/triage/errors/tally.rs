@@ -1,13 +1,13 @@
 //! Combines the errors of a service's tasks, and judges each of them.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
 use super::{
     Baseline, ErrorQuery, LogScan, LoggedError, Novelty, ServiceErrors, TaskLog, UnreadLog,
 };
 use crate::{
     cluster::{TaskId, Timestamp},
-    logs::{ErrorGroup, MAX_GROUPS, mask_credentials},
+    logs::{ErrorGroup, Group, GroupKind, GroupTable, mask_credentials},
     order::Order,
 };
 
@@ -18,8 +18,10 @@ const MAX_COINCIDENCE: f64 = 0.05;
 #[derive(Debug)]
 pub struct ErrorTally<'q> {
     query: &'q ErrorQuery,
-    errors: HashMap<String, Tallied<'q>>,
-    ungrouped: u64,
+    errors: GroupTable<Tallied<'q>>,
+    warnings: GroupTable<Tallied<'q>>,
+    failed_requests: GroupTable<Tallied<'q>>,
+    requests: u64,
     unread: Vec<UnreadLog>,
     oldest: Option<Timestamp>,
     baseline: Baseline,
@@ -36,43 +38,63 @@ struct Tallied<'q> {
     outlasts_startup: bool,
 }
 
+impl Group for Tallied<'_> {
+    fn occurrences(&self) -> &ErrorGroup {
+        &self.group
+    }
+
+    fn merge(&mut self, other: Self) {
+        if other.group.last >= self.group.last {
+            self.example = other.example;
+        }
+        self.outlasts_startup |= other.outlasts_startup;
+        // Merged variants can come from the same log.
+        for log in other.logs {
+            if self.logs.iter().all(|known| known.task != log.task) {
+                self.logs.push(log);
+            }
+        }
+        self.group.merge(other.group);
+    }
+}
+
+impl<'q> Tallied<'q> {
+    fn new(mut group: ErrorGroup, log: &'q TaskLog) -> Self {
+        let logged_at = Timestamp::from_nanos(group.last);
+        // With a clock that is ahead, an error during the startup would seem to continue.
+        group.first = group.first.saturating_sub(log.clock_lead);
+        group.last = group.last.saturating_sub(log.clock_lead);
+        let outlasts_startup = log.is_after_startup(logged_at);
+        Self { group, logs: vec![log], example: (&log.task, logged_at), outlasts_startup }
+    }
+}
+
 impl<'q> ErrorTally<'q> {
     pub fn new(query: &'q ErrorQuery) -> Self {
-        let (errors, baseline) = (HashMap::new(), query.baseline.clone());
-        Self { query, errors, ungrouped: 0, unread: Vec::new(), oldest: None, baseline }
+        let (errors, warnings, failed_requests, requests, unread, oldest) = Default::default();
+        let baseline = query.baseline.clone();
+        Self { query, errors, warnings, failed_requests, requests, unread, oldest, baseline }
     }
 
     /// Adds the result for one of [`ErrorQuery::logs`].
     pub fn add(&mut self, log: &'q TaskLog, scan: LogScan) {
         self.oldest = self.oldest.into_iter().chain(scan.oldest).min();
-        self.ungrouped += scan.groups.ungrouped;
+        self.requests += scan.groups.requests;
         self.unread.extend(scan.failure.map(|reason| UnreadLog {
             task: log.task.clone(),
             name: log.name.clone(),
             host: log.host.clone(),
             reason,
         }));
-        for (pattern, mut group) in scan.groups.by_pattern {
-            if self.errors.len() >= MAX_GROUPS && !self.errors.contains_key(&pattern) {
-                self.ungrouped += group.count;
-                continue;
+        for (total, table) in [
+            (&mut self.errors, scan.groups.errors),
+            (&mut self.warnings, scan.groups.warnings),
+            (&mut self.failed_requests, scan.groups.failed_requests),
+        ] {
+            total.ungrouped += table.ungrouped;
+            for (pattern, group) in table.by_pattern {
+                total.add(pattern, Tallied::new(group, log));
             }
-            let example = (&log.task, Timestamp::from_nanos(group.last));
-            let error = self.errors.entry(pattern).or_insert_with(|| Tallied {
-                group: ErrorGroup::default(),
-                logs: Vec::new(),
-                example,
-                outlasts_startup: false,
-            });
-            // With a clock that is ahead, an error during the startup would seem to continue.
-            group.first = group.first.saturating_sub(log.clock_lead);
-            group.last = group.last.saturating_sub(log.clock_lead);
-            if group.last >= error.group.last {
-                error.example = example;
-            }
-            error.outlasts_startup |= log.is_after_startup(example.1);
-            error.logs.push(log);
-            error.group.merge(group);
         }
     }
 
@@ -81,7 +103,7 @@ impl<'q> ErrorTally<'q> {
         let may_be_new = |(pattern, error): (&String, &Tallied<'_>)| {
             self.is_only_in_current_spec(error) && !self.baseline.contains(pattern)
         };
-        self.query.is_for_baseline || self.errors.iter().any(may_be_new)
+        self.query.is_for_baseline || self.errors.by_pattern.iter().any(may_be_new)
     }
 
     /// Adds the result for one of [`ErrorQuery::baseline_logs`].
@@ -89,10 +111,43 @@ impl<'q> ErrorTally<'q> {
         self.baseline.add(log, scan);
     }
 
-    pub fn finish(self) -> ServiceErrors {
-        let errors = self.errors.iter().map(|(pattern, error)| LoggedError {
+    pub fn finish(mut self) -> ServiceErrors {
+        self.errors.compact();
+        self.warnings.compact();
+        let query = self.query;
+        let mut result = ServiceErrors {
+            service: query.service.clone(),
+            name: query.name.clone(),
+            period: query.period.clone(),
+            release: query.release.clone(),
+            released_at: query.released_at,
+            errors: self.judge(&self.errors),
+            warnings: self.judge(&self.warnings),
+            failed_requests: self.judge(&self.failed_requests),
+            requests: self.requests,
+            ungrouped: self.errors.ungrouped,
+            logs: query.logs.len(),
+            unread: self.unread,
+            oldest: self.oldest,
+            baseline: self.baseline,
+        };
+        // A status is as new as the path that fails with it most often.
+        for index in 0..result.failed_requests.len() {
+            let paths = result.failed_paths(&result.failed_requests[index]);
+            result.failed_requests[index].novelty =
+                paths.first().map_or(Novelty::Unknown, |path| path.novelty);
+        }
+        result
+    }
+
+    /// Returns the groups of `table`, most important first.
+    fn judge(&self, table: &GroupTable<Tallied<'q>>) -> Vec<LoggedError> {
+        let now = *self.query.period.end();
+        let errors = table.by_pattern.iter().map(|(pattern, error)| LoggedError {
+            kind: error.group.kind,
             pattern: mask_credentials(pattern),
             example: error.group.example.clone(),
+            message: error.group.message.clone(),
             example_task: error.example.0.clone(),
             example_at: error.example.1,
             count: error.group.count,
@@ -100,28 +155,25 @@ impl<'q> ErrorTally<'q> {
             last: Timestamp::from_nanos(error.group.last),
             trend: error.group.trend,
             hosts: error.logs.iter().map(|log| log.host.clone()).collect::<BTreeSet<_>>(),
-            novelty: match self.is_only_in_current_spec(error) {
-                true => self.baseline.novelty(pattern, error.outlasts_startup),
-                false => Novelty::Old,
-            },
+            novelty: self.novelty(pattern, error),
             only_on: self.only_on(error).map(str::to_owned),
         });
         let mut errors: Vec<LoggedError> = errors.collect();
-        let query = self.query;
-        query.secrets.hide_in(errors.iter_mut().flat_map(|e| [&mut e.pattern, &mut e.example]));
-        errors.order_by(|a, b| a.rank().cmp(&b.rank()));
-        ServiceErrors {
-            service: query.service.clone(),
-            name: query.name.clone(),
-            period: query.period.clone(),
-            release: query.release.clone(),
-            released_at: query.released_at,
-            errors,
-            ungrouped: self.ungrouped,
-            logs: query.logs.len(),
-            unread: self.unread,
-            oldest: self.oldest,
-            baseline: self.baseline,
+        let quotes =
+            errors.iter_mut().flat_map(|e| [&mut e.pattern, &mut e.example, &mut e.message]);
+        self.query.secrets.hide_in(quotes);
+        errors.order_by(|a, b| a.rank(now).cmp(&b.rank(now)));
+        errors
+    }
+
+    fn novelty(&self, pattern: &str, error: &Tallied<'_>) -> Novelty {
+        match error.group.kind {
+            _ if !self.is_only_in_current_spec(error) => Novelty::Old,
+            GroupKind::Error | GroupKind::FailedPath(_) => {
+                self.baseline.novelty(pattern, error.outlasts_startup)
+            }
+            // The baseline has no such groups.
+            GroupKind::Warning | GroupKind::FailedRequests(_) => Novelty::Unknown,
         }
     }
 
@@ -133,7 +185,7 @@ impl<'q> ErrorTally<'q> {
     fn only_on(&self, error: &Tallied<'q>) -> Option<&'q str> {
         let first = *error.logs.first()?;
         // An error without a group could be this one, on another node.
-        if self.ungrouped > 0 || error.logs.iter().any(|log| log.host != first.host) {
+        if self.errors.ungrouped > 0 || error.logs.iter().any(|log| log.host != first.host) {
             return None;
         }
         let has_same_spec = |log: &&TaskLog| error.logs.iter().any(|l| l.template == log.template);

@@ -14,13 +14,11 @@ use crate::{
         ListenFault, Service, SocketCheck, SocketQuery, Store, Task, TaskId, Timestamp,
         exited_prematurely,
     },
-    text::{pluralize, truncate_end},
+    text::pluralize,
 };
 
 /// The interval between reads of the sockets, until every port is open.
 const SOCKET_INTERVAL: Duration = Duration::from_secs(3);
-/// The maximum number of characters of a log line in a message.
-const MAX_QUOTED_CHARS: usize = 300;
 
 /// A reason that a release is bad.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,8 +44,7 @@ impl fmt::Display for ReleaseFault {
                 write!(f, "{address} is no longer served, because the service {fault}")
             }
             Self::NewError(error) => {
-                let example = truncate_end(&error.example, MAX_QUOTED_CHARS);
-                write!(f, "new error, {} times: {example}", error.count)
+                write!(f, "new error, {} times: {}", error.count, error.stated().line)
             }
         }
     }

@@ -107,7 +107,9 @@ pub(in crate::ui) fn draw_rows_with_staleness<'a, T: Row, R: 'a>(
     stale: bool,
     object: impl Fn(&'a T) -> Option<&'a R>,
 ) {
-    let (window, selected) = table.window(inner.height.saturating_sub(1) as usize);
+    let row_height = Column::row_height(columns);
+    let (window, selected) = table.window((inner.height.saturating_sub(1) / row_height).into());
+    table.set_row_height(row_height);
     table.set_first_line(inner.y + 1);
     let (rows, objects): (Vec<&T>, Vec<&R>) =
         window.iter().filter_map(|row| Some((row, object(row)?))).unzip();

@@ -9,7 +9,9 @@ use crate::{
     config::Slot,
     session::{Command, Token},
     text::{format_age, format_duration_exact, name_list},
-    triage::errors::{Coverage, ErrorQuery, LoggedError, ServiceErrors, ranked_errors},
+    triage::errors::{
+        Coverage, ErrorQuery, LoggedError, MIN_MESSAGE_COLUMNS, ServiceErrors, ranked,
+    },
     ui::{
         app::cluster::Cluster,
         chrome::{draw_border, draw_empty, draw_notes, draw_rows, title},
@@ -39,6 +41,7 @@ pub(in crate::ui) struct ErrorRow {
     name: String,
     note: String,
     trend: String,
+    text: String,
     error: LoggedError,
 }
 
@@ -50,23 +53,40 @@ impl Row for ErrorRow {
 }
 
 impl ErrorRow {
+    fn slot(&self) -> Slot {
+        if self.error.is_new() { Slot::Critical } else { Slot::Warn }
+    }
+
     fn message(&self) -> Cell<'_> {
-        let slot = if self.error.is_new() { Slot::Critical } else { Slot::Warn };
-        match self.note.as_str() {
-            "" => Cell::text(&*self.error.pattern),
-            note => Cell::new(format!("{note}: {}", self.error.pattern), slot),
-        }
+        let slot = if self.note.is_empty() { Slot::Text } else { self.slot() };
+        Cell::new(&*self.text, slot).with_short_form(|width| self.error.fit(&self.text, width))
     }
 }
 
+const COLUMNS: &[Column<ErrorRow>] = &columns(0);
+const TWO_LINE_COLUMNS: &[Column<ErrorRow>] = &columns(Column::<ErrorRow>::SECOND_LINE);
+
 #[rustfmt::skip]
-const COLUMNS: &[Column<ErrorRow>] = &[
-    column("SERVICE", (10, 30), 0, false, |r, _| Cell::name(&*r.name, Slot::Text), |r, _| Key::text(&*r.name)),
-    column("COUNT", (5, 8), 0, true, |r, _| Cell::text(r.error.count.to_string()), |r, _| Key::Number(-(r.error.count as i64))),
-    column("LAST", (4, 5), 1, true, |r, m| Cell::dim(format_age(r.error.last.age(m.now))), |r, _| Key::newest_first(Some(r.error.last))),
-    column("TREND", (9, 9), 2, false, |r, _| Cell::new(&*r.trend, Slot::Info), |r, _| Key::newest_first(Some(r.error.first))),
-    column("ERROR", (38, 300), 0, false, |r, _| r.message(), |_, _| Key::Position),
-];
+const fn columns(message_priority: u8) -> [Column<ErrorRow>; 6] {
+    [
+        column("SERVICE", (10, 30), 0, false, |r, _| Cell::name(&*r.name, Slot::Text), |r, _| Key::text(&*r.name)),
+        column("COUNT", (5, 8), 0, true, |r, _| Cell::text(r.error.count.to_string()), |r, _| Key::Number(-(r.error.count as i64))),
+        column("LAST", (4, 5), 1, true, |r, m| Cell::dim(format_age(r.error.last.age(m.now))), |r, _| Key::newest_first(Some(r.error.last))),
+        column("TREND", (9, 9), 2, false, |r, _| Cell::new(&*r.trend, Slot::Info), |r, _| Key::newest_first(Some(r.error.first))),
+        column("NOTE", (16, 40), 0, false, |r, _| Cell::new(&*r.note, r.slot()), |r, _| Key::Number(r.note.is_empty().into())),
+        column("ERROR", (MIN_MESSAGE_COLUMNS, 300), message_priority, false, |r, _| r.message(), |_, _| Key::Position),
+    ]
+}
+
+fn one_line_width(rows: &[ErrorRow]) -> usize {
+    /// The count, the age, the trend and the gaps between all columns.
+    const FIXED_WIDTH: usize = 30;
+    let widest = |cell: fn(&ErrorRow) -> &String| {
+        rows.iter().map(|row| text::width(cell(row))).fold("SERVICE".len(), usize::max)
+    };
+    let message = widest(|row| &row.text).min(MIN_MESSAGE_COLUMNS);
+    widest(|row| &row.name) + widest(|row| &row.note) + message + FIXED_WIDTH
+}
 
 /// A search that the session is running.
 struct Search {
@@ -88,6 +108,8 @@ pub(in crate::ui) struct Errors {
     /// When the next search is due. `None` also abandons the current search.
     next_search_at: Option<Timestamp>,
     coverage: Coverage,
+    /// The width from which each message has enough room beside the other columns.
+    one_line_width: usize,
 }
 
 impl Default for Errors {
@@ -103,6 +125,7 @@ impl Default for Errors {
             search: None,
             next_search_at: None,
             coverage: Coverage::default(),
+            one_line_width: 0,
         }
     }
 }
@@ -228,14 +251,16 @@ impl Screen for Errors {
             name: service.name.to_string(),
             note: service.note(error),
             trend: service.trend(error),
+            text: service.describe(error),
             error: error.clone(),
         };
-        let mut rows = Vec::from_iter(ranked_errors(results).into_iter().map(row));
+        let mut rows = Vec::from_iter(ranked(results, ServiceErrors::rows).into_iter().map(row));
         self.coverage = Coverage::of(results, model.store());
+        self.one_line_width = one_line_width(&rows);
         let (total, table) = (rows.len(), &mut self.table);
-        rows.retain(|ErrorRow { name, note, error, .. }| {
+        rows.retain(|ErrorRow { name, note, text, error, .. }| {
             table.filter.passes(
-                [&**name, note, &error.pattern, &error.example]
+                [&**name, note, text, &error.example]
                     .into_iter()
                     .chain(error.hosts.iter().map(String::as_str)),
             )
@@ -282,7 +307,8 @@ impl Screen for Errors {
             let hidden = table.hidden_rows("errors", "service, node, message");
             return draw_empty(cluster, frame, inner, hidden, message);
         }
-        draw_rows(cluster, frame, inner, (table, COLUMNS, cx.focused), Some);
+        let columns = if width >= self.one_line_width { COLUMNS } else { TWO_LINE_COLUMNS };
+        draw_rows(cluster, frame, inner, (table, columns, cx.focused), Some);
     }
 
     fn rows(&self) -> Option<&dyn Rows> {

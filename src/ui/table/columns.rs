@@ -104,6 +104,13 @@ pub struct Column<R> {
 impl<R> Column<R> {
     /// The drop priority of a column that is left out even if it fits, unless it is the sort column.
     pub const HIDDEN: u8 = u8::MAX;
+    /// The drop priority of a column that is drawn on a line of its own, below the other cells.
+    pub const SECOND_LINE: u8 = u8::MAX - 1;
+
+    /// Returns the number of lines that a row with these columns takes.
+    pub fn row_height(columns: &[Self]) -> u16 {
+        1 + u16::from(columns.iter().any(|column| column.drop_priority == Self::SECOND_LINE))
+    }
 }
 
 /// Everything needed to draw a table.
@@ -127,6 +134,7 @@ pub struct TableView<'t, R> {
 }
 
 const COLUMN_GAP: usize = 2;
+const SECOND_LINE_INDENT: u16 = 3;
 /// Columns with at least this maximum width hold long text that may be truncated.
 const LONG_TEXT_WIDTH: usize = 24;
 /// The width at which truncated names are usually still distinguishable.
@@ -186,6 +194,7 @@ impl<R> TableView<'_, R> {
 }
 
 const HIDDEN: u8 = Column::<()>::HIDDEN;
+const SECOND_LINE: u8 = Column::<()>::SECOND_LINE;
 
 /// The parts of a [`Column`] that don't depend on the type of the rows.
 struct ColumnShape<'t> {
@@ -235,12 +244,13 @@ impl Grid<'_> {
             }
         }
         self.draw_header(&widths, area, buf, theme);
+        let height = 1 + u16::from(self.columns.iter().any(|c| c.drop_priority == SECOND_LINE));
         for (i, row) in cells.iter().enumerate() {
-            let y = area.y + 1 + i as u16;
-            if y >= area.bottom() {
+            let y = area.y + 1 + i as u16 * height;
+            if y + height > area.bottom() {
                 break;
             }
-            self.draw_row(i, row, &widths, Rect { y, height: 1, ..area }, buf, theme);
+            self.draw_row(i, row, &widths, Rect { y, height, ..area }, buf, theme);
         }
     }
 
@@ -298,12 +308,28 @@ impl Grid<'_> {
         }
         let mut x = line.x + 1;
         for ((cell, width), column) in cells.iter().zip(widths).zip(&self.columns) {
-            let Some(width) = *width else { continue };
             let slot = match (self.stale, marked) {
                 (true, _) => Slot::Dim,
                 (_, true) if cell.slot == Slot::Text => Slot::Marked,
                 _ => cell.slot,
             };
+            if column.drop_priority == SECOND_LINE {
+                let (x, width) = (
+                    line.x + SECOND_LINE_INDENT,
+                    line.width.saturating_sub(SECOND_LINE_INDENT).into(),
+                );
+                draw_cell(
+                    buf,
+                    x,
+                    line.y + 1,
+                    &cell.fit(width),
+                    width,
+                    false,
+                    theme.style(slot),
+                    line.right(),
+                );
+            }
+            let Some(width) = *width else { continue };
             draw_cell(
                 buf,
                 x,
@@ -339,7 +365,10 @@ impl Grid<'_> {
             .collect();
         let is_sorted = |i: usize| self.sort.is_some_and(|sorted| sorted.0 == i);
         let mut visible: Vec<bool> = (0..self.columns.len())
-            .map(|i| self.columns[i].drop_priority != HIDDEN || is_sorted(i))
+            .map(|i| match self.columns[i].drop_priority {
+                HIDDEN => is_sorted(i),
+                priority => priority != SECOND_LINE,
+            })
             .collect();
         let total = |visible: &[bool], widths: &[usize]| -> usize {
             let used: usize =

@@ -87,6 +87,8 @@ pub struct Table<R: Row> {
     page: Cell<usize>,
     /// The screen line of the first visible row at the last draw.
     line: Cell<u16>,
+    /// The number of lines that each row took at the last draw.
+    row_height: Cell<u16>,
     /// The index of the sort column.
     pub sort: usize,
     /// The columns that the user has chosen, if any.
@@ -137,6 +139,7 @@ impl<R: Row> Default for Table<R> {
             offset: Cell::new(0),
             page: Cell::new(10),
             line: Cell::new(0),
+            row_height: Cell::new(1),
             sort: 0,
             layout: None,
             label_sort: None,
@@ -399,9 +402,13 @@ impl<R: Row> Table<R> {
         self.line.set(line);
     }
 
+    pub fn set_row_height(&self, lines: u16) {
+        self.row_height.set(lines.max(1));
+    }
+
     /// Returns the index of the row drawn at the given screen line.
     pub fn row_at_line(&self, line: u16) -> Option<usize> {
-        let row = usize::from(line).checked_sub(usize::from(self.line.get()))?;
+        let row = usize::from(line.checked_sub(self.line.get())? / self.row_height.get());
         let at = row + self.offset.get();
         (row < self.page.get() && at < self.rows.len()).then_some(at)
     }

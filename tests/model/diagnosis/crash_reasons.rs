@@ -52,7 +52,7 @@ fn quoted_line_is_short_and_has_no_credentials() {
         "fatal: bad URL postgres://app:s3cret@db/{}",
         "é".repeat(2_000)
     ));
-    assert!(error.line.len() < 300 && !error.line.contains("s3cret"), "{}", error.line);
+    assert!(error.line.chars().count() <= 240 && !error.line.contains("s3cret"), "{}", error.line);
 }
 
 #[test]

@@ -106,6 +106,7 @@ fn message_lacks_the_prefix_and_includes_the_error_field() {
             "10:00:00 ERROR 1 --- [exec-3] c.e.shop.Cart   : 3 items are gone",
             "Cart   : 3 items are gone",
         ),
+        ("ERROR [] com.example.Cart is empty", "Cart is empty"),
         ("ERROR [Cart] empty", "[Cart] empty"),
         ("ERROR 3 jobs failed", "3 jobs failed"),
         ("java.net.ConnectException: no route to db.Shop", "ConnectException: no route to db.Shop"),

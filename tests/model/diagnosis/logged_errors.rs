@@ -2,10 +2,10 @@
 
 use skep::{
     cluster::{ServiceId, SocketCheck, Store, TaskState, Timestamp},
-    logs::{MAX_GROUPS, ParsedLine, error_pattern},
+    logs::{GroupKind, MAX_GROUPS, error_pattern},
     triage::errors::{
         BaselineGap, Coverage, ErrorQuery, Novelty, ReleaseCheck, ReleaseFault, ReleaseWatch,
-        ServiceErrors, TaskLog,
+        ServiceErrors, TaskLog, ranked,
     },
 };
 
@@ -34,7 +34,7 @@ fn recent(c: &Cluster, logs: impl Fn(&TaskLog) -> Option<Log>) -> ServiceErrors 
 fn groups(entries: &[&str]) -> Vec<(String, u64)> {
     let log =
         entries.iter().zip((0..800).rev().step_by(2)).map(|(text, age)| (age, (*text).into()));
-    let groups = scan(log.collect(), [None, None]).groups.by_pattern.into_iter();
+    let groups = scan(log.collect(), [None, None]).groups.errors.by_pattern.into_iter();
     let mut groups: Vec<_> = groups.map(|(pattern, group)| (pattern, group.count)).collect();
     groups.sort();
     groups
@@ -82,11 +82,9 @@ fn pattern_keeps_the_message_and_drops_what_varies() {
             r#"sync "a" failed"#,
         ),
     ] {
-        assert_eq!(error_pattern(&ParsedLine::parse(line)), pattern, "{line}");
+        assert_eq!(groups(&[line]), [(pattern.to_owned(), 1)], "{line}");
     }
-    assert!(
-        error_pattern(&ParsedLine::parse(&format!("ERROR {}", "é ".repeat(1 << 16)))).len() < 400
-    );
+    assert!(error_pattern(&"é ".repeat(1 << 16)).len() < 400);
 }
 
 #[test]
@@ -114,6 +112,28 @@ fn stack_trace_is_one_error_named_after_its_last_exception() {
             "thread 'main' panicked at src/main.rs:2:5:\nno provider\nnote: run with `RUST_BACKTRACE=1`",
             "no provider",
         ),
+        (
+            "Traceback (most recent call last):\n  File \"a.py\"\ndb.Error: no table\nLINE 1: SELECT\n\nThe above exception was the \
+             direct cause of the following exception:\n\nTraceback (most recent call last):\n  File \"a.py\"\nOrmError: no table",
+            "OrmError: no table",
+        ),
+        (
+            "PHP Fatal error:  Uncaught PDOException: x\nStack trace:\n#0 {main}\n\nNext Db\\DriverException: Connection refused\nStack trace:\n#0 {main}",
+            "DriverException: Connection refused",
+        ),
+        (
+            "10:00:00.4 [error] <0.4.0> ** Generic server cart terminating\n10:00:00.4 [error] <0.4.0> ** Last message in was flush\n\
+             10:00:00.4 [error] <0.4.0> ** Reason for termination ==\n10:00:00.4 [error] <0.4.0> ** badarg\n10:00:00.4 [error] <0.4.0>     [{line,12}]",
+            "Generic server cart terminating: badarg",
+        ),
+        (
+            "10:00:00.4 [error] <0.4.0> closing connection:\n10:00:00.4 [error] <0.4.0> missed heartbeats",
+            "closing connection: missed heartbeats",
+        ),
+        (
+            "10:00:01 ERROR failed\n10:00:02 ERROR Traceback (most recent call last):\n10:00:02 ERROR   File \"a.py\"\n10:00:02 ERROR KeyError: 'id'",
+            "KeyError: 'id'",
+        ),
         ("fail: Shop.Cart[13]\n      The cart is locked", "The cart is locked"),
         (
             "PHP Fatal error:  Uncaught Oops\nStack trace:\n#0 /a.php(1): f()\n#1 {main}\n  thrown in /a.php",
@@ -130,6 +150,15 @@ fn separate_errors_that_follow_each_other_stay_separate() {
     let expected = [("KeyError: 'id'".to_owned(), 2), ("disk full".to_owned(), 1)];
     assert_eq!(groups(&["ERROR disk full", &format!("{traceback}\n{traceback}")]), expected);
     assert_eq!(groups(&["ERROR disk full\nTypeError: no price"]).len(), 2);
+    for prefix in ["ERROR ", "10:00:00.123456 ERROR ", "10:00:00,123 ERROR    "] {
+        assert_eq!(
+            groups(&[&format!("{prefix}disk full\n{prefix}Cart: no price")]).len(),
+            2,
+            "{prefix}"
+        );
+    }
+    assert_eq!(groups(&["ERROR disk full\nNext Step: wait"]), [("disk full".to_owned(), 1)]);
+    assert_eq!(groups(&[&format!("WARN slow\n{traceback}")]), [("KeyError: 'id'".to_owned(), 1)]);
 }
 
 #[test]
@@ -141,6 +170,121 @@ fn errors_beyond_the_limit_of_groups_are_counted() {
     });
     let grouped: u64 = result.errors.iter().map(|error| error.count).sum();
     assert_eq!((result.errors.len(), grouped + result.ungrouped), (MAX_GROUPS, 3_600));
+}
+
+#[test]
+fn frequent_error_is_counted_although_rare_ones_came_first() {
+    let rare = |range: std::ops::Range<usize>| range.map(|n| format!("ERROR no {}", word(n)));
+    let late = rare(3_000..6_000).step_by(100).flat_map(|line| [line, "ERROR disk full".into()]);
+    let log = rare(0..3_000).chain(late).chain(rare(6_000..9_000)).map(|line| (5, line));
+    let errors = scan(log.collect(), [None, None]).groups.errors;
+    assert_eq!((errors.by_pattern["disk full"].count, errors.by_pattern.len()), (30, MAX_GROUPS));
+}
+
+/// Returns the groups of lines in which `{}` is each of the `words`.
+fn variants(line: &str, words: impl IntoIterator<Item = String>) -> Vec<(String, u64)> {
+    let log = Vec::from_iter(words.into_iter().map(|word| line.replace("{}", &word)));
+    groups(&[&log.join("\n")])
+}
+
+#[test]
+fn groups_that_differ_in_one_word_are_merged_once_there_are_several() {
+    let line = "ERROR the mailbox of {} is full";
+    let merged = |count| ("the mailbox of <*> is full".to_owned(), count);
+    assert_eq!(variants(line, (0..5).map(word)).len(), 5);
+    assert_eq!(variants(line, (0..6).map(word)), [merged(6)]);
+    assert_eq!(variants(line, (0..4_000).map(word)), [merged(4_000)]);
+    let frequent = ("the mailbox of ann is full".to_owned(), 9);
+    assert_eq!(
+        variants(line, (0..6).map(word).chain(vec!["ann".into(); 9])),
+        [merged(6), frequent]
+    );
+}
+
+#[test]
+fn word_that_may_be_the_cause_is_not_merged() {
+    for line in [
+        "ERROR {} of the cart failed",
+        "ERROR no table {}",
+        "ERROR cannot connect to {} today: connection refused",
+        "ERR error=\"the middleware does not exist\" routerName={}@swarm",
+    ] {
+        assert_eq!(variants(line, (0..9).map(word)).len(), 9, "{line}");
+    }
+    let words = (0..9).map(word).chain(["ENOSPC".into()]);
+    assert_eq!(variants("ERROR cannot write the file: {}", words).len(), 2);
+}
+
+/// Returns the errors of a service in which only the first task has logged anything.
+fn errors_in(log: &[Log]) -> ServiceErrors {
+    let c = api();
+    recent(&c, |task| Some(if task.task == c.tasks[0].id { log.concat() } else { Vec::new() }))
+}
+
+#[test]
+fn failed_requests_have_one_row_for_each_status_after_their_cause() {
+    let scanned = (0..3_000).map(|n| (5, format!("GET /{} 502 1ms", word(n))));
+    let result = errors_in(&[
+        repeated("ERROR no upstream", 1, 9),
+        scanned.collect(),
+        repeated("GET /cart/{} 502 1ms", 10, 1),
+        repeated("GET /pay 503 1ms", 2, 1),
+        repeated("GET / 200 1ms", 40, 1),
+    ]);
+    let rows = ranked(std::slice::from_ref(&result), ServiceErrors::rows);
+    let (error, failed) = (GroupKind::Error, GroupKind::FailedRequests);
+    let kinds = Vec::from_iter(rows.iter().map(|(_, row)| (row.kind, row.count)));
+    assert_eq!(kinds, [(error, 1), (failed(502), 3_010), (failed(503), 2)]);
+    assert_eq!(
+        (result.requests, &*result.failed_paths(rows[1].1)[0].message),
+        (3_052, "GET /cart/…")
+    );
+}
+
+#[test]
+fn error_field_of_a_failed_request_is_an_error_of_its_own() {
+    let line = |error| format!(r#"{{"method":"GET","path":"/","status":500,"error":{error}}}"#);
+    let request = ("500 GET /".to_owned(), 1);
+    assert_eq!(groups(&[&line(r#""no cart""#)]), [request.clone(), ("no cart".to_owned(), 1)]);
+    assert_eq!(groups(&[&line("null")]), [request]);
+}
+
+#[test]
+fn warnings_are_grouped_apart_from_errors() {
+    let result =
+        errors_in(&[repeated("5 [Warning] Access denied for user 'app'@'10.0.1.{}'", 9, 1)]);
+    assert!(result.errors.is_empty() && result.to_evidence().errors.is_empty());
+    assert_eq!(
+        Vec::from_iter(result.warnings.iter().map(|w| (w.kind, w.count))),
+        [(GroupKind::Warning, 9)]
+    );
+}
+
+#[test]
+fn error_that_still_occurs_comes_before_a_more_frequent_one_that_has_ended() {
+    let c = api();
+    let store = c.store();
+    let query = ErrorQuery::recent(store.service(&id()).unwrap(), &store, ago(900), NOW);
+    let result =
+        answer(&query, |_| Some([repeated(EXCEPTION, 50, 600), repeated(USUAL, 2, 1)].concat()));
+    assert_eq!(Vec::from_iter(result.errors.iter().map(|error| error.count)), [6, 150]);
+}
+
+#[test]
+fn remote_log_driver_is_unreadable_only_without_its_cache() {
+    let is_unreadable = |driver: &str, is_disabled: &str| {
+        let mut c = api();
+        let driver_spec = serde_json::json!({ "Options": { "cache-disabled": is_disabled } });
+        c.last().spec =
+            serde_json::json!({ "TaskTemplate": { "LogDriver": driver_spec } }).to_string().into();
+        c.last().log_driver = Some(driver.into());
+        std::sync::Arc::make_mut(&mut c.tasks[0].spec).log_driver = Some(driver.into());
+        let store = c.store();
+        let query = ErrorQuery::recent(store.service(&id()).unwrap(), &store, ago(60), NOW);
+        query.logs.iter().any(|log| log.unreadable_driver.is_some())
+    };
+    assert!(is_unreadable("syslog", "true"));
+    assert!(!is_unreadable("syslog", "false") && !is_unreadable("local", "true"));
 }
 
 /// Judges the exception, which the new tasks have logged since their start `age` seconds ago.
@@ -225,6 +369,22 @@ fn known_error_about_another_user_is_not_new() {
     };
     assert_eq!(novelty(&["ann", "bob", "cid"]), Novelty::Old);
     assert_eq!(novelty(&["ann"]), Novelty::New);
+}
+
+#[test]
+fn merged_error_is_new_only_if_the_old_tasks_logged_none_of_its_variants() {
+    let c = released(api(), 600);
+    let logins = |users: std::ops::Range<usize>, age| {
+        Vec::from_iter(users.map(|n| (age, format!("ERROR login failed for {}", word(n)))))
+    };
+    let novelty = |old_users: usize, new_users: usize| {
+        let (old, new) =
+            ([startup(), logins(0..old_users, 700)].concat(), logins(50..50 + new_users, 5));
+        recent(&c, |log| Some(if is_new_task(&c, log) { &new } else { &old }.clone())).errors[0]
+            .novelty
+    };
+    assert_eq!([novelty(9, 1), novelty(1, 9), novelty(9, 9)], [Novelty::Old; 3]);
+    assert_eq!(novelty(0, 9), Novelty::New);
 }
 
 #[test]
