@@ -8,13 +8,19 @@ mod crash_reason;
 mod credentials;
 mod fields;
 mod format;
+mod group_table;
 mod groups;
 mod histogram;
+mod line;
+mod message;
 mod pattern;
 mod proxy_error;
+mod rails;
+mod record;
 mod request;
 mod select;
 mod severity;
+mod shorten;
 mod stated_error;
 mod trace;
 
@@ -24,12 +30,19 @@ pub use buffer::{
 pub use crash_reason::{CRASH_LOG_LINES, crash_reason};
 pub use credentials::{Quote, mask_credentials};
 pub use format::{compact, expand, leading_timestamp_len, passes_as_shown};
-pub use groups::{ErrorGroup, ErrorGrouper, ErrorGroups, MAX_GROUPS, TREND_CELLS};
+pub use group_table::{
+    ErrorGroup, Group, GroupKind, GroupTable, MAX_GROUPS, MIN_WORDS_WITH_VARIABLE, TREND_CELLS,
+    VARIABLE_WORD,
+};
+pub use groups::{ErrorGrouper, ErrorGroups};
 pub use histogram::{Histogram, LineCount};
+pub use line::ParsedLine;
 pub use pattern::error_pattern;
 pub use proxy_error::{LabeledObject, ProxyError};
-pub use request::Request;
+pub use rails::RailsRequests;
+pub use request::{Request, RequestDetails};
 pub use select::{Criteria, MAX_CONTEXT_LINES, SelectedLine, Selector};
 pub use severity::LogLevel;
+pub use shorten::shorten;
 pub use stated_error::{ErrorKind, StatedError};
 pub use trace::{LineRole, TraceTracker, stated_exception};
