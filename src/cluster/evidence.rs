@@ -85,6 +85,7 @@ pub struct RunningError {
     pub count: u64,
     pub first: Timestamp,
     pub last: Timestamp,
+    /// True if the error recurs, has not ceased, and is not caused by scanners.
     pub keeps_occurring: bool,
     /// The time of the release that introduced the error, if one did.
     pub new_since: Option<Timestamp>,
@@ -94,11 +95,35 @@ pub struct RunningError {
     pub proxy_object: Option<LabeledObject>,
 }
 
+/// The current episode of server errors in the access logs of a service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FailingRequests {
+    pub failed: usize,
+    /// The number of requests since the first failure.
+    pub total: usize,
+    /// The status of the latest failure.
+    pub status: u16,
+    pub first: Timestamp,
+    /// The last success before `first`, if the log shows the onset. The onset lies between the two.
+    pub last_success: Option<Timestamp>,
+}
+
+impl FailingRequests {
+    pub fn is_majority(&self) -> bool {
+        self.failed * 2 >= self.total
+    }
+}
+
 /// The errors that a service has logged recently.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecentErrors {
     pub service: ServiceId,
+    /// The start of the period that was read.
+    pub since: Timestamp,
     pub read_at: Timestamp,
+    pub failing_requests: Option<FailingRequests>,
+    /// True if requests have been failing since the start of the period.
+    pub may_have_failed_earlier: bool,
     /// The errors, most important first.
     pub errors: Vec<RunningError>,
     /// The tasks whose logs could not be read, each with the reason.
@@ -111,6 +136,10 @@ pub(super) struct ServiceEvidence {
     outputs: Vec<TaskOutput>,
     sockets: Option<(SocketCheck, Timestamp)>,
     errors: Option<RecentErrors>,
+}
+
+fn has_failing_requests(errors: &RecentErrors) -> bool {
+    errors.failing_requests.is_some()
 }
 
 pub(super) type EvidenceByService = HashMap<ServiceId, ServiceEvidence>;
@@ -184,6 +213,7 @@ impl Store {
     /// Discards the errors of running tasks, which ends the problems that rest on them.
     pub fn forget_recent_errors(&mut self) {
         for (service, evidence) in &mut self.evidence {
+            self.dirty.swarm |= evidence.errors.as_ref().is_some_and(has_failing_requests);
             self.dirty.services.extend(evidence.errors.take().map(|_| service.clone()));
         }
     }
@@ -222,6 +252,12 @@ impl Store {
         let lines =
             errors.errors.iter_mut().map(|logged| &mut Arc::make_mut(&mut logged.error).line);
         self.secrets_of(&errors.service).hide_in(lines);
+        // The rule for failing requests is cluster-wide, because it also covers standalone proxies.
+        self.dirty.swarm |= self
+            .recent_errors(&errors.service)
+            .into_iter()
+            .chain([&errors])
+            .any(has_failing_requests);
         if let Some(evidence) = self.evidence_to_update(&errors.service) {
             evidence.errors = Some(errors);
         }
@@ -234,7 +270,7 @@ impl Store {
 
     /// Returns the evidence of a service that still exists, and has its rules run again.
     fn evidence_to_update(&mut self, service: &ServiceId) -> Option<&mut ServiceEvidence> {
-        self.service(service)?;
+        self.service(service).or_else(|| Some(&self.standalone_proxy(service)?.service))?;
         self.bump_revision(DataKind::Tasks);
         self.dirty.services.insert(service.clone());
         Some(self.evidence.entry(service.clone()).or_default())

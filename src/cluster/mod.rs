@@ -58,7 +58,9 @@ pub use disk_usage::{
     CacheRecord, DiskScope, DiskUsage, LARGE_LOG_BYTES, LogOwner, LogUsage, NodeDiskUsage,
     sum_bytes,
 };
-pub use evidence::{EVIDENCE_VALIDITY, LogTail, Reading, RecentErrors, RunningError, TaskOutput};
+pub use evidence::{
+    EVIDENCE_VALIDITY, FailingRequests, LogTail, Reading, RecentErrors, RunningError, TaskOutput,
+};
 pub use history::{
     Crash, CrashLimits, CrashLoop, IdleSlots, IdleState, OBSERVATION_PERIOD, RECENT_WINDOW,
     ServiceHistory, SlotHistory, TaskHistory, are_all_tasks_crashing, classify_idle_slots,
@@ -128,7 +130,7 @@ pub use store::{
     Absence, DataKind, DirtySet, PeerList, ServiceProgress, StackProgress, Store, SwarmHealth,
     Tally, TaskRef,
 };
-pub use stray::{Repin, Stray, idle_copies, older_idle_copy};
+pub use stray::{Repin, Stray, idle_copies, listed_lineage, older_idle_copy};
 pub use swarm::{InvalidUnlockKey, JoinRole, JoinTokens, SwarmSettings, UnlockKey};
 pub use time::{Since, Timestamp, describe_clock_skew};
 pub use transfer::{

@@ -146,7 +146,8 @@ fn listed_copy<'s>(name: &str, node: &NodeId, store: &'s Store) -> Option<&'s Vo
     store.volumes.listings.get(node)?.1.iter().find(|copy| copy.name == name)
 }
 
-fn listed_lineage(name: &str, node: &NodeId, store: &Store) -> Option<Lineage> {
+/// Returns the identity of the copy of the volume `name` on `node`, if that node has been listed.
+pub fn listed_lineage(name: &str, node: &NodeId, store: &Store) -> Option<Lineage> {
     let (at, _) = store.volumes.listings.get(node)?;
     Some(Lineage::of(listed_copy(name, node, store)?, node, store, *at))
 }

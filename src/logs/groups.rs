@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use super::{
     ErrorGroup, GroupKind, GroupTable, Histogram, LineKind, LogLevel, ParsedLine, RailsRequests,
-    RawLine, Request, TREND_CELLS, TraceTracker, ansi, error_pattern,
+    RawLine, Request, RequestLog, Rhythm, TREND_CELLS, TraceTracker, ansi, error_pattern,
     fields::value_of,
     line::{MAX_EXAMINED_BYTES, prefix_of},
     mask_credentials,
@@ -26,6 +26,7 @@ pub struct ErrorGroups {
     pub failed_requests: GroupTable,
     /// The number of requests with any status.
     pub requests: u64,
+    pub request_log: RequestLog,
 }
 
 /// Groups the lines of one log, all of which must be passed in order.
@@ -52,6 +53,9 @@ impl ErrorGrouper {
         let completed = self.rails.complete(&text);
         let line = ParsedLine::parse(completed.as_deref().unwrap_or(&text));
         self.groups.requests += u64::from(line.request.is_some());
+        if let Some(request) = &line.request {
+            self.groups.request_log.add(request, line.text, raw.at);
+        }
 
         let (tracker, open) = &mut self.streams[usize::from(raw.kind == LineKind::Stderr)];
         let role = tracker.classify(&line);
@@ -117,6 +121,7 @@ impl ErrorGrouper {
             count: 1,
             first: at,
             last: at,
+            rhythm: Rhythm::from_iter([at]),
             trend,
         }
     }

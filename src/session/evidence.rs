@@ -139,6 +139,12 @@ impl Collector {
                 let result = timeout_at(self.deadline, test).await.ok()?;
                 Some(Reading::Site(query.site.address, result))
             }
+            EvidenceRequest::EarlierErrors(query) => {
+                let errors = self.errors.read_service(&query).await;
+                // A log that was cut off by the deadline lacks its newest lines.
+                (Instant::now() < self.deadline)
+                    .then(|| Reading::RecentErrors(errors.to_evidence()))
+            }
             EvidenceRequest::RecentErrors(query) => {
                 Some(Reading::RecentErrors(self.errors.read_service(&query).await.to_evidence()))
             }

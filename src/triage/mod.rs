@@ -215,7 +215,7 @@ impl Problem {
 
     /// Returns true if the problem only states that requests fail, and not why.
     pub fn is_about_requests(&self) -> bool {
-        matches!(self.rule, RuleId::SiteFailing)
+        matches!(self.rule, RuleId::SiteFailing | RuleId::RequestsFailing)
     }
 
     /// Returns this problem, followed by the grouped problems of the same object.

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::{Context, ServerFault, ServiceContext};
+use super::{CauseEdge, Context, ServerFault, ServiceContext};
 use crate::{
     cluster::{
         EVIDENCE_VALIDITY, Fault, FaultStage, HostReference, Origin, Service, Store, Topology,
@@ -140,6 +140,12 @@ impl<'s> Server<'s> {
 }
 
 impl Obstacle<'_> {
+    /// Returns the edge to the server, if the obstacle lies there.
+    pub fn edge(&self) -> Option<CauseEdge> {
+        let Self::Server(server, fault) = self else { return None };
+        Some(CauseEdge::Server(server.id.clone(), fault.clone()))
+    }
+
     /// Describes the obstacle in a clause without a final period.
     pub fn cause(&self) -> String {
         match self {

@@ -50,8 +50,9 @@ impl Actor {
     pub(super) fn collect(&self, mut requests: Vec<EvidenceRequest>, time_limit: Duration) {
         let (Some(access), out) = (self.last_log_access.clone(), self.out.clone()) else { return };
         let (budget, started_at) = (self.config.budget, Instant::now());
-        let is_search =
-            |request: &EvidenceRequest| matches!(request, EvidenceRequest::RecentErrors(_));
+        let is_search = |request: &EvidenceRequest| {
+            matches!(request, EvidenceRequest::RecentErrors(_) | EvidenceRequest::EarlierErrors(_))
+        };
         // Whole logs would saturate a slow link.
         let skipped =
             requests.extract_if(.., |request| budget.is_low_bandwidth() && is_search(request));

@@ -102,12 +102,11 @@ impl SearchedLog {
 impl From<&TaskLog> for SearchedLog {
     fn from(log: &TaskLog) -> Self {
         let container = log.container.clone().map(|(node, id)| (node, id.into()));
-        Self {
-            source: log.task.clone().into(),
-            container,
-            is_node_down: log.is_node_down,
-            first_line_by: None,
-        }
+        let source = match container.clone().filter(|_| log.is_standalone) {
+            Some((node, id)) => LogSourceId::Container(node, id),
+            None => LogSourceId::Task(log.task.clone()),
+        };
+        Self { source, container, is_node_down: log.is_node_down, first_line_by: None }
     }
 }
 

@@ -10,6 +10,7 @@ mod query;
 mod report;
 mod rows;
 mod tally;
+mod traffic;
 mod verification;
 mod watch;
 
@@ -19,5 +20,6 @@ pub use query::{ErrorQuery, LogScan, TaskLog};
 pub use report::{LoggedError, ServiceErrors, UnreadLog};
 pub use rows::{MAX_LISTED_PATHS, MIN_MESSAGE_COLUMNS, ranked};
 pub use tally::ErrorTally;
+pub use traffic::Traffic;
 pub use verification::{ReleaseCheck, ReleaseFault};
 pub use watch::ReleaseWatch;

@@ -12,8 +12,8 @@ use serde_json::Value;
 use super::{Baseline, BaselineGap, baseline::Requirement};
 use crate::{
     cluster::{
-        NodeId, Service, ServiceId, Since, SpecSecrets, Store, Task, TaskId, Timestamp,
-        running_since,
+        NodeId, Service, ServiceId, Since, SpecSecrets, StandaloneProxy, Store, Task, TaskId,
+        Timestamp, running_since,
     },
     logs::ErrorGroups,
 };
@@ -34,7 +34,9 @@ const MAX_INITIAL_SILENCE_IF_LIMITED: Duration = Duration::from_secs(3);
 /// A period of one task's log, and the facts about the task that its errors are judged by.
 #[derive(Clone, Debug)]
 pub struct TaskLog {
+    /// The task, or the ID of a standalone container.
     pub task: TaskId,
+    pub is_standalone: bool,
     pub container: Option<(NodeId, Arc<str>)>,
     pub is_node_down: bool,
     /// The name of the log driver, if the spec shows that it leaves nothing to read.
@@ -93,6 +95,32 @@ impl ErrorQuery {
         old_tasks.extend(tasks_before_undone_rollout(service, &old_tasks, store));
         query.compare_with(old_tasks, service, store);
         query
+    }
+
+    /// Like [`Self::recent`], for a proxy that is not a task.
+    pub fn of_container(
+        proxy: &StandaloneProxy,
+        store: &Store,
+        period: RangeInclusive<Timestamp>,
+    ) -> Self {
+        let id = proxy.service.id.as_str();
+        let log = TaskLog {
+            task: id.into(),
+            is_standalone: true,
+            container: Some((proxy.node.clone(), id.into())),
+            is_node_down: false,
+            unreadable_driver: None,
+            since: Some(*period.start()),
+            until: None,
+            name: proxy.service.name.to_string(),
+            host: store.node_label(&proxy.node),
+            template: proxy.service.template,
+            is_running: true,
+            started_at: *period.start(),
+            clock_lead: 0,
+            requirement: None,
+        };
+        Self { logs: vec![log], ..Self::new(&proxy.service, store, period) }
     }
 
     /// Creates a query without logs.
@@ -196,6 +224,7 @@ impl TaskLog {
             task.updated.zip(task.since).map_or(0, |(leader, node)| leader.nanos_until(node));
         Self {
             task: task.id.clone(),
+            is_standalone: false,
             container: task.node.clone().zip(task.container.clone()),
             is_node_down: !store.is_up(task.node.as_ref()),
             unreadable_driver: unreadable_driver(task, store),

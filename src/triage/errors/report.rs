@@ -1,19 +1,16 @@
 //! The distinct errors of a service.
 
-use std::{cmp::Reverse, collections::BTreeSet, ops::RangeInclusive, sync::Arc, time::Duration};
+use std::{cmp::Reverse, collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 
-use super::{Baseline, BaselineGap, Novelty};
+use super::{Baseline, BaselineGap, Novelty, Traffic};
 use crate::{
     cluster::{RecentErrors, RunningError, ServiceId, TaskId, Timestamp},
-    logs::{GroupKind, ProxyError, Quote, StatedError, TREND_CELLS},
+    logs::{GroupKind, ProxyError, Quote, Rhythm, StatedError, TREND_CELLS},
     order::Order,
 };
 
 /// The number of occurrences from which an error can count as recurring.
 const MIN_RECURRENCES: u64 = 3;
-/// An error has ceased once it is this many intervals overdue, but not before [`MIN_ABSENCE`].
-const MISSED_OCCURRENCES: u32 = 8;
-const MIN_ABSENCE: Duration = Duration::from_secs(60);
 const MAX_ERRORS_AS_EVIDENCE: usize = 20;
 
 /// One distinct error. All of its text is untrusted.
@@ -32,6 +29,7 @@ pub struct LoggedError {
     pub count: u64,
     pub first: Timestamp,
     pub last: Timestamp,
+    pub rhythm: Rhythm,
     /// The occurrences in equal spans of the period.
     pub trend: [u64; TREND_CELLS],
     /// The nodes whose tasks log the error.
@@ -53,12 +51,6 @@ impl LoggedError {
         self.count >= MIN_RECURRENCES && self.last >= middle
     }
 
-    /// Returns true if the error has been absent for much longer than its usual interval.
-    fn has_ceased(&self, now: Timestamp) -> bool {
-        let interval = self.first.age(self.last).div_f64(self.count.max(1) as f64);
-        self.last.age(now) > interval.saturating_mul(MISSED_OCCURRENCES).max(MIN_ABSENCE)
-    }
-
     /// Returns what the example states, in the form in which it is quoted.
     pub fn stated(&self) -> StatedError {
         match self.kind.is_request() {
@@ -73,7 +65,13 @@ impl LoggedError {
         // A failed request is a symptom, whereas another error may be its cause.
         let is_symptom = self.kind.is_request();
         let distinction = (!self.is_new(), is_symptom, self.only_on.is_none());
-        (is_warning, self.has_ceased(now), distinction, Reverse(self.count), &self.pattern)
+        (
+            is_warning,
+            self.rhythm.has_ceased(now.nanos()),
+            distinction,
+            Reverse(self.count),
+            &self.pattern,
+        )
     }
 }
 
@@ -103,6 +101,7 @@ pub struct ServiceErrors {
     pub failed_requests: Vec<LoggedError>,
     /// The number of requests with any status.
     pub requests: u64,
+    pub traffic: Traffic,
     /// The number of occurrences that are in no group, because there were too many groups.
     pub ungrouped: u64,
     /// The number of logs, including the unread ones.
@@ -118,8 +117,11 @@ impl ServiceErrors {
     pub fn to_evidence(&self) -> RecentErrors {
         let (start, end) = (*self.period.start(), *self.period.end());
         let period = self.released_at.map_or(start, |at| at.max(start))..=end;
-        let keeps_occurring =
-            |error: &LoggedError| error.keeps_occurring(&period) && !error.has_ceased(end);
+        let keeps_occurring = |error: &LoggedError| {
+            error.keeps_occurring(&period)
+                && !error.rhythm.has_ceased(end.nanos())
+                && !self.traffic.is_caused_by_scanners(&error.rhythm)
+        };
         let mut errors: Vec<&LoggedError> = self.errors.iter().collect();
         // An access log only shows that a request failed, whereas another line may show why.
         errors.order_by_cached_key(|error| (!keeps_occurring(error), error.kind.is_request()));
@@ -141,7 +143,10 @@ impl ServiceErrors {
         });
         RecentErrors {
             service: self.service.clone(),
+            since: start,
             read_at: end,
+            failing_requests: self.traffic.failures(end),
+            may_have_failed_earlier: self.traffic.may_have_failed_earlier(end),
             errors: errors.collect(),
             unread: self.unread.iter().map(|log| (log.task.clone(), log.reason.clone())).collect(),
         }

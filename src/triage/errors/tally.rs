@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Baseline, ErrorQuery, LogScan, LoggedError, Novelty, ServiceErrors, TaskLog, UnreadLog,
+    Baseline, ErrorQuery, LogScan, LoggedError, Novelty, ServiceErrors, TaskLog, Traffic, UnreadLog,
 };
 use crate::{
     cluster::{TaskId, Timestamp},
-    logs::{ErrorGroup, Group, GroupKind, GroupTable, mask_credentials},
+    logs::{ErrorGroup, Group, GroupKind, GroupTable, RequestLog, mask_credentials},
     order::Order,
 };
 
@@ -22,6 +22,7 @@ pub struct ErrorTally<'q> {
     warnings: GroupTable<Tallied<'q>>,
     failed_requests: GroupTable<Tallied<'q>>,
     requests: u64,
+    request_log: RequestLog,
     unread: Vec<UnreadLog>,
     oldest: Option<Timestamp>,
     baseline: Baseline,
@@ -64,6 +65,8 @@ impl<'q> Tallied<'q> {
         // With a clock that is ahead, an error during the startup would seem to continue.
         group.first = group.first.saturating_sub(log.clock_lead);
         group.last = group.last.saturating_sub(log.clock_lead);
+        group.rhythm =
+            group.rhythm.times().iter().map(|at| at.saturating_sub(log.clock_lead)).collect();
         let outlasts_startup = log.is_after_startup(logged_at);
         Self { group, logs: vec![log], example: (&log.task, logged_at), outlasts_startup }
     }
@@ -71,15 +74,27 @@ impl<'q> Tallied<'q> {
 
 impl<'q> ErrorTally<'q> {
     pub fn new(query: &'q ErrorQuery) -> Self {
-        let (errors, warnings, failed_requests, requests, unread, oldest) = Default::default();
+        let (errors, warnings, failed_requests, requests, request_log, unread, oldest) =
+            Default::default();
         let baseline = query.baseline.clone();
-        Self { query, errors, warnings, failed_requests, requests, unread, oldest, baseline }
+        Self {
+            query,
+            errors,
+            warnings,
+            failed_requests,
+            requests,
+            request_log,
+            unread,
+            oldest,
+            baseline,
+        }
     }
 
     /// Adds the result for one of [`ErrorQuery::logs`].
     pub fn add(&mut self, log: &'q TaskLog, scan: LogScan) {
         self.oldest = self.oldest.into_iter().chain(scan.oldest).min();
         self.requests += scan.groups.requests;
+        self.request_log.merge(scan.groups.request_log, log.clock_lead);
         self.unread.extend(scan.failure.map(|reason| UnreadLog {
             task: log.task.clone(),
             name: log.name.clone(),
@@ -125,6 +140,7 @@ impl<'q> ErrorTally<'q> {
             warnings: self.judge(&self.warnings),
             failed_requests: self.judge(&self.failed_requests),
             requests: self.requests,
+            traffic: Traffic::new(self.request_log),
             ungrouped: self.errors.ungrouped,
             logs: query.logs.len(),
             unread: self.unread,
@@ -153,6 +169,7 @@ impl<'q> ErrorTally<'q> {
             count: error.group.count,
             first: Timestamp::from_nanos(error.group.first),
             last: Timestamp::from_nanos(error.group.last),
+            rhythm: error.group.rhythm.clone(),
             trend: error.group.trend,
             hosts: error.logs.iter().map(|log| log.host.clone()).collect::<BTreeSet<_>>(),
             novelty: self.novelty(pattern, error),

@@ -251,6 +251,10 @@ impl<'a> Plan<'a> {
         Some(self.batch).filter(|batch| !batch.requests.is_empty())
     }
 
+    pub fn is_pending(&self, key: &EvidenceKey) -> bool {
+        self.sent.get(key).is_some_and(|sent| sent.is_pending(self.cx.now))
+    }
+
     /// Adds the request for `key`, unless it is pending or exceeds a limit.
     pub fn add(&mut self, key: EvidenceKey, build: impl FnOnce() -> Option<EvidenceRequest>) {
         self.add_with_login(key, Login::IfConfigured, build);
@@ -264,7 +268,7 @@ impl<'a> Plan<'a> {
         build: impl FnOnce() -> Option<EvidenceRequest>,
     ) {
         let now = self.cx.now;
-        if self.sent.get(&key).is_some_and(|sent| sent.is_pending(now)) {
+        if self.is_pending(&key) {
             // The round waits for the response, and then decides whether its own effort is needed.
             if let Budget::Round(round) = &mut self.budget {
                 round.keys.entry(key).or_insert(Login::IfConfigured);

@@ -21,6 +21,9 @@ use crate::{
 
 /// The maximum number of logs that one round searches for errors.
 const MAX_SEARCHED_LOGS: usize = 2_000;
+/// The factor by which the period grows in each step of the search for an onset.
+const PERIOD_GROWTH: u32 = 8;
+const MAX_SEARCHED_PERIOD: Duration = Duration::from_secs(24 * 3_600);
 const MAX_OUTAGES: usize = 16;
 /// In a crash loop, the log of a newer task is read after this time.
 const CRASH_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
@@ -152,16 +155,48 @@ fn read_services(plan: &mut Plan<'_>, scope: &Scope) {
     let Situation { store, now, .. } = plan.cx;
     let services = by_priority(&plan.cx, scope);
     servers_to_check(&plan.cx, &services).into_iter().for_each(|s| read_sockets(plan, s));
+    for proxy in store.standalone_proxies().filter(|proxy| proxy.is_running()) {
+        if scope.is_cluster_wide || scope.includes(&proxy.service.id) {
+            let query = |since| ErrorQuery::of_container(proxy, store, since..=now);
+            search_logs(plan, &proxy.service, scope, query);
+        }
+    }
     let mut logs = 0;
     for service in services {
         logs += store.tally(&service.id).running as usize;
         if logs > MAX_SEARCHED_LOGS {
             return;
         }
-        plan.add(EvidenceKey::RecentErrors(service.id.clone()), || {
-            let query = ErrorQuery::recent(service, store, scope.since.resolve(now), now);
-            Some(EvidenceRequest::RecentErrors(query.into()))
-        });
+        search_logs(plan, service, scope, |since| ErrorQuery::recent(service, store, since, now));
+    }
+}
+
+/// Searches the logs of `service`, and reads further back while its failures predate what was read.
+fn search_logs(
+    plan: &mut Plan<'_>,
+    service: &Service,
+    scope: &Scope,
+    query: impl Fn(Timestamp) -> ErrorQuery,
+) {
+    let Situation { store, now, .. } = plan.cx;
+    let (key, known) =
+        (EvidenceKey::RecentErrors(service.id.clone()), store.recent_errors(&service.id));
+    // Once the onset has been found, the problem must not vanish with a shorter period.
+    let with_onset =
+        known.filter(|known| known.failing_requests.is_some()).map(|known| known.since);
+    let oldest = Since::Ago(MAX_SEARCHED_PERIOD).resolve(now);
+    let since = scope.since.resolve(now).min(with_onset.map_or(now, |at| at.max(oldest)));
+    plan.add(key.clone(), || Some(EvidenceRequest::RecentErrors(query(since).into())));
+
+    let Some(known) = known.filter(|known| known.may_have_failed_earlier) else { return };
+    let period = known.since.age(known.read_at).saturating_mul(PERIOD_GROWTH);
+    if !plan.is_pending(&key)
+        && period <= MAX_SEARCHED_PERIOD
+        && service.created < Some(known.since)
+    {
+        let since = Since::Ago(period).resolve(known.read_at);
+        let request = || Some(EvidenceRequest::EarlierErrors(query(since).into()));
+        plan.add(EvidenceKey::EarlierErrors(service.id.clone(), since), request);
     }
 }
 

@@ -37,20 +37,30 @@ pub enum EvidenceRequest {
     Volumes(NodeId),
     Sockets(SocketQuery),
     RecentErrors(Box<ErrorQuery>),
+    /// The errors of a longer period. They replace the recent ones if the whole period can be read.
+    EarlierErrors(Box<ErrorQuery>),
     Site(Box<SiteQuery>),
 }
 
 /// Identifies a request and its response.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum EvidenceKey {
-    ContainerExit { task: TaskId, has_stopped: bool },
-    TaskOutput { task: TaskId, has_stopped: bool },
+    ContainerExit {
+        task: TaskId,
+        has_stopped: bool,
+    },
+    TaskOutput {
+        task: TaskId,
+        has_stopped: bool,
+    },
     OutageCause(NodeId, Timestamp),
     Host(NodeId),
     OldestEvent,
     Volumes(NodeId),
     Sockets(ServiceId),
     RecentErrors(ServiceId),
+    /// A service, and the start of the longer period.
+    EarlierErrors(ServiceId, Timestamp),
     Site(String),
 }
 
@@ -65,6 +75,9 @@ impl EvidenceRequest {
             Self::Volumes(node) => EvidenceKey::Volumes(node.clone()),
             Self::Host(query) => EvidenceKey::Host(query.node.id.clone()),
             Self::OldestEvent(_) => EvidenceKey::OldestEvent,
+            Self::EarlierErrors(query) => {
+                EvidenceKey::EarlierErrors(query.service.clone(), *query.period.start())
+            }
             Self::Site(query) => EvidenceKey::Site(query.site.address.clone()),
             Self::Sockets(query) => EvidenceKey::Sockets(query.service.clone()),
             Self::RecentErrors(query) => EvidenceKey::RecentErrors(query.service.clone()),
@@ -131,7 +144,9 @@ impl EvidenceKey {
                 (MAX_SITES, site_pause(address, cx), vec![(Quota::Sites, MAX_SITES)])
             }
             // Only a round requests these.
-            Self::OldestEvent | Self::RecentErrors(_) => (usize::MAX, Duration::MAX, Vec::new()),
+            Self::OldestEvent | Self::RecentErrors(_) | Self::EarlierErrors(..) => {
+                (usize::MAX, Duration::MAX, Vec::new())
+            }
         };
         Limit { per_round, pause, quotas }
     }

@@ -7,6 +7,7 @@ use crate::{
         Remedy, ServiceContext,
         error_class::{ErrorClass, classify},
         rule::Finding,
+        upstream::obstacle,
         wording::predicate,
     },
 };
@@ -84,15 +85,18 @@ pub fn attempts_used_up(s: &ServiceContext<'_>) -> Option<Finding> {
         _ => return None,
     };
     let exit_description = exit_reason(s, newest);
-    Some(
+    let mut finding =
         Finding::cause(format!("{exit_description}; not restarted because {policy_reason}"))
             .explanation(
                 "The restart policy prevents a replacement. Only an update starts a new task.",
             )
             .remedy(Remedy::Force, "start new tasks")
             .remedy(Remedy::Edit, "change the restart policy (RestartPolicy)")
-            .tasks(s.cx, [*newest]),
-    )
+            .tasks(s.cx, [*newest]);
+    // New tasks would fail in the same way for as long as their server is unavailable.
+    let obstacle = finding.logged_error.as_ref().and_then(|error| obstacle(s.cx, s.service, error));
+    finding.caused_by = obstacle.and_then(|obstacle| obstacle.edge());
+    Some(finding)
 }
 
 /// Describes why `task` is no longer running.

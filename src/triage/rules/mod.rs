@@ -75,6 +75,7 @@ rules! {
     ProxyStopped = "proxy-stopped", Container, Critical, Standalone, 94, Shared(containers::proxy_stopped), "a standalone Traefik container is not running, and no other proxy serves its routes; only advice unless every node was read";
     RouteBroken = "route-broken", Wiring, Critical, Standalone, 92, Shared(wiring::route_broken), "a site is down because Traefik drops its router or can't connect to its tasks";
     SiteFailing = "site-failing", Request, Critical, Standalone, 91, Shared(sites::site_failing), "a site responds to two requests in a row with a 5xx status, or not within eight seconds";
+    RequestsFailing = "requests-failing", Log, Critical, Standalone, 89, Shared(sites::requests_failing), "an access log shows that at least a tenth of the requests keep failing with a 5xx status; critical from half";
     StaleVolume = "stale-volume", Dependency, Critical, Standalone, 90, Service(transfer::stale_volume), "a task runs on a copy of a volume that a move has superseded or that a transfer has left incomplete";
     ContainerPaused = "container-paused", Container, Critical, Standalone, 88, Shared(containers::paused), "a task's container is paused, although Swarm counts it as running";
     ContainerLeftover = "container-leftover", Container, Critical, Standalone, 86, Shared(containers::leftover), "a container still runs after its task has ended, for example after `docker restart`";

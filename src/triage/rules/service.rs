@@ -126,9 +126,11 @@ pub fn down(s: &ServiceContext<'_>) -> Option<Finding> {
     let failure =
         if s.looping.iter().any(has_started) { "is crash-looping" } else { "can't start" };
     let status = s.is_unstable().then_some(failure).or(stopping);
+    // Once its restart attempts are used up, a service no longer loops.
+    let condition = status.filter(|_| s.missing.idle.given_up == 0).unwrap_or("is down");
     let mut finding = Finding::critical(summary(s, status), s.degraded_since())
         .brief(short_summary(s, status))
-        .condition(status.unwrap_or("is down"));
+        .condition(condition);
     if is_failing_at_startup(s) || is_still_pulling(s) {
         finding.severity = Severity::Warning;
     }

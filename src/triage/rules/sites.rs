@@ -1,13 +1,19 @@
 //! Rules for the requests that fail, whatever the tasks show.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use crate::{
-    cluster::{EVIDENCE_VALIDITY, PROBE_LABEL, Probe, ServiceId, Site, SiteCheck, Subject},
+    cluster::{
+        EVIDENCE_VALIDITY, FailingRequests, PROBE_LABEL, Probe, Service, ServiceId, Site,
+        SiteCheck, Subject,
+    },
     logs::StatedError,
     text::name_list,
-    triage::{Context, Onset, Remedy, ServiceContext, rule::Finding, wording::predicate},
+    triage::{Context, Onset, Remedy, ServiceContext, Severity, rule::Finding, wording::predicate},
 };
+
+/// The longest time between the last success and the first failure for which the onset is exact.
+const MAX_EXACT_ONSET: Duration = Duration::from_secs(60);
 
 /// Returns the latest result for `site` if it is a recent, confirmed failure.
 pub(in crate::triage) fn site_failure<'s>(cx: &Context<'s>, site: &Site) -> Option<&'s SiteCheck> {
@@ -43,6 +49,52 @@ pub fn site_failing(cx: &Context<'_>) -> Vec<Finding> {
         Some(finding)
     };
     by_service.into_iter().filter_map(finding).collect()
+}
+
+/// Reports the services and the standalone proxies whose access logs show that requests fail.
+pub fn requests_failing(cx: &Context<'_>) -> Vec<Finding> {
+    let store = cx.store;
+    let services = store.services().filter(|service| store.tally(&service.id).running > 0);
+    let services = services.map(|service| (service, Subject::Service(service.id.clone())));
+    let proxies = store.standalone_proxies().filter(|proxy| proxy.is_running());
+    let proxies = proxies.map(|proxy| (&proxy.service, Subject::Node(proxy.node.clone())));
+    let finding = |(service, subject): (&Service, Subject)| {
+        let failures = failing_requests(cx, &service.id)?;
+        // A proxy's log repeats the failures of the sites behind it.
+        let mut routed = store.wiring().sites().iter().filter(|site| {
+            site.service != service.id && site.entry.as_ref().is_some_and(|e| e.front == service.id)
+        });
+        if routed
+            .any(|s| site_failure(cx, s).is_some() || failing_requests(cx, &s.service).is_some())
+        {
+            return None;
+        }
+        let FailingRequests { failed, total, status, first, last_success } = failures;
+        let text = format!("has failed {failed} of {total} requests, the last with {status}");
+        let statement = match &subject {
+            Subject::Node(node) => {
+                format!("the container {} on {} {text}", service.name, store.hostname(node)).into()
+            }
+            _ => predicate(text),
+        };
+        let is_exact = last_success.is_some_and(|at| at.age(first) <= MAX_EXACT_ONSET);
+        let onset = if is_exact { Onset::At(first) } else { Onset::By(first) };
+        let severity = if failures.is_majority() { Severity::Critical } else { Severity::Warning };
+        let mut finding = Finding::new(severity, statement, onset)
+            .explanation("Its access log shows these failures. Their cause may lie in a service that it uses.")
+            .fact(first, "the first of these requests failed");
+        if let Some(at) = last_success {
+            finding = finding.fact(at, "the last request before that succeeded");
+        }
+        let remedy = if subject.service().is_some() { Remedy::Logs } else { Remedy::Describe };
+        Some(finding.about(subject).remedy(remedy, format!("read the log of {}", service.name)))
+    };
+    services.chain(proxies).filter_map(finding).collect()
+}
+
+fn failing_requests(cx: &Context<'_>, service: &ServiceId) -> Option<FailingRequests> {
+    let recent = cx.store.recent_errors(service)?;
+    recent.failing_requests.filter(|_| cx.is_recent(recent.read_at, EVIDENCE_VALIDITY))
 }
 
 /// Returns the title of the error page, in the form of a logged error.

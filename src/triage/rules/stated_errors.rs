@@ -11,7 +11,7 @@ use crate::{
     logs::{ErrorKind, StatedError},
     text::name_list,
     triage::{
-        CauseEdge, Remedy, ServerFault, ServiceContext,
+        Remedy, ServerFault, ServiceContext,
         network_check::IssueKind,
         rule::Finding,
         upstream::{Obstacle, obstacle, servers_of},
@@ -52,9 +52,7 @@ pub(super) fn with_stated_error(
 }
 
 fn with_obstacle(mut finding: Finding, obstacle: &Obstacle<'_>) -> Finding {
-    if let Obstacle::Server(server, fault) = obstacle {
-        finding.caused_by = Some(CauseEdge::Server(server.id.clone(), fault.clone()));
-    }
+    finding.caused_by = obstacle.edge();
     let suffix = format!("; {}", obstacle.cause());
     let explanation = format!("The process can't connect, because {}.", obstacle.cause());
     let (fix, remedy) = match obstacle {

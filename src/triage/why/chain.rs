@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Target, format_moment, target::serves_host};
 use crate::{
-    cluster::{Availability, EntryCategory, Node, Route, ServiceId, Store, Subject},
+    cluster::{Availability, EntryCategory, Node, Route, ServiceId, SiteState, Subject},
     logs::StatedError,
     text::pluralize,
     triage::{
@@ -48,7 +48,7 @@ impl Chain {
         // A link shows the site of a problem about requests, and not the problem's own message.
         let has_site = !links.is_empty();
         links.extend(path.iter().map(|problem| match problem.rule {
-            RuleId::SiteFailing if has_site => serving_link(cx.store, problem),
+            RuleId::SiteFailing if has_site => serving_link(cx, problem),
             _ => problem_link(cx, problem),
         }));
         links.extend(cause_link(cx, root));
@@ -106,6 +106,10 @@ fn site_link(cx: &Context<'_>, problem: &Problem, target: &Target) -> Option<Lin
     // With a fault, the route either has its own problem or is also served by another service.
     let routes = store.wiring().routes_to(service).filter(|route| route.faults.is_empty());
     let site = routes.filter(is_asked_for).find_map(Route::router)?.address();
+    // After a crash loop, the site works again before the new task counts as stable.
+    if store.wiring().site(&site).is_some_and(|s| store.site_state(s, cx.now) == SiteState::Works) {
+        return None;
+    }
     let text = format!("Traefik has no stable task of {} to send requests to", problem.object);
     Some(Link::new(&site, "is down", text))
 }
@@ -123,8 +127,11 @@ fn failing_site_link(cx: &Context<'_>, service: &ServiceId, target: &Target) -> 
 }
 
 /// Returns the link of a service about which nothing is known, except that its site fails.
-fn serving_link(store: &Store, problem: &Problem) -> Link {
-    let running = problem.subject.service().map_or(0, |id| store.tally(id).running);
+fn serving_link(cx: &Context<'_>, problem: &Problem) -> Link {
+    if let Some(logged) = problem.own_findings().find(|own| own.rule == RuleId::RequestsFailing) {
+        return problem_link(cx, logged);
+    }
+    let running = problem.subject.service().map_or(0, |id| cx.store.tally(id).running);
     let text =
         format!("serves the site with {}", pluralize(running, "running task", "running tasks"));
     Link::new(&problem.object, &text, text.clone())

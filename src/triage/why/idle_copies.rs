@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use super::{Chain, Target};
 use crate::{
-    cluster::{Repin, Service, Store, Timestamp, idle_copies, locate_data, may_run},
+    cluster::{
+        Repin, Service, Store, Timestamp, idle_copies, listed_lineage, locate_data, may_run,
+    },
     order::Order,
 };
 
@@ -19,6 +21,7 @@ pub struct IdleCopy {
     pub created: Option<Timestamp>,
     /// The node whose copy the service uses.
     pub current_node: String,
+    pub current_created: Option<Timestamp>,
     /// False if `node` accepts no task, so that `command` would take the service down.
     pub is_available: bool,
     /// The command that moves the service to this copy.
@@ -50,6 +53,8 @@ impl IdleCopy {
                     node: store.node_label(&node.id),
                     created: copy.source.created,
                     current_node: store.node_label(current),
+                    current_created: listed_lineage(&volume.source, current, store)
+                        .and_then(|own| own.source.created),
                     is_available: may_run(&unconstrained, node),
                     command: Repin::to_node(service, node, store).command(&service.name),
                 });
@@ -61,13 +66,14 @@ impl IdleCopy {
     /// Describes the copy, and introduces its command.
     pub(super) fn describe(&self) -> String {
         let Self { service, volume, node, current_node, .. } = self;
-        let created = self.created.map(|at| format!(" (created {})", at.format_date_time()));
+        let [created, current_created] = [self.created, self.current_created].map(|at| {
+            at.map(|at| format!(" (created {})", at.format_date_time())).unwrap_or_default()
+        });
         let first = if self.is_available { "" } else { "make that node available and " };
         format!(
-            "Volume {volume} has an idle copy on {node}{}. {service} uses the copy on \
-             {current_node}, whose data would stay there. To switch to the copy on {node}, \
-             {first}run:",
-            created.unwrap_or_default()
+            "Volume {volume} has an idle copy on {node}{created}. {service} uses the copy on \
+             {current_node}{current_created}, whose data would stay there. To switch to the copy on {node}, \
+             {first}run:"
         )
     }
 }

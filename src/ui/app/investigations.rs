@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    cluster::{EVIDENCE_VALIDITY, Service, ServiceId, Timestamp, endpoint_fingerprint},
+    cluster::{EVIDENCE_VALIDITY, Service, ServiceId, Subject, Timestamp, endpoint_fingerprint},
     triage::{Family, Problem, RuleId, evidence::Scope},
     ui::app::cluster::Cluster,
 };
@@ -67,7 +67,13 @@ impl Cluster {
         let mut services = self.changed_services();
         let problems = self.active_problems().flat_map(Problem::with_related);
         let problems = problems.filter(|problem| self.needs_fresh_evidence(problem));
-        services.extend(problems.filter_map(|problem| problem.subject.service().cloned()));
+        for problem in problems {
+            services.extend(problem.subject.service().cloned());
+            let proxies = self.model.live().standalone_proxies();
+            let proxies =
+                proxies.filter(|proxy| problem.subject == Subject::Node(proxy.node.clone()));
+            services.extend(proxies.map(|proxy| proxy.service.id.clone()));
+        }
         if !services.is_empty() {
             self.investigate(Scope {
                 services: Some(services),

@@ -25,6 +25,7 @@ pub mod rollbacks;
 pub mod rules;
 pub mod sites;
 mod traefik;
+pub mod traffic;
 pub mod triage;
 pub mod updates;
 pub mod usage;

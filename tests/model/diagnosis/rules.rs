@@ -14,7 +14,7 @@ use skep::{
 
 use crate::{
     cluster_fixture::{Cluster, NOW, ago, cluster, drift, unfinished},
-    diagnosis::{node_evidence, overlay, sites, usage, why},
+    diagnosis::{node_evidence, overlay, sites, traffic, usage, why},
     overlay_fixture::overlay_cluster,
 };
 
@@ -116,6 +116,7 @@ impl Scenario {
             return setup.evidence();
         }
         match rule {
+            RuleId::RequestsFailing => traffic::outage(),
             RuleId::SiteFailing => sites::failure(),
             RuleId::PeerMissing => overlay::lost_peer().into(),
             RuleId::AddressExhaustion => {
@@ -190,6 +191,7 @@ pub fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
         (RuleId::ProxyBroken, crate::diagnosis::wiring::rule_scenario(RuleId::ProxyBroken).into(), "swarmMode"),
         (RuleId::RouteBroken, crate::diagnosis::wiring::rule_scenario(RuleId::RouteBroken).into(), "shop.example"),
         (RuleId::SiteFailing, sites::shop().into(), "shop.example returns 502"),
+        (RuleId::RequestsFailing, traffic::web().into(), "60 of 60 requests"),
         (RuleId::ProbeInvalid, sites::with_invalid_probe().into(), "skep.probe"),
         (RuleId::RouteDegraded, crate::diagnosis::wiring::rule_scenario(RuleId::RouteDegraded).into(), "shop.example"),
         (RuleId::RouteDoubtful, crate::diagnosis::wiring::rule_scenario(RuleId::RouteDoubtful).into(), "shop.example"),

@@ -281,6 +281,8 @@ fn service_without_restart_attempts_keeps_the_reason_for_its_exit() {
     let root = &world.why(None).chains[0].root;
     assert_eq!(root.cause, Some(RuleId::AttemptsUsedUp));
     assert_eq!(root.logged_error.as_ref().map(|error| &*error.line), Some("bad setting"));
+    world.crashes[0].1 = NO_DB;
+    assert_eq!(world.crashing("shop_db", "FATAL disk").chains(None), ["shop_api shop_db"]);
 }
 
 #[test]

@@ -870,6 +870,29 @@ fn backup_leaves_no_pin_while_an_older_copy_lies_idle() {
     }
 }
 
+#[test]
+fn young_copy_is_doubted_while_another_node_is_down() {
+    for (days, is_doubtful) in [(2, true), (30, false)] {
+        let mut store = store_with(&recreated().down("n2", ""), [aged(in_use(), days), idle()]);
+        let mut facts = store.node_facts().clone();
+        facts.surveys.insert(node("n2"), Err("down".into()));
+        store.apply(Delta::NodeFacts(facts.into()), NOW);
+        store.record_volumes(node("n2"), Vec::new(), NOW);
+        // The file was fetched just now, so its time proves nothing.
+        assert_eq!(diversion(&store, &without_source(0)).is_some(), is_doubtful);
+        let (backup, _) = stopped_backup(&store, choice(None, false)).unwrap();
+        assert_eq!(backup.holds[0].is_pin_temporary, is_doubtful);
+    }
+}
+
+#[test]
+fn backup_leaves_no_pin_while_a_copy_from_before_the_service_lies_idle() {
+    let mut swarm = recreated();
+    swarm.last().created = Some(ago(DAY));
+    let store = store_with(&swarm, [aged(in_use(), 5), aged(idle(), 3)]);
+    assert!(stopped_backup(&store, choice(None, false)).unwrap().0.holds[0].is_pin_temporary);
+}
+
 /// Restores `archive` over `copy` at the age of `days`. Returns the new and the safety volume.
 fn restore_over(copy: &NodeSurvey, archive: ArchiveInfo, days: i64) -> [NodeSurvey; 2] {
     let store = store_with(&swarm(), [copy.clone(), survey(vec![])]);

@@ -118,10 +118,18 @@ pub(super) fn volume_risk(
         return Some(Risk::VolumeGone { service: name, volume });
     }
     let other_copies = nodes_with_other_copies(service, volume, &homes, store);
+    // A recreated service has no history, but the node shows that it has a copy.
+    let has_copy = |node: &Node| {
+        let contents = store.node_facts().nodes.get(&node.id);
+        other_copies.iter().any(|name| **name == *node.hostname)
+            || contents.is_some_and(|contents| contents.volumes.contains(&volume.source))
+                && store.stale_copy(&volume.source, &node.id).is_none()
+    };
     if let [only] = candidates.as_slice()
-        && let Some(node) = other_copies.iter().find(|name| **name == *only.hostname)
+        && has_copy(only)
     {
-        return Some(Risk::EarlierCopyUsed { service: name, volume: source, node: node.clone() });
+        let node = only.hostname.to_string();
+        return Some(Risk::EarlierCopyUsed { service: name, volume: source, node });
     }
     // If the task has moved before, its current node may have only an empty copy.
     let is_unambiguous =

@@ -12,8 +12,8 @@ use super::{
 };
 use crate::{
     cluster::{
-        IdleState, Lineage, Mount, Node, Service, Staleness, Storage, Store, Task, VolumeCopy,
-        VolumeUse, VolumeUser, idle_copies, locate_data, may_run, spec::items,
+        IdleState, Lineage, Mount, Node, STRAY_WARNING_PERIOD, Service, Staleness, Storage, Store,
+        Task, VolumeCopy, VolumeUse, VolumeUser, idle_copies, locate_data, may_run, spec::items,
     },
     order::Order,
     text::{name_list, pluralize, shell_quote, truncate_message},
@@ -56,7 +56,13 @@ pub(super) fn backup(
         Some(_) if copy.storage.is_none() => idle_copies(volume, &site.id, draft.store),
         _ => Vec::new(),
     };
-    let has_older_copies = check_older_copies(draft, copy, &site, &idle_copies);
+    let (other_copies, unread) = list_other_copies(draft, volume, &site);
+    // A service that was recreated in the last days may have left its data on an unread node.
+    let created = draft.lineage(copy, &site).first_created().filter(|_| owner.is_some());
+    let is_young = created.is_some_and(|at| at.age(draft.now) < STRAY_WARNING_PERIOD);
+    let unread_homes = if is_young { &unread[..] } else { &[] };
+    let may_lack_data = may_lack_data || !unread_homes.is_empty();
+    let has_older_copies = check_older_copies(draft, (copy, &site), &idle_copies, unread_homes);
     let is_old = |node: &Node| {
         node.engine_major().is_some_and(|major| major < FIRST_ENGINE_TO_LIST_UNREADABLE)
     };
@@ -96,7 +102,6 @@ pub(super) fn backup(
     }
     .to_owned();
     draft.command = backup_command(volume, output);
-    let (other_copies, unread) = list_other_copies(draft, volume, &site);
     Ok(Transfer::Backup(Backup {
         volume: name,
         lineage: draft.lineage(copy, &site).into(),
@@ -169,27 +174,34 @@ fn sole_user<'s>(store: &'s Store, volume: &str) -> Option<&'s Service> {
     store.services().filter(is_user).min_by_key(|service| &service.name)
 }
 
-/// Notes the idle copies that may be older than `copy`, and returns true if there are any. Unlike
-/// [`check_other_copies`], this needs no history of the service.
+/// Notes the idle copies that may be older than `copy`, and the `unread` nodes that are down. Returns
+/// true if there are any. Unlike [`check_other_copies`], this needs no history of the service.
 fn check_older_copies(
     draft: &mut Draft<'_>,
-    copy: &VolumeCopy,
-    site: &Site,
+    (copy, site): (&VolumeCopy, &Site),
     idle: &[Lineage],
+    unread: &[Site],
 ) -> bool {
     let here = draft.lineage(copy, site);
     // Before Engine 23, the reported time is that of the last change, so the copy is no newer.
     let created_by = here.first_created().or(copy.created);
+    // A copy from before the service existed may hold the data of its predecessor.
+    let owner = sole_user(draft.store, &copy.name);
+    let created_by = created_by.map(|at| at.max(owner.and_then(|s| s.created).unwrap_or(at)));
     let is_newer = |other: &Lineage| {
         other.first_created().zip(created_by).is_some_and(|(other, here)| other > here)
     };
     let older = idle.iter().filter(|other| !here.descends_from(other) && !is_newer(other));
     let older: Vec<Site> = older.map(|other| draft.site(&other.source.node)).collect();
+    let lost = Vec::from_iter(unread.iter().filter(|n| !draft.store.is_up(Some(&n.id))).cloned());
+    if !lost.is_empty() {
+        draft.warnings.push(TransferWarning::CopyOnLostNode(site_names(&lost)));
+    }
     let is_named = |w: &TransferWarning| matches!(w, TransferWarning::DataLeftBehind { .. });
     if !older.is_empty() && !draft.warnings.iter().any(is_named) {
         draft.warnings.push(TransferWarning::OlderCopy(site_names(&older)));
     }
-    !older.is_empty()
+    !older.is_empty() || !lost.is_empty()
 }
 
 /// Returns the copies on other nodes that are not marked as stale, and the nodes that weren't read.

@@ -111,8 +111,10 @@ pub enum TransferWarning {
     DataLeftBehind { nodes: String, is_certain: bool },
     #[error("This copy may lack the data on {0}, where the service ran before.")]
     MayLackData(String),
-    #[error("An idle copy on {0} may be older, and may have data that this copy lacks.")]
+    #[error("An idle copy on {0} may have data that this copy lacks.")]
     OlderCopy(String),
+    #[error("This copy is only days old. A node that is down may have an older one: {0}.")]
+    CopyOnLostNode(String),
     #[error("{0}.")]
     SecondFile(SecondFile),
     #[error("The data of {volume} on {nodes} is not moved. To move that copy instead, use --from.")]
@@ -189,6 +191,7 @@ impl TransferWarning {
             | Self::NodeSkipped(_) => Severity::Caution,
             Self::Pinned { .. }
             | Self::OlderCopy(_)
+            | Self::CopyOnLostNode(_)
             | Self::SecondFile(_)
             | Self::AclsLost
             | Self::ImagePulled(_)

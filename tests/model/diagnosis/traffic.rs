@@ -1,0 +1,146 @@
+//! Tests what the access logs of a service prove.
+
+use skep::{
+    cluster::{Delta, FailingRequests, Reading, Store, Timestamp},
+    triage::{
+        RuleId, Severity, Thresholds,
+        evidence::{Depth, EvidenceRequest, Scope},
+        problems,
+    },
+};
+
+use crate::support::{
+    cluster_fixture::{Cluster, NOW, ago, cluster},
+    errors_fixture::{Log, answer, is_new_task, released, startup},
+    evidence_fixture::investigate,
+};
+
+pub fn web() -> Cluster {
+    cluster().manager("m1").service("web", 1)
+}
+
+/// Returns a request for every `step` seconds, from the age `from` to the age `to`.
+fn requests(path: &str, status: u16, (from, to): (i64, i64), step: usize) -> Log {
+    let line = format!(r#"10.0.1.2 - - [date] "GET {path} HTTP/1.1" {status} 12 "-" "Mozilla""#);
+    (to..from).step_by(step).map(|age| (age, line.clone())).collect()
+}
+
+fn pages(status: u16, period: (i64, i64)) -> Log {
+    requests("/", status, period, 1)
+}
+
+/// Investigates a cluster whose current tasks have written `log`.
+fn investigated(c: &Cluster, log: &[Log]) -> (Store, Vec<(Delta, Timestamp)>) {
+    let (mut store, mut evidence) = (c.store(), Vec::new());
+    let was_released = c.services[0].previous.is_some();
+    investigate(&mut store, &Depth::Full(Scope::default()), |_, request| {
+        let (EvidenceRequest::RecentErrors(query) | EvidenceRequest::EarlierErrors(query)) =
+            request
+        else {
+            return None;
+        };
+        let errors = answer(query, |task| {
+            Some(if was_released && !is_new_task(c, task) { startup() } else { log.concat() })
+        });
+        let delta = Delta::Evidence(Reading::RecentErrors(errors.to_evidence()));
+        evidence.push((delta.clone(), NOW));
+        Some(delta)
+    });
+    (store, evidence)
+}
+
+pub fn outage() -> Vec<(Delta, Timestamp)> {
+    investigated(&web(), &[pages(200, (900, 60)), pages(500, (60, 0))]).1
+}
+
+fn failures(log: &[Log]) -> Option<FailingRequests> {
+    let c = web();
+    investigated(&c, log).0.recent_errors(&c.services[0].id).unwrap().failing_requests
+}
+
+fn reported(c: &Cluster, log: &[Log]) -> Vec<(RuleId, Severity)> {
+    let found = problems(&investigated(c, log).0, NOW, &Thresholds::default());
+    found.iter().filter(|p| p.needs_attention()).map(|p| (p.rule, p.severity)).collect()
+}
+
+#[test]
+fn failures_are_counted_from_their_onset_and_not_from_an_earlier_episode() {
+    let log =
+        [pages(200, (900, 400)), pages(502, (400, 90)), pages(200, (90, 20)), pages(500, (20, 0))];
+    let (first, last_success) = (ago(19), Some(ago(20)));
+    let expected = FailingRequests { failed: 20, total: 20, status: 500, first, last_success };
+    assert_eq!(failures(&log), Some(expected));
+}
+
+#[test]
+fn share_of_failures_decides_the_severity() {
+    let severity = |step| {
+        let log = [pages(200, (900, 0)), requests("/", 500, (300, 0), step)];
+        reported(&web(), &log).pop().map(|(_, severity)| severity)
+    };
+    assert_eq!([1, 4, 20].map(severity), [Some(Severity::Critical), Some(Severity::Warning), None]);
+    assert_eq!(failures(&[pages(200, (900, 4)), pages(500, (4, 0))]), None, "too few");
+}
+
+#[test]
+fn failures_that_have_ended_are_over() {
+    let with_outage = |rest| [pages(200, (900, 200)), pages(500, (200, 10)), rest];
+    assert_eq!(failures(&with_outage(pages(200, (10, 0)))), None);
+    assert!(failures(&with_outage(Vec::new())).is_some(), "no request has succeeded since");
+    let stray = [pages(500, (400, 200)), pages(200, (200, 1)), pages(500, (1, 0))];
+    assert_eq!(failures(&stray), None, "one failure doesn't resume an old outage");
+}
+
+#[test]
+fn paths_that_never_succeeded_count_only_while_nothing_works() {
+    let scanner = || requests("/setup.php", 500, (900, 0), 2);
+    assert_eq!(failures(&[pages(200, (900, 0)), scanner()]), None);
+    let only_scanners = [requests("/.env", 404, (900, 0), 1), scanner()];
+    assert_eq!(failures(&only_scanners), None);
+    assert!(failures(&[pages(500, (900, 0)), scanner()]).is_some());
+}
+
+#[test]
+fn health_checks_and_own_requests_neither_hide_nor_cause_an_outage() {
+    let rewrite = |log: Log, from: &str, to: &str| -> Log {
+        log.into_iter().map(|(age, line)| (age, line.replace(from, to))).collect()
+    };
+    let local = rewrite(pages(200, (900, 0)), "10.0.1.2", "127.0.0.1");
+    let outage = [requests("/healthz", 200, (900, 0), 1), local, requests("/", 500, (600, 0), 30)];
+    assert_eq!(failures(&outage).map(|found| (found.failed, found.total)), Some((20, 20)));
+    assert_eq!(failures(&[rewrite(pages(500, (60, 0)), "Mozilla", "skep/0.2.0")]), None);
+}
+
+#[test]
+fn log_is_read_further_back_if_the_failures_predate_the_period() {
+    let checkout = |status, period| requests("/checkout", status, period, 10);
+    let log = [
+        requests("/", 200, (9_000, 0), 5),
+        checkout(200, (9_000, 3_000)),
+        checkout(500, (3_000, 0)),
+    ];
+    assert_eq!(failures(&log).map(|found| found.first), Some(ago(2_990)));
+}
+
+#[test]
+fn new_error_is_no_warning_if_scanners_cause_it() {
+    let c = released(web(), 300);
+    let errors =
+        || Vec::from_iter((1..290).step_by(10).map(|age| (age, "ERROR script unknown".into())));
+    let usual = || requests("/", 200, (290, 0), 5);
+    assert_eq!(reported(&c, &[usual(), errors(), requests("/shell.php", 404, (290, 1), 10)]), []);
+    let on_usual_path = [usual(), errors(), requests("/", 200, (290, 1), 10)];
+    assert_eq!(reported(&c, &on_usual_path), [(RuleId::ErrorsNew, Severity::Warning)]);
+}
+
+#[test]
+fn error_has_ended_once_it_is_overdue_by_its_own_rhythm() {
+    let keeps_occurring = |ages: Vec<i64>| {
+        let (c, log) =
+            (web(), Vec::from_iter(ages.into_iter().map(|age| (age, "ERROR no table".into()))));
+        investigated(&c, &[log]).0.running_errors(&c.services[0].id).any(|e| e.keeps_occurring)
+    };
+    assert!(!keeps_occurring(vec![44, 43, 43, 42, 42]));
+    assert!(!keeps_occurring((600..620).chain(40..46).collect()), "the pause is not its rhythm");
+    assert!(keeps_occurring((40..900).step_by(60).collect()));
+}
