@@ -253,11 +253,8 @@ impl Store {
             errors.errors.iter_mut().map(|logged| &mut Arc::make_mut(&mut logged.error).line);
         self.secrets_of(&errors.service).hide_in(lines);
         // The rule for failing requests is cluster-wide, because it also covers standalone proxies.
-        self.dirty.swarm |= self
-            .recent_errors(&errors.service)
-            .into_iter()
-            .chain([&errors])
-            .any(has_failing_requests);
+        let was_failing = self.recent_errors(&errors.service).is_some_and(has_failing_requests);
+        self.dirty.swarm |= was_failing || has_failing_requests(&errors);
         if let Some(evidence) = self.evidence_to_update(&errors.service) {
             evidence.errors = Some(errors);
         }
