@@ -194,7 +194,12 @@ fn trace_with_log(host: &str, line: &str, age: i64) -> ReachReport {
     let store = cluster.store();
     let Ok(ReachQuery::Url(url)) = ReachQuery::parse(&[host]) else { panic!("{host}") };
     let mut trace = UrlTrace::new(&store, &url);
-    let result = Ok(Response { status: 404, location: None, content_length: Some(19) });
+    let result = Ok(Response {
+        status: 404,
+        location: None,
+        content_length: Some(19),
+        ..Response::default()
+    });
     trace.add_exchange(Exchange { result, certificate_error: Some("self-signed".into()) });
     trace.add_proxy_log(Ok(vec![(ago(age), line.to_owned())]));
     trace.finish(None)

@@ -483,8 +483,8 @@ pub fn trace(
     let Ok(ReachQuery::Url(url)) = ReachQuery::parse(&[url]) else { panic!("{url}") };
     let result = result.map(|(status, length)| Response {
         status,
-        location: None,
         content_length: Some(length),
+        ..Response::default()
     });
     let mut trace = UrlTrace::new(store, &url);
     trace.add_exchange(Exchange { result, certificate_error: None });
