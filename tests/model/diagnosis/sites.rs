@@ -181,7 +181,8 @@ fn response_that_a_proxy_may_have_sent_itself_is_untested() {
 fn gateway_error_is_excused_only_just_after_tasks_were_replaced() {
     let started = |age| {
         let mut c = shop();
-        c.tasks.last_mut().unwrap().since = Some(ago(age));
+        let task = c.tasks.last_mut().unwrap();
+        (task.since, task.updated) = (Some(ago(age)), Some(ago(age)));
         c
     };
     assert_eq!(rules(&after(&started(5), status(502))), []);
