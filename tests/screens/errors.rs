@@ -201,3 +201,11 @@ fn long_message_shows_its_reason_at_any_width_and_failed_requests_share_a_row() 
     driver.click(driver.find("502 for", (80, 24)), (80, 24));
     assert!(driver.selected_row((80, 24)).contains(" 180 "), "{}", driver.screen(80, 24));
 }
+
+#[test]
+fn short_messages_stay_on_one_line_beside_all_columns() {
+    let mut driver = Driver::new(&shop(), true);
+    driver.keys(":errors shop_api<enter>");
+    assert_eq!(respond(&mut driver, |_| Some(repeated(USUAL, 9, 1))), 1);
+    insta::assert_snapshot!("errors_short_80", driver.screen(80, 12));
+}

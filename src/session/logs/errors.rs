@@ -81,7 +81,7 @@ impl ErrorReader {
         time_limit: Duration,
     ) -> (&'q TaskLog, LogScan) {
         if let Some(driver) = &log.unreadable_driver {
-            let failure = Some(format!("the log driver '{driver}' stores no logs on the node"));
+            let failure = Some(format!("the log driver '{driver}' stores no logs"));
             return (log, LogScan { failure, ..LogScan::default() });
         }
         let _permit = self.permits.acquire(log.container.as_ref().map(|(node, _)| node)).await;

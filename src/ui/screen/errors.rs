@@ -73,8 +73,8 @@ const fn columns(message_priority: u8) -> [Column<ErrorRow>; 6] {
         column("COUNT", (5, 8), 0, true, |r, _| Cell::text(r.error.count.to_string()), |r, _| Key::Number(-(r.error.count as i64))),
         column("LAST", (4, 5), 1, true, |r, m| Cell::dim(format_age(r.error.last.age(m.now))), |r, _| Key::newest_first(Some(r.error.last))),
         column("TREND", (9, 9), 2, false, |r, _| Cell::new(&*r.trend, Slot::Info), |r, _| Key::newest_first(Some(r.error.first))),
-        column("NOTE", (16, 40), 0, false, |r, _| Cell::new(&*r.note, r.slot()), |r, _| Key::Number(r.note.is_empty().into())),
-        column("ERROR", (MIN_MESSAGE_COLUMNS, 300), message_priority, false, |r, _| r.message(), |_, _| Key::Position),
+        column("NOTE", (8, 40), 0, false, |r, _| Cell::new(&*r.note, r.slot()), |r, _| Key::Number(r.note.is_empty().into())),
+        column("ERROR", (30, 300), message_priority, false, |r, _| r.message(), |_, _| Key::Position),
     ]
 }
 
