@@ -3,11 +3,12 @@
 use std::ops::RangeInclusive;
 
 use super::{
-    ErrorGroup, GroupKind, GroupTable, Histogram, LineKind, LogLevel, ParsedLine, RailsRequests,
-    RawLine, Request, TREND_CELLS, TraceTracker, ansi, error_pattern,
+    ErrorGroup, GroupKind, GroupTable, Histogram, LineKind, LogLevel, ParsedLine, Quote,
+    RailsRequests, RawLine, Request, TREND_CELLS, TraceTracker, ansi,
     fields::value_of,
     line::{MAX_EXAMINED_BYTES, prefix_of},
     mask_credentials,
+    pattern::error_pattern,
     record::Record,
     shorten,
 };
@@ -85,35 +86,36 @@ impl ErrorGrouper {
     }
 
     fn count(&mut self, record: &Record) {
-        let is_error = record.level == LogLevel::Error;
-        let kind = if is_error { GroupKind::Error } else { GroupKind::Warning };
-        let group = self.occurrence(kind, &record.line, &record.message, record.at);
-        let table = if is_error { &mut self.groups.errors } else { &mut self.groups.warnings };
-        let mut pattern = error_pattern(&record.message);
+        let message = mask_credentials(&record.message);
+        let mut pattern = error_pattern(&message);
         // Traefik logs the same message for each router that has the same mistake.
         if let Some(router) = value_of(&record.line, &["routerName"]) {
-            pattern +=
-                &format!(" (router {})", error_pattern(router.split('@').next().unwrap_or(router)));
+            let name = mask_credentials(router.split('@').next().unwrap_or(router));
+            pattern += &format!(" (router {})", error_pattern(&name));
         }
+        let is_error = record.level == LogLevel::Error;
+        let kind = if is_error { GroupKind::Error } else { GroupKind::Warning };
+        let group = self.occurrence(kind, &record.line, &message, record.at);
+        let table = if is_error { &mut self.groups.errors } else { &mut self.groups.warnings };
         table.add(pattern, group);
     }
 
     fn count_failed_request(&mut self, request: &Request<'_>, line: &str, at: i64) {
-        let (status, path) =
-            (request.status, error_pattern(&format!("{} {}", request.method, request.path())));
+        let target = mask_credentials(&format!("{} {}", request.method, request.path()));
+        let (status, path) = (request.status, mask_credentials(&error_pattern(&target)));
         let group = self.occurrence(GroupKind::FailedPath(status), line, &path, at);
         let all_paths = ErrorGroup { kind: GroupKind::FailedRequests(status), ..group.clone() };
         self.groups.failed_requests.add(status.to_string(), all_paths);
         self.groups.errors.add(format!("{status} {path}").trim_end().to_owned(), group);
     }
 
-    fn occurrence(&self, kind: GroupKind, line: &str, message: &str, at: i64) -> ErrorGroup {
+    fn occurrence(&self, kind: GroupKind, line: &str, message: &Quote, at: i64) -> ErrorGroup {
         let mut trend = [0; TREND_CELLS];
         trend[Histogram::cell_of(at, &self.period, TREND_CELLS)] = 1;
         ErrorGroup {
             kind,
             example: mask_credentials(line).map(|line| truncate_end(line, MAX_EXAMPLE_CHARS)),
-            message: mask_credentials(message).map(|text| shorten(text, MAX_EXAMPLE_CHARS)),
+            message: message.map(|text| shorten(text, MAX_EXAMPLE_CHARS)),
             count: 1,
             first: at,
             last: at,

@@ -37,7 +37,6 @@ pub use group_table::{
 pub use groups::{ErrorGrouper, ErrorGroups};
 pub use histogram::{Histogram, LineCount};
 pub use line::ParsedLine;
-pub use pattern::error_pattern;
 pub use proxy_error::{LabeledObject, ProxyError};
 pub use rails::RailsRequests;
 pub use request::{Request, RequestDetails};

@@ -1,6 +1,6 @@
 //! Reduces an error's message to a pattern that is the same for each occurrence of the error.
 
-use super::{mask_credentials, request::parse_status, shorten};
+use super::{Quote, request::parse_status, shorten};
 
 /// Stands for the parts of a message that vary.
 const PLACEHOLDER: char = '…';
@@ -9,7 +9,7 @@ const MAX_PATTERN_CHARS: usize = 240;
 /// Returns `message` with `…` for each word that contains a digit or an `@`.
 ///
 /// The rule errs toward too many patterns, because merging two errors would hide one of them.
-pub fn error_pattern(message: &str) -> String {
+pub(super) fn error_pattern(message: &Quote) -> String {
     shorten(&mask(message), MAX_PATTERN_CHARS)
 }
 
@@ -23,7 +23,7 @@ fn mask(text: &str) -> String {
     // The end of the last placeholder, if only separators have followed it.
     let mut run_end = None;
     let mut follows_status_label = false;
-    for chunk in mask_credentials(text).split_inclusive(is_separator) {
+    for chunk in text.split_inclusive(is_separator) {
         let word = chunk.trim_end_matches(is_separator);
         let is_status = follows_status_label && parse_status(word).is_some();
         if !is_status && word.contains(|c: char| c.is_ascii_digit() || c == '@') {

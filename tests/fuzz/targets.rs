@@ -440,7 +440,7 @@ fn check_text(input: &[u8]) {
     assert!(text::clean(&plain).chars().all(is_printable));
     let _ = (skep::logs::compact(&plain, &[]), skep::logs::expand(&plain));
     let parsed = skep::logs::ParsedLine::parse(&plain);
-    let _ = (skep::logs::error_pattern(&parsed.message()), skep::logs::StatedError::parse(&plain));
+    let _ = skep::logs::StatedError::parse(&plain);
     let mut grouper = skep::logs::ErrorGrouper::new(0..=1);
     for text in plain.lines() {
         grouper.push(&skep::logs::RawLine {

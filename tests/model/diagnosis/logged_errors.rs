@@ -2,7 +2,7 @@
 
 use skep::{
     cluster::{ServiceId, SocketCheck, Store, TaskState, Timestamp},
-    logs::{GroupKind, MAX_GROUPS, error_pattern},
+    logs::{GroupKind, MAX_GROUPS},
     triage::errors::{
         BaselineGap, Coverage, ErrorQuery, Novelty, ReleaseCheck, ReleaseFault, ReleaseWatch,
         ServiceErrors, TaskLog, ranked,
@@ -84,7 +84,7 @@ fn pattern_keeps_the_message_and_drops_what_varies() {
     ] {
         assert_eq!(groups(&[line]), [(pattern.to_owned(), 1)], "{line}");
     }
-    assert!(error_pattern(&"é ".repeat(1 << 16)).len() < 400);
+    assert!(groups(&[&format!("ERROR {}", "é ".repeat(1 << 16))])[0].0.len() < 400);
 }
 
 #[test]
