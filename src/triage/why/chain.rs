@@ -44,7 +44,7 @@ pub struct Link {
 impl Chain {
     pub fn new(cx: &Context<'_>, root: &Arc<Problem>, target: &Target) -> Self {
         let path = longest_path(cx, root, target);
-        let mut links = Vec::from_iter(site_link(cx, path[0], target));
+        let mut links = Vec::from_iter(site_link(cx, root, path[0], target));
         // A link shows the site of a problem about requests, and not the problem's own message.
         let has_site = !links.is_empty();
         links.extend(path.iter().map(|problem| match problem.rule {
@@ -87,17 +87,20 @@ fn longest_path<'p>(cx: &Context<'_>, root: &'p Problem, target: &Target) -> Vec
     let paths = paths.filter(|path| path.iter().any(|problem| target.has(cx.store, problem)));
     // The last of equal paths wins, and the worst problem is listed first.
     let longest =
-        paths.rev().max_by_key(|path| (site_link(cx, path[0], target).is_some(), path.len()));
+        paths.rev().max_by_key(|path| (site_link(cx, root, path[0], target).is_some(), path.len()));
     longest.unwrap_or_else(|| vec![root])
 }
 
-/// Returns the site that is down because of `problem`.
-fn site_link(cx: &Context<'_>, problem: &Problem, target: &Target) -> Option<Link> {
+/// Returns the site that is down because of `problem`, which is in the group of `root`.
+fn site_link(cx: &Context<'_>, root: &Problem, problem: &Problem, target: &Target) -> Option<Link> {
     let (store, service) = (cx.store, problem.subject.service()?);
     if !problem.is_service_down() {
         // The message about a faulty route already starts with its site.
         let names_site = problem.family() == Family::Wiring;
-        return failing_site_link(cx, service, target).filter(|_| !names_site);
+        // Another problem of the same service is not the cause unless an edge has put both in one group.
+        let is_cause = (root.with_related().flat_map(Problem::own_findings))
+            .any(|other| other.rule == RuleId::SiteFailing && other.subject == problem.subject);
+        return failing_site_link(cx, service, target).filter(|_| is_cause && !names_site);
     }
     let is_asked_for = |route: &&Route| match target {
         Target::Site { host, .. } => serves_host(route, host),

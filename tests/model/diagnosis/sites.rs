@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use skep::{
     cluster::{
         Delta, Reading, RequestError, RequestResult, Response, SiteState, Store, TaskState,
-        Timestamp,
+        Timestamp, UpdateState,
     },
     logs::mask_credentials,
     triage::{
@@ -208,6 +208,17 @@ fn failing_site_joins_the_problem_that_explains_it() {
         let store = after(&crashing, status(code));
         assert_eq!((rules(&store), state(&store)), (vec![RuleId::ServiceDown], SiteState::Fails));
     }
+}
+
+#[test]
+fn unrelated_problem_of_a_service_is_not_named_as_the_cause_of_its_failing_site() {
+    let c = shop().update(UpdateState::Paused, "update paused");
+    let explanation = why(&after(&c, status(500)), &Target::Cluster);
+    let starts = explanation.chains.iter().map(|chain| (chain.root.rule, &*chain.links[0].object));
+    assert_eq!(
+        HashMap::from_iter(starts),
+        HashMap::from([(RuleId::SiteFailing, "shop.example"), (RuleId::UpdatePaused, "shop_web")])
+    );
 }
 
 #[test]
