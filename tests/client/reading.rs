@@ -78,7 +78,7 @@ async fn node_containers_are_polled_while_visible_and_have_logs() {
         let list_count = demo.requests().into_iter().filter(|r| r.ends_with("/containers/json"));
         list_count.count()
     };
-    assert_eq!(list_count(&demo), 0, "containers should not be listed before the view opens");
+    assert!(list_count(&demo) <= 1, "only the check at startup lists containers before the view");
     live.keys(":containers mgr-1\r").await;
     live.wait_for("node-exporter").await;
     live.wait_for("edge_proxy.mgr-1").await;
