@@ -202,7 +202,7 @@ fn title_of(body: &[u8]) -> Option<Quote> {
     let start = tag + lowercase[tag..].find('>')? + 1;
     let text = &page[start..start + lowercase[start..].find("</title")?];
     let text = Vec::from_iter(text.split_whitespace()).join(" ");
-    let title = mask_credentials(&text).map(|text| truncate_end(text, MAX_TITLE_CHARS).into());
+    let title = mask_credentials(&text).map(|text| truncate_end(text, MAX_TITLE_CHARS));
     Some(title).filter(|title| !title.is_empty())
 }
 

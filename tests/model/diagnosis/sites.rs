@@ -171,7 +171,8 @@ fn response_that_a_proxy_may_have_sent_itself_is_untested() {
     let with_middleware = swarm(&[traefik_3(), with_labels(web(), &gzip)]);
     assert_eq!(state(&after(&with_middleware, status(302))), SiteState::Untested);
     let balancer = publishing(spec("edge_haproxy", &[]), &[(80, 80)]);
-    let (assumed, labeled) = (swarm(&[balancer.clone()]), swarm(&[probed(balancer, "/")]));
+    let labeled = swarm(&[probed(balancer.clone(), "/")]);
+    let assumed = swarm(&[balancer]);
     assert_eq!(state(&after(&assumed, status(503))), SiteState::Untested);
     assert_eq!(state(&after(&assumed, status(502))), SiteState::Fails);
     assert_eq!(state(&after(&labeled, status(503))), SiteState::Fails);
