@@ -3,8 +3,8 @@
 use std::{fmt, time::Duration};
 
 use super::{
-    DataKind, EVIDENCE_VALIDITY, Node, NodeState, Port, PublishMode, ServiceId, Site, Store, Task,
-    Timestamp,
+    DataKind, EVIDENCE_VALIDITY, Node, NodeState, Port, PublishMode, Service, ServiceId, Site,
+    Store, Task, Timestamp,
 };
 use crate::{logs::Quote, text::pluralize};
 
@@ -64,7 +64,10 @@ impl SiteCheck {
         // A proxy such as HAProxy responds with 503 to a request for a host that it doesn't know.
         let may_be_unknown_host =
             site.is_assumed && matches!(self.result, Ok(Response { status: 503, .. }));
-        is_failure(&self.result) && !self.is_transient && !may_be_unknown_host
+        // A refusal may come from a firewall, but not if the proxy has been stopped.
+        let has_no_proxy =
+            site.stopped_proxy().is_some() && self.result == Err(RequestError::Refused);
+        has_no_proxy || is_failure(&self.result) && !self.is_transient && !may_be_unknown_host
     }
 }
 
@@ -181,7 +184,8 @@ impl Store {
             return self.node(&container.node);
         }
         let nodes: Vec<&Node> = match port.mode {
-            PublishMode::Host => {
+            // Another proxy may have taken over the port of one that is scaled to 0.
+            PublishMode::Host if self.service(front).is_some_and(Service::wants_tasks) => {
                 let tasks = self.tasks_of(front).filter(|task| self.is_serving(task));
                 tasks.filter_map(|task| self.node(task.node.as_ref()?)).collect()
             }

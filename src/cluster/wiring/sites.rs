@@ -36,12 +36,21 @@ pub struct Site {
     pub is_assumed: bool,
 }
 
+impl Site {
+    /// Returns the proxy in front of the site, if it is scaled to 0.
+    pub fn stopped_proxy(&self) -> Option<&ServiceId> {
+        self.entry.as_ref().filter(|entry| entry.is_stopped).map(|entry| &entry.front)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SiteEntry {
     /// The service or the standalone proxy that publishes the port.
     pub front: ServiceId,
     pub port: Port,
     pub is_https: bool,
+    /// True if `front` is a proxy that is scaled to 0.
+    pub is_stopped: bool,
 }
 
 /// The value of the label `skep.probe`.
@@ -144,7 +153,12 @@ fn port_site(service: &Service, port: &Port) -> Option<Site> {
         service: service.id.clone(),
         host: None,
         path: path.to_owned(),
-        entry: Some(SiteEntry { front: service.id.clone(), port: port.clone(), is_https }),
+        entry: Some(SiteEntry {
+            front: service.id.clone(),
+            port: port.clone(),
+            is_https,
+            is_stopped: false,
+        }),
         has_middlewares: false,
         may_use_plugin: false,
         is_down: false,
@@ -214,7 +228,12 @@ fn entry_of(topology: &Topology<'_>, proxy: &Service, router: &Router) -> Option
     };
     let entries = ports.into_iter().filter_map(|port| {
         let is_https = scheme_of(&port).filter(|tls| port.published != standard_port(!tls))?;
-        Some(SiteEntry { front: proxy.id.clone(), port, is_https })
+        Some(SiteEntry {
+            front: proxy.id.clone(),
+            port,
+            is_https,
+            is_stopped: !proxy.wants_tasks(),
+        })
     });
     entries.max_by_key(|e| (e.port.published == standard_port(e.is_https), e.is_https))
 }

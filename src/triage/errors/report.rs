@@ -60,7 +60,7 @@ impl LoggedError {
     }
 
     /// Returns the key that sorts the most important error first.
-    pub(super) fn rank(&self, now: Timestamp) -> impl Ord {
+    pub(super) fn rank(&self, now: Timestamp, is_from_scanners: bool) -> impl Ord {
         let is_warning = self.kind == GroupKind::Warning;
         // A failed request is a symptom, whereas another error may be its cause.
         let is_symptom = self.kind.is_request();
@@ -68,6 +68,7 @@ impl LoggedError {
         (
             is_warning,
             self.rhythm.has_ceased(now.nanos()),
+            is_from_scanners,
             distinction,
             Reverse(self.count),
             &self.pattern,

@@ -21,10 +21,10 @@ pub fn ranked<'s, I: Iterator<Item = &'s LoggedError>>(
     for service in services {
         errors.extend(select(service).map(|error| (service, error)));
     }
-    let key = |&(service, error): &(&'s ServiceErrors, &'s LoggedError)| {
-        (error.rank(*service.period.end()), &service.name)
-    };
-    errors.order_by(|a, b| key(a).cmp(&key(b)));
+    errors.order_by_cached_key(|&(service, error)| {
+        let is_from_scanners = service.traffic.is_caused_by_scanners(&error.rhythm);
+        (error.rank(*service.period.end(), is_from_scanners), &service.name)
+    });
     errors
 }
 

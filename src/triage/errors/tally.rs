@@ -179,13 +179,16 @@ impl<'q> ErrorTally<'q> {
         let quotes =
             errors.iter_mut().flat_map(|e| [&mut e.pattern, &mut e.example, &mut e.message]);
         self.query.secrets.hide_in(quotes);
-        errors.order_by(|a, b| a.rank(now).cmp(&b.rank(now)));
+        errors.order_by(|a, b| a.rank(now, false).cmp(&b.rank(now, false)));
         errors
     }
 
     fn novelty(&self, pattern: &str, error: &Tallied<'_>) -> Novelty {
+        // After a rollback, the logs include earlier tasks of the current spec.
+        let last = Timestamp::from_nanos(error.group.last);
+        let has_ended_before = self.query.released_at.is_some_and(|at| last < at);
         match error.group.kind {
-            _ if !self.is_only_in_current_spec(error) => Novelty::Old,
+            _ if has_ended_before || !self.is_only_in_current_spec(error) => Novelty::Old,
             GroupKind::Error | GroupKind::FailedPath(_) => {
                 self.baseline.novelty(pattern, error.outlasts_startup)
             }

@@ -83,7 +83,7 @@ pub(super) fn of_problems(plan: &mut Plan<'_>) {
 /// Adds a watcher's regular readings. A node is read only for a reason, so that an idle watcher
 /// causes no additional load.
 pub(super) fn of_watchlist(plan: &mut Plan<'_>, watchlist: Watchlist) {
-    let Situation { store, is_accessible, .. } = plan.cx;
+    let Situation { store, now, is_accessible, .. } = plan.cx;
     read_volumes(plan, is_accessible);
     if watchlist.routes {
         read_routes(plan);
@@ -96,6 +96,12 @@ pub(super) fn of_watchlist(plan: &mut Plan<'_>, watchlist: Watchlist) {
         let is_new = watchlist.connected_nodes && store.host(node).is_none();
         login > Login::IfConfigured || is_new || reads_connected && is_accessible(node)
     });
+    // Only a new search of its log can show that the requests of a service succeed again.
+    let failing = open_problems(&plan.cx).filter(|p| p.rule == RuleId::RequestsFailing);
+    for service in failing.filter_map(|problem| store.service(problem.subject.service()?)) {
+        let query = |since| ErrorQuery::recent(service, store, since, now);
+        search_logs(plan, service, &Scope::default(), query);
+    }
     let is_unsettled = |site: &Site| store.site_check(site).is_none_or(|c| is_failure(&c.result));
     if watchlist.sites != SiteWatch::None {
         let is_watched = |site: &Site| watchlist.sites == SiteWatch::All || is_unsettled(site);

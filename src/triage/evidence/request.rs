@@ -143,10 +143,8 @@ impl EvidenceKey {
             Self::Site(address) => {
                 (MAX_SITES, site_pause(address, cx), vec![(Quota::Sites, MAX_SITES)])
             }
-            // Only a round requests these.
-            Self::OldestEvent | Self::RecentErrors(_) | Self::EarlierErrors(..) => {
-                (usize::MAX, Duration::MAX, Vec::new())
-            }
+            Self::RecentErrors(_) => (usize::MAX, Duration::from_secs(20), Vec::new()),
+            Self::OldestEvent | Self::EarlierErrors(..) => (usize::MAX, Duration::MAX, Vec::new()),
         };
         Limit { per_round, pause, quotas }
     }

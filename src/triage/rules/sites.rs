@@ -26,12 +26,24 @@ pub fn site_failing(cx: &Context<'_>) -> Vec<Finding> {
     let mut by_service: BTreeMap<&ServiceId, Vec<(&Site, &SiteCheck)>> = BTreeMap::new();
     for site in cx.store.wiring().sites() {
         if let Some(check) = site_failure(cx, site) {
-            by_service.entry(&site.service).or_default().push((site, check));
+            by_service
+                .entry(site.stopped_proxy().unwrap_or(&site.service))
+                .or_default()
+                .push((site, check));
         }
     }
     let finding = |(id, failures): (&ServiceId, Vec<(&Site, &SiteCheck)>)| {
         let (name, (site, check)) = (&cx.store.service(id)?.name, *failures.first()?);
         let sites = name_list(failures.iter().map(|(site, _)| &*site.address));
+        if site.stopped_proxy().is_some() {
+            let statement = predicate(format!("is scaled to 0, so {sites} can't be reached"));
+            let finding = Finding::critical(statement, Onset::Unknown)
+                .explanation(
+                    "The services behind this proxy still run, but nothing serves its port.",
+                )
+                .remedy(Remedy::Scale, format!("start {name} again"));
+            return Some(finding.about(Subject::Service(id.clone())));
+        }
         let message = match failures.len() {
             1 => format!("{sites} {check}"),
             _ => format!("{sites} fail: {} {check}", site.address),
@@ -107,7 +119,7 @@ pub(in crate::triage) fn page_title(check: &SiteCheck) -> Option<Arc<StatedError
 pub fn probe_invalid(s: &ServiceContext<'_>) -> Option<Finding> {
     (s.service.probe() == Some(Probe::Invalid)).then(|| {
         Finding::advice(predicate(format!(
-            "gets no requests, because its label {PROBE_LABEL} is invalid"
+            "is not tested as a site, because its label {PROBE_LABEL} is invalid"
         )))
         .explanation(
             "Use off, a path such as /health, or a published port and a path such as :8080/health.",

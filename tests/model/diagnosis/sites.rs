@@ -197,6 +197,19 @@ fn gateway_error_is_excused_only_just_after_tasks_were_replaced() {
 }
 
 #[test]
+fn proxy_that_is_scaled_to_zero_is_a_problem_unless_something_else_serves_its_port() {
+    let mut proxy = traefik_3();
+    proxy["Mode"] = json!({ "Replicated": { "Replicas": 0 } });
+    let specs = [proxy, web()];
+    assert_eq!(requests(&specs).len(), 1);
+    let refused = after(&swarm(&specs), Err(RequestError::Refused));
+    assert_eq!((rules(&refused), state(&refused)), (vec![RuleId::SiteFailing], SiteState::Fails));
+    assert_eq!(why(&refused, &Target::Cluster).chains[0].cause(), "edge_traefik");
+    assert_eq!(rules(&after(&swarm(&specs), status(200))), []);
+    assert_eq!(rules(&swarm(&specs).store()), [], "no request was sent");
+}
+
+#[test]
 fn failing_site_joins_the_problem_that_explains_it() {
     let unattached = swarm(&[traefik_3(), site("shop_web", &["shop_back"], "web")]);
     assert_eq!(rules(&after(&unattached, status(504))), [RuleId::RouteBroken]);

@@ -4,7 +4,8 @@ use skep::{
     cluster::{Delta, FailingRequests, Reading, Store, Timestamp},
     triage::{
         RuleId, Severity, Thresholds,
-        evidence::{Depth, EvidenceRequest, Scope},
+        errors::{ErrorQuery, ranked},
+        evidence::{Depth, EvidenceRequest, Investigation, Scope, Situation},
         problems,
     },
 };
@@ -143,4 +144,35 @@ fn error_has_ended_once_it_is_overdue_by_its_own_rhythm() {
     assert!(!keeps_occurring(vec![44, 43, 43, 42, 42]));
     assert!(!keeps_occurring((600..620).chain(40..46).collect()), "the pause is not its rhythm");
     assert!(keeps_occurring((40..900).step_by(60).collect()));
+}
+
+#[test]
+fn watcher_searches_a_log_again_only_while_its_requests_fail() {
+    let searches = |last_minute| {
+        let (store, _) =
+            investigated(&web(), &[pages(200, (900, 60)), pages(last_minute, (60, 0))]);
+        let problems = problems(&store, NOW, &Thresholds::default());
+        let situation =
+            Situation { store: &store, problems: &problems, now: NOW, is_accessible: &|_| true };
+        let batches = Investigation::continuous().next_requests(&situation);
+        let requests = batches.into_iter().flat_map(|batch| batch.requests);
+        requests.filter(|request| matches!(request, EvidenceRequest::RecentErrors(_))).count()
+    };
+    assert_eq!([200, 500].map(searches), [0, 1]);
+}
+
+#[test]
+fn failing_pages_rank_before_the_errors_that_scanners_cause() {
+    let (c, period) = (web(), (290, 1));
+    let errors = Vec::from_iter((1..290).step_by(10).map(|age| (age, "ERROR no script".into())));
+    let log = [
+        requests("/", 200, (290, 33), 10),
+        requests("/", 502, (33, 3), 5),
+        requests("/shell.php", 404, period, 10),
+        errors,
+    ];
+    let query = ErrorQuery::recent(&c.services[0], &c.store(), ago(900), NOW);
+    let found = [answer(&query, |_| Some(log.concat()))];
+    let rows = ranked(&found, |service| service.rows());
+    assert_eq!(Vec::from_iter(rows.iter().map(|(_, row)| row.kind.is_request())), [true, false]);
 }
