@@ -1,11 +1,11 @@
 //! Infers which parts of the tasks' logs no longer exist. Docker keeps no record of that.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use hashbrown::{HashMap, HashSet};
 use serde_json::Value;
 
-use super::{ServiceId, Store, Task, Timestamp, running_since};
+use super::{Service, ServiceId, Store, Task, Timestamp, running_since};
 
 /// The number of ended tasks per slot under Docker's default history limit.
 const DEFAULT_RETAINED_TASKS: usize = 4;
@@ -47,13 +47,47 @@ impl Store {
 
     /// Returns the time after which a first line suggests that the engine has rotated the log.
     pub fn first_line_expected_by(&self, task: &Task) -> Option<Timestamp> {
-        let service = self.service(&task.service).filter(|service| service.log_driver.is_some());
-        let spec: Value = service
-            .and_then(|service| serde_json::from_str(&service.spec).ok())
-            .unwrap_or_default();
-        let max_size = spec["TaskTemplate"]["LogDriver"]["Options"]["max-size"].as_str();
+        let max_size =
+            self.service(&task.service).and_then(|service| service.log_option("max-size"));
         let is_tiny = max_size.is_some_and(|size| size.contains(['k', 'K']));
         let silence = if is_tiny { MAX_INITIAL_SILENCE_IF_TINY } else { MAX_INITIAL_SILENCE };
         Some(running_since(task, MAX_INITIAL_SILENCE)?.saturating_add(silence))
+    }
+}
+
+impl Service {
+    /// Returns an option of the service's log driver.
+    pub fn log_option(&self, name: &str) -> Option<String> {
+        // Views ask for each task, and few specs have the option.
+        self.log_driver.as_ref().filter(|_| self.spec.contains(name))?;
+        let spec: Value = serde_json::from_str(&self.spec).ok()?;
+        Some(spec["TaskTemplate"]["LogDriver"]["Options"].get(name)?.as_str()?.to_owned())
+    }
+}
+
+impl Task {
+    /// Returns the log driver if it discards the log, or sends it away without a local cache. The
+    /// manager responds with an empty log in both cases.
+    pub fn unreadable_log_driver(&self, service: Option<&Service>) -> Option<&Arc<str>> {
+        self.spec.log_driver.as_ref().filter(|driver| match &***driver {
+            "none" => true,
+            // Other drivers, including plugins, may be able to read their logs back.
+            "syslog" | "gelf" | "fluentd" | "awslogs" | "splunk" | "gcplogs" => service
+                .filter(|service| service.template == self.spec.template)
+                .and_then(|service| service.log_option("cache-disabled"))
+                .is_some_and(|value| value == "true"),
+            _ => false,
+        })
+    }
+}
+
+impl Store {
+    /// Explains why `task` has no log to show. Finished tasks stop counting once their service has
+    /// another driver, so that the task history does not keep reporting a fixed problem.
+    pub fn reason_for_no_log(&self, task: &Task) -> Option<String> {
+        let service = self.service(&task.service)?;
+        let driver = task.unreadable_log_driver(Some(service))?;
+        (task.is_live() || service.log_driver.as_ref() == Some(driver))
+            .then(|| format!("the log driver '{driver}' stores no logs"))
     }
 }

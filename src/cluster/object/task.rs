@@ -3,8 +3,7 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use super::{
-    HealthCheck, Mount, Platform, Resources, RestartCondition, RestartPolicy, Service,
-    open_enum::open_enum,
+    HealthCheck, Mount, Platform, Resources, RestartCondition, RestartPolicy, open_enum::open_enum,
 };
 use crate::cluster::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
 
@@ -217,14 +216,6 @@ impl Task {
         self.err.ends_with("unhealthy container")
             || has_check && matches!(self.state, TaskState::Complete | TaskState::Starting)
             || matches!(self.exit_code, Some(1 | 255)) && self.spec.platforms.is_empty()
-    }
-
-    /// Returns true if missing logs should be attributed to the log driver `none`. The engine
-    /// responds with an empty log in that case. Finished tasks stop counting once `service` has
-    /// another driver, so that the task history does not keep reporting a fixed problem.
-    pub fn discards_logs(&self, service: &Service) -> bool {
-        let is_none = |driver: &Option<Arc<str>>| driver.as_deref() == Some("none");
-        is_none(&self.spec.log_driver) && (self.is_live() || is_none(&service.log_driver))
     }
 
     /// Returns the key of the slot that the task occupies.

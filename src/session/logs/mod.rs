@@ -44,7 +44,6 @@ const SILENCE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout for checking whether a log has lines before its tail.
 const OLDER_LINES_TIMEOUT: Duration = Duration::from_secs(8);
 const VIEW: Token = Token(1);
-const NO_LOG_DRIVER: &str = "the log driver 'none' stores no logs. Choose another with 'docker service update --log-driver'.";
 
 /// Selects the logs to read.
 #[derive(Clone, Debug)]
@@ -482,14 +481,15 @@ impl LogContext {
             self.store.apply(delta, wall_clock());
         }
         let all = self.ids.iter().flat_map(|id| self.store.tasks_of(id));
-        let (discarded, with_log): (Vec<_>, Vec<_>) =
-            all.filter(|t| t.container.is_some()).partition(|t| self.discards_logs(&t.id));
-        for task in discarded {
-            warnings.extend(self.record_unreadable(
-                unreadable,
-                task.id.clone(),
-                NO_LOG_DRIVER.into(),
-            ));
+        let mut with_log = Vec::new();
+        for task in all.filter(|task| task.container.is_some()) {
+            let Some(reason) = self.store.reason_for_no_log(task) else {
+                with_log.push(task);
+                continue;
+            };
+            let reason =
+                format!("{reason}. Choose another with 'docker service update --log-driver'.");
+            warnings.extend(self.record_unreadable(unreadable, task.id.clone(), reason));
         }
         let with_log = with_log.into_iter();
         let alive = |t: &crate::cluster::Task| follow && !t.state.is_terminal();
@@ -509,11 +509,6 @@ impl LogContext {
         let message = format!("cannot read logs of {}{location}: {reason}", self.name(&task));
         let previous = unreadable.insert(task, reason.clone());
         (previous != Some(reason)).then_some(LogEvent::Warning(message))
-    }
-
-    fn discards_logs(&self, task: &TaskId) -> bool {
-        let Some(task) = self.store.task(task) else { return false };
-        self.store.service(&task.service).is_some_and(|service| task.discards_logs(service))
     }
 
     /// Explains an unresponsive log if the Swarm reports that the task's node is not up.

@@ -7,8 +7,6 @@ use std::{
     time::Duration,
 };
 
-use serde_json::Value;
-
 use super::{Baseline, BaselineGap, baseline::Requirement};
 use crate::{
     cluster::{
@@ -227,7 +225,7 @@ impl TaskLog {
             is_standalone: false,
             container: task.node.clone().zip(task.container.clone()),
             is_node_down: !store.is_up(task.node.as_ref()),
-            unreadable_driver: unreadable_driver(task, store),
+            unreadable_driver: task.unreadable_log_driver(store.service(&task.service)).cloned(),
             since: None,
             until: None,
             name: store.task_name(task),
@@ -281,28 +279,6 @@ fn tasks_before_undone_rollout<'s>(
 }
 
 fn max_initial_silence(service: &Service) -> Duration {
-    let is_limited = log_option(service, "max-size").is_some();
+    let is_limited = service.log_option("max-size").is_some();
     if is_limited { MAX_INITIAL_SILENCE_IF_LIMITED } else { MAX_INITIAL_SILENCE }
-}
-
-/// Returns the log driver of `task` if it discards the log, or sends it away without a local cache.
-/// Without access to the node, such a log would look empty.
-fn unreadable_driver(task: &Task, store: &Store) -> Option<Arc<str>> {
-    let driver = task.spec.log_driver.as_ref()?;
-    let service = store.service(&task.service).filter(|s| s.template == task.spec.template);
-    let is_unreadable = match &**driver {
-        "none" => true,
-        // Other drivers, including plugins, may be able to read their logs back.
-        "syslog" | "gelf" | "fluentd" | "awslogs" | "splunk" | "gcplogs" => {
-            service.and_then(|s| log_option(s, "cache-disabled")).is_some_and(|v| v == "true")
-        }
-        _ => false,
-    };
-    is_unreadable.then(|| driver.clone())
-}
-
-fn log_option(service: &Service, name: &str) -> Option<Value> {
-    service.log_driver.as_ref()?;
-    let mut spec: Value = serde_json::from_str(&service.spec).ok()?;
-    spec.pointer_mut(&format!("/TaskTemplate/LogDriver/Options/{name}")).map(Value::take)
 }

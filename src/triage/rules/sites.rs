@@ -41,7 +41,7 @@ pub fn site_failing(cx: &Context<'_>) -> Vec<Finding> {
                 .explanation(
                     "The services behind this proxy still run, but nothing serves its port.",
                 )
-                .remedy(Remedy::Scale, format!("start {name} again"));
+                .remedy(Remedy::Scale, format!("scale {name} up again"));
             return Some(finding.about(Subject::Service(id.clone())));
         }
         let message = match failures.len() {

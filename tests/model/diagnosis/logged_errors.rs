@@ -281,7 +281,9 @@ fn remote_log_driver_is_unreadable_only_without_its_cache() {
         std::sync::Arc::make_mut(&mut c.tasks[0].spec).log_driver = Some(driver.into());
         let store = c.store();
         let query = ErrorQuery::recent(store.service(&id()).unwrap(), &store, ago(60), NOW);
-        query.logs.iter().any(|log| log.unreadable_driver.is_some())
+        let is_unreadable = query.logs.iter().any(|log| log.unreadable_driver.is_some());
+        assert_eq!(store.reason_for_no_log(&c.tasks[0]).is_some(), is_unreadable);
+        is_unreadable
     };
     assert!(is_unreadable("syslog", "true"));
     assert!(!is_unreadable("syslog", "false") && !is_unreadable("local", "true"));

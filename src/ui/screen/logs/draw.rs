@@ -29,8 +29,7 @@ use crate::{
             Cx,
             logs::{
                 LogPane, LogSource, TimestampFormat, coverage,
-                pane::{discards_logs, time_of},
-                search::NO_LOG_DRIVER,
+                pane::{reason_for_no_log, time_of},
             },
         },
         widget::text,
@@ -90,8 +89,12 @@ pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'
         let message = match coverage::empty_message(log) {
             Some(message) => message.into(),
             None if log.tasks.is_empty() => no_logs_message(cluster, log),
-            None if log.tasks.iter().all(|task| discards_logs(store, &task.source)) => {
-                "Logging is disabled. Choose another log driver to see logs.".into()
+            None if log
+                .tasks
+                .iter()
+                .all(|task| reason_for_no_log(store, &task.source).is_some()) =>
+            {
+                "The node stores no logs. Choose another log driver to see logs.".into()
             }
             None => "no lines yet".into(),
         };
@@ -146,8 +149,9 @@ pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'
 fn read_errors(cluster: &Cluster, log: &LogPane) -> Vec<(String, String)> {
     let store = cluster.model.store();
     let mut errors: Vec<(String, String)> = Vec::new();
-    for task in log.tasks.iter().filter(|task| discards_logs(store, &task.source)) {
-        errors.push((name(log, &task.source), NO_LOG_DRIVER.into()));
+    for task in &log.tasks {
+        let reason = reason_for_no_log(store, &task.source);
+        errors.extend(reason.map(|reason| (name(log, &task.source), reason)));
     }
     // A node's own log can be readable while the node is down.
     for task in

@@ -801,10 +801,9 @@ fn added_lines(buffer: &Buffer<LogSourceId>, previous_total: u64) -> Vec<&Line<L
     lines
 }
 
-/// Returns true if the log belongs to a task with the log driver `none`.
-pub(super) fn discards_logs(store: &Store, source: &LogSourceId) -> bool {
-    let Some(task) = source.task().and_then(|id| store.task(id)) else { return false };
-    store.service(&task.service).is_some_and(|service| task.discards_logs(service))
+/// Explains why the log is empty, if that is due to the log driver of its task.
+pub(super) fn reason_for_no_log(store: &Store, source: &LogSourceId) -> Option<String> {
+    store.reason_for_no_log(store.task(source.task()?)?)
 }
 
 impl Navigable for LogPane {

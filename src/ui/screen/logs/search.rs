@@ -6,7 +6,7 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher},
 };
 
-use super::pane::{LogPane, Seek, discards_logs};
+use super::pane::{LogPane, Seek, reason_for_no_log};
 use crate::{
     cluster::{Store, Timestamp},
     logs::{
@@ -21,7 +21,6 @@ use crate::{
 const EXCERPT_LINES: usize = 300;
 /// The sequence numbers of fetched lines start here, far above those of followed lines.
 const FETCHED_SEQ: u64 = 1 << 62;
-pub(super) const NO_LOG_DRIVER: &str = "the log driver 'none' stores no logs";
 
 /// A search that the session runs, and its progress.
 #[derive(Debug)]
@@ -54,7 +53,7 @@ impl Search {
         let (mut request, mut scans) =
             (LogSearch { criteria, ..LogSearch::default() }, BTreeMap::new());
         for source in logs {
-            let result = discards_logs(store, &source).then(|| Err(NO_LOG_DRIVER.to_owned()));
+            let result = reason_for_no_log(store, &source).map(Err);
             if result.is_none() {
                 request.logs.push(SearchedLog::new(source.clone(), store));
             }
