@@ -64,11 +64,11 @@ impl LoggedError {
         let is_warning = self.kind == GroupKind::Warning;
         // A failed request is a symptom, whereas another error may be its cause.
         let is_symptom = self.kind.is_request();
-        let distinction = (!self.is_new(), is_symptom, self.only_on.is_none());
+        // A path that a release has broken looks like a scanner's, so novelty counts first.
+        let distinction = (!self.is_new(), is_from_scanners, is_symptom, self.only_on.is_none());
         (
             is_warning,
             self.rhythm.has_ceased(now.nanos()),
-            is_from_scanners,
             distinction,
             Reverse(self.count),
             &self.pattern,
