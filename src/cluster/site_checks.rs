@@ -28,7 +28,7 @@ pub struct Response {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RequestError {
-    /// skep could not send the request, for a reason that says nothing about the site.
+    /// skep could not send the request, for a reason that is unrelated to the site.
     NotSent(String),
     Refused,
     /// The connection was accepted, but no response arrived in time.

@@ -5,7 +5,7 @@ use std::{
     collections::{HashMap, hash_map::Entry},
 };
 
-use super::{ErrorKind, ProxyError, Quote, Rhythm};
+use super::{ErrorKind, ProxyError, Quote, Recurrence};
 use crate::order::Order;
 
 /// The maximum number of groups in a table. Further errors are only counted.
@@ -49,7 +49,7 @@ pub struct ErrorGroup {
     pub count: u64,
     pub first: i64,
     pub last: i64,
-    pub rhythm: Rhythm,
+    pub recurrence: Recurrence,
     pub trend: [u64; TREND_CELLS],
 }
 
@@ -68,7 +68,7 @@ impl Group for ErrorGroup {
     fn merge(&mut self, other: Self) {
         self.first = self.first.min(other.first);
         self.count += other.count;
-        other.rhythm.times().iter().for_each(|at| self.rhythm.add(*at));
+        other.recurrence.times().iter().for_each(|at| self.recurrence.add(*at));
         self.trend.iter_mut().zip(other.trend).for_each(|(cell, count)| *cell += count);
         if other.last >= self.last {
             (self.last, self.example, self.message) = (other.last, other.example, other.message);

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use super::{
     ErrorGroup, GroupKind, GroupTable, Histogram, LineKind, LogLevel, ParsedLine, Quote,
-    RailsRequests, RawLine, Request, RequestLog, Rhythm, TREND_CELLS, TraceTracker, ansi,
+    RailsRequests, RawLine, Recurrence, Request, RequestLog, TREND_CELLS, TraceTracker, ansi,
     fields::value_of,
     line::{MAX_EXAMINED_BYTES, prefix_of},
     mask_credentials,
@@ -123,7 +123,7 @@ impl ErrorGrouper {
             count: 1,
             first: at,
             last: at,
-            rhythm: Rhythm::from_iter([at]),
+            recurrence: Recurrence::from_iter([at]),
             trend,
         }
     }

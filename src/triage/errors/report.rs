@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 use super::{Baseline, BaselineGap, Novelty, Traffic};
 use crate::{
     cluster::{RecentErrors, RunningError, ServiceId, TaskId, Timestamp},
-    logs::{GroupKind, ProxyError, Quote, Rhythm, StatedError, TREND_CELLS},
+    logs::{GroupKind, ProxyError, Quote, Recurrence, StatedError, TREND_CELLS},
     order::Order,
 };
 
@@ -29,7 +29,7 @@ pub struct LoggedError {
     pub count: u64,
     pub first: Timestamp,
     pub last: Timestamp,
-    pub rhythm: Rhythm,
+    pub recurrence: Recurrence,
     /// The occurrences in equal spans of the period.
     pub trend: [u64; TREND_CELLS],
     /// The nodes whose tasks log the error.
@@ -68,7 +68,7 @@ impl LoggedError {
         let distinction = (!self.is_new(), is_from_scanners, is_symptom, self.only_on.is_none());
         (
             is_warning,
-            self.rhythm.has_ceased(now.nanos()),
+            self.recurrence.has_ceased(now.nanos()),
             distinction,
             Reverse(self.count),
             &self.pattern,
@@ -120,8 +120,8 @@ impl ServiceErrors {
         let period = self.released_at.map_or(start, |at| at.max(start))..=end;
         let keeps_occurring = |error: &LoggedError| {
             error.keeps_occurring(&period)
-                && !error.rhythm.has_ceased(end.nanos())
-                && !self.traffic.is_caused_by_scanners(&error.rhythm)
+                && !error.recurrence.has_ceased(end.nanos())
+                && !self.traffic.is_caused_by_scanners(&error.recurrence)
         };
         let mut errors: Vec<&LoggedError> = self.errors.iter().collect();
         // An access log only shows that a request failed, whereas another line may show why.

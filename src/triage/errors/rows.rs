@@ -22,7 +22,7 @@ pub fn ranked<'s, I: Iterator<Item = &'s LoggedError>>(
         errors.extend(select(service).map(|error| (service, error)));
     }
     errors.order_by_cached_key(|&(service, error)| {
-        let is_from_scanners = service.traffic.is_caused_by_scanners(&error.rhythm);
+        let is_from_scanners = service.traffic.is_caused_by_scanners(&error.recurrence);
         (error.rank(*service.period.end(), is_from_scanners), &service.name)
     });
     errors

@@ -65,8 +65,8 @@ impl<'q> Tallied<'q> {
         // With a clock that is ahead, an error during the startup would seem to continue.
         group.first = group.first.saturating_sub(log.clock_lead);
         group.last = group.last.saturating_sub(log.clock_lead);
-        group.rhythm =
-            group.rhythm.times().iter().map(|at| at.saturating_sub(log.clock_lead)).collect();
+        group.recurrence =
+            group.recurrence.times().iter().map(|at| at.saturating_sub(log.clock_lead)).collect();
         let outlasts_startup = log.is_after_startup(logged_at);
         Self { group, logs: vec![log], example: (&log.task, logged_at), outlasts_startup }
     }
@@ -169,7 +169,7 @@ impl<'q> ErrorTally<'q> {
             count: error.group.count,
             first: Timestamp::from_nanos(error.group.first),
             last: Timestamp::from_nanos(error.group.last),
-            rhythm: error.group.rhythm.clone(),
+            recurrence: error.group.recurrence.clone(),
             trend: error.group.trend,
             hosts: error.logs.iter().map(|log| log.host.clone()).collect::<BTreeSet<_>>(),
             novelty: self.novelty(pattern, error),

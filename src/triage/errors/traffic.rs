@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use crate::{
     cluster::{FailingRequests, Timestamp},
-    logs::{LoggedRequest, RequestLog, Rhythm},
+    logs::{LoggedRequest, Recurrence, RequestLog},
 };
 
 const MIN_FAILURES: usize = 5;
@@ -62,7 +62,7 @@ impl Traffic {
 
     /// Returns true if each of the latest occurrences of an error came with a rejected request for a
     /// path that has never succeeded, while the usual paths worked.
-    pub(super) fn is_caused_by_scanners(&self, error: &Rhythm) -> bool {
+    pub(super) fn is_caused_by_scanners(&self, error: &Recurrence) -> bool {
         let is_provoked = |at: &i64| {
             let next = self.requests.partition_point(|request| request.at < *at);
             let neighbors = self.requests.iter().skip(next.saturating_sub(1)).take(2);
@@ -94,9 +94,9 @@ fn last_episode(requests: &[LoggedRequest], now: Timestamp) -> Option<FailingReq
     }
     let (&first, &last) = (failures.first()?, failures.last()?);
     let total = requests.len() - first;
-    let rhythm = Rhythm::from_iter(failures.iter().map(|position| requests[*position].at));
+    let recurrence = Recurrence::from_iter(failures.iter().map(|position| requests[*position].at));
     let has_ended = odds_of_series(requests.len() - last - 1, failures) < MAX_COINCIDENCE
-        || rhythm.has_ceased(now.nanos());
+        || recurrence.has_ceased(now.nanos());
     let is_large =
         failures.len() >= MIN_FAILURES && failures.len() as f64 >= total as f64 * MIN_FAILED_SHARE;
     // The log shows the onset only if the requests before it were clearly doing better.

@@ -135,14 +135,17 @@ fn new_error_is_no_warning_if_scanners_cause_it() {
 }
 
 #[test]
-fn error_has_ended_once_it_is_overdue_by_its_own_rhythm() {
+fn error_has_ended_once_it_is_long_overdue() {
     let keeps_occurring = |ages: Vec<i64>| {
         let (c, log) =
             (web(), Vec::from_iter(ages.into_iter().map(|age| (age, "ERROR no table".into()))));
         investigated(&c, &[log]).0.running_errors(&c.services[0].id).any(|e| e.keeps_occurring)
     };
     assert!(!keeps_occurring(vec![44, 43, 43, 42, 42]));
-    assert!(!keeps_occurring((600..620).chain(40..46).collect()), "the pause is not its rhythm");
+    assert!(
+        !keeps_occurring((600..620).chain(40..46).collect()),
+        "a single pause is not the usual interval"
+    );
     assert!(keeps_occurring((40..900).step_by(60).collect()));
 }
 

@@ -1,18 +1,18 @@
-//! Judges by its own rhythm whether something that recurs has stopped.
+//! Decides whether a recurring event has stopped, based on its usual interval.
 
 const SECOND: i64 = 1_000_000_000;
-/// The number of latest occurrences that define the rhythm. An earlier episode therefore doesn't.
+/// Only this many recent occurrences define the usual interval, so that earlier episodes don't count.
 const MAX_OCCURRENCES: usize = 10;
-/// Something has ceased once it is this many intervals overdue, but not before [`MIN_ABSENCE`].
+/// An event has ceased once it is this many intervals overdue, but not before [`MIN_ABSENCE`].
 const MISSED_OCCURRENCES: i64 = 8;
 const MIN_ABSENCE: i64 = 15 * SECOND;
 
 /// The times of the latest occurrences, oldest first, in nanoseconds. A burst within one second
 /// counts once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Rhythm(Vec<i64>);
+pub struct Recurrence(Vec<i64>);
 
-impl Rhythm {
+impl Recurrence {
     pub fn times(&self) -> &[i64] {
         &self.0
     }
@@ -37,10 +37,10 @@ impl Rhythm {
     }
 }
 
-impl FromIterator<i64> for Rhythm {
+impl FromIterator<i64> for Recurrence {
     fn from_iter<I: IntoIterator<Item = i64>>(times: I) -> Self {
-        let mut rhythm = Self::default();
-        times.into_iter().for_each(|at| rhythm.add(at));
-        rhythm
+        let mut recurrence = Self::default();
+        times.into_iter().for_each(|at| recurrence.add(at));
+        recurrence
     }
 }
