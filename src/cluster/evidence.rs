@@ -5,13 +5,17 @@ use std::{sync::Arc, time::Duration};
 use hashbrown::HashMap;
 
 use super::{
-    ContainerExit, DataKind, HostReading, NodeId, OutageCause, RequestResult, Service, ServiceId,
-    SocketCheck, SpecSecrets, Store, Task, TaskId, Timestamp, VolumeCopy,
+    ContainerExit, DataKind, HostReading, Machine, NodeId, OutageCause, ReachedLimit,
+    RequestResult, Service, ServiceId, SocketCheck, SpecSecrets, Store, Task, TaskId, TaskVitals,
+    Timestamp, VITALS_VALIDITY, Vitals, VolumeCopy,
 };
-use crate::logs::{LabeledObject, Quote, StatedError, crash_reason, mask_credentials};
+use crate::logs::{LabeledObject, Quote, Recurrence, StatedError, crash_reason, mask_credentials};
 
 /// How long evidence about something that runs is used if it is not read again.
 pub const EVIDENCE_VALIDITY: Duration = Duration::from_secs(10 * 60);
+/// A single kill can come from one oversized request.
+const MIN_MEMORY_KILLS: usize = 3;
+
 const QUOTED_LINES: usize = 10;
 const MAX_TAILS_PER_SERVICE: usize = 4;
 
@@ -36,6 +40,10 @@ pub enum Reading {
     RecentErrors(RecentErrors),
     /// The response of the site with this address.
     Site(String, RequestResult),
+    /// The connections and the limits of a running task.
+    Vitals(TaskId, Result<Box<Vitals>, String>),
+    /// A node's disks and memory, and the times at which it has killed a process in each task.
+    Resources(NodeId, Option<Arc<Machine>>, Vec<(TaskId, Timestamp)>),
 }
 
 /// The end of a task's log, with its credentials masked.
@@ -93,9 +101,23 @@ pub struct RunningError {
     pub only_on: Option<String>,
     /// What the last occurrence was about, if it is an error of Traefik.
     pub proxy_object: Option<LabeledObject>,
+    /// The host that the last occurrence mentions, whatever the kind of error.
+    pub peer: Option<String>,
+    pub recurrence: Recurrence,
+    pub is_warning: bool,
+    /// True for a line of an access log, which shows that a request has failed, but not why.
+    pub is_request: bool,
+    pub is_from_scanners: bool,
 }
 
-/// The current episode of server errors in the access logs of a service.
+impl RunningError {
+    /// Returns the start of the error's latest episode.
+    pub fn recurring_since(&self) -> Timestamp {
+        self.recurrence.resumed_at().map_or(self.first, Timestamp::from_nanos)
+    }
+}
+
+/// The current episode of failures in the access logs of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FailingRequests {
     pub failed: usize,
@@ -122,10 +144,13 @@ pub struct RecentErrors {
     pub since: Timestamp,
     pub read_at: Timestamp,
     pub failing_requests: Option<FailingRequests>,
-    /// True if requests have been failing since the start of the period.
+    /// When the access log last shows a success for `GET /`.
+    pub home_served_at: Option<Timestamp>,
+    /// True if failing requests or a new error reach back to the start of the period.
     pub may_have_failed_earlier: bool,
     /// The errors, most important first.
     pub errors: Vec<RunningError>,
+    pub warnings: Vec<RunningError>,
     /// The tasks whose logs could not be read, each with the reason.
     pub unread: Vec<(TaskId, String)>,
 }
@@ -136,6 +161,8 @@ pub(super) struct ServiceEvidence {
     outputs: Vec<TaskOutput>,
     sockets: Option<(SocketCheck, Timestamp)>,
     errors: Option<RecentErrors>,
+    vitals: Vec<TaskVitals>,
+    memory_kills: Vec<(TaskId, Timestamp)>,
 }
 
 fn has_failing_requests(errors: &RecentErrors) -> bool {
@@ -156,7 +183,19 @@ impl Task {
 
 impl Store {
     pub(super) fn record_reading(&mut self, reading: Reading, at: Timestamp) {
+        self.evidence_revision += 1;
         match reading {
+            Reading::Vitals(task, vitals) => self.record_vitals(TaskVitals {
+                task,
+                read_at: at,
+                vitals: vitals.map(|vitals| *vitals),
+            }),
+            Reading::Resources(node, machine, kills) => {
+                machine
+                    .into_iter()
+                    .for_each(|machine| self.record_machine(node.clone(), machine, at));
+                kills.into_iter().for_each(|kill| self.record_memory_kill(kill));
+            }
             Reading::ContainerExited(task, exit) => self.set_container_exit(task, exit),
             Reading::OutageExplained(node, cause) => self.record_outage_cause(node, cause),
             Reading::TaskOutput(output) => self.record_task_output(*output),
@@ -210,6 +249,89 @@ impl Store {
         errors.filter(|error| self.task(&error.task).is_some_and(|task| self.is_serving(task)))
     }
 
+    /// Returns a counter that increases with each piece of evidence.
+    pub fn evidence_revision(&self) -> u64 {
+        self.evidence_revision
+    }
+
+    pub fn has_searched_logs(&self) -> bool {
+        self.evidence.values().any(|evidence| evidence.errors.is_some())
+    }
+
+    /// Returns the current results of reading the vitals of a service's tasks.
+    pub fn vitals_readings<'s>(
+        &'s self,
+        service: &ServiceId,
+        now: Timestamp,
+    ) -> impl Iterator<Item = &'s TaskVitals> + use<'s> {
+        let all = self.evidence.get(service).into_iter().flat_map(|evidence| &evidence.vitals);
+        all.filter(move |reading| reading.read_at.age(now) < VITALS_VALIDITY)
+    }
+
+    /// Returns the live tasks of `service` whose vitals have just been read.
+    pub fn vitals<'s>(
+        &'s self,
+        service: &ServiceId,
+        now: Timestamp,
+    ) -> impl Iterator<Item = (&'s Task, &'s Vitals)> + use<'s> {
+        self.vitals_readings(service, now).filter_map(|reading| {
+            self.task(&reading.task).filter(|task| task.is_live()).zip(reading.vitals.as_ref().ok())
+        })
+    }
+
+    /// Returns the times at which a process was killed for lack of memory in a task that still runs.
+    pub fn memory_kills<'s>(
+        &'s self,
+        service: &ServiceId,
+    ) -> impl Iterator<Item = (&'s Task, Timestamp)> + use<'s> {
+        let all =
+            self.evidence.get(service).into_iter().flat_map(|evidence| &evidence.memory_kills);
+        all.filter_map(|(task, at)| {
+            Some((self.task(task).filter(|task| self.is_serving(task))?, *at))
+        })
+    }
+
+    /// Returns the limits that the tasks of `service` are known to have reached.
+    pub fn reached_limits(
+        &self,
+        service: &ServiceId,
+        now: Timestamp,
+    ) -> Vec<(&Task, ReachedLimit)> {
+        let mut limits = Vec::new();
+        let times = Recurrence::from_iter(self.memory_kills(service).map(|(_, at)| at.nanos()));
+        if let Some((task, _)) = self.memory_kills(service).max_by_key(|(_, at)| *at)
+            && times.times().len() >= MIN_MEMORY_KILLS
+            && !times.has_ceased(now.nanos())
+        {
+            let kills = self.memory_kills(service).count();
+            limits.push((task, ReachedLimit::Memory { kills, limit: task.spec.limits.memory }));
+        }
+        for (task, vitals) in self.vitals(service, now) {
+            limits.extend(vitals.reached_limits(task).into_iter().map(|limit| (task, limit)));
+        }
+        limits
+    }
+
+    fn record_vitals(&mut self, reading: TaskVitals) {
+        let Some(evidence) = self.evidence_of_task(&reading.task) else { return };
+        evidence.vitals.retain(|known| {
+            known.task != reading.task && known.read_at.age(reading.read_at) < VITALS_VALIDITY
+        });
+        evidence.vitals.push(reading);
+    }
+
+    fn record_memory_kill(&mut self, kill: (TaskId, Timestamp)) {
+        let Some(evidence) = self.evidence_of_task(&kill.0) else { return };
+        evidence
+            .memory_kills
+            .retain(|known| *known != kill && known.1.age(kill.1) < EVIDENCE_VALIDITY);
+        evidence.memory_kills.push(kill);
+    }
+
+    fn evidence_of_task(&mut self, task: &TaskId) -> Option<&mut ServiceEvidence> {
+        self.evidence_to_update(&self.task(task)?.service.clone())
+    }
+
     /// Discards the errors of running tasks, which ends the problems that rest on them.
     pub fn forget_recent_errors(&mut self) {
         for (service, evidence) in &mut self.evidence {
@@ -249,8 +371,11 @@ impl Store {
     }
 
     fn record_recent_errors(&mut self, mut errors: RecentErrors) {
-        let lines =
-            errors.errors.iter_mut().map(|logged| &mut Arc::make_mut(&mut logged.error).line);
+        let lines = errors
+            .errors
+            .iter_mut()
+            .chain(&mut errors.warnings)
+            .map(|logged| &mut Arc::make_mut(&mut logged.error).line);
         self.secrets_of(&errors.service).hide_in(lines);
         // The rule for failing requests is cluster-wide, because it also covers standalone proxies.
         let was_failing = self.recent_errors(&errors.service).is_some_and(has_failing_requests);

@@ -33,6 +33,8 @@ pub struct Machine {
     pub pressure: Pressures,
     /// Size and free space of the file system that holds Docker's root directory.
     pub disk: Option<Disk>,
+    /// The inodes of that file system.
+    pub inodes: Option<Inodes>,
     /// The file system that holds containerd's root directory, if the node uses the containerd
     /// image store and that file system is not [`Self::disk`].
     pub containerd_disk: Option<Disk>,
@@ -55,6 +57,34 @@ pub struct Disk {
     pub total: u64,
     /// Available space in bytes.
     pub free: u64,
+}
+
+/// The number of files that a file system can hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Inodes {
+    pub total: u64,
+    pub free: u64,
+}
+
+impl Disk {
+    /// Returns true if writes are likely to fail. A database frees a little after each failed write.
+    pub fn is_full(self) -> bool {
+        self.free < (self.total / 100).min(32 << 20)
+    }
+}
+
+impl Inodes {
+    /// Returns `None` for a file system without a limit, which reports a total of 0.
+    pub fn parse(total: &str, free: &str) -> Option<Self> {
+        Some(Self {
+            total: total.parse().ok().filter(|total| *total > 0)?,
+            free: free.parse().ok()?,
+        })
+    }
+
+    pub fn are_used_up(self) -> bool {
+        self.free <= (self.total / 100).min(100)
+    }
 }
 
 impl Machine {

@@ -43,6 +43,7 @@ mod transfer;
 mod unavailable;
 mod usage;
 mod versions;
+mod vitals;
 mod wiring;
 
 pub use addresses::AddressUsage;
@@ -79,7 +80,7 @@ pub use leaderless::{
     Leaderless, MAX_ELECTION_TIME, MAX_LEADER_FAILOVER_TIME, ManagerReport, needed,
 };
 pub use lineage::{Lineage, Source};
-pub use machine::{Disk, Machine, Pressures};
+pub use machine::{Disk, Inodes, Machine, Pressures};
 pub use node_facts::{ContainerStorage, ImageNeed, NodeContents, NodeFacts, NodeQuery, Pull};
 pub use object::{
     Attachment, Availability, Config, Container, ContainerExit, ContainerHealth, ContainerPort,
@@ -95,7 +96,7 @@ pub use outage::{Outage, OutageCause, OutageVerdict};
 pub use overlay::{
     ConnectResult, NetworkView, PingResult, PortRun, PortTargets, ProbeOutput, ProbeRun,
     ProbeTargets, PublishedPort, ServiceEntry, ServiceTarget, StandaloneContainer, TaskTarget,
-    VipResult, peer_networks,
+    VipResult, parse_socket, peer_networks,
 };
 pub use quorum::{Quorum, VoteLoss, Voter};
 pub use registry::{Manifest, PullFailure, RegistryError};
@@ -145,10 +146,14 @@ pub use usage::{
 pub use versions::{
     VERSION_HEADINGS, VersionCell, VersionRow, majority_versions, version_matrix, version_widths,
 };
+pub use vitals::{
+    Connections, LimitUsage, MountSpace, ReachedLimit, SocketTable, TaskVitals, VITALS_VALIDITY,
+    Vitals,
+};
 pub use wiring::{
     Affected, ContainerWiring, Dependency, Effect, Entrance, EntryPoint, Fault, FaultKind,
     FaultStage, HostReference, LabelError, ListenFault, MiddlewareError, NetworkFacts, Origin,
     PROBE_LABEL, Probe, Protocol, Proxy, Request, Resolution, Route, RouteFault, RouteState,
     RouteStatus, Router, RuleError, Site, SiteEntry, SocketCheck, SocketQuery, StandaloneProxy,
-    Topology, Wiring, listen_fault, traefik_name,
+    Topology, Wiring, find_config_references, listen_fault, traefik_name,
 };

@@ -51,6 +51,10 @@ pub struct SiteCheck {
     pub at: Timestamp,
     /// True if the failure is of the kind that a replacement of tasks causes for a moment.
     pub is_transient: bool,
+    /// When a request has last succeeded.
+    pub worked_at: Option<Timestamp>,
+    /// The time of the first in an unbroken series of failed requests.
+    pub failing_since: Option<Timestamp>,
 }
 
 impl SiteCheck {
@@ -208,8 +212,17 @@ impl Store {
         let is_gateway_error =
             matches!(result, Ok(Response { status: 502..=504, .. }) | Err(RequestError::TimedOut));
         let is_transient = is_gateway_error && !was_failing && self.is_settling(&site, at);
-        let check = SiteCheck { result, at, is_transient };
-        self.dirty.swarm |= was_failing || check.shows_failure(&site);
+        let last = self.site_check(&site);
+        let works = matches!(result, Ok(Response { status: ..400, .. }));
+        let worked_at = if works { Some(at) } else { last.and_then(|last| last.worked_at) };
+        let failing_since =
+            is_failure(&result).then(|| last.and_then(|last| last.failing_since).unwrap_or(at));
+        let check = SiteCheck { result, at, is_transient, worked_at, failing_since };
+        self.dirty.swarm |= was_failing
+            || check.shows_failure(&site)
+            || self
+                .recent_errors(&site.service)
+                .is_some_and(|recent| recent.failing_requests.is_some());
         self.bump_revision(DataKind::Swarm);
         let mut checks = std::mem::take(&mut self.site_checks);
         if checks.len() >= self.wiring().sites().len() && !checks.contains_key(&address) {

@@ -76,6 +76,14 @@ impl Engine {
             .min()
     }
 
+    /// Returns the tasks on this node in which a process was killed for lack of memory, and when.
+    pub async fn memory_kills(&self, period: Period) -> Vec<(TaskId, Timestamp)> {
+        let filters = json!({ "type": ["container"], "event": ["oom"], "label": [TASK_ID_LABEL] });
+        let events = self.stored_events(period, &encode_json(&filters)).await;
+        let kills = events.iter().filter(|event| &*event.action == "oom");
+        kills.map(|event| (event.attribute(TASK_ID_LABEL).into(), event.at)).collect()
+    }
+
     async fn stored_events(&self, period: Period, filters: &str) -> Vec<EngineEvent> {
         let [since, until] = [period.from, period.to].map(|at| {
             let (secs, nanos) = at.max(Timestamp::from_secs(1)).secs_and_nanos();

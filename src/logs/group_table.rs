@@ -68,7 +68,7 @@ impl Group for ErrorGroup {
     fn merge(&mut self, other: Self) {
         self.first = self.first.min(other.first);
         self.count += other.count;
-        other.recurrence.times().iter().for_each(|at| self.recurrence.add(*at));
+        self.recurrence.merge(&other.recurrence);
         self.trend.iter_mut().zip(other.trend).for_each(|(cell, count)| *cell += count);
         if other.last >= self.last {
             (self.last, self.example, self.message) = (other.last, other.example, other.message);

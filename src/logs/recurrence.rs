@@ -1,4 +1,4 @@
-//! Decides whether a recurring event has stopped, based on its usual interval.
+//! Decides when a recurring event has begun and whether it has stopped, based on its usual interval.
 
 const SECOND: i64 = 1_000_000_000;
 /// Only this many recent occurrences define the usual interval, so that earlier episodes don't count.
@@ -7,33 +7,106 @@ const MAX_OCCURRENCES: usize = 10;
 const MISSED_OCCURRENCES: i64 = 8;
 const MIN_ABSENCE: i64 = 15 * SECOND;
 
-/// The times of the latest occurrences, oldest first, in nanoseconds. A burst within one second
-/// counts once.
+/// With more runs than this, the two that are closest to each other are joined.
+const MAX_RUNS: usize = 16;
+
+/// The occurrences of an event, in bounded memory. Times are in nanoseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Recurrence(Vec<i64>);
+pub struct Recurrence {
+    latest: Vec<i64>,
+    /// All occurrences, oldest first.
+    runs: Vec<Run>,
+}
+
+/// A series of occurrences without a long pause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Run {
+    pub first: i64,
+    pub last: i64,
+    pub count: u64,
+}
+
+impl Run {
+    fn join(self, other: Self) -> Self {
+        let (first, last) = (self.first.min(other.first), self.last.max(other.last));
+        Self { first, last, count: self.count + other.count }
+    }
+}
 
 impl Recurrence {
+    /// Returns the times of the latest occurrences, oldest first. A burst within a second counts once.
     pub fn times(&self) -> &[i64] {
-        &self.0
+        &self.latest
     }
 
     pub fn add(&mut self, at: i64) {
-        let index = self.0.partition_point(|known| known / SECOND < at / SECOND);
-        match self.0.get_mut(index).filter(|known| **known / SECOND == at / SECOND) {
+        self.add_time(at);
+        self.add_run(Run { first: at, last: at, count: 1 });
+    }
+
+    pub fn merge(&mut self, other: &Self) {
+        other.latest.iter().for_each(|at| self.add_time(*at));
+        other.runs.iter().for_each(|run| self.add_run(*run));
+    }
+
+    /// Corrects the times of a clock that is ahead by `lead`.
+    pub fn shift_back(&mut self, lead: i64) {
+        let ends = self.runs.iter_mut().flat_map(|run| [&mut run.first, &mut run.last]);
+        ends.chain(&mut self.latest).for_each(|at| *at = at.saturating_sub(lead));
+    }
+
+    fn add_time(&mut self, at: i64) {
+        let index = self.latest.partition_point(|known| known / SECOND < at / SECOND);
+        match self.latest.get_mut(index).filter(|known| **known / SECOND == at / SECOND) {
             Some(known) => *known = at.max(*known),
-            None => self.0.insert(index, at),
+            None => self.latest.insert(index, at),
         }
-        self.0.drain(..self.0.len().saturating_sub(MAX_OCCURRENCES));
+        self.latest.drain(..self.latest.len().saturating_sub(MAX_OCCURRENCES));
+    }
+
+    fn add_run(&mut self, run: Run) {
+        self.runs.insert(self.runs.partition_point(|known| known.first <= run.first), run);
+        while let Some(index) = (1..self.runs.len()).min_by_key(|index| self.pause_before(*index))
+            && (self.pause_before(index) <= MIN_ABSENCE || self.runs.len() > MAX_RUNS)
+        {
+            let later = self.runs.remove(index);
+            self.runs[index - 1] = self.runs[index - 1].join(later);
+        }
+    }
+
+    fn pause_before(&self, index: usize) -> i64 {
+        let previous = index.checked_sub(1).map(|index| self.runs[index].last);
+        previous.map_or(i64::MAX, |last| self.runs[index].first.saturating_sub(last))
+    }
+
+    pub fn usual_interval(&self) -> i64 {
+        let mut intervals = Vec::from_iter(self.latest.windows(2).map(|pair| pair[1] - pair[0]));
+        intervals.sort_unstable();
+        // The upper quartile ignores one pause between two episodes, but not a regular one.
+        intervals.get(intervals.len().saturating_sub(1) * 3 / 4).copied().unwrap_or(0)
+    }
+
+    fn max_absence(&self) -> i64 {
+        self.usual_interval().saturating_mul(MISSED_OCCURRENCES).max(MIN_ABSENCE)
     }
 
     /// Returns true if the last occurrence is much longer ago than the usual interval.
     pub fn has_ceased(&self, now: i64) -> bool {
-        let mut intervals = Vec::from_iter(self.0.windows(2).map(|pair| pair[1] - pair[0]));
-        intervals.sort_unstable();
-        // The upper quartile ignores one pause between two episodes, but not a regular one.
-        let usual = intervals.get(intervals.len().saturating_sub(1) * 3 / 4).copied().unwrap_or(0);
-        let max_absence = usual.saturating_mul(MISSED_OCCURRENCES).max(MIN_ABSENCE);
-        self.0.last().is_none_or(|last| now.saturating_sub(*last) > max_absence)
+        self.latest.last().is_none_or(|last| now.saturating_sub(*last) > self.max_absence())
+    }
+
+    /// Returns the first occurrence after the event had last ceased.
+    pub fn resumed_at(&self) -> Option<i64> {
+        let max_absence = self.max_absence();
+        let index = (0..self.runs.len()).rfind(|index| self.pause_before(*index) > max_absence)?;
+        Some(self.runs[index].first)
+    }
+
+    /// Returns the occurrences from `start` on, unless the event was already recurring by then.
+    pub fn run_from(&self, start: i64) -> Option<Run> {
+        let index = self.runs.iter().position(|run| run.last >= start)?;
+        let run = self.runs[index..].iter().copied().reduce(Run::join)?;
+        (run.first >= start && self.pause_before(index) > self.max_absence()).then_some(run)
     }
 }
 

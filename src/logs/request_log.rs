@@ -22,6 +22,8 @@ pub struct LoggedRequest {
     pub path: u64,
     /// True if the request came from the same container, as that of a health check does.
     pub is_local: bool,
+    /// True for `GET /`.
+    pub is_home: bool,
 }
 
 /// The requests of a log in their order, without those of skep and those for a health path.
@@ -49,8 +51,9 @@ impl RequestLog {
         path.split('/').for_each(|segment| Some(segment).filter(is_fixed).hash(&mut hasher));
         let is_local =
             ["127.0.0.1 ", "::1 ", "::ffff:127.0.0.1 "].iter().any(|a| line.starts_with(a));
+        let is_home = path == "/" && request.method == "GET";
         let (status, path) = (request.status, hasher.finish());
-        self.requests.push_back(LoggedRequest { at, status, path, is_local });
+        self.requests.push_back(LoggedRequest { at, status, path, is_local, is_home });
         self.drop_oldest();
     }
 

@@ -209,6 +209,11 @@ impl StatedError {
     }
 }
 
+/// Returns the lowercase name or the address of a host that `line` mentions.
+pub fn host_in(line: &str) -> Option<String> {
+    server(line).map(|(host, _)| host)
+}
+
 /// Returns the host in `line`, and its port.
 fn server(line: &str) -> Option<(String, Option<u16>)> {
     let is_host = |name: &str| {

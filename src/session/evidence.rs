@@ -131,6 +131,31 @@ impl Collector {
             EvidenceRequest::Sockets(query) => {
                 Some(Reading::Sockets(self.sockets(query).await?.into()))
             }
+            EvidenceRequest::Vitals(task) => {
+                let (node, container) = task.node.as_ref().zip(task.container.as_ref())?;
+                let read = async {
+                    self.engine(node, Login::Always)
+                        .await?
+                        .vitals(container)
+                        .await
+                        .map_err(|error| error.brief())
+                };
+                let vitals = self.on_node(Some(node), read).await.and_then(|vitals| vitals);
+                Some(Reading::Vitals(task.id, vitals.map(Box::new)))
+            }
+            EvidenceRequest::Resources(node, period) => {
+                let read = async {
+                    let mut engine = self.engine(&node, Login::Always).await.ok()?;
+                    let info = engine.node_info(wall_clock).await.ok()?;
+                    Some(tokio::join!(engine.machine(&info), engine.memory_kills(period)))
+                };
+                let (machine, kills) = self.on_node(Some(&node), read).await.ok()??;
+                Some(Reading::Resources(
+                    node,
+                    machine.read_error.is_none().then(|| machine.into()),
+                    kills,
+                ))
+            }
             EvidenceRequest::Site(query) => {
                 let test = async {
                     let _permit = self.site_permits.acquire().await;

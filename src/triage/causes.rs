@@ -2,7 +2,9 @@
 
 use std::{collections::HashMap, fmt, sync::Arc};
 
-use super::{Family, Problem, Remedy, RuleId, grouping::compare_by_impact};
+use super::{
+    Family, Problem, Remedy, RuleId, grouping::compare_by_impact, rules::stuck::waits_for_its_node,
+};
 use crate::{
     cluster::{ListenFault, NetworkId, NodeId, ServiceId, Store, Subject},
     order::Order,
@@ -72,7 +74,10 @@ impl CauseEdge {
         use RuleId as R;
         match self {
             Self::NodeFailure(_) | Self::OnlyNode(_) => {
-                matches!(problem.rule, R::NodeDown | R::NodeDisconnected | R::DiskFull)
+                matches!(
+                    problem.rule,
+                    R::NodeDown | R::NodeDisconnected | R::DiskFull | R::NodeStalled
+                )
             }
             Self::NoAddress(_) => false,
             Self::Server(..) | Self::Stop { .. } => problem.is_service_down(),
@@ -184,6 +189,18 @@ fn edges_of(store: &Store, problem: &Problem, has_leader: bool) -> Vec<CauseEdge
             let proxies = proxies.cloned().map(CauseEdge::Proxy);
             [CauseEdge::Backend(id.clone())].into_iter().chain(proxies).collect()
         }
+        (_, Subject::Service(id))
+            if has_leader
+                && problem.cause.is_some_and(|cause| cause.rule().family == Family::Waiting) =>
+        {
+            let waiting =
+                store.tasks_of(id).filter(|task| task.is_wanted() && waits_for_its_node(task));
+            waiting
+                .filter_map(|task| task.node.clone())
+                .take(1)
+                .map(CauseEdge::NodeFailure)
+                .collect()
+        }
         // No task starts without a leader.
         _ if !has_leader && is_waiting_without_cause(problem) => vec![CauseEdge::Quorum],
         _ => Vec::new(),
@@ -200,11 +217,11 @@ fn is_waiting_without_cause(problem: &Problem) -> bool {
         && problem.cause.is_none_or(|cause| cause.rule().family == Family::Waiting)
 }
 
-fn root_of(index: usize, parents: &[Option<usize>]) -> usize {
+pub(super) fn root_of(index: usize, parents: &[Option<usize>]) -> usize {
     std::iter::successors(Some(index), |at| parents[*at]).last().unwrap_or(index)
 }
 
-fn add_effects(root: &mut Problem, mut effects: Vec<Arc<Problem>>) {
+pub(super) fn add_effects(root: &mut Problem, mut effects: Vec<Arc<Problem>>) {
     effects.order_by(compare_by_impact);
     for effect in &effects {
         if let Some(remedy) = pinned_service_remedy(effect)

@@ -14,6 +14,7 @@ use super::{
     preceding_change::{annotate_with_changes, attribution, describe_disruption, running_again_at},
     rule::Finding,
     rules::{RULES, nodes::has_other_active_node, transfer::is_planned_stop},
+    trace::trace_symptoms,
     wording::{Statement, predicate},
 };
 use crate::{
@@ -219,7 +220,8 @@ pub(super) fn group_findings<'m>(
             advice.entry(*at).or_default().push(Arc::clone(problem));
         }
     }
-    let mut all = group_by_cause(store, add_stopped_services(store, heads, now));
+    let groups = group_by_cause(store, add_stopped_services(store, heads, now));
+    let mut all = trace_symptoms(store, now, groups);
     all.extend(advice.into_iter().map(|(at, problems)| merge_advice(at, problems)));
     all
 }
@@ -228,7 +230,7 @@ fn impact(at: usize, finding: &Finding) -> u8 {
     finding.impact.unwrap_or(RULES[at].impact)
 }
 
-fn problem(store: &Store, subject: &Subject, at: usize, finding: &Finding) -> Problem {
+pub(super) fn problem(store: &Store, subject: &Subject, at: usize, finding: &Finding) -> Problem {
     let subject = finding.about.as_ref().unwrap_or(subject);
     let object = match subject {
         Subject::Node(id) => store.hostname(id).to_owned(),
@@ -257,6 +259,7 @@ fn problem(store: &Store, subject: &Subject, at: usize, finding: &Finding) -> Pr
         cause: None,
         nodes: finding.nodes.clone(),
         caused_by: finding.caused_by.clone(),
+        trace: None,
         logged_error: finding.logged_error.clone(),
         explanation: finding.explanation.clone(),
         evidence: finding.evidence.clone(),

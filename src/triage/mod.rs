@@ -2,7 +2,8 @@
 //!
 //! A [`rule::Rule`] is a pure function that inspects the model ([`context::Context`]) and may
 //! return a finding. `grouping` merges the findings of one object into a [`Problem`], and `causes`
-//! groups the problems along their [`CauseEdge`]s. Problems are ranked by user impact. [`Triage`] updates the problems incrementally as the model
+//! groups the problems along their [`CauseEdge`]s. `trace` follows the remaining symptoms to their
+//! causes. Problems are ranked by user impact. [`Triage`] updates the problems incrementally as the model
 //! changes, and tracks which of them recur, are resolved, or have been acknowledged.
 //!
 //! This module has no clock and does no I/O. Parsing of engine errors belongs in `error_class`.
@@ -27,6 +28,7 @@ mod rules;
 mod silences;
 mod stored_onsets;
 mod thresholds;
+mod trace;
 mod tracked_problem;
 mod tracker;
 mod upstream;
@@ -45,6 +47,7 @@ pub use rules::{RULES, RuleId, health::HealthFailure, rule};
 pub use silences::ActiveSilences;
 pub use stored_onsets::describe_inexact_onset;
 pub use thresholds::{GRACE, SiteRequests, Thresholds};
+pub use trace::{Hop, Trace, TraceEnd};
 pub use tracker::{Quiet, SuppressedProblem, Triage};
 pub use urgency::Urgency;
 pub(crate) use urgency::rank;
@@ -146,10 +149,12 @@ pub struct Problem {
     pub cause: Option<RuleId>,
     /// Another object that caused the problem, such as a drained node or a server that is down.
     pub caused_by: Option<CauseEdge>,
+    /// The way from the symptom to its cause, once a full investigation has followed it.
+    pub trace: Option<Arc<Trace>>,
     /// The nodes on which the fault lies, if neither the subject nor the evidence shows them.
     pub nodes: Vec<NodeId>,
-    /// The error from a log that explains the problem. No other field contains log text, so a front
-    /// end shows such text only by choice.
+    /// The error from a log that explains the problem. Only this field and `trace` contain log text, so
+    /// a front end shows such text only by choice.
     pub logged_error: Option<Arc<StatedError>>,
     /// An explanation of the probable cause, in full sentences.
     pub explanation: String,
@@ -213,7 +218,7 @@ impl Problem {
         self.own_findings().any(|own| own.rule == RuleId::ServiceDown)
     }
 
-    /// Returns true if the problem only states that requests fail, and not why.
+    /// Returns true if the problem has started from failing requests.
     pub fn is_about_requests(&self) -> bool {
         matches!(self.rule, RuleId::SiteFailing | RuleId::RequestsFailing)
     }
@@ -232,6 +237,10 @@ impl Problem {
     /// All symptoms of a service share a key, so the problem keeps its identity when the worst
     /// symptom changes. The same applies when quorum goes from at risk to lost.
     pub fn key(&self) -> String {
+        // New evidence can move the cause, but the incident stays the same.
+        if let Some(trace) = &self.trace {
+            return trace.symptom.key();
+        }
         let kind = match (self.rule, self.rule.rule().role) {
             (RuleId::QuorumRisk | RuleId::QuorumLost, _) => "quorum",
             (RuleId::NodeDisconnected | RuleId::NodeDown, _) => "lost",

@@ -64,7 +64,7 @@ pub enum Family {
     Wiring,
     /// The responses to the requests that skep sends to sites.
     Request,
-    /// Errors that running tasks log. Only a full investigation finds them.
+    /// The errors and the limits of running tasks. Only a full investigation finds them.
     Log,
     /// Containers that the managers know nothing about, and that need a command on their node.
     Container,

@@ -78,6 +78,8 @@ pub struct Triage {
     problems: Vec<Arc<Problem>>,
     /// True if the findings have changed since the problem list was built.
     stale: bool,
+    /// The store's evidence revision at the last update. Evidence about any service can change a trace.
+    evidence_revision: u64,
     /// True once the initial evaluation has finished.
     is_initialized: bool,
     expired_at: Option<Timestamp>,
@@ -102,6 +104,7 @@ impl Triage {
             silences: ActiveSilences::default(),
             problems: Vec::new(),
             stale: false,
+            evidence_revision: 0,
             is_initialized: false,
             expired_at: None,
             rebuilt_at: None,
@@ -177,6 +180,10 @@ impl Triage {
         let has_dependents =
             |p: &Arc<Problem>| p.rule == RuleId::ServiceDown && p.affected_count() > 0;
         self.stale |= is_new_second && self.problems.iter().any(has_dependents);
+        let is_traced = |p: &Arc<Problem>| p.resolved_at.is_none() && p.trace.is_some();
+        self.stale |= is_new_second && self.problems.iter().any(is_traced);
+        let revision = std::mem::replace(&mut self.evidence_revision, store.evidence_revision());
+        self.stale |= revision != self.evidence_revision && store.has_searched_logs();
         let may_rebuild =
             self.rebuilt_at.is_none_or(|rebuilt_at| rebuilt_at.nanos_until(now) >= min_interval)
                 || !self.is_initialized;

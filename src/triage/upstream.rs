@@ -1,6 +1,6 @@
 //! Follows an error in a client's log to the server that it is about.
 
-use std::net::IpAddr;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use super::{CauseEdge, Context, ServerFault, ServiceContext};
 use crate::{
@@ -16,6 +16,8 @@ pub(super) struct Server<'s> {
     port: Option<u16>,
     /// The reason that the client can't resolve the server's name.
     fault: Option<Fault>,
+    /// True if the client has used the address of a task that has ended while the client ran.
+    is_old_address: bool,
 }
 
 /// The confirmed reason that a client can't connect to a server.
@@ -24,6 +26,8 @@ pub(super) enum Obstacle<'s> {
     Server(&'s Service, ServerFault),
     /// The server has a virtual IP, which doesn't work on the client's node of this name.
     NoIpvs(&'s str),
+    /// The client has resolved the name of this server before its task was replaced.
+    OldAddress(&'s Service),
 }
 
 /// Returns the services that `error` may be about. A host in the error is better evidence than the
@@ -48,6 +52,30 @@ pub(super) fn servers_of<'s>(
     servers
 }
 
+/// Returns the other services that share a network with `service`.
+pub(super) fn neighbors<'s>(
+    store: &'s Store,
+    service: &Service,
+) -> impl Iterator<Item = &'s Service> + use<'s> {
+    let ids = service.networks.iter().flat_map(|network| store.relations().on_network(network));
+    BTreeSet::from_iter(ids.filter(|id| **id != service.id))
+        .into_iter()
+        .filter_map(|id| store.service(id))
+}
+
+/// Returns the services that `client` reaches at `host`, which is a name or an address.
+pub(super) fn services_at<'s>(store: &'s Store, client: &Service, host: &str) -> Vec<&'s Service> {
+    // Resolving a name is expensive, and most hosts in a log or a config are external.
+    let may_be_meant =
+        |server: &Service| host.split('.').take(2).chain([host]).any(|name| server.has_name(name));
+    let servers = match host.parse() {
+        Ok(address) => Vec::from_iter(server_at(store, client, address)),
+        Err(_) if neighbors(store, client).any(may_be_meant) => servers_named(store, client, host),
+        Err(_) => Vec::new(),
+    };
+    servers.into_iter().map(|server| server.service).collect()
+}
+
 fn servers_named<'s>(store: &'s Store, client: &Service, host: &str) -> Vec<Server<'s>> {
     // A reference from the spec also names its variable.
     let in_spec = client.wiring.references.iter().find(|reference| *reference.host == *host);
@@ -58,22 +86,33 @@ fn servers_named<'s>(store: &'s Store, client: &Service, host: &str) -> Vec<Serv
     };
     let fault = resolution.fault.filter(|fault| fault.stage() == FaultStage::Network);
     let services = resolution.servers.iter().filter_map(|server| store.service(&server.id));
-    services.map(|service| Server { service, port: None, fault: fault.clone() }).collect()
+    services
+        .map(|service| Server { service, port: None, fault: fault.clone(), is_old_address: false })
+        .collect()
 }
 
 /// Finds the service that has `address` as a virtual IP, or whose task has used it last.
 fn server_at<'s>(store: &'s Store, client: &Service, address: IpAddr) -> Option<Server<'s>> {
-    let neighbors =
-        || store.services().filter(|s| s.networks.iter().any(|n| client.networks.contains(n)));
     let is_address =
         |cidr: &str| cidr.split('/').next().and_then(|ip| ip.parse().ok()) == Some(address);
-    let by_vip = neighbors().find(|service| service.vips.iter().any(|(_, vip)| is_address(vip)));
-    let service = by_vip.or_else(|| {
-        let tasks = neighbors().flat_map(|service| store.tasks_of(&service.id));
-        let holders = tasks.filter(|task| task.attachments.iter().any(|a| a.address == address));
-        store.service(&holders.max_by_key(|task| task.created)?.service)
-    })?;
-    (service.id != client.id).then_some(Server { service, port: None, fault: None })
+    let server =
+        |service, is_old_address| Server { service, port: None, fault: None, is_old_address };
+    if let Some(service) =
+        neighbors(store, client).find(|s| s.vips.iter().any(|(_, vip)| is_address(vip)))
+    {
+        return Some(server(service, false));
+    }
+    let tasks = neighbors(store, client).flat_map(|service| store.tasks_of(&service.id));
+    let holders = tasks
+        .chain(store.tasks_of(&client.id))
+        .filter(|task| task.attachments.iter().any(|a| a.address == address));
+    let holder =
+        holders.max_by_key(|task| task.created).filter(|task| task.service != client.id)?;
+    let is_old_address = holder.state.is_terminal()
+        && store
+            .tasks_of(&client.id)
+            .any(|own| store.is_running(own) && own.created < holder.since);
+    Some(server(store.service(&holder.service)?, is_old_address))
 }
 
 /// Returns the server of a client whose spec names only one host.
@@ -132,6 +171,9 @@ impl<'s> Server<'s> {
         if ServiceContext::new(cx, service).stable_count() == 0 {
             return Some(Obstacle::Server(service, ServerFault::Down));
         }
+        if self.is_old_address {
+            return Some(Obstacle::OldAddress(service));
+        }
         let (check, read_at) =
             cx.store.sockets(service).filter(|_| kind != ErrorKind::NameNotResolved)?;
         let fault = ServerFault::NotListening(check.fault_on(self.port?.into())?);
@@ -150,6 +192,9 @@ impl Obstacle<'_> {
     pub fn cause(&self) -> String {
         match self {
             Self::Unresolvable(fault) => fault.cause(),
+            Self::OldAddress(server) => {
+                format!("it still uses the address of an old task of {}", server.name)
+            }
             Self::NoIpvs(node) => format!("{node} has no IPVS"),
             Self::Server(server, fault) => format!("{} {fault}", server.name),
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::stack_of;
-use crate::cluster::{ConfigId, Timestamp};
+use crate::cluster::{ConfigId, HostReference, Timestamp};
 
 /// The metadata of a config.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +18,8 @@ pub struct Config {
     pub size: u64,
     /// True if the content is a template that refers to the slot number.
     pub uses_slot: bool,
+    /// The hosts that the content names.
+    pub references: Vec<HostReference>,
     pub created: Option<Timestamp>,
     /// The time of the last label change. Everything else in a config is immutable.
     pub updated: Option<Timestamp>,

@@ -11,7 +11,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-pub use self::ports::{ConnectResult, PortRun, PortTargets, PublishedPort};
+pub use self::ports::{ConnectResult, PortRun, PortTargets, PublishedPort, parse_socket};
 pub use self::probe::{
     PingResult, ProbeOutput, ProbeRun, ProbeTargets, ServiceTarget, TaskTarget, VipResult,
 };

@@ -108,7 +108,7 @@ pub struct PortRun {
 }
 
 /// Parses an address from `/proc/net/tcp` or `/proc/net/tcp6` of a little-endian host.
-pub(super) fn parse_socket(text: &str) -> Option<SocketAddr> {
+pub fn parse_socket(text: &str) -> Option<SocketAddr> {
     let (address, port) = text.split_once(':')?;
     let mut bytes = Vec::new();
     for start in (0..address.len()).step_by(8) {

@@ -81,6 +81,7 @@ pub struct Store {
     /// What the nodes' own logs show about their outages.
     pub(super) outage_causes: HashMap<NodeId, Vec<super::OutageCause>>,
     pub(super) evidence: super::evidence::EvidenceByService,
+    pub(super) evidence_revision: u64,
     pub(super) hosts: std::collections::BTreeMap<NodeId, super::Host>,
     /// The latest response of each site, by its address.
     pub(super) site_checks: HashMap<String, super::SiteCheck>,

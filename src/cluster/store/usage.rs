@@ -95,7 +95,12 @@ impl Store {
         self.bump_revision(DataKind::Usage);
     }
 
-    pub(super) fn record_machine(&mut self, node: NodeId, machine: Arc<Machine>, at: Timestamp) {
+    pub(in crate::cluster) fn record_machine(
+        &mut self,
+        node: NodeId,
+        machine: Arc<Machine>,
+        at: Timestamp,
+    ) {
         self.dirty.node_tasks.insert(node.clone());
         self.usage.record_host(node, machine, at);
     }

@@ -22,7 +22,7 @@ pub use self::{
     container::ContainerWiring,
     fault::{Effect, Fault, FaultKind, FaultStage, MiddlewareError},
     names::Resolution,
-    references::{HostReference, Origin},
+    references::{HostReference, Origin, find_config_references},
     sites::{PROBE_LABEL, Probe, Site, SiteEntry},
     sockets::{ListenFault, SocketCheck, SocketQuery, listen_fault},
     standalone::StandaloneProxy,

@@ -25,6 +25,8 @@ pub enum Origin {
     /// The value of the environment variable with this name.
     Variable(Arc<str>),
     Argument,
+    /// The content of a Swarm config.
+    Config,
     /// The service named the host in an error.
     Log,
     /// The user asked about the name.
@@ -37,7 +39,7 @@ impl fmt::Display for HostReference {
         match &self.origin {
             Origin::Variable(name) => write!(f, "{} ({name})", self.host),
             Origin::Argument => write!(f, "{} (an argument)", self.host),
-            Origin::Log | Origin::Query => f.write_str(&self.host),
+            Origin::Config | Origin::Log | Origin::Query => f.write_str(&self.host),
         }
     }
 }
@@ -69,6 +71,14 @@ pub(super) fn find_references(env: &[String], arguments: &[String]) -> Vec<HostR
         }
     }
     references
+}
+
+/// Returns the hosts in the URLs and `host:port` pairs of a config, except in its comments.
+pub fn find_config_references(content: &str) -> Vec<HostReference> {
+    let lines = content.lines().map(str::trim_start).filter(|line| !line.starts_with(['#', ';']));
+    let lines = Vec::from_iter(lines.filter(|line| line.contains(':')).map(str::to_owned));
+    let references = find_references(&[], &lines).into_iter();
+    references.map(|reference| HostReference { origin: Origin::Config, ..reference }).collect()
 }
 
 fn is_host_variable(name: &str) -> bool {

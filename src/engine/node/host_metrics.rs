@@ -4,7 +4,7 @@ use std::{collections::HashMap, fmt::Write, path::Path, process::Stdio, time::Du
 
 use super::NodeInfo;
 use crate::{
-    cluster::{Disk, Machine},
+    cluster::{Disk, Inodes, Machine},
     connect::Endpoint,
     engine::Engine,
 };
@@ -35,10 +35,13 @@ fn shell_safe_root(info: &NodeInfo) -> Option<&str> {
 pub(super) fn command(info: &NodeInfo) -> String {
     let files = PROC_FILES.join(" ");
     let mut command = format!(
-        "for f in {files}; do echo \"@$f\"; head -n {LINES_PER_FILE} /proc/$f 2>/dev/null; done; echo @df"
+        "for f in {files}; do echo \"@$f\"; head -n {LINES_PER_FILE} /proc/$f 2>/dev/null; done"
     );
     if let Some(root) = shell_safe_root(info) {
-        let _ = write!(command, "; df -Pk {root} 2>/dev/null");
+        let _ = write!(
+            command,
+            "; echo @inodes; stat -f -c '%c %d' {root} 2>/dev/null; echo @df; df -Pk {root} 2>/dev/null"
+        );
     }
     if info.uses_containerd_root {
         let _ = write!(
@@ -90,6 +93,9 @@ pub(super) async fn collect_local(socket: &Path, info: &NodeInfo) -> Result<Stri
         let text = std::fs::read_to_string(format!("/proc/{file}")).unwrap_or_default();
         let lines: Vec<&str> = text.lines().take(LINES_PER_FILE).collect();
         let _ = writeln!(output, "@{file}\n{}", lines.join("\n"));
+    }
+    if let Ok(stats) = rustix::fs::statvfs(info.root.as_str()) {
+        let _ = writeln!(output, "@inodes\n{} {}", stats.f_files, stats.f_ffree);
     }
     let containerd_root = info.uses_containerd_root.then(local_containerd_root);
     for (name, path) in [("df", Some(&info.root)), ("containerd", containerd_root.as_ref())] {
@@ -182,6 +188,8 @@ pub(super) fn parse_metrics(output: &str, machine: &mut Machine) -> bool {
     let identity = |(device, disk): (&str, Disk)| (device.to_owned(), disk.total);
     let is_separate = containerd.map(identity) != docker.map(identity);
     machine.disk = docker.map(|(_, disk)| disk);
+    let inodes = section("inodes").find_map(|line| line.split_once(' '));
+    machine.inodes = inodes.and_then(|(total, free)| Inodes::parse(total, free));
     machine.containerd_disk = containerd.filter(|_| is_separate).map(|(_, disk)| disk);
     machine.load.is_some() || machine.available_memory.is_some() || machine.disk.is_some()
 }

@@ -14,6 +14,7 @@ pub(super) mod log_file;
 mod stats;
 mod storage;
 mod transfer;
+mod vitals;
 
 use std::{sync::Arc, time::Duration};
 

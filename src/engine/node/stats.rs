@@ -5,7 +5,7 @@ use std::{collections::HashMap, time::Duration};
 use serde::Deserialize;
 
 use crate::{
-    cluster::{Metric, Sample, Timestamp},
+    cluster::{LimitUsage, Metric, Sample, Timestamp},
     connect::Transport,
     engine::{
         client::Engine, error::Result, gate::Limits, lists::percent_encode,
@@ -29,6 +29,14 @@ struct WireStats {
     memory_stats: WireMemoryStats,
     networks: Option<HashMap<String, WireInterface>>,
     blkio_stats: WireBlockStats,
+    pids_stats: WirePidsStats,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct WirePidsStats {
+    current: u64,
+    limit: Option<u64>,
 }
 
 #[derive(Deserialize, Default)]
@@ -102,6 +110,7 @@ pub struct ContainerCounters {
     network: Option<[u64; 2]>,
     /// Bytes read and written.
     disk: Option<[u64; 2]>,
+    pub(super) processes: Option<LimitUsage>,
 }
 
 impl WireStats {
@@ -133,6 +142,10 @@ impl WireStats {
             memory: memory.usage.map(without_cache),
             network,
             disk,
+            processes: self
+                .pids_stats
+                .limit
+                .map(|limit| LimitUsage { used: self.pids_stats.current, limit }),
         })
     }
 }
@@ -142,6 +155,16 @@ fn sum(values: impl Iterator<Item = u64>) -> u64 {
 }
 
 impl ContainerCounters {
+    /// Returns the share of throttled periods, if the container was busy for most of a second.
+    pub(super) fn throttled_percent_since(&self, previous: &Self) -> Option<u8> {
+        const MIN_PERIODS: u64 = 8;
+        let is_busy = self.periods.saturating_sub(previous.periods) >= MIN_PERIODS;
+        self.sample_since(Some(previous))
+            .throttled_percent
+            .filter(|_| is_busy)
+            .map(|share| share as u8)
+    }
+
     /// Returns the current memory usage, and the rates since `previous` if it is given.
     ///
     /// CPU time is divided by the elapsed time. The Docker CLI divides by the host's CPU time

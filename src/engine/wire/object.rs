@@ -10,7 +10,10 @@ use super::{
     list, or_default, parse_leading_value,
 };
 use crate::{
-    cluster::{Config, ConfigId, Network, NetworkId, Secret, SecretId, Subnet, uses_slot},
+    cluster::{
+        Config, ConfigId, HostReference, Network, NetworkId, Secret, SecretId, Subnet,
+        find_config_references, uses_slot,
+    },
     engine::DecodeError,
     text::truncate_message,
 };
@@ -132,6 +135,14 @@ impl WireObjectSpec<'_> {
         !self.templating.name.is_empty()
     }
 
+    fn references(&self) -> Vec<HostReference> {
+        const MAX_SEARCHED_DIGITS: usize = 32 << 10;
+        let start = self.data.get(..MAX_SEARCHED_DIGITS).unwrap_or(&self.data);
+        find_config_references(&String::from_utf8_lossy(
+            &STANDARD.decode(start).unwrap_or_default(),
+        ))
+    }
+
     fn uses_slot(&self) -> bool {
         self.is_templated() && STANDARD.decode(&*self.data).is_ok_and(|content| uses_slot(&content))
     }
@@ -200,6 +211,7 @@ pub fn decode_configs(json: &[u8]) -> Result<DecodedList<Config>, DecodeError> {
             labels: labels(&wire.spec.labels),
             size: wire.spec.size(),
             uses_slot: wire.spec.uses_slot(),
+            references: wire.spec.references(),
             created: wire.created_at.time(),
             updated: wire.updated_at.time(),
         };

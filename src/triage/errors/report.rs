@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 use super::{Baseline, BaselineGap, Novelty, Traffic};
 use crate::{
     cluster::{RecentErrors, RunningError, ServiceId, TaskId, Timestamp},
-    logs::{GroupKind, ProxyError, Quote, Recurrence, StatedError, TREND_CELLS},
+    logs::{GroupKind, ProxyError, Quote, Recurrence, StatedError, TREND_CELLS, host_in},
     order::Order,
 };
 
@@ -131,7 +131,18 @@ impl ServiceErrors {
             |error: &LoggedError| ProxyError::parse(&error.example)?.labeled_object();
         let rare = errors.split_off(MAX_ERRORS_AS_EVIDENCE.min(errors.len()));
         errors.extend(rare.into_iter().filter(|error| proxy_object(error).is_some()));
-        let errors = errors.into_iter().map(|error| RunningError {
+        let mut warnings = Vec::from_iter(&self.warnings);
+        // The most frequent warnings are usually those that never stop, which explain nothing.
+        warnings.order_by_cached_key(|w| {
+            (!keeps_occurring(w), w.count < 2, Reverse(w.recurrence.resumed_at()))
+        });
+        warnings.truncate(MAX_ERRORS_AS_EVIDENCE);
+        let to_evidence = |error: &LoggedError| RunningError {
+            peer: (!error.kind.is_request()).then(|| host_in(&error.example)).flatten(),
+            recurrence: error.recurrence.clone(),
+            is_warning: error.kind == GroupKind::Warning,
+            is_request: error.kind.is_request(),
+            is_from_scanners: self.traffic.is_caused_by_scanners(&error.recurrence),
             proxy_object: proxy_object(error),
             error: error.stated().into(),
             task: error.example_task.clone(),
@@ -141,14 +152,19 @@ impl ServiceErrors {
             keeps_occurring: keeps_occurring(error),
             new_since: self.released_at.filter(|_| error.is_new()),
             only_on: error.only_on.clone(),
-        });
+        };
+        // Only the log since the release shows whether a new error began with it.
+        let has_undated_error = self.released_at.is_some_and(|at| at < start)
+            && self.new_errors().any(|error| keeps_occurring(error) && error.trend[0] > 0);
         RecentErrors {
             service: self.service.clone(),
             since: start,
             read_at: end,
             failing_requests: self.traffic.failures(end),
-            may_have_failed_earlier: self.traffic.may_have_failed_earlier(end),
-            errors: errors.collect(),
+            may_have_failed_earlier: has_undated_error || self.traffic.may_have_failed_earlier(end),
+            home_served_at: self.traffic.home_served_at(),
+            errors: errors.into_iter().map(to_evidence).collect(),
+            warnings: warnings.into_iter().map(to_evidence).collect(),
             unread: self.unread.iter().map(|log| (log.task.clone(), log.reason.clone())).collect(),
         }
     }

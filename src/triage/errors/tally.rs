@@ -65,8 +65,7 @@ impl<'q> Tallied<'q> {
         // With a clock that is ahead, an error during the startup would seem to continue.
         group.first = group.first.saturating_sub(log.clock_lead);
         group.last = group.last.saturating_sub(log.clock_lead);
-        group.recurrence =
-            group.recurrence.times().iter().map(|at| at.saturating_sub(log.clock_lead)).collect();
+        group.recurrence.shift_back(log.clock_lead);
         let outlasts_startup = log.is_after_startup(logged_at);
         Self { group, logs: vec![log], example: (&log.task, logged_at), outlasts_startup }
     }

@@ -9,6 +9,9 @@ use crate::{
 
 const MIN_FAILURES: usize = 5;
 const MIN_FAILED_SHARE: f64 = 0.1;
+
+/// A 4xx status is often the right response, so it only counts if nearly every request gets one.
+const MIN_REJECTED_SHARE: f64 = 0.8;
 /// A series of requests without a failure separates two episodes if chance would hardly produce it.
 const MAX_COINCIDENCE: f64 = 0.01;
 /// The longest time between an error and the line of the request that has caused it, in nanoseconds.
@@ -31,6 +34,11 @@ fn has_failed(request: &LoggedRequest) -> bool {
     request.status >= 500
 }
 
+/// 401 and 429 are left out, because a single client causes them with an old token or in a loop.
+fn was_rejected(request: &LoggedRequest) -> bool {
+    (400..500).contains(&request.status) && !matches!(request.status, 401 | 429)
+}
+
 impl Traffic {
     pub(super) fn new(log: RequestLog) -> Self {
         let mut requests = Vec::from(log.requests);
@@ -45,19 +53,34 @@ impl Traffic {
     /// Returns the failures that are still going on at `now`, if there are enough of them.
     pub fn failures(&self, now: Timestamp) -> Option<FailingRequests> {
         let usual = self.requests.iter().filter(|request| self.usual_paths.contains(&request.path));
-        last_episode(&Vec::from_iter(usual.copied()), now).or_else(|| {
-            // If nothing succeeds, the log can't show which paths are usual. Most of a scanner's
-            // requests get a 404, so an outage is only assumed if most requests fail.
-            let all = last_episode(&self.requests, now).filter(FailingRequests::is_majority)?;
-            (!self.has_success_since(all.first.nanos())).then_some(all)
-        })
+        let usual = Vec::from_iter(usual.copied());
+        last_episode(&usual, has_failed, now)
+            .or_else(|| self.outage_without_success(now))
+            .or_else(|| rejections(&usual, now))
+    }
+
+    /// If nothing succeeds, the log can't show which paths are usual. Most of a scanner's requests
+    /// get a 404, so an outage is only assumed if most requests fail.
+    fn outage_without_success(&self, now: Timestamp) -> Option<FailingRequests> {
+        let all =
+            last_episode(&self.requests, has_failed, now).filter(FailingRequests::is_majority)?;
+        (!self.has_success_since(all.first.nanos())).then_some(all)
+    }
+
+    pub fn home_served_at(&self) -> Option<Timestamp> {
+        let last = self.requests.iter().rfind(|request| request.is_home && has_succeeded(request));
+        last.map(|request| Timestamp::from_nanos(request.at))
     }
 
     /// Returns true if requests have been failing since the start of what was read. An earlier part
     /// of the log may show their onset, or that their paths are usual ones.
     pub fn may_have_failed_earlier(&self, now: Timestamp) -> bool {
+        let rejects_everything = self.usual_paths.is_empty()
+            && self.requests.iter().filter(|r| r.is_home && was_rejected(r)).count()
+                >= MIN_FAILURES;
+        let episode = last_episode(&self.requests, has_failed, now);
         !self.is_truncated
-            && last_episode(&self.requests, now).is_some_and(|all| all.last_success.is_none())
+            && (rejects_everything || episode.is_some_and(|all| all.last_success.is_none()))
     }
 
     /// Returns true if each of the latest occurrences of an error came with a rejected request for a
@@ -81,8 +104,23 @@ impl Traffic {
     }
 }
 
+/// Finds an episode in which the `usual` requests, which used to succeed, get a 4xx status.
+fn rejections(usual: &[LoggedRequest], now: Timestamp) -> Option<FailingRequests> {
+    let episode = last_episode(usual, was_rejected, now)?;
+    let rejected = || usual[usual.len() - episode.total..].iter().filter(|r| was_rejected(r));
+    // A crawler can run through IDs that don't exist, and a client can poll for a deleted file.
+    let is_site_wide = rejected().any(|request| request.is_home)
+        || HashSet::<_>::from_iter(rejected().map(|request| request.path)).len() > 2;
+    let is_nearly_all = episode.failed as f64 >= episode.total as f64 * MIN_REJECTED_SHARE;
+    (is_site_wide && is_nearly_all && episode.last_success.is_some()).then_some(episode)
+}
+
 /// Finds the last episode of failures in `requests`, unless it has ended or is too small.
-fn last_episode(requests: &[LoggedRequest], now: Timestamp) -> Option<FailingRequests> {
+fn last_episode(
+    requests: &[LoggedRequest],
+    has_failed: fn(&LoggedRequest) -> bool,
+    now: Timestamp,
+) -> Option<FailingRequests> {
     let positions = requests.iter().enumerate().filter(|(_, request)| has_failed(request));
     let positions = Vec::from_iter(positions.map(|(position, _)| position));
     let mut failures = &positions[..];
@@ -101,7 +139,12 @@ fn last_episode(requests: &[LoggedRequest], now: Timestamp) -> Option<FailingReq
         failures.len() >= MIN_FAILURES && failures.len() as f64 >= total as f64 * MIN_FAILED_SHARE;
     // The log shows the onset only if the requests before it were clearly doing better.
     let shows_onset = odds_of_series(first, failures) < MAX_COINCIDENCE;
-    let last_success = requests[..first].iter().rfind(|r| has_succeeded(r)).filter(|_| shows_onset);
+    // Other paths may keep working, so their successes say nothing about the onset.
+    let failing_paths: HashSet<u64> =
+        failures.iter().map(|position| requests[*position].path).collect();
+    let mut successes = requests[..first].iter().rev().filter(|r| shows_onset && has_succeeded(r));
+    let last_success =
+        successes.clone().find(|r| failing_paths.contains(&r.path)).or(successes.next());
     (is_large && !has_ended).then(|| FailingRequests {
         failed: failures.len(),
         total,

@@ -9,6 +9,7 @@ mod investigation;
 mod needs;
 mod request;
 mod sites;
+mod suspects;
 
 use std::{collections::BTreeSet, time::Duration};
 

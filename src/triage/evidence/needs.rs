@@ -9,11 +9,12 @@ use super::{
     request::MAX_OUTAGE_AGE,
     running_services,
     sites::{may_repeat, request_sites},
+    suspects::{LogNeed, Suspects},
 };
 use crate::{
     cluster::{
-        Host, Login, NodeId, Service, ServiceId, Since, Site, Store, Subject, Task, TaskState,
-        Timestamp, is_failure,
+        Host, Login, NodeId, RecentErrors, Service, ServiceId, Since, Site, Store, Subject, Task,
+        TaskState, Timestamp, is_failure,
     },
     order::Order,
     triage::{Problem, RuleId, Severity, errors::ErrorQuery, upstream::servers_of},
@@ -68,7 +69,9 @@ pub(super) fn of_round(plan: &mut Plan<'_>, depth: &Depth, follows_problems: boo
                 inspect_containers(plan);
             }
             explain_outages(plan, scope.since.resolve(now));
-            read_services(plan, scope);
+            let suspects = Suspects::find(&plan.cx);
+            read_services(plan, scope, &suspects);
+            suspects.measure(plan, scope);
         }
     }
 }
@@ -97,10 +100,13 @@ pub(super) fn of_watchlist(plan: &mut Plan<'_>, watchlist: Watchlist) {
         login > Login::IfConfigured || is_new || reads_connected && is_accessible(node)
     });
     // Only a new search of its log can show that the requests of a service succeed again.
-    let failing = open_problems(&plan.cx).filter(|p| p.rule == RuleId::RequestsFailing);
+    let failing = open_problems(&plan.cx).filter(|p| {
+        p.rule == RuleId::RequestsFailing
+            && p.trace.as_ref().is_none_or(|trace| trace.symptom.subject == p.subject)
+    });
     for service in failing.filter_map(|problem| store.service(problem.subject.service()?)) {
         let query = |since| ErrorQuery::recent(service, store, since, now);
-        search_logs(plan, service, &Scope::default(), query);
+        search_logs(plan, service, &Scope::default(), LogNeed::default(), query);
     }
     let is_unsettled = |site: &Site| store.site_check(site).is_none_or(|c| is_failure(&c.result));
     if watchlist.sites != SiteWatch::None {
@@ -157,14 +163,14 @@ fn read_sockets(plan: &mut Plan<'_>, service: &Service) {
 }
 
 /// Reads the sockets and searches the logs of the running services.
-fn read_services(plan: &mut Plan<'_>, scope: &Scope) {
+fn read_services(plan: &mut Plan<'_>, scope: &Scope, suspects: &Suspects<'_>) {
     let Situation { store, now, .. } = plan.cx;
-    let services = by_priority(&plan.cx, scope);
+    let services = by_priority(&plan.cx, scope, suspects);
     servers_to_check(&plan.cx, &services).into_iter().for_each(|s| read_sockets(plan, s));
     for proxy in store.standalone_proxies().filter(|proxy| proxy.is_running()) {
         if scope.is_cluster_wide || scope.includes(&proxy.service.id) {
             let query = |since| ErrorQuery::of_container(proxy, store, since..=now);
-            search_logs(plan, &proxy.service, scope, query);
+            search_logs(plan, &proxy.service, scope, LogNeed::default(), query);
         }
     }
     let mut logs = 0;
@@ -173,7 +179,10 @@ fn read_services(plan: &mut Plan<'_>, scope: &Scope) {
         if logs > MAX_SEARCHED_LOGS {
             return;
         }
-        search_logs(plan, service, scope, |since| ErrorQuery::recent(service, store, since, now));
+        let need = suspects.logs.get(&service.id).copied().unwrap_or_default();
+        search_logs(plan, service, scope, need, |since| {
+            ErrorQuery::recent(service, store, since, now)
+        });
     }
 }
 
@@ -182,28 +191,35 @@ fn search_logs(
     plan: &mut Plan<'_>,
     service: &Service,
     scope: &Scope,
+    need: LogNeed,
     query: impl Fn(Timestamp) -> ErrorQuery,
 ) {
     let Situation { store, now, .. } = plan.cx;
     let (key, known) =
         (EvidenceKey::RecentErrors(service.id.clone()), store.recent_errors(&service.id));
     // Once the onset has been found, the problem must not vanish with a shorter period.
+    let has_symptom = |known: &&RecentErrors| {
+        known.failing_requests.is_some()
+            || known.errors.iter().any(|e| e.keeps_occurring && e.new_since.is_some())
+    };
     let with_onset =
-        known.filter(|known| known.failing_requests.is_some()).map(|known| known.since);
+        known.filter(has_symptom).map(|known| known.since).into_iter().chain(need.since).min();
     let oldest = Since::Ago(MAX_SEARCHED_PERIOD).resolve(now);
     let since = scope.since.resolve(now).min(with_onset.map_or(now, |at| at.max(oldest)));
     plan.add(key.clone(), || Some(EvidenceRequest::RecentErrors(query(since).into())));
 
-    let Some(known) = known.filter(|known| known.may_have_failed_earlier) else { return };
+    let Some(known) = known.filter(|_| !plan.is_pending(&key)) else { return };
     let period = known.since.age(known.read_at).saturating_mul(PERIOD_GROWTH);
-    if !plan.is_pending(&key)
-        && period <= MAX_SEARCHED_PERIOD
-        && service.created < Some(known.since)
-    {
-        let since = Since::Ago(period).resolve(known.read_at);
-        let request = || Some(EvidenceRequest::EarlierErrors(query(since).into()));
-        plan.add(EvidenceKey::EarlierErrors(service.id.clone(), since), request);
-    }
+    let may_grow = period <= MAX_SEARCHED_PERIOD && service.created < Some(known.since);
+    let since = if known.may_have_failed_earlier && may_grow {
+        Since::Ago(period).resolve(known.read_at)
+    } else if since < known.since || need.follows_probe {
+        since.min(known.since)
+    } else {
+        return;
+    };
+    let request = || Some(EvidenceRequest::EarlierErrors(query(since).into()));
+    plan.add(EvidenceKey::EarlierErrors(service.id.clone(), since), request);
 }
 
 fn inspect_containers(plan: &mut Plan<'_>) {
@@ -273,14 +289,20 @@ fn explain_outages(plan: &mut Plan<'_>, since: Timestamp) {
 
 /// Returns the services to read: first those in question, then those with problems, and then those
 /// that have changed last.
-fn by_priority<'s>(cx: &Situation<'s>, scope: &Scope) -> Vec<&'s Service> {
+fn by_priority<'s>(cx: &Situation<'s>, scope: &Scope, suspects: &Suspects<'_>) -> Vec<&'s Service> {
     let problems = open_problems(cx).filter(|problem| problem.severity > Severity::Advice);
     let troubled: HashSet<&ServiceId> = problems.filter_map(|p| p.subject.service()).collect();
+    let is_in_question = |id: &ServiceId| scope.includes(id) || suspects.logs.contains_key(id);
     let services = running_services(cx.store);
     let mut services =
-        Vec::from_iter(services.filter(|s| scope.is_cluster_wide || scope.includes(&s.id)));
+        Vec::from_iter(services.filter(|s| scope.is_cluster_wide || is_in_question(&s.id)));
     services.order_by_key(|s| {
-        (!scope.includes(&s.id), !troubled.contains(&s.id), Reverse(s.updated), &s.name)
+        (
+            !is_in_question(&s.id),
+            !troubled.contains(&s.id) && !suspects.logs.contains_key(&s.id),
+            Reverse(s.updated),
+            &s.name,
+        )
     });
     services
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::{SiteQuery, Situation};
 use crate::{
     cluster::{
-        HostQuery, HostReading, Liveness, Login, NodeId, Outage, ServiceId, SocketQuery, Task,
-        TaskId, Timestamp, is_failure,
+        HostQuery, HostReading, Liveness, Login, NodeId, Outage, Period, ServiceId, SocketQuery,
+        Task, TaskId, Timestamp, is_failure,
     },
     triage::errors::ErrorQuery,
 };
@@ -40,6 +40,10 @@ pub enum EvidenceRequest {
     /// The errors of a longer period. They replace the recent ones if the whole period can be read.
     EarlierErrors(Box<ErrorQuery>),
     Site(Box<SiteQuery>),
+    /// The connections and the limits of a running task.
+    Vitals(Task),
+    /// The disks and the memory of a node, and its memory kills within the period.
+    Resources(NodeId, Period),
 }
 
 /// Identifies a request and its response.
@@ -62,6 +66,8 @@ pub enum EvidenceKey {
     /// A service, and the start of the longer period.
     EarlierErrors(ServiceId, Timestamp),
     Site(String),
+    Vitals(TaskId),
+    Resources(NodeId),
 }
 
 impl EvidenceRequest {
@@ -74,6 +80,8 @@ impl EvidenceRequest {
             }
             Self::Volumes(node) => EvidenceKey::Volumes(node.clone()),
             Self::Host(query) => EvidenceKey::Host(query.node.id.clone()),
+            Self::Vitals(task) => EvidenceKey::Vitals(task.id.clone()),
+            Self::Resources(node, _) => EvidenceKey::Resources(node.clone()),
             Self::OldestEvent(_) => EvidenceKey::OldestEvent,
             Self::EarlierErrors(query) => {
                 EvidenceKey::EarlierErrors(query.service.clone(), *query.period.start())
@@ -144,6 +152,8 @@ impl EvidenceKey {
                 (MAX_SITES, site_pause(address, cx), vec![(Quota::Sites, MAX_SITES)])
             }
             Self::RecentErrors(_) => (usize::MAX, Duration::from_secs(20), Vec::new()),
+            Self::Vitals(_) => (64, SUSPECT_PAUSE, Vec::new()),
+            Self::Resources(_) => (usize::MAX, SUSPECT_PAUSE, Vec::new()),
             Self::OldestEvent | Self::EarlierErrors(..) => (usize::MAX, Duration::MAX, Vec::new()),
         };
         Limit { per_round, pause, quotas }

@@ -8,9 +8,10 @@ use crate::{
     cluster::{EVIDENCE_VALIDITY, RunningError},
     logs::ErrorKind,
     triage::{
-        Evidence, Onset, Remedy, ServiceContext, Severity,
+        Evidence, Onset, Remedy, ServerFault, ServiceContext, Severity,
         rule::Finding,
-        upstream::{obstacle, servers_of},
+        trace::onset::{ChangeKind, OnsetWindow, SpecChange, began_with_release},
+        upstream::{Obstacle, obstacle, servers_of},
         wording::predicate,
     },
 };
@@ -32,7 +33,23 @@ enum Distinction {
 pub fn dependency_failing(s: &ServiceContext<'_>) -> Option<Finding> {
     const CONDITION: &str = "keeps failing to connect";
     let logged = leading_error(s, Distinction::UnreachableServer)?;
-    Some(finding(s, logged, Severity::Warning, CONDITION, "").condition(CONDITION))
+    let mut finding = finding(s, logged, Severity::Warning, CONDITION, "").condition(CONDITION);
+    let has_wrong_address = matches!(
+        obstacle(s.cx, s.service, &logged.error),
+        Some(Obstacle::Unresolvable(_) | Obstacle::Server(_, ServerFault::NotListening(_)))
+    );
+    if has_wrong_address
+        && undoable_release(s).is_some_and(|c| c.coincides_with(OnsetWindow::of_error(logged)))
+    {
+        finding.remedies.insert(0, (Remedy::Rollback, "restore the previous spec".into()));
+    }
+    Some(finding)
+}
+
+/// Returns the service's last change, if it is a release that a rollback would undo.
+fn undoable_release(s: &ServiceContext<'_>) -> Option<SpecChange> {
+    let change = SpecChange::of(s.service, s.cx.store, s.cx.now)?;
+    (change.kind == ChangeKind::Released && !s.service.was_rolled_back()).then_some(change)
 }
 
 /// Reports an error that came with a recent deploy.
@@ -46,7 +63,7 @@ pub fn errors_new(s: &ServiceContext<'_>) -> Option<Finding> {
         "logs a new error since its last deploy",
         explanation,
     );
-    Some(match s.service.can_roll_back() && !s.service.was_rolled_back() {
+    Some(match undoable_release(s).is_some() {
         true => finding.remedy(Remedy::Rollback, "restore the previous spec"),
         false => finding,
     })
@@ -79,15 +96,17 @@ fn leading_error<'a>(s: &ServiceContext<'a>, expected: Distinction) -> Option<&'
 
 fn distinction(s: &ServiceContext<'_>, logged: &RunningError) -> Option<Distinction> {
     let error = &logged.error;
-    if obstacle(s.cx, s.service, error).is_some() {
-        return Some(Distinction::UnreachableServer);
+    let has_ended = error.is_connection_failure() && has_server_returned(s, logged);
+    match obstacle(s.cx, s.service, error) {
+        None | Some(Obstacle::OldAddress(_)) if has_ended => return None,
+        Some(_) => return Some(Distinction::UnreachableServer),
+        None => {}
     }
-    if error.is_connection_failure() && has_server_returned(s, logged) {
-        return None;
-    }
+    let is_new = s.cx.is_recent(logged.new_since, NEW_ERROR_PERIOD)
+        && began_with_release(logged, s.service, s.cx.store);
     let is_about_node = error.is_connection_failure()
         || matches!(error.kind, Some(ErrorKind::DiskFull | ErrorKind::ReadOnly));
-    match (&logged.only_on, s.cx.is_recent(logged.new_since, NEW_ERROR_PERIOD)) {
+    match (&logged.only_on, is_new) {
         (Some(_), _) if is_about_node => Some(Distinction::NodeFault),
         (_, true) => Some(Distinction::New),
         (Some(_), false) => Some(Distinction::OneNode),
@@ -110,7 +129,7 @@ fn finding(
     text: &str,
     explanation: &str,
 ) -> Finding {
-    let mut finding = Finding::new(severity, predicate(text), Onset::By(logged.first))
+    let mut finding = Finding::new(severity, predicate(text), Onset::By(logged.recurring_since()))
         .explanation(explanation)
         .remedy(Remedy::Logs, "read the error in its context");
     let text = format!("logged {} times since {}", logged.count, logged.first.format_time());

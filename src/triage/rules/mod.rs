@@ -8,6 +8,7 @@ pub mod exits;
 pub mod health;
 pub mod image;
 pub mod jobs;
+pub mod limits;
 pub mod logged_errors;
 pub mod maintenance;
 pub mod managers;
@@ -75,7 +76,7 @@ rules! {
     ProxyStopped = "proxy-stopped", Container, Critical, Standalone, 94, Shared(containers::proxy_stopped), "a standalone Traefik container is not running, and no other proxy serves its routes; only advice unless every node was read";
     RouteBroken = "route-broken", Wiring, Critical, Standalone, 92, Shared(wiring::route_broken), "a site is down because Traefik drops its router or can't connect to its tasks";
     SiteFailing = "site-failing", Request, Critical, Standalone, 91, Shared(sites::site_failing), "a site responds to two requests in a row with a 5xx status, or not within eight seconds";
-    RequestsFailing = "requests-failing", Log, Critical, Standalone, 89, Shared(sites::requests_failing), "an access log shows that at least a tenth of the requests keep failing with a 5xx status; critical from half";
+    RequestsFailing = "requests-failing", Log, Critical, Standalone, 89, Shared(sites::requests_failing), "an access log shows that at least a tenth of the requests keep failing with a 5xx status, or that nearly all have turned into a 4xx; critical from half";
     StaleVolume = "stale-volume", Dependency, Critical, Standalone, 90, Service(transfer::stale_volume), "a task runs on a copy of a volume that a move has superseded or that a transfer has left incomplete";
     ContainerPaused = "container-paused", Container, Critical, Standalone, 88, Shared(containers::paused), "a task's container is paused, although Swarm counts it as running";
     ContainerLeftover = "container-leftover", Container, Critical, Standalone, 86, Shared(containers::leftover), "a container still runs after its task has ended, for example after `docker restart`";
@@ -87,6 +88,7 @@ rules! {
     UpdateEndless = "update-endless", Update, Critical, Symptom, 68, Service(update::continuing_despite_failures), "an update with failure action continue is running or has completed, but all new tasks fail";
     UpdateStuck = "update-stuck", Update, Warning, Symptom, 62, Service(update::stuck), "an update is stuck because its new task has an error or can't be scheduled, for example next to the old task with start-first";
     DiskFull = "disk-full", Node, Warning, Standalone, 61, Node(nodes::disk_full), "tasks are failing because their node is out of disk space";
+    NodeStalled = "node-stalled", Node, Warning, Standalone, 61, Node(stuck::node_stalled), "a node is ready, but the new tasks of several services are stuck on it";
     NameAmbiguous = "name-ambiguous", Wiring, Warning, Standalone, 60, Shared(wiring::name_ambiguous), "a host name that a service uses resolves to several services, or to another stack's instead of its own";
     RouteDegraded = "route-degraded", Wiring, Warning, Standalone, 60, Shared(wiring::route_degraded), "some requests to a site fail or reach another service, or its certificate resolver does not exist";
     ServiceBelow = "service-below", Shortage, Warning, Symptom, 60, Service(service::below), "a service has fewer running tasks than desired";
@@ -97,8 +99,9 @@ rules! {
     OomRepeated = "oom-repeated", Exit, Warning, Symptom, 49, Service(exits::oom_repeated), "tasks were killed for lack of memory three times in six hours, even if each was replaced quickly";
     UpdateRolledBack = "update-rolled-back", Update, Warning, Symptom, 48, Service(update::rolled_back), "an update failed and triggered an automatic rollback";
     UpdateSlow = "update-slow", Update, Warning, Symptom, 45, Service(update::slow), "an update is taking much longer than its settings suggest";
-    DependencyFailing = "dependency-failing", Log, Warning, Standalone, 47, Service(logged_errors::dependency_failing), "running tasks keep logging that they can't connect to a service that is down, on another network or on another port";
-    ErrorsNew = "errors-new", Log, Warning, Standalone, 46, Service(logged_errors::errors_new), "running tasks keep logging an error that came with a deploy in the last day";
+    LimitReached = "limit-reached", Log, Warning, Standalone, 47, Service(limits::limit_reached), "a running task is out of disk space, inodes, memory, processes or files, or leaves connections waiting";
+    DependencyFailing = "dependency-failing", Log, Warning, Standalone, 47, Service(logged_errors::dependency_failing), "tasks keep failing because of a service that they use, or can't connect to it";
+    ErrorsNew = "errors-new", Log, Warning, Standalone, 46, Service(logged_errors::errors_new), "running tasks keep logging an error that began with a deploy in the last day";
     ErrorsOnOneNode = "errors-on-one-node", Log, Warning, Standalone, 45, Service(logged_errors::errors_on_one_node), "the replicas on one node keep logging an error; only advice unless it is about a disk or the network";
     LeaderChanges = "leader-changes", Manager, Warning, Standalone, 44, Swarm(managers::leader_changes), "the leader keeps changing although no manager went down";
     NodeFlapping = "node-flapping", Node, Warning, Standalone, 43, Node(nodes::flapping), "a node went down several times in a short period";
@@ -109,7 +112,7 @@ rules! {
     CaRotation = "ca-rotation", Manager, Warning, Standalone, 36, Swarm(managers::ca_rotation), "a root CA rotation is stuck, so nodes trust different root certificates";
     MemoryNearLimit = "memory-near-limit", Capacity, Warning, Standalone, 35, Service(usage::memory_near_limit), "a sampled task is close to its memory limit";
     NodeMemoryLow = "node-memory-low", Node, Warning, Standalone, 35, Node(usage::node_memory_low), "a node's host metrics show little available memory";
-    NodeDiskLow = "node-disk-low", Node, Warning, Standalone, 35, Node(usage::node_disk_low), "a node's host metrics show little free space for Docker's data";
+    NodeDiskLow = "node-disk-low", Node, Warning, Standalone, 35, Node(usage::node_disk_low), "a node's host metrics show little free space or few inodes for Docker's data";
     NodeDiskFilling = "node-disk-filling", Node, Warning, Standalone, 35, Node(usage::node_disk_filling), "at its recent rate of growth, the disk with Docker's data is full within four hours";
     DrainUnfinished = "drain-unfinished", Node, Warning, Standalone, 34, Node(maintenance::drain_unfinished), "a graceful drain has paused a node and made no progress for five minutes";
     MoveUnfinished = "move-unfinished", Tasks, Warning, Standalone, 34, Service(maintenance::move_unfinished), "a service has had the temporary spec of a rebalance or drain for five minutes";
@@ -181,6 +184,7 @@ rules! {
     Unbalanced = "unbalanced", Spread, Advice, Advice, 13, Node(spread::unbalanced), "nodes that are nearly empty after coming back";
     Pinned = "pinned", Spread, Advice, Advice, 12, Service(spread::pinned), "services tied to one node by a local volume or constraints";
     HalfOnOne = "half-on-one", Spread, Advice, Advice, 12, Service(spread::half_on_one), "services with more than half of their replicas on one node";
+    ImageDiffers = "image-differs", Log, Advice, Advice, 12, Service(limits::image_differs), "services whose tag is a different image on different nodes";
     StackVersions = "stack-versions", Image, Advice, Advice, 12, Shared(objects::stack_versions), "stacks that run multiple versions of one image";
     StackDrift = "stack-drift", Spec, Advice, Advice, 13, Shared(objects::stack_drift), "stacks that have changed since their last deploy";
     DeployUnfinished = "deploy-unfinished", Spec, Advice, Advice, 14, Shared(objects::deploy_unfinished), "skep deploys that were interrupted or failed partway";

@@ -104,9 +104,19 @@ pub fn requests_failing(cx: &Context<'_>) -> Vec<Finding> {
     services.chain(proxies).filter_map(finding).collect()
 }
 
-fn failing_requests(cx: &Context<'_>, service: &ServiceId) -> Option<FailingRequests> {
+pub(in crate::triage) fn failing_requests(
+    cx: &Context<'_>,
+    service: &ServiceId,
+) -> Option<FailingRequests> {
     let recent = cx.store.recent_errors(service)?;
-    recent.failing_requests.filter(|_| cx.is_recent(recent.read_at, EVIDENCE_VALIDITY))
+    let failures =
+        recent.failing_requests.filter(|_| cx.is_recent(recent.read_at, EVIDENCE_VALIDITY))?;
+    // If skep's own request succeeds, the 4xx responses are meant for particular clients.
+    let mut sites = cx.store.wiring().sites().iter().filter(|site| site.service == *service);
+    let has_worked_since = |site| {
+        cx.store.site_check(site).is_some_and(|check| check.worked_at > Some(failures.first))
+    };
+    (failures.status >= 500 || !sites.any(has_worked_since)).then_some(failures)
 }
 
 /// Returns the title of the error page, in the form of a logged error.

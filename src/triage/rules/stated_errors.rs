@@ -64,6 +64,12 @@ fn with_obstacle(mut finding: Finding, obstacle: &Obstacle<'_>) -> Finding {
         Obstacle::Server(_, ServerFault::NotListening(fault)) => {
             (fault.fix().to_owned(), "correct the port or the address")
         }
+        Obstacle::OldAddress(_) => {
+            finding
+                .remedies
+                .insert(0, (Remedy::Force, "restart it to resolve the name again".into()));
+            return finding.elaborate(&suffix).explanation("The process resolves the name only once. A virtual IP would stay the same when tasks are replaced.");
+        }
         Obstacle::Server(..) => {
             // The client's own spec is not at fault, and grouping names the server.
             finding.remedies.retain(|(remedy, _)| *remedy != Remedy::Rollback);

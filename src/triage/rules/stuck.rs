@@ -1,11 +1,13 @@
 //! Rules for tasks that are stuck before `running`. The states in order are new, allocated,
 //! pending, assigned, accepted, preparing, ready and starting (swarmkit `api/types.proto`).
 
+use std::collections::BTreeSet;
+
 use super::health::with_check_diagnosis;
 use crate::{
-    cluster::{NodeState, Task, TaskHealthCheck, TaskState},
+    cluster::{Node, NodeState, Task, TaskHealthCheck, TaskState},
     text::pluralize,
-    triage::{CauseEdge, Remedy, ServiceContext, rule::Finding},
+    triage::{CauseEdge, Context, Remedy, ServiceContext, rule::Finding, wording::predicate},
 };
 
 /// Returns the tasks without an error that have been in one of `states` for too long.
@@ -125,4 +127,47 @@ pub fn starting(s: &ServiceContext<'_>) -> Option<Finding> {
         .remedy(Remedy::Tasks, "inspect the tasks")
         .remedy(Remedy::Logs, "read the startup output");
     Some(with_check_diagnosis(finding, s, &tasks).tasks(s.cx, tasks))
+}
+
+/// Returns true if only the engine of its node can move `task` on. A starting task may be
+/// waiting for its health check instead.
+pub(in crate::triage) fn waits_for_its_node(task: &Task) -> bool {
+    use TaskState::{Accepted, Assigned, Preparing, Starting};
+    matches!(task.state, Assigned | Accepted | Preparing)
+        || task.state == Starting && task.spec.health == TaskHealthCheck::Disabled
+}
+
+/// Reports a ready node on which the new tasks of several services are stuck, and none starts.
+pub fn node_stalled(cx: &Context<'_>, node: &Node) -> Option<Finding> {
+    let store = cx.store;
+    let is_stuck = |task: &&Task| {
+        let limit = if task.state == TaskState::Preparing {
+            cx.thresholds.preparing
+        } else {
+            cx.thresholds.starting
+        };
+        task.is_wanted() && waits_for_its_node(task) && cx.has_elapsed(task.since, limit)
+    };
+    let stuck = Vec::from_iter(store.tasks_on(&node.id).filter(is_stuck));
+    let services = BTreeSet::from_iter(stuck.iter().map(|task| &task.service));
+    if services.len() < 2 || node.state != NodeState::Ready || store.leaderless().is_some() {
+        return None;
+    }
+    let since = stuck.iter().filter_map(|task| task.since).min();
+    let has_started_others =
+        store.tasks_on(&node.id).any(|t| t.state == TaskState::Running && t.since > since);
+    // A slow registry holds up the same services on every node.
+    let mut replicas = services.iter().flat_map(|service| store.tasks_of(service)).filter(is_stuck);
+    if has_started_others || replicas.any(|task| task.node.as_ref() != Some(&node.id)) {
+        return None;
+    }
+    let statement =
+        predicate(format!("is ready, but has started none of its {} new tasks", stuck.len()));
+    let finding = Finding::warning(statement, since)
+        .explanation(
+            "The node's disk, its engine or its connection to a registry may have stalled.",
+        )
+        .remedy(Remedy::NodeLogs, "read the engine's log")
+        .remedy(Remedy::Drain, "move the tasks to other nodes");
+    Some(finding.tasks(cx, stuck))
 }

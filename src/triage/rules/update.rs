@@ -235,10 +235,20 @@ pub fn paused(s: &ServiceContext<'_>) -> Option<Finding> {
         s.running.iter().any(is_fresh) && s.cx.is_recent(stopped_at(s, update), SETTLE_TIME);
     let is_worse = s.is_missing_tasks() || s.is_unstable() || may_fail;
     let severity = if is_worse { Severity::Critical } else { Severity::Warning };
+    let old_versions =
+        match s.running.iter().filter(|t| t.spec.template != s.service.template).count() {
+            0 => String::new(),
+            count => format!(
+                " {} an earlier spec.",
+                pluralize(count, "task still runs", "tasks still run")
+            ),
+        };
     Some(
         Finding::new(severity, message, stopped_at(s, update))
             .brief("'s update is paused")
-            .explanation("Tasks with the new spec failed, and the failure action is pause.")
+            .explanation(format!(
+                "Tasks with the new spec failed, and the failure action is pause.{old_versions}"
+            ))
             .fact(stopped_at(s, update), &*update.message)
             .tasks(s.cx, failed_tasks(s, update))
             .remedy(Remedy::Rollback, "undo the update")

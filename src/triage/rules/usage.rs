@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::{
-    cluster::{HostUsage, Metric, Node, Task, TaskUsage},
+    cluster::{HostUsage, Metric, Node, ReachedLimit, Task, TaskUsage, VITALS_VALIDITY},
     text::{format_bytes, format_cpus, format_duration},
     triage::{Context, Onset, Remedy, ServiceContext, rule::Finding, wording::predicate},
 };
@@ -61,16 +61,36 @@ pub fn memory_near_limit(s: &ServiceContext<'_>) -> Option<Finding> {
 pub fn cpu_throttled(s: &ServiceContext<'_>) -> Option<Finding> {
     let throttled = sampled_tasks(s).filter_map(|(task, usage)| {
         let since = usage.throttled_since.filter(|at| at.age(usage.at) >= MIN_THROTTLED_TIME)?;
-        (task.spec.limits.nano_cpus > 0).then_some((task, usage, since))
+        (task.spec.limits.nano_cpus > 0).then_some((
+            task,
+            usage.at,
+            usage.latest.throttled_percent?,
+            since,
+        ))
     });
-    let (task, usage, since) = throttled.min_by_key(|(task, _, since)| (*since, &task.id))?;
+    // An investigation has only one sample, so the age of the task has to rule out its startup.
+    let measured = s.cx.store.reached_limits(&s.service.id, s.cx.now).into_iter().filter_map(
+        |(task, limit)| {
+            let ReachedLimit::Cpu { percent, .. } = limit else { return None };
+            let at =
+                s.cx.store
+                    .vitals_readings(&s.service.id, s.cx.now)
+                    .find(|r| r.task == task.id)?
+                    .read_at;
+            let counts =
+                task.since?.age(at) >= MIN_THROTTLED_TIME && s.cx.is_recent(at, VITALS_VALIDITY);
+            counts.then_some((task, at, percent.into(), at))
+        },
+    );
+    let (task, at, percent, since) =
+        throttled.chain(measured).min_by_key(|(task, .., since)| (*since, &task.id))?;
     let (name, limit) = (s.cx.store.task_name(task), format_cpus(task.spec.limits.nano_cpus));
-    let percent = usage.latest.throttled_percent?;
+
     Some(
         Finding::warning(format!("{name} is throttled by its limit of {limit} CPU"), Onset::By(since))
             .brief("CPU throttled")
             .explanation("The kernel pauses the task whenever it has used its CPU quota, which increases its response time.")
-            .fact(usage.at, format!("{name} was throttled in {percent:.0}% of scheduler periods"))
+            .fact(at, format!("{name} was throttled in {percent:.0}% of scheduler periods"))
             .remedy(Remedy::Update, "raise the CPU limit")
             .remedy(Remedy::Scale, "spread the load over more replicas"),
     )
@@ -90,6 +110,14 @@ pub fn node_memory_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
 
 pub fn node_disk_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let host = host(cx, node)?;
+    if let Some(inodes) = host.machine.inodes.filter(|i| is_nearly_full(cx, i.free, i.total)) {
+        let statement =
+            predicate(format!("is low on inodes ({} of {} free)", inodes.free, inodes.total));
+        let finding = Finding::warning(statement, Onset::Unknown)
+            .explanation("Without inodes, no file can be created on Docker's disk, even if it has free space.")
+            .remedy(Remedy::Describe, "see what uses the disk");
+        return Some(finding);
+    }
     host.machine.disks().into_iter().zip(DISK_CONTENTS).find_map(|(disk, directory)| {
         let disk = disk.filter(|d| d.free < ENOUGH_FREE_DISK && is_nearly_full(cx, d.free, d.total))?;
         let amount = format!("{} of {} free", format_bytes(disk.free), format_bytes(disk.total));

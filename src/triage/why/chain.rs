@@ -4,13 +4,16 @@ use std::sync::Arc;
 
 use super::{Target, format_moment, target::serves_host};
 use crate::{
-    cluster::{Availability, EntryCategory, Node, Route, ServiceId, SiteState, Subject},
+    cluster::{
+        Availability, EntryCategory, FailingRequests, Node, Route, ServiceId, SiteState, Subject,
+    },
     logs::StatedError,
     text::pluralize,
     triage::{
-        CauseEdge, Context, Family, NextStep, Onset, Problem, RuleId, next_steps,
+        CauseEdge, Context, Family, Hop, NextStep, Onset, Problem, RuleId, Trace, TraceEnd,
+        next_steps,
         preceding_change::attribution,
-        rules::sites::{page_title, site_failure},
+        rules::sites::{failing_requests, page_title, site_failure},
         wording::optional,
     },
 };
@@ -43,18 +46,12 @@ pub struct Link {
 
 impl Chain {
     pub fn new(cx: &Context<'_>, root: &Arc<Problem>, target: &Target) -> Self {
-        let path = longest_path(cx, root, target);
-        let mut links = Vec::from_iter(site_link(cx, root, path[0], target));
-        // A link shows the site of a problem about requests, and not the problem's own message.
-        let has_site = !links.is_empty();
-        links.extend(path.iter().map(|problem| match problem.rule {
-            RuleId::SiteFailing if has_site => serving_link(cx, problem),
-            _ => problem_link(cx, problem),
-        }));
-        links.extend(cause_link(cx, root));
-
+        let links =
+            traced_links(cx, root, target).unwrap_or_else(|| grouped_links(cx, root, target));
+        let has_cause =
+            root.trace.as_ref().map_or(!root.is_about_requests(), |t| t.end != TraceEnd::Unknown);
         let headline = match links.as_slice() {
-            [effect, ..] if root.is_about_requests() => format!("{}.", effect.as_cause),
+            [effect, ..] if !has_cause => format!("{}.", effect.as_cause),
             [effect, .., cause] => format!("{}, because {}.", effect.as_effect, cause.as_cause),
             _ => format!("{}.", links[0].as_cause),
         };
@@ -77,6 +74,80 @@ impl Chain {
     pub fn cause(&self) -> &str {
         self.links.last().map_or(&self.root.object, |link| &link.object)
     }
+}
+
+/// Returns the links along the edges that the rules have named.
+fn grouped_links(cx: &Context<'_>, root: &Problem, target: &Target) -> Vec<Link> {
+    let path = longest_path(cx, root, target);
+    let mut links = Vec::from_iter(site_link(cx, root, path[0], target));
+    // A link shows the site of a problem about requests, and not the problem's own message.
+    let has_site = !links.is_empty();
+    links.extend(path.iter().map(|problem| match problem.rule {
+        RuleId::SiteFailing if has_site => serving_link(cx, problem),
+        _ => problem_link(cx, problem),
+    }));
+    links.extend(cause_link(cx, root));
+    links
+}
+
+/// Returns the links along a trace that ends in the group of `root`, preferably that of the target.
+fn traced_links(cx: &Context<'_>, root: &Problem, target: &Target) -> Option<Vec<Link>> {
+    let ends_here = |trace: &Trace| match &trace.end {
+        TraceEnd::Problem(_) => root.trace.is_none(),
+        _ => {
+            root.trace.is_some()
+                && trace.hops.last().map(|hop| &hop.service) == root.subject.service()
+        }
+    };
+    let traced =
+        root.with_related().filter(|problem| problem.trace.as_deref().is_some_and(ends_here));
+    let trace = traced.min_by_key(|problem| !target.has(cx.store, problem))?.trace.as_ref()?;
+
+    let mut links = Vec::from_iter(trace.hops.iter().map(hop_link));
+    let (first, symptom) = (links.first_mut()?, problem_link(cx, &trace.symptom));
+    (first.as_effect, first.as_cause) = (symptom.as_effect, symptom.as_cause);
+    match &trace.end {
+        TraceEnd::Unknown => {}
+        TraceEnd::Cause => links.last_mut()?.as_cause = root.summary(),
+        TraceEnd::Problem(server) => {
+            let broken =
+                root.with_related().find(|problem| problem.subject.service() == Some(server))?;
+            links.extend(
+                root.path_from(broken).into_iter().map(|problem| problem_link(cx, problem)),
+            );
+            links.extend(cause_link(cx, root));
+        }
+    }
+    links.splice(..0, requests_link(cx, &trace.symptom, target));
+    Some(links)
+}
+
+fn hop_link(hop: &Hop) -> Link {
+    Link {
+        logged_error: hop.logged_error.clone(),
+        ..Link::new(&hop.name, &hop.text, hop.text.clone())
+    }
+}
+
+/// Returns the link that shows how the requests of `symptom` fail, preferably by its access log.
+fn requests_link(cx: &Context<'_>, symptom: &Problem, target: &Target) -> Option<Link> {
+    let (site, service) = (site_link(cx, symptom, symptom, target), symptom.subject.service()?);
+    let Some(requests) = failing_requests(cx, service) else { return site };
+    let mut sites = cx.store.wiring().sites().iter().filter(|site| site.service == *service);
+    // An access log rarely names the host, so it only proves something about a service's only site.
+    let name = sites
+        .next()
+        .filter(|_| sites.next().is_none())
+        .map_or(&symptom.object, |site| &site.address);
+    let condition = if requests.is_majority() { "fails" } else { "partly fails" };
+    let link = site.unwrap_or_else(|| Link::new(name, condition, String::new()));
+    let FailingRequests { failed, total, status, first, last_success } = requests;
+    let since =
+        format_moment(first, cx.now) + if last_success.is_some() { "" } else { " or earlier" };
+    Some(Link {
+        text: format!("{failed} of {total} requests get a {status}, since {since}"),
+        ..link
+    })
 }
 
 /// Returns the path to `root` that involves the target and starts closest to the users.
@@ -131,9 +202,6 @@ fn failing_site_link(cx: &Context<'_>, service: &ServiceId, target: &Target) -> 
 
 /// Returns the link of a service about which nothing is known, except that its site fails.
 fn serving_link(cx: &Context<'_>, problem: &Problem) -> Link {
-    if let Some(logged) = problem.own_findings().find(|own| own.rule == RuleId::RequestsFailing) {
-        return problem_link(cx, logged);
-    }
     let running = problem.subject.service().map_or(0, |id| cx.store.tally(id).running);
     let text =
         format!("serves the site with {}", pluralize(running, "running task", "running tasks"));

@@ -7,7 +7,7 @@ mod idle_copies;
 mod target;
 mod text;
 
-use std::{cmp::Reverse, collections::BTreeSet, sync::Arc, time::Duration};
+use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
 
 pub use self::{
     chain::{Chain, Link},
@@ -17,10 +17,11 @@ pub use self::{
     text::LineStyle,
 };
 use super::{
-    Context, Problem, Severity,
+    Context, Problem, Severity, TraceEnd,
     preceding_change::attribution,
     rank,
     reach::{PROXY_ERROR, ReachReport, Verdict},
+    trace::{suspects::suspects_of, symptom::QUIET_PERIOD},
 };
 use crate::{
     cluster::{
@@ -30,9 +31,6 @@ use crate::{
 };
 
 const MAX_LEADS: usize = 3;
-/// An error has begun recently if it is absent from this much at the start of the searched period.
-const QUIET_START: Duration = Duration::from_secs(3 * 60);
-
 /// The result of an investigation.
 #[derive(Clone, Debug)]
 pub struct Explanation {
@@ -100,16 +98,15 @@ impl Explanation {
             coverage: Coverage::new(cx, &scope),
             now: cx.now,
         };
-        let unexplained = own.iter().filter(|chain| chain.root.is_about_requests());
-        let services =
-            Vec::from_iter(unexplained.filter_map(|c| c.root.subject.service().cloned()));
+        let traces = own.iter().filter_map(|chain| chain.root.trace.as_ref());
+        let unexplained = traces.filter(|trace| trace.end == TraceEnd::Unknown);
+        let failing =
+            unexplained.filter_map(|trace| store.service(trace.symptom.subject.service()?));
+        let suspects = failing.flat_map(|service| suspects_of(store, service, None, cx.now));
+        let services = Vec::from_iter(suspects.map(|suspect| suspect.service.id.clone()));
         if own.is_empty() {
             explanation.find_leads(store, target);
         } else if !services.is_empty() {
-            // The cause of failing requests often lies in another service of the same stack.
-            let stacks = services.iter().filter_map(|id| store.service(id)?.stack.as_deref());
-            let siblings = stacks.flat_map(|stack| store.services_named(stack));
-            let services = services.iter().cloned().chain(siblings).collect();
             explanation.find_leads(store, &Target::Services { name: String::new(), services });
         }
         explanation.chains = [own, nearby].concat();
@@ -131,7 +128,7 @@ impl Explanation {
         self.changes =
             services.iter().filter_map(|s| last_change(store, s)).take(MAX_LEADS).collect();
         let has_recent_onset = |service: &&Service| {
-            let onset = self.coverage.since.saturating_add(QUIET_START);
+            let onset = self.coverage.since.saturating_add(QUIET_PERIOD);
             store
                 .running_errors(&service.id)
                 .any(|error| error.keeps_occurring && error.first > onset)
@@ -208,6 +205,6 @@ fn last_change(store: &Store, service: &Service) -> Option<LastChange> {
 }
 
 /// Formats a time, with its date unless it lies within the last twelve hours.
-fn format_moment(at: Timestamp, now: Timestamp) -> String {
+pub(super) fn format_moment(at: Timestamp, now: Timestamp) -> String {
     if at.age(now).as_secs() < 12 * 3_600 { at.format_time() } else { at.format_date_time() }
 }

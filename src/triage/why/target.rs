@@ -133,7 +133,15 @@ impl Target {
             Self::Services { services, .. } | Self::Site { services, .. } => {
                 let mut routes = services.iter().flat_map(|id| store.wiring().routes_to(id));
                 let server = problem.caused_by.as_ref().and_then(CauseEdge::service);
-                problem.subject.service().into_iter().chain(server).any(|id| services.contains(id))
+                let hops =
+                    problem.trace.iter().flat_map(|trace| &trace.hops).map(|hop| &hop.service);
+                problem
+                    .subject
+                    .service()
+                    .into_iter()
+                    .chain(server)
+                    .chain(hops)
+                    .any(|id| services.contains(id))
                     || problem.rule == RuleId::ProxyStopped
                         && routes.any(|route| store.stopped_proxy_of(route).is_some())
             }

@@ -87,6 +87,7 @@ impl Cluster {
         let store = self.model.live();
         let sockets = problem.subject.service().and_then(|id| store.sockets(store.service(id)?));
         problem.family() == Family::Log
+            || problem.is_about_requests()
             || problem.rule == RuleId::RouteBroken
                 && sockets.is_some_and(|(check, _)| check.has_closed_port())
     }

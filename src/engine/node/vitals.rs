@@ -1,0 +1,151 @@
+//! Reads the vitals of a container from its engine and from its node's `/proc`.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use crate::{
+    cluster::{
+        Connections, Disk, Inodes, LimitUsage, MountSpace, SocketTable, Vitals, parse_socket,
+    },
+    engine::{Engine, error::Result, probe::PROBE_TIMEOUT},
+    text::shell_quote,
+};
+
+/// The time between the two readings, which spans ten periods of the CPU scheduler.
+const SAMPLE_TIME: Duration = Duration::from_secs(1);
+
+const MAX_MOUNTS: usize = 8;
+
+impl Engine {
+    /// Reads the vitals of a container on this node. Without a shell on the host, they hold only
+    /// what the engine reports.
+    ///
+    /// # Errors
+    /// Fails if the container can't be inspected.
+    pub async fn vitals(&self, container: &str) -> Result<Vitals> {
+        let details = self.container_details(container, PROBE_TIMEOUT).await?;
+        let pid = details.state.and_then(|state| state.pid).unwrap_or(0);
+        let writable = details.mounts.into_iter().flatten().filter(|mount| mount.rw == Some(true));
+        let paths = writable.filter_map(|mount| mount.source.zip(mount.destination));
+        let (sources, targets): (Vec<String>, Vec<Arc<str>>) = paths
+            .filter(|(source, _)| source.starts_with('/'))
+            .take(MAX_MOUNTS)
+            .map(|(source, target)| (shell_quote(&source), target.into()))
+            .unzip();
+        let arguments = format!("{} {pid} {}", shell_quote(container), sources.join(" "));
+        let command = format!("set -- {arguments}\n{}", include_str!("vitals.sh"));
+        let read = || async {
+            let (output, counters) = tokio::join!(
+                self.connector().run_on_host(&command),
+                self.container_counters(container)
+            );
+            (output.ok().and_then(|output| parse(&output, &targets)), counters.ok().flatten())
+        };
+        let (earlier, earlier_counters) = read().await;
+        tokio::time::sleep(SAMPLE_TIME).await;
+        let (vitals, counters) = read().await;
+
+        let mut vitals = vitals.unwrap_or_default();
+        let networks = details.network_settings.and_then(|settings| settings.networks);
+        let has_own_network = networks.is_none_or(|networks| !networks.contains_key("host"));
+        let tables = vitals.sockets.take().zip(earlier.and_then(|earlier| earlier.sockets));
+        vitals.sockets = tables.filter(|_| has_own_network).map(|(now, then)| lasting(now, &then));
+        if let Some((counters, earlier)) = counters.zip(earlier_counters) {
+            vitals.throttled_percent = counters.throttled_percent_since(&earlier);
+            vitals.processes = counters.processes;
+        }
+        vitals.image =
+            details.driver.zip(details.image).map(|(driver, id)| (driver.into(), id.into()));
+        Ok(vitals)
+    }
+}
+
+/// Keeps the counts that both readings show. A healthy server also has a queue for an instant.
+fn lasting(mut table: SocketTable, earlier: &SocketTable) -> SocketTable {
+    table.queued = table.queued.min(earlier.queued);
+    table.unattended = table.unattended.min(earlier.unattended);
+    for connections in &mut table.servers {
+        let before = earlier.servers.iter().find(|other| other.server == connections.server);
+        connections.open = connections.open.min(before.map_or(0, |before| before.open));
+    }
+    table
+}
+
+/// Parses the script's output. Returns `None` if the script did not run to its end.
+fn parse(output: &str, targets: &[Arc<str>]) -> Option<Vitals> {
+    let (mut vitals, mut table) = (Vitals::default(), SocketTable::default());
+    for line in output.lines() {
+        if line == "end" {
+            return Some(Vitals { sockets: Some(table), ..vitals });
+        }
+        // A line is incomplete if its process has exited meanwhile.
+        let _ = parse_line(line, targets, &mut vitals, &mut table);
+    }
+    None
+}
+
+fn parse_line(
+    line: &str,
+    targets: &[Arc<str>],
+    vitals: &mut Vitals,
+    table: &mut SocketTable,
+) -> Option<()> {
+    let number = |text: &str| text.parse::<u64>().ok();
+    match Vec::from_iter(line.split_whitespace())[..] {
+        ["queued", count] => table.queued += u64::from(u32::from_str_radix(count, 16).ok()?),
+        ["unattended", count] => table.unattended = number(count)?,
+        ["client", address] => table.clients.push(parse_socket(address)?.ip()),
+        ["server", address, open] => table.servers.push(Connections {
+            server: parse_socket(address)?,
+            open: number(open)?,
+            unanswered: None,
+        }),
+        ["timers"] => table.servers.iter_mut().for_each(|server| server.unanswered = Some(0)),
+        ["unanswered", address, count] => {
+            let mut address: SocketAddr = address.parse().ok()?;
+            address.set_ip(address.ip().to_canonical());
+            table.servers.iter_mut().find(|known| known.server == address)?.unanswered =
+                number(count);
+        }
+        ["files", used, limit] => {
+            let usage = LimitUsage { used: number(used)?, limit: number(limit)? };
+            let both = vitals.open_files.into_iter().chain([usage]);
+            vitals.open_files = both.max_by_key(|usage| usage.percent());
+        }
+        ["mount", index, block_size, blocks, free_blocks, inodes, free_inodes] => {
+            let bytes = |blocks| number(blocks)?.checked_mul(number(block_size)?);
+            vitals.mounts.push(MountSpace {
+                target: targets.get(index.parse::<usize>().ok()?)?.clone(),
+                disk: bytes(blocks)
+                    .zip(bytes(free_blocks))
+                    .map(|(total, free)| Disk { total, free }),
+                inodes: Inodes::parse(inodes, free_inodes),
+            });
+        }
+        _ => {}
+    }
+    Some(())
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    #[test]
+    fn script_finds_a_connection_that_waits_to_be_accepted() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let _client = TcpStream::connect(address).unwrap();
+        let pid = std::process::id().to_string();
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", include_str!("vitals.sh"), "sh", ":", &pid, "/"]);
+        let output = String::from_utf8(shell.output().unwrap().stdout).unwrap();
+
+        let vitals = parse(&output, &["/data".into()]).unwrap();
+        assert!(vitals.open_files.unwrap().used >= 2 && vitals.mounts[0].disk.is_some());
+        let table = vitals.sockets.unwrap();
+        assert!(table.queued >= 1, "{output}");
+        assert_eq!(lasting(table, &SocketTable::default()).queued, 0, "one reading is not enough");
+    }
+}

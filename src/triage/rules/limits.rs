@@ -1,0 +1,70 @@
+//! Rules for what a full investigation measures in running tasks. A monitor never reads that
+//! evidence, so they send no alerts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{
+    cluster::{ReachedLimit, VITALS_VALIDITY},
+    text::name_list,
+    triage::{Onset, Remedy, ServiceContext, rule::Finding, wording::predicate},
+};
+
+/// Reports a task that has reached a limit. `cpu-throttled` covers the CPU limit.
+pub fn limit_reached(s: &ServiceContext<'_>) -> Option<Finding> {
+    let mut limits = s.cx.store.reached_limits(&s.service.id, s.cx.now).into_iter();
+    let (task, limit) = limits.find(|(task, limit)| match limit {
+        ReachedLimit::Cpu { .. } => false,
+        // A server often opens its port before its workers are ready.
+        ReachedLimit::Workers(_) => {
+            s.cx.store.is_running(task) && s.cx.has_elapsed(task.since, s.cx.thresholds.grace)
+        }
+        _ => true,
+    })?;
+    // The finding has to end with its evidence.
+    s.cx.has_elapsed(s.cx.now, VITALS_VALIDITY / 10);
+    let kills = s.cx.store.memory_kills(&s.service.id).map(|(_, at)| at);
+    let since = kills.min().filter(|_| matches!(limit, ReachedLimit::Memory { .. }));
+    let finding = Finding::warning(predicate(limit.to_string()), Onset::from(since));
+    Some(with_remedy_for(finding.condition(limit.condition()).tasks(s.cx, [task]), &limit))
+}
+
+pub(in crate::triage) fn with_remedy_for(finding: Finding, limit: &ReachedLimit) -> Finding {
+    match limit {
+        ReachedLimit::Space { target, .. } | ReachedLimit::Inodes { target } => finding
+            .remedy(Remedy::Describe, format!("delete files in {target}, or enlarge its disk")),
+        ReachedLimit::Memory { limit: 0, .. } => {
+            finding.remedy(Remedy::Node, "free up memory on the node")
+        }
+        ReachedLimit::Memory { .. } => finding.remedy(Remedy::Update, "raise the memory limit"),
+        ReachedLimit::Processes(_) => finding.remedy(Remedy::Update, "raise the process limit"),
+        ReachedLimit::OpenFiles(_) => finding.remedy(Remedy::Update, "raise the ulimit nofile"),
+        ReachedLimit::Cpu { .. } => finding.remedy(Remedy::Update, "raise the CPU limit"),
+        ReachedLimit::Workers(_) => finding.remedy(Remedy::Logs, "read its last output"),
+    }
+}
+
+/// Reports a tag that is a different image on different nodes. This is only advice, because building
+/// the same source on each node has the same effect.
+pub fn image_differs(s: &ServiceContext<'_>) -> Option<Finding> {
+    let store = s.cx.store;
+    // An image has another ID in each image store and on each architecture.
+    let mut comparable: BTreeMap<_, BTreeMap<&str, BTreeSet<&str>>> = BTreeMap::new();
+    for (task, vitals) in store.vitals(&s.service.id, s.cx.now) {
+        let node = task.node.as_ref().and_then(|id| store.node(id));
+        if let Some(((driver, id), node)) = vitals.image.as_ref().zip(node)
+            && task.spec.image == s.service.image
+        {
+            let images = comparable.entry((driver, &node.arch)).or_default();
+            images.entry(id.trim_start_matches("sha256:")).or_default().insert(&node.hostname);
+        }
+    }
+    let images = comparable.into_values().find(|images| images.len() > 1)?;
+    let images = images.into_iter().map(|(id, nodes)| format!("{id:.12} on {}", name_list(nodes)));
+    let (tag, images) = (s.service.image_tag(), Vec::from_iter(images).join("; "));
+    let finding = Finding::advice(predicate(format!("runs different images as {tag}: {images}")))
+        .explanation(
+            "Without a digest in the spec, each node runs the image that it has under the tag.",
+        )
+        .remedy(Remedy::Update, "deploy a unique tag or a digest");
+    Some(finding)
+}

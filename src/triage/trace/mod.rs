@@ -1,0 +1,254 @@
+//! Follows symptoms, such as failing requests, through the services behind them to their cause.
+//!
+//! `symptom` dates a problem, `suspects` lists the services that may have caused it, `verdict` weighs
+//! what began at that time in each of them, and `describe` words the result. This file merges the
+//! symptoms that have the same cause into one problem.
+
+mod describe;
+pub(super) mod onset;
+pub(super) mod suspects;
+pub(super) mod symptom;
+mod verdict;
+
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
+
+use self::{
+    onset::ChangeKind,
+    symptom::Symptom,
+    verdict::{Case, Sign},
+};
+use super::{
+    Family, Problem, RuleId,
+    causes::{add_effects, root_of},
+    grouping::{compare_by_impact, problem},
+};
+use crate::{
+    cluster::{ReachedLimit, Service, ServiceId, Store, Subject, Timestamp},
+    logs::StatedError,
+    order::Order,
+};
+
+/// The maximum number of symptoms that are traced. The worst ones take priority.
+pub(super) const MAX_TRACES: usize = 20;
+
+/// The way from a symptom to the service at which its trace has ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Trace {
+    /// The problem from which the trace has started.
+    pub symptom: Arc<Problem>,
+    /// The services in the order of the requests. A cause that has its own problem is not included.
+    pub hops: Vec<Hop>,
+    pub end: TraceEnd,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TraceEnd {
+    /// The last hop is the cause.
+    Cause,
+    /// The last hop uses this service, which has a problem of its own.
+    Problem(ServiceId),
+    /// Nothing stands out. The last hop is the deepest service that fails.
+    Unknown,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hop {
+    pub service: ServiceId,
+    pub name: Arc<str>,
+    /// What the service does or shows, as it follows its name.
+    pub text: String,
+    pub logged_error: Option<Arc<StatedError>>,
+}
+
+/// The result of one trace.
+struct Traced<'a> {
+    /// The symptom's index in the list of problems.
+    group: usize,
+    case: Case<'a>,
+    /// The index of the suspect at which the trace has ended.
+    end: usize,
+    sign: Option<Sign<'a>>,
+}
+
+impl Traced<'_> {
+    fn cause(&self) -> &Service {
+        self.case.suspects[self.end].service
+    }
+
+    fn trace(&self, symptom: &Arc<Problem>) -> Arc<Trace> {
+        let mut hops = self.case.hops_before(self.end);
+        let end = match self.sign {
+            Some(Sign::Broken(_)) => TraceEnd::Problem(self.cause().id.clone()),
+            Some(_) => TraceEnd::Cause,
+            None => TraceEnd::Unknown,
+        };
+        if !matches!(end, TraceEnd::Problem(_)) {
+            hops.push(self.case.last_hop(self.end, self.sign.as_ref()));
+        }
+        Arc::new(Trace { symptom: Arc::clone(symptom), hops, end })
+    }
+
+    /// Returns true if `other` is part of the same incident.
+    fn explains(&self, other: &Self) -> bool {
+        let (own, cause) = (self.cause(), other.cause());
+        let is_release = |t: &Self| matches!(t.sign, Some(Sign::Changed(ChangeKind::Released)));
+        // A deploy often gives a web server and its worker the same image or secret.
+        let is_same_release = is_release(self)
+            && is_release(other)
+            && own.stack == cause.stack
+            && own.last_changes() == cause.last_changes();
+        // A server's new errors are an effect if the trace through its client has overruled them.
+        let is_overruled = self.sign.is_some()
+            && matches!(other.sign, Some(Sign::Logged(_)))
+            && (self.case.suspects.iter().zip(&self.case.errors))
+                .any(|(suspect, errors)| suspect.service.id == cause.id && !errors.is_empty());
+        let is_on_the_way =
+            self.case.hops_before(self.end).iter().any(|hop| hop.service == cause.id);
+        own.id == cause.id || is_same_release || is_overruled || is_on_the_way
+    }
+
+    /// Returns true if the trace adds nothing to what the rule of `symptom` has stated.
+    fn is_redundant(&self, symptom: &Problem) -> bool {
+        let has_found_limit =
+            matches!(self.sign, Some(Sign::Limit(_))) && symptom.family() == Family::Log;
+        let stays_in_service = self.end == 0 && !has_found_limit || self.sign.is_none();
+        !symptom.is_about_requests() && (stays_in_service || symptom.caused_by.is_some())
+    }
+
+    /// Returns true if `problem` reports the measurement that this trace has found.
+    fn is_repeated_by(&self, problem: &Problem) -> bool {
+        match (problem.rule, &problem.subject, &self.sign) {
+            (
+                RuleId::CpuThrottled | RuleId::MemoryNearLimit | RuleId::ErrorsOnOneNode,
+                Subject::Service(id),
+                Some(_),
+            ) => *id == self.cause().id || *id == self.case.symptom.service.id,
+            (
+                RuleId::NodeDiskLow,
+                Subject::Node(node),
+                Some(Sign::Limit(ReachedLimit::Space { .. } | ReachedLimit::Inodes { .. })),
+            ) => {
+                self.case.store.tasks_on(node).any(|t| t.is_live() && t.service == self.cause().id)
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns the problem that states the cause. It keeps the rule of a symptom that isn't a crash.
+    fn cause_problem(&self, symptom: &Arc<Problem>) -> Problem {
+        let (case, cause, sign) = (&self.case, self.cause(), self.sign.as_ref());
+        let trace = self.trace(symptom);
+        let mut finding = case.finding(self.end, sign);
+        finding.since = symptom.own_findings().fold(finding.since, |at, p| at.or_earlier(p.since));
+        finding.logged_error = trace.hops.iter().rev().find_map(|hop| hop.logged_error.clone());
+        match sign {
+            Some(_) => finding.wording.details = Some(symptom.summary()),
+            None => finding.wording.statement = symptom.summary().into(),
+        }
+        let keeps_rule = symptom.is_about_requests() || self.end == 0;
+        let rule = if keeps_rule { symptom.rule } else { RuleId::DependencyFailing };
+        let subject = Subject::Service(cause.id.clone());
+        let mut root = problem(case.store, &subject, rule as usize, &finding);
+        root.preceding_change = case.change_at_onset(cause).map(|c| c.describe(cause, case.store));
+        root.scale_target =
+            case.earlier_replicas(cause, sign).map(|count| (cause.id.clone(), count));
+        root.trace = Some(trace);
+        root
+    }
+}
+
+/// Replaces the symptoms among the grouped `problems` with one problem for each of their causes.
+pub(super) fn trace_symptoms(
+    store: &Store,
+    now: Timestamp,
+    mut problems: Vec<Arc<Problem>>,
+) -> Vec<Arc<Problem>> {
+    if !store.has_searched_logs() {
+        return problems;
+    }
+    problems.order_by(compare_by_impact);
+    let traces = follow_symptoms(store, now, &problems);
+    let parents = find_parents(&traces, &problems);
+
+    let mut effects: BTreeMap<usize, Vec<Arc<Problem>>> = BTreeMap::new();
+    let trace_of = |group| traces.iter().find(|traced| traced.group == group);
+    for group in (0..problems.len()).filter(|group| parents[*group].is_some()) {
+        let trace = trace_of(group).map(|traced| traced.trace(&problems[group]));
+        effects
+            .entry(root_of(group, &parents))
+            .or_default()
+            .extend(flatten(&problems[group], trace));
+    }
+    let roots = problems.iter().enumerate().filter(|(group, _)| parents[*group].is_none());
+    let roots = roots.map(|(group, symptom)| {
+        let (mut root, mut effects) =
+            (Arc::clone(symptom), effects.remove(&group).unwrap_or_default());
+        if let Some(traced) = trace_of(group)
+            && !traced.is_redundant(symptom)
+            && !matches!(traced.sign, Some(Sign::Broken(_)))
+        {
+            root = Arc::new(traced.cause_problem(symptom));
+            effects.extend(flatten(symptom, None));
+        }
+        if !effects.is_empty() {
+            add_effects(Arc::make_mut(&mut root), effects);
+        }
+        root
+    });
+    roots.collect()
+}
+
+/// Traces each symptom. The result that best represents an incident comes first.
+fn follow_symptoms<'a>(
+    store: &'a Store,
+    now: Timestamp,
+    problems: &'a [Arc<Problem>],
+) -> Vec<Traced<'a>> {
+    let symptoms = problems.iter().enumerate();
+    let symptoms =
+        symptoms.filter_map(|(group, problem)| Some((group, Symptom::of(store, problem)?)));
+    let mut traces = Vec::from_iter(symptoms.take(MAX_TRACES).filter_map(|(group, symptom)| {
+        let case = Case::open(store, symptom, now)?;
+        let (end, sign) = case.verdict(problems).unzip();
+        Some(Traced { group, end: end.unwrap_or_else(|| case.deepest_failing()), case, sign })
+    }));
+    traces.order_by_key(|traced| {
+        let is_about_requests =
+            problems[traced.group].with_related().any(Problem::is_about_requests);
+        Reverse((is_about_requests, traced.sign.is_some(), traced.case.suspects[traced.end].depth))
+    });
+    traces
+}
+
+/// Returns the index of the problem that each of `problems` is grouped under.
+fn find_parents(traces: &[Traced<'_>], problems: &[Arc<Problem>]) -> Vec<Option<usize>> {
+    let mut parents = vec![None; problems.len()];
+    let mut attach = |group: usize, parent: usize| {
+        if parents[group].is_none() && root_of(parent, &parents) != group {
+            parents[group] = Some(parent);
+        }
+    };
+    for (position, traced) in traces.iter().enumerate() {
+        // A crash that nothing else explains keeps its own evidence and steps.
+        let is_own_crash = traced.end == 0 && problems[traced.group].cause.is_some();
+        if let Some(Sign::Broken(parent)) = traced.sign {
+            attach(traced.group, parent);
+        } else if let Some(lead) = traces[..position].iter().find(|lead| lead.explains(traced)) {
+            match is_own_crash && lead.cause().id == traced.cause().id {
+                true => attach(lead.group, traced.group),
+                false => attach(traced.group, lead.group),
+            }
+        }
+        let repetitions = (0..problems.len()).filter(|at| traced.is_repeated_by(&problems[*at]));
+        repetitions.for_each(|group| attach(group, traced.group));
+    }
+    parents
+}
+
+/// Returns `group` with its `trace`, followed by its problems that have an identity of their own.
+fn flatten(group: &Problem, trace: Option<Arc<Trace>>) -> Vec<Arc<Problem>> {
+    let mut head = Problem { trace, ..group.clone() };
+    let key = group.key();
+    let others = Vec::from_iter(head.related.extract_if(.., |related| related.key() != key));
+    [vec![Arc::new(head)], others].concat()
+}
