@@ -45,7 +45,7 @@ impl Store {
             AddressUsage { capacity: network.address_capacity(), ..AddressUsage::default() };
         let mut task_nodes: HashSet<&NodeId> = HashSet::new();
         let count_addresses = |task: &Task| {
-            let attachments = task.attachments.iter().filter(|a| a.network == network.id);
+            let attachments = task.held_addresses().iter().filter(|a| a.network == network.id);
             attachments.filter(|a| a.address.is_ipv4()).count() as u64
         };
         for id in services {

@@ -322,9 +322,13 @@ impl Store {
 
     fn record_memory_kill(&mut self, kill: (TaskId, Timestamp)) {
         let Some(evidence) = self.evidence_of_task(&kill.0) else { return };
+        // One kill can cause several events.
+        let is_same_kill = |(task, at): &(TaskId, Timestamp)| {
+            *task == kill.0 && at.age(kill.1).max(kill.1.age(*at)) < Duration::from_secs(1)
+        };
         evidence
             .memory_kills
-            .retain(|known| *known != kill && known.1.age(kill.1) < EVIDENCE_VALIDITY);
+            .retain(|known| !is_same_kill(known) && known.1.age(kill.1) < EVIDENCE_VALIDITY);
         evidence.memory_kills.push(kill);
     }
 
@@ -332,11 +336,15 @@ impl Store {
         self.evidence_to_update(&self.task(task)?.service.clone())
     }
 
-    /// Discards the errors of running tasks, which ends the problems that rest on them.
+    /// Discards the errors and the limits of running tasks, which ends the problems that rest on them.
     pub fn forget_recent_errors(&mut self) {
+        self.dirty.all |= self.has_searched_logs();
         for (service, evidence) in &mut self.evidence {
-            self.dirty.swarm |= evidence.errors.as_ref().is_some_and(has_failing_requests);
-            self.dirty.services.extend(evidence.errors.take().map(|_| service.clone()));
+            let measurements =
+                evidence.vitals.drain(..).count() + evidence.memory_kills.drain(..).count();
+            if evidence.errors.take().is_some() || measurements > 0 {
+                self.dirty.services.insert(service.clone());
+            }
         }
     }
 

@@ -58,6 +58,11 @@ pub struct SiteCheck {
 }
 
 impl SiteCheck {
+    /// Returns a result that has no earlier ones.
+    pub fn new(result: RequestResult, at: Timestamp) -> Self {
+        Self { result, at, is_transient: false, worked_at: None, failing_since: None }
+    }
+
     /// Returns true if the site has turned skep away. Further requests could get the sender banned.
     pub fn was_rejected(&self) -> bool {
         matches!(self.result, Ok(Response { status: 401 | 403 | 429, .. }))

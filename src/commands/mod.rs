@@ -311,11 +311,12 @@ async fn dispatch(cli: Cli, mut file: ConfigFile) -> Result<u8> {
             let (history, credentials) =
                 (history(&file, demo.as_ref()), credential_store(demo.as_ref()));
             let canary_watch = file.rollout.watch.max(tui::MIN_CANARY_WATCH);
-            service::run(choice, history, command, credentials, canary_watch).await
+            service::run(choice, history, command, credentials, canary_watch, &thresholds).await
         }
         Some(CliCommand::Stack { command, .. }) => {
             let canary_watch = file.rollout.watch.max(tui::MIN_CANARY_WATCH);
-            stack::run(choice, command, history(&file, demo.as_ref()), canary_watch).await
+            stack::run(choice, command, history(&file, demo.as_ref()), canary_watch, &thresholds)
+                .await
         }
         Some(CliCommand::Snapshot { json }) => {
             snapshot::run(choice, &history(&file, demo.as_ref()), &thresholds, *json).await

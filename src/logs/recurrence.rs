@@ -82,8 +82,8 @@ impl Recurrence {
     pub fn usual_interval(&self) -> i64 {
         let mut intervals = Vec::from_iter(self.latest.windows(2).map(|pair| pair[1] - pair[0]));
         intervals.sort_unstable();
-        // The upper quartile ignores one pause between two episodes, but not a regular one.
-        intervals.get(intervals.len().saturating_sub(1) * 3 / 4).copied().unwrap_or(0)
+        // One or two long pauses separate episodes. From the third, they are the usual interval.
+        intervals.get(intervals.len().saturating_sub(3)).copied().unwrap_or(0)
     }
 
     fn max_absence(&self) -> i64 {

@@ -417,7 +417,7 @@ async fn large_swarm_has_consistent_stacks_and_networks() {
     assert_eq!(joined, 201);
     let running = store.tasks().filter(|t| !t.state.is_terminal());
     let mut addresses: Vec<_> = running
-        .flat_map(|t| t.attachments.iter().map(|a| (a.network.clone(), a.address)))
+        .flat_map(|t| t.held_addresses().iter().map(|a| (a.network.clone(), a.address)))
         .collect();
     let all = addresses.len();
     addresses.sort();

@@ -115,8 +115,8 @@ fn roll_out(new_log: &Log) -> Driver {
     driver.keys("2/shop_api<enter>u<c-u>shop/api:1.9<enter>");
     driver.respond_with_documents(vec![document("shop/api:1.8", 7)]);
     driver.keys("y");
-    let old_log = [startup(), repeated(USUAL, 3, 10)].concat();
-    assert_eq!(respond(&mut driver, |_| Some(old_log.clone())), 1, "the baseline should be read");
+    let old_log = [startup(), repeated(USUAL, 3, 10), repeated("GET / 200 3ms", 60, 10)].concat();
+    assert_eq!(respond(&mut driver, |_| Some(old_log.clone())), 2, "errors and requests");
     let applied = Outcome::Applied { version: 100, warnings: Vec::new() };
     driver.send(Event::Outcome(document("", 7).target, applied.into()));
 
@@ -127,7 +127,7 @@ fn roll_out(new_log: &Log) -> Driver {
     driver.advance_secs(8);
     driver.send_deltas(c.deltas(2));
     let logs = |log: &TaskLog| Some(if is_new_task(&c, log) { new_log } else { &old_log }.clone());
-    assert_eq!(respond(&mut driver, logs), 1);
+    assert_ne!(respond(&mut driver, logs), 0);
     driver
 }
 
@@ -142,6 +142,21 @@ fn card_of_a_converged_rollout_shows_new_errors_and_offers_a_rollback() {
     let commands = take_commands(&mut driver);
     let is_rollback = |c: &Command| matches!(c, Command::Apply(a) if a.plan().steps[0].change == Change::Rollback);
     assert!(commands.iter().any(is_rollback), "{}", driver.screen(80, 24));
+}
+
+#[test]
+fn card_compares_the_requests_before_and_after_a_rollout() {
+    let mut driver = roll_out(&Vec::new());
+    driver.advance_secs(30);
+    driver.send_deltas(Vec::new());
+    // 5xx responses are new errors too, so only the access log's reader gets them.
+    respond(&mut driver, |log| {
+        Some(repeated("GET / 500 3ms", if log.since.is_some() { 25 } else { 0 }, -38))
+    });
+    driver.advance_secs(1);
+    insta::assert_snapshot!("failed_requests_card_80", driver.screen(80, 24));
+    driver.keys("<c-r>");
+    assert!(driver.documents_request().is_some(), "a rollback should be offered");
 }
 
 #[test]

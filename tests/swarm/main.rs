@@ -32,6 +32,7 @@ mod support;
 mod basics;
 mod calm;
 mod causes;
+mod chains;
 mod cleanup;
 mod compose;
 mod containers;

@@ -193,7 +193,7 @@ pub fn match_docker_inspect(lab: &Lab) {
             let args = ["inspect", "--type", "task", "--format", format, task.id.as_str()];
             let expected = lab.docker(node, &args);
             let actual: Vec<String> =
-                task.attachments.iter().map(|a| format!("{}/24", a.address)).collect();
+                task.held_addresses().iter().map(|a| format!("{}/24", a.address)).collect();
             assert_eq!(actual.join(" "), expected.trim());
         }
         let back = store.networks().find(|n| &*n.name == "shop_back").unwrap();

@@ -1,10 +1,10 @@
 //! The list of scenarios. Each creates the services that it needs, so their order doesn't matter.
 
 use super::{
-    basics, calm, causes, cleanup, compose, containers, crashes, differential, drain_restarts,
-    drift_override, form, forward, hostile, hosts, lab::Lab, log_search, logs, maintenance,
-    monitor, networks, node_reach, nodes, notation, objects, plans, production, proxy, quorum,
-    reach, registry, releases, rollouts, rotation, sent, service_commands, shell, stacks,
+    basics, calm, causes, chains, cleanup, compose, containers, crashes, differential,
+    drain_restarts, drift_override, form, forward, hostile, hosts, lab::Lab, log_search, logs,
+    maintenance, monitor, networks, node_reach, nodes, notation, objects, plans, production, proxy,
+    quorum, reach, registry, releases, rollouts, rotation, sent, service_commands, shell, stacks,
     swarm_page, tasks, triage, usage, versions, virtual_machine, volumes, writes,
 };
 
@@ -141,6 +141,10 @@ pub const REGULAR: &[Scenario] = &[
     ),
     shared("read-only mode rejects all changes", basics::read_only_rejects_changes),
     shared("registry: pins and updates a private image", registry::updates_private_image),
+    shared(
+        "chains: a site shows the bad release and the hang of its server",
+        chains::bad_release_and_hang_of_a_server_are_found_by_its_site,
+    ),
     shared(
         "releases: --verify rolls back a deploy that logs new errors",
         releases::bad_deploy_is_rolled_back,

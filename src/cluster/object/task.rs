@@ -92,7 +92,7 @@ pub struct Task {
     pub exit_code: Option<i64>,
     /// The job iteration that the task belongs to. Used only for jobs.
     pub job_iteration: u64,
-    /// The task's network addresses, which are released when it stops.
+    /// The task's network addresses. A task that has ended still lists those that it had.
     pub attachments: Box<[Attachment]>,
     /// The task's spec, shared by all tasks that were created from the same template.
     pub spec: Arc<TaskSpec>,
@@ -163,6 +163,11 @@ pub enum TaskHealthCheck {
 pub type SlotKey<'t> = (u64, Option<&'t NodeId>);
 
 impl Task {
+    /// Returns the addresses that the task holds. It releases them when it ends.
+    pub fn held_addresses(&self) -> &[Attachment] {
+        if self.state.is_terminal() { &[] } else { &self.attachments }
+    }
+
     /// Returns true if the orchestrator wants the task to be alive. A job's task has the desired
     /// state `complete` from the start (measured on 20.10), so it counts until it finishes.
     pub fn is_wanted(&self) -> bool {

@@ -75,7 +75,7 @@ impl Node {
 impl Task {
     /// Returns the task's first address on `network`.
     pub fn address_on(&self, network: &NetworkId) -> Option<IpAddr> {
-        self.attachments.iter().find(|a| a.network == *network).map(|a| a.address)
+        self.held_addresses().iter().find(|a| a.network == *network).map(|a| a.address)
     }
 }
 

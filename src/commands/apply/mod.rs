@@ -1,6 +1,7 @@
 //! The steps that the commands that write have in common: select one cluster, check that it is
 //! writable, print the plan, confirm it, apply it and follow it to the end.
 
+mod blame;
 mod confirm;
 mod failures;
 mod input;
@@ -256,6 +257,8 @@ impl PlanApplier {
         // A lost connection says nothing about the release, so it must not cause a rollback.
         let outcome = outcome.unwrap_or_else(|error| verify::unverified(&format!("{error:#}")));
         print_failures(&self.cluster, &verifier.failed_tasks).await;
+        let outcome =
+            self.signals.or_exit(verifier.explain(outcome, (&self.cluster, &self.history))).await?;
         if outcome == ApplyOutcome::Failed {
             // The verification has reported the closed ports.
             self.runner.converged_store = None;

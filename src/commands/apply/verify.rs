@@ -1,19 +1,25 @@
 //! `--verify`: reads the state of services before a write, and watches them after they converge.
 
-use std::{ops::RangeInclusive, time::Duration};
+use std::{collections::BTreeSet, ops::RangeInclusive, time::Duration};
 
 use anyhow::{Result, bail};
 
 use super::{
-    ApplyOutcome, NOT_APPLIED, failures::FailedTask, progress::ProgressLog, session::Session,
+    ApplyOutcome, NOT_APPLIED, blame, failures::FailedTask, progress::ProgressLog, session::Session,
 };
 use crate::{
     action::plan::Step,
     cluster::{Service, ServiceId, Store, Timestamp},
     commands::shared::output::print_notices,
+    connect::ClusterTarget,
     session::{Command, Driver, Event, SessionConfig, Token},
+    state::History,
     text::{format_duration_exact, name_list, pluralize},
-    triage::errors::{ReleaseCheck, ReleaseFault, ReleaseWatch},
+    triage::{
+        Thresholds,
+        errors::{ReleaseCheck, ReleaseFault, ReleaseWatch, RequestFault, RequestWatch},
+        evidence::BACKGROUND_TIME_LIMIT,
+    },
 };
 
 /// How long to wait for the task list, and for the reads before the write and after the period.
@@ -23,10 +29,17 @@ const RETRY_WINDOW: Duration = Duration::from_secs(3_600);
 /// The maximum number of faults, and of passing errors, that are printed for a service.
 const MAX_PRINTED: usize = 5;
 
+/// Marks the queries for access logs, to tell their results from those for new errors.
+const ACCESS_LOGS: Token = Token(1);
+
 /// Verifies the services of one command.
 pub(in crate::commands) struct Verifier {
     duration: Duration,
+    thresholds: Thresholds,
     checks: Vec<ReleaseCheck>,
+    requests: RequestWatch,
+    /// The services in which a fault was found.
+    failing: BTreeSet<ServiceId>,
     /// The period of the verification, once it has started.
     period: Option<RangeInclusive<Timestamp>>,
     /// The new tasks that failed.
@@ -35,12 +48,14 @@ pub(in crate::commands) struct Verifier {
 }
 
 impl Verifier {
-    pub fn new(duration: Duration) -> Self {
-        let log = ProgressLog::default();
-        Self { duration, checks: Vec::new(), period: None, failed_tasks: Vec::new(), log }
+    pub fn new(duration: Duration, thresholds: &Thresholds) -> Self {
+        let (checks, failing, period, failed_tasks, log) = Default::default();
+        let (requests, thresholds) =
+            (RequestWatch::new(thresholds.site_requests), thresholds.clone());
+        Self { duration, thresholds, checks, requests, failing, period, failed_tasks, log }
     }
 
-    /// Reads the errors and the open ports of the services that `steps` are about to change.
+    /// Reads the errors, the ports and the requests of the services that `steps` are about to change.
     pub(super) async fn read_baselines(
         &mut self,
         config: SessionConfig,
@@ -65,9 +80,14 @@ impl Verifier {
             queries.extend(check.next_socket_query(store, now, now));
             self.checks.push(check);
         }
+        self.requests.add(self.changed(), store, now);
+        session.send(Command::ReadErrors(ACCESS_LOGS, self.requests.next_queries(store, now, now)));
         session.send(Command::ReadErrors(Token::default(), errors));
         session.send(Command::ReadSockets { token: Token::default(), queries, waits: false });
-        while self.checks.iter().any(ReleaseCheck::is_reading) {
+        while self.checks.iter().any(ReleaseCheck::is_reading) || !self.requests.has_baseline() {
+            self.request_sites(&session.store, session.now())
+                .into_iter()
+                .for_each(|c| session.send(c));
             if now.age(session.now()) > READ_TIMEOUT {
                 bail!("{NOT_APPLIED}: timed out reading the current logs for --verify");
             }
@@ -106,6 +126,7 @@ impl Verifier {
             return Ok(ApplyOutcome::Converged);
         }
         self.checks.iter_mut().for_each(|check| check.start(converged.unwrap_or(store)));
+        self.requests.start(self.changed(), store, now);
         let period = now..=now.saturating_add(self.duration);
         self.period = Some(period.clone());
         let names = name_list(self.checks.iter().map(|check| &*check.name));
@@ -120,6 +141,33 @@ impl Verifier {
                 return Ok(outcome);
             }
         }
+    }
+
+    /// Prints the chain behind any faults. A release is not rolled back for a cause outside it.
+    pub(super) async fn explain(
+        &mut self,
+        outcome: ApplyOutcome,
+        cluster: (&ClusterTarget, &History),
+    ) -> ApplyOutcome {
+        if self.failing.is_empty() {
+            return outcome;
+        }
+        let blame =
+            blame::investigate(cluster, &self.thresholds, &self.failing, &self.changed()).await;
+        blame.lines.iter().for_each(|line| self.log.print_line(line));
+        match blame.is_release_innocent && outcome == ApplyOutcome::Failed {
+            true => unverified("the cause lies outside it, so it stays in place. See skep why."),
+            false => outcome,
+        }
+    }
+
+    fn changed(&self) -> BTreeSet<ServiceId> {
+        self.checks.iter().map(|check| check.watch.service.clone()).collect()
+    }
+
+    fn request_sites(&mut self, store: &Store, now: Timestamp) -> Option<Command> {
+        let requests = self.requests.next_requests(store, now);
+        (!requests.is_empty()).then_some(Command::Collect(requests, BACKGROUND_TIME_LIMIT))
     }
 
     fn has_check(&self, service: &ServiceId) -> bool {
@@ -142,6 +190,11 @@ impl Verifier {
     /// Waits briefly for an event, and passes any result to its check.
     async fn receive(&mut self, session: &mut Session) -> Result<()> {
         match session.next_event(self).await? {
+            Some(Event::Evidence(collected)) => {
+                let ((_, delta), now) = (*collected, session.now());
+                delta.into_iter().for_each(|delta| session.store.apply(delta, now));
+            }
+            Some(Event::Errors(ACCESS_LOGS, result)) => self.requests.record_log(*result),
             Some(Event::Errors(_, result)) => {
                 if let Some(check) = self.check_mut(&result.service) {
                     check.watch.record(*result, session.now());
@@ -174,7 +227,12 @@ impl Verifier {
         if let Some(check) = self.checks.iter().find(|check| check.watch.is_superseded(store)) {
             return Some(unverified(&format!("{} was changed or removed meanwhile", check.name)));
         }
-        if self.report_faults(store, period) {
+        let middle = period.start().saturating_add(self.duration / 2);
+        let request_faults = self.requests.faults(store, middle);
+        if self.report_faults(store, period)
+            || request_faults.iter().any(RequestFault::justifies_rollback)
+        {
+            self.report_request_faults(&request_faults);
             return Some(ApplyOutcome::Failed);
         }
         let end = *period.end();
@@ -182,22 +240,41 @@ impl Verifier {
             .checks
             .iter()
             .all(|check| store.tasks_listed_at(&check.watch.service) >= Some(end));
-        let is_complete = self.checks.iter().all(|check| check.is_complete(store, end));
+        let is_complete = self.checks.iter().all(|check| check.is_complete(store, end))
+            && self.requests.is_complete(end);
         if !(are_tasks_current && is_complete) && end.age(now) < READ_TIMEOUT {
             return None;
         }
         if !are_tasks_current {
             return Some(unverified("no manager has listed the tasks since the period ended"));
         }
+        if !request_faults.is_empty() {
+            self.report_request_faults(&request_faults);
+            return Some(unverified("it stays in place, because it may not be the cause"));
+        }
+        for check in &self.checks {
+            if let Some((error, gap)) = check.unjudged_error(period) {
+                let (name, line) = (&check.name, error.stated().line);
+                self.log.print_line(&format!("✗ {name}: error, {} times: {line}", error.count));
+                return Some(unverified(&format!("this error may be new, but {gap}")));
+            }
+        }
         Some(self.report_coverage(store, end))
+    }
+
+    fn report_request_faults(&mut self, faults: &[RequestFault]) {
+        faults
+            .iter()
+            .take(MAX_PRINTED)
+            .for_each(|fault| self.log.print_line(&format!("✗ {fault}")));
+        self.failing.extend(faults.iter().map(|fault| fault.service.clone()));
     }
 
     /// Prints the faults, and returns true if there are any.
     fn report_faults(&mut self, store: &Store, period: &RangeInclusive<Timestamp>) -> bool {
-        let mut has_faults = false;
         for check in &self.checks {
             for fault in check.faults(store, period).into_iter().take(MAX_PRINTED) {
-                has_faults = true;
+                self.failing.insert(check.watch.service.clone());
                 self.log.print_line(&format!("✗ {}: {fault}", check.name));
                 if let ReleaseFault::TaskFailed { task, .. } = fault {
                     self.failed_tasks.extend(
@@ -206,22 +283,13 @@ impl Verifier {
                 }
             }
         }
-        has_faults
+        !self.failing.is_empty()
     }
 
     /// Prints what was checked and what was not, for a release without faults.
     fn report_coverage(&mut self, store: &Store, end: Timestamp) -> ApplyOutcome {
         for check in &self.checks {
-            let (name, (logs, ports)) = (&check.name, check.read_counts(end));
-            if logs + ports > 0 {
-                let (logs, ports) =
-                    (pluralize(logs, "log", "logs"), pluralize(ports, "port", "ports"));
-                self.log.print_line(&format!("✓ {name}: verified, {logs} and {ports} read"));
-            } else if !check.has_anything_to_read(store) {
-                print_notices(&[format!(
-                    "{name}: nothing to verify, as it has no new task and no port"
-                )]);
-            }
+            let name = &check.name;
             let passing =
                 check.final_report(end).into_iter().flat_map(|report| report.new_errors());
             for error in passing.take(MAX_PRINTED) {
@@ -235,11 +303,33 @@ impl Verifier {
                 print_notices(&[format!("{name}: not checked: {gap}")]);
             }
         }
-        let has_read = self.checks.iter().any(|check| check.read_counts(end) != (0, 0));
-        if !has_read && self.checks.iter().any(|check| check.has_anything_to_read(store)) {
-            return unverified("no log and no port could be read");
+        for gap in self.requests.gaps(end).into_iter().take(MAX_PRINTED) {
+            print_notices(&[format!("not compared: {gap}")]);
         }
+        let mut compared = self.requests.comparisons(end);
+        let has_read = !compared.is_empty()
+            || self.checks.iter().any(|check| check.read_counts(end) != (0, 0));
+        if !has_read && self.checks.iter().any(|check| check.has_anything_to_read(store)) {
+            return unverified("no site, log or port could be read");
+        }
+        compared.extend(self.log_comparison(end).map(str::to_owned));
+        let names = name_list(self.checks.iter().map(|check| &*check.name));
+        let has_ports = self.checks.iter().any(|check| check.read_counts(end).1 > 0);
+        let watched = if has_ports { "the tasks and their ports" } else { "the tasks" };
+        self.log.print_line(&match compared.is_empty() {
+            true => format!("✓ {names}: only {watched} were watched, as there was no site, request or log line to compare"),
+            false => format!("✓ {names}: verified: {}", compared.join(", ")),
+        });
         ApplyOutcome::Converged
+    }
+
+    /// Returns the result for the new tasks' logs, unless they had no line that could be judged.
+    fn log_comparison(&self, end: Timestamp) -> Option<&'static str> {
+        let reports = self.checks.iter().filter_map(|check| check.final_report(end));
+        let judged =
+            reports.filter(|report| report.oldest.is_some() && report.novelty_gap().is_none());
+        let has_new_errors = judged.map(|report| report.new_errors().next().is_some()).max()?;
+        Some(if has_new_errors { "no lasting new errors" } else { "no new errors" })
     }
 }
 
@@ -251,6 +341,16 @@ pub(super) fn unverified(reason: &str) -> ApplyOutcome {
 impl Driver for Verifier {
     fn advance(&mut self, store: Option<&Store>, now: Timestamp) -> Option<Command> {
         let (store, end, token) = (store?, *self.period.as_ref()?.end(), Token::default());
+        if let Some(command) = self.request_sites(store, now) {
+            return Some(command);
+        }
+        // While a site is undecided, its proxy may still be catching up.
+        if self.requests.are_sites_decided(end) {
+            let queries = self.requests.next_queries(store, end, now);
+            if !queries.is_empty() {
+                return Some(Command::ReadErrors(ACCESS_LOGS, queries));
+            }
+        }
         let checks = self.checks.iter_mut();
         let queries = Vec::from_iter(checks.filter_map(|c| c.next_socket_query(store, now, end)));
         if !queries.is_empty() {

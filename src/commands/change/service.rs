@@ -20,6 +20,7 @@ use crate::{
     },
     connect::{ClusterSelection, CredentialStore},
     state::History,
+    triage::Thresholds,
 };
 
 /// The length of the IDs that listings print. A shorter prefix could be a mistyped name.
@@ -32,6 +33,7 @@ pub async fn run(
     command: &ServiceCommand,
     credentials: CredentialStore,
     canary_watch: Duration,
+    thresholds: &Thresholds,
 ) -> Result<u8> {
     let cluster = |choice: ClusterSelection| {
         print_notices(&choice.notices);
@@ -55,8 +57,15 @@ pub async fn run(
             return rollout::scale(cluster(choice)?, history, counts, rollout).await;
         }
         ServiceCommand::Update(args) => {
-            return rollout::update(cluster(choice)?, history, args, credentials, canary_watch)
-                .await;
+            return rollout::update(
+                cluster(choice)?,
+                history,
+                args,
+                credentials,
+                canary_watch,
+                thresholds,
+            )
+            .await;
         }
         ServiceCommand::Rollback { name, rollout } => {
             return rollout::rollback(cluster(choice)?, history, name, rollout).await;

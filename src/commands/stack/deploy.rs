@@ -24,6 +24,7 @@ use crate::{
     state::{DISK, DeployedFiles, History, Record},
     terminal::Interrupted,
     text::parse_ago,
+    triage::Thresholds,
 };
 
 /// The maximum number of plans per deploy. Each conflict with a concurrent change needs a new plan.
@@ -36,12 +37,13 @@ pub(super) async fn run(
     options: &DeployArgs,
     canary_duration: Option<Duration>,
     history: History,
+    thresholds: &Thresholds,
 ) -> Result<u8> {
     let wait = wait_options(options, canary_duration).exit_code(USAGE)?;
     let request = request(files).await?;
     let versions = history.versions.clone();
     let mut applier = PlanApplier::with_wait(cluster.clone(), history, options.confirm, wait)?;
-    applier.verifier = options.verify.map(Verifier::new);
+    applier.verifier = options.verify.map(|period| Verifier::new(period, thresholds));
     let mut deployer = Deployer::new(applier, DeployKind::Deploy);
     deployer.files = request.deployed_files(files.canary);
     let make_plan = async || {

@@ -37,6 +37,7 @@ use crate::{
     session::{StackRequest, with_sent_credentials},
     state::{History, SpecHistory},
     terminal::ExitSignals,
+    triage::Thresholds,
 };
 
 /// The exit code for "there are changes", as in `terraform plan -detailed-exitcode`.
@@ -55,6 +56,7 @@ pub(super) async fn run(
     command: &StackCommand,
     history: History,
     canary_duration: Duration,
+    thresholds: &Thresholds,
 ) -> Result<u8> {
     print_notices(&choice.notices);
     let cluster = single_cluster(choice.clusters, "stack")?;
@@ -85,8 +87,15 @@ pub(super) async fn run(
             })
         }
         StackCommand::Deploy { files, options } => {
-            deploy::run(cluster, files, options, files.canary.then_some(canary_duration), history)
-                .await
+            deploy::run(
+                cluster,
+                files,
+                options,
+                files.canary.then_some(canary_duration),
+                history,
+                thresholds,
+            )
+            .await
         }
         StackCommand::Drift { name, json, yaml } => {
             drift::run(&cluster, name.as_deref(), *json, *yaml, &history.versions).await

@@ -131,10 +131,6 @@ fn task(
     let state = TaskState::from_api(&wire.status.state);
     let container = wire.status.container_status.as_ref();
     let exit_code = container.filter(|_| state.is_terminal()).map(|c| c.exit_code);
-    // A finished task has released its addresses, although the engine still lists them.
-    if state.is_terminal() {
-        attached.clear();
-    }
     interner.text_bytes += size_of_val(attached.as_slice());
     Ok(Task {
         attachments: attached.drain(..).collect(),
@@ -246,6 +242,14 @@ mod tests {
         assert_eq!(tasks.len(), attachment_lists.len(), "{json}");
         let format_attachment = |a: &Attachment| format!("{} {}", a.network.as_str(), a.address);
         tasks.iter().map(|task| task.attachments.iter().map(format_attachment).collect()).collect()
+    }
+
+    #[test]
+    fn ended_task_remembers_the_address_that_it_has_released() {
+        let json = br#"[{"ID":"t","Status":{"State":"shutdown"},
+            "NetworksAttachments":[{"Network":{"ID":"n"},"Addresses":["10.0.1.5/24"]}]}]"#;
+        let tasks = TaskReader::default().feed(json).expect("a list");
+        assert_eq!((tasks[0].attachments.len(), tasks[0].held_addresses().len()), (1, 0));
     }
 
     #[test]

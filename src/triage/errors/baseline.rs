@@ -31,8 +31,6 @@ pub enum BaselineGap {
     Gone,
     /// The old tasks failed or were replaced at once.
     NeverRan,
-    /// Log rotation has deleted part of the last hour.
-    Rotated,
     /// Log rotation has deleted the startup. Errors after the startup can still be judged.
     NoStartup,
     TooManyErrors,
@@ -48,7 +46,6 @@ impl fmt::Display for BaselineGap {
             Self::NewService => write!(f, "the service has no previous spec"),
             Self::Gone => write!(f, "the logs of the old tasks are gone"),
             Self::NeverRan => write!(f, "the old tasks did not stay up"),
-            Self::Rotated => write!(f, "the logs of the old tasks start late and may be rotated"),
             Self::NoStartup => write!(f, "the logs of the old tasks lack their first minute"),
             Self::TooManyErrors => {
                 write!(f, "the old tasks logged over {MAX_GROUPS} different errors")
@@ -63,8 +60,6 @@ impl fmt::Display for BaselineGap {
 pub(super) struct Requirement {
     /// A log that starts later has lost its startup.
     pub first_line_by: Timestamp,
-    /// The start of the task's last hour.
-    pub last_hour: Timestamp,
     pub has_stopped: bool,
 }
 
@@ -150,8 +145,7 @@ impl Requirement {
             // A manager responds with an empty log for a container that has been removed.
             None => self.has_stopped.then_some(BaselineGap::Gone),
             Some(oldest) if oldest <= self.first_line_by => None,
-            Some(oldest) if oldest <= self.last_hour => Some(BaselineGap::NoStartup),
-            Some(_) => Some(BaselineGap::Rotated),
+            Some(_) => Some(BaselineGap::NoStartup),
         }
     }
 }

@@ -26,9 +26,6 @@ const MIN_BASELINE_UPTIME: Duration = Duration::from_secs(5);
 const START_DELAY: Duration = Duration::from_secs(15);
 /// A log whose first line is this much later than its task's start is assumed to be rotated.
 const MAX_INITIAL_SILENCE: Duration = Duration::from_secs(60);
-/// Replaces [`MAX_INITIAL_SILENCE`] if the spec limits the log's size, which may be tiny.
-const MAX_INITIAL_SILENCE_IF_LIMITED: Duration = Duration::from_secs(3);
-
 /// A period of one task's log, and the facts about the task that its errors are judged by.
 #[derive(Clone, Debug)]
 pub struct TaskLog {
@@ -189,14 +186,13 @@ impl ErrorQuery {
             return;
         }
 
-        let silence = max_initial_silence(service);
         for task in old_tasks {
             let log = TaskLog::new(task, store);
             let last_hour = Since::Ago(LAST_HOUR).resolve(end_of(task, now));
-            let first_line_by = log.started_at.saturating_add(silence);
+            let first_line_by = log.started_at.saturating_add(MAX_INITIAL_SILENCE);
             let has_stopped = task.state.is_terminal();
             let requirement =
-                is_required(task).then_some(Requirement { first_line_by, last_hour, has_stopped });
+                is_required(task).then_some(Requirement { first_line_by, has_stopped });
             let log = TaskLog { requirement, ..log };
             let startup_end = first_line_by.saturating_add(STARTUP);
             if startup_end < last_hour {
@@ -276,9 +272,4 @@ fn tasks_before_undone_rollout<'s>(
             task.created < rollout_started_at && !reached_slots.contains(&task.slot_key())
         })
         .collect()
-}
-
-fn max_initial_silence(service: &Service) -> Duration {
-    let is_limited = service.log_option("max-size").is_some();
-    if is_limited { MAX_INITIAL_SILENCE_IF_LIMITED } else { MAX_INITIAL_SILENCE }
 }

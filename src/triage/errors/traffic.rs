@@ -1,6 +1,6 @@
 //! Judges the requests in the access logs of a service: whether they are failing, and since when.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, fmt};
 
 use crate::{
     cluster::{FailingRequests, Timestamp},
@@ -24,6 +24,19 @@ pub struct Traffic {
     /// The paths that have succeeded at least once. Scanners ask for the others.
     usual_paths: HashSet<u64>,
     is_truncated: bool,
+}
+
+/// The number of requests, and of those that got a 5xx status.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RequestCounts {
+    pub failed: usize,
+    pub total: usize,
+}
+
+impl fmt::Display for RequestCounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} of {}", self.failed, self.total)
+    }
 }
 
 fn has_succeeded(request: &LoggedRequest) -> bool {
@@ -65,6 +78,45 @@ impl Traffic {
         let all =
             last_episode(&self.requests, has_failed, now).filter(FailingRequests::is_majority)?;
         (!self.has_success_since(all.first.nanos())).then_some(all)
+    }
+
+    /// Returns the requests for the paths that have succeeded, here or in `other`.
+    fn usual_requests<'t>(&'t self, other: &'t Self) -> impl Iterator<Item = &'t LoggedRequest> {
+        self.requests
+            .iter()
+            .filter(move |r| [self, other].iter().any(|log| log.usual_paths.contains(&r.path)))
+    }
+
+    /// Counts the requests for the paths that have succeeded, here or in `other`.
+    pub(super) fn counts(&self, other: &Self) -> RequestCounts {
+        let failed = self.usual_requests(other).filter(|request| has_failed(request)).count();
+        RequestCounts { failed, total: self.usual_requests(other).count() }
+    }
+
+    /// Returns the counts of `earlier` and of this log, if clearly more requests fail from `start` on.
+    pub(super) fn rise_over(
+        &self,
+        earlier: &Self,
+        start: Timestamp,
+    ) -> Option<(RequestCounts, RequestCounts)> {
+        const MIN_LATE_FAILURES: usize = 3;
+        const MIN_RISE: f64 = 0.02;
+        let late = Vec::from_iter(self.usual_requests(earlier).filter(|r| r.at >= start.nanos()));
+        let failures = Vec::from_iter((0..late.len()).filter(|at| has_failed(late[*at])));
+        // The gap of a stop-first update ends with a series of successes.
+        let has_ended =
+            odds_of_series(late.len() - failures.last()? - 1, &failures) < MAX_COINCIDENCE;
+
+        // A release is often an attempt to end an outage, which is then the state to compare with.
+        let outage = earlier.failures(Timestamp::from_nanos(earlier.requests.last()?.at));
+        let before = outage
+            .map_or(earlier.counts(self), |o| RequestCounts { failed: o.failed, total: o.total });
+        // One added failure keeps a short baseline from making failures seem impossible.
+        let expected = (before.failed + 1) as f64 / (before.total + 2) as f64 * late.len() as f64;
+        let margin = (3.0 * expected.sqrt()).max(expected).max(MIN_RISE * late.len() as f64);
+        let has_risen =
+            failures.len() >= MIN_LATE_FAILURES && failures.len() as f64 > expected + margin;
+        (has_risen && !has_ended).then(|| (before, self.counts(earlier)))
     }
 
     pub fn home_served_at(&self) -> Option<Timestamp> {

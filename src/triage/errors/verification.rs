@@ -1,20 +1,21 @@
 //! Decides whether a release that has converged also works, from its tasks, ports and errors.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     fmt,
     ops::RangeInclusive,
     sync::Arc,
     time::Duration,
 };
 
-use super::{LoggedError, ReleaseWatch, ServiceErrors, query::has_log};
+use super::{BaselineGap, LoggedError, Novelty, ReleaseWatch, ServiceErrors, query::has_log};
 use crate::{
     cluster::{
-        ListenFault, Service, SocketCheck, SocketQuery, Store, Task, TaskId, Timestamp,
+        ListenFault, Service, ServiceId, SocketCheck, SocketQuery, Store, Task, TaskId, Timestamp,
         exited_prematurely,
     },
     text::pluralize,
+    triage::{CauseEdge, Family, Problem, ServerFault, TraceEnd},
 };
 
 /// The interval between reads of the sockets, until every port is open.
@@ -183,6 +184,23 @@ impl ReleaseCheck {
         faults
     }
 
+    /// Returns an error that keeps occurring and may be new, because the old logs have been lost.
+    pub fn unjudged_error(
+        &self,
+        period: &RangeInclusive<Timestamp>,
+    ) -> Option<(&LoggedError, &BaselineGap)> {
+        let report = self.final_report(*period.end())?;
+        let gap = report
+            .novelty_gap()
+            .filter(|gap| !matches!(gap, BaselineGap::NewService | BaselineGap::NeverRan))?;
+        let error = report.errors.iter().find(|error| {
+            error.novelty == Novelty::Unknown
+                && error.keeps_occurring(period)
+                && !report.traffic.is_caused_by_scanners(&error.recurrence)
+        })?;
+        self.watch.has_old_tasks().then_some((error, gap))
+    }
+
     fn was_served(&self, address: &str, port: u32) -> bool {
         self.served_before.iter().any(|before| before.0 == address || before.1 == port)
     }
@@ -245,4 +263,34 @@ impl ReleaseCheck {
         }
         gaps
     }
+}
+
+/// Returns true if `problems` trace the trouble of `service` to something other than the `changed`
+/// services. A rollback would not help then.
+pub fn has_outside_cause(
+    problems: &[Arc<Problem>],
+    service: &ServiceId,
+    changed: &BTreeSet<ServiceId>,
+) -> bool {
+    let is_effect = |problem: &Problem| {
+        problem.subject.service() == Some(service)
+            && (problem.caused_by.is_some()
+                || problem.is_about_requests()
+                || problem.family() == Family::Log)
+    };
+    let is_outside = |root: &Problem| {
+        let is_unchanged = root.subject.service().is_none_or(|id| !changed.contains(id));
+        match (&root.trace, &root.caused_by) {
+            (Some(trace), _) => trace.end == TraceEnd::Cause && is_unchanged,
+            (None, Some(CauseEdge::Server(_, ServerFault::NotListening(_)))) => false,
+            (None, Some(CauseEdge::Server(server, _))) => !changed.contains(server),
+            // Either side can have broken a route or a connection.
+            (None, _) => {
+                is_unchanged
+                    && !matches!(root.family(), Family::Log | Family::Request | Family::Wiring)
+            }
+        }
+    };
+    let open = problems.iter().filter(|root| root.resolved_at.is_none());
+    open.filter(|root| root.with_related().any(is_effect)).any(|root| is_outside(root))
 }

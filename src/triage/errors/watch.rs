@@ -82,6 +82,10 @@ impl ReleaseWatch {
         store.service(&self.service).is_none_or(is_replaced)
     }
 
+    pub(super) fn has_old_tasks(&self) -> bool {
+        !self.old_tasks.is_empty()
+    }
+
     pub fn is_reading(&self) -> bool {
         self.queried_at.is_some()
     }

@@ -22,7 +22,7 @@ pub struct SiteQuery {
 
 impl SiteQuery {
     /// Returns the query, or `None` if no node is known to accept the site's connections.
-    fn new(site: &Site, store: &Store) -> Option<Self> {
+    pub(in crate::triage) fn new(site: &Site, store: &Store) -> Option<Self> {
         let entry = site.entry.as_ref()?;
         let node = store.entry_node(&entry.front, &entry.port)?;
         if entry.port.mode != PublishMode::Host && store.lacks_ipvs(&node.id) {

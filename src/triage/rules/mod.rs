@@ -88,7 +88,7 @@ rules! {
     UpdateEndless = "update-endless", Update, Critical, Symptom, 68, Service(update::continuing_despite_failures), "an update with failure action continue is running or has completed, but all new tasks fail";
     UpdateStuck = "update-stuck", Update, Warning, Symptom, 62, Service(update::stuck), "an update is stuck because its new task has an error or can't be scheduled, for example next to the old task with start-first";
     DiskFull = "disk-full", Node, Warning, Standalone, 61, Node(nodes::disk_full), "tasks are failing because their node is out of disk space";
-    NodeStalled = "node-stalled", Node, Warning, Standalone, 61, Node(stuck::node_stalled), "a node is ready, but the new tasks of several services are stuck on it";
+    NodeStalled = "node-stalled", Log, Warning, Standalone, 61, Node(stuck::node_stalled), "a node is ready, but the new tasks of several services are stuck on it";
     NameAmbiguous = "name-ambiguous", Wiring, Warning, Standalone, 60, Shared(wiring::name_ambiguous), "a host name that a service uses resolves to several services, or to another stack's instead of its own";
     RouteDegraded = "route-degraded", Wiring, Warning, Standalone, 60, Shared(wiring::route_degraded), "some requests to a site fail or reach another service, or its certificate resolver does not exist";
     ServiceBelow = "service-below", Shortage, Warning, Symptom, 60, Service(service::below), "a service has fewer running tasks than desired";

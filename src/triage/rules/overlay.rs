@@ -78,7 +78,7 @@ fn overlay_tasks<'a>(cx: &Context<'a>, node: &Node) -> Vec<&'a Task> {
     let store = cx.store;
     let is_on_overlay = |task: &Task| {
         let mut networks =
-            task.attachments.iter().filter_map(|a| store.network(a.network.as_str()));
+            task.held_addresses().iter().filter_map(|a| store.network(a.network.as_str()));
         networks.any(|network| network.is_overlay())
     };
     store.tasks_on(&node.id).filter(|task| store.is_serving(task) && is_on_overlay(task)).collect()

@@ -153,6 +153,10 @@ pub fn node_stalled(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     if services.len() < 2 || node.state != NodeState::Ready || store.leaderless().is_some() {
         return None;
     }
+    // The services already have alerts, so only a full investigation adds this explanation.
+    if !store.has_searched_logs() {
+        return None;
+    }
     let since = stuck.iter().filter_map(|task| task.since).min();
     let has_started_others =
         store.tasks_on(&node.id).any(|t| t.state == TaskState::Running && t.since > since);

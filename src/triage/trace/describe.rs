@@ -28,7 +28,8 @@ impl Case<'_> {
             let verb = if server.is_guess { "shares a network with" } else { "connects to" };
             let mut hop = self.hop(client, format!("{verb} {}{port}", server.service.name));
             let complaint = self.complaints_about(index).next().cloned().map(Arc::new);
-            hop.logged_error = complaint.or(hop.logged_error);
+            // A stuck client logs its own timeouts and kills, which distract from the server.
+            hop.logged_error = complaint.or(hop.logged_error.filter(|_| !self.symptom.is_stall));
             hops.insert(0, hop);
             index = client;
         }

@@ -88,6 +88,12 @@ impl Traced<'_> {
         Arc::new(Trace { symptom: Arc::clone(symptom), hops, end })
     }
 
+    fn passes_through(&self, service: &ServiceId) -> bool {
+        let suspects = &self.case.suspects;
+        std::iter::successors(suspects.get(self.end), |hop| suspects.get(hop.client?))
+            .any(|hop| hop.service.id == *service)
+    }
+
     /// Returns true if `other` is part of the same incident.
     fn explains(&self, other: &Self) -> bool {
         let (own, cause) = (self.cause(), other.cause());
@@ -102,9 +108,7 @@ impl Traced<'_> {
             && matches!(other.sign, Some(Sign::Logged(_)))
             && (self.case.suspects.iter().zip(&self.case.errors))
                 .any(|(suspect, errors)| suspect.service.id == cause.id && !errors.is_empty());
-        let is_on_the_way =
-            self.case.hops_before(self.end).iter().any(|hop| hop.service == cause.id);
-        own.id == cause.id || is_same_release || is_overruled || is_on_the_way
+        self.passes_through(&cause.id) || is_same_release || is_overruled
     }
 
     /// Returns true if the trace adds nothing to what the rule of `symptom` has stated.
@@ -122,7 +126,7 @@ impl Traced<'_> {
                 RuleId::CpuThrottled | RuleId::MemoryNearLimit | RuleId::ErrorsOnOneNode,
                 Subject::Service(id),
                 Some(_),
-            ) => *id == self.cause().id || *id == self.case.symptom.service.id,
+            ) => self.passes_through(id),
             (
                 RuleId::NodeDiskLow,
                 Subject::Node(node),

@@ -19,6 +19,9 @@ const CLOCK_TOLERANCE: Duration = Duration::from_secs(5);
 /// How long a program may take to log an error, for example after its startup or a timeout.
 const MAX_LOGGING_DELAY: Duration = Duration::from_secs(60);
 
+/// However rare an error is, a later start is no sign that it came with a release.
+const MAX_RARE_ERROR_DELAY: Duration = Duration::from_secs(3 * 60);
+
 /// The period in which a symptom started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::triage) struct OnsetWindow {
@@ -155,7 +158,11 @@ pub(in crate::triage) fn began_with_release(
     // Pulling the image and passing a health check can take minutes.
     let first_tasks = store.tasks_of(&service.id).filter(|task| task.created == Some(released_at));
     let started_at = first_tasks.filter(|task| store.is_running(task)).find_map(|task| task.since);
-    kind_of_change(service) != Some(ChangeKind::Restarted)
-        && started_at.unwrap_or(released_at).age(OnsetWindow::of_error(error).earliest)
-            <= MAX_LOGGING_DELAY
+    let onset = OnsetWindow::of_error(error);
+    let delay = |at| started_at.unwrap_or(released_at).age(at);
+    // After a rollback, the same spec may already have logged the error before.
+    let is_after_release = onset.latest.age(released_at) <= CLOCK_TOLERANCE;
+    let is_prompt =
+        delay(onset.earliest) <= MAX_LOGGING_DELAY && delay(onset.latest) <= MAX_RARE_ERROR_DELAY;
+    is_after_release && is_prompt && kind_of_change(service) != Some(ChangeKind::Restarted)
 }

@@ -210,6 +210,7 @@ impl Target {
         let advice = problems.iter().filter(|problem| problem.severity == Severity::Advice);
         let advice = advice.flat_map(|p| p.with_related()).filter(|p| p.subject != Subject::Other);
         let is_telling = |problem: &&Problem| match problem.family() {
+            _ if problem.rule == RuleId::ImageDiffers => *self != Self::Cluster,
             Family::Log | Family::Shortage | Family::Container => true,
             _ if matches!(problem.rule, RuleId::NoIpvs | RuleId::UpdateFrequent) => true,
             Family::Request => true,

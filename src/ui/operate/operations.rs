@@ -16,7 +16,11 @@ use crate::{
     session::{Driver, StackRequest, Token},
     ui::{
         app::settings::{FormPurpose, StackPlanOptions},
-        operate::{job::BackgroundJob, releases::Release, successes::Successes},
+        operate::{
+            job::BackgroundJob,
+            releases::{Release, ReleaseRequests},
+            successes::Successes,
+        },
         popup::review::Review,
     },
 };
@@ -114,6 +118,7 @@ pub(in crate::ui) struct Operations {
     pub stacks: Vec<StackOperation>,
     /// The rollouts among those actions, whose logs are watched for new errors.
     pub releases: Vec<Release>,
+    pub release_requests: Vec<ReleaseRequests>,
     /// The jobs that run in the background, or have finished there.
     pub jobs: Vec<BackgroundJob>,
     /// The latest graceful drain or rebalance. Only one runs at a time.

@@ -1,4 +1,4 @@
-//! Watches the rollouts in the Actions panel for new errors.
+//! Watches the rollouts in the Actions panel for new errors and failing requests.
 
 use std::time::Duration;
 
@@ -7,16 +7,24 @@ use crate::{
         follow::{ActionTracker, Phase},
         plan::{RolloutRole, Step, Target},
     },
-    cluster::{ServiceId, Timestamp},
+    cluster::{ServiceId, Since, Timestamp},
     config::Slot,
     session::{Command, Token},
     text::pluralize,
-    triage::errors::{ReleaseWatch, ServiceErrors},
+    triage::{
+        errors::{ReleaseWatch, RequestWatch, ServiceErrors, has_outside_cause},
+        evidence::BACKGROUND_TIME_LIMIT,
+    },
     ui::{app::cluster::Cluster, operate::operations::Operations},
 };
 
 /// How long the logs are read after a rollout has ended.
 const WATCH_AFTER_END: Duration = Duration::from_secs(180);
+/// How long failing requests must outlast a rollout before its card shows them.
+const MIN_FAULT_TIME: Duration = Duration::from_secs(10);
+
+const ACCESS_LOG_INTERVAL: Duration = Duration::from_secs(20);
+
 /// The maximum number of errors that a card lists for one service.
 const MAX_LISTED_ERRORS: usize = 2;
 
@@ -31,7 +39,78 @@ pub(in crate::ui) struct Release {
     active_at: Timestamp,
 }
 
+/// The requests that depend on the services of one action.
+pub(in crate::ui) struct ReleaseRequests {
+    watch: RequestWatch,
+    token: Token,
+    services: Vec<ServiceId>,
+    started_at: Timestamp,
+    /// The lines for the card.
+    verdict: Vec<(String, Slot)>,
+    has_faults: bool,
+}
+
+impl ReleaseRequests {
+    fn commands(&mut self, cluster: &Cluster) -> Vec<Command> {
+        let (store, now) = (cluster.model.live(), cluster.manager_now());
+        let requests = self.watch.next_requests(store, now);
+        let queries =
+            self.watch.next_queries(store, Since::Ago(ACCESS_LOG_INTERVAL).resolve(now), now);
+        let requests =
+            (!requests.is_empty()).then_some(Command::Collect(requests, BACKGROUND_TIME_LIMIT));
+        requests
+            .into_iter()
+            .chain((!queries.is_empty()).then_some(Command::ReadErrors(self.token, queries)))
+            .collect()
+    }
+
+    /// Updates the verdict once the rollout has converged, and returns the reads that are due.
+    fn advance(&mut self, cluster: &Cluster) -> Vec<Command> {
+        let (store, now) = (cluster.model.live(), cluster.manager_now());
+        self.watch.collect_responses(store);
+        let has_converged = |id: &ServiceId| {
+            let mut own = cluster.operations.all().filter(|f| f.started_at >= self.started_at);
+            own.any(|follow| follow.target.service() == Some(id) && follow.phase == Phase::Done)
+        };
+        if self.watch.converged_at().is_none() && self.services.iter().all(has_converged) {
+            self.watch.start([], store, now);
+        }
+        let Some(converged_at) =
+            self.watch.converged_at().filter(|at| at.age(now) < WATCH_AFTER_END)
+        else {
+            return Vec::new();
+        };
+        let faults = self.watch.faults(store, converged_at.saturating_add(MIN_FAULT_TIME));
+        let changed = self.services.iter().cloned().collect();
+        let listed =
+            faults.iter().take(MAX_LISTED_ERRORS).map(|fault| (fault.to_string(), Slot::Critical));
+        (self.verdict, self.has_faults) = (listed.collect(), !faults.is_empty());
+        if faults.is_empty() {
+            let compared =
+                Some(self.watch.comparisons(now).join(", ")).filter(|text| !text.is_empty());
+            self.verdict.extend(compared.map(|text| (text, Slot::Dim)));
+        } else if faults.iter().all(|f| has_outside_cause(cluster.problems(), &f.service, &changed))
+        {
+            self.verdict
+                .push(("The cause lies outside this release. See :why.".into(), Slot::Warn));
+        }
+        self.commands(cluster)
+    }
+}
+
 impl Operations {
+    /// Returns the requests of the action of `follow`. A deploy shows them with its first service.
+    fn requests_of(&self, follow: &ActionTracker) -> Option<&ReleaseRequests> {
+        let mut earlier =
+            self.release_requests.iter().filter(|r| follow.started_at >= r.started_at);
+        earlier.find(|requests| requests.services.first() == follow.target.service())
+    }
+
+    /// Returns the lines of a card that compare the requests before and after `follow`.
+    pub(super) fn request_details(&self, follow: &ActionTracker) -> &[(String, Slot)] {
+        self.requests_of(follow).map_or(&[], |requests| &requests.verdict)
+    }
+
     /// Returns the report of the service that `follow` rolls out, if it has new errors.
     fn report_with_new_errors(&self, follow: &ActionTracker) -> Option<&ServiceErrors> {
         let id = follow.target.service()?;
@@ -42,6 +121,7 @@ impl Operations {
 
     pub fn has_new_errors(&self, follow: &ActionTracker) -> bool {
         self.report_with_new_errors(follow).is_some()
+            || self.requests_of(follow).is_some_and(|requests| requests.has_faults)
     }
 
     /// Returns the lines of a card that list the new errors of `follow`.
@@ -86,13 +166,32 @@ impl Cluster {
                 continue;
             }
             releases.retain(|release| release.watch.service != service.id);
+            self.operations
+                .release_requests
+                .retain(|requests| !requests.services.contains(&service.id));
             if step.changes_task_template() && role != RolloutRole::EarlierSpec && !is_undo {
                 let (watch, query) = ReleaseWatch::before_write(service, store, now);
                 releases.push(Release { watch, token, started_at: now, active_at: now });
                 queries.push(query);
             }
         }
-        self.send_commands((!queries.is_empty()).then_some(Command::ReadErrors(token, queries)));
+        if queries.is_empty() {
+            return;
+        }
+        let services = Vec::from_iter(queries.iter().map(|query| query.service.clone()));
+        let mut watch = RequestWatch::new(self.settings.thresholds.site_requests);
+        watch.add(services.clone(), store, now);
+        let mut requests = ReleaseRequests {
+            watch,
+            token: self.new_token(),
+            services,
+            started_at: now,
+            verdict: Vec::new(),
+            has_faults: false,
+        };
+        let commands = requests.commands(self);
+        self.operations.release_requests.push(requests);
+        self.send_commands([Command::ReadErrors(token, queries)].into_iter().chain(commands));
     }
 
     /// Watches a canary rollout that was started elsewhere.
@@ -130,7 +229,12 @@ impl Cluster {
                 );
             }
         }
-        self.operations.releases = releases;
+        let mut requests = std::mem::take(&mut self.operations.release_requests);
+        requests.retain(|own| {
+            releases.iter().any(|release| own.services.contains(&release.watch.service))
+        });
+        commands.extend(requests.iter_mut().flat_map(|requests| requests.advance(self)));
+        (self.operations.releases, self.operations.release_requests) = (releases, requests);
         for index in 0..self.operations.stacks.len() {
             let mut services = self.operations.stacks[index].follow.services.iter();
             let has_new_errors = services.any(|service| self.operations.has_new_errors(service));
@@ -141,6 +245,11 @@ impl Cluster {
 
     pub(in crate::ui) fn record_release_errors(&mut self, token: Token, result: ServiceErrors) {
         let now = self.manager_now();
+        if let Some(requests) =
+            self.operations.release_requests.iter_mut().find(|r| r.token == token)
+        {
+            return requests.watch.record_log(result);
+        }
         let mut releases = self.operations.releases.iter_mut();
         if let Some(release) =
             releases.find(|r| r.token == token && r.watch.service == result.service)

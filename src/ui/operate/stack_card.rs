@@ -110,6 +110,9 @@ pub(super) fn lines_with_limit(
         push_detail(&message, slot, max_lines);
     }
     for service in &plan.services {
+        for (text, slot) in cluster.operations.request_details(service) {
+            push_detail(text, *slot, max_lines);
+        }
         for (error, slot) in cluster.operations.new_error_details(service) {
             push_detail(&format!("{}: {error}", service.name), slot, max_lines);
         }

@@ -314,7 +314,11 @@ fn error_is_not_new_if_the_baseline_is_gone_or_cut_short() {
     let unknown = |gap| (Novelty::Unknown, Some(gap));
     let c = released(api(), 600);
     assert_eq!(novelty(&c, Some(Vec::new())), unknown(BaselineGap::Gone));
-    assert_eq!(novelty(&c, Some(repeated(USUAL, 1, 2_000))), unknown(BaselineGap::Rotated));
+    assert_eq!(
+        novelty(&c, Some(repeated(USUAL, 1, 2_000))),
+        (Novelty::New, None),
+        "recent lines suffice"
+    );
     assert!(matches!(novelty(&c, None), (Novelty::Unknown, Some(BaselineGap::Unreadable { .. }))));
     let many = (0..=MAX_GROUPS).map(|n| (700, format!("ERROR no {}", word(n))));
     let many = startup().into_iter().chain(many).collect();
@@ -427,6 +431,10 @@ impl Verification {
     }
 
     fn faults(&self) -> Vec<ReleaseFault> {
+        self.check().faults(&self.cluster.store(), &(ago(60)..=NOW))
+    }
+
+    fn check(&self) -> ReleaseCheck {
         let read_sockets =
             |check: &mut ReleaseCheck, store: &Store, port: Option<u16>, at: Timestamp| {
                 let query = check.next_socket_query(store, at, at).unwrap();
@@ -454,7 +462,7 @@ impl Verification {
         let query = check.watch.next_query(&store, NOW).unwrap();
         check.watch.record(answer(&query, logs), NOW);
         assert!(check.is_complete(&store, NOW));
-        check.faults(&store, &(ago(60)..=NOW))
+        check
     }
 }
 
@@ -525,4 +533,16 @@ fn patterns_and_examples_contain_no_credentials() {
     for quote in errors.iter().flat_map(|error| [&error.pattern, &error.example]) {
         assert!(!quote.contains("hunter") && !quote.contains("Horse"), "{quote}");
     }
+}
+
+#[test]
+fn lasting_error_cannot_be_verified_without_a_baseline() {
+    let is_unjudged = |new_log| {
+        let many = (0..=MAX_GROUPS).map(|n| (700, format!("ERROR no {}", word(n))));
+        let verification = Verification { old_log: many.collect(), new_log, ..Verification::new() };
+        assert_eq!(verification.faults(), []);
+        verification.check().unjudged_error(&(ago(60)..=NOW)).is_some()
+    };
+    assert!(is_unjudged(repeated(EXCEPTION, 70, 0)));
+    assert!(!is_unjudged(repeated(EXCEPTION, 5, 60)));
 }

@@ -116,6 +116,9 @@ impl Scenario {
             return setup.evidence();
         }
         match rule {
+            RuleId::LimitReached => super::traces::with_memory_kills(&[30, 20, 10]).investigate().1,
+            RuleId::ImageDiffers => super::traces::with_images([("vfs", "a"), ("vfs", "b")]).1,
+            RuleId::NodeStalled => super::traces::with_stuck_tasks(&["a", "b"]).investigate().1,
             RuleId::RequestsFailing => traffic::outage(),
             RuleId::SiteFailing => sites::failure(),
             RuleId::PeerMissing => overlay::lost_peer().into(),
@@ -199,6 +202,9 @@ pub fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
         (RuleId::DependencyUnreachable, crate::diagnosis::wiring::rule_scenario(RuleId::DependencyUnreachable).into(), "db (DB_HOST)"),
         (RuleId::DependencyUnattached, crate::diagnosis::wiring::rule_scenario(RuleId::DependencyUnattached).into(), "db (DB_HOST)"),
         (RuleId::DependencyFailing, why::rule_scenario(RuleId::DependencyFailing).unwrap().cluster.into(), "shares no network with shop_db"),
+        (RuleId::LimitReached, super::traces::healthy().cluster.into(), "runs out of memory"),
+        (RuleId::NodeStalled, super::traces::with_stuck_tasks(&["a", "b"]).cluster.into(), "none of its 2 new tasks"),
+        (RuleId::ImageDiffers, super::traces::with_images([("vfs", "a"), ("vfs", "b")]).0.into(), "different images"),
         (RuleId::ErrorsNew, why::rule_scenario(RuleId::ErrorsNew).unwrap().cluster.into(), "new error"),
         (RuleId::ErrorsOnOneNode, why::rule_scenario(RuleId::ErrorsOnOneNode).unwrap().cluster.into(), "only on n2"),
         (RuleId::PortClosed, why::rule_scenario(RuleId::PortClosed).unwrap().cluster.into(), "port 443"),

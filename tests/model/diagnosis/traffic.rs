@@ -21,12 +21,12 @@ pub fn web() -> Cluster {
 }
 
 /// Returns a request for every `step` seconds, from the age `from` to the age `to`.
-fn requests(path: &str, status: u16, (from, to): (i64, i64), step: usize) -> Log {
+pub fn requests(path: &str, status: u16, (from, to): (i64, i64), step: usize) -> Log {
     let line = format!(r#"10.0.1.2 - - [date] "GET {path} HTTP/1.1" {status} 12 "-" "Mozilla""#);
     (to..from).step_by(step).map(|age| (age, line.clone())).collect()
 }
 
-fn pages(status: u16, period: (i64, i64)) -> Log {
+pub fn pages(status: u16, period: (i64, i64)) -> Log {
     requests("/", status, period, 1)
 }
 
@@ -146,6 +146,7 @@ fn error_has_ended_once_it_is_long_overdue() {
         !keeps_occurring((600..620).chain(40..46).collect()),
         "a single pause is not the usual interval"
     );
+    assert!(!keeps_occurring(vec![700, 400, 100, 99]), "each restart of a server causes a burst");
     assert!(keeps_occurring((40..900).step_by(60).collect()));
 }
 

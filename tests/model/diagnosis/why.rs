@@ -176,7 +176,7 @@ pub fn rule_scenario(rule: RuleId) -> Option<World> {
             World::of(swarm(&[spec("shop_db", &["shop_back"]), spec("shop_api", &["proxy"])]))
                 .logging("nc: bad address 'db'")
         }
-        RuleId::ErrorsNew => World::of(released(replicated(), 120)).logging("ERROR no table carts"),
+        RuleId::ErrorsNew => World::of(released(replicated(), 25)).logging("ERROR no table carts"),
         RuleId::ErrorsOnOneNode => World {
             errors_on: Some("n2"),
             ..World::of(replicated()).logging("ERROR No space left on device")
@@ -359,7 +359,8 @@ fn new_error_is_a_warning_only_while_it_keeps_occurring_after_a_recent_deploy() 
         let errors = repeated("ERROR no table carts", count, last);
         World { errors, ..World::of(released(replicated(), release_age)) }.rules()
     };
-    assert_eq!(rules(600, 20, 1), [RuleId::ErrorsNew]);
+    assert_eq!(rules(600, 590, 1), [RuleId::ErrorsNew]);
+    assert_eq!(rules(600, 20, 1), [], "it began long after the deploy");
     assert_eq!(rules(600, 20, 570), [], "a burst at startup");
     assert_eq!(rules(600, 20, 200), [], "a burst that has ended");
     assert_eq!(rules(2 * 86_400, 20, 1), [], "an old release");

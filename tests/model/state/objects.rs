@@ -58,7 +58,7 @@ fn recorded_lists_are_decoded() {
         }
         let ended = web_tasks().filter(|t| t.state.is_terminal());
         assert!(
-            ended.into_iter().all(|t| t.attachments.is_empty()),
+            ended.into_iter().all(|t| t.held_addresses().is_empty()),
             "finished tasks release their addresses"
         );
     }

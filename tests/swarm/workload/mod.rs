@@ -13,7 +13,8 @@
 //! `SKEP_SWARM=1` runs the sample that `SKEP_SEED` selects.
 //!
 //! With `mesh` in place of `workload`, only the nginx cells run, and a virtual machine routes their
-//! requests. Without further arguments, these are [`MESH_CELLS`].
+//! requests. Without further arguments, these are [`MESH_CELLS`]. The cell `chain` follows a failing
+//! request through a virtual IP.
 
 mod claims;
 mod client;
@@ -81,7 +82,12 @@ pub fn run(filters: &[String], route: Route) -> ExitCode {
             && (filters.is_empty() || filters.iter().any(|p| name.contains(p)))
     };
     let transfers: Vec<usize> = (0..transfer::TESTS.len()).filter(is_selected).collect();
-    assert!(!transfers.is_empty() || !cells.is_empty(), "no cell matches {filters:?}");
+    let traces_chain =
+        route == Route::Mesh && (filters.is_empty() || filters.iter().any(|part| part == "chain"));
+    assert!(
+        traces_chain || !transfers.is_empty() || !cells.is_empty(),
+        "no cell matches {filters:?}"
+    );
     let started_at = Instant::now();
     let lab = if route == Route::Mesh { Lab::with_vm([1, 2]) } else { Lab::with_size([1, 2]) };
     let site = Site::prepare(&lab, route);
@@ -119,10 +125,18 @@ pub fn run(filters: &[String], route: Route) -> ExitCode {
         }
     }
 
+    let chain = AssertUnwindSafe(|| {
+        crate::chains::hang_is_traced_through_a_virtual_ip(&lab, NODES.len() as u32 + 1)
+    });
+    if traces_chain && catch_unwind(chain).is_err() {
+        failed.lock().unwrap().push("chain".to_owned());
+    }
     let failed = failed.into_inner().unwrap();
     failed.iter().for_each(|name| println!("FAILED  {name}"));
-    let (passed, seconds) =
-        (cells.len() + transfers.len() - failed.len(), started_at.elapsed().as_secs());
+    let (passed, seconds) = (
+        cells.len() + transfers.len() + usize::from(traces_chain) - failed.len(),
+        started_at.elapsed().as_secs(),
+    );
     println!("{passed} cells passed, {} failed ({seconds} s)", failed.len());
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -33,6 +33,7 @@ use crate::{
     config::FailOn,
     connect::{ClusterTarget, CredentialStore},
     state::{History, SpecHistory},
+    triage::Thresholds,
 };
 
 fn applier(cluster: ClusterTarget, history: History, args: &RolloutArgs) -> Result<PlanApplier> {
@@ -77,6 +78,7 @@ pub(super) async fn update(
     args: &UpdateArgs,
     credentials: CredentialStore,
     canary_watch: Duration,
+    thresholds: &Thresholds,
 ) -> Result<u8> {
     let has_changes = !args.flags.0.is_empty() || args.with_registry_auth;
     if args.rollback {
@@ -104,7 +106,7 @@ pub(super) async fn update(
     let canary = args.canary.then_some(canary_watch);
     let mut applier = applier(cluster, history, &args.rollout)?;
     applier.runner.options.per_task = canary.unwrap_or_default();
-    applier.verifier = args.verify.map(Verifier::new);
+    applier.verifier = args.verify.map(|period| Verifier::new(period, thresholds));
     let resolves_tag = args.flags.has("image") && !args.no_resolve_image;
     let registry = (resolves_tag || args.with_registry_auth).then_some(RegistryOptions {
         credentials,

@@ -30,7 +30,9 @@ fn has_container_prefix(task: &Task, id: &str) -> bool {
 
 /// Returns true if one of the task's addresses starts with `prefix`.
 fn has_address_prefix(task: &Task, prefix: &str) -> bool {
-    task.attachments.iter().any(|attachment| attachment.address.to_string().starts_with(prefix))
+    task.held_addresses()
+        .iter()
+        .any(|attachment| attachment.address.to_string().starts_with(prefix))
 }
 
 /// Applies a filter to tasks, one service at a time.

@@ -1,0 +1,355 @@
+//! Judges a release by its requests: skep's own to each site, and those in the access logs.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+    time::Duration,
+};
+
+use super::{
+    ErrorQuery, RequestCounts, ServiceErrors, SiteVerdict, Traffic,
+    site_comparison::{SiteComparison, TIMED_REQUESTS},
+};
+use crate::{
+    cluster::{
+        RequestError, Service, ServiceId, Since, Site, SiteCheck, SiteState, Store, Timestamp,
+    },
+    text::pluralize,
+    triage::{
+        SiteRequests,
+        evidence::{BACKGROUND_TIME_LIMIT, EvidenceRequest, RECENT_PERIOD, SiteQuery},
+        trace::suspects::suspects_of,
+    },
+};
+
+const MAX_SITES: usize = 20;
+const MAX_LOGS: usize = 40;
+const REQUEST_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The requests that depend on the services of one release.
+#[derive(Clone, Debug)]
+pub struct RequestWatch {
+    changed: BTreeSet<ServiceId>,
+    sends_requests: bool,
+    sites: Vec<SiteComparison>,
+    /// The sites that get no requests, each with the reason.
+    skipped: BTreeMap<String, &'static str>,
+    logs: BTreeMap<ServiceId, AccessLog>,
+    converged_at: Option<Timestamp>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct AccessLog {
+    before: Option<Traffic>,
+    /// The requests since the rollout, and when they were read.
+    after: Option<(Traffic, Timestamp)>,
+    is_reading: bool,
+    /// The service that passes its requests to this one.
+    front: Option<ServiceId>,
+}
+
+/// A way in which the requests of `service` have become worse.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RequestFault {
+    pub service: ServiceId,
+    pub kind: RequestFaultKind,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RequestFaultKind {
+    Site(String, SiteVerdict),
+    MoreFailures { name: Arc<str>, before: RequestCounts, after: RequestCounts },
+}
+
+impl RequestFault {
+    /// Returns false if the release may be innocent, for example because a cache is cold.
+    pub fn justifies_rollback(&self) -> bool {
+        use SiteVerdict::{FailsWithoutBaseline, Slower};
+        !matches!(self.kind, RequestFaultKind::Site(_, Slower { .. } | FailsWithoutBaseline(_)))
+    }
+}
+
+impl fmt::Display for RequestFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.kind {
+            RequestFaultKind::Site(address, verdict) => write!(f, "{address} {verdict}"),
+            RequestFaultKind::MoreFailures { name, before, after } => {
+                write!(f, "{name} failed {after} requests, against {before} before")
+            }
+        }
+    }
+}
+
+impl RequestWatch {
+    pub fn new(site_requests: SiteRequests) -> Self {
+        let (changed, sites, skipped, logs, converged_at) = Default::default();
+        let sends_requests = site_requests != SiteRequests::Never;
+        Self { changed, sends_requests, sites, skipped, logs, converged_at }
+    }
+
+    /// Watches the sites and the access logs that depend on the `changed` services.
+    pub fn add(
+        &mut self,
+        changed: impl IntoIterator<Item = ServiceId>,
+        store: &Store,
+        now: Timestamp,
+    ) {
+        self.changed.extend(changed);
+        for id in self.changed.iter().take(MAX_LOGS) {
+            self.logs.entry(id.clone()).or_default();
+        }
+        let sites = store.wiring().sites();
+        let clients = self.changed.iter().flat_map(|id| store.wiring().clients_of(id));
+        let fronts =
+            clients.map(|dependency| &dependency.client).chain(sites.iter().map(|s| &s.service));
+        let mut fronts = BTreeSet::from_iter(fronts.cloned());
+        fronts.retain(|id| store.service(id).is_some_and(|front| self.add_logs(front, store, now)));
+        for site in sites {
+            let has_changed_proxy =
+                site.entry.as_ref().is_some_and(|e| self.changed.contains(&e.front));
+            if has_changed_proxy || fronts.contains(&site.service) {
+                self.add_site(site, store, now);
+            }
+        }
+    }
+
+    /// Watches the logs on the way from `front` to a changed service. Returns false if there is none.
+    fn add_logs(&mut self, front: &Service, store: &Store, now: Timestamp) -> bool {
+        let suspects = suspects_of(store, front, None, now);
+        let changed =
+            Vec::from_iter(suspects.iter().filter(|s| self.changed.contains(&s.service.id)));
+        for end in &changed {
+            for hop in std::iter::successors(Some(*end), |hop| suspects.get(hop.client?)) {
+                if self.logs.len() < MAX_LOGS {
+                    let log = self.logs.entry(hop.service.id.clone()).or_default();
+                    let client = hop.client.filter(|_| !hop.is_guess);
+                    log.front =
+                        client.map(|at| suspects[at].service.id.clone()).or(log.front.take());
+                }
+            }
+        }
+        // A secret or an image can name a server, and skep sees neither.
+        let mut services = self.changed.iter().filter_map(|id| store.service(id));
+        !changed.is_empty() || services.any(|s| s.stack.is_some() && s.stack == front.stack)
+    }
+
+    fn add_site(&mut self, site: &Site, store: &Store, now: Timestamp) {
+        if self.sites.iter().any(|known| known.address == site.address) {
+            return;
+        }
+        let has_moved = |known: &&mut SiteComparison| {
+            known.service == site.service && store.wiring().site(&known.address).is_none()
+        };
+        let reason = if !self.sends_requests {
+            "site requests are turned off"
+        } else if site.may_use_plugin {
+            "a Traefik plugin could ban repeated requests"
+        } else if let Some(moved) = self.sites.iter_mut().find(has_moved) {
+            return moved.address.clone_from(&site.address);
+        } else if self.sites.len() == MAX_SITES {
+            "too many sites depend on this release"
+        } else {
+            let mut comparison = SiteComparison::new(&site.address, &site.service);
+            let has_worked =
+                self.converged_at.is_none() && store.site_state(site, now) == SiteState::Works;
+            comparison.before.extend(store.site_check(site).filter(|_| has_worked).cloned());
+            return self.sites.push(comparison);
+        };
+        self.skipped.insert(site.address.clone(), reason);
+    }
+
+    /// Ends the baseline, because the tasks have converged. Follows the routes that have moved.
+    pub fn start(
+        &mut self,
+        changed: impl IntoIterator<Item = ServiceId>,
+        store: &Store,
+        now: Timestamp,
+    ) {
+        self.converged_at = Some(now);
+        self.add(changed, store, now);
+        // A route that the release has broken stays, unlike one that it has removed on purpose.
+        let is_removed = |site: &mut SiteComparison| {
+            store.wiring().site(&site.address).is_none()
+                && !store.wiring().routes_to(&site.service).any(|route| route.is_down())
+        };
+        let removed = self.sites.extract_if(.., is_removed);
+        self.skipped.extend(removed.map(|site| (site.address, "it is no longer a site")));
+        self.sites.iter_mut().for_each(|site| site.requested_at = None);
+    }
+
+    pub fn converged_at(&self) -> Option<Timestamp> {
+        self.converged_at
+    }
+
+    /// Takes the responses to [`Self::next_requests`] from `store`.
+    pub fn collect_responses(&mut self, store: &Store) {
+        for site in &mut self.sites {
+            let check = store.wiring().site(&site.address).and_then(|site| store.site_check(site));
+            if let Some(check) = check.filter(|c| site.requested_at.is_some_and(|at| c.at > at)) {
+                record(site, check.clone(), self.converged_at.is_some());
+            }
+        }
+    }
+
+    /// Returns the requests that are due. The caller applies their responses to the store.
+    pub fn next_requests(&mut self, store: &Store, now: Timestamp) -> Vec<EvidenceRequest> {
+        self.collect_responses(store);
+        let (has_converged, mut requests) = (self.converged_at.is_some(), Vec::new());
+        for site in &mut self.sites {
+            let is_due = match site.after.last() {
+                _ if !has_converged => !site.has_baseline(),
+                Some(last) => last.at.age(now) >= REQUEST_INTERVAL && !site.has_rejected(),
+                None => true,
+            };
+            if !is_due || site.requested_at.is_some_and(|at| at.age(now) < BACKGROUND_TIME_LIMIT) {
+                continue;
+            }
+            let error = match store.wiring().site(&site.address).map(|s| SiteQuery::new(s, store)) {
+                Some(Some(query)) => {
+                    site.requested_at = Some(now);
+                    requests.push(EvidenceRequest::Site(query.into()));
+                    continue;
+                }
+                Some(None) => RequestError::NotSent("no node is known to serve its port".into()),
+                None => RequestError::Protocol("its route is broken".into()),
+            };
+            record(site, SiteCheck::new(Err(error), now), has_converged);
+        }
+        requests
+    }
+
+    /// Returns the queries for the baseline, and later for the logs that were last read before `due`.
+    pub fn next_queries(
+        &mut self,
+        store: &Store,
+        due: Timestamp,
+        now: Timestamp,
+    ) -> Vec<ErrorQuery> {
+        self.logs.retain(|id, _| store.service(id).is_some());
+        let since = self.converged_at.unwrap_or(Since::Ago(RECENT_PERIOD).resolve(now));
+        let is_due = |log: &AccessLog| match self.converged_at {
+            None => log.before.is_none(),
+            Some(_) => due <= now && !log.was_read_by(due),
+        };
+        let logs = self.logs.iter_mut().filter(|(_, log)| !log.is_reading && is_due(log));
+        let queries = logs.filter_map(|(id, log)| {
+            log.is_reading = true;
+            let query = ErrorQuery::recent(store.service(id)?, store, since, now);
+            Some(ErrorQuery { baseline_logs: Vec::new(), ..query })
+        });
+        queries.collect()
+    }
+
+    /// Stores the result of one of [`Self::next_queries`].
+    pub fn record_log(&mut self, result: ServiceErrors) {
+        let Some(log) = self.logs.get_mut(&result.service) else { return };
+        log.is_reading = false;
+        match Some(*result.period.start()) == self.converged_at {
+            true => log.after = Some((result.traffic, *result.period.end())),
+            false => log.before = Some(result.traffic),
+        }
+    }
+
+    pub fn has_baseline(&self) -> bool {
+        self.sites.iter().all(SiteComparison::has_baseline)
+            && self.logs.values().all(|log| log.before.is_some())
+    }
+
+    /// Returns true if each site has a verdict that rests on a response from `end` or later.
+    pub fn are_sites_decided(&self, end: Timestamp) -> bool {
+        self.verdicts(end).all(|(site, verdict)| {
+            let is_final =
+                site.has_rejected() || site.after.last().is_some_and(|last| last.at >= end);
+            is_final && verdict != SiteVerdict::Pending
+        })
+    }
+
+    pub fn is_complete(&self, end: Timestamp) -> bool {
+        self.are_sites_decided(end) && self.logs.values().all(|log| log.was_read_by(end))
+    }
+
+    fn verdicts(
+        &self,
+        decisive_from: Timestamp,
+    ) -> impl Iterator<Item = (&SiteComparison, SiteVerdict)> {
+        self.sites
+            .iter()
+            .filter_map(move |site| Some((site, site.verdict(self.converged_at?, decisive_from))))
+    }
+
+    /// Returns what has become worse, and has lasted until `decisive_from`.
+    pub fn faults(&self, store: &Store, decisive_from: Timestamp) -> Vec<RequestFault> {
+        use SiteVerdict::{Broken, Empty, FailsWithoutBaseline, Slower};
+        let sites = self.verdicts(decisive_from).filter_map(|(site, verdict)| {
+            let is_fault =
+                matches!(verdict, Broken(_) | Empty | Slower { .. } | FailsWithoutBaseline(_));
+            let kind = RequestFaultKind::Site(site.address.clone(), verdict);
+            is_fault.then(|| RequestFault { service: site.service.clone(), kind })
+        });
+        let logs = self.logs.iter().filter_map(|(id, log)| {
+            let (before, after) =
+                log.after.as_ref()?.0.rise_over(log.before.as_ref()?, decisive_from)?;
+            let kind = RequestFaultKind::MoreFailures {
+                name: store.service(id)?.name.clone(),
+                before,
+                after,
+            };
+            Some(RequestFault { service: id.clone(), kind })
+        });
+        sites.chain(logs).collect()
+    }
+
+    /// Returns clauses that say what was compared, such as `2 sites respond as before`.
+    pub fn comparisons(&self, now: Timestamp) -> Vec<String> {
+        let sites = |expected: SiteVerdict, singular, plural| {
+            let count = self.verdicts(now).filter(|(_, verdict)| *verdict == expected).count();
+            (count > 0).then(|| pluralize(count, singular, plural))
+        };
+        // A request that passes through two services counts once.
+        let is_first = |log: &&AccessLog| {
+            log.front
+                .as_ref()
+                .and_then(|id| self.logs.get(id))
+                .is_none_or(|front| front.counts().total == 0)
+        };
+        let mut requests = RequestCounts::default();
+        for counts in self.logs.values().filter(is_first).map(AccessLog::counts) {
+            requests.failed += counts.failed;
+            requests.total += counts.total;
+        }
+        let clauses = [
+            sites(SiteVerdict::AsBefore, "site responds as before", "sites respond as before"),
+            sites(SiteVerdict::Works, "site works", "sites work"),
+            (requests.total > 0).then(|| format!("{requests} requests failed")),
+        ];
+        clauses.into_iter().flatten().collect()
+    }
+
+    /// Describes the sites that could not be compared. The text is untrusted.
+    pub fn gaps(&self, now: Timestamp) -> Vec<String> {
+        use SiteVerdict::{FailedBefore, Pending, Untested};
+        let open =
+            self.verdicts(now).filter(|(_, v)| matches!(v, Pending | FailedBefore | Untested(_)));
+        let skipped = self.skipped.iter().map(|(address, reason)| format!("{address}: {reason}"));
+        open.map(|(site, verdict)| format!("{} {verdict}", site.address)).chain(skipped).collect()
+    }
+}
+
+fn record(site: &mut SiteComparison, check: SiteCheck, has_converged: bool) {
+    site.requested_at = None;
+    let checks = if has_converged { &mut site.after } else { &mut site.before };
+    checks.push(check);
+    checks.drain(..checks.len().saturating_sub(TIMED_REQUESTS));
+}
+
+impl AccessLog {
+    fn was_read_by(&self, due: Timestamp) -> bool {
+        self.after.as_ref().is_some_and(|(_, read_at)| *read_at >= due)
+    }
+
+    fn counts(&self) -> RequestCounts {
+        let after = self.after.as_ref().map(|(traffic, _)| traffic);
+        after.map(|after| after.counts(self.before.as_ref().unwrap_or(after))).unwrap_or_default()
+    }
+}

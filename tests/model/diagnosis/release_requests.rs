@@ -1,0 +1,127 @@
+//! Tests how the requests before and after a release are compared.
+
+use std::time::Duration;
+
+use skep::{
+    cluster::{Delta, Reading, Response, Store},
+    triage::{
+        SiteRequests,
+        errors::{RequestFault, RequestFaultKind, RequestWatch, SiteVerdict},
+        evidence::EvidenceRequest,
+    },
+};
+
+use super::{
+    traces::healthy,
+    traffic::{pages, requests},
+};
+use crate::support::{
+    cluster_fixture::{Cluster, NOW, ago},
+    errors_fixture::{Log, answer},
+};
+
+fn page(status: u16) -> Response {
+    let duration = Duration::from_millis(50);
+    Response { status, content_length: Some(900), duration, ..Response::default() }
+}
+
+/// Verifies a release of the database, which converged 30 seconds ago and has left the cluster
+/// `after`. `respond` gets the age of each request, and `log` is that of the web server.
+fn verify(after: &Cluster, respond: impl Fn(i64) -> Response, log: &[Log]) -> Vec<RequestFault> {
+    let run = |watch: &mut RequestWatch, store: &mut Store, from: i64, to: i64| {
+        for age in (to..=from).rev() {
+            for request in watch.next_requests(store, ago(age)) {
+                let EvidenceRequest::Site(query) = request else { panic!("{request:?}") };
+                let reading = Reading::Site(query.site.address, Ok(respond(age)));
+                store.apply(Delta::Evidence(reading), ago(age).add_nanos(1));
+            }
+        }
+        for query in watch.next_queries(store, ago(to), ago(to)) {
+            let is_web = query.service.as_str() == "id-of-shop_web";
+            let lines =
+                Vec::from_iter(log.concat().into_iter().filter(|(age, _)| is_web && *age >= to));
+            watch.record_log(answer(&query, |_| Some(lines.clone())));
+        }
+    };
+    let (mut watch, mut store) =
+        (RequestWatch::new(SiteRequests::default()), healthy().cluster.store());
+    watch.add(["id-of-shop_db".into()], &store, ago(50));
+    run(&mut watch, &mut store, 50, 40);
+    assert!(watch.has_baseline());
+    let mut store = after.store();
+    watch.start([], &store, ago(30));
+    run(&mut watch, &mut store, 30, -5);
+    assert!(watch.is_complete(NOW));
+    watch.faults(&store, ago(15))
+}
+
+fn fault(before: Response, after: Response) -> Option<RequestFault> {
+    verify(&healthy().cluster, |age| if age > 30 { &before } else { &after }.clone(), &[]).pop()
+}
+
+#[test]
+fn site_that_stops_working_fails_the_release_of_a_service_behind_it() {
+    let rolls_back =
+        |after| fault(page(200), after).is_some_and(|fault| fault.justifies_rollback());
+    assert_eq!([500, 502, 404, 400].map(page).map(rolls_back), [true; 4]);
+    assert_eq!([200, 302, 401, 403, 429].map(page).map(rolls_back), [false; 5]);
+    let empty = || Response { content_length: Some(0), ..page(200) };
+    assert!(rolls_back(empty()));
+    assert_eq!(fault(empty(), empty()), None);
+}
+
+#[test]
+fn site_that_failed_before_does_not_fail_the_release() {
+    assert_eq!([fault(page(500), page(502)), fault(page(404), page(404))], [None, None]);
+    assert!(fault(page(404), page(500)).is_some(), "an API has no home page");
+}
+
+#[test]
+fn much_slower_site_fails_without_a_rollback() {
+    let taking = |millis| Response { duration: Duration::from_millis(millis), ..page(200) };
+    assert!(!fault(taking(50), taking(1_100)).unwrap().justifies_rollback());
+    assert_eq!([fault(taking(50), taking(900)), fault(taking(900), taking(3_000))], [None, None]);
+}
+
+#[test]
+fn gap_of_a_stop_first_update_is_ignored() {
+    let log = [pages(200, (900, 35)), pages(502, (35, 11)), pages(200, (11, 0))];
+    assert_eq!(
+        verify(
+            &healthy().cluster,
+            |age| page(if (11..35).contains(&age) { 502 } else { 200 }),
+            &log
+        ),
+        []
+    );
+}
+
+#[test]
+fn moved_route_is_followed_to_its_new_address() {
+    let mut after = healthy().cluster;
+    after
+        .last()
+        .labels
+        .iter_mut()
+        .for_each(|(_, value)| *value = value.replace("shop.", "new.").into());
+    assert_eq!(verify(&after, |_| page(200), &[]), []);
+    let faults = verify(&after, |age| page(if age > 30 { 200 } else { 400 }), &[]);
+    assert!(
+        matches!(&faults[0].kind, RequestFaultKind::Site(address, SiteVerdict::Broken(_)) if address == "new.example")
+    );
+}
+
+#[test]
+fn share_of_failed_requests_has_to_rise_clearly() {
+    let fails = |path, since| {
+        let log = [
+            pages(200, (900, 0)),
+            requests("/cart", 200, (900, 0), 9),
+            requests(path, 500, (since, 0), 3),
+        ];
+        !verify(&healthy().cluster, |_| page(200), &log).is_empty()
+    };
+    assert!(fails("/cart", 30));
+    assert!(!fails("/cart", 900), "as many have failed before");
+    assert!(!fails("/setup.php", 30), "a scanner");
+}

@@ -1,0 +1,436 @@
+//! Tests how a symptom is followed to its cause, and that innocent services get no blame.
+
+use std::{collections::HashMap, net::IpAddr};
+
+use serde_json::{Value, json};
+use skep::{
+    cluster::{
+        Attachment, Connections, Delta, Disk, LimitUsage, Mode, MountSpace, Reading, Reference,
+        RequestError, RequestResult, Response, SocketTable, Store, TaskState, Timestamp, Vitals,
+        find_config_references,
+    },
+    triage::{
+        Context, Remedy, RuleId, Thresholds, TraceEnd,
+        errors::has_outside_cause,
+        evidence::{Depth, EvidenceRequest, Scope},
+        problems,
+        why::{Chain, Explanation, Target},
+    },
+};
+
+use super::{
+    traffic::{pages, requests},
+    wiring::{client, site, spec, swarm, traefik_3, with_labels},
+};
+use crate::support::{
+    cluster_fixture::{Cluster, NOW, ago, cluster},
+    errors_fixture::{Log, answer, repeated, startup},
+    evidence_fixture::investigate,
+};
+
+const WEB: &str = "shop_web";
+const APP: &str = "shop_app";
+const DB: &str = "shop_db";
+const REPORTS: &str = "shop_reports";
+const DENIED: &str = "[Warning] Access denied for user 'shop'";
+
+/// A web server whose config names an application, whose variable names a database.
+pub struct Shop {
+    pub cluster: Cluster,
+    logs: HashMap<&'static str, Log>,
+    vitals: HashMap<&'static str, Vitals>,
+    response: RequestResult,
+    /// The ages of the memory kills in the application.
+    kills: Vec<i64>,
+}
+
+fn address(name: &str) -> IpAddr {
+    [10, 0, 1, [WEB, APP, DB, REPORTS].iter().position(|known| *known == name).unwrap_or(9) as u8]
+        .into()
+}
+
+fn status(status: u16) -> RequestResult {
+    Ok(Response { status, ..Response::default() })
+}
+
+pub fn healthy() -> Shop {
+    let back = &["shop_back"];
+    let web = with_labels(site(WEB, &["proxy", "shop_back"], "web"), &[("swarm.network", "proxy")]);
+    let specs =
+        [traefik_3(), client(APP, back, "DB_HOST=db"), spec(DB, back), spec(REPORTS, back), web];
+    let mut c = swarm(&specs).config("web");
+    c.configs[0].references = find_config_references("# reports:81\nfastcgi_pass app:9000;");
+    c.last().configs = vec![Reference { id: c.configs[0].id.clone(), name: "web".into() }];
+    for (task, service) in c.tasks.iter_mut().zip(&c.services) {
+        task.attachments =
+            [Attachment { network: "id-of-shop_back".into(), address: address(&service.name) }]
+                .into();
+    }
+    let (logs, vitals, kills) = Default::default();
+    Shop { cluster: c, logs, vitals, kills, response: status(200) }
+}
+
+/// Returns the shop, whose requests have failed with `code` for `age` seconds.
+fn failing(code: u16, age: i64) -> Shop {
+    Shop { response: status(code), ..healthy() }
+        .log(WEB, [pages(200, (age + 900, age)), pages(code, (age, 0))].concat())
+}
+
+fn hanging() -> Shop {
+    Shop { response: Err(RequestError::TimedOut), ..healthy() }.log(WEB, pages(200, (900, 60)))
+}
+
+fn to_database(queued: u64, open: u64, unanswered: Option<u64>) -> Vitals {
+    let servers = vec![Connections { server: (address(DB), 5432).into(), open, unanswered }];
+    Vitals {
+        sockets: Some(SocketTable { queued, servers, ..Default::default() }),
+        ..Default::default()
+    }
+}
+
+impl Shop {
+    fn log(mut self, name: &'static str, log: Log) -> Self {
+        self.logs.entry(name).or_default().extend(log);
+        self
+    }
+
+    fn logs_since(self, name: &'static str, line: &str, age: i64) -> Self {
+        self.log(name, repeated(line, age, 0))
+    }
+
+    fn measured(mut self, name: &'static str, vitals: Vitals) -> Self {
+        self.vitals.insert(name, vitals);
+        self
+    }
+
+    /// Records a change to the field at `pointer`, which had the value `old` until `age` seconds ago.
+    fn changed(mut self, name: &str, age: i64, pointer: &str, old: Value) -> Self {
+        let service = self.cluster.services.iter_mut().find(|s| *s.name == *name).unwrap();
+        let mut previous: Value = serde_json::from_str(&service.spec).unwrap();
+        *pointer.split('/').fold(&mut previous, |value, key| &mut value[key]) = old;
+        (service.previous, service.updated) = (Some(previous.to_string().into()), Some(ago(age)));
+        service.previous_template = Some(if pointer.starts_with("TaskTemplate") { 0 } else { 1 });
+        self
+    }
+
+    fn released(self, name: &str, age: i64) -> Self {
+        self.changed(name, age, "TaskTemplate/ContainerSpec/Image", json!("app:0"))
+    }
+
+    fn stopped(mut self, name: &str, age: i64) -> Self {
+        let service = self.cluster.services.iter_mut().find(|s| *s.name == *name).unwrap();
+        service.mode = Mode::Replicated(0);
+        self.cluster.tasks.retain(|task| task.service != service.id);
+        self.changed(name, age, "Mode/Replicated/Replicas", json!(2))
+    }
+
+    pub fn investigate(&self) -> (Store, Vec<(Delta, Timestamp)>) {
+        let (mut store, mut evidence) = (self.cluster.store(), Vec::new());
+        investigate(&mut store, &Depth::Full(Scope::default()), |store, request| {
+            let name = |id| &*store.service(id).unwrap().name;
+            let delta = Delta::Evidence(match request {
+                EvidenceRequest::RecentErrors(query) | EvidenceRequest::EarlierErrors(query) => {
+                    let log = self.logs.get(name(&query.service)).cloned().unwrap_or_default();
+                    Reading::RecentErrors(
+                        answer(query, |_| Some([startup(), log.clone()].concat())).to_evidence(),
+                    )
+                }
+                EvidenceRequest::Site(query) => {
+                    Reading::Site(query.site.address.clone(), self.response.clone())
+                }
+                EvidenceRequest::Vitals(task) => {
+                    let vitals = self.vitals.get(name(&task.service)).cloned();
+                    let idle = Vitals { sockets: Some(Default::default()), ..Default::default() };
+                    Reading::Vitals(task.id.clone(), Ok(vitals.unwrap_or(idle).into()))
+                }
+                EvidenceRequest::Host(query) => Reading::Host(
+                    query.node.id.clone(),
+                    skep::cluster::HostReading::Contents(Default::default()).into(),
+                ),
+                EvidenceRequest::Resources(node, _) => {
+                    let kills =
+                        self.kills.iter().map(|age| (self.cluster.tasks[1].id.clone(), ago(*age)));
+                    Reading::Resources(node.clone(), None, kills.collect())
+                }
+                _ => return None,
+            });
+            evidence.push((delta.clone(), NOW));
+            Some(delta)
+        });
+        (store, evidence)
+    }
+
+    fn why(&self) -> Explanation {
+        let (store, thresholds) = (self.investigate().0, Thresholds::default());
+        let (cx, found) =
+            (Context::new(&store, NOW, &thresholds), problems(&store, NOW, &thresholds));
+        Explanation::new(&cx, &found, &Target::Cluster, Scope::default().since, None)
+    }
+
+    #[track_caller]
+    fn chain(&self) -> Chain {
+        let [chain] = <[Chain; 1]>::try_from(self.why().chains).expect("one problem");
+        chain
+    }
+
+    /// Returns the service that is named as the cause, unless the cause is unknown.
+    #[track_caller]
+    fn cause(&self) -> Option<&'static str> {
+        let chain = self.chain();
+        let is_known = chain.root.trace.as_ref().is_none_or(|trace| trace.end != TraceEnd::Unknown);
+        [WEB, APP, DB, REPORTS].into_iter().find(|name| is_known && *name == chain.cause())
+    }
+
+    #[track_caller]
+    fn offers(&self, remedy: Remedy) -> bool {
+        self.chain().root.remedies.iter().any(|(offered, _)| *offered == remedy)
+    }
+
+    fn text(&self) -> String {
+        Vec::from_iter(self.why().lines(80).into_iter().map(|(_, line)| line)).join("\n")
+    }
+}
+
+#[test]
+fn chain_leads_through_silent_services_to_the_warning_that_began_at_the_onset() {
+    let shop = failing(500, 60).logs_since(DB, DENIED, 60).released(WEB, 300).released(DB, 200);
+    assert_eq!((shop.cause(), shop.offers(Remedy::Rollback)), (Some(DB), false));
+    assert!(
+        !format!("{} {}", shop.chain().root.message, shop.chain().root.explanation)
+            .contains("denied")
+    );
+    insta::assert_snapshot!(shop.text());
+}
+
+#[test]
+fn error_that_was_usual_or_has_ended_or_began_much_later_is_no_cause() {
+    assert_eq!(failing(500, 60).logs_since(DB, DENIED, 600).cause(), None);
+    assert_eq!(failing(500, 600).logs_since(DB, DENIED, 60).cause(), None);
+    assert_eq!(failing(500, 60).log(DB, repeated(DENIED, 10, 50)).cause(), None);
+    let again = failing(500, 60).log(DB, repeated(DENIED, 50, 200)).logs_since(DB, DENIED, 60);
+    assert_eq!(again.cause(), Some(DB), "an earlier outage doesn't make the error usual");
+}
+
+#[test]
+fn unexplained_failure_ends_at_the_deepest_service_that_fails() {
+    let shop = failing(500, 60).log(APP, [pages(200, (900, 60)), pages(500, (60, 0))].concat());
+    assert_eq!((shop.cause(), shop.chain().cause()), (None, APP));
+    insta::assert_snapshot!(shop.text());
+}
+
+#[test]
+fn logs_of_the_suspects_are_read_from_before_an_old_onset() {
+    let cause = |age| failing(500, 1_500).logs_since(DB, "ERROR no table carts", age).cause();
+    assert_eq!([1_500, 3_000].map(cause), [Some(DB), None]);
+}
+
+#[test]
+fn without_an_onset_only_an_error_that_stands_out_is_the_cause() {
+    let cause =
+        |line, age| Shop { response: status(500), ..healthy() }.logs_since(DB, line, age).cause();
+    assert_eq!(cause(DENIED, 3_000), Some(DB));
+    assert_eq!(cause("ERROR duplicate key", 3_000), None);
+    assert_eq!(cause("ERROR no table carts", 2), Some(DB), "skep's two requests have caused it");
+}
+
+#[test]
+fn changed_client_comes_before_a_server_that_only_logs() {
+    let shop = failing(500, 60).logs_since(DB, DENIED, 60).released(APP, 62);
+    assert_eq!((shop.cause(), shop.offers(Remedy::Rollback)), (Some(APP), true));
+}
+
+#[test]
+fn deploy_of_the_whole_stack_is_blamed_on_the_service_that_fails() {
+    let shop = [WEB, APP, DB].iter().fold(failing(500, 60), |shop, name| shop.released(name, 62));
+    assert_eq!(shop.logs_since(APP, "ERROR undefined function", 60).cause(), Some(APP));
+}
+
+#[test]
+fn only_a_change_that_matters_and_coincides_with_the_onset_is_blamed() {
+    assert_eq!(
+        [200, 62, 30].map(|age| failing(500, 60).released(APP, age).cause()),
+        [None, Some(APP), None]
+    );
+    assert_eq!(failing(500, 60).released(REPORTS, 62).cause(), None, "nothing uses it");
+    for field in ["TaskTemplate/ForceUpdate", "Labels/owner", "UpdateConfig/Delay"] {
+        let shop = failing(500, 60).changed(APP, 62, field, json!(7));
+        assert_eq!((shop.cause(), shop.offers(Remedy::Rollback)), (None, false), "{field}");
+    }
+    let scaled = failing(503, 60).changed(APP, 62, "Mode/Replicated/Replicas", json!(4));
+    assert_eq!(scaled.chain().root.scale_target, Some(("id-of-shop_app".into(), 4)));
+    assert!(!scaled.offers(Remedy::Rollback));
+}
+
+#[test]
+fn stopped_server_is_the_cause_unless_the_site_has_worked_without_it() {
+    assert_eq!([61, 600].map(|age| failing(500, 60).stopped(DB, age).cause()), [Some(DB), None]);
+}
+
+#[test]
+fn failing_site_joins_the_problem_of_a_server_that_is_down() {
+    let mut shop = failing(500, 60);
+    shop.cluster.services.sort_by_key(|service| *service.name == *DB);
+    shop.cluster.tasks.remove(2);
+    for age in [60, 40, 20, 10] {
+        shop.cluster = shop.cluster.task(1, TaskState::Failed, "task: non-zero exit (1)", age);
+    }
+    let chain = shop.chain();
+    assert_eq!(chain.root.rule, RuleId::ServiceDown);
+    assert_eq!(
+        Vec::from_iter(chain.links.iter().map(|link| &link.object)),
+        ["shop.example", WEB, APP, DB]
+    );
+}
+
+#[test]
+fn stuck_client_points_to_its_server_only_if_it_is_seen_to_wait() {
+    let cause = |unanswered| hanging().measured(APP, to_database(30, 5, unanswered)).cause();
+    assert_eq!([Some(5), Some(0), None].map(cause), [Some(DB), Some(APP), Some(APP)]);
+    assert_eq!(
+        failing(500, 60).measured(APP, to_database(0, 5, Some(5))).cause(),
+        None,
+        "a long poll"
+    );
+}
+
+#[test]
+fn throttling_explains_a_hang_but_no_immediate_error() {
+    let throttled = || Vitals { throttled_percent: Some(95), ..Default::default() };
+    assert_eq!(hanging().measured(APP, throttled()).cause(), Some(APP));
+    assert_eq!(
+        failing(500, 60).logs_since(DB, DENIED, 60).measured(APP, throttled()).cause(),
+        Some(DB)
+    );
+    assert!(healthy().measured(APP, throttled()).why().chains.is_empty());
+}
+
+#[test]
+fn limit_is_a_cause_only_once_it_is_reached() {
+    for (used, expected) in [(100, Some(DB)), (80, None)] {
+        let usage = Some(LimitUsage { used, limit: 100 });
+        let disk = Some(Disk { total: 100 << 20, free: (100 - used) << 20 });
+        for vitals in [
+            Vitals { processes: usage, ..Default::default() },
+            Vitals { open_files: usage, ..Default::default() },
+            Vitals {
+                mounts: vec![MountSpace { target: "/data".into(), disk, inodes: None }],
+                ..Default::default()
+            },
+        ] {
+            assert_eq!(failing(500, 60).measured(DB, vitals).cause(), expected);
+        }
+    }
+}
+
+pub fn with_memory_kills(kills: &[i64]) -> Shop {
+    Shop { kills: kills.to_vec(), ..healthy() }
+}
+
+#[test]
+fn memory_kills_are_a_problem_only_while_they_repeat() {
+    assert_eq!(with_memory_kills(&[30, 20, 10]).chain().root.rule, RuleId::LimitReached);
+    assert!(with_memory_kills(&[10]).why().chains.is_empty());
+    assert!(with_memory_kills(&[330, 320, 310]).why().chains.is_empty());
+}
+
+#[test]
+fn server_without_free_connections_names_the_client_that_holds_them() {
+    let shop = failing(500, 60).logs_since(DB, "FATAL: sorry, too many clients already", 60);
+    let chain = shop
+        .measured(APP, to_database(0, 2, None))
+        .measured(REPORTS, to_database(0, 97, None))
+        .chain();
+    assert!(chain.cause() == DB && chain.links[3].text.contains(REPORTS), "{:?}", chain.links);
+}
+
+#[test]
+fn client_that_keeps_an_old_address_is_offered_a_restart() {
+    let with_errors_until = |last| {
+        let error = format!("ERROR connect to {}:5432: No route to host", address(DB));
+        let mut shop = healthy().log(APP, repeated(&error, 100 - last, last));
+        let old = &mut shop.cluster.tasks[2];
+        (old.state, old.desired, old.since) =
+            (TaskState::Shutdown, TaskState::Shutdown, Some(ago(100)));
+        shop.cluster.services.sort_by_key(|service| *service.name == *DB);
+        shop.cluster = shop.cluster.task(1, TaskState::Running, "", 98);
+        shop
+    };
+    assert_eq!(
+        (with_errors_until(0).cause(), with_errors_until(0).offers(Remedy::Force)),
+        (Some(APP), true)
+    );
+    assert!(with_errors_until(90).why().chains.is_empty());
+}
+
+#[test]
+fn rejected_requests_are_a_problem_only_if_the_whole_site_has_turned() {
+    assert_eq!(failing(400, 60).released(WEB, 62).cause(), Some(WEB));
+    assert!(
+        Shop { response: status(200), ..failing(403, 60) }.why().chains.is_empty(),
+        "one client is banned"
+    );
+    assert!(failing(401, 60).why().chains.is_empty());
+    let crawler = [requests("/item/1", 200, (900, 60), 1), requests("/item/9", 404, (60, 0), 1)];
+    assert!(
+        Shop { response: status(404), ..healthy() }
+            .log(WEB, crawler.concat())
+            .why()
+            .chains
+            .is_empty()
+    );
+}
+
+#[test]
+fn release_is_innocent_only_if_another_service_is_shown_to_be_the_cause() {
+    let is_innocent = |shop: Shop| {
+        let found = problems(&shop.investigate().0, NOW, &Thresholds::default());
+        has_outside_cause(&found, &"id-of-shop_web".into(), &["id-of-shop_app".into()].into())
+    };
+    assert!(is_innocent(failing(500, 60).released(APP, 65).stopped(DB, 61)));
+    assert!(!is_innocent(failing(500, 60).released(APP, 65).logs_since(DB, DENIED, 60)));
+    assert!(!is_innocent(failing(500, 60).released(APP, 200)));
+}
+
+/// Adds `services`, each of which has its only task stuck on the only node.
+pub fn with_stuck_tasks(services: &[&str]) -> Shop {
+    let cluster = services.iter().fold(healthy().cluster, |c, name| {
+        let mut c = c.service(name, 1);
+        c.tasks.pop();
+        c.task(1, TaskState::Preparing, "", 600)
+    });
+    Shop { cluster, ..healthy() }
+}
+
+#[test]
+fn tasks_of_several_services_that_are_stuck_on_one_node_are_its_problem() {
+    assert_eq!(with_stuck_tasks(&["a"]).chain().root.rule, RuleId::ServiceDown);
+    let mut shop = with_stuck_tasks(&["a", "b"]);
+    assert_eq!(shop.chain().root.rule, RuleId::NodeStalled);
+    shop.cluster.tasks[0].since = Some(ago(99));
+    assert_eq!(shop.why().chains.len(), 2, "the node has started another task");
+}
+
+/// Returns a service on two nodes, and the storage driver and the image ID on each.
+pub fn with_images(images: [(&str, &str); 2]) -> (Cluster, Vec<(Delta, Timestamp)>) {
+    let mut c = cluster().manager("m1").node("n2").service("api", 2);
+    c.last().image = c.tasks[0].spec.image.clone();
+    let evidence = Vec::from_iter(c.tasks.iter().zip(images).map(|(task, (driver, id))| {
+        let vitals = Vitals { image: Some((driver.into(), id.into())), ..Default::default() };
+        (Delta::Evidence(Reading::Vitals(task.id.clone(), Ok(vitals.into()))), NOW)
+    }));
+    (c, evidence)
+}
+
+#[test]
+fn image_ids_are_compared_only_within_one_kind_of_image_store() {
+    let differs = |other| {
+        let (c, evidence) = with_images([("overlay2", "a"), other]);
+        let mut store = c.store();
+        evidence.into_iter().for_each(|(delta, at)| store.apply(delta, at));
+        problems(&store, NOW, &Thresholds::default()).iter().any(|p| p.rule == RuleId::ImageDiffers)
+    };
+    assert_eq!(
+        [("overlay2", "b"), ("overlay2", "a"), ("overlayfs", "b")].map(differs),
+        [true, false, false]
+    );
+}

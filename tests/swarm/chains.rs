@@ -1,0 +1,113 @@
+//! Follows the requests of a site to a server that no spec names. Neither service logs anything.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::{
+    lab::Lab,
+    node_reach::config,
+    reach::Ssh,
+    support::{leading_json, wait},
+};
+
+const TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Serves the store's only row, or an error page.
+const WEB: &str = r#"busybox mkdir -p /www/cgi-bin; cat >/www/cgi-bin/index.cgi <<'END'
+#!/bin/sh
+row=$(wget -q -T 30 -O- chain_store/row 2>&-) || echo 'Status: 500 Internal Server Error'
+echo Content-Type: text/plain; echo; echo "$row"
+END
+busybox chmod +x /www/cgi-bin/index.cgi; exec httpd -f -h /www"#;
+
+const STORE: &str = "echo 42 >/${FILE:-row}; httpd -f -h / & echo $! >/pid; sleep 9999";
+
+struct Site<'l> {
+    lab: &'l Lab,
+    ssh: Ssh,
+    config: String,
+}
+
+impl<'l> Site<'l> {
+    /// Starts the store on node 1 with `endpoint_mode`, and the site on `node`.
+    fn start(lab: &'l Lab, node: u32, endpoint_mode: &str) -> Self {
+        lab.docker(1, &["network", "create", "--driver=overlay", "chain"]);
+        let create = |name: &str, node: u32, flags: &str, script: &str| {
+            let line = format!(
+                "service create -d --no-resolve-image --name {name} --network chain --stop-grace-period 0s \
+                 --update-monitor 1s --label com.docker.stack.namespace=chain \
+                 --constraint node.hostname==node{node} {flags} lab/app:1.0 sh -c"
+            );
+            lab.docker(1, &Vec::from_iter(line.split_whitespace().chain([script])));
+            lab.wait_for_replicas(name, "1");
+        };
+        create("chain_store", 1, &format!("--endpoint-mode {endpoint_mode}"), STORE);
+        create("chain_web", node, "--endpoint-mode dnsrr -p mode=host,target=80,published=80", WEB);
+        let ssh = Ssh::new(&[lab]);
+        let vm_socket =
+            (endpoint_mode == "vip").then_some((node, "socket = \"/var/run/docker.sock\""));
+        let site = Self { lab, config: config(&ssh, lab, "", vm_socket.as_slice()), ssh };
+        site.wait_until_healthy();
+        site
+    }
+
+    fn skep(&self, line: &str) -> (i32, String) {
+        let endpoint = self.lab.ssh_endpoint(1);
+        let options = ["--config", &self.config, "-H", &endpoint];
+        self.ssh.skep(&Vec::from_iter(options.into_iter().chain(line.split(' '))))
+    }
+
+    fn why(&self) -> Value {
+        leading_json(&self.skep("why chain_web --json").1)
+    }
+
+    fn wait_until_healthy(&self) {
+        wait(TIMEOUT, "the site works and has no problem", || {
+            let answer = self.why();
+            answer["sites"][0]["state"] == "works" && answer["problems"][0].is_null()
+        });
+    }
+
+    fn signal_store(&self, signal: &str) {
+        let container = self.lab.docker(1, &["ps", "-q", "--filter=name=chain_store"]);
+        self.lab
+            .docker(1, &["exec", &container, "sh", "-c", &format!("kill -{signal} $(cat /pid)")]);
+    }
+
+    fn assert_hang_is_traced(&self) {
+        self.signal_store("STOP");
+        let mut problems = Vec::new();
+        // A timeout is excused just after the tasks have started.
+        wait(TIMEOUT, "the failing site leads to the store", || {
+            problems.clone_from(self.why()["problems"].as_array().unwrap());
+            problems.iter().for_each(|problem| println!("        {}", problem["message"]));
+            problems.iter().any(|p| p["rule"] == "site-failing" && p["object"] == "chain_store")
+        });
+        assert_eq!(problems.len(), 1, "{problems:?}");
+        let chain = problems[0]["chain"].as_array().unwrap().iter().map(|link| &link["object"]);
+        assert_eq!(Vec::from_iter(chain), ["chain_web:80", "chain_web", "chain_store"]);
+        self.signal_store("CONT");
+        self.wait_until_healthy();
+    }
+}
+
+pub fn bad_release_and_hang_of_a_server_are_found_by_its_site(lab: &Lab) {
+    let site = Site::start(lab, 1, "dnsrr");
+    let release = |variable| {
+        site.skep(&format!("service update chain_store --env-add {variable} --yes --verify 4s --rollback-on-failure"))
+    };
+    let (code, text) = release("TZ=UTC");
+    assert_eq!(code, 0, "{text}");
+    let (code, text) = release("FILE=other");
+    assert_eq!(code, 1, "{text}");
+    assert_eq!(lab.inspect("chain_store", "{{.Spec.TaskTemplate.ContainerSpec.Env}}"), "[TZ=UTC]");
+    site.wait_until_healthy();
+    site.assert_hang_is_traced();
+}
+
+/// Runs the site on the virtual machine `node`, whose sockets show only the store's virtual IP.
+pub fn hang_is_traced_through_a_virtual_ip(lab: &Lab, node: u32) {
+    lab.docker(1, &["node", "update", "--availability=active", &format!("node{node}")]);
+    Site::start(lab, node, "vip").assert_hang_is_traced();
+}
