@@ -27,7 +27,6 @@ impl Demo {
         std::fs::create_dir(home.path().join("skep")).unwrap();
         std::fs::write(home.path().join("skep/help-used"), "").unwrap();
         let mut command = CommandBuilder::new(exe);
-        command.arg("--demo");
         command.args(args);
         command.env("XDG_STATE_HOME", home.path());
         command.env("XDG_CONFIG_HOME", home.path());

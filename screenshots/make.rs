@@ -83,7 +83,7 @@ fn main() {
 }
 
 fn capture(exe: &Path, picture: &Screenshot) -> String {
-    let mut demo = Demo::start(exe, picture.size, picture.args);
+    let mut demo = Demo::start(exe, picture.size, &[&["--demo=incidents"], picture.args].concat());
     std::thread::sleep(Duration::from_secs_f32(picture.secs_before));
     demo.type_keys(picture.keys);
     std::thread::sleep(Duration::from_secs_f32(picture.secs_after));

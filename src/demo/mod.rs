@@ -12,6 +12,7 @@ pub mod hostile;
 mod http;
 mod objects;
 mod orchestrator;
+mod outage;
 mod placement;
 mod registry;
 mod render;
@@ -59,7 +60,7 @@ pub struct Size {
 }
 
 /// The names of the scenarios.
-pub const SCENARIOS: [&str; 2] = ["story", "calm"];
+pub const SCENARIOS: [&str; 3] = ["story", "incidents", "calm"];
 
 /// Options for the embedded Swarm.
 #[derive(Clone, Debug)]

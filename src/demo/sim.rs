@@ -202,6 +202,7 @@ pub(super) struct Sim {
     pub storage: HashMap<String, NodeStorage>,
     /// The results of recent commands, by exec ID.
     pub execs: BTreeMap<u64, ExecResult>,
+    pub outage: super::outage::Outage,
     pub story: Vec<Scene>,
     pub story_started_at: Nanos,
     pub story_length: Nanos,
@@ -241,6 +242,7 @@ impl Sim {
             files: HashMap::new(),
             storage: HashMap::new(),
             execs: BTreeMap::new(),
+            outage: 0..0,
             story: Vec::new(),
             story_started_at: now,
             story_length: 0,

@@ -9,6 +9,7 @@ use super::{
     containers::stats::{LEAK_KILLED_AT, kill_leaking_task},
     generated::generate_swarm,
     objects::ObjectKind,
+    outage,
     sim::{ImageBehavior, Nanos, SECOND, Sim, SimNode, SimState},
 };
 
@@ -29,6 +30,13 @@ pub(super) fn build(options: &Options) -> Result<Sim, StartError> {
     match (options.size, options.scenario.as_str()) {
         (Some(size), _) => generate_swarm(&mut sim, size),
         (None, "story") => {
+            sim.now -= outage::LEAD_TIME;
+            build_shop(&mut sim);
+            add_routes(&mut sim);
+            outage::start(&mut sim);
+            schedule_story(&mut sim);
+        }
+        (None, "incidents") => {
             build_shop(&mut sim);
             add_routes(&mut sim);
             schedule_story(&mut sim);
@@ -356,19 +364,29 @@ fn build_shop(sim: &mut Sim) {
     sim.image_behaviors.insert("tools/backup:5".into(), ImageBehavior::Exit(20 * SECOND, 0));
 }
 
-/// Puts Traefik in front of the shop, and adds a blog that Traefik can't reach because the two share
-/// no network.
+fn add_route_labels(spec: &mut Value, name: &str) {
+    for (key, value) in [
+        ("enable".to_owned(), "true".to_owned()),
+        ("swarm.network".to_owned(), "edge_public".to_owned()),
+        (format!("http.routers.{name}.rule"), format!("Host(`{name}.example`)")),
+        (format!("http.services.{name}.loadbalancer.server.port"), "8080".to_owned()),
+    ] {
+        spec["Labels"][format!("traefik.{key}")] = value.into();
+    }
+}
+
+/// Gives the blog a route that can't work, because the blog and Traefik share no network.
+fn publish_blog(sim: &mut Sim) {
+    let Some(blog) = sim.find_service("shop_blog") else { return };
+    let (id, mut spec) = (blog.id.clone(), blog.spec.clone());
+    add_route_labels(&mut spec, "blog");
+    if spec != blog.spec {
+        sim.update_service(&id, spec, false);
+    }
+}
+
+/// Puts Traefik in front of the shop, and adds a blog and a cache.
 fn add_routes(sim: &mut Sim) {
-    let route = |spec: &mut Value, name: &str, network: &str| {
-        for (key, value) in [
-            ("enable".to_owned(), "true".to_owned()),
-            ("swarm.network".to_owned(), network.to_owned()),
-            (format!("http.routers.{name}.rule"), format!("Host(`{name}.example`)")),
-            (format!("http.services.{name}.loadbalancer.server.port"), "8080".to_owned()),
-        ] {
-            spec["Labels"][format!("traefik.{key}")] = value.into();
-        }
-    };
     let edit = |sim: &mut Sim, name: &str, change: &dyn Fn(&mut Value)| {
         let Some(service) = sim.find_service(name) else { return };
         let (id, mut spec, age) =
@@ -391,7 +409,7 @@ fn add_routes(sim: &mut Sim) {
             json!([{ "Type": "bind", "Source": socket, "Target": socket, "ReadOnly": true }]);
     });
     edit(sim, "shop_web", &|spec| {
-        route(spec, "shop", "edge_public");
+        add_route_labels(spec, "shop");
         spec["TaskTemplate"]["ContainerSpec"]["Env"] =
             json!(["THEME=honey", "API_URL=http://api:8080"]);
     });
@@ -405,12 +423,14 @@ fn add_routes(sim: &mut Sim) {
         networks: &["shop_net"],
         ..DEFAULT_PARAMS
     };
-    let mut blog = spec(sim, &params);
-    route(&mut blog, "blog", "edge_public");
-    sim.add_service(blog, DAY / 24);
+    sim.add_service(spec(sim, &params), DAY / 24);
+    let cache = ServiceParams { name: "cache", image: "redis:7", env: &[], ..params };
+    sim.add_service(spec(sim, &cache), 40 * DAY);
 }
 
-/// Schedules the story: a successful deploy, a bad image that pauses an update, a crash loop, a
+/// Schedules the incidents that follow the opening outage.
+///
+/// They are a broken route, a successful deploy, a bad image that pauses an update, a crash loop, a
 /// release that stays up but logs errors, a node that goes down and comes back, and a memory leak.
 /// Everything then recovers and the story repeats.
 fn schedule_story(sim: &mut Sim) {
@@ -418,6 +438,8 @@ fn schedule_story(sim: &mut Sim) {
         sim.image_behaviors.insert(image.into(), ImageBehavior::NeedsEnv("PAYMENT_URL"));
     }
     sim.story = vec![
+        (0, outage::wait_for_recovery),
+        (0, publish_blog),
         (3 * SECOND, |sim| {
             let image = if image_of(sim, "shop_web") == "shop/web:2.2" {
                 "shop/web:2.3"
@@ -486,8 +508,12 @@ mod tests {
     use crate::demo::Faults;
 
     fn story_after(secs: u64) -> Sim {
-        let options =
-            Options { scenario: "story".into(), size: None, seed: 1, faults: Faults::default() };
+        let options = Options {
+            scenario: "incidents".into(),
+            size: None,
+            seed: 1,
+            faults: Faults::default(),
+        };
         let mut sim = build(&options).unwrap();
         advance(&mut sim, secs);
         sim

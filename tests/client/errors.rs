@@ -80,7 +80,7 @@ async fn release_that_cannot_be_read_fails_without_a_rollback() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn update_that_does_not_converge_is_rolled_back_on_request() {
-    let (demo, _dir) = serve("story", &[]);
+    let (demo, _dir) = serve("incidents", &[]);
     let update = format!("{UPDATE} --image shop/api:1.9 --rollback-on-failure");
     let (code, out, err) = skep_at(&host(&demo), &update).await;
     assert_eq!((code, image(&demo).await), (1, "postgres:16".into()), "{out}{err}");

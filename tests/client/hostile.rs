@@ -36,7 +36,7 @@ fn assert_sanitized(args: &[&str], env: &[(String, String)]) -> String {
 fn serve_hostile(extra_faults: &[&str]) -> (Demo, tempfile::TempDir, String) {
     let faults: Vec<&str> =
         std::iter::once("hostile").chain(extra_faults.iter().copied()).collect();
-    let (demo, dir) = serve("story", &faults);
+    let (demo, dir) = serve("incidents", &faults);
     let host = host(&demo);
     (demo, dir, host)
 }

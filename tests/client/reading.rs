@@ -212,7 +212,7 @@ fn writes(demo: &Demo) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_key_or_action_sends_a_write_in_read_only_mode() {
-    let (demo, _dir) = serve("story", &[]);
+    let (demo, _dir) = serve("incidents", &[]);
     // Connect first, because pressing keys keeps the runtime busy enough to time out a probe.
     let mut connected = Vec::new();
     for screen in &SCREENS {
@@ -353,7 +353,7 @@ async fn bollard_looks_up_a_network_through_the_connector() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn story_scenario_produces_a_critical_problem() {
-    let (demo, _dir) = serve("story", &[]);
+    let (demo, _dir) = serve("incidents", &[]);
     let mut live = HeadlessUi::start(&demo, false);
     live.wait_for("update is paused").await;
     live.wait_for("shop_worker").await;

@@ -28,3 +28,18 @@ async fn logs_that_miss_the_deadline_make_the_result_unknown() {
     let (code, out, err) = skep_with_evidence_timeout("0s", &args).await;
     assert_eq!(code, 3, "{out}{err}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn demo_opens_with_one_chain_whose_first_step_repairs_the_site() {
+    let (demo, _dir) = serve("story", &[]);
+    let why = async || leading_json(&skep_at(&host(&demo), "why shop.example --json").await.1);
+    let answer = why().await;
+    let [problem] = &answer["problems"].as_array().unwrap()[..] else { panic!("{answer}") };
+    let chain = problem["chain"].as_array().unwrap().iter().map(|link| &link["object"]);
+    assert_eq!(Vec::from_iter(chain), ["shop.example", "shop_web", "shop_api", "shop_cache"]);
+
+    let fix = problem["next_steps"][0]["command"].as_str().unwrap().trim_start_matches("skep ");
+    let (code, out, err) = skep_at(&host(&demo), &format!("{fix} --yes")).await;
+    assert_eq!(code, 0, "{out}{err}");
+    assert_eq!(why().await["sites"][0]["state"], "works");
+}

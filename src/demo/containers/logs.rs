@@ -6,6 +6,7 @@ use serde_json::json;
 use super::find_standalone;
 use crate::demo::{
     objects::ObjectKind,
+    outage::{self, Outage},
     sim::{Nanos, SECOND, Sim, SimState, SimTask},
     story::DAY,
 };
@@ -136,6 +137,11 @@ fn site_status(sim: &Sim, service: &str) -> Option<u16> {
     Some(match (is_running, is_unreachable) {
         (false, _) => 404,
         (true, true) => 504,
+        (true, false)
+            if sim.outage.contains(&sim.now) && outage::log_lines(service.image()).is_some() =>
+        {
+            500
+        }
         (true, false) => 200,
     })
 }
@@ -150,6 +156,7 @@ pub(in crate::demo) struct LogSource {
     details: String,
     /// The only line of the log, such as the output of a one-off command.
     only_line: Option<String>,
+    outage: Outage,
 }
 
 impl LogSource {
@@ -161,6 +168,7 @@ impl LogSource {
                 started,
                 ended,
                 details: String::new(),
+                outage: 0..0,
                 only_line: None,
             });
         }
@@ -174,6 +182,7 @@ impl LogSource {
                 started,
                 ended,
                 details: String::new(),
+                outage: 0..0,
                 only_line: status.map(|status| status.to_string()),
             });
         }
@@ -196,7 +205,14 @@ impl LogSource {
         let only_line = sim
             .one_off_command(task)
             .map(|words| format!("simulated output of: {}", words.join(" ")));
-        Self { image: task.image.clone(), started: task.started, ended, details, only_line }
+        Self {
+            image: task.image.clone(),
+            started: task.started,
+            ended,
+            details,
+            only_line,
+            outage: sim.outage.clone(),
+        }
     }
 
     /// Returns true if the container has exited.
@@ -235,7 +251,9 @@ pub(in crate::demo) fn lines(
         first = first.max(last - i64::try_from(kept).unwrap_or(i64::MAX));
         for k in first..last {
             let at = started + k * script.interval;
-            let text = script.lines[usize::try_from(k).unwrap_or(0) % script.lines.len()];
+            let failing = source.outage.contains(&at).then(|| outage::log_lines(&source.image));
+            let lines = failing.flatten().unwrap_or(script.lines);
+            let text = lines[usize::try_from(k).unwrap_or(0) % lines.len()];
             for (line, at) in text.lines().zip(at..) {
                 let text = line.replace("{n}", &(100 + k * 37 % 900).to_string());
                 out.push(ContainerLine { at, stderr: text.contains("warn"), text });
