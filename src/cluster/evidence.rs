@@ -103,6 +103,8 @@ pub struct RunningError {
     pub proxy_object: Option<LabeledObject>,
     /// The host that the last occurrence mentions, whatever the kind of error.
     pub peer: Option<String>,
+    /// The package that defines the exception. A client library is often named after its server.
+    pub package: Option<String>,
     pub recurrence: Recurrence,
     pub is_warning: bool,
     /// True for a line of an access log, which shows that a request has failed, but not why.

@@ -47,5 +47,5 @@ pub use request_log::{LoggedRequest, MAX_REQUESTS, RequestLog};
 pub use select::{Criteria, MAX_CONTEXT_LINES, SelectedLine, Selector};
 pub use severity::LogLevel;
 pub use shorten::shorten;
-pub use stated_error::{ErrorKind, StatedError, host_in};
+pub use stated_error::{ErrorKind, StatedError, host_in, package_in};
 pub use trace::{LineRole, TraceTracker, stated_exception};

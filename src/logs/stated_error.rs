@@ -52,7 +52,7 @@ const WORDINGS: [(ErrorKind, &str); 13] = [
     (ErrorKind::ConnectionRefused, "connection (to \\S+ )?refused|ECONNREFUSED"),
     (
         ErrorKind::Timeout,
-        "i/o timeout|(connect|connection|operation|download) timed out|ETIMEDOUT|timeout expired\
+        "i/o timeout|(connect|connection|operation|download|read) timed out|ETIMEDOUT|timeout expired\
          |no route to host|(host|network) is unreachable|E(HOST|NET)UNREACH|: timed out$",
     ),
     (ErrorKind::DiskFull, "no space left|\\bENOSPC|disk quota exceeded|disk (is )?full"),
@@ -212,6 +212,12 @@ impl StatedError {
 /// Returns the lowercase name or the address of a host that `line` mentions.
 pub fn host_in(line: &str) -> Option<String> {
     server(line).map(|(host, _)| host)
+}
+
+/// Returns the package of the exception that starts `line`, as in `redis.exceptions.ResponseError:`.
+pub fn package_in(line: &str) -> Option<String> {
+    let (exception, _) = line.split_once(": ").filter(|(name, _)| !name.contains(' '))?;
+    exception.split_once(['.', ':']).map(|(package, _)| package.to_ascii_lowercase())
 }
 
 /// Returns the host in `line`, and its port.

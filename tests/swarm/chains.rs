@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 /// Serves the store's only row, or an error page.
 const WEB: &str = r#"busybox mkdir -p /www/cgi-bin; cat >/www/cgi-bin/index.cgi <<'END'
 #!/bin/sh
-row=$(wget -q -T 30 -O- chain_store/row 2>&-) || echo 'Status: 500 Internal Server Error'
+row=$(wget -q -O- chain_store/row 2>&-) || echo 'Status: 500 Internal Server Error'
 echo Content-Type: text/plain; echo; echo "$row"
 END
 busybox chmod +x /www/cgi-bin/index.cgi; exec httpd -f -h /www"#;

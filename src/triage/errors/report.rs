@@ -5,7 +5,9 @@ use std::{cmp::Reverse, collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 use super::{Baseline, BaselineGap, Novelty, Traffic};
 use crate::{
     cluster::{RecentErrors, RunningError, ServiceId, TaskId, Timestamp},
-    logs::{GroupKind, ProxyError, Quote, Recurrence, StatedError, TREND_CELLS, host_in},
+    logs::{
+        GroupKind, ProxyError, Quote, Recurrence, StatedError, TREND_CELLS, host_in, package_in,
+    },
     order::Order,
 };
 
@@ -139,6 +141,7 @@ impl ServiceErrors {
         warnings.truncate(MAX_ERRORS_AS_EVIDENCE);
         let to_evidence = |error: &LoggedError| RunningError {
             peer: (!error.kind.is_request()).then(|| host_in(&error.example)).flatten(),
+            package: package_in(&error.example),
             recurrence: error.recurrence.clone(),
             is_warning: error.kind == GroupKind::Warning,
             is_request: error.kind.is_request(),

@@ -124,7 +124,13 @@ impl Case<'_> {
             }
             (Sign::Changed(_), _) if suspect.service.was_rolled_back() => "was rolled back".into(),
             (Sign::Changed(_), _) => "was updated".into(),
-            (Sign::Unresponsive(_), _) => format!("does not respond to {client}"),
+            (Sign::Named(Some(ErrorKind::ConnectionRefused | ErrorKind::ConnectionFailed)), _) => {
+                format!("accepts no connections from {client}")
+            }
+            (Sign::Named(kind), _) if *kind != Some(ErrorKind::Timeout) => {
+                format!("returns errors to {client}")
+            }
+            (Sign::Unresponsive(_) | Sign::Named(_), _) => format!("does not respond to {client}"),
             (Sign::Logged(OnsetError { logged, .. }), _) => match logged.error.kind {
                 Some(kind) => format!("reports an error ({})", kind.label()),
                 None if logged.is_warning => "reports a new warning".into(),

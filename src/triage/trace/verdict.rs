@@ -39,6 +39,8 @@ pub(super) enum Sign<'a> {
     /// The client's error states that the service turns it away.
     Rejects(ErrorKind),
     Logged(OnsetError<'a>),
+    /// The service shows nothing itself, but its client's new error is about it.
+    Named(Option<ErrorKind>),
 }
 
 /// How much a sign proves, in ascending order. Among equal signs, the deepest suspect is the cause.
@@ -115,6 +117,7 @@ impl<'a> Case<'a> {
         let complaints = self.complaints_about(index).filter_map(|error| error.kind);
         signs.extend(complaints.filter(|kind| is_rejection(*kind)).take(1).map(Sign::Rejects));
         signs.extend(self.errors[index].iter().copied().map(Sign::Logged));
+        signs.extend(self.complaints_about(index).take(1).map(|error| Sign::Named(error.kind)));
         signs
     }
 
@@ -144,7 +147,9 @@ impl<'a> Case<'a> {
             Sign::Changed(ChangeKind::Scaled { from: 0, .. }) => None,
             Sign::Limit(_) | Sign::Changed(_) => by_involvement,
             Sign::Unresponsive(_) => Some(Weight::Stall),
-            Sign::Rejects(_) => Some(Weight::Error),
+            // A name that does not resolve has never led to the server.
+            Sign::Named(Some(ErrorKind::NameNotResolved)) => None,
+            Sign::Rejects(_) | Sign::Named(_) => Some(Weight::Error),
             Sign::Logged(OnsetError { logged, .. }) => match logged.error.kind {
                 None if is_doubtful => None,
                 None if logged.is_warning => Some(Weight::Warning),
@@ -200,18 +205,26 @@ impl<'a> Case<'a> {
     pub fn complaints_about(&self, index: usize) -> impl Iterator<Item = &'a StatedError> {
         let server = self.suspects[index].service;
         self.suspects[index].client.into_iter().flat_map(move |client| {
-            let logged = self.errors[client].iter().map(|e| (&*e.logged.error, &e.logged.peer));
-            let crash = self.symptom.crash_reason.filter(|_| client == 0).map(|e| (e, &e.host));
-            let client = self.suspects[client].service;
-            let about_server = logged.chain(crash).filter(move |(error, host)| match host {
-                Some(host) => {
-                    services_at(self.store, client, host).iter().any(|s| s.id == server.id)
-                }
-                None => {
-                    error.kind.is_some_and(ErrorKind::involves_server) && mentions(error, server)
-                }
+            let service = self.suspects[client].service;
+            let is_about_server =
+                move |error: &StatedError, host: Option<&str>, package: Option<&str>| match host {
+                    Some(host) => {
+                        services_at(self.store, service, host).iter().any(|s| s.id == server.id)
+                    }
+                    None => {
+                        mentions(error, server)
+                            || package.is_some_and(|name| is_known_as(server, name))
+                    }
+                };
+            let logged = self.errors[client].iter().map(|error| error.logged);
+            let logged = logged.filter(move |e| {
+                is_about_server(&e.error, e.peer.as_deref(), e.package.as_deref())
             });
-            about_server.map(|(error, _)| error)
+            let crash = self
+                .symptom
+                .crash_reason
+                .filter(|e| client == 0 && is_about_server(e, e.host.as_deref(), None));
+            logged.map(|logged| &*logged.error).chain(crash)
         })
     }
 
@@ -287,10 +300,15 @@ pub(super) fn prevents_responses(problem: &Problem) -> bool {
         || matches!(problem.rule, R::NameAmbiguous | R::StaleVolume | R::VolumeLeft)
 }
 
-/// Returns true if a word of `error` is a name of `server`.
+/// Returns true if `name` is a name of `server` or of its image.
+fn is_known_as(server: &Service, name: &str) -> bool {
+    server.has_name(name) || server.image_parts().0.rsplit('/').next() == Some(name)
+}
+
+/// Returns true if `error` is about some server, and one of its words is a name of `server`.
 fn mentions(error: &StatedError, server: &Service) -> bool {
     let mut words = error.line.split(|c: char| !c.is_alphanumeric() && !"_-".contains(c));
-    words.any(|word| server.has_name(word))
+    error.kind.is_some_and(ErrorKind::involves_server) && words.any(|word| server.has_name(word))
 }
 
 /// Dates a symptom by the access log of a server, or else by an error of the failing service.

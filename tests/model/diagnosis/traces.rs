@@ -434,3 +434,12 @@ fn image_ids_are_compared_only_within_one_kind_of_image_store() {
         [true, false, false]
     );
 }
+
+#[test]
+fn error_of_a_client_counts_for_the_silent_server_that_it_names() {
+    let cause = |line| failing(500, 60).logs_since(APP, line, 60).cause();
+    assert_eq!(cause("ERROR Pool(host='db', port=80): Read timed out."), Some(DB));
+    assert_eq!(cause("db.exceptions.ResponseError: writes are disabled"), Some(DB));
+    assert_eq!(cause("ERROR Pool(host='pay.example', port=443): Read timed out."), Some(APP));
+    assert_eq!(cause("KeyError: 'db'"), Some(APP));
+}
